@@ -61,8 +61,7 @@ impl Bed {
 
     /// The changes from a position on, as publication `p` sends them.
     fn changes(&self, from: Lsn) -> Vec<String> {
-        let (mut reader, mut shown) =
-            (ChangeReader::new(self.server.store.change_feed().expect("a compute has a feed").read(from)), Vec::new());
+        let (mut reader, mut shown) = (ChangeReader::new(self.server.store.change_feed().read(from)), Vec::new());
         while let Some(commit) = reader.next_commit().expect("the feed is readable") {
             assert_eq!(commit.xid != 0, commit.is_transactional);
             while let Some((_, change)) = reader.next_change().expect("the change is sound") {

@@ -56,7 +56,7 @@ pub fn open(node: &Node, store: &dyn Store, branch: BranchId) -> Result<Arc<Slot
         branch,
         runtime: Handle::current(),
     };
-    Ok(Slots::new(Box::new(stored), store.change_feed()?, config))
+    Ok(Slots::new(Box::new(stored), store.change_feed(), config))
 }
 
 struct InLogService {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use alluvium_base::error::{SqlError, SqlState};
 use alluvium_base::interrupt::{InterruptReason, Wait};
-use alluvium_base::store::Store;
+use alluvium_base::store::CatalogVersions;
 use alluvium_base::usage::Counter;
 use alluvium_cluster::health::damage::Affected;
 use alluvium_compute::{Compute, Ownership};

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use alluvium_base::store::Store;
+use alluvium_base::store::{CacheStatus, Durability, ReplicationStatus};
 use alluvium_control::console::{Dimension, INTERVAL_SECONDS, Interval, Load, Share, StatementCost};
 use alluvium_process::{load, memory, shell};
 use alluvium_session::{ActivityState, TransactionCounts};
@@ -187,7 +187,7 @@ impl Sampled {
             lag_seconds: compute.is_replica().then(|| compute.lag().as_secs_f64()),
             page_reads: std::array::from_fn(|tier| reads[tier].saturating_sub(reads_before[tier])),
             working_set_bytes: compute.working_set_bytes(Duration::from_secs(300)),
-            cache_bytes: compute.cache_pages().unwrap_or(0) as u64 * alluvium_storage::page::PAGE_SIZE_BYTES as u64,
+            cache_bytes: compute.cache_pages() as u64 * alluvium_storage::page::PAGE_SIZE_BYTES as u64,
             load: self.take_load(),
             shares: self.take_shares(),
             ..Interval::default()

@@ -5,7 +5,7 @@
 //!
 //! # Invariants
 //!
-//! - A statement never sees its own writes, nor those of later statements (`sql/base/src/store/statement.rs`). A *hold*
+//! - A statement never sees its own writes, nor those of later statements (`sql/base/src/store/statement/mod.rs`). A *hold*
 //!   keeps its view readable after it has finished, for the cursors and AFTER triggers of STABLE functions.
 //! - Recursion is bounded by the thread's stack, with 54001 beyond it (`sql/base/src/stack.rs`). Code that builds a
 //!   tree by recursion calls `stack::check`; a loop that builds one calls `stack::room_for`. Threads that run
@@ -23,7 +23,6 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 pub mod blocking;
-pub mod catalog_history;
 mod condition;
 pub mod error;
 pub mod handoff;

@@ -10,7 +10,7 @@ impl Database {
 }
 
 impl Catalog {
-    /// The key for `Transaction::lock_table` of a role, a database, or an object of this database.
+    /// The key for `ObjectLocks::lock_table` of a role, a database, or an object of this database.
     pub fn lock_key(&self, oid: Oid) -> u64 {
         match self.database(self.database_oid()).map_or(0, |database| database.lock_space()) {
             space if space != 0 && self.role(oid).is_none() && self.database(oid).is_none() => space | u64::from(oid),

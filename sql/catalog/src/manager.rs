@@ -2,7 +2,7 @@
 //! transaction has changed of it.
 //!
 //! The newest committed catalog of each database is kept under the LSN of the commit it holds. It is used
-//! only while that is [`Store::catalog_version`], which rises when a commit is *applied*, before its locks
+//! only while that is [`CatalogVersions::catalog_version`], which rises when a commit is *applied*, before its locks
 //! are released. Then the rows that commits have written since are read and applied to it, once they are durable: no
 //! session ever plans with objects that a lost log tail could take back, or whose trees its own snapshot does not hold.
 //! Sessions wait for that, unless the commits have written only statistics.
@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::read_mostly::ReadMostly;
-use alluvium_base::store::{Direction, Interrupt, KeyRange, Statement, Store, TransactionOptions};
+use alluvium_base::store::{CatalogVersions, Direction, Interrupt, KeyRange, Statement, Store, TransactionOptions};
 use alluvium_base::supervision::{announce_long_work, unsupervised};
 use alluvium_storage::{Lsn, TreeId};
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
@@ -161,7 +161,7 @@ impl CatalogChanges {
 }
 
 /// Whether the catalog has a row. 0A000 if it is of an older format.
-fn has_objects(statement: &Statement, store: &dyn Store) -> Result<bool> {
+fn has_objects(statement: &Statement, store: &dyn CatalogVersions) -> Result<bool> {
     let mut cursor = statement.scan(store.catalog_tree(), KeyRange::ALL, Direction::Forward)?;
     if !cursor.advance()? {
         return Ok(false);
@@ -287,7 +287,7 @@ impl CatalogManager {
         Ok(read)
     }
 
-    /// The version that a catalog must have when `applied` is [`Store::catalog_version`]. Automatic ANALYZE commits at any time, and
+    /// The version that a catalog must have when `applied` is [`CatalogVersions::catalog_version`]. Automatic ANALYZE commits at any time, and
     /// must not make readers wait for the log.
     fn required_version(&self, applied: u64) -> u64 {
         applied.min(self.store.durable_lsn().0).max(self.store.schema_version())

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_base::store::{Direction, KeyBatch, KeyRange, Statement, Store};
+use alluvium_base::store::{CacheStatus, Direction, KeyBatch, KeyRange, Statement};
 use alluvium_types::Row;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::value::hash::row_bytes;
@@ -38,7 +38,7 @@ impl Window {
 
     /// To be called before each row. Returns the number of rows to load now, if the last ones have missed pages.
     #[inline]
-    pub fn advance(&mut self, store: &dyn Store) -> Option<usize> {
+    pub fn advance(&mut self, store: &dyn CacheStatus) -> Option<usize> {
         if self.is_due() { self.check(store) } else { None }
     }
 
@@ -51,7 +51,7 @@ impl Window {
     }
 
     /// The second half of [`Window::advance`].
-    pub(crate) fn check(&mut self, store: &dyn Store) -> Option<usize> {
+    pub(crate) fn check(&mut self, store: &dyn CacheStatus) -> Option<usize> {
         let now = store.page_reads().waits();
         if std::mem::replace(&mut self.waits, now) >= now {
             return None;
@@ -158,7 +158,7 @@ pub(crate) struct RowLoader<'a> {
     pub(crate) statement: &'a Statement,
     pub(crate) access: &'a TableAccess,
     pub(crate) long_columns: &'a [usize],
-    /// See [`Store::batch_pages`].
+    /// See [`CacheStatus::batch_pages`].
     pub(crate) batch_pages: usize,
 }
 

@@ -16,6 +16,7 @@
 //! sealed boundary.
 
 mod attach;
+mod catalog_history;
 pub(crate) mod changed_keys;
 mod commit;
 mod feed;
@@ -31,8 +32,8 @@ mod writer;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use alluvium_base::catalog_history::{CatalogDelta, CatalogHistory};
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::CatalogDelta;
 use alluvium_pageserver::config::WallClock;
 use alluvium_storage::batch::BatchEncoder;
 use alluvium_storage::btree::TreeError;
@@ -46,6 +47,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 pub(crate) use rebuilt::{RebuiltLeaf, RebuiltLeaves};
 pub(crate) use trees::PageRun;
 
+use self::catalog_history::CatalogHistory;
 use self::changed_keys::{ChangedKeys, Watcher};
 use self::recent_writes::RecentWrites;
 use crate::cache::{CacheError, Change, PageCache, ReplacedVersion};

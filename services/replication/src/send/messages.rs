@@ -38,7 +38,7 @@ pub(crate) fn emit_message(
     let change = NewChange { database: context.database, xid: 0, descriptions: &[], bytes: &bytes, message_bytes };
     if !is_transactional {
         // After a failover, an undurable position would belong to another change.
-        let position = store.change_feed()?.append(change)?;
+        let position = store.change_feed().append(change)?;
         return store.block_until_durable(position).map(|()| Datum::PgLsn(position.0));
     }
     let xid = context.assign_transaction_number()? as u32;

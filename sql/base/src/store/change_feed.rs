@@ -38,7 +38,7 @@ pub struct DescriptionId {
     pub number: u32,
 }
 
-/// A change for [`Transaction::capture`](super::Transaction::capture).
+/// A change for [`ChangeCapture::capture`].
 #[derive(Clone, Copy, Debug)]
 pub struct NewChange<'a> {
     /// The OID of the database. It is the same in all changes of a transaction, and so is `xid`.
@@ -134,4 +134,12 @@ pub trait ChangeFeed: Send + Sync {
     fn trim(&self, below: Lsn) -> Result<Lsn>;
     /// Commits one change outside any transaction, and returns its position. It may not be durable yet. 25006 on a replica.
     fn append(&self, change: NewChange<'_>) -> Result<Lsn>;
+}
+
+/// The writing side of the [`ChangeFeed`]: the changes that a transaction appends at its commit.
+pub trait ChangeCapture {
+    /// Adds a change to those that the commit appends to the [`ChangeFeed`]. It is undone like a write.
+    fn capture(&self, change: NewChange<'_>) -> Result<()>;
+    /// Sets the origin that the commit has in the feed, at any time before it. Its name is cut to [`MAX_ORIGIN_BYTES`].
+    fn set_origin(&self, origin: Origin);
 }

@@ -81,7 +81,7 @@ impl SessionDependencies {
         Lsn(self.seen.load(Ordering::Acquire))
     }
 
-    /// The LSN that must be [visible](super::Store::wait_visible) before the session's next answer leaves.
+    /// The LSN that must be [visible](super::Durability::wait_visible) before the session's next answer leaves.
     #[inline]
     pub fn required(&self) -> Lsn {
         Lsn(self.required.load(Ordering::Acquire))

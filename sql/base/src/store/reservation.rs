@@ -5,7 +5,7 @@ use alluvium_storage::TreeId;
 use super::KeyRange;
 use crate::error::Result;
 
-/// The request of [`Transaction::reserve`](super::Transaction::reserve).
+/// The request of [`UniqueKeys::reserve`](super::UniqueKeys::reserve).
 pub struct Reservation<'a> {
     /// Only reservations for the same tree are compared. The tree itself is not read.
     pub tree: TreeId,

@@ -16,7 +16,11 @@
 //!   claim                                                           waits   waits   waits
 //! ```
 
+use alluvium_storage::TreeId;
 use bytes::Bytes;
+
+use super::{CursorMark, WaitPolicy};
+use crate::error::Result;
 
 /// The modes of a row's lock. The first four are PostgreSQL's strengths, weakest first, and only these are compared by their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,7 +55,7 @@ impl RowLockMode {
     }
 }
 
-/// The locks that a [probe](super::Transaction::keep_locks_if) may give back.
+/// The locks that a [probe](super::RowLocks::keep_locks_if) may give back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProbedLocks {
     /// Row locks, claims and reservations. They are released.
@@ -62,13 +66,33 @@ pub enum ProbedLocks {
     Tables,
 }
 
-/// The outcome of [`Transaction::claim_key`](super::Transaction::claim_key).
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum KeyClaim {
-    /// Nothing stands at the key. The transaction holds the claim until it ends.
-    Free,
-    /// This value stands at the key. The transaction holds no more than it did before.
-    Taken(Bytes),
-    /// Another transaction is writing the key, and the request was not to wait.
-    Busy,
+/// The operations on row locks that need no statement. [`Statement::lock_row`](super::Statement::lock_row) locks a row that a statement has read.
+pub trait RowLocks {
+    /// Records for [`Statement::follow_row`](super::Statement::follow_row) that a row gets another key. The caller holds the locks of both.
+    /// An empty `to` records a move to another tree, which cannot be followed.
+    fn note_move(&self, tree: TreeId, from: &[u8], to: &[u8]);
+    /// The key at which the next statement finds the row that a cursor read at `key`, unless it was deleted; `None` if another row has
+    /// moved there. A row that other transactions could still move is locked in `mode`. 40001 or 54000 when it cannot be followed.
+    fn find_cursor_row(&self, tree: TreeId, key: &[u8], mark: CursorMark, mode: RowLockMode) -> Result<Option<Bytes>>;
+    /// Waits for the lock of a row that was reached through another key. False if `is_wanted` has ended the wait, as in
+    /// [`UniqueKeys::wait_for_writer_while`](super::UniqueKeys::wait_for_writer_while).
+    fn lock_while(
+        &self,
+        tree: TreeId,
+        key: &[u8],
+        mode: RowLockMode,
+        is_wanted: &dyn Fn() -> Result<bool>,
+    ) -> Result<bool>;
+    /// Locks the newest version of a row as [`RowLockMode::KeyShare`]. Under READ COMMITTED the row may be gone once the lock is held.
+    /// Under REPEATABLE READ, 40001 if a commit since the snapshot has deleted it, put another row at its key, or
+    /// [updated its keys](super::Statement::has_key_update). False only with [`WaitPolicy::Skip`], if the row is locked.
+    fn lock_referenced(&self, tree: TreeId, key: &[u8], wait: WaitPolicy) -> Result<bool>;
+    /// Records for [`Statement::has_key_update`](super::Statement::has_key_update) that a locked row is updated.
+    fn note_update(&self, tree: TreeId, key: &[u8]);
+    /// Reduces the lock of a row to its [strength](RowLockMode::strength), unless the transaction has written the row. A statement calls
+    /// this when it has locked a row in order to write it, and then leaves it as it is.
+    fn withdraw_write(&self, tree: TreeId, key: &[u8]) -> Result<()>;
+    /// Runs `probe`, which must not write. Unless it returns true, the locks of one kind that it took are given back. Any other lock
+    /// stays, because the code that took it may have noted it as held. Calls do not nest.
+    fn keep_locks_if(&self, kind: ProbedLocks, probe: &mut dyn FnMut() -> Result<bool>) -> Result<bool>;
 }

@@ -1,7 +1,7 @@
 //! The stored counters of OIDs, and the allocator of those of large objects. An OID is reserved in the counters tree before a commit uses it.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{Statement, Store};
+use alluvium_base::store::{ImmediateRows, Statement};
 use alluvium_storage::TreeId;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -16,14 +16,14 @@ pub(super) const BLOCK: Oid = 64;
 pub(super) struct Counter(pub &'static [u8]);
 
 impl Counter {
-    pub fn read(&self, store: &dyn Store, counters: TreeId) -> Result<Oid> {
+    pub fn read(&self, store: &dyn ImmediateRows, counters: TreeId) -> Result<Oid> {
         let Some(value) = store.get_newest(counters, self.0)? else { return Ok(FIRST_USER_OID) };
         let damaged = |_| SqlError::new(SqlState::DATA_CORRUPTED, "OID counter is damaged");
         Ok(Oid::from_be_bytes(value[..].try_into().map_err(damaged)?))
     }
 
     /// Reserves the OIDs below `end`. A commit that uses one of them comes later in the log.
-    pub fn write(&self, store: &dyn Store, counters: TreeId, end: Oid) -> Result<()> {
+    pub fn write(&self, store: &dyn ImmediateRows, counters: TreeId, end: Oid) -> Result<()> {
         store.put_immediate(counters, self.0, Bytes::copy_from_slice(&end.to_be_bytes())).map(drop)
     }
 
@@ -44,7 +44,7 @@ pub(crate) struct LargeObjectOids {
 
 impl LargeObjectOids {
     /// The next OID. Until the counter wraps it is not given out twice.
-    pub fn allocate(&self, store: &dyn Store, counters: TreeId) -> Result<Oid> {
+    pub fn allocate(&self, store: &dyn ImmediateRows, counters: TreeId) -> Result<Oid> {
         let mut block = self.block.lock();
         if let Some(oid) = block.next() {
             return Ok(oid);

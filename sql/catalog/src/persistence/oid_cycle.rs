@@ -10,7 +10,7 @@ use std::cmp::Reverse;
 use std::ops::Range;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{Direction, KeyRange, Statement, Store};
+use alluvium_base::store::{CatalogVersions, Direction, KeyRange, Statement};
 use serde::{Deserialize, Serialize};
 
 use super::object::{Object, ObjectKey, ObjectKind, decode_row};
@@ -45,7 +45,12 @@ impl OidCycle {
     }
 
     /// A cycle without some OIDs, and without those of the catalogs of all databases at a statement's snapshot.
-    pub(super) fn search(number: u64, mut used: Vec<Oid>, statement: &Statement, store: &dyn Store) -> Result<Self> {
+    pub(super) fn search(
+        number: u64,
+        mut used: Vec<Oid>,
+        statement: &Statement,
+        store: &dyn CatalogVersions,
+    ) -> Result<Self> {
         let mut cursor = statement.scan(store.catalog_tree(), KeyRange::ALL, Direction::Forward)?;
         while cursor.advance()? {
             statement.interrupt().check()?;

@@ -1,6 +1,6 @@
 //! [`Analyses`]: the runs of ANALYZE on each table, and the rows written since the last. Only the primary's memory has them.
 
-use alluvium_base::store::Store;
+use alluvium_base::store::TreeStatus;
 use alluvium_storage::TreeId;
 use alluvium_types::functions::system::information::{AnalyzeRuns, TableAnalyses};
 use hashbrown::HashMap;
@@ -8,13 +8,13 @@ use parking_lot::Mutex;
 
 use crate::{Catalog, Oid, Table};
 
-/// [`Store::written_rows`] for each tree that has rows of a table, with the table's truncations: a later tree may get the same root.
+/// [`TreeStatus::written_rows`] for each tree that has rows of a table, with the table's truncations: a later tree may get the same root.
 #[derive(Debug, Default)]
 pub struct WrittenRows(HashMap<(TreeId, u64), u64>);
 
 impl WrittenRows {
     /// The counts as they are now.
-    pub fn of(table: &Table, catalog: &Catalog, store: &dyn Store) -> Self {
+    pub fn of(table: &Table, catalog: &Catalog, store: &dyn TreeStatus) -> Self {
         let trees = catalog.sampled_tables(table).into_iter().map(|sampled| (sampled.tree, sampled.truncations));
         Self(trees.map(|key| (key, store.written_rows(key.0))).collect())
     }
@@ -59,7 +59,7 @@ impl Analyses {
     }
 
     /// Records that the committed rows of a locked table have been copied to the tree `to`. They do not count as changed.
-    pub fn record_copy(&self, catalog: &Catalog, table: &Table, to: TreeId, rows: u64, store: &dyn Store) {
+    pub fn record_copy(&self, catalog: &Catalog, table: &Table, to: TreeId, rows: u64, store: &dyn TreeStatus) {
         let (written, to) = (store.written_rows(table.tree), (to, table.truncations, table.rewrites));
         self.update(catalog, table.oid, |entry| entry.copy = Some(RowCopy { from: table.tree, written, to, rows }));
     }
@@ -92,7 +92,7 @@ impl Analyses {
     }
 
     /// The state of a table.
-    pub fn of(&self, table: &Table, catalog: &Catalog, store: &dyn Store) -> TableAnalyses {
+    pub fn of(&self, table: &Table, catalog: &Catalog, store: &dyn TreeStatus) -> TableAnalyses {
         let (databases, none) = (self.0.lock(), Entry::default());
         let tables = databases.get(&catalog.database_oid());
         let entry = tables.and_then(|tables| tables.get(&table.oid)).unwrap_or(&none);

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::pruning::Pruning;
-use alluvium_base::store::{Statement, Store};
+use alluvium_base::store::{ImmediateRows, Statement};
 use alluvium_storage::TreeId;
 use alluvium_types::functions::system::information::SequencePosition;
 use bytes::Bytes;
@@ -109,7 +109,7 @@ impl Sequences {
     /// `nextval`: the next value, taken for the session from its CACHE where it has some.
     pub fn nextval(
         &self,
-        store: &dyn Store,
+        store: &dyn ImmediateRows,
         counters: TreeId,
         sequence: &Sequence,
         session: &mut SequenceSession,
@@ -148,7 +148,7 @@ impl Sequences {
     /// `setval`: not undone by a rollback, as in Postgres.
     pub fn setval(
         &self,
-        store: &dyn Store,
+        store: &dyn ImmediateRows,
         counters: TreeId,
         sequence: &Sequence,
         position: SequencePosition,
@@ -172,7 +172,7 @@ impl Sequences {
     /// Writes the first position of a state that no session uses yet.
     pub fn prepare(
         &self,
-        store: &dyn Store,
+        store: &dyn ImmediateRows,
         counters: TreeId,
         sequence: &Sequence,
         position: SequencePosition,
@@ -181,7 +181,12 @@ impl Sequences {
     }
 
     /// Where the sequence stands.
-    pub fn position(&self, store: &dyn Store, counters: TreeId, sequence: &Sequence) -> Result<SequencePosition> {
+    pub fn position(
+        &self,
+        store: &dyn ImmediateRows,
+        counters: TreeId,
+        sequence: &Sequence,
+    ) -> Result<SequencePosition> {
         self.state(store, counters, sequence).lock().position(store, counters, sequence)
     }
 
@@ -190,7 +195,7 @@ impl Sequences {
         self.states.lock().len()
     }
 
-    fn state(&self, store: &dyn Store, counters: TreeId, sequence: &Sequence) -> Arc<Mutex<State>> {
+    fn state(&self, store: &dyn ImmediateRows, counters: TreeId, sequence: &Sequence) -> Arc<Mutex<State>> {
         let (state, entries) = {
             let mut states = self.states.lock();
             (Arc::clone(states.entry(sequence.state).or_default()), states.len())
@@ -202,7 +207,7 @@ impl Sequences {
     }
 
     /// Forgets the states without a stored position: those of dropped sequences, and those that have given out no value.
-    fn prune(&self, store: &dyn Store, counters: TreeId) {
+    fn prune(&self, store: &dyn ImmediateRows, counters: TreeId) {
         let mut unstored: Vec<u64> = self.states.lock().keys().copied().collect();
         unstored.retain(|state| matches!(store.get_newest(counters, &key_of(*state)), Ok(None)));
         let mut states = self.states.lock();
@@ -225,7 +230,7 @@ impl Sequence {
     /// The position on a read replica: the end of the primary's last block. It is never cached, since replay moves it.
     pub fn logged_position(
         &self,
-        store: &dyn Store,
+        store: &dyn ImmediateRows,
         statement: &Statement,
         counters: TreeId,
     ) -> Result<SequencePosition> {
@@ -247,7 +252,12 @@ impl Drop for State {
 
 impl State {
     /// The next value, and the run that has those after it.
-    fn join_run(&mut self, store: &dyn Store, counters: TreeId, sequence: &Sequence) -> Result<(i64, Arc<Run>)> {
+    fn join_run(
+        &mut self,
+        store: &dyn ImmediateRows,
+        counters: TreeId,
+        sequence: &Sequence,
+    ) -> Result<(i64, Arc<Run>)> {
         if let Some(run) = &self.run
             && let Some(value) = run.take(sequence)
         {
@@ -270,7 +280,12 @@ impl State {
         }
     }
 
-    fn position(&mut self, store: &dyn Store, counters: TreeId, sequence: &Sequence) -> Result<SequencePosition> {
+    fn position(
+        &mut self,
+        store: &dyn ImmediateRows,
+        counters: TreeId,
+        sequence: &Sequence,
+    ) -> Result<SequencePosition> {
         self.close_run();
         if let Some(position) = self.position {
             return Ok(position);
@@ -284,7 +299,7 @@ impl State {
     }
 
     /// Gives out the next value, reserving a block first when none is left.
-    fn advance(&mut self, store: &dyn Store, counters: TreeId, sequence: &Sequence) -> Result<i64> {
+    fn advance(&mut self, store: &dyn ImmediateRows, counters: TreeId, sequence: &Sequence) -> Result<i64> {
         let position = self.position(store, counters, sequence)?;
         let value = step(sequence, position)?;
         if self.reserved == 0 {

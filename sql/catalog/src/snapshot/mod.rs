@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{Direction, KeyRange, Statement, Store};
+use alluvium_base::store::{CatalogVersions, Direction, KeyRange, Statement};
 use alluvium_storage::TreeId;
 use alluvium_types::text::{quote_identifier, split_qualified_name};
 use alluvium_types::text_search::objects::TextSearchObject;
@@ -103,7 +103,7 @@ impl Catalog {
     ///
     /// Ordinary statements take it from a [`super::CatalogManager`] instead, which reads it only when it
     /// has changed.
-    pub fn load(statement: &Statement, store: &dyn Store, database: Oid) -> Result<Arc<Catalog>> {
+    pub fn load(statement: &Statement, store: &dyn CatalogVersions, database: Oid) -> Result<Arc<Catalog>> {
         let mut catalog = Catalog { database, version: statement.snapshot_lsn()?.0, ..Catalog::default() };
         super::security::predefined::roles().for_each(|role| catalog.insert(Object::Role(role)));
         let mut cursor = statement.scan(store.catalog_tree(), KeyRange::ALL, Direction::Forward)?;
@@ -117,7 +117,7 @@ impl Catalog {
 
     /// Brings the catalog up to a statement's snapshot where the changed keys are not known, as on a replica. Rows with
     /// an unchanged version are not decoded: statistics are large, and those of some table change all the time.
-    pub fn catch_up(&mut self, statement: &Statement, store: &dyn Store) -> Result<()> {
+    pub fn catch_up(&mut self, statement: &Statement, store: &dyn CatalogVersions) -> Result<()> {
         let mut deleted: BTreeSet<ObjectKey> = self.charges.iter().map(|(key, _)| *key).collect();
         let mut changed = Vec::new();
         let mut cursor = statement.scan(store.catalog_tree(), KeyRange::ALL, Direction::Forward)?;
@@ -137,7 +137,7 @@ impl Catalog {
         changed.iter().try_for_each(|(key, value)| self.apply_row(&key.encode(), Some(value.as_slice())))
     }
 
-    /// The catalog tree's LSN that it is known to hold; see [`Store::catalog_version`].
+    /// The catalog tree's LSN that it is known to hold; see [`CatalogVersions::catalog_version`].
     pub fn version(&self) -> u64 {
         self.version
     }

@@ -12,7 +12,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{KeyRange, OmittedIndex, ProbedLocks, Store, TableLockMode};
+use alluvium_base::store::{KeyRange, OmittedIndex, OnlineDdl, ProbedLocks, TableLockMode};
 use alluvium_catalog::relations::progress::Phase;
 use alluvium_catalog::{BuildStage, Index, Table};
 use alluvium_executor::table::IndexAccess;
@@ -25,7 +25,7 @@ use crate::transaction::DdlTransaction;
 const NO_WRITERS: TableLockMode = TableLockMode::ShareRowExclusive;
 
 /// Lets commits omit their writes to an index until this is dropped.
-struct Omission<'a>(&'a dyn Store, OmittedIndex);
+struct Omission<'a>(&'a dyn OnlineDdl, OmittedIndex);
 
 impl Drop for Omission<'_> {
     fn drop(&mut self) {
@@ -73,7 +73,7 @@ impl DdlTransaction<'_> {
             return catch_up.finish(self);
         }
         let omitted = OmittedIndex { table: table.tree, index: index.tree(), lock: self.catalog.lock_key(index.oid) };
-        store.omit_index_writes(omitted)?;
+        store.omit_index_writes(omitted);
         let mut omission = Some(Omission(store, omitted));
         self.autonomous(|work| {
             *is_adopted = true;

@@ -4,7 +4,7 @@ use std::collections::BinaryHeap;
 use std::hash::BuildHasher;
 
 use alluvium_base::error::Result;
-use alluvium_base::store::{KeyBatch, Statement, Transaction};
+use alluvium_base::store::{KeyBatch, Statement, TreeSizes};
 use alluvium_catalog::{Catalog, Fingerprint, Table};
 use foldhash::quality::FixedState;
 
@@ -40,7 +40,7 @@ fn digest(value: &[u8]) -> u32 {
 }
 
 /// The store's estimate of a table's rows, those of its partitions included.
-pub fn estimate_rows(table: &Table, catalog: &Catalog, transaction: &dyn Transaction) -> Result<f64> {
+pub fn estimate_rows(table: &Table, catalog: &Catalog, transaction: &dyn TreeSizes) -> Result<f64> {
     let mut rows = 0.0;
     for sampled in catalog.sampled_tables(table) {
         rows += transaction.estimated_rows(sampled.tree)?.unwrap_or(0.0);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_base::store::{Direction, KeyBatch, Statement, Transaction};
+use alluvium_base::store::{Direction, KeyBatch, Statement, UniqueKeys};
 use alluvium_catalog::{ForeignKeyAction, Table};
 use alluvium_types::functions::{EvalContext, split_locator};
 use alluvium_types::{Datum, Row};
@@ -42,7 +42,7 @@ impl Reference {
     }
 
     /// The state of the referring row. `child` is the present definition of its table.
-    pub fn referring_row(&self, child: &Table, transaction: &dyn Transaction) -> Result<ReferringRow> {
+    pub fn referring_row(&self, child: &Table, transaction: &dyn UniqueKeys) -> Result<ReferringRow> {
         let Datum::Bytea(locator) = &self.locator else { return Ok(ReferringRow::Unknown) };
         // A rewrite of the table may have given the row another key, and has not queued its references again.
         if child.tree != self.constraint.child().tree {

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::pruning::Pruning;
-use alluvium_base::store::Store;
+use alluvium_base::store::TreeStatus;
 use alluvium_base::tree_counters::TreeCounters;
 use alluvium_storage::TreeId;
 
@@ -22,24 +22,24 @@ pub struct RowIds {
 
 impl RowIds {
     /// The next free row id of a tree. The first call for a tree reads its greatest key.
-    pub fn allocate(&self, store: &dyn Store, tree: TreeId) -> Result<u64> {
+    pub fn allocate(&self, store: &dyn TreeStatus, tree: TreeId) -> Result<u64> {
         self.allocate_many(store, tree, 1)
     }
 
     /// The first of `count` consecutive free ids.
-    pub(super) fn allocate_many(&self, store: &dyn Store, tree: TreeId, count: u64) -> Result<u64> {
+    pub(super) fn allocate_many(&self, store: &dyn TreeStatus, tree: TreeId, count: u64) -> Result<u64> {
         Ok(self.counter(store, tree)?.fetch_add(count, Ordering::Relaxed))
     }
 
     /// Lets a tree's ids go on at `next` or later, after a load has chosen ids of its own, which no
     /// committed row shows yet.
-    pub fn raise(&self, store: &dyn Store, tree: TreeId, next: u64) {
+    pub fn raise(&self, store: &dyn TreeStatus, tree: TreeId, next: u64) {
         self.prune(store);
         self.next.get_or_insert(tree, next).fetch_max(next, Ordering::Relaxed);
     }
 
     /// Forgets the counters of dropped trees, now and then.
-    fn prune(&self, store: &dyn Store) {
+    fn prune(&self, store: &dyn TreeStatus) {
         if !self.pruning.is_due(self.next.count()) {
             return;
         }
@@ -50,7 +50,7 @@ impl RowIds {
     }
 
     /// The counter of a tree: `fetch_add` allocates.
-    pub(crate) fn counter(&self, store: &dyn Store, tree: TreeId) -> Result<Arc<AtomicU64>> {
+    pub(crate) fn counter(&self, store: &dyn TreeStatus, tree: TreeId) -> Result<Arc<AtomicU64>> {
         if let Some(counter) = self.next.with(tree, Arc::clone) {
             return Ok(counter);
         }

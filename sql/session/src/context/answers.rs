@@ -27,7 +27,7 @@ impl SessionContext {
 
     /// Resolves when the answers that the session has produced so far may leave the server. If it fails, they must not leave.
     ///
-    /// Errors are as for [`Store::wait_visible`](alluvium_base::store::Store::wait_visible).
+    /// Errors are as for [`Durability::wait_visible`](alluvium_base::store::Durability::wait_visible).
     pub fn wait_to_answer(&self) -> Pin<Box<dyn Future<Output = Result<()>> + Send>> {
         self.server.store.wait_visible(self.interrupt.dependencies.required())
     }

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use alluvium_base::error::Result;
-use alluvium_base::store::{Direction, KeyRange, StatementOutcome, Store, TransactionOptions};
+use alluvium_base::store::{Direction, Durability, KeyRange, StatementOutcome, Store, TransactionOptions};
 use alluvium_base::testing::Sequential;
 use alluvium_cluster::{Computes, Instance, InstanceType, Request, Verb};
 use alluvium_compute::{Compute, ComputeConfig};

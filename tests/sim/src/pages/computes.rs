@@ -12,7 +12,8 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{
-    Direction, IsolationLevel, KeyRange, RowLockMode, StatementOutcome, Store, TransactionOptions, WaitPolicy,
+    Direction, Durability, IsolationLevel, KeyRange, RowLockMode, StatementOutcome, Store, TransactionOptions,
+    WaitPolicy,
 };
 use alluvium_base::testing::Sequential;
 use alluvium_compute::{BackpressureConfig, Compute, ComputeConfig, StartError};

@@ -6,7 +6,9 @@
 use std::collections::BTreeMap;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{IsolationLevel, RowLockMode, StatementOutcome, Store, TransactionOptions, WaitPolicy};
+use alluvium_base::store::{
+    Durability, IsolationLevel, RowLockMode, StatementOutcome, Store, TransactionOptions, WaitPolicy,
+};
 use alluvium_base::testing::Sequential;
 use alluvium_compute::Compute;
 use alluvium_history::{History, Isolation, Operation, Outcome, Transaction as Told};

@@ -4,7 +4,7 @@
 //! something at a key that was found free. The claim of a key that is taken is given back before the caller hears of it.
 
 use alluvium_base::error::Result;
-use alluvium_base::store::{KeyClaim, RowLockMode, Transaction, WaitPolicy};
+use alluvium_base::store::{KeyClaim, RowLockMode, TreeLifecycle, UniqueKeys, WaitPolicy};
 use alluvium_storage::TreeId;
 use bytes::Bytes;
 use smallvec::SmallVec;
@@ -17,7 +17,7 @@ use crate::lock::{Acquired, LockModes, LockName};
 const CLAIMS_AT_A_TIME: usize = 64;
 
 impl EngineTransaction {
-    /// [`Transaction::claim_key`], and with a `row_mode` [`Transaction::lock_or_claim`].
+    /// [`UniqueKeys::claim_key`], and with a `row_mode` [`UniqueKeys::lock_or_claim`].
     pub(super) fn claim(
         &self,
         tree: TreeId,
@@ -57,7 +57,7 @@ impl EngineTransaction {
         found.map(outcome)
     }
 
-    /// [`Transaction::claim_absent`].
+    /// [`UniqueKeys::claim_absent`].
     pub(super) fn claim_all(&self, tree: TreeId, keys: &[&[u8]]) -> Result<bool> {
         let Some(first) = keys.first() else { return Ok(true) };
         if !self.is_own_tree(tree) && !self.request_claims(tree, keys)? {

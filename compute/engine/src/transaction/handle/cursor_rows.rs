@@ -4,7 +4,7 @@
 //! keeps the locks of both keys of a move.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{CursorMark, RowLockMode, Transaction, WaitPolicy};
+use alluvium_base::store::{CursorMark, RowLockMode, TreeLifecycle, WaitPolicy};
 use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
 

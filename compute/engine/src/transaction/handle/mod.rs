@@ -16,8 +16,9 @@ use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{
-    AdvisoryKey, BulkLoader, CursorMark, Interrupt, IsolationLevel, KeyClaim, NewChange, Origin, ProbedLocks,
-    Reservation, RowLockMode, SavepointId, TableLockMode, Transaction, TransactionOptions, WaitPolicy,
+    AdvisoryKey, BulkLoader, ChangeCapture, CursorMark, Interrupt, IsolationLevel, KeyClaim, NewChange, ObjectLocks,
+    Origin, ProbedLocks, Reservation, RowLockMode, RowLocks, SavepointId, Savepoints, SnapshotControl, TableLockMode,
+    Transaction, TransactionOptions, TreeLifecycle, TreeSizes, UniqueKeys, WaitPolicy,
 };
 use alluvium_storage::page::pending_frees::PendingFree;
 use alluvium_storage::{Lsn, TreeId};
@@ -312,7 +313,7 @@ impl EngineTransaction {
     }
 }
 
-impl Transaction for EngineTransaction {
+impl SnapshotControl for EngineTransaction {
     fn transaction_snapshot(&self) -> Result<Option<Lsn>> {
         if self.options.isolation.is_by_statement() {
             return Ok(None);
@@ -328,19 +329,6 @@ impl Transaction for EngineTransaction {
         drop(state);
         self.engine.block_durable(lsn)?;
         Ok(lsn)
-    }
-
-    fn options(&self) -> TransactionOptions {
-        let read_only = self.options.read_only || self.read_only.load(Ordering::Acquire);
-        TransactionOptions { read_only, ..self.options }
-    }
-
-    fn set_read_only(&self, read_only: bool) {
-        self.read_only.store(read_only || self.reads_history(), Ordering::Release);
-    }
-
-    fn commit_lsn(&self) -> Arc<OnceLock<Lsn>> {
-        Arc::clone(self.commit_lsn.get_or_init(Arc::default))
     }
 
     fn read_at(&self, lsn: Lsn) -> Result<()> {
@@ -369,7 +357,9 @@ impl Transaction for EngineTransaction {
     fn reads_history(&self) -> bool {
         self.reads_history.load(Ordering::Relaxed)
     }
+}
 
+impl Savepoints for EngineTransaction {
     fn savepoint(&self) -> SavepointId {
         let mut state = self.shared.state.lock();
         let id = state.overlay.savepoint();
@@ -396,7 +386,9 @@ impl Transaction for EngineTransaction {
     fn release(&self, savepoint: SavepointId) {
         self.shared.state.lock().release(savepoint);
     }
+}
 
+impl UniqueKeys for EngineTransaction {
     fn get_latest(&self, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>> {
         let own = {
             let state = self.shared.state.lock();
@@ -435,17 +427,6 @@ impl Transaction for EngineTransaction {
         Ok(())
     }
 
-    fn note_move(&self, tree: TreeId, from: &[u8], to: &[u8]) {
-        let mut state = self.shared.state.lock();
-        if state.trees.own(tree).is_none() || state.moves.has_cursor() {
-            state.moves.push(tree, from, to, || self.engine.spilling.new_space());
-        }
-    }
-
-    fn find_cursor_row(&self, tree: TreeId, key: &[u8], mark: CursorMark, mode: RowLockMode) -> Result<Option<Bytes>> {
-        self.cursor_row(tree, key, mark, mode)
-    }
-
     fn lock_key(&self, tree: TreeId, key: &[u8]) -> Result<()> {
         if tree.is_temporary() {
             return Ok(());
@@ -473,6 +454,43 @@ impl Transaction for EngineTransaction {
     fn wait_for_writer_while(&self, tree: TreeId, key: &[u8], is_wanted: &dyn Fn() -> Result<bool>) -> Result<bool> {
         Ok(self.is_own_tree(tree)
             || self.wait_until_free(tree, key, LockModes::CLAIM, RowWait::while_wanted(is_wanted))?)
+    }
+
+    fn wait_for_key(&self, tree: TreeId, key: &[u8]) -> Result<()> {
+        self.wait_until_free(tree, key, LockModes::of_row(RowLockMode::Exclusive), WaitPolicy::Block.into()).map(drop)
+    }
+
+    fn reserve(&self, request: &Reservation<'_>, wait: WaitPolicy) -> Result<bool> {
+        self.lock_key(request.tree, &Reservations::lock_key(self.owner, request.value))?;
+        loop {
+            let mut state = self.shared.state.lock();
+            if state.finished {
+                return Err(over());
+            }
+            let rival = state.locks.reservations(&self.engine).try_add(request, &self.engine.positions)?;
+            let Some(rival) = self.dependencies.accept(rival) else { return Ok(true) };
+            drop(state);
+            if !self.wait_until_free(request.tree, &rival, LockModes::of_row(RowLockMode::Exclusive), wait.into())? {
+                return Ok(false);
+            }
+        }
+    }
+
+    fn claim_absent(&self, tree: TreeId, keys: &[&[u8]]) -> Result<bool> {
+        self.claim_all(tree, keys)
+    }
+}
+
+impl RowLocks for EngineTransaction {
+    fn note_move(&self, tree: TreeId, from: &[u8], to: &[u8]) {
+        let mut state = self.shared.state.lock();
+        if state.trees.own(tree).is_none() || state.moves.has_cursor() {
+            state.moves.push(tree, from, to, || self.engine.spilling.new_space());
+        }
+    }
+
+    fn find_cursor_row(&self, tree: TreeId, key: &[u8], mark: CursorMark, mode: RowLockMode) -> Result<Option<Bytes>> {
+        self.cursor_row(tree, key, mark, mode)
     }
 
     fn lock_while(
@@ -515,27 +533,9 @@ impl Transaction for EngineTransaction {
         state.locks.forget(&mark);
         keeps
     }
+}
 
-    fn wait_for_key(&self, tree: TreeId, key: &[u8]) -> Result<()> {
-        self.wait_until_free(tree, key, LockModes::of_row(RowLockMode::Exclusive), WaitPolicy::Block.into()).map(drop)
-    }
-
-    fn reserve(&self, request: &Reservation<'_>, wait: WaitPolicy) -> Result<bool> {
-        self.lock_key(request.tree, &Reservations::lock_key(self.owner, request.value))?;
-        loop {
-            let mut state = self.shared.state.lock();
-            if state.finished {
-                return Err(over());
-            }
-            let rival = state.locks.reservations(&self.engine).try_add(request, &self.engine.positions)?;
-            let Some(rival) = self.dependencies.accept(rival) else { return Ok(true) };
-            drop(state);
-            if !self.wait_until_free(request.tree, &rival, LockModes::of_row(RowLockMode::Exclusive), wait.into())? {
-                return Ok(false);
-            }
-        }
-    }
-
+impl ObjectLocks for EngineTransaction {
     fn lock_advisory(&self, key: AdvisoryKey, exclusive: bool, wait: WaitPolicy) -> Result<bool> {
         self.acquire(LockName::advisory(key), LockModes::of_advisory(exclusive), wait)
     }
@@ -554,11 +554,9 @@ impl Transaction for EngineTransaction {
         self.dependencies.accept(gone);
         Ok(())
     }
+}
 
-    fn claim_absent(&self, tree: TreeId, keys: &[&[u8]]) -> Result<bool> {
-        self.claim_all(tree, keys)
-    }
-
+impl TreeLifecycle for EngineTransaction {
     fn create_tree(&self) -> Result<TreeId> {
         self.check_writable()?;
         let tree = self.engine.sequencer.create_tree()?;
@@ -624,25 +622,6 @@ impl Transaction for EngineTransaction {
         self.shared.state.lock().overlay.has_written_to(tree)
     }
 
-    fn estimated_rows(&self, tree: TreeId) -> Result<Option<f64>> {
-        if tree.is_temporary() {
-            return self.with_temporary(|changes, overlay| Some(changes.size(tree, overlay).entries as f64));
-        }
-        // Statements are planned before they have a snapshot.
-        let own = self.shared.state.lock().trees.own(tree).map(|own| own.loaded);
-        let at = own.unwrap_or_else(|| self.estimated_at());
-        at.map_or(Ok(None), |at| read::estimate_rows(&self.engine.cache, tree, at))
-    }
-
-    fn estimated_pages(&self, tree: TreeId) -> Result<Option<f64>> {
-        if tree.is_temporary() {
-            return self.with_temporary(|changes, overlay| Some(changes.size(tree, overlay).pages() as f64));
-        }
-        let own = self.shared.state.lock().trees.own(tree).map(|own| own.loaded);
-        let at = own.unwrap_or_else(|| self.estimated_at());
-        at.map_or(Ok(None), |at| read::estimate_pages(&self.engine.cache, tree, at))
-    }
-
     fn bulk_load(&self, tree: TreeId) -> Result<Box<dyn BulkLoader>> {
         if tree.is_temporary() {
             return self.load_temporary(tree);
@@ -661,13 +640,51 @@ impl Transaction for EngineTransaction {
         }
         Ok(Box::new(Loader::new(self.engine.clone(), self.shared.clone(), tree)))
     }
+}
 
+impl TreeSizes for EngineTransaction {
+    fn estimated_rows(&self, tree: TreeId) -> Result<Option<f64>> {
+        if tree.is_temporary() {
+            return self.with_temporary(|changes, overlay| Some(changes.size(tree, overlay).entries as f64));
+        }
+        // Statements are planned before they have a snapshot.
+        let own = self.shared.state.lock().trees.own(tree).map(|own| own.loaded);
+        let at = own.unwrap_or_else(|| self.estimated_at());
+        at.map_or(Ok(None), |at| read::estimate_rows(&self.engine.cache, tree, at))
+    }
+
+    fn estimated_pages(&self, tree: TreeId) -> Result<Option<f64>> {
+        if tree.is_temporary() {
+            return self.with_temporary(|changes, overlay| Some(changes.size(tree, overlay).pages() as f64));
+        }
+        let own = self.shared.state.lock().trees.own(tree).map(|own| own.loaded);
+        let at = own.unwrap_or_else(|| self.estimated_at());
+        at.map_or(Ok(None), |at| read::estimate_pages(&self.engine.cache, tree, at))
+    }
+}
+
+impl ChangeCapture for EngineTransaction {
     fn capture(&self, change: NewChange<'_>) -> Result<()> {
         self.queue_change(change)
     }
 
     fn set_origin(&self, origin: Origin) {
         self.note_origin(origin);
+    }
+}
+
+impl Transaction for EngineTransaction {
+    fn options(&self) -> TransactionOptions {
+        let read_only = self.options.read_only || self.read_only.load(Ordering::Acquire);
+        TransactionOptions { read_only, ..self.options }
+    }
+
+    fn set_read_only(&self, read_only: bool) {
+        self.read_only.store(read_only || self.reads_history(), Ordering::Release);
+    }
+
+    fn commit_lsn(&self) -> Arc<OnceLock<Lsn>> {
+        Arc::clone(self.commit_lsn.get_or_init(Arc::default))
     }
 
     fn allow_asynchronous_commit(&self) {

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use alluvium_base::error::Result;
-use alluvium_base::store::{OmittedIndex, TableLockMode, Transaction, WaitPolicy};
+use alluvium_base::store::{ObjectLocks, OmittedIndex, TableLockMode, Transaction, TreeLifecycle, WaitPolicy};
 use alluvium_storage::TreeId;
 use parking_lot::Mutex;
 

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{LockedRow, RowLockMode, StatementId, Transaction, WaitPolicy};
+use alluvium_base::store::{LockedRow, RowLockMode, SnapshotControl, StatementId, UniqueKeys, WaitPolicy};
 use alluvium_storage::row::RowVersion;
 use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;

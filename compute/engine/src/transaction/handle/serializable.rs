@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::Wait;
-use alluvium_base::store::{StatementId, Transaction};
+use alluvium_base::store::{SnapshotControl, StatementId, Transaction, TreeLifecycle};
 use alluvium_storage::page::safe_snapshot;
 use alluvium_storage::{Lsn, TreeId};
 
@@ -45,7 +45,7 @@ impl EngineTransaction {
         Ok(())
     }
 
-    /// See [`Transaction::take_safe_snapshot`].
+    /// See [`SnapshotControl::take_safe_snapshot`].
     pub(super) fn wait_for_safe_snapshot(&self, participant: &Participant, at_least: Lsn) -> Result<()> {
         if self.role_before_snapshot()? != Some(Role::Reader) {
             return Ok(());

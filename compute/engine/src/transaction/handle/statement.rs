@@ -7,7 +7,8 @@ use std::sync::atomic::Ordering;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{
     Cursor, CursorMark, Direction, KeyBatch, KeyRange, Leaf, LeafHint, LeafSample, LockedRow, PageProblem, PeekVisitor,
-    RangeBatch, RowLockMode, SavepointId, StatementId, StatementMode, StatementOutcome, Statements, WaitPolicy,
+    RangeBatch, RowLockMode, SavepointId, StatementId, StatementLocks, StatementMode, StatementOutcome, StatementPages,
+    StatementReads, StatementWrites, Statements, WaitPolicy,
 };
 use alluvium_storage::btree::Depth;
 use alluvium_storage::{Lsn, TreeId};
@@ -248,7 +249,9 @@ impl Statements for EngineTransaction {
         self.engine.block_durable(snapshot)?;
         Ok(snapshot)
     }
+}
 
+impl StatementReads for EngineTransaction {
     fn get(&self, id: StatementId, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>> {
         match self.begin_read(id, tree, key)? {
             Source::Known(value) => Ok(value),
@@ -329,7 +332,9 @@ impl Statements for EngineTransaction {
             open.records_reads = true;
         }
     }
+}
 
+impl StatementLocks for EngineTransaction {
     fn lock_row(
         &self,
         id: StatementId,
@@ -387,7 +392,9 @@ impl Statements for EngineTransaction {
         }
         Ok(state.moves.mark_cursor(snapshot))
     }
+}
 
+impl StatementWrites for EngineTransaction {
     fn write(&self, id: StatementId, tree: TreeId, key: &[u8], value: Option<Bytes>) -> Result<()> {
         alluvium_storage::btree::check_limits(key, value.as_deref()).map_err(tree_error)?;
         self.note_write(tree, key, value.is_none())?;
@@ -420,7 +427,9 @@ impl Statements for EngineTransaction {
         };
         Ok(writes.map_or(Some(Vec::new()), |writes| writes.keys_in_memory()))
     }
+}
 
+impl StatementPages for EngineTransaction {
     fn leaves(&self, id: StatementId, tree: TreeId) -> Result<Vec<Leaf>> {
         self.settle()?;
         let at = self.base_of(&self.shared.state.lock(), id, tree)?;

@@ -9,7 +9,7 @@ use super::{EngineTransaction, over};
 use crate::lock::{Acquired, LockModes, LockName};
 
 impl EngineTransaction {
-    /// Implements [`Transaction::lock_table`](alluvium_base::store::Transaction::lock_table).
+    /// Implements [`ObjectLocks::lock_table`](alluvium_base::store::ObjectLocks::lock_table).
     #[inline]
     pub(super) fn acquire_table(&self, table: u64, mode: TableLockMode, wait: WaitPolicy) -> Result<bool> {
         // A replica has no table locks. Its catalog latch tells whether the catalog has changed before the statement's snapshot.
@@ -46,7 +46,7 @@ impl EngineTransaction {
         Ok(true)
     }
 
-    /// Implements [`Transaction::lock_table_within`](alluvium_base::store::Transaction::lock_table_within).
+    /// Implements [`ObjectLocks::lock_table_within`](alluvium_base::store::ObjectLocks::lock_table_within).
     pub(super) fn acquire_table_within(&self, table: u64, mode: TableLockMode, patience: Duration) -> Result<bool> {
         let name = LockName::table(table);
         let modes = LockModes::of(mode);

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use alluvium_base::store::{Cursor, Direction, Interrupt, KeyRange};
+use alluvium_base::store::{Cursor, Direction, Interrupt, KeyRange, PeekVisitor};
 use bytes::Bytes;
 
 use crate::transaction::writes::{Write, Writes, WritesCursor};
@@ -79,5 +79,10 @@ impl Cursor for StackCursor {
 
     fn value(&self) -> &[u8] {
         &self.row().1
+    }
+
+    /// Visits no row, because a temporary tree has no pages that could be read ahead.
+    fn peek(&self, _visit: &mut PeekVisitor<'_>) -> Result<()> {
+        Ok(())
     }
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use alluvium_base::error::SqlState;
 use alluvium_base::store::{
-    BulkPush, IsolationLevel, LockedRow, RowLockMode, StatementOutcome, Store, TableLockMode, TransactionOptions,
-    WaitPolicy,
+    BulkPush, CatalogVersions, Durability, ImmediateRows, IsolationLevel, LockedRow, RowLockMode, StatementOutcome,
+    Store, TableLockMode, TransactionOptions, TreeStatus, WaitPolicy,
 };
 use alluvium_base::testing::Sequential;
 use alluvium_logstore::client::{LogClient, LogError};

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use alluvium_base::error::Result;
 use alluvium_base::store::{
-    ChangeFeed, FeedCommit, FeedDescription, MAX_ORIGIN_BYTES, NewChange, Origin, StatementOutcome, Store, Transaction,
-    TransactionOptions,
+    ChangeFeed, ChangeTracking, Durability, FeedCommit, FeedDescription, MAX_ORIGIN_BYTES, NewChange, Origin,
+    StatementOutcome, Store, Transaction, TransactionOptions,
 };
 use alluvium_storage::Lsn;
 use alluvium_storage::varint::Input;

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use alluvium_base::store::{Direction, IsolationLevel, KeyRange, RowLockMode, StatementOutcome, Store, WaitPolicy};
+use alluvium_base::store::{
+    Direction, Durability, IsolationLevel, KeyRange, RowLockMode, StatementOutcome, TreeStatus, WaitPolicy,
+};
 use alluvium_base::testing::Sequential;
 use alluvium_storage::{TreeId, btree};
 use bytes::Bytes;

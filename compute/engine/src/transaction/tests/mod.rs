@@ -21,7 +21,7 @@ mod undurable;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use alluvium_base::store::{Interrupt, IsolationLevel, Store, TransactionOptions};
+use alluvium_base::store::{Durability, Interrupt, IsolationLevel, Store, TransactionOptions};
 use alluvium_base::testing::Sequential;
 use alluvium_storage::{BranchId, TreeId};
 use bytes::Bytes;

@@ -145,7 +145,7 @@ fn check_database(log: &[u8], trees: &[TreeId], pages: &BTreeMap<PageNo, Box<Pag
     let tree = transaction.create_tree().expect("create");
     transaction.put(tree, b"after", Bytes::from_static(b"restart")).expect("put");
     let lsn = transaction.commit().expect("commit").expect("wrote");
-    runtime.block_on(alluvium_base::store::Store::wait_durable(&*compute, lsn)).expect("durable");
+    runtime.block_on(alluvium_base::store::Durability::wait_durable(&*compute, lsn)).expect("durable");
     assert!(lsn > Lsn::ZERO);
     assert_eq!(rows(&begin(&compute, IsolationLevel::ReadCommitted), tree).len(), 1);
     runtime.block_on(compute.shutdown()).expect("shutdown");

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use alluvium_base::store::{IsolationLevel, Store, TableLockMode, WaitPolicy};
+use alluvium_base::store::{Durability, IsolationLevel, TableLockMode, TreeStatus, WaitPolicy};
 use alluvium_storage::TreeId;
 
 use super::{World, put, rows};

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlState};
 use alluvium_base::store::{
-    Direction, Interrupt, IsolationLevel, KeyRange, RowLockMode, StatementOutcome, Store, TransactionOptions,
-    WaitPolicy,
+    Direction, Durability, Interrupt, IsolationLevel, KeyRange, RowLockMode, StatementOutcome, Store,
+    TransactionOptions, WaitPolicy,
 };
 use alluvium_base::testing::Sequential;
 use alluvium_storage::{Lsn, TreeId};

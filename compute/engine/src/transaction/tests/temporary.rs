@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use alluvium_base::error::{Result, SqlState};
-use alluvium_base::store::{Interrupt, StatementOutcome, Store};
+use alluvium_base::store::{Interrupt, StatementOutcome, Store, TreeStatus};
 use alluvium_storage::TreeId;
 
 use super::{World, config, put, rows, text};

@@ -4,7 +4,7 @@ use std::thread;
 use std::time::Duration;
 
 use alluvium_base::error::SqlState;
-use alluvium_base::store::{IsolationLevel, Store, TableLockMode, WaitPolicy};
+use alluvium_base::store::{CatalogVersions, Durability, ImmediateRows, IsolationLevel, TableLockMode, WaitPolicy};
 use alluvium_base::testing::Sequential;
 use alluvium_storage::{Lsn, TreeId};
 

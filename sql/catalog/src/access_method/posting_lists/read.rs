@@ -3,7 +3,7 @@
 use std::ops::Bound;
 
 use alluvium_base::error::Result;
-use alluvium_base::store::{Cursor, Direction, KeyBatch, KeyRange, Statement};
+use alluvium_base::store::{Cursor, Direction, KeyBatch, KeyRange, PeekVisitor, Statement};
 use alluvium_storage::TreeId;
 use bytes::Bytes;
 
@@ -76,6 +76,11 @@ impl Cursor for EntryCursor {
 
     fn value(&self) -> &[u8] {
         &[]
+    }
+
+    /// Visits no entry. Only ordered index scans read ahead through their cursor, and an index with posting lists has no order.
+    fn peek(&self, _visit: &mut PeekVisitor<'_>) -> Result<()> {
+        Ok(())
     }
 }
 

@@ -14,7 +14,7 @@
 mod contents;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{Direction, KeyRange, RowLockMode, Statement, Store, Transaction, WaitPolicy};
+use alluvium_base::store::{Direction, ImmediateRows, KeyRange, RowLockMode, Statement, Store, UniqueKeys, WaitPolicy};
 use alluvium_base::supervision;
 use alluvium_storage::TreeId;
 use bytes::Bytes;
@@ -70,7 +70,7 @@ impl Metadata {
     }
 
     /// The newest committed metadata of an object, outside any snapshot.
-    pub fn newest(store: &dyn Store, tree: TreeId, oid: Oid) -> Result<Option<Self>> {
+    pub fn newest(store: &dyn ImmediateRows, tree: TreeId, oid: Oid) -> Result<Option<Self>> {
         store.get_newest(tree, &key(Part::Metadata, oid))?.map(|value| Self::decode(&value)).transpose()
     }
 
@@ -86,7 +86,7 @@ impl Metadata {
 }
 
 /// Locks an object, which need not exist, against other writers until the transaction ends.
-pub fn lock(transaction: &dyn Transaction, tree: TreeId, oid: Oid) -> Result<()> {
+pub fn lock(transaction: &dyn UniqueKeys, tree: TreeId, oid: Oid) -> Result<()> {
     transaction.lock_key(tree, &key(Part::Metadata, oid))
 }
 

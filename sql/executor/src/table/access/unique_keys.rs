@@ -5,7 +5,7 @@
 //! and take it again.
 
 use alluvium_base::error::Result;
-use alluvium_base::store::{KeyClaim, ProbedLocks, RowLockMode, Statement, Transaction, WaitPolicy};
+use alluvium_base::store::{KeyClaim, ProbedLocks, RowLockMode, Statement, UniqueKeys, WaitPolicy};
 use alluvium_types::Datum;
 use alluvium_types::functions::EvalContext;
 use bytes::Bytes;
@@ -70,7 +70,7 @@ impl TableAccess {
     /// Whether the row at `row_key` has a unique key in the newest state.
     pub(in crate::table) fn has_key(
         &self,
-        transaction: &dyn Transaction,
+        transaction: &dyn UniqueKeys,
         unique: UniqueKey,
         key: &[u8],
         row_key: &[u8],

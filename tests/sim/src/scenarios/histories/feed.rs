@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use alluvium_base::error::Result;
-use alluvium_base::store::{FeedCommit, FeedCursor, FeedDescription, NewChange, Store, Transaction};
+use alluvium_base::store::{ChangeTracking, FeedCommit, FeedCursor, FeedDescription, NewChange, Transaction};
 use alluvium_storage::Lsn;
 
 use super::{Node, Record};
@@ -32,7 +32,7 @@ pub(super) fn capture(transaction: &dyn Transaction, list: u64, value: u64) -> R
 }
 
 fn open(node: &Node) -> Box<dyn FeedCursor> {
-    node.compute.change_feed().expect("a compute has a feed").read(Lsn::ZERO)
+    node.compute.change_feed().read(Lsn::ZERO)
 }
 
 /// The commits that a cursor finds now.

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use alluvium_base::store::{Store, TransactionOptions};
+use alluvium_base::store::{Durability, Store, TransactionOptions};
 use alluvium_compute::testing::{MemoryLog, ReplayPages};
 use alluvium_compute::{Compute, ComputeConfig};
 use alluvium_history::{History, Losses, Outcome};

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlState};
 use alluvium_base::store::{
-    Direction, Interrupt, IsolationLevel, KeyRange, RowLockMode, Statement, Store, Transaction, TransactionOptions,
-    WaitPolicy,
+    Direction, Durability, Interrupt, IsolationLevel, KeyRange, RowLockMode, Statement, Store, Transaction,
+    TransactionOptions, TreeStatus, WaitPolicy,
 };
 use alluvium_storage::TreeId;
 use alluvium_vector::testing::{Random, Table, normal, query};

@@ -4,7 +4,7 @@
 //! the update, so it is lost if the reader's snapshot lacks the commit of the former holder.
 
 use alluvium_base::error::Result;
-use alluvium_base::store::{AdvisoryKey, RowLockMode, Store, WaitPolicy};
+use alluvium_base::store::{AdvisoryKey, Durability, RowLockMode, SessionLocks, WaitPolicy};
 use alluvium_history::{Isolation, Operation};
 use alluvium_storage::Lsn;
 

@@ -4,7 +4,7 @@
 //! an INSERT that is not durable yet. Parents are never deleted.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{KeyClaim, ProbedLocks, RowLockMode, Store, TableLockMode, WaitPolicy};
+use alluvium_base::store::{Durability, KeyClaim, ProbedLocks, RowLockMode, TableLockMode, WaitPolicy};
 use alluvium_history::Operation;
 
 use super::lists::row;

@@ -1,7 +1,7 @@
 //! Steps that read the lists and append to them under row locks.
 
 use alluvium_base::error::Result;
-use alluvium_base::store::{RowLockMode, Store, TableLockMode, WaitPolicy};
+use alluvium_base::store::{Durability, RowLockMode, TableLockMode, WaitPolicy};
 use alluvium_history::Operation;
 use alluvium_storage::Lsn;
 use bytes::Bytes;

@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering;
 
 use advisory::SessionLock;
 use alluvium_base::error::Result;
-use alluvium_base::store::{Interrupt, Store};
+use alluvium_base::store::{Durability, Interrupt};
 use alluvium_history::{Answer, Isolation};
 use alluvium_storage::Lsn;
 use transaction::Running;

@@ -1,7 +1,7 @@
 //! [`Running`]: a transaction from its beginning to its last answer, and its record in the history.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{IsolationLevel, SavepointId, StatementOutcome, Store, TransactionOptions};
+use alluvium_base::store::{Durability, IsolationLevel, SavepointId, StatementOutcome, Store, TransactionOptions};
 use alluvium_base::testing::Sequential;
 use alluvium_history::{Answer, Isolation, Operation, Outcome, Transaction as Told};
 use alluvium_storage::Lsn;

@@ -1,23 +1,19 @@
-//! [`Compute`]: one primary, from start to shutdown, and the [`Store`] that SQL runs on.
+//! [`Compute`]: one primary, from start to shutdown.
 
-use std::pin::Pin;
+mod store;
+
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use alluvium_base::catalog_history::CatalogDelta;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::page_reads::PageReads;
-use alluvium_base::store::{
-    AdvisoryKey, ChangeFeed, ChangedKeys, Interrupt, LockStatus, LogLimit, OmittedIndex, ReplayStatus, ReplicaStatus,
-    Store, Transaction, TransactionOptions, WaitPolicy,
-};
+use alluvium_base::store::LogLimit;
 use alluvium_logstore::client::{EpochGrant, LogClient, LogError, StatusCaller};
 use alluvium_pageserver::client::PageClient;
 use alluvium_storage::commit::Moment;
 use alluvium_storage::page::Page;
-use alluvium_storage::{Epoch, Lsn, PageNo, TreeId};
-use bytes::Bytes;
+use alluvium_storage::{Epoch, Lsn, PageNo};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -25,27 +21,23 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use crate::backpressure::{Backpressure, Watch};
-use crate::blocking::block_on;
 use crate::cache::earlier_changes::EarlierChanges;
 use crate::cache::{CacheConfig, Eviction, PageCache};
 use crate::config::ComputeConfig;
-use crate::dependency::Handover;
 use crate::engine::Engine;
-use crate::feed::Feed;
-use crate::lock::{Acquired, KeyUpdates, LockModes, LockName, LockTable, OwnerId};
+use crate::lock::{KeyUpdates, LockTable};
 use crate::log::contact::{Asking, Contact, Doubt};
 use crate::log::positions::Positions;
 use crate::log::shipper::{Destination, Group, Shipper, drive};
 use crate::metrics::Metrics;
 use crate::pages::gc::{ReclaimQueue, Reclaimer};
-use crate::sequencer::changed_keys::Watcher;
-use crate::sequencer::{Commit, CommitTree, Sequencer};
+use crate::sequencer::Sequencer;
 use crate::serializable::Publisher;
 use crate::standby::state::Standby;
-use crate::standby::{self, REPORT_EVERY, Reporting};
+use crate::standby::{self, Reporting};
 use crate::threads;
 use crate::transaction::snapshot::Snapshots;
-use crate::transaction::{EngineTransaction, MovedRows, Spilling, TreeWrites, Write, Writes};
+use crate::transaction::{MovedRows, Spilling};
 
 /// One compute: the primary of its branch until another takes the next epoch, or a read replica.
 pub struct Compute {
@@ -79,12 +71,6 @@ const LOOK_FOR_PAGES_EVERY: Duration = Duration::from_millis(100);
 const LOOK_FOR_LOG_EVERY: Duration = Duration::from_millis(2);
 /// Of so many such questions, one is logged.
 const SAY_EVERY: u32 = 50;
-/// If a test provokes read-ahead, one of so many requests for the page reads reports another round trip.
-const QUERIES_PER_PROVOKED_MISS: u64 = 3;
-/// The size of a batch if a test provokes read-ahead. Even a small table then needs several batches.
-const PROVOKED_BATCH_PAGES: usize = 5;
-/// How long `pg_stat_replication` waits for the log.
-const REPLICAS_WITHIN: Duration = Duration::from_secs(2);
 /// How long a primary that ends tries to tell the log so.
 const FAREWELL_WITHIN: Duration = Duration::from_millis(500);
 /// A replica that has not caught up by then begins to answer nevertheless, as of where it is.
@@ -433,234 +419,5 @@ impl Drop for Compute {
         if let Some(running) = self.running.lock().take() {
             running.driver.abort();
         }
-    }
-}
-
-impl ChangedKeys for Compute {
-    fn watch(&self, tree: TreeId) -> Result<()> {
-        self.engine.sequencer.watch_keys(tree, Watcher::Copy)
-    }
-
-    fn follow(&self, tree: TreeId) -> Result<()> {
-        self.engine.sequencer.watch_keys(tree, Watcher::Follower)
-    }
-
-    fn unfollow(&self, tree: TreeId) {
-        self.engine.sequencer.changed_keys.unwatch(tree, Watcher::Follower);
-    }
-
-    fn unwatch(&self, tree: TreeId) {
-        self.engine.sequencer.changed_keys.unwatch(tree, Watcher::Copy);
-    }
-
-    fn between(&self, tree: TreeId, after: Lsn, until: Lsn, found: &mut dyn FnMut(&[u8])) -> bool {
-        self.engine.sequencer.changed_keys.between(tree, after, until, found)
-    }
-
-    fn forget(&self, tree: TreeId, until: Lsn) {
-        // Older snapshots are asked about, too.
-        self.engine.sequencer.changed_keys.forget(tree, until.min(self.engine.cache.oldest_snapshot()));
-    }
-}
-
-impl Store for Compute {
-    fn page_reads(&self) -> PageReads {
-        let mut reads = crate::cache::thread_reads();
-        if self.engine.config.test_aids.provokes_read_ahead {
-            reads.round_trips +=
-                self.engine.page_read_queries.fetch_add(1, Ordering::Relaxed) / QUERIES_PER_PROVOKED_MISS;
-        }
-        reads
-    }
-
-    fn cache_pages(&self) -> Option<usize> {
-        Some(self.engine.cache.capacity_pages() as usize)
-    }
-
-    fn batch_pages(&self) -> usize {
-        if self.engine.config.test_aids.provokes_read_ahead {
-            PROVOKED_BATCH_PAGES
-        } else {
-            self.engine.cache.batch_pages()
-        }
-    }
-
-    fn changed_keys(&self) -> Option<&dyn ChangedKeys> {
-        // A replica applies changes of pages, not of keys.
-        (!self.is_replica()).then_some(self)
-    }
-
-    fn change_feed(&self) -> Result<Arc<dyn ChangeFeed>> {
-        Ok(Arc::new(Feed(self.engine.clone())))
-    }
-
-    fn pausing_writers(&self, tables: &[u64], lock: &mut dyn FnMut() -> Result<bool>) -> Result<bool> {
-        self.engine.writer_pauses.while_paused(tables, lock)
-    }
-
-    fn written_rows(&self, tree: TreeId) -> u64 {
-        self.engine.write_counts.of(tree)
-    }
-
-    fn learn_changes(&self, since: Lsn) -> Result<()> {
-        let engine = &self.engine;
-        block_on(&engine.runtime, engine.earlier_changes.learn(self.log.clone(), engine.config.branch, since))?
-    }
-
-    fn begin(&self, options: TransactionOptions, interrupt: Arc<Interrupt>) -> Result<Arc<dyn Transaction>> {
-        Ok(Arc::new(EngineTransaction::begin(self.engine.clone(), options, interrupt)?))
-    }
-
-    fn durable_lsn(&self) -> Lsn {
-        self.engine.positions.durable()
-    }
-
-    fn visible_lsn(&self) -> Lsn {
-        self.engine.positions.visible()
-    }
-
-    fn wait_durable(&self, lsn: Lsn) -> Pin<Box<dyn Future<Output = Result<()>> + Send>> {
-        Box::pin(self.engine.shipper.wait_durable(lsn))
-    }
-
-    fn block_until_durable(&self, lsn: Lsn) -> Result<()> {
-        self.engine.block_durable(lsn)
-    }
-
-    fn wait_visible(&self, lsn: Lsn) -> Pin<Box<dyn Future<Output = Result<()>> + Send>> {
-        Box::pin(self.engine.wait_visible(lsn))
-    }
-
-    fn is_standby(&self) -> bool {
-        self.is_replica()
-    }
-
-    fn put_immediate(&self, tree: TreeId, key: &[u8], value: Bytes) -> Result<Lsn> {
-        if self.is_replica() {
-            return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, "cannot write during recovery"));
-        }
-        alluvium_storage::btree::check_limits(key, Some(&value)).map_err(crate::cache::tree_error)?;
-        let writes = TreeWrites::from([(Box::from(key), Write::Put(value))]);
-        let trees = vec![CommitTree::new(Writes::of_memory(tree, writes))];
-        let commit = Commit { trees, ..Commit::default() };
-        let lsn = self.engine.sequencer.commit(&commit)?.ok_or(crate::cache::CacheError::NoRoom)?;
-        self.engine.wait_for_log_in_tests(lsn)?;
-        Ok(lsn)
-    }
-
-    fn get_newest(&self, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>> {
-        self.engine.sequencer.get_newest(tree, key)?.wait_until_visible(&self.engine)
-    }
-
-    fn last_key(&self, tree: TreeId) -> Result<Option<Bytes>> {
-        self.engine.sequencer.last_key(tree)?.wait_until_visible(&self.engine)
-    }
-
-    fn drop_temporary_trees(&self, session: &Interrupt) {
-        self.engine.temporary.end_session(session.process());
-    }
-
-    fn is_freed(&self, tree: TreeId) -> Result<bool> {
-        if tree.is_temporary() {
-            return Ok(!self.engine.temporary.exists(tree));
-        }
-        Ok(self.engine.sequencer.is_freed(tree)?.if_visible(&self.engine.positions).unwrap_or(false))
-    }
-
-    fn catalog_tree(&self) -> TreeId {
-        self.engine.sequencer.catalog_tree
-    }
-
-    fn catalog_version(&self) -> u64 {
-        self.engine.sequencer.catalog_version()
-    }
-
-    fn schema_version(&self) -> u64 {
-        self.engine.sequencer.schema_version()
-    }
-
-    fn catalog_changes(&self, after: Lsn, until: Lsn) -> Option<CatalogDelta> {
-        self.engine.sequencer.catalog_changes(after, until)
-    }
-
-    fn lock_for_session(
-        &self,
-        session: &Interrupt,
-        key: AdvisoryKey,
-        exclusive: bool,
-        wait: WaitPolicy,
-    ) -> Result<bool> {
-        let owner = OwnerId::of_session(session.process());
-        let modes = LockModes::of_advisory(exclusive);
-        let acquired = self.engine.locks.lock(owner, LockName::advisory(key), modes, wait, session)?;
-        // The lock outlives every transaction that could depend on the last holder's commit, so the grant waits for that commit.
-        // Only a granted request has a commit to wait for.
-        let acquired = acquired
-            .wait_until_visible(&self.engine)
-            .inspect_err(|_| self.unlock_for_session(session, key, exclusive))?;
-        Ok(acquired != Acquired::Skipped)
-    }
-
-    fn unlock_for_session(&self, session: &Interrupt, key: AdvisoryKey, exclusive: bool) {
-        let owner = OwnerId::of_session(session.process());
-        let handover = Handover::of_session(session, &self.engine.positions);
-        self.engine.locks.unlock_modes(owner, LockName::advisory(key), LockModes::of_advisory(exclusive), handover);
-    }
-
-    fn locks(&self, reader: Option<&Interrupt>) -> Vec<LockStatus> {
-        let locks = self.engine.locks.status();
-        // The commits that a replica applies release no locks there.
-        if let Some(reader) = reader.filter(|_| !self.is_replica()) {
-            reader.dependencies.include_in_snapshots(self.engine.positions.applied());
-        }
-        locks
-    }
-
-    fn snapshots_in_use(&self) -> Vec<Lsn> {
-        self.engine.snapshots.active()
-    }
-
-    fn omit_index_writes(&self, omitted: OmittedIndex) -> Result<()> {
-        self.engine.omitted_indexes.set(omitted, true);
-        Ok(())
-    }
-
-    fn keep_index_writes(&self, omitted: OmittedIndex) {
-        self.engine.omitted_indexes.set(omitted, false);
-    }
-
-    fn lag(&self) -> Duration {
-        self.engine.standby.as_ref().map_or(Duration::ZERO, |standby| standby.lag.age())
-    }
-
-    fn replay_status(&self) -> Option<ReplayStatus> {
-        Some(self.engine.standby.as_ref()?.status(self.engine.positions.durable()))
-    }
-
-    fn replicas(&self) -> Result<Vec<ReplicaStatus>> {
-        if self.is_replica() {
-            return Ok(Vec::new());
-        }
-        let asked = timeout(REPLICAS_WITHIN, self.log.status(self.engine.config.branch));
-        let unknown = |reason: String| {
-            SqlError::new(
-                SqlState::CONNECTION_FAILURE,
-                format!("cannot get the list of replicas from the log service: {reason}"),
-            )
-        };
-        let status = block_on(&self.engine.runtime, asked)?.map_err(|_| unknown("no answer".to_owned()))?;
-        let replicas = status.map_err(|error| unknown(error.to_string()))?.replicas.into_iter();
-        Ok(replicas
-            .map(|replica| ReplicaStatus {
-                name: replica.report.name,
-                applied_lsn: replica.report.applied_lsn,
-                // Reports that do not come are a delay, too.
-                lag: replica.report.lag + replica.silence.saturating_sub(2 * REPORT_EVERY),
-            })
-            .collect())
-    }
-
-    fn log_limits(&self) -> Vec<LogLimit> {
-        Compute::log_limits(self)
     }
 }

@@ -3,14 +3,15 @@
 
 use std::collections::VecDeque;
 
+use alluvium_base::store::CatalogDelta;
 use alluvium_storage::Lsn;
 use bytes::Bytes;
 
 /// How many keys are kept. A catalog that is more changes behind is read whole.
 const KEYS_LIMIT: usize = 16_384;
 
-/// Kept by a store, under the lock that orders its commits.
-pub struct CatalogHistory {
+/// The sequencer keeps the history under its mutex.
+pub(super) struct CatalogHistory {
     /// Every change after this one is in `commits`.
     complete_after: Lsn,
     /// Oldest first.
@@ -18,23 +19,14 @@ pub struct CatalogHistory {
     keys: usize,
 }
 
-/// Catalog changes between two LSNs.
-#[derive(Debug, PartialEq, Eq)]
-pub struct CatalogDelta {
-    /// LSN of the last change.
-    pub version: Lsn,
-    /// Keys of the rows written or deleted, each once, ascending.
-    pub keys: Vec<Bytes>,
-}
-
 impl CatalogHistory {
     /// The history of a store that starts at an LSN.
-    pub fn new(start: Lsn) -> Self {
+    pub(super) fn new(start: Lsn) -> Self {
         Self { complete_after: start, commits: VecDeque::new(), keys: 0 }
     }
 
     /// Notes a commit's keys; `None`: there are too many to tell.
-    pub fn record(&mut self, commit: Lsn, keys: Option<Vec<Bytes>>) {
+    pub(super) fn record(&mut self, commit: Lsn, keys: Option<Vec<Bytes>>) {
         let Some(keys) = keys.filter(|keys| keys.len() <= KEYS_LIMIT) else {
             *self = Self::new(commit);
             return;
@@ -50,7 +42,7 @@ impl CatalogHistory {
     }
 
     /// The changes of commits after `after` and up to `until`; `None` if they are no longer known.
-    pub fn between(&self, after: Lsn, until: Lsn) -> Option<CatalogDelta> {
+    pub(super) fn between(&self, after: Lsn, until: Lsn) -> Option<CatalogDelta> {
         if after < self.complete_after {
             return None;
         }

@@ -1,0 +1,31 @@
+//! [`CatalogVersions`]: the tree of the SQL catalog, and its changes.
+
+use alluvium_storage::{Lsn, TreeId};
+use bytes::Bytes;
+
+/// The tree of the SQL catalog and its versions, by which cached catalogs and plans stay current.
+pub trait CatalogVersions {
+    /// The tree that holds the SQL catalog; exists from the first start.
+    fn catalog_tree(&self) -> TreeId;
+    /// The LSN of the newest *applied* commit that wrote to the catalog tree (at start: any LSN not below
+    /// it), published before that commit's locks are released. Catalog and plan caches are keyed by it:
+    /// a statement that holds a table lock and finds its catalog's version here can rely on the table's definition.
+    fn catalog_version(&self) -> u64;
+    /// As [`CatalogVersions::catalog_version`], but commits that wrote only statistics need not count.
+    fn schema_version(&self) -> u64;
+    /// Rows of the catalog tree that commits after the LSN `after`, up to `until`, have written; `None` when that is not
+    /// known: then the whole tree must be read. `until` is durable.
+    fn catalog_changes(&self, after: Lsn, until: Lsn) -> Option<CatalogDelta>;
+}
+
+/// Catalog changes between two LSNs.
+#[derive(Debug, PartialEq, Eq)]
+pub struct CatalogDelta {
+    /// LSN of the last change.
+    pub version: Lsn,
+    /// Keys of the rows written or deleted, each once, ascending.
+    pub keys: Vec<Bytes>,
+}
+
+/// The first byte of the keys of statistics in the catalog tree. They affect only the speed of plans.
+pub const STATISTICS_KEY_PREFIX: u8 = 5;

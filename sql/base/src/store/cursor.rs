@@ -1,0 +1,66 @@
+//! [`Cursor`]: a scan over a range of keys.
+
+use std::ops::Bound;
+
+use bytes::Bytes;
+
+use crate::error::Result;
+
+/// A position in a tree, at one snapshot. Begins before the first row of its range.
+pub trait Cursor: Send {
+    /// Steps to the next row; false at the end. After an error the cursor is at its end.
+    fn advance(&mut self) -> Result<bool>;
+    /// The current key. Panics before the first [`Cursor::advance`] that gave true.
+    fn key(&self) -> &[u8];
+    /// The current value, large ones assembled.
+    fn value(&self) -> &[u8];
+    /// [`Statement::peek`](super::Statement::peek) at the rows after the current one. The cursor does not move.
+    fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<()>;
+}
+
+/// Receives the key and value of a row that is read ahead, and returns whether it wants the next one.
+pub type PeekVisitor<'a> = dyn FnMut(&[u8], &[u8]) -> bool + 'a;
+
+/// Scan direction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum Direction {
+    Forward,
+    Backward,
+}
+
+/// A range of keys, by bytes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyRange {
+    /// Lower end.
+    pub lower: Bound<Bytes>,
+    /// Upper end.
+    pub upper: Bound<Bytes>,
+}
+
+impl KeyRange {
+    /// Every key.
+    pub const ALL: KeyRange = KeyRange { lower: Bound::Unbounded, upper: Bound::Unbounded };
+
+    /// One key.
+    pub fn point(key: &[u8]) -> Self {
+        let key = Bytes::copy_from_slice(key);
+        Self { lower: Bound::Included(key.clone()), upper: Bound::Included(key) }
+    }
+
+    /// All keys that begin with `prefix`.
+    pub fn prefix(prefix: Bytes) -> Self {
+        let mut end = prefix.to_vec();
+        while end.last() == Some(&0xFF) {
+            end.pop();
+        }
+        let upper = match end.last_mut() {
+            Some(last) => {
+                *last += 1;
+                Bound::Excluded(Bytes::from(end))
+            }
+            None => Bound::Unbounded,
+        };
+        Self { lower: Bound::Included(prefix), upper }
+    }
+}

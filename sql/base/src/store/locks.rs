@@ -1,0 +1,102 @@
+//! Table locks and advisory locks, and the terms that all kinds of lock share.
+
+use alluvium_storage::TreeId;
+
+use super::Interrupt;
+use crate::error::Result;
+
+/// The table locks and advisory locks of a transaction.
+pub trait ObjectLocks {
+    /// Takes an advisory lock until the transaction ends. False only with [`WaitPolicy::Skip`].
+    fn lock_advisory(&self, key: AdvisoryKey, exclusive: bool, wait: WaitPolicy) -> Result<bool>;
+    /// Locks a table (by any stable 64-bit name: its oid) until the transaction ends. False only with
+    /// [`WaitPolicy::Skip`].
+    fn lock_table(&self, table: u64, mode: TableLockMode, wait: WaitPolicy) -> Result<bool>;
+    /// [`ObjectLocks::lock_table`] that leaves the queue and returns false after `patience_ms`. It never causes a deadlock.
+    fn lock_table_within(&self, table: u64, mode: TableLockMode, patience_ms: u64) -> Result<bool>;
+    /// Waits until the transactions that hold a table's lock in conflict with `mode` now have released it. Takes no lock, and holds up no
+    /// other request. Errors as for [`WaitPolicy::Block`].
+    fn wait_for_lockers(&self, table: u64, mode: TableLockMode) -> Result<()>;
+}
+
+/// The locks that a session holds beyond its transactions, and the list of all locks.
+pub trait SessionLocks {
+    /// Takes an advisory lock for a session, beside those of its transactions. False only with [`WaitPolicy::Skip`].
+    /// With any policy, it then waits until the commit of the lock's last holder is visible. After an error the lock is not held.
+    fn lock_for_session(
+        &self,
+        session: &Interrupt,
+        key: AdvisoryKey,
+        exclusive: bool,
+        wait: WaitPolicy,
+    ) -> Result<bool>;
+    /// Releases an advisory lock of a session.
+    fn unlock_for_session(&self, session: &Interrupt, key: AdvisoryKey, exclusive: bool);
+    /// The locks of all sessions. Row locks only where a transaction waits for them: there may be millions of others.
+    ///
+    /// `reader` is the session whose client gets the list, if there is one. A lock may be missing because its holder has committed, so
+    /// that session's later snapshots include all commits so far.
+    fn locks(&self, reader: Option<&Interrupt>) -> Vec<LockStatus>;
+}
+
+/// Postgres' eight table lock modes, weakest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[allow(missing_docs)]
+pub enum TableLockMode {
+    AccessShare,
+    RowShare,
+    RowExclusive,
+    ShareUpdateExclusive,
+    Share,
+    ShareRowExclusive,
+    Exclusive,
+    AccessExclusive,
+}
+
+/// The key of `pg_advisory_lock`: one or two application-defined numbers. Each database has its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct AdvisoryKey {
+    /// The database's OID.
+    pub database: u32,
+    /// The number, or both, the first in the upper half.
+    pub key: u64,
+    /// Whether it was given as two numbers: `(0, 1)` is not `1`.
+    pub pair: bool,
+}
+
+/// The object of a lock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum LockTarget {
+    /// A table or another object of the catalog, by the name given to [`ObjectLocks::lock_table`].
+    Table(u64),
+    /// A row or a key of a tree.
+    Row(TreeId),
+    Advisory(AdvisoryKey),
+}
+
+/// A lock that a session holds or waits for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LockStatus {
+    /// On what.
+    pub target: LockTarget,
+    /// The session's process number.
+    pub process: u32,
+    /// How strong, in table lock modes.
+    pub mode: TableLockMode,
+    /// False: it waits.
+    pub granted: bool,
+    /// Processes that it waits for.
+    pub blocked_by: Vec<u32>,
+}
+
+/// The behaviour when a lock is not available.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WaitPolicy {
+    /// Wait, bounded by lock_timeout (55P03), cancel (57014) and deadlock detection (40P01).
+    Block,
+    /// NOWAIT: 55P03 at once.
+    Error,
+    /// SKIP LOCKED: answers [`LockedRow::Skipped`](super::LockedRow::Skipped).
+    Skip,
+}

@@ -1,0 +1,24 @@
+//! [`SnapshotControl`]: the snapshot of a whole transaction.
+
+use alluvium_storage::Lsn;
+
+use crate::error::Result;
+
+/// The choice of the snapshot at which a whole transaction reads.
+pub trait SnapshotControl {
+    /// The snapshot of a REPEATABLE READ transaction, once it has taken one.
+    fn transaction_snapshot(&self) -> Result<Option<Lsn>>;
+    /// The snapshot of the newest open statement, which is final from now on and stays readable until the transaction ends.
+    /// Waits until it is durable.
+    fn retain_snapshot(&self) -> Result<Lsn>;
+    /// Makes a REPEATABLE READ transaction in which no statement has begun read at an older LSN. Whether history still
+    /// reaches it is told by the first read.
+    fn read_at(&self, lsn: Lsn) -> Result<()>;
+    /// Gives a read-only serializable transaction without a snapshot one at which it cannot fail; does nothing for any other. Waits
+    /// until there is one that holds all commits so far on a primary, or those up to `at_least` on a replica.
+    fn take_safe_snapshot(&self, at_least: Lsn) -> Result<()>;
+    /// [`SnapshotControl::read_at`] for a transaction whose trees are those of that LSN. It is read-only.
+    fn read_history(&self, lsn: Lsn) -> Result<()>;
+    /// Whether [`SnapshotControl::read_history`] has been called.
+    fn reads_history(&self) -> bool;
+}

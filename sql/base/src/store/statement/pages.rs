@@ -1,0 +1,107 @@
+//! The pages below the rows of a statement: read-ahead, samples and checks.
+
+use alluvium_storage::{Lsn, PageNo, TreeId};
+
+use crate::error::Result;
+use crate::store::{Direction, KeyBatch, KeyRange, PeekVisitor, Statement, StatementId};
+
+/// A statement's access to pages. The engine implements this trait, and other code calls it through [`Statement`].
+#[allow(missing_docs)]
+pub trait StatementPages {
+    fn leaves(&self, id: StatementId, tree: TreeId) -> Result<Vec<Leaf>>;
+    fn load(&self, id: StatementId, keys: &KeyBatch) -> Result<()>;
+    fn peek(
+        &self,
+        id: StatementId,
+        tree: TreeId,
+        range: &KeyRange,
+        direction: Direction,
+        visit: &mut PeekVisitor<'_>,
+    ) -> Result<()>;
+    fn sample_leaves(&self, id: StatementId, tree: TreeId, share: f64) -> Result<Option<LeafSample>>;
+    fn check_pages(
+        &self,
+        id: StatementId,
+        trees: &[TreeId],
+        whole: bool,
+        found: &mut dyn FnMut(PageProblem) -> Result<()>,
+    ) -> Result<()>;
+}
+
+impl Statement {
+    /// The leaves of a tree at the snapshot, in key order. None where it did not exist yet.
+    pub fn leaves(&self, tree: TreeId) -> Result<Vec<Leaf>> {
+        self.transaction.leaves(self.id, tree)
+    }
+
+    /// Brings the pages of keys and their values into memory, with one round trip for each level of the trees. This changes only
+    /// how long later reads take; damage is left for those to report.
+    pub fn load(&self, keys: &KeyBatch) -> Result<()> {
+        if keys.is_empty() { Ok(()) } else { self.transaction.load(self.id, keys) }
+    }
+
+    /// Visits the committed rows of a range, to find keys for [`Statement::load`]. The rows must not decide a result: the
+    /// transaction's writes are left out, and SERIALIZABLE records no read.
+    pub fn peek(&self, tree: TreeId, range: &KeyRange, visit: &mut PeekVisitor<'_>) -> Result<()> {
+        self.peek_in(tree, range, Direction::Forward, visit)
+    }
+
+    /// [`Statement::peek`] in either direction.
+    pub fn peek_in(
+        &self,
+        tree: TreeId,
+        range: &KeyRange,
+        direction: Direction,
+        visit: &mut PeekVisitor<'_>,
+    ) -> Result<()> {
+        self.transaction.peek(self.id, tree, range, direction, visit)
+    }
+
+    /// About `share` (0 to 1) of a tree's leaves, the same ones for the same tree. Reads only inner pages. `None` if the
+    /// transaction has written to the tree.
+    pub fn sample_leaves(&self, tree: TreeId, share: f64) -> Result<Option<LeafSample>> {
+        self.transaction.sample_leaves(self.id, tree, share)
+    }
+
+    /// Checks the pages of `trees` as of the snapshot: their checksums and structure, that none is free or reached twice, and that
+    /// the copies in memory, where there are any, are the stored bytes. `whole`: `trees` are all that the catalog knows, so every
+    /// other page must have another use or be free. `found` is told of each problem; its error ends the check. Trees that the
+    /// transaction has made are passed over.
+    pub fn check_pages(
+        &self,
+        trees: &[TreeId],
+        whole: bool,
+        found: &mut dyn FnMut(PageProblem) -> Result<()>,
+    ) -> Result<()> {
+        self.transaction.check_pages(self.id, trees, whole, found)
+    }
+}
+
+/// Neighbouring rows of a tree, at a snapshot.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Leaf {
+    /// The page that holds them.
+    pub page: PageNo,
+    /// Its keys are at or above this, and below that of the next leaf.
+    pub lower: Box<[u8]>,
+    /// Nothing that the snapshot shows has changed the page after this LSN.
+    pub last_change: Lsn,
+}
+
+/// Some leaves of a tree, for ANALYZE.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LeafSample {
+    /// The keys of each chosen leaf, ascending.
+    pub ranges: Vec<KeyRange>,
+    /// The number of all leaves.
+    pub leaves: u64,
+}
+
+/// Something wrong with a page, as [`Statement::check_pages`] finds it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PageProblem {
+    /// The tree on whose way it was found; none for what belongs to the branch as a whole.
+    pub tree: Option<TreeId>,
+    pub page: PageNo,
+    pub problem: String,
+}

@@ -1,0 +1,77 @@
+//! Reads of rows at the snapshot of a statement.
+
+use std::sync::Arc;
+
+use alluvium_storage::{Lsn, PageNo, TreeId};
+use bytes::Bytes;
+
+use crate::error::Result;
+use crate::store::range_batch::RangeByRange;
+use crate::store::{Cursor, Direction, KeyRange, RangeBatch, Statement, StatementId};
+
+/// The reads of a statement. The engine implements this trait, and other code calls it through [`Statement`].
+#[allow(missing_docs)]
+pub trait StatementReads {
+    fn get(&self, id: StatementId, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>>;
+    fn get_near(
+        &self,
+        id: StatementId,
+        tree: TreeId,
+        key: &[u8],
+        hint: &mut LeafHint,
+        out: &mut Vec<u8>,
+    ) -> Result<bool>;
+    fn scan(&self, id: StatementId, tree: TreeId, range: KeyRange, direction: Direction) -> Result<Box<dyn Cursor>>;
+    /// `None` if the ranges must be read one by one.
+    fn scan_ranges(&self, id: StatementId, tree: TreeId, ranges: &Arc<RangeBatch>) -> Result<Option<Box<dyn Cursor>>>;
+    fn note_read_of_copy(&self, id: StatementId, tree: TreeId);
+    fn record_reads(&self, id: StatementId);
+}
+
+impl Statement {
+    /// The value of a key.
+    #[inline]
+    pub fn get(&self, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>> {
+        self.transaction.get(self.id, tree, key)
+    }
+
+    /// [`Statement::get`] that appends the value to `out`, and returns whether there is one. A key near the last one of the same
+    /// `hint` is found without a descent from the root.
+    #[inline]
+    pub fn get_near(&self, tree: TreeId, key: &[u8], hint: &mut LeafHint, out: &mut Vec<u8>) -> Result<bool> {
+        self.transaction.get_near(self.id, tree, key, hint, out)
+    }
+
+    /// Rows of a range, in key order. A tree that did not exist at the snapshot reads as empty
+    /// (`sql/catalog/src/snapshot/older_snapshot.rs` keeps plans away from such trees).
+    #[inline]
+    pub fn scan(&self, tree: TreeId, range: KeyRange, direction: Direction) -> Result<Box<dyn Cursor>> {
+        self.transaction.scan(self.id, tree, range, direction)
+    }
+
+    /// The rows of each range of a batch in turn, ascending within it. Missing pages are loaded together, and all ranges may count as
+    /// read under SERIALIZABLE from the start. So this is for callers that read to the end. The cursor [peeks](Cursor::peek) only within a range.
+    pub fn scan_ranges(&self, tree: TreeId, ranges: &Arc<RangeBatch>) -> Result<Box<dyn Cursor>> {
+        let own = self.transaction.scan_ranges(self.id, tree, ranges)?;
+        Ok(own.unwrap_or_else(|| Box::new(RangeByRange::new(self.clone(), tree, Arc::clone(ranges)))))
+    }
+
+    /// Records for SERIALIZABLE that the statement reads a tree's rows from a copy, such as its columns. All rows count as read.
+    pub fn note_read_of_copy(&self, tree: TreeId) {
+        self.transaction.note_read_of_copy(self.id, tree);
+    }
+
+    /// Makes the reads of a statement that has just begun at the newest snapshot count under SERIALIZABLE, like those of any other.
+    pub fn record_reads(&self) {
+        self.transaction.record_reads(self.id);
+    }
+}
+
+/// The place where the last [`Statement::get_near`] ended. It pins nothing, and only the store reads or changes it.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LeafHint {
+    /// The tree and the LSN for which the page numbers hold.
+    pub version: (TreeId, Lsn),
+    /// The leaf and its parent.
+    pub pages: [Option<PageNo>; 2],
+}

@@ -1,0 +1,74 @@
+//! [`Transaction`]: its options, its parts and its end.
+
+use std::sync::{Arc, OnceLock};
+
+use alluvium_storage::Lsn;
+
+use super::{
+    ChangeCapture, Interrupt, ObjectLocks, RowLocks, Savepoints, SnapshotControl, Statements, TreeLifecycle, TreeSizes,
+    UniqueKeys,
+};
+use crate::error::Result;
+
+/// One running transaction. Code that needs only one of its parts takes that trait instead.
+///
+/// Dropping the last handle of an unfinished transaction rolls it back.
+pub trait Transaction:
+    Statements
+    + SnapshotControl
+    + Savepoints
+    + UniqueKeys
+    + RowLocks
+    + ObjectLocks
+    + TreeLifecycle
+    + TreeSizes
+    + ChangeCapture
+    + Send
+    + Sync
+{
+    /// The isolation level, and whether writes are refused now.
+    fn options(&self) -> TransactionOptions;
+    /// Refuses writes from now on, or accepts them again. A transaction that began read-only, or reads history, stays so.
+    fn set_read_only(&self, read_only: bool);
+    /// A cell that gets the LSN of the transaction's commit before any snapshot can see that commit.
+    fn commit_lsn(&self) -> Arc<OnceLock<Lsn>>;
+    /// Lets the commit become visible before it is durable. If [`Durability::visible_lsn`](super::Durability::visible_lsn) then holds it, it may be acknowledged at once.
+    fn allow_asynchronous_commit(&self);
+    /// Validates, applies and logs. `None`: nothing was written. The commit may be acknowledged once
+    /// [`Durability::wait_durable`](super::Durability::wait_durable) has answered for the LSN. The transaction is over, whatever comes back.
+    fn commit(&self) -> Result<Option<Lsn>>;
+    /// Drops all writes and locks. Idempotent, and harmless after a commit.
+    fn rollback(&self);
+    /// The handle for cancellation and timeouts.
+    fn interrupt(&self) -> &Arc<Interrupt>;
+}
+
+/// SQL isolation levels.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum IsolationLevel {
+    /// A new snapshot for every statement.
+    #[default]
+    ReadCommitted,
+    /// The same under another name, as in Postgres.
+    ReadUncommitted,
+    /// One snapshot for the transaction; 40001 on a row changed since.
+    RepeatableRead,
+    /// REPEATABLE READ, and 40001 where the dependencies among serializable transactions could form a cycle.
+    Serializable,
+}
+
+impl IsolationLevel {
+    /// Whether each statement has a snapshot of its own.
+    pub fn is_by_statement(self) -> bool {
+        matches!(self, Self::ReadCommitted | Self::ReadUncommitted)
+    }
+}
+
+/// How a transaction begins.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TransactionOptions {
+    /// Isolation level.
+    pub isolation: IsolationLevel,
+    /// Writes answer 25006, except those to temporary trees.
+    pub read_only: bool,
+}

@@ -1,0 +1,69 @@
+//! Trees as wholes: their creation, bulk loading, removal and size.
+
+use alluvium_storage::TreeId;
+use bytes::Bytes;
+
+use crate::error::Result;
+
+/// The creation, loading and removal of trees by a transaction.
+pub trait TreeLifecycle {
+    /// A new empty tree, which exists for others once this transaction commits.
+    fn create_tree(&self) -> Result<TreeId>;
+    /// A new empty tree that only this session can use, also on a replica. Writes to it commit and roll back with the others, but are
+    /// not logged. It lasts until it is dropped, or until [`Store::drop_temporary_trees`](super::Store::drop_temporary_trees).
+    fn create_temporary_tree(&self) -> Result<TreeId>;
+    /// Marks a tree that this transaction created as provisional. After the commit other transactions can write to it, but the next primary
+    /// frees it unless a transaction that [adopts](TreeLifecycle::adopt_tree) it has committed.
+    fn make_provisional(&self, tree: TreeId);
+    /// Makes an existing tree provisional at commit, for its remaining writers. A later transaction must drop or abandon it.
+    fn retire_tree(&self, tree: TreeId);
+    /// Frees a committed provisional tree in the background, once the present holders of a table's lock have released it. A rollback
+    /// does not undo this.
+    fn abandon_tree(&self, tree: TreeId, table: u64);
+    /// Takes over a committed provisional tree. It becomes an ordinary tree at commit, and is freed by a rollback.
+    fn adopt_tree(&self, tree: TreeId) -> Result<()>;
+    /// Drops a tree at commit; its pages are given back afterwards, in the background.
+    fn drop_tree(&self, tree: TreeId) -> Result<()>;
+    /// Whether no concurrent transaction can see the tree: this one created it, or it is temporary.
+    fn is_own_tree(&self, tree: TreeId) -> bool;
+    /// Whether this transaction has written to a tree.
+    fn has_written_to(&self, tree: TreeId) -> bool;
+    /// Loads into a tree created by this transaction and still empty. No other statement may write to it before the load is finished.
+    fn bulk_load(&self, tree: TreeId) -> Result<Box<dyn BulkLoader>>;
+}
+
+/// Estimates of the size of the trees that a transaction sees.
+pub trait TreeSizes {
+    /// Roughly how many rows a tree has by now, for planning; `None` where that is not known cheaply.
+    fn estimated_rows(&self, tree: TreeId) -> Result<Option<f64>>;
+    /// Roughly how many pages a tree has by now; `None` where that is not known cheaply.
+    fn estimated_pages(&self, tree: TreeId) -> Result<Option<f64>>;
+}
+
+/// Facts about a tree that depend on no snapshot.
+pub trait TreeStatus {
+    /// The newest committed last row of a permanent tree (its greatest key), for row id counters. Waits as
+    /// [`ImmediateRows::get_newest`](super::ImmediateRows::get_newest) does.
+    fn last_key(&self, tree: TreeId) -> Result<Option<Bytes>>;
+    /// Whether a tree is known to be dropped, with its pages freed. Its id is never used again.
+    fn is_freed(&self, tree: TreeId) -> Result<bool>;
+    /// The rows of a tree that commits have inserted, updated or deleted since this store was opened. 0 on a replica.
+    fn written_rows(&self, tree: TreeId) -> u64;
+}
+
+/// Fills a tree that this transaction has created, bottom-up, without holding it in memory.
+pub trait BulkLoader: Send {
+    /// Adds one row. Keys must ascend strictly; a key not above the last answers [`BulkPush::OutOfOrder`]
+    /// and is not added.
+    fn push(&mut self, key: &[u8], value: &[u8]) -> Result<BulkPush>;
+    /// Attaches what was pushed; visible to statements that begin afterwards and, at commit, to all.
+    fn finish(self: Box<Self>) -> Result<()>;
+}
+
+/// Answer to [`BulkLoader::push`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum BulkPush {
+    Added,
+    OutOfOrder,
+}

@@ -1,0 +1,52 @@
+//! [`UniqueKeys`]: claims of keys. `row_locks.rs` has the table of their conflicts with row locks.
+
+use alluvium_storage::TreeId;
+use bytes::Bytes;
+
+use super::{Reservation, RowLockMode, WaitPolicy};
+use crate::error::Result;
+
+/// The checks and claims by which a transaction keeps unique and exclusion constraints. They look beyond its snapshot.
+pub trait UniqueKeys {
+    /// The newest value, committed by any transaction or written by any statement of this one. It stays the newest only while this
+    /// transaction holds a lock that its writers need. The transaction's later snapshots include the commit that wrote it.
+    fn get_latest(&self, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>>;
+    /// Whether the snapshot of a REPEATABLE READ transaction has a key. `None` where only the newest state counts: under READ
+    /// COMMITTED, for a key that the transaction has written, and in a tree that is newer than the snapshot.
+    fn snapshot_has(&self, tree: TreeId, key: &[u8]) -> Result<Option<bool>>;
+    /// 40001 if the snapshot of a REPEATABLE READ transaction still shows one of these unique keys, which are claimed and free. A write
+    /// would hide the snapshot's row or entry, while the table's other trees went on showing theirs.
+    fn check_key_reuse(&self, tree: TreeId, keys: &[&[u8]]) -> Result<()>;
+    /// Locks a key against every other use, whether or not something stands at it: it is both a claim and [`RowLockMode::Delete`].
+    fn lock_key(&self, tree: TreeId, key: &[u8]) -> Result<()>;
+    /// Claims a unique key, unless something stands at it. The newest state decides ([`UniqueKeys::get_latest`]), so a commit of the
+    /// same key after the snapshot is a duplicate under REPEATABLE READ, too.
+    fn claim_key(&self, tree: TreeId, key: &[u8], wait: WaitPolicy) -> Result<KeyClaim>;
+    /// Locks the row at a key in `mode` and returns its newest value, or claims the key if there is no row. Both are one request, so
+    /// the upserts of one row are served in the order in which they came.
+    fn lock_or_claim(&self, tree: TreeId, key: &[u8], mode: RowLockMode) -> Result<Option<Bytes>>;
+    /// Waits as a claim of the key would, and takes nothing. False only with [`WaitPolicy::Skip`], if the key has another writer.
+    fn wait_for_writer(&self, tree: TreeId, key: &[u8], wait: WaitPolicy) -> Result<bool>;
+    /// [`UniqueKeys::wait_for_writer`] for a row that was reached through another key. Whenever a writer has gone that may have put
+    /// another row at `key`, `is_wanted` is asked. If it answers false, the wait ends and the result is false.
+    fn wait_for_writer_while(&self, tree: TreeId, key: &[u8], is_wanted: &dyn Fn() -> Result<bool>) -> Result<bool>;
+    /// Waits until no other transaction has locked a key, and leaves it unlocked. Errors as for [`WaitPolicy::Block`].
+    fn wait_for_key(&self, tree: TreeId, key: &[u8]) -> Result<()>;
+    /// Waits until no other transaction has reserved a conflicting value, and reserves this one for as long as a lock would last.
+    /// False only with [`WaitPolicy::Skip`].
+    fn reserve(&self, request: &Reservation<'_>, wait: WaitPolicy) -> Result<bool>;
+    /// Claims many keys without waiting, and returns whether all of them are [free](KeyClaim::Free). `keys` ascend strictly. After
+    /// `false` any of them may be claimed, so the caller uses [`RowLocks::keep_locks_if`](super::RowLocks::keep_locks_if).
+    fn claim_absent(&self, tree: TreeId, keys: &[&[u8]]) -> Result<bool>;
+}
+
+/// The outcome of [`UniqueKeys::claim_key`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum KeyClaim {
+    /// Nothing stands at the key. The transaction holds the claim until it ends.
+    Free,
+    /// This value stands at the key. The transaction holds no more than it did before.
+    Taken(Bytes),
+    /// Another transaction is writing the key, and the request was not to wait.
+    Busy,
+}
