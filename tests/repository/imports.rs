@@ -9,10 +9,50 @@ use super::{is_test, read, report, texts};
 
 /// Crates with their top-level modules, lowest first. A module may import from those before it. An item that `lib.rs` defines stands
 /// above all modules, and an item that it re-exports counts for the module that defines it.
-const MODULE_ORDERS: &[(&str, &[&str])] = &[(
-    "sql/session",
-    &["format", "monitoring", "plans", "features", "context", "runner", "routines", "client", "functions", "callbacks"],
-)];
+const MODULE_ORDERS: &[(&str, &[&str])] = &[
+    (
+        "compute/engine",
+        &[
+            "threads",
+            "blocking",
+            "sync",
+            "positions",
+            "snapshot",
+            "writes",
+            "backpressure",
+            "cache",
+            "config",
+            "dependency",
+            "log",
+            "lock",
+            "serializable",
+            "private",
+            "feed",
+            "sequencer",
+            "standby",
+            "engine",
+            "transaction",
+            "feed_access",
+            "background",
+            "compute",
+        ],
+    ),
+    (
+        "sql/session",
+        &[
+            "format",
+            "monitoring",
+            "plans",
+            "features",
+            "context",
+            "runner",
+            "routines",
+            "client",
+            "functions",
+            "callbacks",
+        ],
+    ),
+];
 
 /// The code of a file, without its comment lines and without the unit tests at its end.
 fn code_of(source: &str) -> String {

@@ -12,6 +12,32 @@
 //! not committed enters the log; the order of commits in the sequencer, in the log and in what snapshots see
 //! is one and the same. Absent: any durable state on local disk, undo, recovery.
 //!
+//! # Modules
+//!
+//! A module imports only the modules before it in this table. Tests may import any.
+//!
+//! | modules | purpose |
+//! |---|---|
+//! | `threads`, `blocking`, `sync` | waits and atomics, which the simulator and loom can replace |
+//! | `positions`, `snapshot`, `writes` | positions in the log, the snapshots in use, and sorted writes to a tree |
+//! | `backpressure` | the delay of writers while a follower of the log lags |
+//! | `cache` | versions of pages in memory, and the tiers below it |
+//! | `config` | the settings of a compute |
+//! | `dependency` | the rule for commits that are applied and not yet durable |
+//! | `log` | group commit, the shipper and the read lease |
+//! | `lock`, `serializable` | conflicts between transactions |
+//! | `private` | uncommitted writes, temporary trees and moved rows |
+//! | `feed` | the stored form of the change feed |
+//! | `sequencer` | the application of commits to pages, one at a time |
+//! | `standby` | the state that only a replica has |
+//! | `engine` | one struct that holds all of these parts |
+//! | `transaction`, `feed_access` | the transactions and the change feed that SQL uses |
+//! | `background` | the threads and tasks that work on the whole engine |
+//! | `compute` | start, promotion and shutdown, and the `Store` that SQL uses |
+//! | `testing` | a log and page servers in memory |
+//!
+//! Two calls go the other way, each through a trait of one method: `GroupSource` in `log`, and `Visibility` in `dependency`.
+//!
 //! # Further invariants
 //!
 //! - Applying a commit cannot be undone. A failure during it stops this compute, and the batch is never shipped.
@@ -23,7 +49,7 @@
 //!   sequencer, and only attaches them inside (`compute/engine/src/transaction/large.rs`). Bulk loads and index builds are
 //!   attached in the same way.
 //! - Write conflicts are detected by key and row version. Changes of primary keys are tracked in memory and on local disk
-//!   (`compute/engine/src/transaction/moved_rows/`); beyond the bounds, writers get 40001.
+//!   (`compute/engine/src/private/moved_rows/`); beyond the bounds, writers get 40001.
 //! - SERIALIZABLE is serializable snapshot isolation (`compute/engine/src/serializable/`). The log's order need not be a
 //!   serial order, so replicas read at safe snapshots. Code that reads a copy of rows must call
 //!   `Statement::note_read_of_copy`.
@@ -39,6 +65,7 @@
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
+mod background;
 mod backpressure;
 pub mod blocking;
 mod cache;
@@ -47,22 +74,25 @@ mod config;
 mod dependency;
 mod engine;
 mod feed;
+mod feed_access;
 mod lock;
 mod log;
-mod metrics;
-mod pages;
+mod positions;
+mod private;
 mod sequencer;
 mod serializable;
+mod snapshot;
 mod standby;
 mod sync;
 pub mod testing;
 pub mod threads;
 mod transaction;
+mod writes;
 
 pub use backpressure::BackpressureConfig;
 pub use cache::tiers::{MemoryScale, TierConfig};
+pub use compute::log_check::check_log;
+pub use compute::page_owners::Ownership;
 pub use compute::{Compute, StartError};
 pub use config::{ComputeConfig, SpillBound, TestAids};
-pub use log::check::check_log;
 pub use log::contact::Doubt;
-pub use pages::owners::Ownership;

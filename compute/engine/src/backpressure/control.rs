@@ -43,7 +43,7 @@ struct Sample {
 
 /// A consumer of the log (or of what grows with it), as seen over the last seconds.
 #[derive(Debug)]
-pub(super) struct Component {
+pub(crate) struct Component {
     configured_bytes: u64,
     readers_wait: bool,
     samples: VecDeque<Sample>,
@@ -51,28 +51,28 @@ pub(super) struct Component {
 
 impl Component {
     /// `limit_bytes` zero: never limits. `readers_wait`: its limit is a time too.
-    pub(super) fn new(limit_bytes: u64, readers_wait: bool) -> Self {
+    pub(crate) fn new(limit_bytes: u64, readers_wait: bool) -> Self {
         Self { configured_bytes: limit_bytes, readers_wait, samples: VecDeque::new() }
     }
 
-    pub(super) fn set_limit(&mut self, limit_bytes: u64) {
+    pub(crate) fn set_limit(&mut self, limit_bytes: u64) {
         self.configured_bytes = limit_bytes;
     }
 
     /// Where it is at a time since some beginning, and where it should be.
-    pub(super) fn observe(&mut self, at: Duration, position: u64, head: u64) {
+    pub(crate) fn observe(&mut self, at: Duration, position: u64, head: u64) {
         while self.samples.len() > 1 && self.samples.front().is_some_and(|first| at.saturating_sub(first.at) > WINDOW) {
             self.samples.pop_front();
         }
         self.samples.push_back(Sample { at, position, lag_bytes: head.saturating_sub(position) });
     }
 
-    pub(super) fn lag_bytes(&self) -> u64 {
+    pub(crate) fn lag_bytes(&self) -> u64 {
         self.samples.back().map_or(0, |last| last.lag_bytes)
     }
 
     /// The component's throughput when saturated; `None` while unknown.
-    pub(super) fn drain_bytes_per_second(&self) -> Option<u64> {
+    pub(crate) fn drain_bytes_per_second(&self) -> Option<u64> {
         let (first, last) = (self.samples.front()?, self.samples.back()?);
         let window = last.at.checked_sub(first.at).filter(|window| *window >= LEAST_WINDOW)?;
         let is_busy = self.samples.iter().all(|sample| sample.lag_bytes >= BUSY_BYTES);
@@ -80,7 +80,7 @@ impl Component {
     }
 
     /// The lag that should not be exceeded.
-    pub(super) fn limit_bytes(&self) -> u64 {
+    pub(crate) fn limit_bytes(&self) -> u64 {
         let configured = self.configured_bytes;
         match self.drain_bytes_per_second().filter(|_| self.readers_wait) {
             Some(drain) => drain.saturating_mul(CATCH_UP_WITHIN_SECONDS).clamp(configured / 8, configured),
@@ -89,7 +89,7 @@ impl Component {
     }
 
     /// The delay per appended byte, in picoseconds.
-    pub(super) fn delay_ps_per_byte(&self) -> u64 {
+    pub(crate) fn delay_ps_per_byte(&self) -> u64 {
         let (high, lag) = (self.limit_bytes() as f64, self.lag_bytes() as f64);
         let low = high / 4.0;
         if high == 0.0 || lag <= low {

@@ -18,10 +18,9 @@
 //! load after each batch of pages. A load's wait ends with an error when its statement is interrupted; a commit's ends
 //! early, as what is committed is committed. Reading pays nothing, ever.
 
-mod control;
+pub(crate) mod control;
 #[cfg(test)]
 mod tests;
-mod watch;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -31,7 +30,6 @@ use alluvium_base::store::LogLimit;
 use alluvium_base::supervision::{LOG_DEBT_BYTES, check_interrupt};
 use metrics::{counter, gauge};
 use parking_lot::Mutex;
-pub(crate) use watch::Watch;
 
 use crate::blocking::{INTERRUPT_POLL, blocking};
 use crate::threads;
@@ -89,7 +87,7 @@ impl Backpressure {
     }
 
     /// Sets what limits, and how much a byte costs.
-    fn decide(&self, delay_ps_per_byte: u64, limits: Vec<LogLimit>) {
+    pub(crate) fn decide(&self, delay_ps_per_byte: u64, limits: Vec<LogLimit>) {
         let before = self.delay_ps_per_byte.swap(delay_ps_per_byte, Ordering::Relaxed);
         let mut known = self.limits.lock();
         if before == 0

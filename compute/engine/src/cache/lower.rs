@@ -13,7 +13,7 @@ use alluvium_storage::page::Page;
 use alluvium_storage::{BranchId, Lsn, PageNo};
 use bytes::Bytes;
 
-use crate::log::positions::Positions;
+use crate::positions::Positions;
 
 /// The tiers that a request goes to.
 #[derive(Clone, Copy, PartialEq, Eq)]

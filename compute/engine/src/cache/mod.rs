@@ -34,6 +34,7 @@ mod statistics;
 #[cfg(test)]
 mod tests;
 pub(crate) mod tiers;
+pub(crate) mod tree_reads;
 mod uncached;
 mod warm_up;
 mod working_set;
@@ -64,9 +65,9 @@ use working_set::WorkingSet;
 
 use self::reclamation::Guard;
 use self::tiers::{MemoryScale, TierConfig};
-use crate::log::positions::Positions;
+use crate::positions::Positions;
+use crate::snapshot::{Snapshot, Snapshots};
 use crate::sync::{Mutex, MutexGuard};
-use crate::transaction::snapshot::{Snapshot, Snapshots};
 
 /// See the module.
 pub(crate) struct PageCache {

@@ -14,9 +14,9 @@ use super::lower::Route;
 use super::pool::FramePool;
 use super::{CacheConfig, CacheError, PageCache};
 use crate::cache::reclamation;
-use crate::log::positions::Positions;
+use crate::positions::Positions;
+use crate::snapshot::Snapshots;
 use crate::testing::{MemoryLog, ReplayPages};
-use crate::transaction::snapshot::Snapshots;
 
 pub(super) const PAGE: PageNo = PageNo(5);
 

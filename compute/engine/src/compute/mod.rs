@@ -1,6 +1,9 @@
 //! [`Compute`]: one primary, from start to shutdown.
 
+pub(crate) mod log_check;
+pub(crate) mod page_owners;
 mod store;
+mod tiers;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -20,24 +23,28 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use crate::backpressure::{Backpressure, Watch};
+use crate::background::follower;
+use crate::background::lag_watch::Watch;
+use crate::background::metrics::Metrics;
+use crate::background::publisher::Publisher;
+use crate::background::reclaimer::Reclaimer;
+use crate::background::reporting::Reporting;
+use crate::backpressure::Backpressure;
 use crate::cache::earlier_changes::EarlierChanges;
 use crate::cache::{CacheConfig, Eviction, PageCache};
 use crate::config::ComputeConfig;
-use crate::engine::Engine;
+use crate::engine::{Engine, ReclaimQueue};
 use crate::lock::{KeyUpdates, LockTable};
 use crate::log::contact::{Asking, Contact, Doubt};
-use crate::log::positions::Positions;
 use crate::log::shipper::{Destination, Group, Shipper, drive};
-use crate::metrics::Metrics;
-use crate::pages::gc::{ReclaimQueue, Reclaimer};
+use crate::positions::Positions;
+use crate::private::moved_rows::MovedRows;
+use crate::private::spilling::Spilling;
+use crate::private::temporary::TemporaryStore;
 use crate::sequencer::Sequencer;
-use crate::serializable::Publisher;
-use crate::standby::state::Standby;
-use crate::standby::{self, Reporting};
+use crate::snapshot::Snapshots;
+use crate::standby::Standby;
 use crate::threads;
-use crate::transaction::snapshot::Snapshots;
-use crate::transaction::{MovedRows, Spilling};
 
 /// One compute: the primary of its branch until another takes the next epoch, or a read replica.
 pub struct Compute {
@@ -111,7 +118,7 @@ fn assemble_around(
     let sequencer = Arc::new(Sequencer::new(cache.clone(), positions.clone(), shipper.clone(), config.clock.clone()));
     let engine = Engine {
         spilling: Spilling::new(&config),
-        temporary: crate::transaction::TemporaryStore::new(&config),
+        temporary: TemporaryStore::new(&config),
         config,
         runtime,
         positions,
@@ -191,7 +198,7 @@ impl Compute {
         }
         let sequencer = Arc::downgrade(&engine.sequencer);
         // UNSUPERVISED: the task ships the commits of all sessions.
-        let driver = tokio::spawn(drive(shipper.clone(), groups, to, engine.cache.clone(), sequencer));
+        let driver = tokio::spawn(drive(shipper.clone(), groups, to.clone(), engine.cache.clone(), sequencer));
         if grant.end_lsn == Lsn::ZERO {
             let lsn = engine.sequencer.initialize().map_err(StartError::Initialize)?;
             shipper.wait_durable(lsn).await.map_err(StartError::Initialize)?;
@@ -200,7 +207,7 @@ impl Compute {
             epoch: grant.epoch,
             _reclaimer: Reclaimer::start(&engine)?,
             _publisher: Publisher::start(&engine)?,
-            _asking: Asking::start(&engine, log.clone(), grant.epoch),
+            _asking: Asking::start(engine.contact.clone(), shipper, engine.positions.clone(), to),
             _governing: Watch::start(&engine, grant.epoch, log.clone(), pages),
         };
         let running = Running {
@@ -287,7 +294,7 @@ impl Compute {
         let (follower, followed) = (engine.clone(), log.clone());
         // UNSUPERVISED: the task follows the log for the whole compute.
         let driver = tokio::spawn(async move {
-            let reason = standby::follow(follower.clone(), followed, branch, begins_at).await;
+            let reason = follower::follow(follower.clone(), followed, branch, begins_at).await;
             tracing::error!(%reason, "this replica is shutting down");
             follower.shipper.fail(reason);
         });

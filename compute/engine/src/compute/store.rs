@@ -17,14 +17,15 @@ use bytes::Bytes;
 use tokio::time::timeout;
 
 use super::Compute;
+use crate::background::reporting::REPORT_EVERY;
 use crate::blocking::block_on;
 use crate::dependency::Handover;
-use crate::feed::Feed;
+use crate::feed_access::Feed;
 use crate::lock::{Acquired, LockModes, LockName, OwnerId};
 use crate::sequencer::changed_keys::Watcher;
 use crate::sequencer::{Commit, CommitTree};
-use crate::standby::REPORT_EVERY;
-use crate::transaction::{EngineTransaction, TreeWrites, Write, Writes};
+use crate::transaction::EngineTransaction;
+use crate::writes::{TreeWrites, Write, Writes};
 
 /// If a test provokes read-ahead, one of so many requests for the page reads reports another round trip.
 const QUERIES_PER_PROVOKED_MISS: u64 = 3;
@@ -84,13 +85,13 @@ impl ImmediateRows for Compute {
     }
 
     fn get_newest(&self, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>> {
-        self.engine.sequencer.get_newest(tree, key)?.wait_until_visible(&self.engine)
+        self.engine.sequencer.get_newest(tree, key)?.wait_until_visible(&*self.engine)
     }
 }
 
 impl TreeStatus for Compute {
     fn last_key(&self, tree: TreeId) -> Result<Option<Bytes>> {
-        self.engine.sequencer.last_key(tree)?.wait_until_visible(&self.engine)
+        self.engine.sequencer.last_key(tree)?.wait_until_visible(&*self.engine)
     }
 
     fn is_freed(&self, tree: TreeId) -> Result<bool> {
@@ -137,7 +138,7 @@ impl SessionLocks for Compute {
         // The lock outlives every transaction that could depend on the last holder's commit, so the grant waits for that commit.
         // Only a granted request has a commit to wait for.
         let acquired = acquired
-            .wait_until_visible(&self.engine)
+            .wait_until_visible(&*self.engine)
             .inspect_err(|_| self.unlock_for_session(session, key, exclusive))?;
         Ok(acquired != Acquired::Skipped)
     }

@@ -28,5 +28,5 @@
 mod observed;
 mod of_transaction;
 
-pub(crate) use observed::Observed;
+pub(crate) use observed::{Observed, Visibility};
 pub(crate) use of_transaction::{Dependencies, Handover};

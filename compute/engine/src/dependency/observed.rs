@@ -3,8 +3,15 @@
 use alluvium_base::error::Result;
 use alluvium_storage::Lsn;
 
-use crate::engine::Engine;
-use crate::log::positions::Positions;
+use crate::positions::Positions;
+
+/// The engine, as a reader without a transaction sees it.
+pub(crate) trait Visibility {
+    /// Waits from synchronous code until new snapshots show the commit at `lsn`, on which the caller depends.
+    ///
+    /// It fails if the thread's statement is interrupted, or if the commit may be lost.
+    fn block_visible(&self, lsn: Lsn) -> Result<()>;
+}
 
 /// The way in which a reader has learnt of a commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,8 +49,8 @@ impl<T> Observed<T> {
 
     /// Waits until new snapshots show the commit, and returns the value.
     ///
-    /// Errors are as for [`Engine::block_visible`].
-    pub(crate) fn wait_until_visible(self, engine: &Engine) -> Result<T> {
+    /// Errors are as for [`Visibility::block_visible`].
+    pub(crate) fn wait_until_visible(self, engine: &impl Visibility) -> Result<T> {
         engine.block_visible(self.lsn)?;
         Ok(self.value)
     }

@@ -7,7 +7,7 @@ use alluvium_base::store::Interrupt;
 use alluvium_storage::Lsn;
 
 use super::observed::{Observed, Source};
-use crate::log::positions::Positions;
+use crate::positions::Positions;
 
 /// The commits that a transaction has learnt of beyond its snapshots. Its session learns of them at the same time.
 ///

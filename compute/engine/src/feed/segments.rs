@@ -18,11 +18,11 @@ pub(crate) struct Segment {
 }
 
 /// A commit as its segment has it.
-pub(super) struct StoredCommit {
-    pub(super) segment: TreeId,
-    pub(super) header: Header,
+pub(crate) struct StoredCommit {
+    pub(crate) segment: TreeId,
+    pub(crate) header: Header,
     /// Empty if it has a body.
-    pub(super) frames: Vec<u8>,
+    pub(crate) frames: Vec<u8>,
 }
 
 fn damaged(tree: TreeId) -> impl Fn(DecodeError) -> TreeError {
@@ -69,7 +69,7 @@ impl Segment {
     }
 
     /// Its last commit. It has none if the commit for which it was begun has failed.
-    pub(super) fn last_commit<R: PageReader>(self, reader: &R) -> Result<Option<Header>, R::Error> {
+    pub(crate) fn last_commit<R: PageReader>(self, reader: &R) -> Result<Option<Header>, R::Error> {
         let mut cursor = Cursor::new(reader, self.tree);
         cursor.seek_last()?;
         let Some(start) = number_at(&cursor, CHUNK) else { return Ok(None) };
@@ -90,7 +90,7 @@ impl Segment {
 }
 
 /// See `ChangeFeed::floor`.
-pub(super) fn floor<R: PageReader>(reader: &R) -> Result<Lsn, R::Error> {
+pub(crate) fn floor<R: PageReader>(reader: &R) -> Result<Lsn, R::Error> {
     let Some(value) = btree::get(reader, DIRECTORY, &key(FLOOR, 0))? else { return Ok(Lsn::ZERO) };
     Ok(Lsn(Input::new(&value).varint().map_err(damaged(DIRECTORY))?))
 }
@@ -102,7 +102,7 @@ pub(crate) fn end_offset<R: PageReader>(reader: &R) -> Result<u64, R::Error> {
 }
 
 /// Calls `visit` with the commits at or above a position until it returns false. The two readers are at one LSN.
-pub(super) fn scan<D: PageReader, R: PageReader<Error = D::Error>>(
+pub(crate) fn scan<D: PageReader, R: PageReader<Error = D::Error>>(
     directory: &D,
     reader: &R,
     from: Lsn,

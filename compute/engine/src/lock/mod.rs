@@ -20,7 +20,6 @@
 //! - A lock lives here only while someone holds or awaits it.
 
 mod commit_lsns;
-mod commit_pauses;
 mod deadlock;
 mod fast_path;
 mod handover;
@@ -39,7 +38,6 @@ use std::hash::{BuildHasher, Hasher};
 
 use alluvium_base::store::{AdvisoryKey, LockTarget};
 use alluvium_storage::{PageNo, TreeId};
-pub(crate) use commit_pauses::CommitPauses;
 pub(crate) use key_updates::KeyUpdates;
 pub(crate) use modes::LockModes;
 pub(crate) use owner::OwnerId;

@@ -23,7 +23,7 @@ use parking_lot::RwLock;
 use super::run::{Entry, LockRun, LockRunWriter};
 use super::table::Lock;
 use super::{Grant, LockModes, LockName, LockTable, OwnerId};
-use crate::transaction::spill_failed;
+use crate::writes::spill_failed;
 
 /// So many runs of one level are merged into one of the next.
 pub(super) const MERGE_RUNS: usize = 16;

@@ -16,7 +16,7 @@ use super::fast_path::SLOT_LOCKS;
 use super::spill::MERGE_RUNS;
 use super::table::Acquired;
 use super::{Grant, KeyUpdates, LockModes, LockName, LockTable, OwnerId, SpilledLocks};
-use crate::log::positions::Positions;
+use crate::positions::Positions;
 
 const MODES: [TableLockMode; 8] = [
     TableLockMode::AccessShare,

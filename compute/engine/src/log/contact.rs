@@ -22,9 +22,9 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, MissedTickBehavior, timeout};
 
 use crate::blocking::block_on;
-use crate::engine::Engine;
 use crate::log::load_window::LoadWindow;
-use crate::log::shipper::Shipper;
+use crate::log::shipper::{Destination, Shipper};
+use crate::positions::Positions;
 
 /// How long a statement waits for the log before it fails.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -153,10 +153,14 @@ impl Drop for Asking {
 impl Asking {
     /// Asks until another compute has a higher epoch, or the log has gone back. Questions do not wait for earlier answers: they
     /// are also the heartbeats that keep a standby from taking over.
-    pub(crate) fn start(engine: &Engine, log: Arc<dyn LogClient>, epoch: Epoch) -> Self {
-        let Some((limit, lease)) = engine.contact.limit.zip(engine.contact.lease) else { return Self(None) };
-        let (contact, shipper) = (engine.contact.clone(), engine.shipper.clone());
-        let (positions, branch) = (engine.positions.clone(), engine.config.branch);
+    pub(crate) fn start(
+        contact: Arc<Contact>,
+        shipper: Arc<Shipper>,
+        positions: Arc<Positions>,
+        to: Destination,
+    ) -> Self {
+        let Destination { log, branch, epoch } = to;
+        let Some((limit, lease)) = contact.limit.zip(contact.lease) else { return Self(None) };
         // UNSUPERVISED: the task sends heartbeats for the whole compute.
         Self(Some(tokio::spawn(async move {
             let (log, asker) = (&*log, &StatusCaller::Writer(epoch));

@@ -1,9 +1,7 @@
 //! The compute's side of the log: group commit, shipping, and the checks that it may still write.
 
-pub(crate) mod check;
 pub(crate) mod contact;
 pub(crate) mod group_commit;
 pub(crate) mod load_window;
 pub(crate) mod lone_session;
-pub(crate) mod positions;
 pub(crate) mod shipper;

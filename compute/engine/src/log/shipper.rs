@@ -41,8 +41,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 use crate::cache::PageCache;
 use crate::log::group_commit::{self, GroupCommit};
 use crate::log::lone_session::LoneSession;
-use crate::log::positions::Positions;
-use crate::sequencer::Sequencer;
+use crate::positions::Positions;
 
 /// Groups under way. More would hide a slow log better, but make for smaller groups and more page copies.
 const MAX_GROUPS: usize = 4;
@@ -409,13 +408,19 @@ impl Drop for Driving<'_> {
     }
 }
 
+/// The sequencer, as the shipper sees it.
+pub(crate) trait GroupSource {
+    /// Makes a group of the commits that have gathered, if the log can take one. It is called when the log has room again.
+    fn ship_more(&self);
+}
+
 /// Sends groups until the sequencer is gone or the log refuses for good.
 pub(crate) async fn drive(
     shipper: Arc<Shipper>,
     mut groups: mpsc::Receiver<Group>,
     to: Destination,
     cache: Arc<PageCache>,
-    sequencer: Weak<Sequencer>,
+    sequencer: Weak<impl GroupSource>,
 ) {
     let _driving = Driving(&shipper);
     let mut under_way = FuturesUnordered::new();

@@ -12,7 +12,7 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 
 use super::commit::Commit;
-use crate::transaction::TreeWrites;
+use crate::writes::TreeWrites;
 
 /// Writes of one tree that are kept, keys and values. Beyond it the copy has to be made anew.
 const MAX_BYTES: usize = 64 << 20;
@@ -133,7 +133,7 @@ impl ChangedKeys {
 mod tests {
     use super::*;
     use crate::sequencer::CommitTree;
-    use crate::transaction::{Write, Writes};
+    use crate::writes::{Write, Writes};
 
     const TREE: TreeId = TreeId(alluvium_storage::PageNo(7));
 

@@ -21,7 +21,7 @@ use crate::cache::{CacheError, CopiedPage, GuardedReader, PinnedPage, SnapshotRe
 use crate::feed::Captured;
 use crate::serializable::MemberId;
 use crate::threads;
-use crate::transaction::{TreeWrites, Writes};
+use crate::writes::{TreeWrites, Writes};
 
 /// The largest step back of the wall clock that commit times do not follow, in microseconds.
 const SMOOTHED_STEP_US: u64 = 1_000_000;
@@ -307,7 +307,7 @@ impl Sequencer {
         self.attach(&commit.attached, lsn);
         self.recent_writes.note(commit, lsn);
         self.changed_keys.note(commit, lsn);
-        self.serializable.committed(commit, lsn);
+        self.serializable.committed(commit.validation, commit.dropped.iter().chain(&commit.retired), lsn);
         if let Some(catalog) = commit.trees.iter().find(|tree| tree.tree == self.catalog_tree) {
             let keys = |writes: &TreeWrites| writes.keys().map(|key| Bytes::copy_from_slice(key)).collect();
             let listed = || commit.catalog_keys.as_ref().map(CatalogKeys::to_vec);

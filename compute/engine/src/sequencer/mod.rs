@@ -51,8 +51,8 @@ use self::catalog_history::CatalogHistory;
 use self::changed_keys::{ChangedKeys, Watcher};
 use self::recent_writes::RecentWrites;
 use crate::cache::{CacheError, Change, PageCache, ReplacedVersion};
-use crate::log::positions::Positions;
-use crate::log::shipper::{CANNOT_WRITE, Group, Shipper};
+use crate::log::shipper::{CANNOT_WRITE, Group, GroupSource, Shipper};
+use crate::positions::Positions;
 use crate::serializable::Tracker;
 
 /// Log bytes between two appends' cuts. The log takes twice as much in one append.
@@ -239,12 +239,12 @@ impl Sequencer {
         self.catalog_version.load(Ordering::Acquire)
     }
 
-    /// See `Store::schema_version`.
+    /// See `CatalogVersions::schema_version`.
     pub(crate) fn schema_version(&self) -> u64 {
         self.schema_version.load(Ordering::Acquire)
     }
 
-    /// See `Store::catalog_changes`. Whatever is durable was noted before its commit left the lock.
+    /// See `CatalogVersions::catalog_changes`. Whatever is durable was noted before its commit left the lock.
     pub(crate) fn catalog_changes(&self, after: Lsn, until: Lsn) -> Option<CatalogDelta> {
         self.lock_inner().catalog_history.between(after, until)
     }
@@ -369,9 +369,10 @@ impl Sequencer {
         at.0 < self.last_attached.load(Ordering::Acquire)
             && self.attached.lock().get(&tree).is_some_and(|attached| *attached > at)
     }
+}
 
-    /// Called when the log has room again.
-    pub(crate) fn ship_more(&self) {
+impl GroupSource for Sequencer {
+    fn ship_more(&self) {
         self.leave(self.inner.lock());
     }
 }

@@ -14,9 +14,9 @@ use smallvec::SmallVec;
 
 use super::writer::NewestReader;
 use super::{Sequencer, SequencerError};
+use crate::cache::tree_reads::{existing, get};
 use crate::cache::{CacheError, GuardedReader, PageCache, SnapshotReader, reclamation};
 use crate::dependency::Observed;
-use crate::transaction::read::{existing, get};
 
 /// The change of a row since a snapshot.
 #[derive(Debug, PartialEq, Eq)]

@@ -168,7 +168,7 @@ mod tests {
     use super::*;
     use crate::sequencer::CommitTree;
     use crate::testing::{MemoryLog, ReplayPages};
-    use crate::transaction::{Write, Writes};
+    use crate::writes::{Write, Writes};
     use crate::{Compute, ComputeConfig};
 
     /// Keys, each with the length of its value or `None` for a delete.
@@ -206,7 +206,7 @@ mod tests {
 
         let expected: BTreeMap<_, _> = first.iter().chain(other).chain(own).copied().collect();
         for (key, bytes) in expected {
-            let row = sequencer.get_newest(tree, &key.to_be_bytes()).unwrap().wait_until_visible(engine).unwrap();
+            let row = sequencer.get_newest(tree, &key.to_be_bytes()).unwrap().wait_until_visible(&**engine).unwrap();
             assert_eq!(row.map(|row| row.len()), bytes, "{key}");
         }
         for page in located {

@@ -12,7 +12,7 @@
 //! and its retry does not meet that one again. A session that keeps failing gets a turn to run alone (`admission`).
 //!
 //! A snapshot between the commits of `first` and `pivot` may show a state that no serial order has. All others are *safe*, and their
-//! readers need no tracking (`safe_snapshots`). DEFERRABLE waits for one. Replicas find the newest one in the pages (`publisher`).
+//! readers need no tracking (`safe_snapshots`). DEFERRABLE waits for one. Replicas find the newest one in the pages (`publication`).
 //!
 //! As in PostgreSQL, the guarantee holds among serializable transactions only. All records are bounded; beyond the bounds they count
 //! whole trees, which can only refuse more.
@@ -23,7 +23,7 @@ mod footprint;
 mod history;
 mod key_map;
 mod participant;
-mod publisher;
+mod publication;
 mod recording_cursor;
 mod safe_snapshots;
 #[cfg(test)]
@@ -34,6 +34,5 @@ pub(crate) use self::conflicts::{MemberId, Role};
 pub(crate) use self::footprint::Target;
 pub(crate) use self::key_map::Span;
 pub(crate) use self::participant::Participant;
-pub(crate) use self::publisher::Publisher;
 pub(crate) use self::recording_cursor::RecordingCursor;
 pub(crate) use self::tracker::Tracker;

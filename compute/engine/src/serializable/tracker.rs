@@ -9,16 +9,15 @@ use std::time::Duration;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::Wait;
 use alluvium_base::store::Interrupt;
-use alluvium_storage::Lsn;
+use alluvium_storage::{Lsn, TreeId};
 use parking_lot::{Condvar, Mutex};
 use tokio::time::Instant;
 
 use super::admission::{Admission, Scopes};
 use super::conflicts::{Conflicts, MemberId};
-use super::publisher::Publication;
+use super::publication::Publication;
 use crate::blocking::{INTERRUPT_POLL, blocking, waiting};
-use crate::log::positions::Positions;
-use crate::sequencer::Commit;
+use crate::positions::Positions;
 use crate::threads;
 
 /// See the module.
@@ -60,12 +59,14 @@ impl Tracker {
     }
 
     /// Notes an applied commit. Called by the sequencer's holder before any snapshot can see it.
+    ///
+    /// `member` is present if the transaction is serializable. `removed` are the trees that it drops or retires.
     #[inline]
-    pub(crate) fn committed(&self, commit: &Commit, lsn: Lsn) {
-        if let Some(id) = commit.validation {
+    pub(crate) fn committed<'a>(&self, member: Option<MemberId>, removed: impl Iterator<Item = &'a TreeId>, lsn: Lsn) {
+        if let Some(id) = member {
             self.state.lock().conflicts.commit(id, lsn);
         }
-        for tree in commit.dropped.iter().chain(&commit.retired) {
+        for tree in removed {
             self.state.lock().conflicts.drop_tree(*tree);
         }
     }

@@ -47,12 +47,12 @@ impl Lag {
     }
 
     /// Time since the log last answered.
-    pub(super) fn silence(&self) -> Duration {
+    pub(crate) fn silence(&self) -> Duration {
         self.began.elapsed().saturating_sub(Duration::from_micros(self.heard_us.load(Ordering::Acquire)))
     }
 
     /// Notes an answer of the log.
-    pub(super) fn heard(&self, log_end: Lsn) {
+    pub(crate) fn heard(&self, log_end: Lsn) {
         self.log_end.fetch_max(log_end.0, Ordering::AcqRel);
         self.heard_us.store(self.began.elapsed().as_micros() as u64, Ordering::Release);
     }
@@ -62,14 +62,14 @@ impl Lag {
         self.backup_age_us.store(age.as_micros() as u64, Ordering::Release);
     }
 
-    pub(super) fn reached(&self, at: Instant) {
+    pub(crate) fn reached(&self, at: Instant) {
         let current = at.saturating_duration_since(self.began).as_micros() as u64;
         self.current_us.fetch_max(current, Ordering::AcqRel);
         self.delay_us.store(at.elapsed().as_micros() as u64, Ordering::Release);
     }
 
     /// How long it takes until what is durable is applied; `ahead`: since when some of the log has not been.
-    pub(super) fn delay(&self, ahead: Option<Instant>) -> Duration {
+    pub(crate) fn delay(&self, ahead: Option<Instant>) -> Duration {
         let last = Duration::from_micros(self.delay_us.load(Ordering::Acquire));
         ahead.map_or(last, |since| since.elapsed().max(last))
     }

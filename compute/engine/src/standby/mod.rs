@@ -1,121 +1,45 @@
-//! The log follower: replays the log on a read replica.
-//!
-//! ```text
-//!   log ──chunks──► batches ──► pages in memory: redone · others: noted as changed ──► new snapshot
-//! ```
-//!
-//! A replica begins with an empty cache at the end of what page servers have read, and reads pages as of an LSN as the
-//! primary does. Whole batches are applied, and the end of the last one that has come becomes the newest snapshot. A page's
-//! last change is noted before it can be read, so that a page that was fetched as of an earlier LSN never passes for current.
+//! [`Standby`]: the progress of a read replica's replay.
 
 mod catalog_latch;
 mod lag;
-mod reporting;
-pub(crate) mod state;
 
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-use alluvium_base::error::{SqlError, SqlState};
-use alluvium_logstore::client::{LogClient, LogError};
-use alluvium_storage::batch::{Batch, BatchDecoder};
-use alluvium_storage::{BranchId, Lsn};
-pub(crate) use catalog_latch::LatchHold;
-use futures::StreamExt;
-pub(crate) use reporting::{REPORT_EVERY, Reporting};
+use alluvium_base::store::ReplayStatus;
+use alluvium_storage::Lsn;
 
-use self::state::Standby;
-use crate::engine::Engine;
+use self::catalog_latch::CatalogLatch;
+pub(crate) use self::catalog_latch::LatchHold;
+use self::lag::Lag;
+use crate::sequencer::FROM_1970_TO_2000_US;
 
-/// Between two attempts to read the log.
-const RETRY: Duration = Duration::from_millis(100);
-/// A standby that lags more stops applying the log to its disk cache: the lag would delay a failover.
-const REDO_ON_DISK_WITHIN: Duration = Duration::from_millis(300);
-/// Batches applied before they are published together. More would save copies of pages, and delay readers.
-const BATCHES_AT_A_TIME: usize = 64;
-
-/// Reads the log from `from`, the end of a batch, until this replica can go on no longer; answers why.
-pub(crate) async fn follow(engine: Arc<Engine>, log: Arc<dyn LogClient>, branch: BranchId, from: Lsn) -> SqlError {
-    let mut decoder = BatchDecoder::new(from);
-    if let Some(standby) = &engine.standby {
-        standby.fed.fetch_max(from.0, Ordering::AcqRel);
-    }
-    loop {
-        match log.subscribe(branch, decoder.resume_lsn()).await {
-            Ok(mut chunks) => {
-                // What was fed of an unfinished batch comes again.
-                decoder = BatchDecoder::new(decoder.resume_lsn());
-                while let Some(chunk) = chunks.next().await {
-                    let chunk = match chunk {
-                        Ok(chunk) => chunk,
-                        Err(error) => match ended(&error) {
-                            Some(reason) => return reason,
-                            None => break,
-                        },
-                    };
-                    if let Err(error) = decoder.feed(chunk.start_lsn, chunk.epoch, chunk.bytes) {
-                        return damaged(&error);
-                    }
-                    if let Err(reason) = apply_ready(&engine, &mut decoder) {
-                        return reason;
-                    }
-                    if let Some(standby) = &engine.standby {
-                        standby.fed.fetch_max(decoder.fed_lsn().0, Ordering::AcqRel);
-                    }
-                }
-            }
-            Err(error) => {
-                if let Some(reason) = ended(&error) {
-                    return reason;
-                }
-            }
-        }
-        tokio::time::sleep(RETRY).await;
-    }
+/// State that only a read replica has.
+#[derive(Default)]
+pub(crate) struct Standby {
+    pub(crate) catalog_latch: CatalogLatch,
+    /// End of the log that has come, the beginning of an unfinished batch included.
+    pub(crate) fed: AtomicU64,
+    pub(crate) lag: Lag,
+    /// Time of the last applied commit, microseconds since 1970; 0 before the first one.
+    pub(crate) last_commit_us: AtomicU64,
 }
 
-fn apply_ready(engine: &Engine, decoder: &mut BatchDecoder) -> Result<(), SqlError> {
-    loop {
-        let batches: Vec<Batch> = std::iter::from_fn(|| decoder.next_batch()).take(BATCHES_AT_A_TIME).collect();
-        let Some(last) = batches.last() else { return Ok(()) };
-        let keeps_up = |standby: &Standby| standby.lag.age() < REDO_ON_DISK_WITHIN;
-        if engine.config.tiers.is_standby && engine.standby.as_ref().is_some_and(keeps_up) {
-            // A record that does not decode is reported below.
-            let records = batches.iter().flat_map(Batch::records).map_while(Result::ok);
-            records.for_each(|record| engine.cache.load_for_redo(record.page));
-        }
-        for batch in &batches {
-            engine.sequencer.redo_batch(batch)?;
-        }
-        if let Some(standby) = &engine.standby {
-            standby.last_commit_us.fetch_max(last.commit_time_us, Ordering::AcqRel);
-        }
-        let changed = batches.iter().rfind(|batch| batch.changes_catalog).map(|batch| batch.end_lsn);
-        let schema = batches.iter().rfind(|batch| batch.changes_schema).map(|batch| batch.end_lsn);
-        let publish = || engine.sequencer.publish(last.end_lsn, changed, schema);
-        match (&engine.standby, schema) {
-            (Some(standby), Some(_)) => standby.catalog_latch.change(publish),
-            _ => publish(),
+impl Standby {
+    /// See `ReplicationStatus::replay_status`.
+    pub(crate) fn status(&self, applied_lsn: Lsn) -> ReplayStatus {
+        let end = Lsn(applied_lsn.0 + self.lag.bytes(applied_lsn));
+        let commit_us = self.last_commit_us.load(Ordering::Acquire);
+        ReplayStatus {
+            applied_lsn,
+            // The log may end within a batch that its writer never finished.
+            log_end_lsn: if self.has_read(end) { applied_lsn } else { end },
+            last_commit_us: (commit_us > 0).then(|| commit_us.cast_signed() - FROM_1970_TO_2000_US),
+            silence: self.lag.silence(),
         }
     }
-}
 
-/// The reason why an error of the log ends the replica; `None`: it may pass.
-fn ended(error: &LogError) -> Option<SqlError> {
-    match error {
-        LogError::Unavailable { .. } | LogError::NotLeader { .. } | LogError::NoSpace { .. } => {
-            tracing::warn!(%error, "this replica is waiting for the log service");
-            None
-        }
-        LogError::Trimmed { .. } => {
-            let message = "this replica is too far behind: the WAL that it needs has been trimmed (removed)";
-            Some(SqlError::new(SqlState::ADMIN_SHUTDOWN, message).with_detail(error.to_string()))
-        }
-        other => Some(SqlError::new(SqlState::ADMIN_SHUTDOWN, format!("this replica cannot read the WAL: {other}"))),
+    /// Whether everything that the log holds below `end` has come and been applied, as far as it is whole.
+    pub(crate) fn has_read(&self, end: Lsn) -> bool {
+        self.fed.load(Ordering::Acquire) >= end.0
     }
-}
-
-fn damaged(error: &dyn std::fmt::Display) -> SqlError {
-    SqlError::new(SqlState::DATA_CORRUPTED, format!("this replica cannot continue WAL replay: {error}"))
 }

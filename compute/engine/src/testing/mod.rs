@@ -25,7 +25,7 @@ use tokio::sync::watch;
 pub use self::sql_store::{committed_rows, empty_store, store_on};
 use crate::compute::Compute;
 use crate::sequencer::{Commit, CommitTree};
-use crate::transaction::{TreeWrites, Write, Writes};
+use crate::writes::{TreeWrites, Write, Writes};
 
 /// One branch's log.
 #[derive(Default)]

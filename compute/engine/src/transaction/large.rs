@@ -32,10 +32,10 @@ use alluvium_storage::{PageNo, TreeId};
 
 use super::load::FILL_PERCENT;
 use super::sink::{LoadError, PageSink};
-use super::writes::{TreeWrites, Write, Writes};
 use crate::cache::{PinnedPage, SnapshotReader, thread_reads};
 use crate::engine::Engine;
 use crate::sequencer::{Attached, Commit, CommitTree, LargeBatch, PageRun, RebuiltLeaf, RebuiltLeaves};
+use crate::writes::{TreeWrites, Write, Writes};
 
 /// Values out of line, together, that are still written inside the sequencer.
 const OUT_OF_LINE_LIMIT_BYTES: usize = 1 << 20;

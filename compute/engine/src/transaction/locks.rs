@@ -5,11 +5,11 @@ use alluvium_base::store::{ProbedLocks, RowLockMode, SavepointId, TableLockMode}
 use alluvium_storage::{Lsn, TreeId};
 use smallvec::SmallVec;
 
-use super::overlay::reservations::Reservations;
-use super::spilling::Spilling;
 use crate::dependency::Handover;
 use crate::engine::Engine;
 use crate::lock::{Acquired, Grant, LockModes, LockName, LockTable, OwnerId, SpilledLocks};
+use crate::private::overlay::reservations::Reservations;
+use crate::private::spilling::Spilling;
 
 /// Row locks of one transaction, a few megabytes of them, beyond which they move to disk.
 pub(super) const ROW_LOCKS: usize = 1 << 16;

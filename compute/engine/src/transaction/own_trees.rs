@@ -3,7 +3,7 @@
 use alluvium_storage::page::pending_frees::PendingFree;
 use alluvium_storage::{Lsn, TreeId};
 
-use super::overlay::change_queue::QueueMark;
+use super::change_queue::QueueMark;
 use crate::sequencer::PageRun;
 
 /// Trees created and dropped by this transaction.

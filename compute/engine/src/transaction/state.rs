@@ -6,17 +6,17 @@ use alluvium_base::store::{Interrupt, SavepointId};
 use alluvium_storage::{Lsn, TreeId};
 use parking_lot::Mutex;
 
+use super::change_queue::ChangeQueue;
 use super::locks::Locks;
-use super::moved_rows::Moves;
-use super::overlay::Overlay;
-use super::overlay::change_queue::ChangeQueue;
 use super::own_trees::{OwnTree, Trees, TreesMark};
 use super::statements::OpenStatements;
-use super::temporary::TemporaryChanges;
 use crate::log::group_commit::LastWrite;
+use crate::private::moved_rows::Moves;
+use crate::private::overlay::Overlay;
+use crate::private::temporary::TemporaryChanges;
 use crate::sequencer::PageRun;
+use crate::snapshot::Snapshot;
 use crate::standby::LatchHold;
-use crate::transaction::snapshot::Snapshot;
 
 /// State shared by a transaction and its loaders.
 pub(super) struct Shared {

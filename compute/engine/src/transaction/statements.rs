@@ -6,7 +6,7 @@ use alluvium_storage::Lsn;
 use smallvec::SmallVec;
 
 use super::own_trees::TreesMark;
-use crate::transaction::snapshot::Snapshot;
+use crate::snapshot::Snapshot;
 
 /// One open statement.
 pub(super) struct Open {

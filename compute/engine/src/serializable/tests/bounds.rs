@@ -10,7 +10,7 @@ use alluvium_storage::testing::Random;
 use tokio::time::Instant;
 
 use super::rows;
-use crate::log::positions::Positions;
+use crate::positions::Positions;
 use crate::serializable::admission::{
     Admission, FAILURES_BEFORE_TURN, LONG_TURN, LONGEST_TURN, SCOPE_LIMIT, SESSION_LIMIT, SHORTEST_TURN, Scopes,
     TIME_SHARE,
@@ -19,7 +19,7 @@ use crate::serializable::conflicts::{Conflicts, FOOTPRINT_LIMITS_BYTES, FOOTPRIN
 use crate::serializable::footprint::Footprint;
 use crate::serializable::history::{Commits, History, LIMIT_BYTES, LIST_LIMIT, RANGE_LIMIT_KEYS};
 use crate::serializable::key_map::KeyMap;
-use crate::serializable::publisher::STALLED_UPDATES;
+use crate::serializable::publication::STALLED_UPDATES;
 use crate::serializable::safe_snapshots::{CANDIDATE_LIMIT, SafeSnapshots};
 use crate::serializable::{MemberId, Participant, Role, Span, Tracker};
 

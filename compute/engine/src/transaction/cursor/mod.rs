@@ -12,9 +12,9 @@ use alluvium_storage::{Lsn, TreeId, btree};
 use bytes::Bytes;
 
 pub(super) use self::ranges::RangesCursor;
-use super::read::existing;
-use super::writes::{Write, WritesCursor};
+use crate::cache::tree_reads::existing;
 use crate::cache::{CacheError, PageCache, SnapshotReader};
+use crate::writes::{Write, WritesCursor};
 
 /// Committed rows of a range at one LSN.
 struct Base {

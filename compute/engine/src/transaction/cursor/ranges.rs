@@ -17,8 +17,8 @@ use alluvium_storage::page::{EntryValue, Page};
 use alluvium_storage::{Lsn, PageNo, TreeId};
 use bytes::Bytes;
 
+use crate::cache::tree_reads::existing;
 use crate::cache::{CacheError, PageCache, SealedPage, SnapshotReader};
-use crate::transaction::read::existing;
 
 /// The leaves that are prefetched together: first their headers, and one group later their entries. All headers fall into the same few
 /// sets of the CPU's caches, so many more would evict each other.

@@ -7,14 +7,14 @@ use alluvium_base::store::{MAX_ORIGIN_BYTES, NewChange, Origin, Transaction};
 use alluvium_storage::Lsn;
 
 use super::{EngineTransaction, State, over};
-use crate::feed::{Captured, require_primary};
-use crate::transaction::overlay::change_queue::ChangeQueue;
+use crate::feed::Captured;
+use crate::transaction::change_queue::ChangeQueue;
 use crate::transaction::own_trees::OwnTree;
 use crate::transaction::sink::PageSink;
 
 impl EngineTransaction {
     pub(super) fn queue_change(&self, change: NewChange<'_>) -> Result<()> {
-        require_primary(&self.engine)?;
+        self.engine.require_primary()?;
         let mut state = self.shared.state.lock();
         if state.finished {
             return Err(over());

@@ -10,12 +10,12 @@ use bytes::Bytes;
 
 use super::EngineTransaction;
 use super::row_locks::{FollowedRow, RowWait, origin_of, too_many_moves};
+use crate::private::moved_rows::Location;
 use crate::sequencer::Since;
-use crate::transaction::moved_rows::Location;
 use crate::transaction::read;
 
 impl EngineTransaction {
-    /// [`Transaction::find_cursor_row`].
+    /// [`RowLocks::find_cursor_row`](alluvium_base::store::RowLocks::find_cursor_row).
     pub(super) fn cursor_row(
         &self,
         tree: TreeId,

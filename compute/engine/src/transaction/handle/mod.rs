@@ -3,7 +3,7 @@
 mod capture;
 mod claims;
 mod cursor_rows;
-pub(super) mod omitted_indexes;
+mod omitted_indexes;
 mod row_locks;
 mod serializable;
 mod statement;
@@ -28,22 +28,22 @@ use parking_lot::Mutex;
 use self::row_locks::RowWait;
 use super::load::Loader;
 use super::locks::Locks;
-use super::moved_rows::Moves;
-use super::overlay::Overlay;
-use super::overlay::reservations::Reservations;
 use super::own_trees::{OwnTree, Trees, TreesMark};
 use super::state::{SavepointMark, Shared, State};
 use super::statements::OpenStatements;
-use super::writes::{TreeWrites, Write, Writes};
 use super::{large, read};
 use crate::dependency::{Dependencies, Handover, Observed};
 use crate::engine::Engine;
 use crate::feed::Captured;
 use crate::lock::{LockModes, LockName, OwnerId};
 use crate::log::group_commit::LastWrite;
+use crate::private::moved_rows::Moves;
+use crate::private::overlay::Overlay;
+use crate::private::overlay::reservations::Reservations;
 use crate::sequencer::{Commit, CommitMode, CommitTree, PageRun};
 use crate::serializable::Participant;
-use crate::transaction::snapshot::Snapshot;
+use crate::snapshot::Snapshot;
+use crate::writes::{TreeWrites, Write, Writes};
 
 /// See the module.
 pub(crate) struct EngineTransaction {

@@ -10,9 +10,9 @@ use bytes::Bytes;
 
 use super::{EngineTransaction, State, over};
 use crate::lock::{Acquired, Grant, LockModes, LockName, Recheck, RecheckAfter};
+use crate::private::moved_rows::Location;
 use crate::sequencer::Since;
 use crate::serializable::Span;
-use crate::transaction::moved_rows::Location;
 use crate::transaction::read;
 
 /// A transaction's row locks, and the commit that its locks had brought, before it locks another row.
@@ -116,7 +116,7 @@ impl EngineTransaction {
         }
     }
 
-    /// [`Transaction::lock_referenced`].
+    /// [`RowLocks::lock_referenced`](alluvium_base::store::RowLocks::lock_referenced).
     pub(super) fn lock_referenced_row(&self, tree: TreeId, key: &[u8], wait: WaitPolicy) -> Result<bool> {
         // No other transaction can remove a row that this one has inserted or updated.
         if self.has_written(tree, key)? {
@@ -401,7 +401,7 @@ impl EngineTransaction {
         }
     }
 
-    /// [`Transaction::snapshot_has`] under REPEATABLE READ.
+    /// [`UniqueKeys::snapshot_has`] under REPEATABLE READ.
     pub(super) fn had_key(&self, tree: TreeId, key: &[u8], snapshot: Lsn) -> Result<Option<bool>> {
         if self.has_written(tree, key)? || self.engine.sequencer.attached_after(tree, snapshot) {
             return Ok(None);

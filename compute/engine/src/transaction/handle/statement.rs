@@ -17,6 +17,8 @@ use bytes::Bytes;
 use super::row_locks::concurrent;
 use super::{EngineTransaction, State, over};
 use crate::cache::tree_error;
+use crate::dependency::Visibility;
+use crate::private::temporary::Size;
 use crate::serializable::{RecordingCursor, Span, Target};
 use crate::transaction::check::check_pages;
 use crate::transaction::cursor::{self, MergeCursor, RangesCursor};
@@ -24,8 +26,7 @@ use crate::transaction::hinted_read::get_near;
 use crate::transaction::own_trees::TreesMark;
 use crate::transaction::read;
 use crate::transaction::statements::Open;
-use crate::transaction::temporary::Size;
-use crate::transaction::writes::Write;
+use crate::writes::Write;
 
 /// The place where a statement finds a key.
 enum Source {

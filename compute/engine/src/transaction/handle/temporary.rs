@@ -1,4 +1,4 @@
-//! The reads, loads and commits of an [`EngineTransaction`] in [temporary trees](crate::transaction::temporary).
+//! The reads, loads and commits of an [`EngineTransaction`] in [temporary trees](crate::private::temporary).
 
 use std::sync::Arc;
 
@@ -9,10 +9,10 @@ use bytes::Bytes;
 
 use super::{EngineTransaction, over};
 use crate::cache::tree_error;
-use crate::transaction::overlay::Overlay;
+use crate::private::overlay::Overlay;
+use crate::private::temporary::{Size, StackCursor, TemporaryChanges};
 use crate::transaction::state::Shared;
-use crate::transaction::temporary::{Size, StackCursor, TemporaryChanges};
-use crate::transaction::writes::{Write, Writes};
+use crate::writes::{Write, Writes};
 
 impl EngineTransaction {
     /// The transaction's changes, which begin with the first call.

@@ -17,7 +17,7 @@ use super::World;
 use super::check::problems;
 use crate::cache::reclamation;
 use crate::feed::format::{Header, INLINE_BYTES, INLINE_DESCRIPTIONS};
-use crate::transaction::overlay::change_queue::{MAX_CHANGES, MAX_DESCRIPTION_BYTES};
+use crate::transaction::change_queue::{MAX_CHANGES, MAX_DESCRIPTION_BYTES};
 
 /// Changes, each with the number of its table and its bytes.
 type Changes = Vec<(usize, Vec<u8>)>;
@@ -56,7 +56,7 @@ fn commit(world: &World, changes: &Changes) -> Lsn {
 }
 
 fn feed(world: &World) -> Arc<dyn ChangeFeed> {
-    world.compute.change_feed().unwrap()
+    world.compute.change_feed()
 }
 
 fn read(feed: &dyn ChangeFeed, from: Lsn) -> Vec<(FeedCommit, Changes)> {

@@ -27,7 +27,7 @@ impl Write {
         }
     }
 
-    pub(super) fn of_spilled(value: Option<&[u8]>) -> Self {
+    pub(crate) fn of_spilled(value: Option<&[u8]>) -> Self {
         value.map_or(Write::Delete, |value| Write::Put(Bytes::copy_from_slice(value)))
     }
 
@@ -64,7 +64,7 @@ pub(crate) fn spill_failed(error: SpillError) -> SqlError {
 }
 
 /// A key as runs have it, which hold all trees' writes: the tree first.
-pub(super) fn spilled_key(tree: TreeId, key: &[u8]) -> Vec<u8> {
+pub(crate) fn spilled_key(tree: TreeId, key: &[u8]) -> Vec<u8> {
     let mut spilled = Vec::with_capacity(TREE_BYTES + key.len());
     spilled.extend_from_slice(&tree.0.0.to_be_bytes());
     spilled.extend_from_slice(key);
@@ -88,7 +88,7 @@ pub(crate) struct Writes {
 impl Writes {
     /// `maps` come newest first. `None` if there is neither a map nor a run.
     #[inline]
-    pub(super) fn new(
+    pub(crate) fn new(
         tree: TreeId,
         mut maps: impl Iterator<Item = Arc<TreeWrites>>,
         runs: Vec<Arc<Run>>,
@@ -113,13 +113,13 @@ impl Writes {
     }
 
     /// An upper bound of their number. Runs hold other trees, too.
-    pub(super) fn max_entries(&self) -> u64 {
+    pub(crate) fn max_entries(&self) -> u64 {
         let in_memory = self.older.iter().chain([&self.memory]).map(|map| map.len() as u64);
         in_memory.chain(self.runs.iter().map(|run| run.entries())).sum()
     }
 
     /// The approximate size of their runs, which hold other trees, too.
-    pub(super) fn disk_bytes(&self) -> usize {
+    pub(crate) fn disk_bytes(&self) -> usize {
         self.runs.iter().map(|run| run.disk_bytes()).sum()
     }
 
@@ -129,13 +129,13 @@ impl Writes {
     }
 
     /// Their keys, some of them several times, if nothing is on disk.
-    pub(super) fn keys_in_memory(&self) -> Option<Vec<Bytes>> {
+    pub(crate) fn keys_in_memory(&self) -> Option<Vec<Bytes>> {
         let keys = self.older.iter().chain([&self.memory]).flat_map(|map| map.keys());
         self.runs.is_empty().then(|| keys.map(|key| Bytes::copy_from_slice(key)).collect())
     }
 
     /// Whether all keys are known to begin with a byte. The commit reports a run that cannot be read.
-    pub(super) fn all_begin_with(&self, byte: u8) -> bool {
+    pub(crate) fn all_begin_with(&self, byte: u8) -> bool {
         [true, false].into_iter().all(|forward| {
             let end = self.cursor(Bound::Unbounded, Bound::Unbounded, forward);
             end.is_ok_and(|end| end.peek().is_none_or(|(key, _)| key.starts_with(&[byte])))
@@ -143,7 +143,7 @@ impl Writes {
     }
 
     /// Their keys as the log lists them, unless they are too many. The commit reports a run that cannot be read.
-    pub(super) fn catalog_keys(&self) -> Option<CatalogKeys> {
+    pub(crate) fn catalog_keys(&self) -> Option<CatalogKeys> {
         let mut cursor = self.cursor(Bound::Unbounded, Bound::Unbounded, true).ok()?;
         let mut keys = CatalogKeys::default();
         while let Some((key, _)) = cursor.pop().ok()? {

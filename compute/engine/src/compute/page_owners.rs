@@ -8,7 +8,7 @@ use alluvium_storage::btree::PageReader;
 use alluvium_storage::page::{EntryValue, FLAG_OVERFLOW, Page};
 use alluvium_storage::{Lsn, PageNo, TreeId};
 
-use crate::Compute;
+use super::Compute;
 use crate::cache::{CacheError, SnapshotReader};
 
 /// The relation of a tree to some pages.

@@ -16,9 +16,9 @@ use parking_lot::Mutex;
 use super::Overlay;
 use crate::dependency::Observed;
 use crate::lock::OwnerId;
-use crate::log::positions::Positions;
-use crate::transaction::Spilling;
-use crate::transaction::writes::Write;
+use crate::positions::Positions;
+use crate::private::spilling::Spilling;
+use crate::writes::Write;
 
 /// Trees share so many mutexes.
 const STRIPES: usize = 32;

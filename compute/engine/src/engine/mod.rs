@@ -1,29 +1,41 @@
 //! [`Engine`]: the shared state of one compute.
 
+mod commit_pauses;
+mod omitted_indexes;
+mod reclaim_queue;
+mod write_counts;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use alluvium_base::error::Result;
+use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::Interrupt;
 use alluvium_base::supervision::shielded;
 use alluvium_storage::Lsn;
 use alluvium_storage::page::pending_frees::PendingFree;
 use tokio::runtime::Handle;
 
+use self::commit_pauses::CommitPauses;
+use self::omitted_indexes::OmittedIndexes;
+pub(crate) use self::reclaim_queue::ReclaimQueue;
+use self::write_counts::WriteCounts;
 use crate::backpressure::Backpressure;
 use crate::blocking::block_on;
 use crate::cache::PageCache;
 use crate::cache::earlier_changes::EarlierChanges;
 use crate::config::ComputeConfig;
-use crate::lock::{CommitPauses, KeyUpdates, LockTable, OwnerId, WriterPauses};
+use crate::dependency::Visibility;
+use crate::lock::{KeyUpdates, LockTable, OwnerId, WriterPauses};
 use crate::log::contact::Contact;
-use crate::log::positions::Positions;
-use crate::log::shipper::Shipper;
-use crate::pages::gc::ReclaimQueue;
+use crate::log::shipper::{GroupSource, Shipper};
+use crate::positions::Positions;
+use crate::private::moved_rows::MovedRows;
+use crate::private::overlay::reservations::ReservationTable;
+use crate::private::spilling::Spilling;
+use crate::private::temporary::TemporaryStore;
 use crate::sequencer::Sequencer;
-use crate::standby::state::Standby;
-use crate::transaction::snapshot::Snapshots;
-use crate::transaction::{MovedRows, OmittedIndexes, ReservationTable, Spilling, TemporaryStore, WriteCounts};
+use crate::snapshot::Snapshots;
+use crate::standby::Standby;
 
 /// See the module.
 pub(crate) struct Engine {
@@ -85,18 +97,7 @@ impl Engine {
         self.block_durable(lsn)
     }
 
-    /// Waits from synchronous code until new snapshots show the commit at `lsn`, on which the caller depends.
-    ///
-    /// Errors: those of the thread's interrupt, and those of [`Engine::wait_visible`].
-    pub(crate) fn block_visible(&self, lsn: Lsn) -> Result<()> {
-        if lsn <= self.positions.visible() {
-            return Ok(());
-        }
-        let _wait = crate::blocking::waiting(alluvium_base::interrupt::Wait::Log);
-        block_on(&self.runtime, self.wait_visible(lsn))?
-    }
-
-    /// Implements [`Store::wait_visible`](alluvium_base::store::Store::wait_visible).
+    /// Implements [`Durability::wait_visible`](alluvium_base::store::Durability::wait_visible).
     pub(crate) fn wait_visible(&self, lsn: Lsn) -> impl Future<Output = Result<()>> + Send + use<> {
         let applied = self.positions.applied();
         assert!(lsn <= applied, "a session depends on {lsn} of another store; this one has applied {applied}");
@@ -122,8 +123,26 @@ impl Engine {
         }
     }
 
+    /// Fails with 25006 on a replica.
+    pub(crate) fn require_primary(&self) -> Result<()> {
+        match self.standby {
+            Some(_) => Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, "cannot write during recovery")),
+            None => Ok(()),
+        }
+    }
+
     /// Pages to be given back by the background thread.
     pub(crate) fn reclaim_later(&self, rows: impl IntoIterator<Item = PendingFree>) {
         self.reclaim.push(rows);
+    }
+}
+
+impl Visibility for Engine {
+    fn block_visible(&self, lsn: Lsn) -> Result<()> {
+        if lsn <= self.positions.visible() {
+            return Ok(());
+        }
+        let _wait = crate::blocking::waiting(alluvium_base::interrupt::Wait::Log);
+        block_on(&self.runtime, self.wait_visible(lsn))?
     }
 }

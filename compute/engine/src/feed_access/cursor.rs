@@ -11,11 +11,11 @@ use alluvium_storage::btree::{self, Cursor};
 use alluvium_storage::varint::Input;
 use bytes::Bytes;
 
-use super::format::{CHUNK, DESCRIPTION, key, take_list};
 use super::read_durable;
-use super::segments::{self, StoredCommit};
 use crate::cache::{SnapshotReader, UncachedReader};
 use crate::engine::Engine;
+use crate::feed::format::{CHUNK, DESCRIPTION, key, take_list};
+use crate::feed::segments::{self, StoredCommit};
 
 /// The memory of one batch.
 const BATCH_BYTES: usize = if cfg!(test) { 128 << 10 } else { 4 << 20 };

@@ -1,18 +1,15 @@
-//! [`Publisher`]: keeps the newest safe snapshot in a row that replicas read.
+//! [`Publication`]: keeps the newest safe snapshot in a row that replicas read.
 //!
 //! A state without the row is safe itself. The row is written before a serializable commit, advanced in the background, and deleted when
 //! such commits have ceased. It is in the pages, so a replica knows it from its start. A new primary deletes the row that it finds: the
 //! transactions of the old one can no longer commit.
 
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use alluvium_storage::Lsn;
 
 use super::tracker::{State, Tracker};
-use crate::engine::Engine;
-use crate::threads::{self, Thread};
-use crate::transaction::snapshot::Snapshot;
+use crate::threads;
 
 /// The pause between two updates of the row.
 const INTERVAL: Duration = Duration::from_millis(50);
@@ -71,8 +68,19 @@ impl Tracker {
         Ok(())
     }
 
+    /// The safe snapshot that this primary has written to the row, if the row exists.
+    pub(crate) fn published_snapshot(&self) -> Option<Lsn> {
+        self.state.lock().publication.value
+    }
+
+    /// Makes [`Tracker::wait_for_update`] return false from now on.
+    pub(crate) fn stop_publisher(&self) {
+        self.state.lock().publication.is_stopped = true;
+        self.wake_publisher.notify_all();
+    }
+
     /// Waits until the next update is due. False: the publisher must stop.
-    fn wait_for_update(&self) -> bool {
+    pub(crate) fn wait_for_update(&self) -> bool {
         let mut state = self.state.lock();
         while !state.publication.is_stopped {
             if state.publication.exists() || state.publication.is_inherited {
@@ -82,52 +90,5 @@ impl Tracker {
             threads::wait(&self.wake_publisher, &mut state, IDLE);
         }
         !state.publication.is_stopped
-    }
-}
-
-/// The thread. Dropping it stops it.
-pub(crate) struct Publisher {
-    tracker: Arc<Tracker>,
-    thread: Option<Thread>,
-}
-
-impl Publisher {
-    pub(crate) fn start(engine: &Arc<Engine>) -> std::io::Result<Self> {
-        let tracker = engine.sequencer.serializable.clone();
-        let (for_thread, engine) = (tracker.clone(), Arc::downgrade(engine));
-        // UNSUPERVISED: the thread publishes snapshots for the replicas.
-        let thread = Thread::spawn("safe-snapshots", move || run(&for_thread, &engine))?;
-        Ok(Self { tracker, thread: Some(thread) })
-    }
-}
-
-fn run(tracker: &Tracker, engine: &Weak<Engine>) {
-    let mut written = Lsn::ZERO;
-    // Page servers keep the history of registered snapshots.
-    let mut _registration: Option<Snapshot> = None;
-    while tracker.wait_for_update() {
-        let Some(engine) = engine.upgrade().filter(|engine| engine.shipper.failure().is_none()) else { return };
-        // Updates must not pile up while the log is away.
-        if written > engine.positions.durable() {
-            continue;
-        }
-        match engine.sequencer.publish_safe_snapshot() {
-            Ok(lsn) => written = lsn,
-            Err(error) => tracing::debug!(%error, "cannot publish a safe snapshot now"),
-        }
-        let value = tracker.state.lock().publication.value;
-        _registration = value.map(|lsn| engine.snapshots.register(lsn.min(engine.positions.durable())));
-    }
-}
-
-impl Drop for Publisher {
-    fn drop(&mut self) {
-        self.tracker.state.lock().publication.is_stopped = true;
-        self.tracker.wake_publisher.notify_all();
-        if let Some(thread) = self.thread.take()
-            && !thread.join()
-        {
-            tracing::error!("the thread that publishes safe snapshots panicked");
-        }
     }
 }

@@ -49,7 +49,7 @@ impl Spilling {
     }
 
     /// A space for the writes of one transaction that exceed its memory. Without one they are refused.
-    pub(super) fn new_space(&self) -> Option<Arc<SpillSpace>> {
+    pub(crate) fn new_space(&self) -> Option<Arc<SpillSpace>> {
         self.spaces.as_ref().map(|spaces| match spaces {
             Spaces::Common(space) => Arc::clone(space),
             Spaces::Separate(directory, free_bytes) => SpillSpace::sharing(directory, *free_bytes),
@@ -57,30 +57,30 @@ impl Spilling {
     }
 
     /// Memory of one transaction.
-    pub(super) fn limit_bytes(&self) -> usize {
+    pub(crate) fn limit_bytes(&self) -> usize {
         self.scale.of(self.limit_bytes)
     }
 }
 
 /// One transaction's reservation, released on drop.
-pub(super) struct Charge {
+pub(crate) struct Charge {
     spilling: Arc<Spilling>,
     bytes: usize,
 }
 
 impl Charge {
-    pub(super) fn new(spilling: &Arc<Spilling>) -> Self {
+    pub(crate) fn new(spilling: &Arc<Spilling>) -> Self {
         Self { spilling: spilling.clone(), bytes: 0 }
     }
 
     /// Whether so much was claimed already.
     #[inline]
-    pub(super) fn covers(&self, bytes: usize) -> bool {
+    pub(crate) fn covers(&self, bytes: usize) -> bool {
         bytes <= self.bytes
     }
 
     /// Claims so much in all; false when it is more than one, or all together, may have.
-    pub(super) fn grow(&mut self, bytes: usize) -> bool {
+    pub(crate) fn grow(&mut self, bytes: usize) -> bool {
         if bytes > self.spilling.limit_bytes() {
             return false;
         }
@@ -96,7 +96,7 @@ impl Charge {
     }
 
     /// Claims so much in all, whatever the limits say.
-    pub(super) fn force(&mut self, bytes: usize) {
+    pub(crate) fn force(&mut self, bytes: usize) {
         let wanted = bytes.next_multiple_of(self.spilling.piece_bytes);
         if wanted > self.bytes {
             self.spilling.used_bytes.fetch_add(wanted - self.bytes, Ordering::Relaxed);
@@ -105,7 +105,7 @@ impl Charge {
     }
 
     /// Gives back what is above.
-    pub(super) fn shrink(&mut self, bytes: usize) {
+    pub(crate) fn shrink(&mut self, bytes: usize) {
         let wanted = bytes.next_multiple_of(self.spilling.piece_bytes);
         if wanted < self.bytes {
             self.spilling.used_bytes.fetch_sub(self.bytes - wanted, Ordering::Relaxed);

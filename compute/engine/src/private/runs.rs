@@ -9,17 +9,17 @@ use alluvium_storage::TreeId;
 use alluvium_storage::spill::{Merge, Run, RunWriter, SpillError, SpillSpace};
 use bytes::Bytes;
 
-use super::writes::{Write, spill_failed, spilled_key};
+use crate::writes::{Write, spill_failed, spilled_key};
 
 /// A position in a transaction.
-pub(super) type Sequence = u64;
+pub(crate) type Sequence = u64;
 
 /// So many runs of one size are merged into one: a lookup asks few runs, and a write is written again but as often
 /// as the size can grow that many times.
 const MERGE_RUNS: usize = 8;
 
 /// One segment.
-pub(super) struct SpilledRun {
+pub(crate) struct SpilledRun {
     start: Sequence,
     run: Arc<Run>,
     /// The trees that it has writes to, each with its greatest key.
@@ -30,7 +30,7 @@ pub(super) struct SpilledRun {
 
 impl SpilledRun {
     /// Writes at most `count` entries, which ascend by tree and key; `None` if there are none.
-    pub(super) fn write<'w>(
+    pub(crate) fn write<'w>(
         start: Sequence,
         count: usize,
         entries: impl Iterator<Item = (TreeId, &'w [u8], &'w Write)>,
@@ -57,27 +57,27 @@ impl SpilledRun {
 
 /// See the module.
 #[derive(Default)]
-pub(super) struct Runs(Vec<SpilledRun>);
+pub(crate) struct Runs(Vec<SpilledRun>);
 
 impl Runs {
     #[inline]
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Adds runs that are all newer.
-    pub(super) fn extend(&mut self, newer: Vec<SpilledRun>) {
+    pub(crate) fn extend(&mut self, newer: Vec<SpilledRun>) {
         self.0.extend(newer);
     }
 
     /// Whether all writes to a tree are below a key.
-    pub(super) fn end_before(&self, tree: TreeId, key: &[u8]) -> bool {
+    pub(crate) fn end_before(&self, tree: TreeId, key: &[u8]) -> bool {
         self.0.iter().filter_map(|run| run.trees.get(&tree)).all(|last| last.as_slice() < key)
     }
 
     /// Appends ascending rows, which are above all writes to their tree, to a run that starts at `since` or later. False if no such
     /// run ends with that tree and is without readers.
-    pub(super) fn append(&mut self, since: Sequence, tree: TreeId, rows: &[(&[u8], Bytes)]) -> Result<bool> {
+    pub(crate) fn append(&mut self, since: Sequence, tree: TreeId, rows: &[(&[u8], Bytes)]) -> Result<bool> {
         let Some((last_key, _)) = rows.last() else { return Ok(true) };
         for spilled in self.0.iter_mut().rev().take_while(|spilled| spilled.start >= since) {
             if spilled.trees.last_key_value().is_some_and(|(last, _)| *last == tree)
@@ -101,12 +101,12 @@ impl Runs {
     }
 
     /// Drops the runs that start at a position or later.
-    pub(super) fn drop_from(&mut self, position: Sequence) {
+    pub(crate) fn drop_from(&mut self, position: Sequence) {
         self.0.truncate(self.0.partition_point(|run| run.start < position));
     }
 
     /// Forgets the writes to temporary trees.
-    pub(super) fn forget_temporary(&mut self) {
+    pub(crate) fn forget_temporary(&mut self) {
         self.0.retain_mut(|run| {
             run.trees.retain(|tree, _| !tree.is_temporary());
             !run.trees.is_empty()
@@ -114,12 +114,12 @@ impl Runs {
     }
 
     /// The trees that have writes here, some of them several times.
-    pub(super) fn trees(&self) -> impl Iterator<Item = TreeId> {
+    pub(crate) fn trees(&self) -> impl Iterator<Item = TreeId> {
         self.0.iter().flat_map(|run| run.trees.keys()).copied()
     }
 
     /// The newest write to a key in the runs with these starts.
-    pub(super) fn get(&self, starts: Range<Sequence>, tree: TreeId, key: &[u8]) -> Result<Option<Write>> {
+    pub(crate) fn get(&self, starts: Range<Sequence>, tree: TreeId, key: &[u8]) -> Result<Option<Write>> {
         let mut spilled = None;
         for SpilledRun { run, .. } in self.0.iter().rev().filter(|run| run.has(&starts, tree)) {
             let spilled = spilled.get_or_insert_with(|| spilled_key(tree, key));
@@ -131,12 +131,12 @@ impl Runs {
     }
 
     /// The runs with these starts that have writes to a tree, oldest first.
-    pub(super) fn of_tree(&self, starts: Range<Sequence>, tree: TreeId) -> Vec<Arc<Run>> {
+    pub(crate) fn of_tree(&self, starts: Range<Sequence>, tree: TreeId) -> Vec<Arc<Run>> {
         self.0.iter().filter(|run| run.has(&starts, tree)).map(|run| run.run.clone()).collect()
     }
 
     /// Merges where there are many. `separated` tells by their starts whether two runs must stay apart.
-    pub(super) fn compact(
+    pub(crate) fn compact(
         &mut self,
         separated: impl Fn(Sequence, Sequence) -> bool,
         space: &Arc<SpillSpace>,

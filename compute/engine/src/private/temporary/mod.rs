@@ -23,13 +23,13 @@ use alluvium_storage::page::PAGE_SIZE_BYTES;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-pub(super) use self::cursor::StackCursor;
+pub(crate) use self::cursor::StackCursor;
 use self::trees::{Batch, SessionTrees};
 use super::overlay::Overlay;
 use super::runs::Sequence;
 use super::spilling::Spilling;
-use super::writes::Writes;
 use crate::config::ComputeConfig;
+use crate::writes::Writes;
 
 /// The temporary trees of all sessions of a compute.
 pub(crate) struct TemporaryStore {
@@ -63,7 +63,7 @@ impl TemporaryStore {
         drop(trees);
     }
 
-    pub(super) fn begin(&self, process: u32) -> TemporaryChanges {
+    pub(crate) fn begin(&self, process: u32) -> TemporaryChanges {
         let empty = || Arc::new(Mutex::new(SessionTrees::new(&self.spilling)));
         let committed = self.sessions.lock().entry(process).or_insert_with(empty).clone();
         TemporaryChanges { committed, created: Vec::new(), dropped: Vec::new(), written: BTreeMap::new() }
@@ -84,17 +84,17 @@ impl Drop for Registration {
 
 /// A number of entries, deletions included, with the bytes of their keys and values.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Size {
-    pub(super) entries: u64,
+pub(crate) struct Size {
+    pub(crate) entries: u64,
     bytes: u64,
 }
 
 impl Size {
-    pub(super) fn of(key: &[u8], value: Option<&Bytes>) -> Self {
+    pub(crate) fn of(key: &[u8], value: Option<&Bytes>) -> Self {
         Self { entries: 1, bytes: (key.len() + value.map_or(0, Bytes::len)) as u64 }
     }
 
-    pub(super) fn pages(self) -> u64 {
+    pub(crate) fn pages(self) -> u64 {
         self.bytes.div_ceil(PAGE_SIZE_BYTES as u64).max(1)
     }
 
@@ -113,7 +113,7 @@ impl std::ops::Add for Size {
 }
 
 /// One transaction's changes to the temporary trees of its session, apart from the rows in its overlay.
-pub(super) struct TemporaryChanges {
+pub(crate) struct TemporaryChanges {
     committed: Arc<Mutex<SessionTrees>>,
     /// With their positions in the transaction, which ascend.
     created: Vec<(Sequence, Registration)>,
@@ -123,47 +123,47 @@ pub(super) struct TemporaryChanges {
 }
 
 impl TemporaryChanges {
-    pub(super) fn create(&mut self, store: &TemporaryStore, position: Sequence) -> TreeId {
+    pub(crate) fn create(&mut self, store: &TemporaryStore, position: Sequence) -> TreeId {
         let tree = TreeId::temporary(store.next_tree.fetch_add(1, Ordering::Relaxed));
         store.existing.lock().insert(tree);
         self.created.push((position, Registration { tree, existing: store.existing.clone() }));
         tree
     }
 
-    pub(super) fn drop_tree(&mut self, tree: TreeId, position: Sequence) {
+    pub(crate) fn drop_tree(&mut self, tree: TreeId, position: Sequence) {
         self.dropped.push((position, tree));
     }
 
-    pub(super) fn note_written(&mut self, tree: TreeId, size: Size) {
+    pub(crate) fn note_written(&mut self, tree: TreeId, size: Size) {
         let sum = self.written.entry(tree).or_default();
         *sum = *sum + size;
     }
 
     /// False unless the tree is new, and has had neither a write nor a load.
-    pub(super) fn begin_load(&mut self, tree: TreeId) -> bool {
+    pub(crate) fn begin_load(&mut self, tree: TreeId) -> bool {
         let is_unused = !self.written.contains_key(&tree) && self.created.iter().rev().any(|(_, new)| new.tree == tree);
         self.note_written(tree, Size::default());
         is_unused
     }
 
     /// Undoes the creations and drops from a position on.
-    pub(super) fn rollback_to(&mut self, position: Sequence) {
+    pub(crate) fn rollback_to(&mut self, position: Sequence) {
         while let Some((_, gone)) = self.created.pop_if(|(at, _)| *at >= position) {
             self.written.remove(&gone.tree);
         }
         self.dropped.truncate(self.dropped.partition_point(|(at, _)| *at < position));
     }
 
-    pub(super) fn committed_value(&self, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>> {
+    pub(crate) fn committed_value(&self, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>> {
         self.committed.lock().get(tree, key)
     }
 
-    pub(super) fn committed_rows(&self, tree: TreeId) -> Option<Writes> {
+    pub(crate) fn committed_rows(&self, tree: TreeId) -> Option<Writes> {
         self.committed.lock().rows(tree, 0)
     }
 
     /// The estimated size of a tree with the transaction's writes.
-    pub(super) fn size(&self, tree: TreeId, overlay: &Overlay) -> Size {
+    pub(crate) fn size(&self, tree: TreeId, overlay: &Overlay) -> Size {
         self.committed.lock().size(tree) + self.written_to(tree).at_most(overlay.max_entries(tree))
     }
 
@@ -172,7 +172,7 @@ impl TemporaryChanges {
     }
 
     /// Commits the changes and `writes` if and only if `commit_permanent` succeeds.
-    pub(super) fn commit<T>(
+    pub(crate) fn commit<T>(
         self,
         mut writes: Vec<Writes>,
         interrupt: &Arc<Interrupt>,

@@ -7,8 +7,8 @@ use bytes::Bytes;
 
 use super::{ALL, LOAD_BATCH_BYTES, LOAD_BYTES, Overlay};
 use crate::ComputeConfig;
-use crate::transaction::spilling::Spilling;
-use crate::transaction::writes::Write;
+use crate::private::spilling::Spilling;
+use crate::writes::Write;
 
 const TREE: TreeId = TreeId(PageNo(100));
 const BATCH_ROWS: usize = 64;

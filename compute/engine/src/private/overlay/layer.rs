@@ -8,8 +8,8 @@ use alluvium_storage::TreeId;
 use alluvium_storage::spill::SpillSpace;
 use hashbrown::HashMap;
 
-use crate::transaction::runs::{Sequence, SpilledRun};
-use crate::transaction::writes::{TreeWrites, Write};
+use crate::private::runs::{Sequence, SpilledRun};
+use crate::writes::{TreeWrites, Write};
 
 /// The cost of an entry besides its key and value: its part of map nodes, allocation, hash of its row lock.
 const ENTRY_OVERHEAD_BYTES: usize = 120;

@@ -14,13 +14,14 @@ use smallvec::SmallVec;
 
 use crate::feed::Captured;
 use crate::feed::format::{CHUNK, CHUNK_BYTES, DESCRIPTION, INLINE_BYTES, INLINE_DESCRIPTIONS, key, put_list};
+use crate::private::spilling::Spilling;
 use crate::transaction::sink::PageSink;
-use crate::transaction::{Spilling, spill_failed};
+use crate::writes::spill_failed;
 
 /// The changes of one transaction. Its batch is built in memory, and has a byte for each.
-pub(in crate::transaction) const MAX_CHANGES: u64 = if cfg!(test) { 100_000 } else { 1 << 28 };
+pub(super) const MAX_CHANGES: u64 = if cfg!(test) { 100_000 } else { 1 << 28 };
 /// The size of their descriptions.
-pub(in crate::transaction) const MAX_DESCRIPTION_BYTES: usize = 128 << 20;
+pub(super) const MAX_DESCRIPTION_BYTES: usize = 128 << 20;
 /// The part of the page cache (1/n) that the frames of a commit without a body may have. Its descriptions may have twice as much.
 const INLINE_SHARE: usize = 128;
 /// The first capacity for frames, which is enough for most transactions.
@@ -28,9 +29,9 @@ const FIRST_BYTES: usize = 512;
 
 /// See the module.
 #[derive(Default)]
-pub(in crate::transaction) struct ChangeQueue {
+pub(super) struct ChangeQueue {
     /// Its frames follow those on disk.
-    pub(in crate::transaction) captured: Captured,
+    pub(super) captured: Captured,
     /// The index of each description, by hash.
     indexes: HashMap<u128, u32>,
     description_bytes: usize,
@@ -43,7 +44,7 @@ pub(in crate::transaction) struct ChangeQueue {
 
 /// The length of a [`ChangeQueue`] at some time.
 #[derive(Clone, Copy, Default)]
-pub(in crate::transaction) struct QueueMark {
+pub(super) struct QueueMark {
     bytes: u64,
     changes: u32,
     descriptions: u32,
@@ -57,7 +58,7 @@ fn too_large(detail: String) -> SqlError {
 }
 
 impl ChangeQueue {
-    pub(in crate::transaction) fn push(&mut self, change: NewChange<'_>, spilling: &Spilling) -> Result<()> {
+    pub(super) fn push(&mut self, change: NewChange<'_>, spilling: &Spilling) -> Result<()> {
         if self.captured.changes == MAX_CHANGES {
             return Err(too_large(format!("It would capture more than {MAX_CHANGES} changes.")));
         }
@@ -109,13 +110,13 @@ impl ChangeQueue {
         }
     }
 
-    pub(in crate::transaction) fn mark(&self) -> QueueMark {
+    pub(super) fn mark(&self) -> QueueMark {
         let Captured { bytes, changes, .. } = self.captured;
         QueueMark { bytes, changes: changes as u32, descriptions: self.indexes.len() as u32 }
     }
 
     /// Removes the changes after a mark.
-    pub(in crate::transaction) fn rollback_to(&mut self, mark: QueueMark) {
+    pub(super) fn rollback_to(&mut self, mark: QueueMark) {
         let Captured { changes, bytes, frames, descriptions, .. } = &mut self.captured;
         let Some(undone) = bytes.checked_sub(mark.bytes) else { return };
         (*bytes, *changes) = (mark.bytes, mark.changes.into());
@@ -135,7 +136,7 @@ impl ChangeQueue {
     }
 
     /// Whether the changes are too large to be written inside the sequencer.
-    pub(in crate::transaction) fn needs_body(&self, cache_pages: u32) -> bool {
+    pub(super) fn needs_body(&self, cache_pages: u32) -> bool {
         let limit_bytes = INLINE_BYTES.min(cache_pages as usize * PAGE_SIZE_BYTES / INLINE_SHARE);
         !self.blocks.is_empty()
             || self.captured.frames.len() > limit_bytes
@@ -144,7 +145,7 @@ impl ChangeQueue {
     }
 
     /// Moves the frames and descriptions to the pages of a new tree.
-    pub(in crate::transaction) fn load_body(&mut self, tree: TreeId, sink: &mut PageSink) -> Result<BulkTree> {
+    pub(super) fn load_body(&mut self, tree: TreeId, sink: &mut PageSink) -> Result<BulkTree> {
         let mut builder = BulkBuilder::new(tree, 100);
         let mut push = |tag: u8, number: usize, value: &[u8]| -> Result<()> {
             let pushed = builder.push(&mut *sink, &key(tag, number as u64), value)?;

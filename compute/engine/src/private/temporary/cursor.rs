@@ -7,7 +7,7 @@ use alluvium_base::error::Result;
 use alluvium_base::store::{Cursor, Direction, Interrupt, KeyRange, PeekVisitor};
 use bytes::Bytes;
 
-use crate::transaction::writes::{Write, Writes, WritesCursor};
+use crate::writes::{Write, Writes, WritesCursor};
 
 /// See the module.
 pub(crate) struct StackCursor {

@@ -18,7 +18,7 @@ impl WriteCounts {
     }
 
     /// Counts the writes that a commit has in memory, and forgets the trees that it drops.
-    pub(super) fn note(&self, commit: &Commit) {
+    pub(crate) fn note(&self, commit: &Commit) {
         for written in &commit.trees {
             if let Some(writes) = written.writes.in_memory() {
                 self.add(&[(written.tree, writes.len() as u64)]);
@@ -30,7 +30,7 @@ impl WriteCounts {
     }
 
     /// Counts rows, such as those that were spilled or loaded in bulk.
-    pub(super) fn add(&self, written: &[(TreeId, u64)]) {
+    pub(crate) fn add(&self, written: &[(TreeId, u64)]) {
         for (tree, rows) in written {
             if self.0.with(*tree, |count| count.fetch_add(*rows, Ordering::Relaxed)).is_none() {
                 self.0.get_or_insert(*tree, 0).fetch_add(*rows, Ordering::Relaxed);

@@ -14,8 +14,8 @@ use metrics::gauge;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
-use super::BackpressureConfig;
-use super::control::Component;
+use crate::backpressure::BackpressureConfig;
+use crate::backpressure::control::Component;
 use crate::engine::Engine;
 
 /// How often, while a component lags.

@@ -46,7 +46,7 @@ impl Move {
 
 /// The moves of one transaction, in order.
 #[derive(Default)]
-pub(super) struct Moves {
+pub(crate) struct Moves {
     /// The moves before those of `list`.
     spilled: Vec<SpilledMoves>,
     list: Vec<Move>,
@@ -59,7 +59,7 @@ pub(super) struct Moves {
 }
 
 impl Moves {
-    pub(super) fn push(
+    pub(crate) fn push(
         &mut self,
         tree: TreeId,
         from: &[u8],
@@ -108,18 +108,18 @@ impl Moves {
     }
 
     /// A position for [`Moves::locate`].
-    pub(super) fn mark_cursor(&mut self, snapshot: Option<Lsn>) -> CursorMark {
+    pub(crate) fn mark_cursor(&mut self, snapshot: Option<Lsn>) -> CursorMark {
         self.has_cursor = true;
         CursorMark { snapshot, recorded_moves: self.mark(), unrecorded_moves: self.unrecorded }
     }
 
     /// Whether moves matter even in trees that no other transaction sees.
-    pub(super) fn has_cursor(&self) -> bool {
+    pub(crate) fn has_cursor(&self) -> bool {
         self.has_cursor
     }
 
     /// Follows the row at `key` through the moves after `mark`.
-    pub(super) fn locate(&self, tree: TreeId, key: &Bytes, mark: CursorMark) -> Location {
+    pub(crate) fn locate(&self, tree: TreeId, key: &Bytes, mark: CursorMark) -> Location {
         if self.unrecorded > mark.unrecorded_moves && self.incomplete.contains(&tree) {
             return Location::Unknown;
         }
@@ -145,16 +145,16 @@ impl Moves {
         if present == key { Location::Same } else { Location::Moved(present.clone()) }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.list.is_empty() && self.spilled.is_empty() && self.incomplete.is_empty()
     }
 
     /// A position for [`Moves::rollback_to`].
-    pub(super) fn mark(&self) -> usize {
+    pub(crate) fn mark(&self) -> usize {
         self.spilled_count() + self.list.len()
     }
 
-    pub(super) fn rollback_to(&mut self, mark: usize) {
+    pub(crate) fn rollback_to(&mut self, mark: usize) {
         // Moves beyond the limit come after all those in the list.
         if mark < self.mark() {
             self.incomplete.clear();
@@ -170,7 +170,7 @@ impl Moves {
 
 /// The present place of a row that a snapshot shows.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Location {
+pub(crate) enum Location {
     /// At the same key, unless it was deleted.
     Same,
     /// At this key, unless it was deleted.
@@ -208,7 +208,7 @@ pub(crate) struct MovedRows {
 }
 
 /// A commit with moves, from before it is applied until they are published.
-pub(super) struct MovingCommit<'a>(&'a MovedRows);
+pub(crate) struct MovingCommit<'a>(&'a MovedRows);
 
 impl Drop for MovingCommit<'_> {
     fn drop(&mut self) {
@@ -231,21 +231,21 @@ struct History {
 
 impl MovedRows {
     /// Announces a commit that will publish moves.
-    pub(super) fn announce(&self) -> MovingCommit<'_> {
+    pub(crate) fn announce(&self) -> MovingCommit<'_> {
         self.begun_commits.fetch_add(1, Ordering::SeqCst);
         MovingCommit(self)
     }
 
     /// The result of `read`, if no row has moved while it ran and all earlier moves were published. Otherwise the rows and the locations
     /// that it has read may not agree, and a row that has left its key may seem deleted.
-    pub(super) fn while_settled<T>(&self, read: impl FnOnce() -> T) -> Option<T> {
+    pub(crate) fn while_settled<T>(&self, read: impl FnOnce() -> T) -> Option<T> {
         let ended = self.ended_commits.load(Ordering::SeqCst);
         let result = read();
         (self.begun_commits.load(Ordering::SeqCst) == ended).then_some(result)
     }
 
     /// Adds the moves of a commit that still holds its locks, and forgets those that every snapshot shows.
-    pub(super) fn publish(
+    pub(crate) fn publish(
         &self,
         moves: Moves,
         commit: Lsn,
@@ -281,7 +281,7 @@ impl MovedRows {
 
     /// Follows the row that `snapshot` shows at `key`. The answer is stable only under the lock of the key that it names.
     #[inline]
-    pub(super) fn locate(&self, tree: TreeId, key: &[u8], snapshot: Lsn) -> Observed<Location> {
+    pub(crate) fn locate(&self, tree: TreeId, key: &[u8], snapshot: Lsn) -> Observed<Location> {
         if self.last_lsn.load(Ordering::Acquire) <= snapshot.0 {
             return Observed::read(Location::Same, Lsn::ZERO);
         }

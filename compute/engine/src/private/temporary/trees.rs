@@ -15,9 +15,9 @@ use bytes::Bytes;
 
 use super::{Registration, Size, StackCursor};
 use crate::blocking::blocking;
-use crate::transaction::overlay::entry_bytes;
-use crate::transaction::spilling::{Charge, Spilling};
-use crate::transaction::writes::{TreeWrites, Write, Writes, spilled_key};
+use crate::private::overlay::entry_bytes;
+use crate::private::spilling::{Charge, Spilling};
+use crate::writes::{TreeWrites, Write, Writes, spilled_key};
 
 /// See the module.
 pub(super) struct SessionTrees {

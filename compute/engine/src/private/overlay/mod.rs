@@ -21,9 +21,8 @@
 //!
 //! An open scan keeps the maps that it reads in memory even after they have been written out.
 
-pub(super) mod change_queue;
 mod layer;
-pub(super) mod reservations;
+pub(crate) mod reservations;
 #[cfg(test)]
 mod tests;
 
@@ -40,10 +39,10 @@ use hashbrown::HashMap;
 use smallvec::SmallVec;
 
 use self::layer::Layer;
-pub(super) use self::layer::entry_bytes;
+pub(crate) use self::layer::entry_bytes;
 use super::runs::{Runs, Sequence, SpilledRun};
 use super::spilling::{Charge, Spilling};
-use super::writes::{TreeWrites, Write, Writes, spilled_key};
+use crate::writes::{TreeWrites, Write, Writes, spilled_key};
 
 /// The starts of all segments.
 const ALL: Range<Sequence> = 0..Sequence::MAX;
@@ -97,7 +96,7 @@ impl Overlay {
     }
 
     /// The present position: statements that begin from now on have greater ids.
-    pub(super) fn sequence(&self) -> Sequence {
+    pub(crate) fn sequence(&self) -> Sequence {
         self.sequence
     }
 
@@ -174,7 +173,7 @@ impl Overlay {
     }
 
     /// [`Overlay::take`] for the temporary trees alone. Only the commit or the rollback of the rest may follow.
-    pub(super) fn take_temporary(&mut self) -> Vec<Writes> {
+    pub(crate) fn take_temporary(&mut self) -> Vec<Writes> {
         let mut taken = self.final_writes();
         taken.retain(|writes| writes.tree().is_temporary());
         self.layers.iter_mut().for_each(Layer::forget_temporary);
@@ -260,7 +259,7 @@ impl Overlay {
     }
 
     /// An upper bound of the keys that were written to a tree.
-    pub(super) fn max_entries(&self, tree: TreeId) -> u64 {
+    pub(crate) fn max_entries(&self, tree: TreeId) -> u64 {
         self.tree_within(ALL, tree).map_or(0, |writes| writes.max_entries())
     }
 

@@ -1,0 +1,44 @@
+//! Reads of a tree through the cache, which tell a tree that did not exist at an LSN from a damaged one.
+
+use std::sync::Arc;
+
+use alluvium_base::error::Result;
+use alluvium_pageserver::client::PageError;
+use alluvium_storage::btree::{self, PageReader, TreeError};
+use alluvium_storage::{Lsn, TreeId};
+use bytes::Bytes;
+
+use super::{CacheError, PageCache, SnapshotReader};
+
+/// The value of a key in the pages of a reader.
+pub(crate) fn get<R: PageReader>(reader: &R, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>, R::Error> {
+    Ok(btree::get(reader, tree, key)?.map(|value| match value {
+        btree::Value::Assembled(bytes) => Bytes::from(bytes),
+        in_page => Bytes::copy_from_slice(&in_page),
+    }))
+}
+
+/// Tells a tree that did not exist at that LSN (`None`) from an error.
+pub(crate) fn existing<T>(
+    cache: &Arc<PageCache>,
+    tree: TreeId,
+    at: Lsn,
+    outcome: Result<T, CacheError>,
+) -> Result<Option<T>> {
+    match outcome {
+        Ok(value) => Ok(Some(value)),
+        Err(CacheError::Page(PageError::NotFound { page, .. })) if page == tree.0 => Ok(None),
+        Err(CacheError::Tree(TreeError::Damaged { page, .. })) if page == tree.0 && !is_root(cache, tree, at)? => {
+            Ok(None)
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// True when the page was this tree's root at that LSN, sound or not. Numbers of roots are never used for
+/// another root (`Sequencer::create_tree`), so a page of the same number tells the tree.
+fn is_root(cache: &Arc<PageCache>, tree: TreeId, at: Lsn) -> Result<bool> {
+    let reader = SnapshotReader::new(cache.clone(), at);
+    let page = reader.page(tree.0)?;
+    Ok(page.is_slotted() && page.tree() == tree)
+}

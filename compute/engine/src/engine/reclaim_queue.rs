@@ -1,0 +1,107 @@
+//! [`ReclaimQueue`]: the dropped trees and orphaned pages that the reclaimer's thread has yet to free.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use alluvium_storage::page::pending_frees::PendingFree;
+use parking_lot::{Condvar, Mutex};
+
+use crate::threads;
+
+/// How long a step that failed (the log is full, a page server is away) is left alone.
+const RETRY: Duration = Duration::from_secs(1);
+/// How long the thread waits for work before it looks whether it was overlooked.
+const IDLE: Duration = Duration::from_secs(60);
+
+/// Work for the thread.
+pub(crate) struct ReclaimQueue {
+    state: Mutex<State>,
+    wake: Condvar,
+}
+
+struct State {
+    rows: VecDeque<PendingFree>,
+    /// Rows that need a damaged page. They are tried again after [`IDLE`] without other work.
+    blocked: Vec<PendingFree>,
+    /// Rows of trees that are still in use, each with a test for the end of that use. They are tested at intervals of [`RETRY`].
+    in_use: Vec<(PendingFree, Box<dyn Fn() -> bool + Send>)>,
+    /// Also from the beginning: what earlier primaries have left over is not known yet.
+    busy: bool,
+    stop: bool,
+}
+
+impl Default for ReclaimQueue {
+    fn default() -> Self {
+        let state = State { rows: VecDeque::new(), blocked: Vec::new(), in_use: Vec::new(), busy: true, stop: false };
+        Self { state: Mutex::new(state), wake: Condvar::new() }
+    }
+}
+
+impl ReclaimQueue {
+    pub(crate) fn push(&self, rows: impl IntoIterator<Item = PendingFree>) {
+        let mut rows = rows.into_iter().peekable();
+        // Almost every commit has none, and must not pay for waking the thread.
+        if rows.peek().is_some() {
+            self.state.lock().rows.extend(rows);
+            self.wake.notify_one();
+        }
+    }
+
+    /// Adds a row that must wait until `is_unused`.
+    pub(crate) fn push_when(&self, row: PendingFree, is_unused: Box<dyn Fn() -> bool + Send>) {
+        self.state.lock().in_use.push((row, is_unused));
+        self.wake.notify_one();
+    }
+
+    /// True when nothing is left to do.
+    pub(crate) fn is_idle(&self) -> bool {
+        let state = self.state.lock();
+        state.rows.is_empty() && !state.busy && !state.in_use.iter().any(|(_, is_unused)| is_unused())
+    }
+
+    /// Waits for the next row. `None` means that the thread must stop.
+    pub(crate) fn next(&self) -> Option<PendingFree> {
+        let mut state = self.state.lock();
+        loop {
+            state.busy = false;
+            if state.stop {
+                return None;
+            }
+            let State { rows, in_use, .. } = &mut *state;
+            rows.extend(in_use.extract_if(.., |(_, is_unused)| is_unused()).map(|(row, _)| row));
+            if let Some(row) = state.rows.pop_front() {
+                state.busy = true;
+                return Some(row);
+            }
+            let pause = if state.in_use.is_empty() { IDLE } else { RETRY };
+            threads::wait_for(&self.wake, &mut state, pause);
+            if state.rows.is_empty() && state.in_use.is_empty() {
+                state.rows = std::mem::take(&mut state.blocked).into();
+            }
+        }
+    }
+
+    /// True when the thread must stop.
+    pub(crate) fn pause(&self) -> bool {
+        let mut state = self.state.lock();
+        if !state.stop {
+            threads::wait_for(&self.wake, &mut state, RETRY);
+        }
+        state.stop
+    }
+
+    /// Sets a row aside that needs a damaged page.
+    pub(crate) fn postpone(&self, row: PendingFree) {
+        self.state.lock().blocked.push(row);
+    }
+
+    /// Tells the thread to stop after its current step.
+    pub(crate) fn stop(&self) {
+        self.state.lock().stop = true;
+        self.wake.notify_all();
+    }
+
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.state.lock().stop
+    }
+}
