@@ -43,7 +43,7 @@ impl<K, V> SharedMap<K, V> {
     pub fn find_all<'m>(&'m self, compare: impl Fn(&K) -> Ordering + 'm) -> impl Iterator<Item = (&'m K, &'m V)> + 'm {
         let below = |chunk: &Chunk<K, V>| chunk.last().is_some_and(|(key, _)| compare(key).is_lt());
         let chunks = &self.chunks[self.chunks.partition_point(below)..];
-        let entries = chunks.iter().flat_map(|chunk| chunk.iter());
+        let entries = Entries::of(chunks);
         let equal = entries.map(move |(key, value)| (compare(key), key, value)).skip_while(|(order, ..)| order.is_lt());
         equal.take_while(|(order, ..)| order.is_eq()).map(|(_, key, value)| (key, value))
     }
@@ -55,7 +55,7 @@ impl<K, V> SharedMap<K, V> {
 
     /// All entries, by key.
     pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
-        self.chunks.iter().flat_map(|chunk| chunk.iter()).map(|(key, value)| (key, value))
+        Entries::of(&self.chunks)
     }
 
     /// All values, by key.
@@ -132,6 +132,33 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
             Arc::make_mut(&mut chunks[chunk]).extend(next.iter().cloned());
         }
         Some(value)
+    }
+}
+
+/// An iterator over the entries of some chunks.
+///
+/// `flat_map` would give the same entries. But it compiles the body of a loop three times, for each of the catalog's many searches.
+struct Entries<'m, K, V> {
+    current: std::slice::Iter<'m, (K, V)>,
+    later: std::slice::Iter<'m, Chunk<K, V>>,
+}
+
+impl<'m, K, V> Entries<'m, K, V> {
+    fn of(chunks: &'m [Chunk<K, V>]) -> Self {
+        Self { current: Default::default(), later: chunks.iter() }
+    }
+}
+
+impl<'m, K, V> Iterator for Entries<'m, K, V> {
+    type Item = (&'m K, &'m V);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        loop {
+            if let Some((key, value)) = self.current.next() {
+                return Some((key, value));
+            }
+            self.current = self.later.next()?.iter();
+        }
     }
 }
 

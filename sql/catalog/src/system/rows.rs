@@ -72,15 +72,15 @@ impl Rows {
         Self { columns, template: columns.iter().map(empty).collect(), rows: Vec::new() }
     }
 
-    /// Adds a row; see [`row!`].
-    pub fn add(&mut self, values: impl IntoIterator<Item = (&'static str, Datum)>) {
+    /// Adds a row; see [`row!`]. The values are taken out of a slice, so that this is not compiled again for each number of columns.
+    pub fn add(&mut self, values: &mut [(&'static str, Datum)]) {
         let mut row = self.template.clone();
         let mut at = 0;
         for (name, value) in values {
             // Values mostly come in the columns' order.
-            let found = (at..self.columns.len()).chain(0..at).find(|at| self.columns[*at].0 == name);
+            let found = (at..self.columns.len()).chain(0..at).find(|at| self.columns[*at].0 == *name);
             at = found.unwrap_or_else(|| panic!("there is no column {name}"));
-            row[at] = value;
+            std::mem::swap(&mut row[at], value);
         }
         self.rows.push(row);
     }
@@ -123,7 +123,7 @@ impl Rows {
 /// Adds a row: `row!(rows, relname: name, relnatts: 3i16)`.
 macro_rules! row {
     ($rows:expr, $($column:ident: $value:expr),* $(,)?) => {
-        $rows.add([$((stringify!($column), crate::system::rows::ToDatum::to_datum($value))),*])
+        $rows.add(&mut [$((stringify!($column), crate::system::rows::ToDatum::to_datum($value))),*])
     };
 }
 
