@@ -136,7 +136,9 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), CommandError> {
     let ring = encryption.ring_of_log(&log_directory).await?;
 
     #[expect(clippy::disallowed_methods, reason = "the shell is where randomness comes from")]
-    let (incarnation, election_seed) = (rand::random(), rand::random());
+    let incarnation = rand::random();
+    #[expect(clippy::disallowed_methods, reason = "the shell is where randomness comes from")]
+    let election_seed = rand::random();
     let store = LogStoreConfig {
         node_id,
         peers: Vec::new(),

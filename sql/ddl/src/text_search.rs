@@ -228,7 +228,8 @@ pub(super) fn find_root(
     if let Some(schema) = name.schema.as_ref().filter(|schema| work.catalog.schema_oid(schema).is_none()) {
         return missing(work, if_exists, SqlState::INVALID_SCHEMA_NAME, "schema", schema).map(|()| None);
     }
-    let (kind, noun) = (kind_of(kind), kind_of(kind).noun());
+    let kind = kind_of(kind);
+    let noun = kind.noun();
     let Some(found) = work.find_text_search(kind, name) else {
         return missing(work, if_exists, SqlState::UNDEFINED_OBJECT, noun, &name.to_string()).map(|()| None);
     };

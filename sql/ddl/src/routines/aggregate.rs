@@ -189,7 +189,8 @@ fn moving_mode(
             .name(name)?
             .ok_or_else(|| invalid_definition(format!("aggregate {name} must be specified when mstype is specified")))
     };
-    let (_, name) = (required("msfunc")?, required("minvfunc")?);
+    required("msfunc")?;
+    let name = required("minvfunc")?;
     let (mode, moving_result, is_strict) = mode(work, attributes, "m", inputs)?;
     let types: Vec<DataType> = std::iter::once(mode.state_type).chain(inputs.iter().copied()).collect();
     let inverse = work.support_function(&name, &types)?;

@@ -316,7 +316,8 @@ fn slice(args: &[Datum]) -> Result<Datum> {
         };
         let (Ok(lower), Ok(upper)) = (value(0), value(2)) else { return Ok(Datum::Null) };
         let Some((length, first)) = array.dimensions.get(at) else { continue };
-        let (first, last) = (i64::from(*first), i64::from(*first) + i64::from(*length) - 1);
+        let first = i64::from(*first);
+        let last = first + i64::from(*length) - 1;
         let (lower, upper) = (lower.unwrap_or(first).max(first), upper.unwrap_or(last).min(last));
         nothing |= lower > upper;
         ranges.push(((lower - first).max(0) as usize, (upper - first).max(0) as usize));

@@ -78,7 +78,8 @@ fn changed(copy: Array) -> Result<Datum> {
 /// Makes room for the positions from `first` to `last` in an array of one dimension; new ones are NULL.
 fn extend(array: &mut Array, first: i64, last: i64) -> Result<()> {
     let (length, lower) = array.dimensions[0];
-    let (lower, upper) = (i64::from(lower), i64::from(lower) + i64::from(length) - 1);
+    let lower = i64::from(lower);
+    let upper = lower + i64::from(length) - 1;
     let (new_lower, new_upper) = (lower.min(first), upper.max(last));
     if new_upper - new_lower >= MAX_ELEMENTS {
         let message = format!("array size exceeds the maximum allowed ({MAX_ELEMENTS})");
@@ -165,7 +166,8 @@ fn set_slice(args: &[Datum], data_type: T) -> Result<Datum> {
     }
     let mut ranges = Vec::with_capacity(bounds.len());
     for ((lower, upper), (length, first)) in bounds.iter().zip(&target.dimensions) {
-        let (first, last) = (i64::from(*first), i64::from(*first) + i64::from(*length) - 1);
+        let first = i64::from(*first);
+        let last = first + i64::from(*length) - 1;
         let (lower, upper) = (lower.unwrap_or(first), upper.unwrap_or(last));
         if lower < first || upper > last {
             return Err(out_of_range());

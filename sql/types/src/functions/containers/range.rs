@@ -88,7 +88,8 @@ fn contiguous(value: Ranges, what: &str) -> Result<Datum> {
 macro_rules! relations {
     ($($name:ident = |$left:ident, $right:ident| $test:expr;)*) => {
         $(fn $name(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
-            let ($left, $right) = (ranges(&args[0])?, ranges(&args[1])?);
+            let $left = ranges(&args[0])?;
+            let $right = ranges(&args[1])?;
             Ok(Datum::Bool($test))
         })*
     };

@@ -190,7 +190,8 @@ fn quantize(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
 /// The elements that the value has among those from a position on. 22000 if there are none.
 fn subvector(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let (whole, start, count) = (Dense::of(&args[0])?, i64::from(int4(&args[1])?) - 1, i64::from(int4(&args[2])?));
-    let (start, end) = (start.max(0), (start + count).min(whole.dimensions() as i64));
+    let end = (start + count).min(whole.dimensions() as i64);
+    let start = start.max(0);
     let count = whole.precision.check_dimensions(end - start)?;
     whole.precision.datum(&whole.elements().skip(start as usize).take(count).collect::<Vec<_>>())
 }
