@@ -112,7 +112,7 @@ impl PageHost {
         Box::pin(async move {
             let log = self.log_of(branch_history);
             self.hold_logs(branch_history, shard, log.as_ref()).await?;
-            self.hold_for_split(branch_history, (shard, layout), log.as_ref()).await?;
+            self.hold_for_split(branch_history, shard, layout, log.as_ref()).await?;
             let config = self.shard_config(branch_history, shard, layout);
             let server = PageServer::start_beside(config, &self.caches, self.store.clone(), log).await.map(Arc::new)?;
             let served = Served { client: server.client(), server };
@@ -184,7 +184,8 @@ impl PageHost {
     }
 
     /// The server of a shard that is attached here, unless it is known to have lost the shard.
-    pub(crate) fn owner(&self, (branch, shard): (BranchId, ShardId)) -> Option<Arc<PageServer>> {
+    pub(crate) fn owner(&self, key: (BranchId, ShardId)) -> Option<Arc<PageServer>> {
+        let (branch, shard) = key;
         self.served(branch, shard).map(|served| served.server).filter(|server| !server.is_lost())
     }
 
@@ -227,7 +228,8 @@ impl PageHost {
     async fn hold_for_split(
         &self,
         branch_history: &BranchHistory,
-        (shard, layout): (ShardId, ShardLayout),
+        shard: ShardId,
+        layout: ShardLayout,
         log: &dyn LogClient,
     ) -> Result<(), StartError> {
         let branch = branch_history.branch();

@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use alluvium_logstore::segment::Checkpoint;
-use alluvium_logstore::segment::format::{RECORD_HEADER_BYTES, RecordKind, decode_header, put_record, record_bytes};
+use alluvium_logstore::segment::format::{
+    RECORD_HEADER_BYTES, RecordKind, RecordPosition, decode_header, put_record, record_bytes,
+};
 
 use super::{REFUSED_VERSION, Stored, newest};
 use crate::harness::binary;
@@ -58,7 +60,7 @@ fn a_newer_log_is_refused_untouched() {
     let mut machine = checkpoint.machine.to_vec();
     machine[0] += 1;
     let (newer, mut record) = (Checkpoint { machine: machine.into(), ..checkpoint }.encode(), Vec::new());
-    let place = (header.index, header.term);
+    let place = RecordPosition { index: header.index, term: header.term };
     put_record(&mut record, sequence, RecordKind::Checkpoint, place, header.synced_bytes, &[&newer]);
     bytes[at..at + record.len()].copy_from_slice(&record);
     std::fs::write(&path, bytes).expect("it is ours");

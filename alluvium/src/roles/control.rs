@@ -90,7 +90,7 @@ async fn serve(arguments: ControlArguments) -> Result<(), CommandError> {
         alluvium_options::encryption::check_if_reachable(&stores.objects).await?;
     }
     let backups =
-        arguments.backups.serve((log.clone(), log.clone()), stores, &arguments.stores.s3, Some(remote.clone()))?;
+        arguments.backups.serve(log.clone(), log.clone(), stores, &arguments.stores.s3, Some(remote.clone()))?;
     let api = Admin { write_address: arguments.write_address, backups, ..api };
     tokio::spawn(api.storage.clone().keep_expiring());
     let computes = api.computes.clone();

@@ -183,7 +183,7 @@ async fn serve(arguments: DevArguments) -> Result<(), CommandError> {
     step("log service open");
 
     let source = archive.as_ref().map(|archive| Stores { objects: objects.clone(), archive: archive.store().clone() });
-    let backups = arguments.backups.serve((log.client(), log.metadata()), source, &stores.s3, None)?;
+    let backups = arguments.backups.serve(log.client(), log.metadata(), source, &stores.s3, None)?;
 
     let mut page_config = PageServerConfig::new(MAIN_BRANCH, arguments.memory / 4);
     if let Some(backups) = backups.settings() {

@@ -75,7 +75,7 @@ impl History for BranchHistory {
         let (sender, creating) = oneshot::channel();
         // UNSUPERVISED: the task only writes one record of metadata.
         self.environment.spawn(Box::pin(async move {
-            let _ = sender.send(storage.create_restore_point(&name, (&branch, BranchPoint::Now), None).await);
+            let _ = sender.send(storage.create_restore_point(&name, &branch, BranchPoint::Now, None).await);
         }));
         let created = block_on(&self.runtime, creating)?.map_err(|error| SqlError::internal(error.to_string()))?;
         created.map(|point| point.position()).map_err(failed)

@@ -61,15 +61,17 @@ pub(crate) fn superseded() -> BackupError {
 /// wrote it. Nothing can start from the store before the last step.
 pub(crate) async fn install(
     target: &Stores,
-    (image, log): (&Image, &LogSource),
-    (lineage, renewal): (Lineage, Renewal),
+    image: &Image,
+    log: &LogSource,
+    lineage: Lineage,
+    renewal: Renewal,
     held: &Versioned,
 ) -> Result<(), BackupError> {
     let archive = ArchiveId(renewal.archive);
     target.archive.put(&alluvium_logstore::archive::identity_key(archive), archive.encode()).await?;
     let mut point = RecoveryPoint { lineage, time: image.point.time, ..RecoveryPoint::default() };
     for (stream, from, end) in image.tails().await? {
-        point.ranges.insert(stream, copy_tail(log, (stream, from, end), &target.archive, archive).await?);
+        point.ranges.insert(stream, copy_tail(log, stream, from, end, &target.archive, archive).await?);
     }
     let generation = lineage.first_generation();
     let writes = image.manifests.iter().map(|manifest| write_manifest(&target.objects, manifest, generation)).collect();
@@ -94,7 +96,9 @@ pub(crate) async fn install(
 /// Copies the log that is not in layers to the new archive. The old cluster may still add pieces to the old one.
 async fn copy_tail(
     log: &LogSource,
-    (branch, from, end): (BranchId, Lsn, Lsn),
+    branch: BranchId,
+    from: Lsn,
+    end: Lsn,
     store: &ObjectStore,
     archive: ArchiveId,
 ) -> Result<ArchivedRange, BackupError> {

@@ -20,7 +20,8 @@ pub(crate) type Copied = Vec<(Result<StoredObject, BackupError>, bool)>;
 /// Copies layers, each given with whether the target may have it already. One that is missing does not keep the others from being copied.
 pub(crate) async fn copy(
     layers: &[(LayerDescriptor, bool)],
-    (source, target): (&ObjectStore, &ObjectStore),
+    source: &ObjectStore,
+    target: &ObjectStore,
     progress: &Progress,
 ) -> Result<Copied, BackupError> {
     progress.expect(layers.iter().map(|(layer, _)| layer.size_bytes).sum());
@@ -69,9 +70,10 @@ impl BackgroundCopy {
     pub(crate) fn start(
         image: Image,
         layers: Vec<(LayerDescriptor, bool)>,
-        stores: (ObjectStore, ObjectStore),
+        source: ObjectStore,
+        target: ObjectStore,
     ) -> BackgroundCopy {
-        let task = tokio::spawn(async move { copy(&layers, (&stores.0, &stores.1), &Progress::default()).await });
+        let task = tokio::spawn(async move { copy(&layers, &source, &target, &Progress::default()).await });
         BackgroundCopy { image, task }
     }
 

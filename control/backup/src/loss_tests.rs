@@ -572,7 +572,7 @@ async fn a_log_that_returns_while_a_recovery_is_planned_is_not_fenced() {
     for (leaderless_checks, error) in [(1, Some(BackupError::Refused("a leader".to_owned()))), (usize::MAX, None)] {
         let silent = Arc::new(SilentLog { checks: AtomicUsize::new(0), leaderless_checks });
         let metadata: Arc<dyn MetadataClient> = silent.clone();
-        let service = Service::new((log.client(), metadata), Some(store.clone()), None, silent);
+        let service = Service::new(log.client(), metadata, Some(store.clone()), None, silent);
         assert_eq!(service.restore(true).await.err(), error);
         assert_eq!(store.archive.get(RECOVERY_OBJECT).await.unwrap() == before, error.is_some());
         assert_eq!(store.archive.list("log/fences").await.unwrap().is_empty(), error.is_some());

@@ -312,13 +312,13 @@ impl Restore {
                 };
                 let held = importing.swap(&target.archive, found.as_ref().map(|(_, version)| version)).await?;
                 if let Some(source) = &layers {
-                    copy_layers(&image, &checksums, (source, &target.objects), progress).await?;
+                    copy_layers(&image, &checksums, source, &target.objects, progress).await?;
                 }
                 let lineage = Lineage { log: renewal.archive, timeline, restored: renewal.now };
                 if summary.continues_flows {
                     handover::continue_flows(&mut image.point, &lineage).await?;
                 }
-                install(&target, (&image, &log), (lineage, renewal), &held).await?;
+                install(&target, &image, &log, lineage, renewal, &held).await?;
                 Ok(summary)
             }
         }
@@ -451,7 +451,7 @@ async fn run_in_place(
         let (image, ahead) = Image::capture(&target.objects, &log.point, &log.trusted, fence).await?;
         let lost_branches = later_branches(&target.objects, &image).await?;
         let summary = Summary { lost_branches, ..summarize(&image, &log, &ahead).await? };
-        install(target, (&image, &log), (lineage, renewal), &held).await?;
+        install(target, &image, &log, lineage, renewal, &held).await?;
         if let Err(error) = delete_leftovers(&target.objects, &image, &summary.lost_branches).await {
             tracing::warn!(%error, "cannot delete obsolete objects from before the restore; this only wastes space");
         }
@@ -539,7 +539,8 @@ async fn delete_leftovers(store: &ObjectStore, image: &Image, lost: &[BranchId])
 async fn copy_layers(
     image: &Image,
     checksums: &BTreeMap<String, u32>,
-    (from, to): (&ObjectStore, &ObjectStore),
+    from: &ObjectStore,
+    to: &ObjectStore,
     progress: &Progress,
 ) -> Result<(), BackupError> {
     let present: HashSet<String> = to.list("branches").await?.into_iter().collect();

@@ -141,7 +141,7 @@ impl Database {
     }
 
     /// Damages an object, and checks that a pass repairs it with an event, whose message it returns.
-    async fn check_repair(&self, store: &ObjectStore, (key, object): (&str, &str), fault: Fault) -> String {
+    async fn check_repair(&self, store: &ObjectStore, key: &str, object: &str, fault: Fault) -> String {
         let before = self.events(object).await.len();
         let sound = damage(store, key, fault).await;
         self.scrub().await;
@@ -184,7 +184,7 @@ async fn every_object_of_the_database_is_repaired() {
     assert!(keys.len() >= 6, "{keys:?}");
     for key in &keys {
         for fault in FAULTS {
-            messages += &database.check_repair(store, (key, key), fault).await;
+            messages += &database.check_repair(store, key, key, fault).await;
         }
     }
     for remedy in ["from the log's metadata", "a new recovery point", "from an intact copy"] {
@@ -202,12 +202,12 @@ async fn the_catalog_markers_and_descriptors_of_backups_are_repaired() {
     assert!(descriptors.len() > 1, "it has chunks");
     for key in ["backup/catalog", "identity/current", RECOVERY_OBJECT] {
         for fault in FAULTS {
-            database.check_repair(store, (key, &of_backups(key)), fault).await;
+            database.check_repair(store, key, &of_backups(key), fault).await;
         }
     }
     for key in &descriptors {
         for fault in [Fault::Flipped, Fault::LastByteLost] {
-            database.check_repair(store, (key, &of_backups(key)), fault).await;
+            database.check_repair(store, key, &of_backups(key), fault).await;
         }
     }
     verify_objects(&BackupStore::new(store.clone(), 3), Some(1), &Progress::default()).await.unwrap();

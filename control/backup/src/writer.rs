@@ -318,7 +318,7 @@ impl BackupWriter {
             }
             if from < end {
                 let range = range_with(&point, stream, from)?;
-                image.point.ranges.insert(stream, copier.copy_pieces(stream, range, (from, end), &mut objects).await?);
+                image.point.ranges.insert(stream, copier.copy_pieces(stream, range, from, end, &mut objects).await?);
             }
         }
         objects.extend(copier.copy_layers(&image, progress).await?);
@@ -504,7 +504,7 @@ impl Copier<'_> {
         let Some(range) = range_with(point, stream, before).ok().filter(|_| is_wanted) else { return Ok(from) };
         // The archive may have dropped these pieces, which is no damage.
         let log = self.log.take();
-        let copied = self.copy_pieces(stream, range, (before, from), &mut Vec::new()).await;
+        let copied = self.copy_pieces(stream, range, before, from, &mut Vec::new()).await;
         self.log = log;
         match copied {
             Ok(_) => Ok(before),
@@ -518,7 +518,8 @@ impl Copier<'_> {
         &mut self,
         stream: BranchId,
         range: ArchivedRange,
-        (from, end): (Lsn, Lsn),
+        from: Lsn,
+        end: Lsn,
         objects: &mut Vec<StoredObject>,
     ) -> Result<ArchivedRange, BackupError> {
         let key_at = |start: u64| piece_key(range.archive, stream, Lsn(start));
@@ -576,8 +577,9 @@ impl Copier<'_> {
             return Ok(None);
         }
         if !is_rewound && self.inventory.copying.is_none() {
-            let stores = (self.source.objects.clone(), self.backups.objects().clone());
-            self.inventory.copying = Some(BackgroundCopy::start(fresh.clone(), missing, stores));
+            let source = self.source.objects.clone();
+            let target = self.backups.objects().clone();
+            self.inventory.copying = Some(BackgroundCopy::start(fresh.clone(), missing, source, target));
         }
         Ok(Some(base.manifests.clone()))
     }
@@ -593,8 +595,7 @@ impl Copier<'_> {
         if !self.missing(image).is_empty() {
             self.finish_background_copy().await;
         }
-        let copied =
-            layers::copy(&self.missing(image), (&self.source.objects, self.backups.objects()), progress).await?;
+        let copied = layers::copy(&self.missing(image), &self.source.objects, self.backups.objects(), progress).await?;
         self.note_layers(copied).await?;
         Ok(image.layers().iter().map(|layer| self.inventory.known[&layer.key()].clone()).collect())
     }

@@ -107,7 +107,8 @@ impl BackupArguments {
     /// away keeps no process from starting.
     pub fn serve(
         &self,
-        clients: (Arc<dyn LogClient>, Arc<dyn MetadataClient>),
+        log: Arc<dyn LogClient>,
+        metadata: Arc<dyn MetadataClient>,
         stores: Option<Stores>,
         store_s3: &S3Arguments,
         cluster: Option<Cluster>,
@@ -118,7 +119,9 @@ impl BackupArguments {
             }
             return match self.backup_continuous {
                 true => Err(command_error!("--backup-continuous needs --backup-to")),
-                false => Ok(Service::new(clients, stores, None, Arc::new(ChildInspector { backups: None, cluster }))),
+                false => {
+                    Ok(Service::new(log, metadata, stores, None, Arc::new(ChildInspector { backups: None, cluster })))
+                }
             };
         };
         if stores.is_none() {
@@ -138,7 +141,7 @@ impl BackupArguments {
             standbys: self.standby_address.clone(),
         };
         let inspector = ChildInspector { backups: Some((url.to_owned(), s3, key_check)), cluster };
-        let service = Service::new(clients, stores, Some(backups), Arc::new(inspector));
+        let service = Service::new(log, metadata, stores, Some(backups), Arc::new(inspector));
         tokio::spawn(service.clone().run());
         Ok(service)
     }

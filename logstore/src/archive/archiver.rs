@@ -246,12 +246,12 @@ impl Work {
             self.metrics.lag_bytes.set(lag_bytes as f64);
         }
         drop(under_way);
-        let repaired = serve_request((&self.log, &self.config), |branch| archived.get(&branch).copied()).await;
+        let repaired = serve_request(&self.log, &self.config, |branch| archived.get(&branch).copied()).await;
         // The ranges were listed first, so one without a stream is that of a dropped branch.
         ranges.retain(|branch, _| !sample.state.streams.contains_key(branch));
         self.reported.lock().retain(|branch, _| sample.state.streams.contains_key(branch));
         let due = (is_due && last.is_ok()).then_some((sample, archived));
-        let recorded = self.recorder.record((&self.log, &self.config), archive, due).await;
+        let recorded = self.recorder.record(&self.log, &self.config, archive, due).await;
         if matches!(repaired, Ok(true)) {
             self.archive = None;
             self.recorder.step_down();
@@ -261,7 +261,7 @@ impl Work {
             self.rest.begin();
         }
         let deletions = ranges.iter().take(BRANCHES_AT_ONCE).map(|(branch, known)| {
-            delete_dropped((&self.log, &self.config), (known.range.archive, *branch), known.version)
+            delete_dropped(&self.log, &self.config, known.range.archive, *branch, known.version)
         });
         futures::future::try_join_all(deletions).await.map(drop)
     }

@@ -15,8 +15,10 @@ const PIECES_AT_ONCE: usize = 64;
 
 /// Deletes some pieces of a branch, and with the last of them its range, which has `version`.
 pub(super) async fn delete_dropped(
-    (log, config): (&LocalClient, &ArchiveConfig),
-    (archive, branch): (ArchiveId, BranchId),
+    log: &LocalClient,
+    config: &ArchiveConfig,
+    archive: ArchiveId,
+    branch: BranchId,
     version: u64,
 ) -> Result<(), ArchiveRoundError> {
     let keys = config.store.list(&branch_folder(archive, branch)).await?;

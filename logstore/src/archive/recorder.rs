@@ -117,7 +117,8 @@ impl Recorder {
     /// Checks that the store is still this log's, and writes a point of `due`, whose streams must be archived to their ends.
     pub(super) async fn record(
         &mut self,
-        (log, config): (&LocalClient, &ArchiveConfig),
+        log: &LocalClient,
+        config: &ArchiveConfig,
         archive: ArchiveId,
         due: Option<(Sample, BTreeMap<BranchId, ArchivedRange>)>,
     ) -> Result<(), ArchiveRoundError> {

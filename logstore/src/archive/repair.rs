@@ -52,7 +52,8 @@ async fn send(metadata: &dyn MetadataClient, request: Vec<u8>) -> Result<(), Log
 /// Serves the request, if there is one. It is removed also after a failure, which must not hold up later rounds. Returns whether
 /// it is that of [`request_check`], which is left to the caller.
 pub(super) async fn serve_request(
-    (log, config): (&LocalClient, &ArchiveConfig),
+    log: &LocalClient,
+    config: &ArchiveConfig,
     range_of: impl Fn(BranchId) -> Option<ArchivedRange>,
 ) -> Result<bool, ArchiveRoundError> {
     let Some(mut request) = log.get(REQUEST_KEY).await? else { return Ok(false) };
@@ -62,7 +63,7 @@ pub(super) async fn serve_request(
         _ if is_check => Ok(()),
         (Ok(branch), Ok(position)) => {
             match range_of(branch).filter(|range| (range.begin..range.end).contains(&position)) {
-                Some(range) => repair((log, config), branch, range, position).await,
+                Some(range) => repair(log, config, branch, range, position).await,
                 None => Ok(()),
             }
         }
@@ -73,7 +74,8 @@ pub(super) async fn serve_request(
 }
 
 async fn repair(
-    (log, config): (&LocalClient, &ArchiveConfig),
+    log: &LocalClient,
+    config: &ArchiveConfig,
     branch: BranchId,
     range: ArchivedRange,
     position: Lsn,

@@ -33,9 +33,11 @@ async fn current_range(metadata: &dyn MetadataClient, branch: BranchId) -> Resul
 /// A damaged piece is written again by the log's leader, or else taken from the first of `copies` that has it. These are stores,
 /// each with the prefix of its keys.
 pub async fn check_piece(
-    (log, metadata): (&dyn LogClient, &dyn MetadataClient),
+    log: &dyn LogClient,
+    metadata: &dyn MetadataClient,
     store: &ObjectStore,
-    (branch, from): (BranchId, Lsn),
+    branch: BranchId,
+    from: Lsn,
     copies: &[(&ObjectStore, &str)],
 ) -> Result<Option<PieceCheck>, LogError> {
     let Some(range) = current_range(metadata, branch).await? else { return Ok(None) };

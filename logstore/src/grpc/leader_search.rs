@@ -60,7 +60,8 @@ async fn successor(endpoints: &Endpoints, suspect: &str) -> Option<String> {
 }
 
 /// The node's address, if it answers a linearizable read.
-async fn if_leader((address, mut client): (String, NodeClient)) -> Option<String> {
+async fn if_leader(node: (String, NodeClient)) -> Option<String> {
+    let (address, mut client) = node;
     let answer =
         client.list(wire::ListRequest { since: None, prefix: String::new(), exact: true, seen: None }).await.ok()?;
     answer.into_inner().failure.is_none().then_some(address)

@@ -94,7 +94,8 @@ impl LogServer {
 
 type Answered<T> = Result<Response<T>, Status>;
 
-fn consumer((name, durable_lsn): (String, Lsn)) -> wire::Consumer {
+fn consumer(entry: (String, Lsn)) -> wire::Consumer {
+    let (name, durable_lsn) = entry;
     wire::Consumer { name, durable_lsn: durable_lsn.0 }
 }
 

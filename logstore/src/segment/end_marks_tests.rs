@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use raft::eraftpb::{ConfState, Entry};
 
-use super::format::{RECORD_HEADER_BYTES, RecordKind, decode_header, put_record};
+use super::format::{RECORD_HEADER_BYTES, RecordKind, RecordPosition, decode_header, put_record};
 use super::{
     Checkpoint, MIN_SEGMENT_BYTES, Recovered, SegmentConfig, SegmentLog, Spare, StoreError, end_marks, file_name,
 };
@@ -71,9 +71,10 @@ fn a_log_of_an_earlier_release_is_refused_unchanged() {
     let (disk, mut bytes, mut machine) = (SimulatedDisk::new(), Vec::new(), StateMachine::default().encode());
     machine[0] -= 1;
     let first = Checkpoint { machine: machine.into(), ..first_checkpoint() }.encode();
-    put_record(&mut bytes, 1, RecordKind::Header, (1, 0), 0, &[&[0], &1_u64.to_le_bytes()]);
-    put_record(&mut bytes, 1, RecordKind::Checkpoint, (0, 0), 0, &[&first]);
-    put_record(&mut bytes, 1, RecordKind::HardState, (0, 1), 0, &[&1_u64.to_le_bytes()]);
+    let position = RecordPosition { index: 1, term: 0 };
+    put_record(&mut bytes, 1, RecordKind::Header, position, 0, &[&[0], &1_u64.to_le_bytes()]);
+    put_record(&mut bytes, 1, RecordKind::Checkpoint, RecordPosition { index: 0, term: 0 }, 0, &[&first]);
+    put_record(&mut bytes, 1, RecordKind::HardState, RecordPosition { index: 0, term: 1 }, 0, &[&1_u64.to_le_bytes()]);
     bytes.extend(b"a torn tail");
     disk.create(&file_name(1), MIN_SEGMENT_BYTES).and_then(|file| file.write_at(0, &bytes)).expect("no fault");
     assert!(open(&disk).is_err_and(|error| error.to_string().contains("dump the database")));
@@ -87,8 +88,9 @@ fn a_log_that_a_newer_release_has_continued_is_refused_unchanged() {
         let (mut bytes, mut machine) = (Vec::new(), StateMachine::default().encode());
         machine[0] += u8::from(sequence == 2);
         let first = Checkpoint { machine: machine.into(), ..first_checkpoint() }.encode();
-        put_record(&mut bytes, sequence, RecordKind::Header, (1, 0), 0, &[&[0], &1_u64.to_le_bytes()]);
-        put_record(&mut bytes, sequence, RecordKind::Checkpoint, (0, 0), 0, &[&first]);
+        let position = RecordPosition { index: 1, term: 0 };
+        put_record(&mut bytes, sequence, RecordKind::Header, position, 0, &[&[0], &1_u64.to_le_bytes()]);
+        put_record(&mut bytes, sequence, RecordKind::Checkpoint, RecordPosition { index: 0, term: 0 }, 0, &[&first]);
         let file = disk.create(&file_name(sequence), MIN_SEGMENT_BYTES).expect("no fault");
         file.write_at(0, &bytes).expect("no fault");
     }

@@ -136,25 +136,35 @@ pub fn record_bytes(payload_bytes: usize) -> usize {
     (RECORD_HEADER_BYTES + payload_bytes).next_multiple_of(RECORD_ALIGNMENT_BYTES)
 }
 
+/// The Raft index and term in a record's header. Their meaning depends on the [`RecordKind`].
+#[derive(Clone, Copy)]
+pub struct RecordPosition {
+    /// The index of a Raft entry.
+    pub index: u64,
+    /// A Raft term, or 0 if the kind of record has none.
+    pub term: u64,
+}
+
 /// Appends a record whose payload is the concatenation of `parts`.
 pub fn put_record(
     buffer: &mut Vec<u8>,
     sequence: u64,
     kind: RecordKind,
-    (index, term): (u64, u64),
+    position: RecordPosition,
     synced_bytes: u64,
     parts: &[&[u8]],
 ) {
     let payload = |buffer: &mut Vec<u8>| parts.iter().for_each(|part| buffer.extend_from_slice(part));
-    put_stored(buffer, sequence, kind as u8, (index, term), synced_bytes, payload);
+    put_stored(buffer, sequence, kind as u8, position, synced_bytes, payload);
 }
 
 /// The same with an encrypted payload, which is [`alluvium_storage::encryption::SEAL_BYTES`] longer.
 pub fn put_encrypted_record(
     buffer: &mut Vec<u8>,
-    (sequence, series): (u64, &mut Series),
+    sequence: u64,
+    series: &mut Series,
     kind: RecordKind,
-    position: (u64, u64),
+    position: RecordPosition,
     synced_bytes: u64,
     parts: &[&[u8]],
 ) {
@@ -163,8 +173,8 @@ pub fn put_encrypted_record(
     put_stored(buffer, sequence, kind as u8 | ENCRYPTED, position, synced_bytes, payload);
 }
 
-fn sealed_name(sequence: u64, kind: RecordKind, (index, term): (u64, u64)) -> [[u8; 8]; 4] {
-    [sequence, kind as u64, index, term].map(u64::to_le_bytes)
+fn sealed_name(sequence: u64, kind: RecordKind, position: RecordPosition) -> [[u8; 8]; 4] {
+    [sequence, kind as u64, position.index, position.term].map(u64::to_le_bytes)
 }
 
 /// `payload` appends the stored payload.
@@ -172,7 +182,7 @@ fn put_stored(
     buffer: &mut Vec<u8>,
     sequence: u64,
     kind: u8,
-    (index, term): (u64, u64),
+    position: RecordPosition,
     synced_bytes: u64,
     payload: impl FnOnce(&mut Vec<u8>),
 ) {
@@ -185,7 +195,7 @@ fn put_stored(
     header[..2].copy_from_slice(&MAGIC.to_le_bytes());
     (header[2], header[3]) = (VERSION, kind);
     header[4..8].copy_from_slice(&(length as u32).to_le_bytes());
-    header[8..32].copy_from_slice([index, term, synced_bytes].map(u64::to_le_bytes).as_flattened());
+    header[8..32].copy_from_slice([position.index, position.term, synced_bytes].map(u64::to_le_bytes).as_flattened());
     header[32..36].copy_from_slice(&crc32fast::hash(payload).to_le_bytes());
     let header_crc = header_checksum(sequence, &header[..36]);
     header[36..].copy_from_slice(&header_crc.to_le_bytes());
@@ -234,7 +244,7 @@ impl RecordHeader {
     pub fn decrypt(&self, sequence: u64, keys: Option<&DataKeys>, payload: Bytes) -> Result<Bytes, KeyMismatch> {
         match keys {
             Some(keys) if self.is_encrypted => {
-                let name = sealed_name(sequence, self.kind, (self.index, self.term));
+                let name = sealed_name(sequence, self.kind, RecordPosition { index: self.index, term: self.term });
                 Series::unseal(keys, Purpose::LogRecord, name.as_flattened(), &payload)
                     .map(Bytes::from)
                     .map_err(KeyMismatch::Wrong)

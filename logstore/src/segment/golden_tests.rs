@@ -11,7 +11,7 @@ use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
 use raft::eraftpb::ConfState;
 
-use super::format::{Damage, RECORD_HEADER_BYTES, RecordKind, decode_header, put_record, record_bytes};
+use super::format::{Damage, RECORD_HEADER_BYTES, RecordKind, RecordPosition, decode_header, put_record, record_bytes};
 use crate::archive::{ArchiveId, ArchivedRange, Piece, PieceError};
 use crate::client::LogChunk;
 use crate::cluster::members::{Member, Members};
@@ -146,9 +146,10 @@ fn a_segment_of_every_record() {
         (RecordKind::Seal, (47, 0), Vec::new()),
     ];
     let mut written = Vec::new();
-    for (kind, place, payload) in &records {
+    for (kind, (index, term), payload) in &records {
         let synced = written.len() as u64;
-        put_record(&mut written, SEQUENCE, *kind, *place, synced, &[payload]);
+        let position = RecordPosition { index: *index, term: *term };
+        put_record(&mut written, SEQUENCE, *kind, position, synced, &[payload]);
     }
     let bytes = golden("segment", &written);
     // Every record of a sound prefix of the file, until something is wrong.

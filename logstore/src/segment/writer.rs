@@ -13,7 +13,7 @@ use alluvium_storage::{BranchId, Epoch, Lsn};
 use raft::eraftpb::{Entry, EntryType, HardState};
 
 use super::checkpoint::Checkpoint;
-use super::format::{RECORD_HEADER_BYTES, RecordKind, put_encrypted_record, put_record, record_bytes};
+use super::format::{RECORD_HEADER_BYTES, RecordKind, RecordPosition, put_encrypted_record, put_record, record_bytes};
 use super::set::{Head, Mark, Segment, SegmentSet};
 use super::spare::Spare;
 use super::{StoreError, end_marks, file_name};
@@ -192,7 +192,7 @@ impl SegmentLog {
             let payload = state.encode();
             // A checkpoint that does not fit is left out, because the next segment begins with one.
             if self.data_record_bytes(payload.len()) <= self.remaining_bytes() {
-                self.put(RecordKind::Checkpoint, (state.index, state.term), &[&payload]);
+                self.put(RecordKind::Checkpoint, RecordPosition { index: state.index, term: state.term }, &[&payload]);
                 self.since_checkpoint_bytes = 0;
             }
         }
@@ -253,7 +253,7 @@ impl SegmentLog {
 
     fn put_mark(&mut self, durable_bytes: u64) -> Result<(), StoreError> {
         let mut record = Vec::with_capacity(RECORD_HEADER_BYTES);
-        let position = (self.last_index, 0);
+        let position = RecordPosition { index: self.last_index, term: 0 };
         put_record(&mut record, self.active.sequence(), RecordKind::Mark, position, durable_bytes, &[]);
         let place = end_marks::place(self.active.length_bytes(), self.marks_written);
         self.active.file().write_at(place, &record).map_err(StoreError::io(&*self.disk, "writing a segment"))?;
@@ -284,7 +284,7 @@ impl SegmentLog {
     pub fn restart_at(&mut self, checkpoint: &Checkpoint, hard_state: HardState) -> Result<(), StoreError> {
         let old = self.set.all();
         self.hard_state = hard_state;
-        self.put(RecordKind::Seal, (self.last_index, 0), &[]);
+        self.put(RecordKind::Seal, RecordPosition { index: self.last_index, term: 0 }, &[]);
         self.flush()?;
         self.sync()?;
         self.last_index = checkpoint.index;
@@ -352,16 +352,17 @@ impl SegmentLog {
         self.marks.remove(&branch);
     }
 
-    fn put(&mut self, kind: RecordKind, position: (u64, u64), parts: &[&[u8]]) {
+    fn put(&mut self, kind: RecordKind, position: RecordPosition, parts: &[&[u8]]) {
         let (buffer, sequence) = (&mut self.buffer, self.active.sequence());
         match self.series.as_mut().filter(|_| kind.has_data()) {
-            Some(series) => put_encrypted_record(buffer, (sequence, series), kind, position, self.synced_bytes, parts),
+            Some(series) => put_encrypted_record(buffer, sequence, series, kind, position, self.synced_bytes, parts),
             None => put_record(buffer, sequence, kind, position, self.synced_bytes, parts),
         }
     }
 
     fn put_hard_state(&mut self) {
-        let (position, vote) = ((self.hard_state.commit, self.hard_state.term), self.hard_state.vote.to_le_bytes());
+        let position = RecordPosition { index: self.hard_state.commit, term: self.hard_state.term };
+        let vote = self.hard_state.vote.to_le_bytes();
         self.put(RecordKind::HardState, position, &[&vote]);
     }
 
@@ -380,7 +381,7 @@ impl SegmentLog {
         self.locations.push_back(Location { index: entry.index, sequence: self.active.sequence(), offset });
         let context_bytes = u16::try_from(entry.context.len()).expect("contexts are at most a few hundred bytes");
         let parts: [&[u8]; 3] = [&context_bytes.to_le_bytes(), &entry.context, &entry.data];
-        self.put(kind, (entry.index, entry.term), &parts);
+        self.put(kind, RecordPosition { index: entry.index, term: entry.term }, &parts);
         self.last_index = entry.index;
         self.set.update_terms(|terms| terms.push(entry.index, entry.term));
     }
@@ -400,7 +401,7 @@ impl SegmentLog {
             // The disk is slower than what is written: it has to catch up, or recovery would have to look further back.
             self.sync()?;
         }
-        self.put(RecordKind::Seal, (self.last_index, 0), &[]);
+        self.put(RecordKind::Seal, RecordPosition { index: self.last_index, term: 0 }, &[]);
         self.flush()?;
         let before = Before { segment: self.active.clone(), unsynced_bytes: self.written_bytes - self.synced_bytes };
         self.create_segment(checkpoint, 0, bytes)?;
@@ -431,8 +432,8 @@ impl SegmentLog {
         (self.marked_bytes, self.end_marked_bytes) = (0, 0);
         let mut payload = vec![flags];
         payload.extend_from_slice(&self.config.raft_id.to_le_bytes());
-        self.put(RecordKind::Header, (self.last_index + 1, 0), &[&payload]);
-        self.put(RecordKind::Checkpoint, (checkpoint.index, checkpoint.term), &[encoded]);
+        self.put(RecordKind::Header, RecordPosition { index: self.last_index + 1, term: 0 }, &[&payload]);
+        self.put(RecordKind::Checkpoint, RecordPosition { index: checkpoint.index, term: checkpoint.term }, &[encoded]);
         self.put_hard_state();
         self.head_bytes = self.buffer.len() as u64;
         self.since_checkpoint_bytes = 0;

@@ -34,7 +34,8 @@ async fn layer(
     store: &ObjectStore,
     sequence: u64,
     pages: Range<u64>,
-    (start_lsn, end_lsn): (Lsn, Lsn),
+    start_lsn: Lsn,
+    end_lsn: Lsn,
 ) -> Vec<LayerDescriptor> {
     let kind = if start_lsn == end_lsn { LayerKind::Image } else { LayerKind::Delta };
     let (identity, range) =
@@ -61,8 +62,10 @@ async fn history(store: &ObjectStore, layers: u64, pages: u64) -> Manifest {
     let (mut manifest, width) = (Manifest::empty(BRANCH, ShardId(0), ShardLayout::SINGLE), pages / (layers / 4));
     for start in (0..pages).step_by(width as usize) {
         let [first, second, third] = [0, 1, 2].map(|round| Lsn(1 + round * pages + start));
-        for (number, lsns) in (0..).zip([(first, first), (first, second), (second, third), (third, third)]) {
-            manifest.layers.extend(layer(store, 4 * start + number, start..start + width, lsns).await);
+        for (number, (start_lsn, end_lsn)) in
+            (0..).zip([(first, first), (first, second), (second, third), (third, third)])
+        {
+            manifest.layers.extend(layer(store, 4 * start + number, start..start + width, start_lsn, end_lsn).await);
         }
     }
     manifest.durable_lsn = Lsn(3 * pages);

@@ -67,7 +67,8 @@ impl Snapshot {
     }
 
     /// Computes [`DormantShard::basis`] for a shard with this usage.
-    pub(super) fn basis_of(&self, (branch, shard): ShardKey, usage: &ShardUsage) -> u32 {
+    pub(super) fn basis_of(&self, key: ShardKey, usage: &ShardUsage) -> u32 {
+        let (branch, shard) = key;
         let mut hasher = crc32fast::Hasher::new();
         let mut add = |numbers: &[u64]| numbers.iter().for_each(|number| hasher.update(&number.to_le_bytes()));
         if let Some(kept) = kept_in(self, branch) {
@@ -86,11 +87,8 @@ impl Snapshot {
 
 impl Directory {
     /// Writes the record of a dormant shard, or with `None` wakes the shard.
-    pub(super) async fn set_dormant(
-        &self,
-        (branch, shard): ShardKey,
-        record: Option<DormantShard>,
-    ) -> Result<(), DirectoryError> {
+    pub(super) async fn set_dormant(&self, key: ShardKey, record: Option<DormantShard>) -> Result<(), DirectoryError> {
+        let (branch, shard) = key;
         let key = format!("{DORMANT}{branch}/{shard}");
         self.change(&key, &|bytes| DormantShard::decode(bytes), &DormantShard::encode, &|_| Ok(record)).await
     }

@@ -63,7 +63,8 @@ impl Connection {
 /// Reads from the preferred server, and from the other one if that fails or is late. Where neither has a page, the error is the
 /// owner's.
 pub(super) async fn read(
-    (owner, secondary): (&Connection, &Connection),
+    owner: &Connection,
+    secondary: &Connection,
     prefers_secondary: bool,
     branch: BranchId,
     requests: &[GetPage],

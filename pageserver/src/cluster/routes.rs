@@ -245,7 +245,7 @@ impl RoutedPages {
                 (only, None) => self.client(only).get_pages(branch, &part).await,
                 (owner, Some((secondary, is_nearer))) => {
                     let (owner, secondary) = (self.connection(owner), self.connection(secondary));
-                    hedging::read((&owner, &secondary), *is_nearer, branch, &part).await
+                    hedging::read(&owner, &secondary, *is_nearer, branch, &part).await
                 }
             }
         };

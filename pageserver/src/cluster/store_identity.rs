@@ -98,7 +98,8 @@ async fn read_if_present(store: &ObjectStore, key: &str) -> Result<Option<Bytes>
 
 /// A shard's manifest without its parts; `None` if there is none, or one from before `timeline`.
 async fn stored_head(
-    (store, timeline): (&ObjectStore, u32),
+    store: &ObjectStore,
+    timeline: u32,
     branch: BranchId,
     shard: ShardId,
 ) -> Result<Option<Manifest>, DirectoryError> {
@@ -113,8 +114,10 @@ async fn stored_head(
 }
 
 async fn check_branch(
-    (store, timeline): (&ObjectStore, u32),
-    (log, directory): (&Arc<dyn LogClient>, &Directory),
+    store: &ObjectStore,
+    timeline: u32,
+    log: &Arc<dyn LogClient>,
+    directory: &Directory,
     snapshot: &Snapshot,
     branch: BranchId,
 ) -> Result<(), DirectoryError> {
@@ -125,7 +128,7 @@ async fn check_branch(
         // A single process keeps no record of its one shard.
         (None, _) => (BranchHistory::root(branch), vec![ShardId(0)]),
     };
-    let stored = try_join_all(shards.into_iter().map(|shard| stored_head((store, timeline), branch, shard))).await?;
+    let stored = try_join_all(shards.into_iter().map(|shard| stored_head(store, timeline, branch, shard))).await?;
     let Some(pages_lsn) = stored.iter().flatten().map(|head| head.durable_lsn).max() else { return Ok(()) };
     let key = format!("{}/{}", stored_columns::prefix(branch, timeline), stored_columns::MANIFEST);
     let columns_lsn = read_if_present(store, &key).await?.and_then(|bytes| stored_columns::newest_lsn(&key, &bytes));
@@ -264,7 +267,7 @@ impl Directory {
 
     /// Refuses a new log beside a used store that has lost [`CURRENT`].
     async fn check_unpaired(&self, store: &ObjectStore) -> Result<(), DirectoryError> {
-        let is_used = stored_head((store, 0), MAIN_BRANCH, ShardId(0)).await?.is_some();
+        let is_used = stored_head(store, 0, MAIN_BRANCH, ShardId(0)).await?.is_some();
         // Another server may have paired the two meanwhile.
         if is_used && self.metadata.get(STORE).await?.is_none() {
             return Err(other_log("the store holds a database, of which the log has no record"));
@@ -278,16 +281,17 @@ impl Directory {
         log: &Arc<dyn LogClient>,
         snapshot: &Snapshot,
     ) -> Result<(), DirectoryError> {
-        let store = (store, self.lineage().await?.timeline);
+        let timeline = self.lineage().await?.timeline;
         let mut branches: Vec<BranchId> = snapshot.branches.keys().copied().collect();
         if branches.is_empty() {
             branches.push(MAIN_BRANCH);
         }
         for some in branches.chunks(BRANCHES_AT_ONCE) {
-            try_join_all(some.iter().map(|branch| check_branch(store, (log, self), snapshot, *branch))).await?;
+            try_join_all(some.iter().map(|branch| check_branch(store, timeline, log, self, snapshot, *branch))).await?;
         }
         let first = first_unused_number(snapshot);
-        let unused = (first..first + UNUSED_NUMBERS).map(|number| stored_head(store, BranchId(number), ShardId(0)));
+        let unused =
+            (first..first + UNUSED_NUMBERS).map(|number| stored_head(store, timeline, BranchId(number), ShardId(0)));
         let last = try_join_all(unused).await?.iter().rposition(Option::is_some).map(|offset| first + offset as u64);
         if let Some(branch) = last
             && branch >= first_unused_number(&self.load().await?)

@@ -66,7 +66,9 @@ impl Zoning {
     /// Starts and stops this server's secondaries, and publishes its record.
     pub async fn round(
         &mut self,
-        (identity, directory, host): (&Identity, &Directory, &PageHost),
+        identity: &Identity,
+        directory: &Directory,
+        host: &PageHost,
         snapshot: &Snapshot,
         alive: &BTreeSet<String>,
     ) -> Result<(), DirectoryError> {

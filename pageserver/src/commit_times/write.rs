@@ -6,7 +6,7 @@ use alluvium_storage::{Lsn, PageNo};
 
 use super::StoredTimes;
 use super::search::stretches;
-use crate::compaction::{ALL_PAGES, JobContext, JobError};
+use crate::compaction::{ALL_PAGES, JobContext, JobError, LsnRange};
 
 /// Commits between two pauses for other tasks.
 const COMMITS_AT_ONCE: usize = 1 << 14;
@@ -23,7 +23,7 @@ impl StoredTimes {
         }
         let mut layers = Vec::new();
         for stretch in stretches(&commits) {
-            let lsns = (Lsn(stretch[0].lsn.0 - 1), stretch[stretch.len() - 1].lsn);
+            let lsns = LsnRange { start_lsn: Lsn(stretch[0].lsn.0 - 1), end_lsn: stretch[stretch.len() - 1].lsn };
             let mut writer = context.writer(LayerKind::Times, 0, lsns, ALL_PAGES, u64::MAX);
             for part in stretch.chunks(COMMITS_AT_ONCE) {
                 context.check_stopped()?;
@@ -56,7 +56,8 @@ pub(crate) async fn merge(
     layers: &[LayerDescriptor],
 ) -> Result<Vec<LayerDescriptor>, JobError> {
     let (first, last) = (&layers[0], &layers[layers.len() - 1]);
-    let (level, lsns) = (first.level.saturating_add(1), (first.start_lsn, last.end_lsn));
+    let level = first.level.saturating_add(1);
+    let lsns = LsnRange { start_lsn: first.start_lsn, end_lsn: last.end_lsn };
     let mut writer = context.writer(LayerKind::Times, level, lsns, ALL_PAGES, u64::MAX);
     for layer in layers {
         context.check_stopped()?;

@@ -17,6 +17,13 @@ use super::holes::{ImageHoles, needed};
 use super::{Job, JobKind, Throttle};
 use crate::read::replay::{Replay, ReplayError, initializes_page};
 
+/// The LSNs of the layers of a run. Both fields have the meaning that they have in a [`LayerIdentity`].
+#[derive(Clone, Copy)]
+pub(crate) struct LsnRange {
+    pub(crate) start_lsn: Lsn,
+    pub(crate) end_lsn: Lsn,
+}
+
 pub struct JobContext<'a> {
     /// Where layers go.
     pub store: &'a ObjectStore,
@@ -59,10 +66,11 @@ impl JobContext<'_> {
         &self,
         kind: LayerKind,
         level: u8,
-        (start_lsn, end_lsn): (Lsn, Lsn),
+        lsns: LsnRange,
         pages: RangeInclusive<PageNo>,
         layer_target_bytes: u64,
     ) -> RunWriter<impl FnMut() -> LayerName> {
+        let LsnRange { start_lsn, end_lsn } = lsns;
         let identity = LayerIdentity { branch: self.branch, kind, start_lsn, end_lsn };
         let settings = RunSettings { shard: self.shard, identity, level, pages, layer_target_bytes };
         RunWriter::new(self.store, settings, self.next_name).with_disk_cache(self.disk.cloned())
@@ -296,7 +304,7 @@ pub async fn run_job(context: &JobContext<'_>, job: &Job) -> Result<Vec<LayerDes
 }
 
 async fn merge_runs(context: &JobContext<'_>, job: &Job) -> Result<Vec<LayerDescriptor>, JobError> {
-    let lsns = (job.start_lsn, job.end_lsn);
+    let lsns = LsnRange { start_lsn: job.start_lsn, end_lsn: job.end_lsn };
     let mut writer = context.writer(LayerKind::Delta, job.level, lsns, job.pages.clone(), context.layer_target_bytes);
     let mut merged = MergedScan::new(context.reader, job).await?;
     let mut last = None;
@@ -408,7 +416,7 @@ impl<'a> ReconstructedPages<'a> {
 }
 
 async fn make_images(context: &JobContext<'_>, job: &Job) -> Result<Vec<LayerDescriptor>, JobError> {
-    let lsns = (job.end_lsn, job.end_lsn);
+    let lsns = LsnRange { start_lsn: job.end_lsn, end_lsn: job.end_lsn };
     let mut writer = context.writer(LayerKind::Image, job.level, lsns, job.pages.clone(), context.layer_target_bytes);
     let mut pages = ReconstructedPages::new(context.reader, context.branch, job).await?;
     while let Some((page, lsn, bytes)) = pages.next().await? {

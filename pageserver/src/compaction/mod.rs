@@ -37,6 +37,7 @@ mod tests;
 
 pub(crate) use expiry::STEPS;
 pub use expiry::{expired_layers, has_expired_history, plan_expiry_images, plan_trim, stale_ranges};
+pub(crate) use job::LsnRange;
 pub use job::{JobContext, JobError, ReconstructedPages, apart, run_job};
 pub use loads::tile_loads;
 pub use plan::{

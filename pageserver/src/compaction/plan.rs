@@ -248,12 +248,7 @@ const LEASE_GRACE: Duration = Duration::from_secs(60);
 /// Oldest LSN that must stay readable, of what is durable now. The wall clock decides how much is kept, never what is right.
 ///
 /// The retention is given as a distance in the log, and as the LSN that its time keeps according to the commit times.
-pub fn keep_from(
-    manifest: &Manifest,
-    (bytes, by_time): (u64, Lsn),
-    leases: &[(Lsn, WallTime)],
-    clocks: TwoClocks,
-) -> Lsn {
+pub fn keep_from(manifest: &Manifest, bytes: u64, by_time: Lsn, leases: &[(Lsn, WallTime)], clocks: TwoClocks) -> Lsn {
     let by_bytes = Lsn(manifest.durable_lsn.0.saturating_sub(bytes));
     let held = leases.iter().filter(|(_, until)| !clocks.have_reached(until.after(LEASE_GRACE)));
     held.map(|(lsn, _)| *lsn).chain([by_bytes, by_time]).min().expect("at least two")

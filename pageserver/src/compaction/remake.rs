@@ -5,7 +5,7 @@ use alluvium_storage::layer::{Hole, LayerDescriptor, LayerKind};
 use alluvium_storage::manifest::Manifest;
 
 use super::plan::image_job_at;
-use super::{Job, JobContext, JobError, Tile, Tiling};
+use super::{Job, JobContext, JobError, LsnRange, Tile, Tiling};
 
 /// The job that makes an image again without reading it. None if the history below it may have been dropped.
 pub fn remake_image(manifest: &Manifest, image: &LayerDescriptor) -> Option<Job> {
@@ -45,7 +45,7 @@ pub async fn fill_holes(
     }
 
     let pages = layer.first_page..=layer.last_page;
-    let lsns = (layer.start_lsn, layer.visible_lsn);
+    let lsns = LsnRange { start_lsn: layer.start_lsn, end_lsn: layer.visible_lsn };
     let mut writer = context.writer(LayerKind::Delta, layer.level, lsns, pages.clone(), u64::MAX);
     let mut lost = context.reader.scan(&source, span.pages()).await?;
     let mut kept = context.reader.scan(layer, pages).await?;

@@ -28,7 +28,8 @@ type Sketch = (char, u8, (u64, u64), u64, u64, u64);
 /// All pages of the page space that the tests use.
 const ALL: (u64, u64) = (0, u64::MAX);
 
-fn layer(sequence: u64, &(kind, level, (first_page, last_page), start, end, size_bytes): &Sketch) -> LayerDescriptor {
+fn layer(sequence: u64, sketch: &Sketch) -> LayerDescriptor {
+    let &(kind, level, (first_page, last_page), start, end, size_bytes) = sketch;
     LayerDescriptor {
         branch: BranchId(1),
         shard: ShardId(0),
@@ -193,7 +194,7 @@ fn what_is_kept() {
             leases.iter().map(|(lsn, until_us)| (Lsn(*lsn), WallTime::from_unix_us(*until_us))).collect();
         // The other clock is far ahead, which ends no lease.
         let clocks = TwoClocks::new(WallTime::from_unix_us(now_us), WallTime::from_unix_us(1 << 60));
-        let found = keep_from(&manifest, (bytes, Lsn(by_time)), &leases, clocks);
+        let found = keep_from(&manifest, bytes, Lsn(by_time), &leases, clocks);
         assert_eq!(found, Lsn(expected), "{bytes} bytes, from {by_time} by time, {leases:?} at {now_us}");
     };
     // By distance, by time, and whichever is more.

@@ -63,7 +63,7 @@ impl ScrubReport {
 /// be finished, and had found no damage until then.
 pub(crate) async fn scrub(shard: &Shard, bytes_per_second: u64) -> Result<ScrubReport, PageError> {
     let mut report = ScrubReport::default();
-    match check_shard(shard, bytes_per_second, (ScrubPosition::Wait(0), &drop), &mut report).await {
+    match check_shard(shard, bytes_per_second, ScrubPosition::Wait(0), &drop, &mut report).await {
         Ok(()) => {}
         Err(error) if report.damages == 0 => return Err(error),
         // A missing layer, for example, also keeps its pages from being made.
@@ -76,7 +76,8 @@ pub(crate) async fn scrub(shard: &Shard, bytes_per_second: u64) -> Result<ScrubR
 pub(crate) async fn check_shard(
     shard: &Shard,
     bytes_per_second: u64,
-    (from, reached): (ScrubPosition, &(dyn Fn(ScrubPosition) + Sync)),
+    from: ScrubPosition,
+    reached: &(dyn Fn(ScrubPosition) + Sync),
     report: &mut ScrubReport,
 ) -> Result<(), PageError> {
     let mut layers: Vec<_> = shard.manifest().await.layers.into_iter().collect();

@@ -96,7 +96,8 @@ impl Spill {
     pub fn spilled(
         &self,
         buffer: &RecordBuffer,
-        (layers, times): (Vec<LayerDescriptor>, StoredTimes),
+        layers: Vec<LayerDescriptor>,
+        times: StoredTimes,
         mut room: Room,
     ) -> SpilledBuffer {
         room.shrink(layers.iter().chain(&times.layers).map(|layer| layer.size_bytes).sum());

@@ -8,7 +8,7 @@ use super::*;
 
 const PAGES: u64 = 200;
 
-fn layer(sequence: u64, kind: LayerKind, (start, end): (u64, u64), random: &mut Random) -> LayerDescriptor {
+fn layer(sequence: u64, kind: LayerKind, start: u64, end: u64, random: &mut Random) -> LayerDescriptor {
     let first = random.below(PAGES);
     let last = if random.below(8) == 0 { u64::MAX } else { first + random.below(PAGES / 4) };
     LayerDescriptor {
@@ -46,17 +46,19 @@ fn updated_maps_find_what_a_search_of_all_layers_finds() {
     for now in 1..700 {
         let before = manifest.clone();
         match random.below(10) {
-            0 | 1 => manifest.layers.extend([layer(now, LayerKind::Image, (now, now), &mut random)]),
+            0 | 1 => manifest.layers.extend([layer(now, LayerKind::Image, now, now, &mut random)]),
             2 => manifest.layers.retain(|_| random.below(100) > 0),
             // A merge of the newest run.
             3 if let Some(run) = map.live_runs().last() => {
                 manifest.layers.remove(&run.layers.iter().map(|layer| layer.id()).collect());
-                manifest.layers.extend([layer(now, LayerKind::Delta, (run.lsns().0.0, now), &mut random)]);
+                manifest.layers.extend([layer(now, LayerKind::Delta, run.lsns().0.0, now, &mut random)]);
             }
             // Layers of one LSN range may overlap where a branch point cuts them.
             _ => {
-                let lsns = (now - 1 - random.below(now.min(30)), now);
-                manifest.layers.extend([now, now + 1000].map(|name| layer(name, LayerKind::Delta, lsns, &mut random)));
+                let start = now - 1 - random.below(now.min(30));
+                manifest
+                    .layers
+                    .extend([now, now + 1000].map(|name| layer(name, LayerKind::Delta, start, now, &mut random)));
             }
         }
         manifest.repack(&before, || LayerName { generation: Generation(1), sequence: parts.next().unwrap() });

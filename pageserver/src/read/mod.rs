@@ -110,7 +110,7 @@ impl Shard {
     }
 
     /// Keeps a page that was made as of an LSN.
-    pub fn keep_page_at(&self, page: PageNo, at: Lsn, (bytes, page_lsn): (Bytes, Lsn)) {
+    pub fn keep_page_at(&self, page: PageNo, at: Lsn, bytes: Bytes, page_lsn: Lsn) {
         self.pages.keep(self.config.branch, page, CachedPage { bytes, page_lsn, known_until: at });
     }
 

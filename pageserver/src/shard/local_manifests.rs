@@ -33,7 +33,8 @@ pub(crate) struct LocalManifests {
     saved: Mutex<BTreeMap<ShardKey, (Generation, u64)>>,
 }
 
-fn name_of(database: &str, (branch, shard): ShardKey) -> String {
+fn name_of(database: &str, key: ShardKey) -> String {
+    let (branch, shard) = key;
     format!("{database}_{branch}_{shard}")
 }
 

@@ -28,7 +28,7 @@ use tokio::sync::{Notify, watch};
 use uuid::Uuid;
 
 use self::error::OwnerError;
-use self::owner::ManifestOwner;
+use self::owner::{ManifestOwner, WriterIdentity};
 use self::usage::{ShardUsage, size_for_split};
 use self::version::ShardVersion;
 use crate::admission::Admission;
@@ -128,8 +128,10 @@ impl Shard {
         log: &dyn LogClient,
         writer: Uuid,
     ) -> Result<Shard, OwnerError> {
-        let (shard, writer) = ((config.shard, config.layout), (writer, config.first_generation));
-        let owner = ManifestOwner::attach(&store, Some(log), &config.branch_history, shard, writer).await?;
+        let writer = WriterIdentity { id: writer, first_generation: config.first_generation };
+        let owner =
+            ManifestOwner::attach(&store, Some(log), &config.branch_history, config.shard, config.layout, writer)
+                .await?;
         let manifest = owner.manifest().await;
         Ok(Shard::new(config, caches, store, &manifest, Role::Owner(Box::new(owner))))
     }
@@ -624,7 +626,8 @@ impl Shard {
 
     pub fn job_context<'a>(
         &'a self,
-        (reader, store): (&'a LayerReader, &'a ObjectStore),
+        reader: &'a LayerReader,
+        store: &'a ObjectStore,
         next_name: &'a (dyn Fn() -> LayerName + Send + Sync),
         stopped: &'a (dyn Fn() -> bool + Send + Sync),
     ) -> JobContext<'a> {

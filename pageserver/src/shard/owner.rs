@@ -24,6 +24,15 @@ pub const FIRST_PART: u64 = 1 << 63;
 pub(crate) const MAX_UNREPORTED: usize = 16;
 const REWRITTEN: &str = "its page server has rewritten it";
 
+/// The identity under which an owner writes a shard's manifests.
+#[derive(Clone, Copy)]
+pub struct WriterIdentity {
+    /// The id that tells this writer from all others.
+    pub id: Uuid,
+    /// The lowest generation of the writer's timeline.
+    pub first_generation: Generation,
+}
+
 /// The right to change one shard's manifest.
 #[derive(Debug)]
 pub struct ManifestOwner {
@@ -56,15 +65,17 @@ fn transient(error: SwapError) -> OwnerError {
 }
 
 impl ManifestOwner {
-    /// Takes a shard over from its previous owner; `layout` is what the branch is known to have, and `first` the lowest generation
-    /// of the writer's timeline. Nothing is written if `log` lacks commands of the layers.
+    /// Takes a shard over from its previous owner; `layout` is what the branch is known to have.
+    /// Nothing is written if `log` lacks commands of the layers.
     pub async fn attach(
         store: &ObjectStore,
         log: Option<&dyn LogClient>,
         branch_history: &BranchHistory,
-        (shard, layout): (ShardId, ShardLayout),
-        (writer, first): (Uuid, Generation),
+        shard: ShardId,
+        layout: ShardLayout,
+        writer: WriterIdentity,
     ) -> Result<ManifestOwner, OwnerError> {
+        let WriterIdentity { id: writer, first_generation: first } = writer;
         let branch = branch_history.branch();
         let mut stored = StoredManifest::new(store, branch, shard);
         let checked = |manifest: Manifest| async move {
@@ -75,7 +86,7 @@ impl ManifestOwner {
         };
         loop {
             let found = stored.read_or_recover().await?;
-            if found.is_none() && has_layers(store, (branch, shard), first).await? {
+            if found.is_none() && has_layers(store, branch, shard, first).await? {
                 // Unless another server has attached it meanwhile. Beginning empty would have these layers deleted as strays.
                 if stored.read_or_recover().await?.is_some() {
                     continue;
@@ -251,7 +262,7 @@ impl ManifestOwner {
         let mut parts = next.repack(&current.manifest, next_name);
         let head = next.encode_head();
         loop {
-            match self.write(current, (&next, &head), &mut parts).await {
+            match self.write(current, &next, &head, &mut parts).await {
                 Ok(()) => break,
                 // The object store fails. The write is repeated until the caller gives up, as it does at a shutdown.
                 Err(OwnerError::Object(error)) if !pause(error.to_string()).await => return Err(OwnerError::Abandoned),
@@ -269,7 +280,8 @@ impl ManifestOwner {
     async fn write(
         &self,
         current: &mut Current,
-        (next, head): (&Manifest, &Bytes),
+        next: &Manifest,
+        head: &Bytes,
         parts: &mut Vec<(String, Bytes)>,
     ) -> Result<(), OwnerError> {
         while let Some((key, bytes)) = parts.last() {
@@ -310,7 +322,8 @@ pub(crate) async fn check_log_position(log: &dyn LogClient, manifest: &Manifest)
 /// Whether an owner of the timeline that begins with the generation `first` has written layers of a shard.
 async fn has_layers(
     store: &ObjectStore,
-    (branch, shard): (BranchId, ShardId),
+    branch: BranchId,
+    shard: ShardId,
     first: Generation,
 ) -> Result<bool, ObjectError> {
     let keys = store.list(&format!("{}/layers", shard_prefix(branch, shard))).await?;

@@ -42,7 +42,8 @@ pub(crate) struct Secondary {
 /// The stored manifest; `None` if there is none with the shard's layout.
 async fn read_manifest(
     config: &PageServerConfig,
-    (store, log): (&ObjectStore, &dyn LogClient),
+    store: &ObjectStore,
+    log: &dyn LogClient,
     known: Option<&Manifest>,
 ) -> Result<Option<Manifest>, OwnerError> {
     let found = StoredManifest::new(store, config.branch, config.shard).read(known).await?;
@@ -64,7 +65,7 @@ impl Secondary {
         store: ObjectStore,
         log: Arc<dyn LogClient>,
     ) -> Result<Option<Secondary>, OwnerError> {
-        let Some(manifest) = read_manifest(&config, (&store, log.as_ref()), None).await? else { return Ok(None) };
+        let Some(manifest) = read_manifest(&config, &store, log.as_ref(), None).await? else { return Ok(None) };
         // A buffer goes only when the owner has flushed past its end, which takes up to one flush more.
         let config = PageServerConfig { frozen_bytes: config.frozen_bytes + config.buffer_bytes, ..config };
         let shard = Arc::new(Shard::follow(config, caches, store, manifest));
@@ -129,7 +130,7 @@ async fn follow_manifest(shard: &Shard, log: &dyn LogClient) -> Option<Manifest>
             continue;
         }
         let known = shard.manifest().await;
-        let manifest = match read_manifest(&shard.config, (&shard.store, log), Some(&known)).await {
+        let manifest = match read_manifest(&shard.config, &shard.store, log, Some(&known)).await {
             Ok(found) => found?,
             Err(error) => {
                 tasks::after_failure(shard, "secondary", &error).await;

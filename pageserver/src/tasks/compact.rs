@@ -138,7 +138,7 @@ async fn rewrite(shard: &Arc<Shard>, job: &Job) -> Result<Vec<LayerDescriptor>, 
     let (owned, rewrite) = (shard.clone(), job.clone());
     let work = move || async move {
         let (next_name, stopped) = (|| owned.next_name(), || owned.stopping() || owned.is_lost());
-        let context = owned.job_context((&owned.reader, &owned.store), &next_name, &stopped);
+        let context = owned.job_context(&owned.reader, &owned.store, &next_name, &stopped);
         run_job(&JobContext { throttle: Some(&owned.throttle()), ..context }, &rewrite).await
     };
     let outcome = apart(work).await;

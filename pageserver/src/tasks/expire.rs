@@ -76,7 +76,7 @@ pub(crate) async fn expire(shard: Arc<Shard>) {
         };
         shard.set_cutoff(cutoff);
         if cutoff > done && cutoff <= manifest.horizon {
-            match pass(&shard, cutoff, (&mut budget, step)).await {
+            match pass(&shard, cutoff, &mut budget, step).await {
                 Ok(true) => shard.set_expired_until(cutoff),
                 Ok(false) => shard.pause(step.min(AGING)).await,
                 Err(JobError::Stopped) => {}
@@ -104,7 +104,7 @@ async fn cutoff(shard: &Shard, manifest: &Manifest, kept: Option<Kept>) -> Optio
     if retention.bytes > 0 && by_bytes < cutoff {
         cutoff = shard.commit_at(Moment::Lsn(by_bytes)).await.ok()?.at.map_or(Lsn::ZERO, |commit| commit.lsn);
     }
-    let cutoff = keep_from(manifest, (0, cutoff), &kept.leases, clocks);
+    let cutoff = keep_from(manifest, 0, cutoff, &kept.leases, clocks);
     // A branch that was never written copies pages of its parent in one pass at the end of the window, not in each step.
     let is_unwritten =
         config.branch_history.ancestors().last().is_some_and(|(_, begin)| manifest.durable_lsn <= *begin);
@@ -130,7 +130,7 @@ async fn given_up(shard: &Arc<Shard>, step: Duration) -> Result<Option<HashSet<S
 }
 
 /// Steps 2 and 3 of a pass. `cutoff` is at or below the horizon. False if it waits for the repair of damage.
-async fn pass(shard: &Arc<Shard>, cutoff: Lsn, (budget, step): (&mut Budget, Duration)) -> Result<bool, JobError> {
+async fn pass(shard: &Arc<Shard>, cutoff: Lsn, budget: &mut Budget, step: Duration) -> Result<bool, JobError> {
     if given_up(shard, step).await?.is_none() {
         return Ok(false);
     }

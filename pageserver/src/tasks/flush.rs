@@ -44,7 +44,7 @@ impl Oldest {
         let (next_name, stopped) = (|| shard.next_name(), || shard.is_lost());
         match self {
             Oldest::Frozen(buffer) => {
-                let context = shard.job_context((&shard.reader, &shard.store), &next_name, &stopped);
+                let context = shard.job_context(&shard.reader, &shard.store, &next_name, &stopped);
                 let frontier = shard.view().layers().frontier();
                 write_buffer(shard, &context, buffer, None, Some(frontier)).await
             }
@@ -52,7 +52,7 @@ impl Oldest {
                 let Some(spill) = &shard.spill else { return Ok(Vec::new()) };
                 // Made anew of the entries, not copied: what a local disk has damaged must not become durable.
                 let job = upload(shard, buffers);
-                run_job(&shard.job_context((&spill.reader, &shard.store), &next_name, &stopped), &job).await
+                run_job(&shard.job_context(&spill.reader, &shard.store, &next_name, &stopped), &job).await
             }
         }
     }
@@ -77,7 +77,7 @@ impl Oldest {
             (Oldest::Spilled(_), None) => unreachable!("buffers are spilled only where there is a place for them"),
         }
         let (next_name, stopped) = (|| shard.next_name(), || shard.is_lost());
-        let context = shard.job_context((&shard.reader, &shard.store), &next_name, &stopped);
+        let context = shard.job_context(&shard.reader, &shard.store, &next_name, &stopped);
         StoredTimes::write(&context, commits, shard.config.recent_commits).await
     }
 }

@@ -63,7 +63,7 @@ pub(super) fn kept_of_late(shard: &Shard) -> Option<Kept> {
 async fn due_horizon(shard: &Shard, manifest: &Manifest, kept: &Kept, clocks: TwoClocks) -> Option<Lsn> {
     let retention = kept.retention;
     let by_time = shard.retained_from(retention.time_us, clocks).await;
-    let intended = keep_from(manifest, (retention.bytes, by_time), &kept.leases, clocks);
+    let intended = keep_from(manifest, retention.bytes, by_time, &kept.leases, clocks);
     due_garbage(shard, manifest, intended).map(|_| intended)
 }
 
@@ -122,7 +122,7 @@ async fn drop_history(shard: &Shard, intended: Lsn, clocks: TwoClocks) -> Result
     let Some(Kept { leases, .. }) = kept(shard).await else { return Ok(false) };
     let mut dropped = false;
     let change = |manifest: &mut Manifest| {
-        let keep_from = keep_from(manifest, (0, intended), &leases, clocks);
+        let keep_from = keep_from(manifest, 0, intended, &leases, clocks);
         // Planned anew: flushes went on meanwhile.
         if let Some(garbage) = due_garbage(shard, manifest, keep_from) {
             discard(manifest, &garbage.layers);

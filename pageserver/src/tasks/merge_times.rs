@@ -53,7 +53,7 @@ async fn merge_once(shard: &Arc<Shard>, layers: &[LayerDescriptor]) -> Result<()
     let (owned, layers) = (shard.clone(), layers.to_vec());
     let work = move || async move {
         let (next_name, stopped) = (|| owned.next_name(), || owned.stopping() || owned.is_lost());
-        merge(&owned.job_context((&owned.reader, &owned.store), &next_name, &stopped), &layers).await
+        merge(&owned.job_context(&owned.reader, &owned.store, &next_name, &stopped), &layers).await
     };
     let merged = apart(work).await?;
     metrics::counter!(names::WRITTEN_BYTES, "work" => "merge").increment(layer_bytes(&merged));

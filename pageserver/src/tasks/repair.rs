@@ -139,7 +139,7 @@ async fn fill(shard: &Arc<Shard>, layer: &LayerDescriptor, holes: &[Hole]) -> Re
         let (owned, carrier) = (shard.clone(), layer.clone());
         let work = move || async move {
             let (next_name, stopped) = (|| owned.next_name(), || owned.stopping() || owned.is_lost());
-            fill_holes(&owned.job_context((&owned.reader, &owned.store), &next_name, &stopped), &carrier, &holes).await
+            fill_holes(&owned.job_context(&owned.reader, &owned.store, &next_name, &stopped), &carrier, &holes).await
         };
         if let Some(made) = apart(work).await? {
             let is_better = |hole: &Hole| ![source, layer.id()].contains(&hole.source.id());
@@ -163,7 +163,7 @@ async fn remake(shard: &Arc<Shard>, image: &LayerDescriptor) -> Result<bool, Job
     let owned = shard.clone();
     let work = move || async move {
         let (next_name, stopped) = (|| owned.next_name(), || owned.stopping() || owned.is_lost());
-        run_job(&owned.job_context((&owned.reader, &owned.store), &next_name, &stopped), &job).await
+        run_job(&owned.job_context(&owned.reader, &owned.store, &next_name, &stopped), &job).await
     };
     replace(shard, image, apart(work).await?, |_| false, "its pages were rebuilt from their history").await
 }

@@ -34,7 +34,7 @@ pub(crate) async fn scrub_again_and_again(shard: Arc<Shard>) {
             tracing::warn!(%branch, shard = %id, %error, "cannot verify the list of data files of a storage shard");
         }
         let reached = |position| shard.findings.set_scrub_position(position);
-        match check_shard(&shard, config.scrub_bytes_per_second, (position, &reached), &mut report).await {
+        match check_shard(&shard, config.scrub_bytes_per_second, position, &reached, &mut report).await {
             Ok(()) => {
                 tracing::info!(
                     %branch, shard = %id, layers = report.layers, pages = report.pages,

@@ -63,10 +63,10 @@ fn due(shard: &Shard) -> Option<Arc<RecordBuffer>> {
 
 async fn set_aside(shard: &Shard, spill: &Spill, buffer: &RecordBuffer, room: Room) -> Result<(), JobError> {
     let (next_name, stopped) = (|| shard.next_name(), || shard.stopping() || shard.is_lost());
-    let context = shard.job_context((&spill.reader, &spill.store), &next_name, &stopped);
+    let context = shard.job_context(&spill.reader, &spill.store, &next_name, &stopped);
     let layers = write_buffer(shard, &context, buffer, Some(IMAGES_TIME), None).await?;
     let times = StoredTimes::write(&context, buffer.commits(), shard.config.recent_commits).await;
     let times = times.inspect_err(|_| spill.remove(&layers))?;
-    shard.show_spilled(spill.spilled(buffer, (layers, times), room));
+    shard.show_spilled(spill.spilled(buffer, layers, times, room));
     Ok(())
 }

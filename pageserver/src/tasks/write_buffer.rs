@@ -6,7 +6,7 @@ use alluvium_storage::PageNo;
 use alluvium_storage::layer::{APPENDED_LEVEL, LayerDescriptor, LayerKind};
 use tokio::time::Instant;
 
-use crate::compaction::{ALL_PAGES, JobContext, JobError};
+use crate::compaction::{ALL_PAGES, JobContext, JobError, LsnRange};
 use crate::ingest::buffer::{BufferScan, RecordBuffer};
 use crate::read::replay::{CatchUp, image_record, initializes_page};
 use crate::shard::Shard;
@@ -28,7 +28,7 @@ pub(super) async fn write_buffer(
     frontier: Option<PageNo>,
 ) -> Result<Vec<LayerDescriptor>, JobError> {
     let images_until = images_within.map(|within| Instant::now() + within);
-    let lsns = (buffer.start_lsn(), buffer.end_lsn());
+    let lsns = LsnRange { start_lsn: buffer.start_lsn(), end_lsn: buffer.end_lsn() };
     let mut writer = context.writer(LayerKind::Delta, 0, lsns, ALL_PAGES, u64::MAX);
     let mut frontier = frontier.filter(|page| buffer.bytes_from(*page) >= shard.config.buffer_bytes / APPENDED_PART);
     let (mut scan, mut layers) = (BufferScan::new(buffer), Vec::new());
@@ -60,7 +60,7 @@ pub(super) async fn write_buffer(
         if let Some((bytes, page_lsn)) = image.and_then(CatchUp::finish)
             && let Some(record) = image_record(shard.config.branch, page, &bytes)
         {
-            shard.keep_page_at(page, buffer.end_lsn(), (bytes, page_lsn));
+            shard.keep_page_at(page, buffer.end_lsn(), bytes, page_lsn);
             writer.push(page, page_lsn, &record).await?;
         }
     }

@@ -5,6 +5,7 @@ use alluvium_storage::BranchId;
 use alluvium_storage::manifest::Head;
 
 use super::*;
+use crate::shard::owner::WriterIdentity;
 
 const KEY: &str = "branches/3/shards/0/manifest";
 
@@ -161,8 +162,9 @@ async fn an_overtaken_owner_does_not_take_damage_for_its_own() {
         &fixture.store,
         None,
         &history,
-        (config().shard, config().layout),
-        (uuid::Uuid::from_u128(1), alluvium_storage::Generation(0)),
+        config().shard,
+        config().layout,
+        WriterIdentity { id: uuid::Uuid::from_u128(1), first_generation: alluvium_storage::Generation(0) },
     );
     let old = old.await.unwrap();
     let new = fixture.start(config()).await;
@@ -186,8 +188,9 @@ async fn an_abandoned_update_is_not_overwritten() {
         let decided = fate.clone();
         let faulty = FaultyStore::new(Arc::new(object_store::memory::InMemory::new()), move |_| *decided.lock());
         let store = ObjectStore::new(Arc::new(faulty), Path::default(), RetryPolicy::none());
-        let (config, writer) = (config(), (uuid::Uuid::nil(), alluvium_storage::Generation(0)));
-        let owner = ManifestOwner::attach(&store, None, &config.branch_history, (config.shard, config.layout), writer);
+        let (config, writer) =
+            (config(), WriterIdentity { id: uuid::Uuid::nil(), first_generation: alluvium_storage::Generation(0) });
+        let owner = ManifestOwner::attach(&store, None, &config.branch_history, config.shard, config.layout, writer);
         let owner = owner.await.unwrap();
         *fate.lock() = Fate::AnswerLost;
         let pause = |_| async move { is_cancelled && std::future::pending::<bool>().await };
@@ -265,10 +268,13 @@ async fn either_object_of_a_part_is_enough_and_the_other_is_written_again() {
 async fn unreported_repairs_are_bounded() {
     use crate::shard::owner::{MAX_UNREPORTED, ManifestOwner};
 
-    let (fixture, config, writer) =
-        (Fixture::new(3, 30), config(), (uuid::Uuid::nil(), alluvium_storage::Generation(0)));
+    let (fixture, config, writer) = (
+        Fixture::new(3, 30),
+        config(),
+        WriterIdentity { id: uuid::Uuid::nil(), first_generation: alluvium_storage::Generation(0) },
+    );
     let owner =
-        ManifestOwner::attach(&fixture.store, None, &config.branch_history, (config.shard, config.layout), writer);
+        ManifestOwner::attach(&fixture.store, None, &config.branch_history, config.shard, config.layout, writer);
     let owner = owner.await.unwrap();
     owner.note_repaired(vec![alluvium_storage::object::Finding::repaired(KEY, "fault", "remedy"); 10 * MAX_UNREPORTED]);
     assert_eq!([owner.take_repaired().len(), owner.take_repaired().len()], [MAX_UNREPORTED, 0]);

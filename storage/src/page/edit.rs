@@ -157,7 +157,7 @@ impl Page {
             self.bytes_mut()[start..start + middle.len()].copy_from_slice(middle);
             return Ok(());
         }
-        self.resize_value(slot, range, (keep_front, keep_back), middle)
+        self.resize_value(slot, range, keep_front, keep_back, middle)
     }
 
     /// See [`RedoOp::Revise`](crate::record::RedoOp::Revise).
@@ -187,7 +187,8 @@ impl Page {
         &mut self,
         slot: usize,
         range: Range<usize>,
-        (front, back): (usize, usize),
+        front: usize,
+        back: usize,
         middle: &[u8],
     ) -> Result<(), RedoError> {
         let old = &self.bytes()[range];

@@ -90,9 +90,10 @@ pub(super) async fn create_restore_point(
     let query = Query::parse_immediate(query.as_deref(), &["restorePointId"])?;
     let name = query.restore_point_id.ok_or_else(|| ErrorBody::invalid("restorePointId is missing"))?;
     let given: RestorePoint = body(&bytes)?;
-    let at = (given.branch.as_deref().unwrap_or(MAIN), point(given.lsn.as_deref(), given.time.as_deref())?);
+    let branch = given.branch.as_deref().unwrap_or(MAIN);
+    let at = point(given.lsn.as_deref(), given.time.as_deref())?;
     let expires = admin.storage.time_of(expiry(given.expire_time.as_deref(), given.ttl.as_deref())?).await?;
-    let made = admin.storage.create_restore_point(&name, at, expires).await?;
+    let made = admin.storage.create_restore_point(&name, branch, at, expires).await?;
     let (branches, _) = admin.storage.load().await?;
     Ok(json(&RestorePoint::of(&cluster, &made, &branches)))
 }

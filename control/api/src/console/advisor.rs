@@ -243,7 +243,8 @@ impl Console {
     /// Creates the branch `trial`, and verifies there until the caller has gone.
     async fn verify_on(
         &self,
-        (branch, trial): (String, &str),
+        branch: String,
+        trial: &str,
         asked: &Question,
         caller: &mut oneshot::Sender<Result<IndexVerification, ErrorBody>>,
     ) -> Result<IndexVerification, ErrorBody> {
@@ -336,7 +337,7 @@ pub(super) async fn verify_indexes(
     let asked = question(&trial, database, AdvisorQuestion::Verify { workloads, ids });
     let (mut caller, verified) = oneshot::channel();
     tokio::spawn(actor::carry(async move {
-        let verified = console.verify_on((branch, &trial), &asked, &mut caller).await;
+        let verified = console.verify_on(branch, &trial, &asked, &mut caller).await;
         // After any other failure it expires.
         let deleted = console
             .storage

@@ -238,12 +238,8 @@ impl Console {
     }
 
     /// Checks a request about a branch, which may be given by its number, and returns the branch's name.
-    async fn branch(
-        &self,
-        headers: &HeaderMap,
-        needed: Scope,
-        (cluster, branch): &(String, String),
-    ) -> Result<String, ErrorBody> {
+    async fn branch(&self, headers: &HeaderMap, needed: Scope, path: &(String, String)) -> Result<String, ErrorBody> {
+        let (cluster, branch) = path;
         self.check(headers, needed, cluster)?;
         // The history of `main` must be readable while the log service is away.
         if branch == "main" { Ok(branch.clone()) } else { Ok(self.storage.branch(branch).await?.name) }

@@ -153,7 +153,8 @@ fn failure_of(error: &tokio_postgres::Error, prefix: usize) -> SqlFailure {
 /// Runs a request in a session of its own. Dropping the future closes the connection, which cancels the statement.
 pub(super) async fn run(backend: &dyn Backend, target: &SqlTarget, request: &SqlRequest) -> SqlAnswer {
     let mut answer = SqlAnswer::default();
-    answer.failure = session(backend, target, request, (MAX_ROWS, MAX_ANSWER_BYTES), &mut answer).await.err();
+    let limits = Limits { max_rows: MAX_ROWS, max_bytes: MAX_ANSWER_BYTES };
+    answer.failure = session(backend, target, request, limits, &mut answer).await.err();
     answer
 }
 
@@ -165,7 +166,7 @@ pub(super) async fn read_all(
     max_bytes: usize,
 ) -> Result<Vec<SqlResult>, SqlFailure> {
     let mut answer = SqlAnswer::default();
-    session(backend, target, request, (usize::MAX, max_bytes), &mut answer).await?;
+    session(backend, target, request, Limits { max_rows: usize::MAX, max_bytes }, &mut answer).await?;
     require_whole(answer.results, max_bytes)
 }
 
@@ -176,8 +177,14 @@ fn require_whole(results: Vec<SqlResult>, max_bytes: usize) -> Result<Vec<SqlRes
     Err(failure(SqlState::PROGRAM_LIMIT_EXCEEDED.code(), format!("the result exceeds {} MiB", max_bytes >> 20)))
 }
 
-/// The rows of each result that are kept, and the bytes of all.
-type Limits = (usize, usize);
+/// The limits of the results that an answer keeps.
+#[derive(Clone, Copy)]
+struct Limits {
+    /// The number of rows of each result.
+    max_rows: usize,
+    /// The size of all results together.
+    max_bytes: usize,
+}
 
 async fn session(
     backend: &dyn Backend,
@@ -298,9 +305,10 @@ async fn statements(
 async fn read_results(
     client: &Client,
     text: &str,
-    (max_rows, max_bytes): Limits,
+    limits: Limits,
     results: &mut Vec<SqlResult>,
 ) -> Result<(), tokio_postgres::Error> {
+    let Limits { max_rows, max_bytes } = limits;
     let mut messages = pin!(client.simple_query_raw(text).await?);
     let (mut result, mut bytes) = (SqlResult::default(), 0);
     while let Some(message) = messages.try_next().await? {

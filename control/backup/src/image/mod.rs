@@ -12,7 +12,7 @@ use alluvium_pageserver::cluster::directory::Snapshot;
 use alluvium_pageserver::cluster::record::{BranchRecord, MAIN_BRANCH, MAIN_NAME};
 use alluvium_pageserver::cluster::restored::consumer_name;
 use alluvium_pageserver::shard::branch_history::BranchHistory;
-use alluvium_pageserver::shard::owner::ManifestOwner;
+use alluvium_pageserver::shard::owner::{ManifestOwner, WriterIdentity};
 use alluvium_storage::layer::{LayerId, shard_prefix};
 use alluvium_storage::layout::ShardLayout;
 use alluvium_storage::manifest::{Found, Head, Manifest, ReadError, StoredManifest, manifest_key};
@@ -126,7 +126,7 @@ impl Image {
                 continue;
             }
             let (layout, found) =
-                read_shards((store, &known.stored), branch, least, point.lineage.timeline, reading).await?;
+                read_shards(store, &known.stored, branch, least, point.lineage.timeline, reading).await?;
             layouts.insert(branch, layout);
             for manifest in found {
                 let key = key_of(branch, manifest.shard);
@@ -146,8 +146,8 @@ impl Image {
             }
             let first = manifests.len();
             for shard in layout.ids() {
-                let owner =
-                    ManifestOwner::attach(&scratch, None, &history, (shard, layout), (Uuid::nil(), Generation(0)));
+                let writer = WriterIdentity { id: Uuid::nil(), first_generation: Generation(0) };
+                let owner = ManifestOwner::attach(&scratch, None, &history, shard, layout, writer);
                 let owner = owner.await.map_err(|error| {
                     BackupError::Damaged(format!("object {:?} is missing or invalid: {error}", key_of(branch, shard)))
                 })?;
@@ -216,7 +216,8 @@ fn unplaced(record: BranchRecord, layout: ShardLayout) -> BranchRecord {
 
 /// The manifests that a branch has, and the layout of the furthest split that they show.
 async fn read_shards(
-    store: (&ObjectStore, &StoredManifests),
+    store: &ObjectStore,
+    known: &StoredManifests,
     branch: BranchId,
     mut layout: ShardLayout,
     timeline: u32,
@@ -229,7 +230,8 @@ async fn read_shards(
         if shards <= read {
             return Ok((layout, found));
         }
-        let reads = (read..shards).map(|shard| read_shard(store, branch, ShardId(shard), timeline, reading)).collect();
+        let reads =
+            (read..shards).map(|shard| read_shard(store, known, branch, ShardId(shard), timeline, reading)).collect();
         for manifest in concurrently(SMALL_REQUESTS, reads).await?.into_iter().flatten() {
             if manifest.layout.is_split_of(layout) {
                 layout = manifest.layout;
@@ -241,7 +243,8 @@ async fn read_shards(
 }
 
 async fn read_shard(
-    (store, known): (&ObjectStore, &StoredManifests),
+    store: &ObjectStore,
+    known: &StoredManifests,
     branch: BranchId,
     shard: ShardId,
     timeline: u32,

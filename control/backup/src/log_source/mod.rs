@@ -79,8 +79,8 @@ impl LogSource {
         state.metadata.retain(|key, _| !VOLATILE_PREFIXES.iter().any(|prefix| key.starts_with(prefix)));
         let mut trusted = BTreeMap::new();
         for (&stream, found) in state.streams.iter().filter(|(stream, found)| found.end_lsn > committed.end(**stream)) {
-            let positions = (committed.end(stream), found.end_lsn);
-            trusted.insert(stream, last_batch_start(survivor, &snapshot, stream, positions)?);
+            let committed_lsn = committed.end(stream);
+            trusted.insert(stream, last_batch_start(survivor, &snapshot, stream, committed_lsn, found.end_lsn)?);
         }
         let time = archived.map(|point| point.time).unwrap_or_default();
         let point = RecoveryPoint { lineage: lineage.unwrap_or_default(), time, state, ranges };
@@ -133,7 +133,8 @@ fn last_batch_start(
     survivor: &Survivor,
     snapshot: &Snapshot,
     stream: BranchId,
-    (committed, end): (Lsn, Lsn),
+    committed: Lsn,
+    end: Lsn,
 ) -> Result<Lsn, BackupError> {
     let begin = snapshot.branches.get(&stream).map_or(Lsn::ZERO, begin_of);
     let starts_batch = |chunk: &LogChunk| {

@@ -174,7 +174,7 @@ impl Pass<'_> {
             for start in reported.iter().filter_map(start_of).filter(|start| (branch, *start) < first) {
                 // Only the first of several missing pieces has a report, so its successors are read up to an intact one.
                 let mut at = start;
-                while let Some((next, outcome)) = self.check_piece((branch, at)).await?
+                while let Some((next, outcome)) = self.check_piece(branch, at).await?
                     && outcome.map_or(at == start, |outcome| outcome == Outcome::Repaired)
                 {
                     self.pace(next.since(at)).await;
@@ -185,7 +185,7 @@ impl Pass<'_> {
             // Pieces that are added meanwhile are left to the next pass.
             while branch >= first.0
                 && at < range.end
-                && let Some((next, _)) = self.check_piece((branch, at)).await?
+                && let Some((next, _)) = self.check_piece(branch, at).await?
             {
                 *self.position.lock() = Some((branch, next));
                 self.pace(next.since(at)).await;
@@ -196,11 +196,15 @@ impl Pass<'_> {
     }
 
     /// Returns the start of the next piece, and the outcome if this one was damaged; `None` at the end of the stream.
-    async fn check_piece(&mut self, piece: Position) -> Result<Option<(Lsn, Option<Outcome>)>, BackupError> {
+    async fn check_piece(
+        &mut self,
+        branch: BranchId,
+        start: Lsn,
+    ) -> Result<Option<(Lsn, Option<Outcome>)>, BackupError> {
         let Scrubber { log, metadata, stores, backups, .. } = self.scrubber;
         let staged = (&stores.objects, STAGED_PREFIX);
         let copies: Vec<_> = backups.iter().map(|backups| (backups.objects(), "")).chain([staged]).collect();
-        let Some(check) = check_piece((&**log, &**metadata), &stores.archive, piece, &copies).await? else {
+        let Some(check) = check_piece(&**log, &**metadata, &stores.archive, branch, start, &copies).await? else {
             return Ok(None);
         };
         let outcome = check.finding.as_ref().map(|finding| finding.outcome);

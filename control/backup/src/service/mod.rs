@@ -142,7 +142,8 @@ impl Service {
 
     /// Without `stores` it only tells the state of the archive, and `backups` is not used.
     pub fn new(
-        (log, metadata): (Arc<dyn LogClient>, Arc<dyn MetadataClient>),
+        log: Arc<dyn LogClient>,
+        metadata: Arc<dyn MetadataClient>,
         stores: Option<Stores>,
         backups: Option<Backups>,
         inspector: Arc<dyn Inspector>,

@@ -124,7 +124,7 @@ impl Bed {
         };
         change(&mut settings);
         let world = Arc::new(World { began_at: Instant::now(), answers: Mutex::default() });
-        let service = Service::new((world.clone(), metadata.clone()), Some(source), Some(settings), world.clone());
+        let service = Service::new(world.clone(), metadata.clone(), Some(source), Some(settings), world.clone());
         tokio::spawn(service.clone().run());
         Bed { world, metadata, service }
     }

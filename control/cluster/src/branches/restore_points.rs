@@ -98,7 +98,8 @@ impl Storage {
     pub async fn create_restore_point(
         &self,
         name: &str,
-        (branch, point): (&str, BranchPoint),
+        branch: &str,
+        point: BranchPoint,
         expires: Option<WallTime>,
     ) -> Result<RestorePoint, Refusal> {
         check_name(name)?;

@@ -415,8 +415,9 @@ impl Computes {
         if !has_effect {
             if current.map(|(_, version)| *version) != operation.base {
                 let message = format!("instance {} was changed by another operation", operation.instance);
-                let aborted = (Some(Refusal::new(RefusalKind::Aborted, message)), view.progress(&operation));
-                return self.end(operation, aborted, now_us).await;
+                let aborted = Some(Refusal::new(RefusalKind::Aborted, message));
+                let progress = view.progress(&operation);
+                return self.end(operation, aborted, progress, now_us).await;
             }
             let key = format!("{INSTANCES}{}", operation.instance);
             self.metadata.compare_and_swap(&key, operation.base, operation.wanted.as_ref().map(encode)).await?;
@@ -425,13 +426,13 @@ impl Computes {
         }
         let progress = view.progress(&operation);
         if progress.waits_for.is_empty() {
-            return self.end(operation, (None, progress), now_us).await;
+            return self.end(operation, None, progress, now_us).await;
         }
         // A wrong clock can only report the timeout early or late. The change itself stays in effect.
         if now_us.saturating_sub(operation.created_us) > DEADLINE.as_micros() as u64 {
             let message = format!("timed out after {} s, still waiting for {}", DEADLINE.as_secs(), progress.waits_for);
             let late = Refusal::new(RefusalKind::DeadlineExceeded, message);
-            return self.end(operation, (Some(late), progress), now_us).await;
+            return self.end(operation, Some(late), progress, now_us).await;
         }
         Ok(operation)
     }
@@ -439,7 +440,8 @@ impl Computes {
     async fn end(
         &self,
         operation: Operation,
-        (error, progress): (Option<Refusal>, Progress),
+        error: Option<Refusal>,
+        progress: Progress,
         now_us: u64,
     ) -> Result<Operation, Refusal> {
         let nodes = Some((progress.ready, progress.wanted));

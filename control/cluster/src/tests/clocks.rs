@@ -34,7 +34,7 @@ async fn expiry_and_purge_need_both_clocks() {
         };
         let expires = Some(wrong(100).end_of(30 * DAY).await.unwrap());
         right(100).create("trial", &now_of(MAIN_NAME), expires).await.unwrap();
-        right(100).create_restore_point("point", (MAIN_NAME, BranchPoint::Now), expires).await.unwrap();
+        right(100).create_restore_point("point", MAIN_NAME, BranchPoint::Now, expires).await.unwrap();
         assert_eq!(tidy(right(129)).await, (1, 0));
         wrong(129).set_expiry("trial", Some(right(129).end_of(DAY).await.unwrap())).await.unwrap();
         assert_eq!(tidy(wrong(129)).await, (1, 0));

@@ -35,7 +35,7 @@ async fn a_branch_comes_back_with_its_restore_points_and_its_children() {
     // The restore gives the branch a name that overrides the one in its record.
     let first = storage.restore("trial", &now_of(MAIN_NAME), None).await.unwrap().0.number;
     storage.create("child", &now_of("trial"), None).await.unwrap();
-    storage.create_restore_point("point", ("trial", BranchPoint::Now), None).await.unwrap();
+    storage.create_restore_point("point", "trial", BranchPoint::Now, None).await.unwrap();
     storage.delete(Kind::Branch, "trial").await.unwrap();
     assert!(storage.load().await.unwrap().0.iter().all(|branch| branch.number != first));
     assert_eq!(storage.branch("child").await.unwrap().parent, None);
@@ -63,11 +63,11 @@ async fn a_branch_comes_back_with_its_restore_points_and_its_children() {
 async fn an_expired_restore_point_holds_its_history_until_it_is_purged() {
     let world = World::new().await;
     let storage = &world.late;
-    world.early.create_restore_point("point", (MAIN_NAME, BranchPoint::Now), Some(EXPIRES)).await.unwrap();
+    world.early.create_restore_point("point", MAIN_NAME, BranchPoint::Now, Some(EXPIRES)).await.unwrap();
     storage.expire().await.unwrap();
     assert_eq!(storage.leases(MAIN_NAME).await.unwrap()[0].expires, None);
     // A new point of the same name and LSN shares the lease.
-    storage.create_restore_point("point", (MAIN_NAME, BranchPoint::Now), None).await.unwrap();
+    storage.create_restore_point("point", MAIN_NAME, BranchPoint::Now, None).await.unwrap();
     storage.delete_and_purge(Kind::RestorePoint, "point").await.unwrap();
     assert_eq!(count_leases(&world).await, 1);
     undelete(storage, Kind::RestorePoint, "point", "renamed").await.unwrap();
@@ -158,7 +158,7 @@ async fn the_periods_of_a_restored_cluster_begin_when_it_runs() {
     let world = World::new().await;
     let on_day = |day: u64| world.at(day * DAY_US, day * DAY_US);
     world.late.create("gone", &now_of(MAIN_NAME), None).await.unwrap();
-    world.late.create_restore_point("point", ("gone", BranchPoint::Now), None).await.unwrap();
+    world.late.create_restore_point("point", "gone", BranchPoint::Now, None).await.unwrap();
     world.late.delete(Kind::Branch, "gone").await.unwrap();
     let directory = Directory::new(world.log.metadata());
     hold_restored_history(&*world.log.metadata(), &directory).await.unwrap();

@@ -16,8 +16,8 @@ async fn a_restore_point_keeps_its_branch_from_expiry() {
     let world = World::new().await;
     world.create_expiring("kept").await;
     world.create_expiring("brief").await;
-    world.early.create_restore_point("lasting", ("kept", BranchPoint::Now), None).await.unwrap();
-    world.early.create_restore_point("passing", ("brief", BranchPoint::Now), Some(EXPIRES)).await.unwrap();
+    world.early.create_restore_point("lasting", "kept", BranchPoint::Now, None).await.unwrap();
+    world.early.create_restore_point("passing", "brief", BranchPoint::Now, Some(EXPIRES)).await.unwrap();
     world.late.expire().await.unwrap();
     assert_eq!((world.has("kept").await, world.has("brief").await), (true, false));
     // A branch that is only overdue can still be given more time.
@@ -70,7 +70,7 @@ impl Rescue {
         let saved = format!("saved {name}");
         let outcome = match self {
             Rescue::RestorePoint => {
-                storage.create_restore_point(name, (name, BranchPoint::Now), None).await.map(|_| name)
+                storage.create_restore_point(name, name, BranchPoint::Now, None).await.map(|_| name)
             }
             Rescue::NoExpiry => storage.set_expiry(name, None).await.map(|_| name),
             Rescue::Restore => storage.restore(name, &now_of(MAIN_NAME), Some(&saved)).await.map(|_| &*saved),

@@ -10,7 +10,9 @@ use raft::eraftpb::Entry;
 use crate::disk::Disk;
 use crate::disk::encrypted::with_keys;
 use crate::disk::simulated::SimulatedDisk;
-use crate::segment::format::{KeyMismatch, RECORD_HEADER_BYTES, RecordKind, decode_header, put_encrypted_record};
+use crate::segment::format::{
+    KeyMismatch, RECORD_HEADER_BYTES, RecordKind, RecordPosition, decode_header, put_encrypted_record,
+};
 use crate::segment::{MIN_SEGMENT_BYTES, Recovered, SegmentConfig, SegmentLog, Spare, StoreError, read_entries};
 
 const MARKER: &[u8] = b"a row of a table";
@@ -59,7 +61,8 @@ fn a_log_opens_only_with_the_key_that_wrote_it_and_is_otherwise_unchanged() {
 fn a_payload_is_bound_to_its_segment_kind_index_and_term() {
     let (keys, mut record) = (DataKeys::ephemeral(insecure_random), Vec::new());
     let mut series = Series::new(keys.clone(), Purpose::LogRecord);
-    put_encrypted_record(&mut record, (5, &mut series), RecordKind::Entry, (7, 2), 0, &[MARKER]);
+    let position = RecordPosition { index: 7, term: 2 };
+    put_encrypted_record(&mut record, 5, &mut series, RecordKind::Entry, position, 0, &[MARKER]);
     let header = decode_header(5, record.first_chunk().unwrap(), 1 << 20).unwrap();
     let payload = Bytes::from(record).slice(RECORD_HEADER_BYTES..RECORD_HEADER_BYTES + header.length_bytes);
     assert_eq!(header.decrypt(5, Some(&keys), payload.clone()).unwrap(), MARKER);

@@ -52,7 +52,8 @@ fn is_damaged(snapshot: &Snapshot, key: ShardKey) -> bool {
 }
 
 impl Agent {
-    fn owns(&self, snapshot: &Snapshot, (branch, shard): ShardKey) -> bool {
+    fn owns(&self, snapshot: &Snapshot, key: ShardKey) -> bool {
+        let (branch, shard) = key;
         let record = snapshot.branches.get(&branch).filter(|record| record.is_served());
         record.and_then(|record| record.placement(shard)).is_some_and(|placement| placement.owner == self.identity.id)
     }

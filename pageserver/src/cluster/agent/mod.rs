@@ -373,7 +373,7 @@ impl Agent {
         }
         self.release_requests();
         if let Some(zoning) = &mut self.zoning {
-            zoning.round((&self.identity, &self.directory, &self.host), &snapshot, &alive).await?;
+            zoning.round(&self.identity, &self.directory, &self.host, &snapshot, &alive).await?;
         }
         if alive.first().is_some_and(|first| *first == self.identity.id) {
             self.finish_splits(&snapshot).await?;
@@ -567,11 +567,8 @@ impl Agent {
         self.seen.iter().filter(lives).map(|(id, _)| id.clone()).collect()
     }
 
-    async fn change(
-        &self,
-        (branch, shard): ShardKey,
-        change: impl Fn(&mut Placement) + Send + Sync,
-    ) -> Result<(), DirectoryError> {
+    async fn change(&self, key: ShardKey, change: impl Fn(&mut Placement) + Send + Sync) -> Result<(), DirectoryError> {
+        let (branch, shard) = key;
         let apply = |found: Option<BranchRecord>| {
             Ok(found.map(|mut record| {
                 record.placement_mut(shard).into_iter().for_each(&change);

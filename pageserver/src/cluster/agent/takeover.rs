@@ -46,7 +46,8 @@ pub(super) fn is_orphan(placement: &Placement, alive: &BTreeSet<String>) -> bool
     !placement.owner.is_empty() && !alive.contains(&placement.owner)
 }
 
-fn placement_of(snapshot: &Snapshot, (branch, shard): ShardKey) -> Option<&Placement> {
+fn placement_of(snapshot: &Snapshot, key: ShardKey) -> Option<&Placement> {
+    let (branch, shard) = key;
     snapshot.branches.get(&branch)?.placement(shard)
 }
 

@@ -12,7 +12,7 @@ use uuid::Uuid;
 use super::servers::{Cluster, wait_until_served};
 use crate::cluster::branches::{BranchPoint, NewBranch};
 use crate::shard::branch_history::BranchHistory;
-use crate::shard::owner::ManifestOwner;
+use crate::shard::owner::{ManifestOwner, WriterIdentity};
 use crate::tests::workload::{BRANCH, Workload};
 use crate::tests::{check_pages, eventually};
 
@@ -158,8 +158,9 @@ async fn shards_split_twice_at_once_keep_their_history() {
                 &store,
                 None,
                 &branch_history,
-                (ShardId(*shard), *layout),
-                (Uuid::from_u128(1), alluvium_storage::Generation(0)),
+                ShardId(*shard),
+                *layout,
+                WriterIdentity { id: Uuid::from_u128(1), first_generation: alluvium_storage::Generation(0) },
             )
             .await;
             let begins = owner.expect("taken over").manifest().await.durable_lsn;

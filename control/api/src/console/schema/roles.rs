@@ -139,10 +139,11 @@ type Change = (Shared, Path<(String, String)>, RawQuery, Peer, HeaderMap);
 
 /// Runs the statement that `statement` makes of the request's body.
 async fn run<T: DeserializeOwned>(
-    (State(console), Path(path), RawQuery(query), peer, headers): Change,
+    change: Change,
     body: Bytes,
     statement: fn(T) -> Result<(Login, String), ErrorBody>,
 ) -> Answer {
+    let (State(console), Path(path), RawQuery(query), peer, headers) = change;
     let branch = console.branch(&headers, Scope::Operate, &path).await?;
     let (login, sql) = statement(request(query, &body)?)?;
     let request = login.with_sql(sql)?;

@@ -54,7 +54,7 @@ impl Run {
         let expires = Some(WallTime::from_unix_us(expires_us));
         let source = Source::Branch(MAIN_NAME.to_owned(), BranchPoint::Now);
         let made = storage.create(NAME, &source, expires).await.expect("the name is free");
-        storage.create_restore_point(NAME, (MAIN_NAME, BranchPoint::Now), expires).await.expect("the name is free");
+        storage.create_restore_point(NAME, MAIN_NAME, BranchPoint::Now, expires).await.expect("the name is free");
         let state = main.commits.back().expect("main has commits").state.clone();
         let branch = BranchId(made.number);
         self.expiring = Some(Expiring { branch, point_of: main.branch, state, expires_us, deleted_us: None });
