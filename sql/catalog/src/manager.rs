@@ -368,7 +368,7 @@ impl CatalogManager {
 
     /// Makes the OIDs of a transaction outlast a restart. It must be called before a catalog row is written.
     pub fn reserve_oids(&self, catalog: &Catalog, changes: &mut CatalogChanges) -> Result<()> {
-        self.oids.reserve((&*self.store, catalog.counters()), &mut changes.oids)
+        self.oids.reserve(&*self.store, catalog.counters(), &mut changes.oids)
     }
 
     /// Makes them outlast its rollback too, because another transaction may commit objects with them.
@@ -394,10 +394,9 @@ impl CatalogManager {
             Some(counters) => counters,
             None => self.committed(POSTGRES_DATABASE_OID)?.counters(),
         };
-        let stored = (&*self.store, counters);
         let mut taken = TakenOids::default();
         let oid = self.oids.take(&self.request(counters, OidUse::Unique, true), &mut taken, 0)?;
-        self.oids.reserve(stored, &mut taken)?;
+        self.oids.reserve(&*self.store, counters, &mut taken)?;
         Ok(oid)
     }
 

@@ -142,6 +142,14 @@ pub(super) fn define(base: Option<&Sequence>, spec: &SequenceSpec) -> Result<Seq
     })
 }
 
+/// The serial or identity column that owns a sequence. The column need not be in its table yet.
+#[derive(Clone, Copy)]
+pub(crate) struct OwningColumn<'a> {
+    pub(crate) name: &'a str,
+    /// The position among the table's columns, from 0.
+    pub(crate) position: usize,
+}
+
 impl DdlTransaction<'_> {
     /// Creates a sequence; its name has been locked and found free.
     pub fn create_sequence(&mut self, schema: Oid, name: String, sequence: Sequence) -> Result<Oid> {
@@ -171,21 +179,26 @@ impl DdlTransaction<'_> {
     pub fn create_column_sequence(
         &mut self,
         schema: Oid,
-        table: (&str, Oid),
-        column: (&str, usize),
+        table_name: &str,
+        table_oid: Oid,
+        column: OwningColumn<'_>,
         sequence: Sequence,
         identity: bool,
     ) -> Result<Oid> {
         // A name that was asked for, or the first free one.
         let name = match sequence.name.as_str() {
-            "" => self.free_name(schema, table.0, column.0, "seq", &[]),
+            "" => self.free_name(schema, table_name, column.name, "seq", &[]),
             name => name.to_owned(),
         };
         self.lock_name(schema, &name)?;
         if self.catalog.relation_in(schema, &name).is_some() {
             return Err(duplicate_relation(&name));
         }
-        self.create_sequence(schema, name, Sequence { owned_by: Some((table.1, column.1)), identity, ..sequence })
+        self.create_sequence(
+            schema,
+            name,
+            Sequence { owned_by: Some((table_oid, column.position)), identity, ..sequence },
+        )
     }
 
     /// `OWNED BY table.column` or `OWNED BY NONE`.

@@ -7,7 +7,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{OpenStatement, RowLockMode, Statement, StatementMode, TableLockMode, WaitPolicy};
 use alluvium_catalog::persistence::object::{Object, ObjectKey, ObjectKind};
 use alluvium_catalog::security::acl::Securable;
-use alluvium_catalog::temporary::is_temporary_oid;
+use alluvium_catalog::temporary::{AdmittedRow, is_temporary_oid};
 use alluvium_catalog::{
     Catalog, INFORMATION_SCHEMA_OID, Oid, OidUse, PG_CATALOG_OID, Privilege, Relation, Role, TEMPORARY_SCHEMA_PREFIX,
     Table,
@@ -164,7 +164,8 @@ impl<'a> DdlTransaction<'a> {
             self.check_temporary(&object)?;
             Arc::make_mut(&mut self.catalog).insert_admitted(object, charge.clone());
             let (schema, registry) = (self.context.temporary.schema(), self.context.manager.temporary());
-            self.context.changes.lock().put_temporary((key, value, charge), &self.catalog, schema, registry);
+            let row = AdmittedRow { key, value, charge };
+            self.context.changes.lock().put_temporary(row, &self.catalog, schema, registry);
             return Ok(());
         }
         self.require_primary()?;

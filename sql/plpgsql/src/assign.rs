@@ -39,7 +39,8 @@ impl Interpreter<'_> {
 
     /// Gives a variable a value.
     #[inline]
-    pub(crate) fn assign(&mut self, variable: PlVariableId, (value, from): Typed) -> Result<()> {
+    pub(crate) fn assign(&mut self, variable: PlVariableId, typed: Typed) -> Result<()> {
+        let (value, from) = typed;
         if from == self.instance.slots[variable].data_type && !matches!(value, Datum::Null | Datum::Record(_)) {
             self.values[variable] = value;
             return Ok(());
@@ -73,12 +74,9 @@ impl Interpreter<'_> {
         }
     }
 
-    fn assign_field(
-        &mut self,
-        variable: PlVariableId,
-        (at, to): (usize, DataType),
-        (value, from): Typed,
-    ) -> Result<()> {
+    fn assign_field(&mut self, variable: PlVariableId, field: (usize, DataType), typed: Typed) -> Result<()> {
+        let (at, to) = field;
+        let (value, from) = typed;
         let (value, slot) = (convert(value, from, to, self.eval())?, &self.instance.slots[variable]);
         // The rules of a domain may refuse the row, which must then stay as it was.
         if !slot.data_type.is_domain()
@@ -237,12 +235,16 @@ fn with_part(
         _ if data_type.same_type(DataType::JSONB) && subscripts == steps.len() => {
             with_member(whole, steps, value, eval)?
         }
-        _ => with_elements(whole, data_type.beneath(), steps.split_at(subscripts), value, eval)?,
+        _ => {
+            let (subscripts, rest) = steps.split_at(subscripts);
+            with_elements(whole, data_type.beneath(), subscripts, rest, value, eval)?
+        }
     };
     check_domain(&changed, data_type, eval).map(|()| changed)
 }
 
-fn with_member(document: &Datum, steps: &[Step<'_>], (value, from): Typed, eval: &EvalContext) -> Result<Datum> {
+fn with_member(document: &Datum, steps: &[Step<'_>], typed: Typed, eval: &EvalContext) -> Result<Datum> {
+    let (value, from) = typed;
     let key = |step: &Step<'_>| match step {
         Step::Index((key, data_type)) => convert(key.clone(), *data_type, DataType::TEXT, eval),
         _ => Err(SqlError::new(SqlState::DATATYPE_MISMATCH, "jsonb subscript does not support slices")),
@@ -255,7 +257,8 @@ fn with_member(document: &Datum, steps: &[Step<'_>], (value, from): Typed, eval:
 fn with_elements(
     array: &Datum,
     data_type: DataType,
-    (subscripts, rest): (&[Step<'_>], &[Step<'_>]),
+    subscripts: &[Step<'_>],
+    rest: &[Step<'_>],
     value: Typed,
     eval: &EvalContext,
 ) -> Result<Datum> {

@@ -109,7 +109,8 @@ impl Interpreter<'_> {
 
     /// Runs the body of a loop once. Returns how the loop ends, if it does.
     #[inline]
-    fn iterate(&mut self, (statements, place): Body<'_>) -> Result<Option<Flow>> {
+    fn iterate(&mut self, body: Body<'_>) -> Result<Option<Flow>> {
+        let (statements, place) = body;
         let flow = self.statements(statements)?;
         self.frame.enter(place);
         Ok(match flow {

@@ -83,7 +83,8 @@ impl Interpreter<'_> {
     }
 
     /// A value as one of the result type. `message` is for a row with other fields.
-    fn as_result(&self, (value, from): Typed, message: &str) -> Result<Datum> {
+    fn as_result(&self, typed: Typed, message: &str) -> Result<Datum> {
+        let (value, from) = typed;
         let to = self.instance.types.result;
         match (&value, self.row_type) {
             (Datum::Record(record), Some(row_type)) if record.row_type != *row_type => {

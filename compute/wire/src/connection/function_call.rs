@@ -14,8 +14,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         let timer = self.statement_timer();
         let called = self
             .run_with_notices(SchedulingClass::Normal, |session, output| {
-                let (start, arguments) = (output.len(), (&call.formats[..], &call.arguments[..]));
-                match session.call_function(call.oid, arguments, call.result_format, &mut Rows::new(output)) {
+                let start = output.len();
+                match session.call_function(
+                    call.oid,
+                    &call.formats,
+                    &call.arguments,
+                    call.result_format,
+                    &mut Rows::new(output),
+                ) {
                     Ok(()) => backend::row_to_function_result(output, start),
                     Err(error) => {
                         output.truncate(start);

@@ -21,7 +21,7 @@ use alluvium_vector::{STEP_ROWS, Step};
 use hashbrown::{HashMap, HashSet};
 use parking_lot::Mutex;
 
-use super::step_session::{STEP_TIMEOUT_US, StepSession};
+use super::step_session::{IndexAddress, STEP_TIMEOUT_US, StepSession};
 use crate::service::MaintenanceService;
 
 /// A round begins no further step of an index after this time.
@@ -181,7 +181,8 @@ impl VectorStepper {
     /// Runs a slice of an index's steps. An error is returned at most once in its pause.
     fn tend(&self, Due { database, index, written, state, .. }: &mut Due, round: &mut StepRound) -> Result<()> {
         let (served_us, lane, before) = ((self.server.clock)(), state.lane, round.placed + round.reshaped);
-        let (target, is_pausing) = ((*database, index.table, index.oid), state.is_pausing(served_us));
+        let target = IndexAddress { database: *database, table: index.table, index: index.oid };
+        let is_pausing = state.is_pausing(served_us);
         let outcome = catch_unwind(AssertUnwindSafe(|| self.run_slice(target, lane, served_us + SLICE_US, round)));
         let spent_us = (self.server.clock)() - served_us;
         let has_worked = round.placed + round.reshaped > before;
@@ -215,7 +216,7 @@ impl VectorStepper {
     }
 
     /// Runs steps until one does no work or the time is up, and returns the last.
-    fn run_slice(&self, target: (Oid, Oid, Oid), lane: Lane, deadline_us: i64, round: &mut StepRound) -> Result<Step> {
+    fn run_slice(&self, target: IndexAddress, lane: Lane, deadline_us: i64, round: &mut StepRound) -> Result<Step> {
         let timeout_us = if lane == Lane::Quick { QUICK_TIMEOUT_US } else { STEP_TIMEOUT_US };
         let Some(mut session) = StepSession::open(&self.server, target, &self.interrupt, timeout_us)? else {
             return Ok(Step::Busy);

@@ -38,6 +38,14 @@ struct Watched {
     has_yielded: bool,
 }
 
+/// The OIDs by which an index is found in a server.
+#[derive(Clone, Copy)]
+pub(super) struct IndexAddress {
+    pub(super) database: Oid,
+    pub(super) table: Oid,
+    pub(super) index: Oid,
+}
+
 /// The open sessions of a server, by process number.
 #[derive(Default)]
 pub(crate) struct StepSessions(Mutex<BTreeMap<u32, Watched>>);
@@ -101,10 +109,11 @@ impl StepSession {
     /// A session each of whose steps may take `timeout_us`. `None` if the index has been dropped, or too many sessions are open.
     pub(super) fn open(
         server: &Arc<Server>,
-        (database, table, index): (Oid, Oid, Oid),
+        target: IndexAddress,
         caller: &Arc<Interrupt>,
         timeout_us: i64,
     ) -> Result<Option<Self>> {
+        let IndexAddress { database, table, index } = target;
         let catalog = server.catalogs.committed(database)?;
         let Some(indexed) = catalog.table(table) else { return Ok(None) };
         let Some(stepped) = indexed.indexes.iter().find(|known| known.oid == index) else { return Ok(None) };

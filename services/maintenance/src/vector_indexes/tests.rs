@@ -10,7 +10,7 @@ use alluvium_session::Server;
 use alluvium_session::testing::{connect, rows_and_tag};
 
 use super::background::QUICK_TIMEOUT_US;
-use super::step_session::{MAX_SESSIONS, STEP_TIMEOUT_US, StepSession};
+use super::step_session::{IndexAddress, MAX_SESSIONS, STEP_TIMEOUT_US, StepSession};
 use crate::tests::server_with_clock;
 use crate::{Lane, MaintenanceService, StepRound, VectorStepper};
 
@@ -153,7 +153,7 @@ fn steps_wait_while_too_many_sessions_are_open() {
     world.create("quick", "keeper", -1);
     let catalog = world.server.catalogs.committed(POSTGRES_DATABASE_OID).unwrap();
     let index = catalog.tables().find_map(|table| table.stepped_indexes().next()).unwrap();
-    let target = (POSTGRES_DATABASE_OID, index.table, index.oid);
+    let target = IndexAddress { database: POSTGRES_DATABASE_OID, table: index.table, index: index.oid };
     let open = || StepSession::open(&world.server, target, &Arc::default(), STEP_TIMEOUT_US).unwrap();
     let mut sessions: Vec<_> = std::iter::from_fn(open).take(MAX_SESSIONS as usize + 1).collect();
     assert_eq!(sessions.len(), 256);

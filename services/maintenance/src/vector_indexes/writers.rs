@@ -13,7 +13,7 @@ use alluvium_executor::table::OweVectorStep;
 use alluvium_session::{Runner, SessionContext, TransactionExtension};
 use alluvium_vector::{MAX_PENDING_ROWS, STEP_ROWS, Step};
 
-use super::step_session::{STEP_TIMEOUT_US, StepSession};
+use super::step_session::{IndexAddress, STEP_TIMEOUT_US, StepSession};
 
 /// Rows that a writer places for each that it has added, at most. It makes up for the writers that found a step running.
 const REPAYMENT: usize = 2;
@@ -53,8 +53,8 @@ impl TransactionExtension for OwedSteps {
 }
 
 fn repay(context: &SessionContext, table: Oid, index: Oid, steps: usize) -> Result<()> {
-    let session =
-        StepSession::open(&context.server, (context.database, table, index), &context.interrupt, STEP_TIMEOUT_US)?;
+    let target = IndexAddress { database: context.database, table, index };
+    let session = StepSession::open(&context.server, target, &context.interrupt, STEP_TIMEOUT_US)?;
     let Some(mut session) = session else { return Ok(()) };
     // A split counts as one row.
     let (mut rows_left, mut has_placed) = (steps.saturating_mul(STEP_ROWS * REPAYMENT), true);

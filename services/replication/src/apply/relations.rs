@@ -54,7 +54,7 @@ impl SourceTable {
         if self.writer.as_ref().is_none_or(|writer| writer.epoch != epoch) {
             let is_subscribed = |table| subscribed.0.contains_key(&table);
             let (destination, name) =
-                routing.destination(&*runner.context.catalog()?, (oid, &self.name), is_subscribed)?;
+                routing.destination(&*runner.context.catalog()?, oid, &self.name, is_subscribed)?;
             let table = lock_table(runner, destination, &name)?;
             self.local = oid;
             match &mut self.writer {

@@ -133,16 +133,16 @@ impl WorkerSession {
 
     fn load_table(
         &mut self,
-        (oid, name): &(Oid, RelationName),
+        table: &(Oid, RelationName),
         columns: &[String],
         snapshot: Lsn,
         read: &mut dyn FnMut() -> Result<Option<Bytes>>,
     ) -> Result<()> {
+        let (oid, name) = table;
         self.limit_copy_memory()?;
         let runner = self.runner()?;
         let is_subscribed = |oid| self.progress.tables.contains_key(&oid);
-        let (destination, name) =
-            &self.routing.destination(&*runner.context.catalog()?, (*oid, name), is_subscribed)?;
+        let (destination, name) = &self.routing.destination(&*runner.context.catalog()?, *oid, name, is_subscribed)?;
         let has_new_trees = renew_trees_if_empty(&runner, *destination)?;
         let target = Target::new(lock_table(&runner, *destination, name)?, name, columns, &[])?;
         let progress = {

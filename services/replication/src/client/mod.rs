@@ -194,7 +194,8 @@ impl Client {
     }
 
     /// The error for a message that ends a command early.
-    fn error_for(&mut self, (tag, body): Frame) -> SqlError {
+    fn error_for(&mut self, frame: Frame) -> SqlError {
+        let (tag, body) = frame;
         if tag != b'E' {
             return unexpected(tag);
         }

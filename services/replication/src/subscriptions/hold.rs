@@ -55,7 +55,7 @@ fn wrong_state(name: &str, problem: &str) -> SqlError {
 
 /// `alluvium_hold`. Without a position it stops after the transaction that is being applied. An error ends the hold.
 pub(crate) fn hold_subscription(context: &SessionContext, name: &str, until: Option<Lsn>) -> Result<Datum> {
-    let oid = subscription_for(context, ("alluvium_hold", 1 + usize::from(until.is_some())), name)?;
+    let oid = subscription_for(context, "alluvium_hold", 1 + usize::from(until.is_some()), name)?;
     // From now on the end of the session ends its holds.
     context.extension::<Holder>();
     let monitor = ReplicationService::of(&context.server).monitors.of(oid);
@@ -74,11 +74,11 @@ pub(crate) fn hold_subscription(context: &SessionContext, name: &str, until: Opt
 /// `alluvium_release`: whether this session had a hold.
 pub(crate) fn release_subscription(context: &SessionContext, name: &str) -> Result<Datum> {
     let monitor =
-        ReplicationService::of(&context.server).monitors.of(subscription_for(context, ("alluvium_release", 1), name)?);
+        ReplicationService::of(&context.server).monitors.of(subscription_for(context, "alluvium_release", 1, name)?);
     Ok(Datum::Bool(monitor.lock().release(context.activity.process)))
 }
 
-fn subscription_for(context: &SessionContext, (function, argument_count): (&str, usize), name: &str) -> Result<Oid> {
+fn subscription_for(context: &SessionContext, function: &str, argument_count: usize, name: &str) -> Result<Oid> {
     context.catalog()?.require_built_in_call(context.role(), function, argument_count)?;
     context.refuse_during_recovery(function)?;
     let missing = || SqlError::new(SqlState::UNDEFINED_OBJECT, format!("subscription \"{name}\" does not exist"));

@@ -24,7 +24,8 @@ impl Routing {
     pub fn destination(
         &self,
         catalog: &Catalog,
-        (table, name): (Oid, &RelationName),
+        table: Oid,
+        name: &RelationName,
         is_subscribed: impl Fn(Oid) -> bool,
     ) -> Result<(Oid, RelationName)> {
         let Some(root) = self.root_of(catalog, table) else { return Ok((table, name.clone())) };

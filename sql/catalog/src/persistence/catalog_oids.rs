@@ -189,7 +189,7 @@ impl CatalogOids {
     }
 
     /// Raises the stored counter above the OIDs of a transaction, so that they are not given out again after a restart.
-    pub fn reserve(&self, (store, counters): (&dyn Store, TreeId), taken: &mut TakenOids) -> Result<()> {
+    pub fn reserve(&self, store: &dyn Store, counters: TreeId, taken: &mut TakenOids) -> Result<()> {
         let Some(highest) = taken.unreserved else { return Ok(()) };
         let mut known = self.position.lock();
         let position = Position::of(&mut known, store, counters)?;
@@ -305,7 +305,7 @@ mod tests {
         oids.position.lock().as_mut().unwrap().free = VecDeque::from_iter(Some(CYCLE_END - 1..CYCLE_END));
         assert_eq!(take(&mut open), CYCLE_END - 1);
         assert_eq!(take(&mut TakenOids::default()), FIRST_USER_OID + 1, "its transaction has left no object");
-        oids.reserve((&*store, counters), &mut open).unwrap();
+        oids.reserve(&*store, counters, &mut open).unwrap();
         assert_eq!(COUNTER.read(&*store, counters).unwrap(), FIRST_USER_OID + 2 + BLOCK);
     }
 

@@ -214,19 +214,22 @@ impl Catalog {
 
 impl Deparser<'_> {
     /// `pg_get_statisticsobjdef_columns`
-    pub(crate) fn statistics_keys(&self, (table, object): TableStatisticsObject<'_>) -> Result<String> {
+    pub(crate) fn statistics_keys(&self, statistics: TableStatisticsObject<'_>) -> Result<String> {
+        let (table, object) = statistics;
         let columns = object.columns.iter().map(|at| Ok(quote_identifier(&table.columns[*at].name)));
         let expressions = object.expressions.iter().map(|expression| self.index_key(expression, table, true));
         Ok(columns.chain(expressions).collect::<Result<Vec<_>>>()?.join(", "))
     }
 
     /// `pg_get_statisticsobjdef_expressions`
-    pub(crate) fn statistics_expressions(&self, (table, object): TableStatisticsObject<'_>) -> Result<Vec<String>> {
+    pub(crate) fn statistics_expressions(&self, statistics: TableStatisticsObject<'_>) -> Result<Vec<String>> {
+        let (table, object) = statistics;
         object.expressions.iter().map(|expression| self.expression(expression, Some(table), false)).collect()
     }
 
     /// `pg_get_statisticsobjdef`
-    pub(crate) fn statistics_definition(&self, (table, object): TableStatisticsObject<'_>) -> Result<String> {
+    pub(crate) fn statistics_definition(&self, statistics: TableStatisticsObject<'_>) -> Result<String> {
+        let (table, object) = statistics;
         let names: Vec<&str> = object.kinds.iter().map(|kind| kind.name()).collect();
         let is_default = names.is_empty() || names.len() == StatisticsKind::ALL.len();
         Ok(format!(

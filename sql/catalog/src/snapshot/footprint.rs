@@ -37,7 +37,7 @@ impl Ledger {
 
     /// Whether a row of `bytes` may not replace one of `old_bytes`. The old one stays for as long as a transaction uses it, so an owner
     /// of much is stopped before the others are, also if its rows do not grow.
-    fn refuses(&self, owner: Oid, (old_bytes, bytes): (usize, usize), limit_bytes: usize) -> bool {
+    fn refuses(&self, owner: Oid, old_bytes: usize, bytes: usize, limit_bytes: usize) -> bool {
         let growth_bytes = bytes.saturating_sub(old_bytes);
         if self.bytes_by_owner.get(&owner).unwrap_or(&0) + bytes <= limit_bytes / 64 {
             // Replicas and branches of the process multiply the rows of a large owner, which must not stop the others.
@@ -176,7 +176,7 @@ impl Catalog {
         let (owner, bytes) = (self.owner_to_charge(object), estimate(object, row));
         let (old_bytes, is_superuser) = (self.charges.get(&key).map_or(0, |old| old.bytes), self.is_superuser(role));
         let mut ledger = LEDGER.lock();
-        if is_superuser || !ledger.refuses(owner, (old_bytes, bytes), limit_bytes()) {
+        if is_superuser || !ledger.refuses(owner, old_bytes, bytes, limit_bytes()) {
             return Ok(ledger.charge(owner, bytes));
         }
         drop(ledger);
@@ -194,7 +194,7 @@ mod tests {
     #[test]
     fn the_largest_owners_are_refused_first() {
         const MIB: usize = 1 << 20;
-        for (total, own, sizes, is_refused) in [
+        for (total, own, (old_bytes, bytes), is_refused) in [
             (200 * MIB, 200 * MIB, (0, 50 * MIB), false),
             (200 * MIB, 0, (0, 60 * MIB), true),
             (300 * MIB, 290 * MIB, (0, 2000), true),
@@ -210,7 +210,11 @@ mod tests {
             let others =
                 (0..if total <= 384 * MIB { (total - own) / MIB } else { 0 }).map(|other| (100 + other as Oid, MIB));
             let ledger = Ledger { total_bytes: total, bytes_by_owner: others.chain([(7, own)]).collect() };
-            assert_eq!(ledger.refuses(7, sizes, 1024 * MIB), is_refused, "{total} {own} {sizes:?}");
+            assert_eq!(
+                ledger.refuses(7, old_bytes, bytes, 1024 * MIB),
+                is_refused,
+                "{total} {own} {old_bytes} {bytes}"
+            );
         }
     }
 }

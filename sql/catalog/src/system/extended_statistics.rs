@@ -112,7 +112,8 @@ fn pg_statistic_ext_data(context: &SystemContext<'_>, rows: &mut Rows) -> Result
     Ok(())
 }
 
-fn add_names(context: &SystemContext<'_>, rows: &mut Rows, (table, object): TableStatisticsObject<'_>) {
+fn add_names(context: &SystemContext<'_>, rows: &mut Rows, statistics: TableStatisticsObject<'_>) {
+    let (table, object) = statistics;
     row!(rows,
         schemaname: schema(context, table.schema), tablename: &table.name,
         statistics_schemaname: schema(context, object.schema), statistics_name: &object.name,

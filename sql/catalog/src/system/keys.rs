@@ -157,7 +157,8 @@ fn profile(view: &str) -> Option<Profile> {
     }
 }
 
-fn count((kinds, built_in): Owners, catalog: &Catalog) -> f64 {
+fn count(owners: Owners, catalog: &Catalog) -> f64 {
+    let (kinds, built_in) = owners;
     let own: usize = kinds.iter().map(|kind| catalog.owner_count(*kind)).sum();
     (if built_in == 0 { own.max(LEAST_OWNERS) } else { own + built_in }) as f64
 }

@@ -220,6 +220,16 @@ impl TemporaryCatalog {
     }
 }
 
+/// An encoded row for which the catalog has reserved memory.
+pub struct AdmittedRow {
+    /// The key of the object.
+    pub key: ObjectKey,
+    /// The encoded object.
+    pub value: Bytes,
+    /// The memory that is charged to the object's owner.
+    pub charge: Arc<Charge>,
+}
+
 impl CatalogChanges {
     /// The session's temporary objects.
     pub fn temporary(&mut self) -> &mut TemporaryCatalog {
@@ -229,11 +239,12 @@ impl CatalogChanges {
     /// Writes a temporary row, which `catalog` has already. `schema` is the session's.
     pub fn put_temporary(
         &mut self,
-        (key, value, charge): (ObjectKey, Bytes, Arc<Charge>),
+        admitted: AdmittedRow,
         catalog: &Catalog,
         schema: &str,
         registry: &TemporaryRegistry,
     ) {
+        let AdmittedRow { key, value, charge } = admitted;
         let temporary = self.temporary();
         let earlier = temporary.rows.get(&key);
         let ownership = match earlier.filter(|row| row.charge.owner == charge.owner) {

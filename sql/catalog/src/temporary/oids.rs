@@ -135,7 +135,7 @@ mod tests {
         let schema = Object::Schema(Schema::temporary(changes.temporary().allocate_oid(&registry, 1).unwrap(), "own"));
         let (key, value) = (schema.key(0), schema.encode().unwrap());
         let charge = catalog.admit(0, key, &schema, &value).unwrap();
-        changes.put_temporary((key, value, charge), &catalog, "own", &registry);
+        changes.put_temporary(crate::temporary::AdmittedRow { key, value, charge }, &catalog, "own", &registry);
         for _ in 0..30 * BLOCK {
             changes.temporary().allocate_oid(&registry, 1).unwrap();
             changes.end(true);

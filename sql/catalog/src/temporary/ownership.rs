@@ -66,7 +66,8 @@ impl CatalogChanges {
     /// Gives those in a database to `heir`, or else drops them, if the transaction commits.
     pub fn disown_elsewhere(
         &mut self,
-        (role, database): (Oid, Oid),
+        role: Oid,
+        database: Oid,
         heir: Option<Oid>,
         own_schema: &str,
         registry: &TemporaryRegistry,

@@ -149,12 +149,14 @@ fn comparable(child: DataType, parent: DataType) -> bool {
 /// 42804 where columns of a foreign key and what they refer to are of types that do not compare.
 fn require_comparable(
     name: &str,
-    child: (&Table, &[usize]),
-    parent: (&Table, &[usize]),
+    child: &Table,
+    child_columns: &[usize],
+    parent: &Table,
+    parent_columns: &[usize],
     eval: &EvalContext,
 ) -> Result<()> {
-    for (child_at, parent_at) in child.1.iter().zip(parent.1) {
-        let (child, parent) = (&child.0.columns[*child_at], &parent.0.columns[*parent_at]);
+    for (child_at, parent_at) in child_columns.iter().zip(parent_columns) {
+        let (child, parent) = (&child.columns[*child_at], &parent.columns[*parent_at]);
         if comparable(child.data_type, parent.data_type) {
             continue;
         }
@@ -179,7 +181,7 @@ impl DdlTransaction<'_> {
         let Some(child) = now(child) else { return Ok(()) };
         let Some(key) = child.foreign_keys.iter().find(|known| known.oid == key) else { return Ok(()) };
         let Some(parent) = now(key.parent) else { return Ok(()) };
-        require_comparable(&key.name, (child, &key.columns), (parent, &key.parent_columns), self.context.eval)
+        require_comparable(&key.name, child, &key.columns, parent, &key.parent_columns, self.context.eval)
     }
 
     /// Puts a FOREIGN KEY into the descriptor of a table, whose rows are not looked at.
@@ -269,7 +271,7 @@ impl DdlTransaction<'_> {
             }
             None => self.free_name(table.schema, &table.name, &new.columns.join("_"), "fkey", &taken),
         };
-        require_comparable(&name, (table, &columns), (&parent, &parent_columns), self.context.eval)?;
+        require_comparable(&name, table, &columns, &parent, &parent_columns, self.context.eval)?;
         table.foreign_keys.push(ForeignKey {
             oid: self.allocate_oid_in(table.oid)?,
             name,
@@ -402,7 +404,8 @@ impl DdlTransaction<'_> {
     }
 
     /// `constraint c_a_fkey on table c`.
-    pub fn describe_foreign_key(&self, (table, key): (Oid, Oid)) -> String {
+    pub fn describe_foreign_key(&self, foreign_key: (Oid, Oid)) -> String {
+        let (table, key) = foreign_key;
         let found =
             self.catalog.table(table).and_then(|table| table.foreign_keys.iter().find(|known| known.oid == key));
         let name = found.map_or("", |key| &key.name);

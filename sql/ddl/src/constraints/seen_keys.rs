@@ -41,7 +41,8 @@ impl SeenKeys {
     }
 }
 
-fn key_at(bytes: &[u8], (start, end): (u32, u32)) -> &[u8] {
+fn key_at(bytes: &[u8], place: (u32, u32)) -> &[u8] {
+    let (start, end) = place;
     &bytes[start as usize..end as usize]
 }
 

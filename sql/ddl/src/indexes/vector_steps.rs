@@ -108,7 +108,7 @@ impl DdlTransaction<'_> {
         let Some((table, access)) = self.stepped_index(table, index) else { return Ok(Step::Idle) };
         let (context, mut step) = (self.context, Step::Idle);
         self.for_index(&table, access.index(), &mut || {
-            step = access.step(&table, (&**context.manager.store(), context.transaction), context.eval, wait)?;
+            step = access.step(&table, &**context.manager.store(), context.transaction, context.eval, wait)?;
             Ok(())
         })?;
         Ok(step)

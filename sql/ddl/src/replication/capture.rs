@@ -164,7 +164,7 @@ impl DdlTransaction<'_> {
         for table in tables.iter().filter_map(|oid| self.catalog.table(*oid)) {
             captures.extend(TableCapture::of(table, &self.catalog, eval)?);
         }
-        TableCapture::truncate(&captures, (statement.cascade, statement.restart_identity), &self.statement(), eval)
+        TableCapture::truncate(&captures, statement.cascade, statement.restart_identity, &self.statement(), eval)
     }
 
     /// Writes a database that was read without its lock. A replication slot may have changed what it captures since.

@@ -217,7 +217,7 @@ impl DdlTransaction<'_> {
     fn disown_elsewhere(&self, role: Oid, heir: Option<Oid>) {
         let context = self.context;
         let (schema, registry) = (context.temporary.schema(), context.manager.temporary());
-        context.changes.lock().disown_elsewhere((role, context.database), heir, schema, registry);
+        context.changes.lock().disown_elsewhere(role, context.database, heir, schema, registry);
     }
 
     /// Changes the owner of a type, routine, operator or relation, if it exists.

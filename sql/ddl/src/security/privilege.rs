@@ -565,7 +565,8 @@ impl Change {
     }
 }
 
-fn is_maintain((word, _): &(Option<String>, Vec<String>)) -> bool {
+fn is_maintain(privilege: &(Option<String>, Vec<String>)) -> bool {
+    let (word, _) = privilege;
     word.as_deref() == Some("maintain")
 }
 

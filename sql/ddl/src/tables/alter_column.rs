@@ -16,7 +16,7 @@ use super::relabel::{same_instants, same_values};
 use super::retyped::Rechecks;
 use super::tuning;
 use crate::drop::Target;
-use crate::sequence::{Clauses, SequenceSpec};
+use crate::sequence::{Clauses, OwningColumn, SequenceSpec};
 use crate::transaction::DdlTransaction;
 
 impl DdlTransaction<'_> {
@@ -151,7 +151,8 @@ impl DdlTransaction<'_> {
         if !column.not_null {
             return refuse("must be declared NOT NULL before identity can be added");
         }
-        let identity: Identity = self.new_identity(old, (&column.name, at), column.data_type, always, spec)?;
+        let identity: Identity =
+            self.new_identity(old, OwningColumn { name: &column.name, position: at }, column.data_type, always, spec)?;
         table.columns[at].identity = Some(identity);
         self.put_table(table)
     }

@@ -12,7 +12,7 @@ use super::alter_table::table_of;
 use super::like::LikeClauses;
 use super::options::table_options;
 use crate::constraints::constraint::{NewConstraint, refuse_unsupported_attributes, without_repeated_keys};
-use crate::sequence::{SequenceSpec, define};
+use crate::sequence::{OwningColumn, SequenceSpec, define};
 use crate::transaction::{DdlTransaction, duplicate_relation, qualified};
 
 /// Most columns of a table, as in Postgres.
@@ -264,7 +264,7 @@ impl DdlTransaction<'_> {
                 return Err(conflicting_null(table, &name));
             }
             let spec = SequenceSpec { data_type: Some(data_type), ..SequenceSpec::default() };
-            let sequence = self.column_sequence(table, (&name, position), &spec, false)?;
+            let sequence = self.column_sequence(table, OwningColumn { name: &name, position }, &spec, false)?;
             column.default = Some(Definition::next_value(sequence, &self.catalog)?);
         }
         if let Some((always, spec)) = identity {
@@ -276,7 +276,8 @@ impl DdlTransaction<'_> {
             if nullable == Some(true) {
                 return Err(conflicting_null(table, &name));
             }
-            column.identity = Some(self.new_identity(table, (&name, position), data_type, always, &spec)?);
+            column.identity =
+                Some(self.new_identity(table, OwningColumn { name: &name, position }, data_type, always, &spec)?);
         }
         if column.generated.is_some() {
             let other = if column.identity.is_some() { "identity" } else { "default" };
@@ -322,7 +323,7 @@ impl DdlTransaction<'_> {
     pub fn new_identity(
         &mut self,
         table: &Table,
-        column: (&str, usize),
+        column: OwningColumn<'_>,
         data_type: DataType,
         always: bool,
         spec: &SequenceSpec,
@@ -340,12 +341,12 @@ impl DdlTransaction<'_> {
     fn column_sequence(
         &mut self,
         table: &Table,
-        column: (&str, usize),
+        column: OwningColumn<'_>,
         spec: &SequenceSpec,
         identity: bool,
     ) -> Result<Oid> {
         let sequence = define(None, spec)?;
-        self.create_column_sequence(table.schema, (&table.name, table.oid), column, sequence, identity)
+        self.create_column_sequence(table.schema, &table.name, table.oid, column, sequence, identity)
     }
 }
 

@@ -9,7 +9,7 @@ use alluvium_catalog::{Column, Index, IndexColumn, Oid, Privilege, Relation, Tab
 use alluvium_syntax::ast::{LikeOption, TableLike};
 
 use crate::constraints::constraint::{ConstraintKind, NewConstraint, NewKey};
-use crate::sequence::SequenceSpec;
+use crate::sequence::{OwningColumn, SequenceSpec};
 use crate::transaction::{DdlTransaction, qualified, undefined_relation};
 
 /// LIKE clauses to apply once the new table has all its columns.
@@ -69,8 +69,9 @@ impl LikeClauses {
                     cycle: Some(sequence.cycle),
                     ..SequenceSpec::default()
                 };
-                let at = (column.name.as_str(), table.column(&column.name).unwrap_or(table.columns.len()));
-                copy.identity = Some(work.new_identity(table, at, column.data_type, identity.always, &spec)?);
+                let position = table.column(&column.name).unwrap_or(table.columns.len());
+                let owner = OwningColumn { name: &column.name, position };
+                copy.identity = Some(work.new_identity(table, owner, column.data_type, identity.always, &spec)?);
             }
             work.add_own_column(table, copy)?;
         }
@@ -96,7 +97,7 @@ impl LikeClauses {
                         },
                     )?;
                     let copied = table.checks.last().map_or(0, |check| check.oid);
-                    work.copy_comment(comments, (class::CONSTRAINT, check.oid, 0), (copied, 0))?;
+                    work.copy_comment(comments, (class::CONSTRAINT, check.oid, 0), copied, 0)?;
                 }
             }
             if like.includes(LikeOption::Indexes) {
@@ -104,13 +105,13 @@ impl LikeClauses {
             }
             for object in source.statistics_objects.iter().filter(|_| like.includes(LikeOption::Statistics)) {
                 let copied = work.copied_statistics_object(table, &source, object)?;
-                work.copy_comment(comments, (class::STATISTICS, object.oid, 0), (copied.oid, 0))?;
+                work.copy_comment(comments, (class::STATISTICS, object.oid, 0), copied.oid, 0)?;
                 table.statistics_objects.push(copied);
             }
             for (at, column) in source.live_columns() {
                 let Some(copied) = table.column(&column.name) else { continue };
                 let sub = |at: usize| at as i32 + 1;
-                work.copy_comment(comments, (class::RELATION, source.oid, sub(at)), (table.oid, sub(copied)))?;
+                work.copy_comment(comments, (class::RELATION, source.oid, sub(at)), table.oid, sub(copied))?;
             }
         }
         Ok(())
@@ -118,7 +119,7 @@ impl LikeClauses {
 }
 
 impl DdlTransaction<'_> {
-    fn copy_comment(&mut self, wanted: bool, from: (Oid, Oid, i32), (object, sub): (Oid, i32)) -> Result<()> {
+    fn copy_comment(&mut self, wanted: bool, from: (Oid, Oid, i32), object: Oid, sub: i32) -> Result<()> {
         let text = self.catalog.comment(from.0, from.1, from.2).filter(|_| wanted).map(str::to_owned);
         text.map_or(Ok(()), |text| self.put(Object::Comment { class: from.0, object, sub, text }))
     }
@@ -131,7 +132,7 @@ impl DdlTransaction<'_> {
             };
             let copied =
                 Index { tree: self.create_tree_in(table.oid)?.0.0, ..self.copied_index(table, source, index)? };
-            self.copy_comment(comments, (class::RELATION, index.oid, 0), (copied.oid, 0))?;
+            self.copy_comment(comments, (class::RELATION, index.oid, 0), copied.oid, 0)?;
             table.indexes.push(Arc::new(copied));
         }
         Ok(())

@@ -80,7 +80,8 @@ fn require_free(found: &CustomType, name: &Ident) -> Result<()> {
 pub(crate) fn rename(
     work: &mut DdlTransaction<'_>,
     name: &QualifiedName,
-    (from, to): (&Ident, &Ident),
+    from: &Ident,
+    to: &Ident,
     cascade: bool,
 ) -> Result<()> {
     let found = work.lock_own_composite(name)?;

@@ -103,7 +103,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateType) -> R
 pub(crate) fn alter_definition(work: &mut DdlTransaction<'_>, statement: &AlterType) -> Result<()> {
     let name = qualified(&statement.name, work)?;
     match &statement.action {
-        TypeAction::RenameAttribute { from, to, cascade } => composite_type::rename(work, &name, (from, to), *cascade),
+        TypeAction::RenameAttribute { from, to, cascade } => composite_type::rename(work, &name, from, to, *cascade),
         TypeAction::Attributes(actions) => composite_type::alter(work, &name, actions),
         _ => enum_type::alter(work, statement),
     }

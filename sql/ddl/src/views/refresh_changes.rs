@@ -109,7 +109,7 @@ impl DdlTransaction<'_> {
             if !deleted.take(key)? {
                 return Ok(());
             }
-            access.delete(context, key, (row, access.codec().out_of_line(stored.unwrap_or_default())?))
+            access.delete(context, key, row, access.codec().out_of_line(stored.unwrap_or_default())?)
         })?;
         let mut added = Lookahead::new(added, interrupt)?;
         for (number, row) in (0u64..).zip(new_rows) {

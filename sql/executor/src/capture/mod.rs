@@ -115,7 +115,8 @@ impl TableCapture {
     /// Captures one TRUNCATE of some tables.
     pub fn truncate(
         tables: &[Arc<Self>],
-        (cascade, restart_identity): (bool, bool),
+        cascade: bool,
+        restart_identity: bool,
         statement: &Statement,
         eval: &EvalContext,
     ) -> Result<()> {

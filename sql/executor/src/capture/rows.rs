@@ -119,7 +119,8 @@ impl TableCapture {
         self: &'a Arc<Self>,
         access: &TableAccess,
         target: &TargetRow,
-        (old, new): (&'a [Datum], &'a [Datum]),
+        old: &'a [Datum],
+        new: &'a [Datum],
         is_assigned: impl Fn(usize) -> bool,
         cx: &Context,
     ) -> Result<PendingUpdate<'a>> {

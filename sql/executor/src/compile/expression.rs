@@ -156,7 +156,7 @@ impl Compiler {
                 return Ok(CompiledExpr::Compare { comparison, left, right });
             }
             if let Some(operation) = Arithmetic::of(function)
-                && let integers = IntegerTree::over((&codes[0], types.0), (&codes[1], types.1))
+                && let integers = IntegerTree::over(&codes[0], types.0, &codes[1], types.1)
                 && (integers.is_some() || has_fast_arithmetic(types.0, types.1))
             {
                 let right = Box::new(codes.pop().expect("two arguments"));

@@ -77,7 +77,7 @@ impl Compiler {
         let exclusions = command.conflict.as_ref().map(|conflict| Arc::clone(&conflict.exclusions));
         let on_conflict = insert.on_conflict.as_ref().and_then(|action| Some(&action.update.as_ref()?.assignments[..]));
         let rows = NewRows { update: None, insert: Some(&insert.values), arbiters, on_conflict, exclusions };
-        self.modify((command, rows), &insert.target, &insert.input, insert.returning.as_deref(), main)
+        self.modify(command, rows, &insert.target, &insert.input, insert.returning.as_deref(), main)
     }
 
     pub(super) fn update(&mut self, update: &plan::Update, main: bool) -> Result<Arc<dyn Factory>> {
@@ -88,7 +88,7 @@ impl Compiler {
             decoders: access.codec().all_decoders(&update.unread),
         };
         let rows = NewRows { update: Some(&update.assignments), ..NewRows::default() };
-        self.modify((command, rows), &update.target, &update.input, update.returning.as_deref(), main)
+        self.modify(command, rows, &update.target, &update.input, update.returning.as_deref(), main)
     }
 
     pub(super) fn delete(&mut self, delete: &plan::Delete, main: bool) -> Result<Arc<dyn Factory>> {
@@ -96,7 +96,7 @@ impl Compiler {
             recheck: self.recheck(&delete.recheck)?,
             decoders: self.access(&delete.target.table).codec().decoders(&delete.columns, &[]),
         };
-        self.modify((command, NewRows::default()), &delete.target, &delete.input, delete.returning.as_deref(), main)
+        self.modify(command, NewRows::default(), &delete.target, &delete.input, delete.returning.as_deref(), main)
     }
 
     pub(super) fn merge(&mut self, merge: &plan::Merge, main: bool) -> Result<Arc<dyn Factory>> {
@@ -117,7 +117,7 @@ impl Compiler {
         }
         // An empty list tells the matched rows from the others.
         rows.update = rows.update.or(Some(&[]));
-        self.modify((command, rows), &merge.target, &merge.input, merge.returning.as_deref(), main)
+        self.modify(command, rows, &merge.target, &merge.input, merge.returning.as_deref(), main)
     }
 
     pub(super) fn recheck(&mut self, recheck: &Recheck<Expr>) -> Result<Recheck<CompiledExpr>> {
@@ -137,7 +137,8 @@ impl Compiler {
 
     fn modify(
         &mut self,
-        (command, rows): (impl Command, NewRows<'_>),
+        command: impl Command,
+        rows: NewRows<'_>,
         target: &ResultRelation,
         input: &Plan,
         returning: Option<&[Expr]>,

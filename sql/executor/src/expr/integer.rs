@@ -59,9 +59,14 @@ pub(crate) struct IntegerTree {
 
 impl IntegerTree {
     /// The tree of an operator over two operands; `None` if one is not an integer, or may have side effects.
-    pub(crate) fn over(left: (&CompiledExpr, DataType), right: (&CompiledExpr, DataType)) -> Option<Self> {
-        let width = Width::of(left.1)?.max(Width::of(right.1)?);
-        let levels = levels(left.0)?.max(levels(right.0)?) + 1;
+    pub(crate) fn over(
+        left: &CompiledExpr,
+        left_type: DataType,
+        right: &CompiledExpr,
+        right_type: DataType,
+    ) -> Option<Self> {
+        let width = Width::of(left_type)?.max(Width::of(right_type)?);
+        let levels = levels(left)?.max(levels(right)?) + 1;
         (levels <= MAX_LEVELS).then_some(IntegerTree { width, levels })
     }
 }

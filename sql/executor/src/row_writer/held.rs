@@ -89,7 +89,7 @@ impl RowWriter {
         }
         let access = &self.access;
         let statement = cx.statement();
-        let (successor, is_blocked) = access.successor(cx.write_context(), (&target.key, target.version), old, new)?;
+        let (successor, is_blocked) = access.successor(cx.write_context(), &target.key, target.version, old, new)?;
         if !is_blocked {
             return Ok(false);
         }

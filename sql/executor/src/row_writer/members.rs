@@ -341,7 +341,7 @@ impl RowWriter {
             } else {
                 let Some(members) = self.members().filter(|_| may_move) else { return Err(conflict_moves_row()) };
                 self.check_bounds(new, cx)?;
-                if !self.move_row(target, (&member, &old), members.route(new, cx)?, new, cx)? {
+                if !self.move_row(target, &member, &old, members.route(new, cx)?, new, cx)? {
                     return Ok(false);
                 }
             }
@@ -358,7 +358,8 @@ impl RowWriter {
     fn move_row(
         &self,
         target: TargetRow,
-        (from, old): (&Member, &[Datum]),
+        from: &Member,
+        old: &[Datum],
         to: Arc<Member>,
         new: &mut Row,
         cx: &Context,
@@ -373,7 +374,7 @@ impl RowWriter {
         }
         cx.statement().note_move(tree, &target.key, &[]);
         cx.eval().session.note_removed_row(target.version)?;
-        writer.access.delete(cx.write_context(), &target.key, (old, target.out_of_line))?;
+        writer.access.delete(cx.write_context(), &target.key, old, target.out_of_line)?;
         cx.tally.count_write(writer.access.table(), Counter::Deleted);
         cx.note_deleted(&writer.access, old)?;
         let routed = self.propose_to(to, new, PolicyCheck::Updated, cx)?;
@@ -394,7 +395,7 @@ impl RowWriter {
         {
             capture.insert_in_order(&member.writer.access, &values, cx)?;
         }
-        cx.note_updated((&member.writer.access, &capture), None, &written, &values)?;
+        cx.note_updated(&member.writer.access, &capture, None, &written, &values)?;
         member.writer.after_insert(&values, Some((&written.key, written.version)), cx)?;
         cx.record_deleted_keys(&following, old, Some(&from.import(new)))?;
         new.push(member_locator_of(member.table().oid));

@@ -47,8 +47,8 @@ use super::hierarchy::{Members, PartitionLevel};
 use super::trigger::{RowLocators, Triggers};
 use super::{CompiledExpr, Context};
 use crate::table::{
-    ForeignKeyAccess, LoadFailure, OutOfLineValues, RowBatch, TableAccess, TableLoader, UniqueKey, check_not_null,
-    row_check_violation,
+    ForeignKeyAccess, LoadFailure, OutOfLineValues, ReplacedRow, RowBatch, TableAccess, TableLoader, UniqueKey,
+    check_not_null, row_check_violation,
 };
 
 /// A compiled [`ResultRelation`]. Executions share it.
@@ -435,15 +435,11 @@ impl RowWriter {
         }
         let changes = |column| assignments.changes(access, column) || triggers.is_some() && differs(&column);
         let capture = self.change_capture(cx)?;
-        let pending = capture.as_ref().map(|capture| capture.begin_update(access, &target, (old, new), changes, cx));
+        let pending = capture.as_ref().map(|capture| capture.begin_update(access, &target, old, new, changes, cx));
         let pending = pending.transpose()?;
-        let written = access.update(
-            cx.write_context(),
-            (&target.key[..], target.version),
-            (old, target.out_of_line),
-            new,
-            changes,
-        )?;
+        let replaced =
+            ReplacedRow { key: &target.key, version: target.version, values: old, out_of_line: target.out_of_line };
+        let written = access.update(cx.write_context(), replaced, new, changes)?;
         if let Some(pending) = pending {
             pending.finish(&self.access, &written, cx)?;
         }
@@ -451,7 +447,7 @@ impl RowWriter {
         if written.key != target.key {
             cx.statement().note_update(access.tree(), &written.key);
         }
-        cx.note_updated((&self.access, &capture), Some(&target.key), &written, new)?;
+        cx.note_updated(&self.access, &capture, Some(&target.key), &written, new)?;
         cx.tally.count_write(access.table(), Counter::Updated);
         let old = RowState { values: old, stored: Some((&target.key, target.version)) };
         let new = RowState { values: new, stored: Some((&written.key, written.version)) };
@@ -475,7 +471,7 @@ impl RowWriter {
                 capture.delete(&self.access, &target, old, cx)?;
             }
             cx.eval().session.note_removed_row(target.version)?;
-            self.access.delete(cx.write_context(), &target.key, (old, target.out_of_line))?;
+            self.access.delete(cx.write_context(), &target.key, old, target.out_of_line)?;
             cx.tally.count_write(self.access.table(), Counter::Deleted);
             cx.note_deleted(&self.access, old)?;
         }

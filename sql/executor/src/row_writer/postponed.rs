@@ -91,7 +91,8 @@ impl Context {
     #[inline]
     pub(super) fn note_updated(
         &self,
-        (access, capture): (&Arc<TableAccess>, &Capture),
+        access: &Arc<TableAccess>,
+        capture: &Capture,
         old_key: Option<&Bytes>,
         written: &Written,
         row: &[Datum],

@@ -82,7 +82,7 @@ impl RowCodec {
         if excess_bytes > 0
             && let Some(tree) = self.out_of_line
             && let reader = RowReader::new(&self.layout, &out[start..]).map_err(damaged)?
-            && let Some(long) = OutOfLineValues::of_shortened(&reader, excess_bytes, &self.apart, (tree, sink))?
+            && let Some(long) = OutOfLineValues::of_shortened(&reader, excess_bytes, &self.apart, tree, sink)?
         {
             out.truncate(start);
             self.encode_columns(row, &long, sink, encoder, out)?;

@@ -44,7 +44,7 @@ mod write_context;
 mod tests;
 
 pub(crate) use access::AwaitedKey;
-pub use access::{Located, TableAccess, UniqueKey, Written, WrittenKey};
+pub use access::{Located, ReplacedRow, TableAccess, UniqueKey, Written, WrittenKey};
 pub use batch::RowBatch;
 pub(crate) use built_in_calls::BuiltInCalls;
 pub use check::check_table;

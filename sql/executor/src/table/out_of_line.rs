@@ -251,7 +251,8 @@ impl OutOfLineValues {
         row: &RowReader<'_>,
         mut excess_bytes: usize,
         apart: &[bool],
-        (tree, sink): (TreeId, &mut dyn OutOfLineSink),
+        tree: TreeId,
+        sink: &mut dyn OutOfLineSink,
     ) -> Result<Option<Self>> {
         let mut movable = Vec::new();
         for column in (0..apart.len()).filter(|column| apart[*column]) {

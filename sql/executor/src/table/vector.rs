@@ -110,7 +110,8 @@ impl IndexAccess {
     pub fn step(
         &self,
         table: &Arc<Table>,
-        (store, transaction): (&dyn Store, &Arc<dyn Transaction>),
+        store: &dyn Store,
+        transaction: &Arc<dyn Transaction>,
         eval: &EvalContext,
         wait: WaitPolicy,
     ) -> Result<Step> {

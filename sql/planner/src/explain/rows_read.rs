@@ -64,7 +64,8 @@ fn removed_by_filters(plan: &Plan, actuals: &Actuals) -> u64 {
     if is_scan { own } else { 0 }
 }
 
-fn set_removed(shown: &mut Shown, (condition, counter): Labels, removed: u64) {
+fn set_removed(shown: &mut Shown, labels: Labels, removed: u64) {
+    let (condition, counter) = labels;
     shown.properties.retain(|(label, _)| *label != counter);
     if removed > 0
         && let Some((.., loops)) = shown.actual

@@ -71,8 +71,7 @@ impl Planner<'_> {
         let assigned = insert.on_conflict.iter().flat_map(|conflict| &conflict.update);
         let assigned: Vec<usize> =
             assigned.flat_map(|(assignments, _)| assignments.iter().map(|(at, _)| *at)).collect();
-        let mut target =
-            self.result_relation((&insert.table, false), &insert.checks, &row, Writes::Insert(&assigned))?;
+        let mut target = self.result_relation(&insert.table, false, &insert.checks, &row, Writes::Insert(&assigned))?;
         row.extend(insert.on_conflict.as_ref().map(|conflict| conflict.updated));
         row.push(insert.row_first + width);
         target.returned_locator = returned_locator(insert.returning.as_deref(), &row, insert.row_first + width);
@@ -102,7 +101,8 @@ impl Planner<'_> {
         let row: Vec<ColumnId> = update.target.columns().collect();
         let assigned: Vec<usize> = assignments.iter().map(|(position, _)| *position).collect();
         let mut target = self.result_relation(
-            (&update.target.table, update.target.inherit),
+            &update.target.table,
+            update.target.inherit,
             &update.checks,
             &row,
             Writes::Update(&assigned),
@@ -131,7 +131,7 @@ impl Planner<'_> {
         let recheck = self.lower_recheck(&delete.recheck, &output)?;
         let (returning, layout) = self.lower_returning(delete.returning.as_deref(), &output)?;
         let estimate = Estimate::of(&input);
-        let target = self.result_relation((&table, delete.target.inherit), &[], &[], Writes::Delete)?;
+        let target = self.result_relation(&table, delete.target.inherit, &[], &[], Writes::Delete)?;
         let node = Node::Delete(Box::new(plan::Delete { target, columns, input, recheck, returning }));
         Ok(self.written(node, layout, estimate))
     }
@@ -172,7 +172,7 @@ impl Planner<'_> {
             output.iter().copied().chain([merge.action]).chain(old_row(merge.old_first, &table)).collect();
         let (returning, layout) = self.lower_returning(merge.returning.as_deref(), &returned)?;
         let writes = Writes::Merge(&events, &assigned);
-        let mut target = self.result_relation((&table, merge.target.inherit), &merge.checks, &row, writes)?;
+        let mut target = self.result_relation(&table, merge.target.inherit, &merge.checks, &row, writes)?;
         target.returned_locator = returned_locator(merge.returning.as_deref(), &output, merge.target.key());
         let node = Node::Merge(Box::new(plan::Merge {
             alias: Arc::from(merge.target.alias.as_str()),
@@ -189,7 +189,8 @@ impl Planner<'_> {
     /// The rules for the rows that a statement writes to a table and, if it is partitioned or with `inherit`, to its descendants.
     fn result_relation(
         &mut self,
-        (table, inherit): (&Arc<Table>, bool),
+        table: &Arc<Table>,
+        inherit: bool,
         checks: &[(RowCheck, Scalar)],
         row: &[ColumnId],
         writes: Writes<'_>,

@@ -206,7 +206,7 @@ impl Planner<'_> {
             (_, true, false) => JoinKind::Left,
             (_, true, true) => JoinKind::Full,
         };
-        let mut placed = Placement::of(kind, (&left_columns, &right_columns), split_conjuncts(on), predicates);
+        let mut placed = Placement::of(kind, &left_columns, &right_columns, split_conjuncts(on), predicates);
         if kind != JoinKind::Full {
             let below = [placed.left.as_slice(), placed.right.as_slice()];
             let implied = self.implied_constants(&[&left, &right], &placed.on, &below);
@@ -245,7 +245,7 @@ pub(super) struct Placement {
 
 impl Placement {
     /// `left` and `right` are the columns of the join's sides.
-    fn of(kind: JoinKind, (left, right): (&ColumnSet, &ColumnSet), on: Vec<Scalar>, predicates: Vec<Scalar>) -> Self {
+    fn of(kind: JoinKind, left: &ColumnSet, right: &ColumnSet, on: Vec<Scalar>, predicates: Vec<Scalar>) -> Self {
         let needs = |scalar: &Scalar, side: &ColumnSet| scalar.is_volatile() || ColumnSet::of(scalar).intersects(side);
         let mut placed = Self::default();
         match kind {

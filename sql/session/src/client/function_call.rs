@@ -17,7 +17,8 @@ impl Session {
     pub fn call_function(
         &mut self,
         oid: u32,
-        (formats, arguments): (&[Format], &[Option<&[u8]>]),
+        formats: &[Format],
+        arguments: &[Option<&[u8]>],
         result: Format,
         sink: &mut dyn RowSink,
     ) -> Result<()> {

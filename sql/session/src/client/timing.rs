@@ -123,7 +123,7 @@ pub(crate) fn record_plan(context: &Arc<SessionContext>, sent: &Prepared, planne
     });
     let (catalog_version, now_us) = (context.server.store.catalog_version(), (context.server.clock)());
     let uses = Uses { first_us: now_us, last_us: now_us, ..Uses::default() };
-    history.add(key, &sent.text, (id, catalog_version, Some(text.clone())), uses);
+    history.add(key, &sent.text, id, catalog_version, Some(text.clone()), uses);
     plan.recorded.get_or_init(|| RecordedPlan { id, catalog_version, text });
 }
 

@@ -69,7 +69,7 @@ pub(crate) fn check_consistency(
                 trees.retain(|named| named.tree == index);
             }
             check_pages(&statement, &trees, false, &mut problems)?;
-            check_rows(context, (&statement, caller), &catalog, &database, &[table], &mut problems)?;
+            check_rows(context, &statement, caller, &catalog, &database, &[table], &mut problems)?;
         }
         None => check_all(context, &statement, caller, &catalog, &mut problems)?,
     }
@@ -104,11 +104,11 @@ fn check_all(
             break;
         }
         let tables: Vec<_> = catalog.tables().cloned().collect();
-        check_rows(context, (statement, caller), &catalog, &database, &tables, problems)?;
+        check_rows(context, statement, caller, &catalog, &database, &tables, problems)?;
     }
     let session = context.catalog()?;
     let temporary: Vec<_> = session.tables().filter(|table| is_temporary_oid(table.oid)).cloned().collect();
-    check_rows(context, (statement, caller), &session, &context.activity.database, &temporary, problems)
+    check_rows(context, statement, caller, &session, &context.activity.database, &temporary, problems)
 }
 
 /// The table of a relation, and the tree to keep to if it is an index.
@@ -159,7 +159,8 @@ fn check_pages(statement: &Statement, trees: &[Named], whole: bool, problems: &m
 
 fn check_rows(
     context: &SessionContext,
-    (statement, caller): (&Statement, &EvalContext),
+    statement: &Statement,
+    caller: &EvalContext,
     catalog: &Arc<Catalog>,
     database: &str,
     tables: &[Arc<Table>],

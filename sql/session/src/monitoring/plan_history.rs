@@ -155,7 +155,9 @@ impl PlanHistory {
         &self,
         key: Key,
         statement: &Arc<str>,
-        (id, catalog_version, text): (i64, u64, Option<Arc<String>>),
+        id: i64,
+        catalog_version: u64,
+        text: Option<Arc<String>>,
         uses: Uses,
     ) {
         let mut shard = self.shard(key).lock();
@@ -225,7 +227,7 @@ mod tests {
 
     fn run(history: &PlanHistory, statement: i64, plan: i64, version: u64, time_us: i64, text_bytes: usize) {
         let uses = Uses { first_us: time_us, last_us: time_us, calls: 1, ..Uses::default() };
-        history.add((1, 1, statement), &"SELECT".into(), (plan, version, Some("x".repeat(text_bytes).into())), uses);
+        history.add((1, 1, statement), &"SELECT".into(), plan, version, Some("x".repeat(text_bytes).into()), uses);
     }
 
     /// The plan, the previous plan and the calls of each period, after executions of these plans at these catalog versions.

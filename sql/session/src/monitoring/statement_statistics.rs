@@ -129,7 +129,7 @@ impl StatementStatistics {
             if let Some((id, catalog_version, text)) = plan {
                 let uses =
                     Uses { first_us, last_us, calls: totals.calls, rows: totals.rows, total_ms: totals.total_ms };
-                self.plans.add((key.0, key.1, key.2), &totals.text, (id, catalog_version, text.upgrade()), uses);
+                self.plans.add((key.0, key.1, key.2), &totals.text, id, catalog_version, text.upgrade(), uses);
             }
             self.merge(key, totals);
         }

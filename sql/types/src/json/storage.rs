@@ -267,7 +267,8 @@ impl<'a> JsonObject<'a> {
 }
 
 /// A key that is not UTF-8 makes its value a damaged one.
-fn with_text_key<'a>((key, value): (&'a [u8], JsonRef<'a>)) -> (&'a str, JsonRef<'a>) {
+fn with_text_key<'a>(member: (&'a [u8], JsonRef<'a>)) -> (&'a str, JsonRef<'a>) {
+    let (key, value) = member;
     std::str::from_utf8(key).map_or(("", JsonRef::DAMAGED), |key| (key, value))
 }
 

@@ -87,7 +87,8 @@ fn sum(a: Counts, b: Counts) -> Counts {
     [a[0].saturating_add(b[0]), a[1].saturating_add(b[1])]
 }
 
-fn row((mut key, [documents, occurrences]): (Vec<u8>, Counts)) -> Row {
+fn row(entry: (Vec<u8>, Counts)) -> Row {
+    let (mut key, [documents, occurrences]) = entry;
     key.pop();
     key.iter_mut().for_each(|byte| *byte = !*byte);
     vec![Datum::text(String::from_utf8_lossy(&key)), Datum::Int4(documents), Datum::Int4(occurrences)]

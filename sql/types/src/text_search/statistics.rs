@@ -11,12 +11,7 @@ use crate::functions::{EvalContext, FunctionRows};
 use crate::{BaseType, DataType, Datum};
 
 /// The rows of a query whose columns must be `count` of one type.
-fn rows_of(
-    sql: &Datum,
-    (count, base): (usize, BaseType),
-    complaint: &str,
-    context: &EvalContext,
-) -> Result<FunctionRows> {
+fn rows_of(sql: &Datum, count: usize, base: BaseType, complaint: &str, context: &EvalContext) -> Result<FunctionRows> {
     let (types, rows) = context.session.clone().open_query(string(sql)?, context)?;
     let fits = types.len() == count && types.iter().all(|found| found.same_type(DataType::new(base)));
     if fits { Ok(rows) } else { Err(invalid_parameter(complaint)) }
@@ -34,7 +29,7 @@ pub(super) fn count_lexemes(context: &EvalContext, args: &[Datum]) -> Result<Fun
     }
     let (memory_bytes, space) = context.session.sort_space()?;
     let mut counts = LexemeCounts::new(memory_bytes, space);
-    for row in rows_of(&args[0], (1, BaseType::Tsvector), "ts_stat query must return one tsvector column", context)? {
+    for row in rows_of(&args[0], 1, BaseType::Tsvector, "ts_stat query must return one tsvector column", context)? {
         let row = row?;
         let vector = Vector::new(if row[0].is_null() { &[] } else { TSVECTOR.bytes(&row[0])? });
         for entry in vector.entries() {
@@ -53,7 +48,7 @@ pub(super) fn count_lexemes(context: &EvalContext, args: &[Datum]) -> Result<Fun
 /// `ts_rewrite` with each target and substitute that a query returns, in turn.
 pub(super) fn rewrite_by_rules(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let mut query = TSQUERY.bytes(&args[0])?.to_vec();
-    for row in rows_of(&args[1], (2, BaseType::Tsquery), "ts_rewrite query must return two tsquery columns", context)? {
+    for row in rows_of(&args[1], 2, BaseType::Tsquery, "ts_rewrite query must return two tsquery columns", context)? {
         let row = row?;
         if !row.iter().any(Datum::is_null) {
             query = rewrite::rewrite(Query(&query), Query(TSQUERY.bytes(&row[0])?), Query(TSQUERY.bytes(&row[1])?))?;

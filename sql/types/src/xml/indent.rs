@@ -57,7 +57,8 @@ pub(super) fn indent(text: &str, shape: Shape) -> Result<String> {
     Ok(out)
 }
 
-fn qualified((prefix, local): Name<'_>) -> String {
+fn qualified(name: Name<'_>) -> String {
+    let (prefix, local) = name;
     if prefix.is_empty() { local.to_owned() } else { format!("{prefix}:{local}") }
 }
 

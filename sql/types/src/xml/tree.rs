@@ -206,7 +206,8 @@ impl Builder {
         Ok(())
     }
 
-    fn open(&mut self, (prefix, local): Name<'_>, attributes: &[(Name<'_>, String)]) -> Result<()> {
+    fn open(&mut self, name: Name<'_>, attributes: &[(Name<'_>, String)]) -> Result<()> {
+        let (prefix, local) = name;
         let element = self.add(Kind::Element, local, "")?;
         self.current = element;
         for (name, uri) in attributes {

@@ -44,7 +44,7 @@ impl Output {
             let groups = count.isqrt().max(2 * rows.len() / capacity).min(capacity / MIN_ROWS_PER_CENTRE);
             let groups = Points::of_centres(width, &cluster(&sample, groups, &mut random)?);
             drop(sample);
-            self.cluster_groups(rows, &groups, (count, capacity), &mut random)?
+            self.cluster_groups(rows, &groups, count, capacity, &mut random)?
         };
         // The sums take four bytes for each dimension.
         if size_of::<f32>() * width * centres.len() <= self.memory_bytes {
@@ -60,7 +60,8 @@ impl Output {
         &self,
         rows: &Spool,
         groups: &Points,
-        (count, capacity): (usize, usize),
+        count: usize,
+        capacity: usize,
         random: &mut Random,
     ) -> Result<Vec<Centre>> {
         let (width, mut members) = (self.index.width(), vec![0; groups.len()]);

@@ -74,14 +74,15 @@ impl Cells<'_> {
     ) -> Result<Vec<(f32, u32)>> {
         match self.find_state(ROOT)? {
             None => Ok(Vec::new()),
-            Some(root) => self.descend(target, (root.level, level), count, breadth),
+            Some(root) => self.descend(target, root.level, level, count, breadth),
         }
     }
 
     fn descend(
         &mut self,
         target: Target<'_>,
-        (top, level): (u8, u8),
+        top: u8,
+        level: u8,
         count: usize,
         breadth: Breadth,
     ) -> Result<Vec<(f32, u32)>> {
@@ -93,7 +94,7 @@ impl Cells<'_> {
         let wanted = count.saturating_mul(CHILDREN_PER_CELL).max(least);
         let mut parents = wanted.div_ceil(sizes.inner_children);
         loop {
-            let opened = self.descend(target, (top, level + 1), parents, breadth)?;
+            let opened = self.descend(target, top, level + 1, parents, breadth)?;
             let candidates = self.estimate_children(target, &opened)?;
             if opened.len() < parents || candidates.len() >= wanted / 2 {
                 return self.examine(target, candidates, count, breadth);

@@ -78,7 +78,8 @@ impl Means {
     }
 
     /// Adds a point to its nearest centre, given with the squared distance.
-    pub(crate) fn add(&mut self, point: &[f32], (centre, distance): (usize, f32)) {
+    pub(crate) fn add(&mut self, point: &[f32], nearest: (usize, f32)) {
+        let (centre, distance) = nearest;
         add(&mut self.sums.numbers[centre * point.len()..], point);
         self.counts[centre] += 1;
         self.distances[centre] += f64::from(distance);

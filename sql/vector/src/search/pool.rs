@@ -77,12 +77,12 @@ impl Pool {
 
     /// Adds a row that has no code. Its score is infinite.
     pub(super) fn add_loose(&mut self, key: &[u8], score: f32) {
-        self.add(key, 0..key.len(), (score, score), Origin::NO_CELL);
+        self.add(key, 0..key.len(), score, score, Origin::NO_CELL);
     }
 
     /// Adds a row whose score is known to lie between `least` and about `score`. `key` is a part of `bytes`.
     #[inline(always)]
-    fn add(&mut self, bytes: &[u8], key: Range<usize>, (score, least): (f32, f32), origin: Origin) {
+    fn add(&mut self, bytes: &[u8], key: Range<usize>, score: f32, least: f32, origin: Origin) {
         if least <= self.bound && self.passes(&bytes[key.clone()]) {
             let start = self.keys.len();
             match bytes[key.start..].first_chunk::<SHORT_KEY_BYTES>().filter(|_| key.len() <= SHORT_KEY_BYTES) {
@@ -98,7 +98,7 @@ impl Pool {
     /// Adds a posting of a block.
     #[inline(always)]
     pub(super) fn add_posting(&mut self, block: &[u8], estimate: &Estimate, origin: Origin) {
-        self.add(block, estimate.key.clone(), (estimate.score, least_score(estimate)), origin);
+        self.add(block, estimate.key.clone(), estimate.score, least_score(estimate), origin);
     }
 
     /// At most `count` new rows that may be within the bound, the best first. None only if there are no such rows.

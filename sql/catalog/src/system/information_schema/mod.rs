@@ -145,15 +145,15 @@ fn updatable_columns(context: &SystemContext<'_>, view: &Arc<View>) -> Vec<bool>
     crate::relations::updatable::updatable_columns(context.catalog, &context.search_path(), &view).unwrap_or_default()
 }
 
-fn add_table(context: &SystemContext<'_>, rows: &mut Rows, named: (&str, &str), kind: &str, is_insertable: bool) {
+fn add_table(context: &SystemContext<'_>, rows: &mut Rows, schema: &str, name: &str, kind: &str, is_insertable: bool) {
     row!(rows,
-        table_catalog: context.database_name(), table_schema: named.0, table_name: named.1, table_type: kind,
+        table_catalog: context.database_name(), table_schema: schema, table_name: name, table_type: kind,
         is_insertable_into: yes_or_no(is_insertable), is_typed: "NO");
 }
 
 fn tables(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for table in visible_tables(context) {
-        add_table(context, rows, (schema(context, table.schema), &table.name), "BASE TABLE", true);
+        add_table(context, rows, schema(context, table.schema), &table.name, "BASE TABLE", true);
         if let Some(found) = table.of_type.and_then(|oid| context.catalog.custom_type(oid)) {
             rows.amend("is_typed", alluvium_types::Datum::text("YES"));
             rows.amend("user_defined_type_catalog", alluvium_types::Datum::text(context.database_name()));
@@ -163,11 +163,11 @@ fn tables(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     }
     for view in visible_views(context) {
         let is_insertable = updatable_columns(context, view).contains(&true);
-        add_table(context, rows, (schema(context, view.schema), &view.name), "VIEW", is_insertable);
+        add_table(context, rows, schema(context, view.schema), &view.name, "VIEW", is_insertable);
     }
     for view in context.system_views() {
         let kind = if view.is_table() { "BASE TABLE" } else { "VIEW" };
-        add_table(context, rows, (view.schema, view.name), kind, view.is_table());
+        add_table(context, rows, view.schema, view.name, kind, view.is_table());
     }
     Ok(())
 }

@@ -256,7 +256,7 @@ impl DdlTransaction<'_> {
                 self.for_each_row(table, &key, |_, row| capture.emit_deletion(row, &statement, eval))?;
             }
             _ if is_referenced && !table.is_partitioned() => self.emit_truncation(table)?,
-            _ => TableCapture::truncate(std::slice::from_ref(&capture), (false, false), &statement, eval)?,
+            _ => TableCapture::truncate(std::slice::from_ref(&capture), false, false, &statement, eval)?,
         }
         let columns: Vec<usize> = table.live_columns().map(|(at, _)| at).collect();
         self.for_each_row(table, &columns, |_, row| capture.insert(row, &statement, eval))

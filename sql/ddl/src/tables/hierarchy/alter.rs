@@ -381,7 +381,7 @@ impl Recursion<'_, '_> {
                     (true, false) => self.work.enforce_check(table.oid, name, not_valid)?,
                     (false, not_enforced) => {
                         let own = alluvium_catalog::Check { not_enforced, ..check.clone() };
-                        parts::require_mergeable(&table, &own, (not_valid, false), "relation")?;
+                        parts::require_mergeable(&table, &own, not_valid, false, "relation")?;
                     }
                 }
                 self.work.notice(

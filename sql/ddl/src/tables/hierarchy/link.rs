@@ -130,7 +130,7 @@ impl DdlTransaction<'_> {
                     "child table \"{table}\" has different definition for check constraint \"{name}\""
                 ));
             }
-            super::parts::require_mergeable(child, own, (theirs.not_valid, theirs.not_enforced), "child table")?;
+            super::parts::require_mergeable(child, own, theirs.not_valid, theirs.not_enforced, "child table")?;
         }
         Ok(())
     }

@@ -68,7 +68,8 @@ fn has_constraint_of(part: &TableIndex, whole: &TableIndex) -> bool {
 pub(super) fn require_mergeable(
     table: &Table,
     own: &Check,
-    (not_valid, not_enforced): (bool, bool),
+    not_valid: bool,
+    not_enforced: bool,
     noun: &str,
 ) -> Result<()> {
     let conflict = match () {
@@ -95,7 +96,7 @@ impl DdlTransaction<'_> {
             if own.not_enforced && !check.not_enforced && table.inheritance.inherited_checks.contains(&own.oid) {
                 return self.enforce_check(child, name, not_valid);
             }
-            require_mergeable(&table, own, (not_valid, check.not_enforced), "relation")?;
+            require_mergeable(&table, own, not_valid, check.not_enforced, "relation")?;
             if !table.inheritance.inherited_checks.contains(&own.oid) {
                 self.notice(
                     SqlState::SUCCESSFUL_COMPLETION,

@@ -53,7 +53,8 @@ fn action_name(action: RowAction) -> &'static str {
     }
 }
 
-fn put_value(json: &mut Json, (column, value): Field<'_>, options: &Options, eval: &EvalContext) -> Result<()> {
+fn put_value(json: &mut Json, field: Field<'_>, options: &Options, eval: &EvalContext) -> Result<()> {
+    let (column, value) = field;
     let Value::Datum(value) = value else { return json.plain("null") };
     let (kind, text) = Literal::of(value, column, eval)?;
     match kind {

@@ -71,7 +71,7 @@ impl InsertCode {
             cx.poll()?;
             eval_into(&self.values, &source, cx, &mut row)?;
             if let Some(members) = writer.members() {
-                self.insert_routed((writer, members), &mut row, buffer, changes, cx)?;
+                self.insert_routed(writer, members, &mut row, buffer, changes, cx)?;
                 continue;
             }
             let Some(proposed) = writer.propose(&mut row, cx)? else { continue };
@@ -95,7 +95,8 @@ impl InsertCode {
     /// Inserts a row into its partition. RETURNING finds the partition in a locator after the row.
     fn insert_routed(
         &self,
-        (writer, members): (&RowWriter, &Members),
+        writer: &RowWriter,
+        members: &Members,
         row: &mut Row,
         buffer: &mut InsertBuffer,
         changes: &mut Changes<'_>,

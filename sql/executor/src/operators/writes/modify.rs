@@ -60,7 +60,9 @@ impl Changes<'_> {
         let Some(returning) = self.returning else { return Ok(()) };
         let mut out = Row::new();
         match self.locator.zip(written) {
-            Some((locator, written)) => eval_into(returning, &with_locator(row, locator, written)?, cx, &mut out)?,
+            Some(((at, names_member), written)) => {
+                eval_into(returning, &with_locator(row, at, names_member, written)?, cx, &mut out)?
+            }
             None => eval_into(returning, row, cx, &mut out)?,
         }
         let new = || RowBuffer::of(cx);
@@ -84,7 +86,8 @@ impl Operator for InputAhead<'_> {
 }
 
 /// A row with the locator that it has after it was written.
-fn with_locator(row: &[Datum], (at, names_member): (usize, bool), (access, locator): WrittenRow) -> Result<Row> {
+fn with_locator(row: &[Datum], at: usize, names_member: bool, written: WrittenRow) -> Result<Row> {
+    let (access, locator) = written;
     let mut row = row.to_vec();
     row.resize(row.len().max(at + 1), Datum::Null);
     row[at] = if names_member { access.member_locator(&locator)? } else { locator };

@@ -64,6 +64,18 @@ pub struct Located {
     pub has_out_of_line: bool,
 }
 
+/// The stored row that an update replaces.
+pub struct ReplacedRow<'a> {
+    /// The key in the table's tree.
+    pub key: &'a [u8],
+    /// The version that the row has before the update.
+    pub version: RowVersion,
+    /// The values of the columns.
+    pub values: &'a [Datum],
+    /// The long values, which are stored outside the row.
+    pub out_of_line: OutOfLineValues,
+}
+
 /// A new version of a row.
 pub struct Written {
     pub key: Bytes,
@@ -297,7 +309,8 @@ impl TableAccess {
     pub(crate) fn successor(
         &self,
         context: WriteContext<'_>,
-        (key, old_version): (&[u8], RowVersion),
+        key: &[u8],
+        old_version: RowVersion,
         old: &[Datum],
         new: &[Datum],
     ) -> Result<(Written, bool)> {
@@ -327,31 +340,31 @@ impl TableAccess {
         Ok(())
     }
 
-    /// Replaces the row at `key`, which is `old`. The caller has locked it for the write. A duplicate is left
+    /// Replaces the row `old`. The caller has locked it for the write. A duplicate is left
     /// [unplaced](Written::unplaced), and the caller then notes its move.
     /// Index entries that stay the same are not touched, nor are long values of columns that are not `assigned`.
     pub fn update(
         &self,
         context: WriteContext<'_>,
-        (key, old_version): (&[u8], RowVersion),
-        (old, mut long): (&[Datum], OutOfLineValues),
+        old: ReplacedRow<'_>,
         new: &[Datum],
         assigned: impl Fn(usize) -> bool,
     ) -> Result<Written> {
+        let ReplacedRow { key, version: old_version, values: old, out_of_line: mut long } = old;
         if !long.is_empty() {
             context.prepare_deletion(self.table.out_of_line)?;
             let gone = |column: usize| assigned(column) || self.table.columns[column].dropped;
             long.release(self.table.out_of_line, context.statement, gone)?;
         }
         let (Written { key: new_key, version, .. }, is_blocked) =
-            self.successor(context, (key, old_version), old, new)?;
+            self.successor(context, key, old_version, old, new)?;
         let moved = new_key != key;
         if moved {
             context.eval.session.note_removed_row(old_version)?;
         }
         let stored = self.stored(context, new, version, &long)?;
         if is_blocked {
-            self.delete(context, key, (old, OutOfLineValues::default()))?;
+            self.delete(context, key, old, OutOfLineValues::default())?;
             return Ok(Written { key: new_key, version, unplaced: Some(stored) });
         }
         if moved {
@@ -378,7 +391,7 @@ impl TableAccess {
                 continue;
             }
             if !index.is_by_value() {
-                self.update_terms(context, index, (old, key), (new, &new_key))?;
+                self.update_terms(context, index, old, key, new, &new_key)?;
                 continue;
             }
             old_entry.clear();
@@ -410,7 +423,8 @@ impl TableAccess {
         &self,
         context: WriteContext<'_>,
         key: &[u8],
-        (row, mut long): (&[Datum], OutOfLineValues),
+        row: &[Datum],
+        mut long: OutOfLineValues,
     ) -> Result<()> {
         context.prepare_deletion(self.table.primary_key.is_none().then_some(self.table.tree))?;
         context.prepare_deletion(self.table.out_of_line.filter(|_| !long.is_empty()))?;
@@ -477,10 +491,12 @@ impl TableAccess {
         &self,
         context: WriteContext<'_>,
         index: &IndexAccess,
-        old: (&[Datum], &[u8]),
-        new: (&[Datum], &[u8]),
+        old: &[Datum],
+        old_key: &[u8],
+        new: &[Datum],
+        new_key: &[u8],
     ) -> Result<()> {
-        let (old, new) = (index.entry_keys(context.eval, old.0, old.1)?, index.entry_keys(context.eval, new.0, new.1)?);
+        let (old, new) = (index.entry_keys(context.eval, old, old_key)?, index.entry_keys(context.eval, new, new_key)?);
         let gone = old.iter().filter(|entry| new.binary_search(entry).is_err());
         index.remove(context.statement, gone.map(Vec::as_slice))?;
         for added in new.iter().filter(|entry| old.binary_search(entry).is_err()) {

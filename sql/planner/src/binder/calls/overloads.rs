@@ -75,7 +75,7 @@ impl<'c> Binder<'c> {
         let operator = operator.into();
         let Operator { schema, symbol, pos, .. } = operator;
         let mut resolved = self.operators(operator).operator(left, right)?;
-        if let Some(exact) = self.better_builtin(&resolved, (schema, symbol), left, right) {
+        if let Some(exact) = self.better_builtin(&resolved, schema, symbol, left, right) {
             resolved = exact;
         }
         self.note_call(&resolved.function);
@@ -103,7 +103,8 @@ impl<'c> Binder<'c> {
     fn better_builtin(
         &self,
         chosen: &Resolved,
-        (schema, symbol): (Option<&str>, &str),
+        schema: Option<&str>,
+        symbol: &str,
         left: Option<DataType>,
         right: DataType,
     ) -> Option<Resolved> {

@@ -215,7 +215,8 @@ impl Pass<'_> {
         false
     }
 
-    fn fail_conflict(&mut self, (left, right): (Oid, Oid)) {
+    fn fail_conflict(&mut self, conflict: (Oid, Oid)) {
+        let (left, right) = conflict;
         let (left, right) = (self.name(left), self.name(right));
         let message = format!("collation mismatch between implicit collations \"{left}\" and \"{right}\"");
         let hint = "You can choose the collation by applying the COLLATE clause to one or both expressions.";
@@ -280,7 +281,7 @@ impl Pass<'_> {
             let second = self.written(*id, term);
             let overall = self.merge(written[at].clone(), second);
             if let Derivation::Known(own, _) = first {
-                self.require_same_collation((&cte.name, at), own, &overall, is_distinct);
+                self.require_same_collation(&cte.name, at, own, &overall, is_distinct);
             }
             if is_key {
                 self.input_key(id, &first, &mut keys);
@@ -290,13 +291,7 @@ impl Pass<'_> {
     }
 
     /// 42P21 unless both terms of a recursive query together give a column the collation of the first.
-    fn require_same_collation(
-        &mut self,
-        (query, at): (&str, usize),
-        own: Oid,
-        overall: &Derivation,
-        is_distinct: bool,
-    ) {
+    fn require_same_collation(&mut self, query: &str, at: usize, own: Oid, overall: &Derivation, is_distinct: bool) {
         let other = match (overall.conflict(), overall.chosen()) {
             (Some(conflict), _) if is_distinct => return self.fail_conflict(conflict),
             (Some(_), _) => "(null)",

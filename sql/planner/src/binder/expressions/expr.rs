@@ -11,12 +11,20 @@ use super::comparison::list_agrees_with_operators;
 use super::constant;
 use super::operand::SharedOperands;
 use super::row::{is_constructor, settled_row};
+use super::special::LikeOperator;
 use crate::binder::Binder;
 use crate::binder::calls::overloads::Operator;
 use crate::binder::calls::resolve;
 use crate::binder::names::{Found, Scope};
 use crate::logical::column_set::ColumnSet;
 use crate::logical::scalar::Scalar;
+
+/// The two bounds of a BETWEEN, in the order in which they are written.
+#[derive(Clone, Copy)]
+struct BetweenBounds<'a> {
+    low: &'a Expr,
+    high: &'a Expr,
+}
 
 impl Binder<'_> {
     /// Binds an expression.
@@ -87,14 +95,15 @@ impl Binder<'_> {
             ExprKind::Is { operand, test, negated } => return self.test(operand, *test, *negated, scope),
             ExprKind::Distinct { left, right, negated } => return self.distinct(left, right, *negated, pos, scope),
             ExprKind::Between { operand, low, high, negated, symmetric } => {
-                return self.between(operand, (low, high), *negated, *symmetric, pos, scope);
+                return self.between(operand, BetweenBounds { low, high }, *negated, *symmetric, pos, scope);
             }
             ExprKind::InList { operand, list, negated } => return self.in_list(operand, list, *negated, pos, scope),
             ExprKind::InQuery { operand, query, negated } => {
                 return self.in_query(operand, query, *negated, pos, scope);
             }
             ExprKind::Like { operand, kind, pattern, escape, negated } => {
-                return self.like(operand, (*kind, *negated), pattern, escape.as_deref(), pos, scope);
+                let operator = LikeOperator { kind: *kind, negated: *negated };
+                return self.like(operand, operator, pattern, escape.as_deref(), pos, scope);
             }
             ExprKind::QuantifiedArray { left, op, all, array } => {
                 let op = self.written_operator(op)?;
@@ -472,12 +481,13 @@ impl Binder<'_> {
     fn between(
         &mut self,
         expr: &Expr,
-        (low, high): (&Expr, &Expr),
+        bounds: BetweenBounds<'_>,
         negated: bool,
         symmetric: bool,
         pos: Pos,
         scope: &Scope<'_>,
     ) -> Result<Scalar> {
+        let BetweenBounds { low, high } = bounds;
         let (mut shared, written) = (SharedOperands::default(), [expr, low, high]);
         let mut operands = Vec::with_capacity(written.len());
         for (operand, is_copied) in written.into_iter().zip([true, symmetric, symmetric]) {

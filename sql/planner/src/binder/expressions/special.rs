@@ -12,6 +12,13 @@ use crate::binder::calls::resolve;
 use crate::binder::names::Scope;
 use crate::logical::scalar::Scalar;
 
+/// LIKE, ILIKE or SIMILAR TO, with or without NOT.
+#[derive(Clone, Copy)]
+pub(crate) struct LikeOperator {
+    pub(crate) kind: LikeKind,
+    pub(crate) negated: bool,
+}
+
 impl Binder<'_> {
     pub(crate) fn special_form(&mut self, form: SpecialForm, args: &[Expr], scope: &Scope<'_>) -> Result<Scalar> {
         let mut bind = || args.iter().map(|arg| self.expr(arg, scope)).collect::<Result<Vec<_>>>();
@@ -87,12 +94,13 @@ impl Binder<'_> {
     pub(crate) fn like(
         &mut self,
         operand: &Expr,
-        (kind, negated): (LikeKind, bool),
+        operator: LikeOperator,
         pattern: &Expr,
         escape: Option<&Expr>,
         pos: Pos,
         scope: &Scope<'_>,
     ) -> Result<Scalar> {
+        let LikeOperator { kind, negated } = operator;
         let value = self.expr(operand, scope)?;
         let mut args = vec![self.expr(pattern, scope)?];
         if let Some(escape) = escape {

@@ -25,7 +25,8 @@ impl Binder<'_> {
         &mut self,
         clause: &ast::OnConflict,
         target: &WriteTarget,
-        (existing, row): (&Scan, &Namespace),
+        existing: &Scan,
+        row: &Namespace,
         excluded_first: ColumnId,
         parent: Option<&Scope<'_>>,
     ) -> Result<OnConflict> {

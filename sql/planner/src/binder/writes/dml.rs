@@ -6,7 +6,7 @@ use alluvium_catalog::{PolicyCommand, Privilege, Table};
 use alluvium_syntax::ast::{self, Assignment, ColumnTarget, Expr, ExprKind, FromItem};
 use alluvium_types::Datum;
 
-use super::returning::{Change, Returned};
+use super::returning::{Change, Returned, ReturningTarget};
 use super::write_target::{Seen, WriteTarget};
 use crate::binder::expressions::operand::SharedOperands;
 use crate::binder::names::{Clause, Level, Namespace, Scope};
@@ -38,8 +38,9 @@ impl Binder<'_> {
             Some(condition) => self.conjuncts(condition, &scope.in_clause(Clause::Where), "WHERE")?,
             None => Vec::new(),
         };
+        let returning_target = ReturningTarget { item: 0, scan: &scan, change: Change::Update };
         let Returned { returning, old_first, output } =
-            self.returning(&update.returning, (0, &scan, Change::Update), &namespace, parent)?;
+            self.returning(&update.returning, returning_target, &namespace, parent)?;
         let assignments = self.assignments(&update.assignments, &target, &scan, &scope)?;
         let assigned: Vec<usize> = assignments.iter().map(|(position, _)| *position).collect();
         self.write_columns(&target, opened, Write::Update, &assigned);
@@ -65,8 +66,9 @@ impl Binder<'_> {
             Some(condition) => self.conjuncts(condition, &scope, "WHERE")?,
             None => Vec::new(),
         };
+        let returning_target = ReturningTarget { item: 0, scan: &scan, change: Change::Delete };
         let Returned { returning, output, .. } =
-            self.returning(&delete.returning, (0, &scan, Change::Delete), &namespace, parent)?;
+            self.returning(&delete.returning, returning_target, &namespace, parent)?;
         if let Some(subject) = self.subject(&scan, target.view_owner())? {
             restrict(&mut input, scan.first, &self.target_filter(&scan, subject, PolicyCommand::Delete)?);
         }

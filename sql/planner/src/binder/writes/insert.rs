@@ -8,7 +8,7 @@ use alluvium_types::cast::CastContext as Context;
 use alluvium_types::functions::{FunctionRef, IDENTITY_NEXT};
 use alluvium_types::{DataType, Datum};
 
-use super::returning::{Change, Returned};
+use super::returning::{Change, Returned, ReturningTarget};
 use super::write_target::WriteTarget;
 use crate::binder::names::{Clause, Item, ItemColumns, Level, Namespace, Scope};
 use crate::binder::queries::value_list::Value;
@@ -57,15 +57,16 @@ impl Binder<'_> {
         checks.extend(seen.checks);
         let on_conflict = match &insert.on_conflict {
             None => None,
-            Some(clause) => Some(self.on_conflict(clause, &target, (&row, &namespace), excluded_first, parent)?),
+            Some(clause) => Some(self.on_conflict(clause, &target, &row, &namespace, excluded_first, parent)?),
         };
         if !insert.returning.targets.is_empty() {
             namespace.items[0].xmax = Some(Box::new(self.inserted_xmax(&target.table, on_conflict.as_ref())?));
         }
         let updated =
             on_conflict.as_ref().filter(|conflict| conflict.update.is_some()).map(|conflict| conflict.updated);
+        let returning_target = ReturningTarget { item: 0, scan: &row, change: Change::Insert(updated) };
         let Returned { returning, old_first, output } =
-            self.returning(&insert.returning, (0, &row, Change::Insert(updated)), &namespace, parent)?;
+            self.returning(&insert.returning, returning_target, &namespace, parent)?;
         if let Some(subject) = self.subject(&row, target.view_owner())? {
             let selects = self.reads_row(&row) || self.reads_row(&Scan { first: excluded_first, ..row.clone() });
             let updates = on_conflict.as_ref().is_some_and(|conflict| conflict.update.is_some());

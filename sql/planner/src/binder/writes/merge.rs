@@ -6,7 +6,7 @@ use alluvium_catalog::relations::updatable::Write;
 use alluvium_syntax::ast::{self, ColumnTarget, Expr, MergeWhen, Overriding, Pos};
 use alluvium_types::{DataType, Datum};
 
-use super::returning::{Change, Returned};
+use super::returning::{Change, Returned, ReturningTarget};
 use super::write_target::WriteTarget;
 use crate::binder::expressions::constant;
 use crate::binder::names::{Clause, Level, Namespace, Scope};
@@ -54,8 +54,7 @@ impl Binder<'_> {
         let on = self.conjuncts(&merge.condition, &scope, "JOIN/ON")?;
         let source_scope = Scope { namespace: &source_names, ..scope };
         let target_scope = Scope { namespace: &target_names, ..scope };
-        let mut clauses =
-            self.merge_clauses(merge, (&target, &scan, opened), [&scope, &source_scope, &target_scope])?;
+        let mut clauses = self.merge_clauses(merge, &target, &scan, opened, [&scope, &source_scope, &target_scope])?;
         if let Some(id) = source_marker {
             let lacks_source =
                 |lacks: bool| Scalar::IsNull { expr: Box::new(self.columns.scalar(id)), negated: !lacks };
@@ -66,8 +65,9 @@ impl Binder<'_> {
         }
         let action = self.columns.add(DataType::TEXT, "merge_action");
         let outer_action = self.merge_action.replace(action);
-        let returned =
-            self.returning(&merge.returning, (both.items.len() - 1, &scan, Change::Merge(action)), &both, parent);
+        let returning_target =
+            ReturningTarget { item: both.items.len() - 1, scan: &scan, change: Change::Merge(action) };
+        let returned = self.returning(&merge.returning, returning_target, &both, parent);
         self.merge_action = outer_action;
         let Returned { returning, old_first, output } = returned?;
         // Rows that match nothing matter only where something is done with them.
@@ -99,7 +99,9 @@ impl Binder<'_> {
     fn merge_clauses(
         &mut self,
         merge: &ast::Merge,
-        (target, scan, opened): (&WriteTarget, &Scan, ColumnId),
+        target: &WriteTarget,
+        scan: &Scan,
+        opened: ColumnId,
         [both, source, target_alone]: [&Scope<'_>; 3],
     ) -> Result<Vec<MergeClause>> {
         for (at, clause) in merge.clauses.iter().enumerate() {
@@ -132,7 +134,7 @@ impl Binder<'_> {
                     MergeAction::Update(assignments)
                 }
                 ast::MergeAction::Insert { columns, overriding, values } => {
-                    self.merge_insert(columns, *overriding, values.as_deref(), (target, opened), scope)?
+                    self.merge_insert(columns, *overriding, values.as_deref(), target, opened, scope)?
                 }
             };
             clauses.push(MergeClause { matched, condition, action });
@@ -145,7 +147,8 @@ impl Binder<'_> {
         listed: &[ColumnTarget],
         overriding: Option<Overriding>,
         row: Option<&[Expr]>,
-        (target, opened): (&WriteTarget, ColumnId),
+        target: &WriteTarget,
+        opened: ColumnId,
         scope: &Scope<'_>,
     ) -> Result<MergeAction> {
         let table = target.table.clone();

@@ -51,15 +51,25 @@ impl Visitor for Mention<'_> {
     }
 }
 
+/// The table whose written rows a RETURNING clause reads.
+#[derive(Clone, Copy)]
+pub(crate) struct ReturningTarget<'a> {
+    /// The entry of the namespace that shows the rows of `scan`.
+    pub(crate) item: usize,
+    pub(crate) scan: &'a Scan,
+    pub(crate) change: Change,
+}
+
 impl Binder<'_> {
-    /// RETURNING. `target` is the entry of `namespace` that shows the rows of `scan`.
+    /// Binds a RETURNING clause.
     pub(crate) fn returning(
         &mut self,
         clause: &ast::Returning,
-        (target, scan, change): (usize, &Scan, Change),
+        written: ReturningTarget<'_>,
         namespace: &Namespace,
         parent: Option<&Scope<'_>>,
     ) -> Result<Returned> {
+        let ReturningTarget { item: target, scan, change } = written;
         if clause.targets.is_empty() {
             return Ok(Returned::default());
         }
@@ -74,7 +84,7 @@ impl Binder<'_> {
             let marker = self.columns.add(DataType::BYTEA, name);
             let exists = self.row_exists(change, is_old);
             let target = &namespace.items[target];
-            let mut item = self.returned_row(name, target, (scan, old_first.filter(|_| is_old)), &exists);
+            let mut item = self.returned_row(name, target, scan, old_first.filter(|_| is_old), &exists);
             self.record_returned_row(target, is_old, &mut item)?;
             markers.push((marker, only_if(&exists, Scalar::bool(true))));
             let added = Namespace { items: vec![Item { marker: Some(marker), ..item }], merged: Some(Vec::new()) };
@@ -149,13 +159,7 @@ impl Binder<'_> {
     }
 
     /// The target's columns under another name, read from the columns at `first` if that is given.
-    fn returned_row(
-        &self,
-        name: &str,
-        target: &Item,
-        (scan, first): (&Scan, Option<ColumnId>),
-        exists: &Scalar,
-    ) -> Item {
+    fn returned_row(&self, name: &str, target: &Item, scan: &Scan, first: Option<ColumnId>, exists: &Scalar) -> Item {
         let moved = |first| scan.columns().enumerate().map(move |(at, id)| (id, self.columns.scalar(first + at)));
         let moved: Vec<_> = first.into_iter().flat_map(moved).collect();
         let mut columns = Vec::new();

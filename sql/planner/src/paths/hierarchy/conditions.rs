@@ -127,8 +127,7 @@ impl Operands {
             }
             Scalar::Quantified { expr, operator, array, all } => {
                 let (operator, element) = (as_wanted(operator.comparison()?), array.data_type().element()?);
-                let comparison =
-                    self.operand(key.compared(expr, operator, element)?, operator, (array, element), key)?;
+                let comparison = self.operand(key.compared(expr, operator, element)?, operator, array, element, key)?;
                 Some(KeyCondition::Quantified { comparison, all: *all == wanted })
             }
             _ => None,
@@ -136,7 +135,7 @@ impl Operands {
     }
 
     fn compare(&mut self, column: usize, operator: Comparison, value: &Scalar, key: Key<'_>) -> Option<KeyComparison> {
-        self.operand(column, operator, (value, value.data_type()), key)
+        self.operand(column, operator, value, value.data_type(), key)
     }
 
     /// Adds an operand with the type that the key is compared with.
@@ -144,7 +143,8 @@ impl Operands {
         &mut self,
         column: usize,
         operator: Comparison,
-        (value, data_type): (&Scalar, DataType),
+        value: &Scalar,
+        data_type: DataType,
         key: Key<'_>,
     ) -> Option<KeyComparison> {
         let own_type = key.set.types()[column];

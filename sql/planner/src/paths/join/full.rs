@@ -3,7 +3,7 @@
 use alluvium_base::error::Result;
 
 use super::keys::{hash_keys, merge_keys, merge_orders};
-use super::methods::{hash_join_cost, merge_cost};
+use super::methods::{JoinCost, hash_join_cost, merge_cost};
 use crate::Planner;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Rel;
@@ -53,7 +53,8 @@ impl Planner<'_> {
 fn merged<'r>(left: &PathRef<'r>, right: &PathRef<'r>, keys: &[JoinKey]) -> Path<'r> {
     let cost_to = |limit| left.estimate.cost_to(limit) + right.estimate.cost_to(limit);
     let total = cost_to(None) + merge_cost(left.estimate.rows + right.estimate.rows);
-    full_join([left, right], JoinMethod::Merge(keys.to_vec()), Vec::new(), (cost_to(Some(1.0)), total))
+    let costs = JoinCost { startup: cost_to(Some(1.0)), total };
+    full_join([left, right], JoinMethod::Merge(keys.to_vec()), Vec::new(), costs)
 }
 
 /// The path of one method. Its costs are those before it puts out rows.
@@ -61,9 +62,9 @@ fn full_join<'r>(
     [left, right]: [&PathRef<'r>; 2],
     method: JoinMethod,
     filter: Vec<Scalar>,
-    (startup, total): (f64, f64),
+    costs: JoinCost,
 ) -> Path<'r> {
     let rows = left.estimate.rows + right.estimate.rows;
     let step = Step::Join { kind: JoinKind::Full, left: left.clone(), right: right.clone(), method, filter };
-    Path::new(step, Estimate::new(rows, startup, total + rows * cost::ROW), [left, right])
+    Path::new(step, Estimate::new(rows, costs.startup, costs.total + rows * cost::ROW), [left, right])
 }

@@ -61,6 +61,15 @@ struct Pair<'a, 'r> {
     joined: &'a mut JoinRel<'r>,
 }
 
+/// The cost of a join method, without the cost of putting out its rows.
+#[derive(Clone, Copy)]
+pub(super) struct JoinCost {
+    /// The cost before the first row.
+    pub(super) startup: f64,
+    /// The cost of all rows, start-up included.
+    pub(super) total: f64,
+}
+
 impl<'r> JoinSearch<'_, '_, 'r> {
     /// Adds the candidates for the join of two sets to `joined`: at least one, unless it has better ones.
     pub fn add_joins(&mut self, left: &JoinRel<'r>, right: &JoinRel<'r>, joined: &mut JoinRel<'r>) -> Result<()> {
@@ -129,7 +138,7 @@ impl<'r> JoinSearch<'_, '_, 'r> {
                 Some(leaf) => (Method::Parameterized { leaf, lookup: None, is_memoized: false }, left.rows),
                 None => (Method::Materialized { right: kept.clone() }, 0.0),
             };
-            self.offer(pair, outer, method, (startup, total + rescans * kept.estimate.total), loops);
+            self.offer(pair, outer, method, JoinCost { startup, total: total + rescans * kept.estimate.total }, loops);
         }
     }
 
@@ -141,7 +150,7 @@ impl<'r> JoinSearch<'_, '_, 'r> {
         if has_key {
             let sorted = |side: &JoinRel<'_>| side.cheapest().estimate.total + cost::sort(side.rows, None);
             let (startup, rows) = (sorted(left) + sorted(right), left.rows + right.rows);
-            let costs = (startup, startup + rows * cost::OPERATOR + merge_cost(rows));
+            let costs = JoinCost { startup, total: startup + rows * cost::OPERATOR + merge_cost(rows) };
             self.offer(pair, left.cheapest(), Method::SortMerge { right: right.cheapest().clone() }, costs, 0);
         }
     }
@@ -166,7 +175,7 @@ impl<'r> JoinSearch<'_, '_, 'r> {
                         pair,
                         outer,
                         Method::Merge { right: inner.clone(), condition, keys },
-                        (startup, total),
+                        JoinCost { startup, total },
                         0,
                     );
                 }
@@ -183,11 +192,12 @@ impl<'r> JoinSearch<'_, '_, 'r> {
         let method = |is_memoized| Method::Parameterized { leaf: at, lookup: lookup.clone(), is_memoized };
         for outer in &left.candidates {
             let (startup, total) = (outer.estimate.cost_to(Some(1.0)) + inner.startup, outer.estimate.total);
-            self.offer(pair, outer, method(false), (startup, total + left.rows * each), loops);
+            self.offer(pair, outer, method(false), JoinCost { startup, total: total + left.rows * each }, loops);
             if let Some(keys) = keys {
                 // The cache misses come first.
                 let startup = startup + keys.min(left.rows * self.share) * each;
-                self.offer(pair, outer, method(true), (startup, total + keys * each + left.rows * cost::RESCAN), loops);
+                let costs = JoinCost { startup, total: total + keys * each + left.rows * cost::RESCAN };
+                self.offer(pair, outer, method(true), costs, loops);
             }
         }
     }
@@ -230,7 +240,7 @@ impl<'r> JoinSearch<'_, '_, 'r> {
         pair: &mut Pair<'_, 'r>,
         left: &Rc<Candidate<'r>>,
         method: Method<'r>,
-        (startup, total): (f64, f64),
+        costs: JoinCost,
         loops: u32,
     ) {
         let JoinRel { leaves, rows, .. } = *pair.joined;
@@ -242,7 +252,7 @@ impl<'r> JoinSearch<'_, '_, 'r> {
             Method::Hash { .. } | Method::SortMerge { .. } => (0, None),
             _ => (left.sorted_keys, left.merge_key.filter(is_joined_later)),
         };
-        let estimate = Estimate::new(rows, startup, total + rows * cost::ROW);
+        let estimate = Estimate::new(rows, costs.startup, costs.total + rows * cost::ROW);
         let penalty = left.penalty + self.penalty(&method);
         let candidate =
             Candidate { leaves, estimate, penalty, sorted_keys, merge_key, source: Source::Join(left.clone(), method) };
@@ -256,7 +266,7 @@ pub(super) fn merge_cost(rows: f64) -> f64 {
 }
 
 /// The start-up and total cost of a hash join, without its output.
-pub(super) fn hash_join_cost(probe: Estimate, build: Estimate) -> (f64, f64) {
+pub(super) fn hash_join_cost(probe: Estimate, build: Estimate) -> JoinCost {
     let table = build.total + build.rows * cost::HASH_BUILD;
-    (table + probe.cost_to(Some(1.0)), table + probe.total + probe.rows * cost::HASH_PROBE)
+    JoinCost { startup: table + probe.cost_to(Some(1.0)), total: table + probe.total + probe.rows * cost::HASH_PROBE }
 }

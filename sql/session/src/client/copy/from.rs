@@ -220,7 +220,8 @@ impl Session {
         } else {
             Writer::lines(lines)
         };
-        let copy = CopyTo::new(running.into_parts(), writer);
+        let (execution, eval) = running.into_parts();
+        let copy = CopyTo::new(execution, eval, writer);
         self.report_copy(written, oid, &copy.progress);
         Ok((copy, columns.len()))
     }

@@ -40,7 +40,7 @@ impl Writer {
 }
 
 impl CopyTo {
-    pub(crate) fn new((execution, eval): (Source, Arc<EvalContext>), writer: Writer) -> CopyTo {
+    pub(crate) fn new(execution: Source, eval: Arc<EvalContext>, writer: Writer) -> CopyTo {
         CopyTo { execution, eval, writer, progress: Arc::default() }
     }
 

@@ -47,14 +47,14 @@ impl Runner {
             for period in self.lacking_periods(key, eval)? {
                 *old.last_mut().expect("a key has columns") = period;
                 state.has_seen_newest = false;
-                self.act_on_referring(key, action, (old.clone(), types.clone()), eval, state)?;
+                self.act_on_referring(key, action, old.clone(), types.clone(), eval, state)?;
             }
             return Ok(());
         }
         if action == ForeignKeyAction::NoAction && !key.is_new_reference && self.has_row(key, eval)? {
             return Ok(());
         }
-        self.act_on_referring(key, action, (old, types), eval, state)
+        self.act_on_referring(key, action, old, types, eval, state)
     }
 
     /// The periods that no referencing row may overlap, of a removed key. For that of a new reference, its own unless it is covered now.
@@ -80,7 +80,8 @@ impl Runner {
         &self,
         key: &TakenKey,
         action: ForeignKeyAction,
-        (old, types): (Vec<Datum>, Vec<DataType>),
+        old: Vec<Datum>,
+        types: Vec<DataType>,
         eval: &Arc<EvalContext>,
         state: &mut ActionState,
     ) -> Result<()> {
@@ -185,8 +186,9 @@ fn wanted_values(access: &ForeignKeyAccess, old: &[Datum], eval: &EvalContext) -
 
 /// The cast that makes a referencing column compare as the referenced one does, which is how its value was looked up. Empty where
 /// plain equality means the same, so that an index on the column serves.
-fn cast_to_parent((child, parent): (DataType, DataType)) -> String {
+fn cast_to_parent(types: (DataType, DataType)) -> String {
     use BaseType::{Date, Int2, Int4, Int8, Text, Timestamp, Timestamptz, Varchar};
+    let (child, parent) = types;
     let families: [&[BaseType]; 3] = [&[Int2, Int4, Int8], &[Text, Varchar], &[Date, Timestamp, Timestamptz]];
     let related = families.iter().any(|family| family.contains(&child.base) && family.contains(&parent.base));
     if child.same_type(parent) || related && !parent.array {

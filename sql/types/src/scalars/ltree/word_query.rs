@@ -73,7 +73,8 @@ impl Fold for Canonical {
         Ok((word.to_string(), None))
     }
 
-    fn not(&self, (text, operator): Self::Value) -> Self::Value {
+    fn not(&self, operand: Self::Value) -> Self::Value {
+        let (text, operator) = operand;
         (if operator.is_some() { format!("!( {text} )") } else { format!("!{text}") }, Some('!'))
     }
 

@@ -81,6 +81,13 @@ fn type_name(value: &Item<'_>) -> &'static str {
     }
 }
 
+/// The levels of nesting that `.**` visits, both included. `u32::MAX` stands for the keyword `last`.
+#[derive(Clone, Copy)]
+struct LevelRange {
+    first: u32,
+    last: u32,
+}
+
 impl<'a> Run<'a> {
     fn items(&self, expr: &'a PathExpr, place: Place<'_, 'a>) -> Result<Vec<Item<'a>>> {
         let mut found = Vec::new();
@@ -251,7 +258,9 @@ impl<'a> Run<'a> {
             (PathStep::Elements(subscripts), item) if !self.strict || matches!(item, Item::Array(_)) => {
                 self.elements(item, subscripts, rest, place, lenient, found)
             }
-            (PathStep::Any { first, last }, item) => self.any(item, 0, (*first, *last), rest, place, found),
+            (PathStep::Any { first, last }, item) => {
+                self.any(item, 0, LevelRange { first: *first, last: *last }, rest, place, found)
+            }
             (PathStep::Filter(condition), item) => {
                 match self.condition(condition, Place { current: item, ..place })? {
                     Some(true) => self.steps(item, rest, place, found),
@@ -338,20 +347,20 @@ impl<'a> Run<'a> {
         &self,
         item: &Item<'a>,
         level: u32,
-        (first, last): (u32, u32),
+        levels: LevelRange,
         rest: &'a [PathStep],
         place: Place<'_, 'a>,
         found: &mut Vec<Item<'a>>,
     ) -> Result<()> {
         descend()?;
         let leaf = !matches!(item, Item::Array(_) | Item::Object(_));
-        if level >= first || first == u32::MAX && leaf {
+        if level >= levels.first || levels.first == u32::MAX && leaf {
             self.steps(item, rest, Place { lenient: true, ..place }, found)?;
         }
-        if level >= last {
+        if level >= levels.last {
             return Ok(());
         }
-        let mut go = |inner: &Item<'a>| self.any(inner, level + 1, (first, last), rest, place, found);
+        let mut go = |inner: &Item<'a>| self.any(inner, level + 1, levels, rest, place, found);
         match item {
             Item::Array(items) => items.iter().try_for_each(|inner| go(&Item::of(inner)?)),
             Item::Object(map) => map.visit(|_, inner| go(&inner)),

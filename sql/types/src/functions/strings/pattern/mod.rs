@@ -67,7 +67,8 @@ struct Cache {
 struct Key<'a>(&'a str, Options);
 
 impl Equivalent<(String, Options)> for Key<'_> {
-    fn equivalent(&self, (pattern, options): &(String, Options)) -> bool {
+    fn equivalent(&self, key: &(String, Options)) -> bool {
+        let (pattern, options) = key;
         self.0 == pattern.as_str() && self.1 == *options
     }
 }
