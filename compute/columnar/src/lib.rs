@@ -184,7 +184,7 @@ impl Engine for Columnar {
         copy: &mut CopyIn,
         interrupt: &Arc<Interrupt>,
     ) -> alluvium_base::error::Result<()> {
-        files::import::run((&self.objects_for("COPY from", from)?, &self.workers), from.path, copy, interrupt)
+        files::import::run(&self.objects_for("COPY from", from)?, &self.workers, from.path, copy, interrupt)
     }
 
     fn list(&self, from: StorePath<'_>, interrupt: &Arc<Interrupt>) -> alluvium_base::error::Result<Box<dyn Listing>> {

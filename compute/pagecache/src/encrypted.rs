@@ -28,7 +28,8 @@ fn name(space: Keyspace, page: PageNo, page_lsn: Lsn) -> [[u8; 8]; 3] {
 
 impl EncryptedClient {
     /// A client that encrypts with the result of [`alluvium_storage::encryption::MasterKeys::first`].
-    pub fn new(node: Arc<dyn CacheClient>, (master, keys): (Fingerprint, DataKeys)) -> EncryptedClient {
+    pub fn new(node: Arc<dyn CacheClient>, master_key: (Fingerprint, DataKeys)) -> EncryptedClient {
+        let (master, keys) = master_key;
         EncryptedClient { node, master, keys }
     }
 

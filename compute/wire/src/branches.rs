@@ -98,16 +98,17 @@ impl Relay {
     /// here. In a packet that is built anew, a setting named `user` would replace the role.
     pub(crate) async fn open(
         address: Arc<str>,
-        (client, branch): (SocketAddr, &str),
+        client: SocketAddr,
+        branch: &str,
         startup: &Startup,
         tls: Option<Arc<Tls>>,
     ) -> Result<Relay, SqlError> {
         let body = &startup.packet;
         let connect = async {
             let Some(tls) = &tls else {
-                return Ok(Box::new(send(&address, (client, branch), body).await?) as Box<dyn Upstream>);
+                return Ok(Box::new(send(&address, client, branch, body).await?) as Box<dyn Upstream>);
             };
-            let mut socket = send(&address, (client, branch), &SSL_REQUEST.to_be_bytes()).await?;
+            let mut socket = send(&address, client, branch, &SSL_REQUEST.to_be_bytes()).await?;
             if socket.read_u8().await? != b'S' {
                 return Err(std::io::Error::other("it does not offer TLS"));
             }
@@ -141,13 +142,13 @@ pub(crate) async fn cancel(destinations: Vec<Destination>, client: SocketAddr, p
         match destination {
             Destination::Hosted(hosted) => hosted.server.activity.cancel(process, secret),
             // A cancel request has no answer.
-            Destination::Remote(address) => drop(send(&address, (client, ""), &body).await),
+            Destination::Remote(address) => drop(send(&address, client, "", &body).await),
         }
     }
 }
 
 /// Opens a connection with a PROXY header and a first packet.
-async fn send(address: &str, (client, branch): (SocketAddr, &str), body: &[u8]) -> std::io::Result<TcpStream> {
+async fn send(address: &str, client: SocketAddr, branch: &str, body: &[u8]) -> std::io::Result<TcpStream> {
     let header = proxy_header(client, branch, false);
     let mut upstream = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await??;
     upstream.set_nodelay(true)?;

@@ -398,7 +398,7 @@ impl Front {
             }
             let slot = Slot::take(&self.relays, ordinary_limit)?;
             let tls = self.config.tls.as_ref().filter(|_| stream.is_encrypted()).map(|tls| tls.borrow().clone());
-            let relay = Relay::open(address, (origin.client, &branch), &startup, tls).await?;
+            let relay = Relay::open(address, origin.client, &branch, &startup, tls).await?;
             return Ok(Some(Admitted::Relay(relay, slot)));
         }
         if startup.minor_version > 0 || !startup.unknown_options.is_empty() {

@@ -7,13 +7,12 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use alluvium_base::store::{Leaf, Statement, Store, changed_ranges, snapshot_reader};
-use alluvium_catalog::Table;
+use alluvium_base::store::{Leaf, Store, changed_ranges, snapshot_reader};
 use alluvium_storage::Lsn;
 use bytes::Bytes;
 
 use crate::copies::copy::TableCopy;
-use crate::copies::segment::Range;
+use crate::copies::segment::{Range, VisibleTable};
 
 /// A copy, and the snapshot that it shows.
 #[derive(Clone)]
@@ -26,7 +25,8 @@ pub(crate) struct Version {
 
 impl Version {
     /// The version at the snapshot of a statement. Changed rows are read as it sees them, with the transaction's earlier writes.
-    pub(crate) fn moved(&self, (statement, table): (&Statement, &Table), store: &dyn Store) -> Result<Version> {
+    pub(crate) fn moved(&self, source: VisibleTable<'_>, store: &dyn Store) -> Result<Version> {
+        let VisibleTable { statement, table } = source;
         let at = statement.snapshot_lsn()?;
         if at == self.at {
             return Ok(self.clone());
@@ -34,7 +34,7 @@ impl Version {
         let (after, until, mut keys) = (self.at.min(at), self.at.max(at), Vec::new());
         let mut note = |key: &[u8]| keys.push(Bytes::copy_from_slice(key));
         if store.changed_keys().is_some_and(|changed| changed.between(table.tree, after, until, &mut note)) {
-            return Ok(Version { copy: self.copy.patched((statement, table), &ranges_of(keys))?, at, leaves: None });
+            return Ok(Version { copy: self.copy.patched(source, &ranges_of(keys))?, at, leaves: None });
         }
         let before = match &self.leaves {
             Some(leaves) => leaves.clone(),
@@ -43,7 +43,7 @@ impl Version {
         let now = Arc::new(statement.leaves(table.tree)?);
         let ranges: Vec<Range> =
             changed_ranges(&before, &now, after).into_iter().map(|range| (range.lower, range.upper)).collect();
-        Ok(Version { copy: self.copy.patched((statement, table), &ranges)?, at, leaves: Some(now) })
+        Ok(Version { copy: self.copy.patched(source, &ranges)?, at, leaves: Some(now) })
     }
 }
 

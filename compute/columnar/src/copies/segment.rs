@@ -111,7 +111,8 @@ impl Segment {
     }
 }
 
-fn is_below(key: &[u8], (lower, _): &Range) -> bool {
+fn is_below(key: &[u8], range: &Range) -> bool {
+    let (lower, _) = range;
     match lower {
         Bound::Included(lower) => key < &lower[..],
         Bound::Excluded(lower) => key <= &lower[..],
@@ -119,7 +120,8 @@ fn is_below(key: &[u8], (lower, _): &Range) -> bool {
     }
 }
 
-fn is_above(key: &[u8], (_, upper): &Range) -> bool {
+fn is_above(key: &[u8], range: &Range) -> bool {
+    let (_, upper) = range;
     match upper {
         Bound::Included(upper) => key > &upper[..],
         Bound::Excluded(upper) => key >= &upper[..],
@@ -142,6 +144,13 @@ fn gallop(keys: &BinaryArray, mut low: usize, skipped: impl Fn(&[u8]) -> bool) -
         }
     }
     low
+}
+
+/// A table, with the statement through which its rows are read.
+#[derive(Clone, Copy)]
+pub(crate) struct VisibleTable<'a> {
+    pub(crate) statement: &'a Statement,
+    pub(crate) table: &'a Table,
 }
 
 /// Turns rows into segments, in key order.
@@ -168,11 +177,8 @@ struct Filling {
 
 impl<'t> SegmentWriter<'t> {
     /// Reads at the snapshot of `transaction`. The segments may take `room_bytes` together.
-    pub(crate) fn new(
-        (statement, table): (&'t Statement, &'t Table),
-        layout: &'t Layout,
-        room_bytes: usize,
-    ) -> SegmentWriter<'t> {
+    pub(crate) fn new(source: VisibleTable<'t>, layout: &'t Layout, room_bytes: usize) -> SegmentWriter<'t> {
+        let VisibleTable { statement, table } = source;
         let (codec, filling) = (RowCodec::new(table), Filling::default());
         let mut positions: Vec<usize> = layout.columns.iter().map(|column| column.position).collect();
         positions.dedup();

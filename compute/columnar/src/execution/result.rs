@@ -57,12 +57,14 @@ fn unbuffered(error: impl std::fmt::Display) -> SqlError {
     SqlError::new(SqlState::IO_ERROR, format!("could not buffer a columnar result: {error}"))
 }
 
-fn value(batch: &RecordBatch, row: usize, (at, to): (usize, DataType)) -> Result<Datum> {
+fn value(batch: &RecordBatch, row: usize, output: (usize, DataType)) -> Result<Datum> {
+    let (at, to) = output;
     datum(batch.column(at), row, to).ok_or_else(|| refused("a value is out of range for its type"))
 }
 
 /// Whether the types alone show that every value of a column can be converted.
-fn always_converts(batch: &RecordBatch, (at, to): (usize, DataType)) -> bool {
+fn always_converts(batch: &RecordBatch, output: (usize, DataType)) -> bool {
+    let (at, to) = output;
     match batch.schema_ref().field(at).data_type() {
         ArrowType::Decimal128(..) => matches!(to.base, BaseType::Numeric | BaseType::Uuid),
         // Bytes of another encoding must be found before the first row goes out.

@@ -79,7 +79,8 @@ impl Request {
     }
 
     /// The request for the rows of a range.
-    pub(crate) fn of(&self, (lower, upper): &Range) -> Bytes {
+    pub(crate) fn of(&self, range: &Range) -> Bytes {
+        let (lower, upper) = range;
         let mut writer = Writer { out: self.head.clone(), constant: &|_| Ok(None) };
         for end in [lower, upper] {
             match end {

@@ -62,7 +62,7 @@ fn server(store: &Arc<dyn Store>, directory: &std::path::Path, others: &[(&Arc<S
         let other = Other { server: Arc::clone(server), does: *does };
         Arc::new(other) as Arc<dyn Peer>
     });
-    server_with(store, directory, (MUCH, MUCH), Some(Arc::new(Others(others.collect()))))
+    server_with(store, directory, MUCH, MUCH, Some(Arc::new(Others(others.collect()))))
 }
 
 #[test]
@@ -151,7 +151,7 @@ fn routines_with_built_in_names_are_neither_translated_nor_sent() {
     use alluvium_types::functions::EvalContext;
 
     let directory = tempfile::tempdir().unwrap();
-    let server = server_with(&empty_store(), directory.path(), (MUCH, MUCH), None);
+    let server = server_with(&empty_store(), directory.path(), MUCH, MUCH, None);
     // The OFFSET keeps a body from being inlined.
     for statement in [
         "CREATE TABLE t (n int, kind text)",

@@ -56,7 +56,8 @@ pub(crate) fn run(session: &mut Session, statements: &str) -> Vec<String> {
 pub(crate) fn server_with(
     store: &Arc<dyn Store>,
     directory: &Path,
-    (memory_bytes, hash_bytes): (usize, usize),
+    memory_bytes: usize,
+    hash_bytes: usize,
     peers: Option<Arc<dyn Peers>>,
 ) -> Arc<Server> {
     let directory = tempfile::tempdir_in(directory).expect("a directory").keep();
@@ -84,7 +85,7 @@ fn check(session: &mut Session, query: &str) -> String {
 #[test]
 fn columns_and_groups_beyond_memory_go_to_disk() {
     let directory = tempfile::tempdir().unwrap();
-    let server = server_with(&empty_store(), directory.path(), (20_000, 8 << 20), None);
+    let server = server_with(&empty_store(), directory.path(), 20_000, 8 << 20, None);
     let session = &mut connect(&server);
     run(session, TABLES);
     let groups = "SELECT count(*), sum(s), max(n) FROM (SELECT sum(a.amount) AS s, count(*) AS n FROM t a JOIN t b ON a.day = b.day
@@ -101,7 +102,7 @@ fn columns_and_groups_beyond_memory_go_to_disk() {
 #[test]
 fn explain_says_what_stays_with_the_row_engine_and_other_queries_go_on() {
     let directory = tempfile::tempdir().unwrap();
-    let session = &mut connect(&server_with(&empty_store(), directory.path(), (MUCH, MUCH), None));
+    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH, None));
     run(
         session,
         "CREATE TABLE odd (id int, tag uuid, day date, note text); INSERT INTO odd VALUES (1, NULL, 'infinity', 'a')",
@@ -123,7 +124,7 @@ fn explain_says_what_stays_with_the_row_engine_and_other_queries_go_on() {
 #[test]
 fn a_temporary_table_is_joined_by_columns_and_keeps_no_copy() {
     let directory = tempfile::tempdir().unwrap();
-    let server = server_with(&empty_store(), directory.path(), (MUCH, MUCH), None);
+    let server = server_with(&empty_store(), directory.path(), MUCH, MUCH, None);
     let session = &mut connect(&server);
     run(session, &TABLES.replace("12000", "300"));
     for change in [
@@ -141,7 +142,7 @@ fn a_temporary_table_is_joined_by_columns_and_keeps_no_copy() {
 #[test]
 fn casts_fields_and_patterns_mean_the_same_at_their_edges() {
     let directory = tempfile::tempdir().unwrap();
-    let session = &mut connect(&server_with(&empty_store(), directory.path(), (MUCH, MUCH), None));
+    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH, None));
     run(
         session,
         "CREATE DOMAIN positive AS bigint CHECK (VALUE > 0); CREATE DOMAIN short AS text CHECK (length(VALUE) < 2)",
@@ -188,7 +189,7 @@ fn the_cpu_time_of_the_workers_counts_for_the_session_that_has_a_meter() {
         READINGS.replace(READINGS.get() + 1)
     }
     let directory = tempfile::tempdir().expect("a directory");
-    let mut session = connect(&server_with(&empty_store(), directory.path(), (MUCH, MUCH), None));
+    let mut session = connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH, None));
     let meter = Arc::new(alluvium_base::usage::CpuMeter::new(readings));
     session.context().interrupt.worker_cpu.set(meter.clone()).expect("the first meter");
     let query = "SELECT kind, sum(amount) FROM t GROUP BY 1";

@@ -103,7 +103,7 @@ impl Translator<'_> {
             }
         };
         let is_fragment = self.is_fragment(plan);
-        let operator = self.grouped(&groups, partial, grouping.sets, (plan, input.rows))?;
+        let operator = self.grouped(&groups, partial, grouping.sets, plan, input.rows)?;
         match is_fragment {
             true => Ok(Piece { operator, outputs: vec![Output::Left; plan.columns.len()] }),
             false => projected(operator, groups.results, plan.columns.len()),
@@ -176,7 +176,8 @@ impl Translator<'_> {
         groups: &Groups,
         partial: Option<Arc<dyn ExecutionPlan>>,
         sets: Option<&[Vec<usize>]>,
-        (plan, input_rows): (&Plan, f64),
+        plan: &Plan,
+        input_rows: f64,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let (input, by, schema) = (groups.input.clone(), groups.by.clone(), groups.input.schema());
         let (functions, filters) = functions(&groups.calls, &schema)?;

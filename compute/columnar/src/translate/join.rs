@@ -67,6 +67,13 @@ fn sort_by(side: &mut Piece, keys: &[Physical]) -> Result<Vec<Physical>> {
     Ok(keys)
 }
 
+/// An input of a join, with the side on which the join operator receives it.
+#[derive(Clone, Copy)]
+struct JoinInput<'a> {
+    piece: &'a Piece,
+    side: JoinSide,
+}
+
 impl Translator<'_> {
     pub(super) fn hash_join(&mut self, plan: &Plan, wanted: &BTreeSet<usize>) -> Result<Branches> {
         let Node::HashJoin { kind, left, right, left_keys, right_keys, filter, .. } = &plan.node else {
@@ -140,7 +147,9 @@ impl Translator<'_> {
             on = sort_by(build, &of_build)?.into_iter().zip(sort_by(probe, &of_probe)?).collect();
         }
         let sides = if builds_left { (JoinSide::Left, JoinSide::Right) } else { (JoinSide::Right, JoinSide::Left) };
-        let filter = filter.as_ref().map(|filter| self.join_filter(filter, width, (&left, sides.0), (&right, sides.1)));
+        let first = JoinInput { piece: &left, side: sides.0 };
+        let second = JoinInput { piece: &right, side: sides.1 };
+        let filter = filter.as_ref().map(|filter| self.join_filter(filter, width, first, second));
         let filter = filter.transpose()?;
         let offset = if only_left { 0 } else { right.operator.schema().fields().len() };
         let mut outputs: Vec<Output> = left.outputs.iter().map(|output| output.moved(offset)).collect();
@@ -185,9 +194,9 @@ impl Translator<'_> {
         let (probe, build) = (self.node(right, &of_right)?, self.node(left, &of_left)?);
         let offset = build.operator.schema().fields().len();
         // The condition's columns are numbered from the left side on, as those of a hash join are from its probed one.
-        let filter = on
-            .map(|on| self.join_filter(on, width, (&build, JoinSide::Left), (&probe, JoinSide::Right)))
-            .transpose()?;
+        let first = JoinInput { piece: &build, side: JoinSide::Left };
+        let second = JoinInput { piece: &probe, side: JoinSide::Right };
+        let filter = on.map(|on| self.join_filter(on, width, first, second)).transpose()?;
         let mut outputs = build.outputs;
         outputs.extend(probe.outputs.iter().map(|output| output.moved(offset)));
         let join =
@@ -214,9 +223,9 @@ impl Translator<'_> {
         on.iter().for_each(|on| columns_of(on, &mut both));
         let probe = self.node(left, &both.range(..width).copied().collect())?;
         let build = self.node(right, &both.range(width..).map(|index| index - width).collect())?;
-        let filter = on
-            .map(|on| self.join_filter(on, width, (&probe, JoinSide::Right), (&build, JoinSide::Left)))
-            .transpose()?;
+        let first = JoinInput { piece: &probe, side: JoinSide::Right };
+        let second = JoinInput { piece: &build, side: JoinSide::Left };
+        let filter = on.map(|on| self.join_filter(on, width, first, second)).transpose()?;
         if filter.as_ref().is_some_and(|filter| is_by_rows(filter.expression())) {
             self.cost_by_rows += left.rows * right.rows * PAIR_BY_ROWS_COST;
         }
@@ -234,17 +243,17 @@ impl Translator<'_> {
         &self,
         filter: &Expr,
         width: usize,
-        (first, first_side): (&Piece, JoinSide),
-        (second, second_side): (&Piece, JoinSide),
+        first: JoinInput<'_>,
+        second: JoinInput<'_>,
     ) -> Result<JoinFilter> {
         let mut used = BTreeSet::new();
         columns_of(filter, &mut used);
         let (mut indices, mut fields) = (Vec::new(), Vec::new());
-        let mut outputs = vec![Output::Left; width + second.outputs.len()];
+        let mut outputs = vec![Output::Left; width + second.piece.outputs.len()];
         for index in used {
             let (piece, side, output) = match index.checked_sub(width) {
-                None => (first, first_side, first.outputs[index]),
-                Some(index) => (second, second_side, second.outputs[index]),
+                None => (first.piece, first.side, first.piece.outputs[index]),
+                Some(index) => (second.piece, second.side, second.piece.outputs[index]),
             };
             let schema = piece.operator.schema();
             outputs[index] = output.of(|at| {

@@ -23,7 +23,7 @@ use crate::columns::values::{BYTES, has_odd_times};
 use crate::copies::copy::TableCopy;
 use crate::copies::layout::refused;
 use crate::copies::segment::Range;
-use crate::operators::scan::{Input, ScanExec, is_by_rows};
+use crate::operators::scan::{Input, Projection, ScanExec, is_by_rows};
 
 /// The columns that a scan reads.
 struct Columns<'p> {
@@ -125,7 +125,7 @@ impl Translator<'_> {
                 piece(Arc::new(EmptyExec::new(Arc::new(kept)).with_partitions(self.partitions))).into()
             }
             Source::Tables { tables, context, waits, .. } => {
-                let copy = tables.get(table, &columns.ids, (context, *waits))?;
+                let copy = tables.get(table, &columns.ids, context, *waits)?;
                 let mut meter = Meter::of_scan(context.statement.interrupt(), AccessPath::of_table(table.oid));
                 meter.counters[Counter::Returned] = copy.rows() as u64;
                 self.scan_copy(plan, &copy, &columns, filter.as_ref(), piece)?
@@ -209,7 +209,8 @@ impl Translator<'_> {
                 None => common_form(of, bounds(at)),
             })?;
         let filters = self.filters(filter, &narrow)?;
-        let input = Input::new(copy, (&columns.ids, columns.kept), &narrow, filters, ranges, &self.widened);
+        let projection = Projection { columns: &columns.ids, kept: columns.kept };
+        let input = Input::new(copy, projection, &narrow, filters, ranges, &self.widened);
         let input = input.map_err(untranslated)?;
         let read = columns.schema(|at, of| match common_form(of, bounds(at)) {
             // Computes that share a scan must agree on the forms, whichever segments each of them reads.

@@ -127,7 +127,8 @@ impl Translator<'_> {
         &mut self,
         input: &Plan,
         needed: &BTreeSet<usize>,
-        (keys, prefix): (&[SortKey], usize),
+        keys: &[SortKey],
+        prefix: usize,
         limit: Option<(Rank, usize)>,
     ) -> Result<Piece> {
         self.can_be_frugal |= input.rows > FEW_ROWS;
@@ -146,13 +147,14 @@ impl Translator<'_> {
     fn sort_input(
         &mut self,
         input: &Plan,
-        (keys, prefix): (&[SortKey], usize),
+        keys: &[SortKey],
+        prefix: usize,
         first: Option<usize>,
         wanted: &BTreeSet<usize>,
     ) -> Result<Keyed> {
         let mut needed = wanted.clone();
         keys.iter().for_each(|key| columns_of(&key.expr, &mut needed));
-        let piece = self.candidates(input, &needed, (keys, prefix), first.map(|most| (Rank::RowNumber, most)))?;
+        let piece = self.candidates(input, &needed, keys, prefix, first.map(|most| (Rank::RowNumber, most)))?;
         self.keyed(piece, keys, prefix)
     }
 
@@ -165,7 +167,7 @@ impl Translator<'_> {
         wanted: &BTreeSet<usize>,
     ) -> Result<Piece> {
         let limit = limit.and_then(|limit| usize::try_from(self.known(limit)?.as_i64()?).ok());
-        let Keyed { piece, keys, .. } = self.sort_input(input, (keys, 0), limit, wanted)?;
+        let Keyed { piece, keys, .. } = self.sort_input(input, keys, 0, limit, wanted)?;
         let first = limit.and_then(|limit| self.in_heap(limit));
         Piece { operator: sorted(piece.operator, &keys, first), outputs: piece.outputs }.narrowed(wanted)
     }
@@ -203,7 +205,7 @@ impl Translator<'_> {
         if !on.iter().all(|expr| keys[..prefix].iter().any(|key| is_same(expr, &key.expr))) {
             return Err(unsorted());
         }
-        let mut keyed = self.sort_input(input, (keys, prefix), Some(1), wanted)?;
+        let mut keyed = self.sort_input(input, keys, prefix, Some(1), wanted)?;
         self.best_ranked(&mut keyed, Rank::RowNumber, 1)?;
         let mut fields = keyed.piece.operator.schema().fields().to_vec();
         fields.push(Arc::new(Field::new("row number", DataType::Int64, false)));

@@ -134,7 +134,7 @@ impl Translator<'_> {
         plan.for_each_expr(&mut |expr| columns_of(expr, &mut needed));
         // With a limit, all calls have one window.
         let (keys, prefix) = calls.first().map(|call| (sort_keys(call), call.partition_by.len())).unwrap_or_default();
-        let mut piece = self.candidates(input, &needed, (&keys, prefix), limit.map(|(_, rank, most)| (rank, most)))?;
+        let mut piece = self.candidates(input, &needed, &keys, prefix, limit.map(|(_, rank, most)| (rank, most)))?;
         piece.outputs.resize(plan.columns.len(), Output::Left);
         let mut waiting: Vec<(usize, &WindowCall)> =
             wanted.range(width..).map(|index| (*index, &calls[index - width])).collect();

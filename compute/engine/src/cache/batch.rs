@@ -127,7 +127,7 @@ impl PageCache {
                 for (page, (answer, tier)) in claim.pages.iter().zip(answers) {
                     match answer {
                         Ok(image) => match self.frame_at_hand() {
-                            Some(frame) => self.publish(*page, at, frame, (&image, tier), Priority::Foreground),
+                            Some(frame) => self.publish(*page, at, frame, &image, tier, Priority::Foreground),
                             None => without_frame.push((*page, image, tier)),
                         },
                         Err(error) if error.is_transient() => return Err(error),
@@ -138,7 +138,7 @@ impl PageCache {
             Ok::<(), PageError>(())
         })??;
         for (page, image, tier) in without_frame {
-            self.publish(page, at, self.take_frame()?, (&image, tier), Priority::Foreground);
+            self.publish(page, at, self.take_frame()?, &image, tier, Priority::Foreground);
         }
         Ok(())
     }
@@ -162,7 +162,7 @@ impl PageCache {
                     if let Ok(image) = answer
                         && let Some(frame) = cache.frame_at_hand()
                     {
-                        cache.publish(*page, at, frame, (&image, tier), Priority::Prefetch);
+                        cache.publish(*page, at, frame, &image, tier, Priority::Prefetch);
                     }
                 }
             });
@@ -198,7 +198,7 @@ impl PageCache {
     }
 
     /// Installs a fetched page unless it is damaged.
-    fn publish(&self, page: PageNo, at: Lsn, frame: Frame, (image, tier): (&PageImage, Tier), priority: Priority) {
+    fn publish(&self, page: PageNo, at: Lsn, frame: Frame, image: &PageImage, tier: Tier, priority: Priority) {
         if let Ok(frame) = self.accept(page, at, frame, image) {
             self.count_and_unpin(frame, tier, priority);
         }

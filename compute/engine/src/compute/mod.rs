@@ -102,13 +102,14 @@ fn assemble(
         runtime: runtime.clone(),
     };
     let cache = Arc::new(PageCache::new(cache_config, grant, positions.clone(), snapshots.clone()));
-    assemble_around(cache, (positions, snapshots), config, contact, standby)
+    assemble_around(cache, positions, snapshots, config, contact, standby)
 }
 
 /// The same around a cache and what it shares with the rest.
 fn assemble_around(
     cache: Arc<PageCache>,
-    (positions, snapshots): (Arc<Positions>, Arc<Snapshots>),
+    positions: Arc<Positions>,
+    snapshots: Arc<Snapshots>,
     config: ComputeConfig,
     contact: Arc<Contact>,
     standby: Option<Standby>,
@@ -252,8 +253,9 @@ impl Compute {
         }
         // What the writer before left unfinished stays so.
         old.sequencer.publish_end(grant.end_lsn);
-        let shared = (old.positions.clone(), old.snapshots.clone());
-        let (engine, groups) = assemble_around(old.cache.clone(), shared, config, contact, None);
+        let positions = old.positions.clone();
+        let snapshots = old.snapshots.clone();
+        let (engine, groups) = assemble_around(old.cache.clone(), positions, snapshots, config, contact, None);
         Self::write(engine, groups, grant, log, pages).await
     }
 

@@ -14,7 +14,7 @@ use parking_lot::MutexGuard;
 use smallvec::SmallVec;
 
 use super::staged::Staged;
-use super::writer::BatchWriter;
+use super::writer::{BatchWriter, ChangedPages};
 use super::{Inner, Sequencer, SequencerError};
 use crate::blocking::{INTERRUPT_POLL, blocking};
 use crate::cache::{CacheError, CopiedPage, GuardedReader, PinnedPage, SnapshotReader, reclamation};
@@ -385,7 +385,8 @@ impl Sequencer {
         }
         let outcome = {
             let Inner { encoder, changes, freed, applying, .. } = inner;
-            let mut writer = BatchWriter::new(&self.cache, encoder, (changes, freed), applying, copies, &guard);
+            let mut writer =
+                BatchWriter::new(&self.cache, encoder, ChangedPages { changes, freed }, applying, copies, &guard);
             match captured {
                 None => change(&mut writer),
                 Some(captured) => self.with_changes(&mut writer, captured, commit_time_us, change),

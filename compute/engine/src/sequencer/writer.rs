@@ -12,6 +12,13 @@ use super::SequencerError;
 use crate::cache::reclamation::Guard;
 use crate::cache::{Change, CopiedPage, PageCache};
 
+/// The sequencer's lists of the pages that a batch changes.
+pub(super) struct ChangedPages<'a> {
+    pub(super) changes: &'a mut Vec<Change>,
+    /// Pages that are freed without a new version in memory.
+    pub(super) freed: &'a mut Vec<PageNo>,
+}
+
 /// Exists only while its maker holds the sequencer.
 pub(super) struct BatchWriter<'a> {
     cache: &'a PageCache,
@@ -34,11 +41,12 @@ impl<'a> BatchWriter<'a> {
     pub(super) fn new(
         cache: &'a PageCache,
         encoder: &'a mut BatchEncoder,
-        (changes, freed): (&'a mut Vec<Change>, &'a mut Vec<PageNo>),
+        pages: ChangedPages<'a>,
         applying: &'a mut bool,
         copies: &'a mut [CopiedPage],
         guard: &'a Guard,
     ) -> Self {
+        let ChangedPages { changes, freed } = pages;
         Self { cache, encoder, changes, freed, applying, copies, guard, feed_pages: 0, segment: None }
     }
 

@@ -52,7 +52,8 @@ impl<C: Cursor> RecordingCursor<C> {
     /// Opens a scan of a tree as of an LSN.
     pub(crate) fn new(
         participant: Arc<Participant>,
-        (tree, at): (TreeId, Lsn),
+        tree: TreeId,
+        at: Lsn,
         range: KeyRange,
         direction: Direction,
         open: impl FnOnce(KeyRange) -> C,

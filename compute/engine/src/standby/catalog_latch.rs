@@ -91,7 +91,8 @@ mod tests {
     type Replica = (CatalogLatch, AtomicU64);
 
     /// The versions of a statement's plan and of its snapshot, unless it is refused.
-    fn statement((latch, version): &Replica) -> Option<[u64; 2]> {
+    fn statement(replica: &Replica) -> Option<[u64; 2]> {
+        let (latch, version) = replica;
         let hold = latch.enter();
         let seen = [version.load(Ordering::Relaxed), version.load(Ordering::Relaxed)];
         latch.leave(hold).then_some(seen)

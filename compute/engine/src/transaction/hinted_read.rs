@@ -15,7 +15,8 @@ use crate::cache::{GuardedReader, PageCache};
 /// See [`alluvium_base::store::Statement::get_near`]. Misses, overflow pages and damage are left to [`get_at`].
 pub(super) fn get_near(
     cache: &Arc<PageCache>,
-    (tree, at): (TreeId, Lsn),
+    tree: TreeId,
+    at: Lsn,
     key: &[u8],
     hint: &mut LeafHint,
     out: &mut Vec<u8>,

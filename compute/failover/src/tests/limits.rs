@@ -29,7 +29,7 @@ impl BranchHost for Bare {
         Ok(())
     }
 
-    fn end_sessions(&self, (): &()) {}
+    fn end_sessions(&self, _: &()) {}
 
     fn release(&self, _: BranchId, _: Arc<()>) {}
 }

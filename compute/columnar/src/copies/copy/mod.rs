@@ -15,13 +15,11 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use alluvium_base::store::Statement;
-use alluvium_catalog::Table;
 use bytes::Bytes;
 
 use crate::copies::layout::Layout;
 use crate::copies::masked::{Masked, merge};
-use crate::copies::segment::{Range, SEGMENT_BYTES, SEGMENT_ROWS, Segment, SegmentWriter};
+use crate::copies::segment::{Range, SEGMENT_BYTES, SEGMENT_ROWS, Segment, SegmentWriter, VisibleTable};
 
 /// A segment with more changed rows than one in so many is rebuilt.
 const REBUILT_FROM: usize = 32;
@@ -43,7 +41,7 @@ impl TableCopy {
     }
 
     /// Reads the columns of all rows at a transaction's snapshot.
-    pub(crate) fn read(source: (&Statement, &Table), layout: Layout, limit_bytes: usize) -> Result<TableCopy> {
+    pub(crate) fn read(source: VisibleTable<'_>, layout: Layout, limit_bytes: usize) -> Result<TableCopy> {
         let mut writer = SegmentWriter::new(source, &layout, limit_bytes);
         writer.read(&(Bound::Unbounded, Bound::Unbounded))?;
         let segments = writer.finish()?;
@@ -88,7 +86,7 @@ impl TableCopy {
     }
 
     /// The copy with the rows of `ranges` as the transaction sees them. The ranges ascend and do not overlap.
-    pub(crate) fn patched(self: &Arc<Self>, source: (&Statement, &Table), ranges: &[Range]) -> Result<Arc<TableCopy>> {
+    pub(crate) fn patched(self: &Arc<Self>, source: VisibleTable<'_>, ranges: &[Range]) -> Result<Arc<TableCopy>> {
         if ranges.is_empty() {
             return Ok(self.clone());
         }

@@ -273,7 +273,9 @@ impl StoredCopies {
     pub(crate) async fn save(
         &self,
         tree: TreeId,
-        (copy, at, leaves): (&TableCopy, Lsn, &[Leaf]),
+        copy: &TableCopy,
+        at: Lsn,
+        leaves: &[Leaf],
         before: Option<&StoredAs>,
     ) -> Result<(StoredAs, Option<TableCopy>)> {
         let (_, manifest) = self.manifest().await?;
@@ -357,18 +359,19 @@ impl StoredCopies {
         Ok((opened.0, opened.1, length))
     }
 
-    /// Loads the copy of a table. `layout` is given its columns. The segments are unpacked by `workers`.
+    /// Loads the copy of a table. `layout` is given its columns. The segments are unpacked by `pool`.
     pub(crate) async fn load(
         &self,
         tree: TreeId,
         layout: impl FnOnce(Vec<ColumnId>) -> alluvium_base::error::Result<Layout>,
-        workers: (&Pool, &Supervisor),
+        pool: &Pool,
+        supervisor: &Supervisor,
     ) -> Result<Option<Loaded>> {
         let Some(entry) = self.known.lock().usable(tree).cloned() else { return Ok(None) };
         if entry.bytes > self.limit_bytes {
             return Err(StoredError::TooLarge);
         }
-        let loaded = self.load_state(&entry, layout(entry.columns.clone())?, workers).await;
+        let loaded = self.load_state(&entry, layout(entry.columns.clone())?, pool, supervisor).await;
         if let Err(StoredError::Format { key, error: FormatError::Damaged }) = &loaded {
             self.objects.report(discarded(key));
         }
@@ -381,12 +384,7 @@ impl StoredCopies {
         unusable.extend(manifest.tables.get(&tree.0.0).map(|entry| entry.name.clone()));
     }
 
-    async fn load_state(
-        &self,
-        entry: &Entry,
-        layout: Layout,
-        (pool, supervisor): (&Pool, &Supervisor),
-    ) -> Result<Loaded> {
+    async fn load_state(&self, entry: &Entry, layout: Layout, pool: &Pool, supervisor: &Supervisor) -> Result<Loaded> {
         let (at, (state, mut reader, state_bytes)) = (Lsn(entry.at), self.state(entry).await?);
         if state.types != layout.types {
             return Err(StoredError::OtherTypes);

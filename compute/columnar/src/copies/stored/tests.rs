@@ -65,11 +65,11 @@ async fn what_is_stored_comes_back_and_what_is_replaced_is_deleted() {
     let (objects, at) = (store(), LSN);
     let copies = copies(&objects, 1 << 20);
     let (first, second) = (segment(0), segment(100));
-    let before = copies.save(tree(1), (&copy(vec![first.clone(), second]), at, &leaves()), None).await;
+    let before = copies.save(tree(1), &copy(vec![first.clone(), second]), at, &leaves(), None).await;
     let (before, _) = before.expect("stored");
     assert_eq!(count(&objects).await, 4, "the manifest, a state and two segments");
     let renewed = copy(vec![first.clone(), segment(200)]);
-    copies.save(tree(1), (&renewed, at, &leaves()), Some(&before)).await.expect("stored");
+    copies.save(tree(1), &renewed, at, &leaves(), Some(&before)).await.expect("stored");
     assert_eq!(count(&objects).await, 4, "the first segment is still used, the old second one is gone");
 
     let other = self::copies(&objects, 1 << 20);
@@ -77,7 +77,7 @@ async fn what_is_stored_comes_back_and_what_is_replaced_is_deleted() {
     other.refresh().await.expect("a manifest");
     assert!(other.has(tree(1), &ids(&[0, 2])) && !other.has(tree(1), &ids(&[1])) && !other.has(tree(2), &[]));
     let loaded = other
-        .load(tree(1), layout, (&Pool::of_test(), &Supervisor::background()))
+        .load(tree(1), layout, &Pool::of_test(), &Supervisor::background())
         .await
         .expect("loaded")
         .expect("there is one");
@@ -97,11 +97,11 @@ async fn what_is_stored_comes_back_and_what_is_replaced_is_deleted() {
     let altered =
         |columns| Ok(Layout { columns, types: vec![DataType::INT8.into(), DataType::CITEXT.into()], cache: cache() });
     assert!(matches!(
-        other.load(tree(1), altered, (&Pool::of_test(), &Supervisor::background())).await,
+        other.load(tree(1), altered, &Pool::of_test(), &Supervisor::background()).await,
         Err(StoredError::OtherTypes)
     ));
     // It is left to the compute that keeps it.
-    other.save(tree(1), (&renewed, at, &leaves()), None).await.expect("nothing to do");
+    other.save(tree(1), &renewed, at, &leaves(), None).await.expect("nothing to do");
     assert_eq!(count(&objects).await, 4);
 }
 
@@ -109,7 +109,7 @@ async fn what_is_stored_comes_back_and_what_is_replaced_is_deleted() {
 async fn damaged_copies_are_stored_anew() {
     let (objects, at) = (store(), LSN);
     let (one, all) = (copies(&objects, 1 << 20), copy(vec![segment(0)]));
-    one.save(tree(1), (&all, at, &leaves()), None).await.expect("stored");
+    one.save(tree(1), &all, at, &leaves(), None).await.expect("stored");
     for key in objects.list("branches/7/columns").await.expect("a list") {
         if !key.ends_with("manifest") {
             objects.put(&key, Bytes::from_static(b"something else")).await.expect("written");
@@ -117,13 +117,11 @@ async fn damaged_copies_are_stored_anew() {
     }
     let other = copies(&objects, 1 << 20);
     other.refresh().await.expect("a manifest");
-    assert!(other.load(tree(1), layout, (&Pool::of_test(), &Supervisor::background())).await.is_err());
+    assert!(other.load(tree(1), layout, &Pool::of_test(), &Supervisor::background()).await.is_err());
     other.give_up(tree(1));
     assert!(!other.has(tree(1), &ids(&[0])), "nobody tries again");
-    other.save(tree(1), (&all, at, &leaves()), None).await.expect("stored");
-    assert!(
-        other.load(tree(1), layout, (&Pool::of_test(), &Supervisor::background())).await.expect("loaded").is_some()
-    );
+    other.save(tree(1), &all, at, &leaves(), None).await.expect("stored");
+    assert!(other.load(tree(1), layout, &Pool::of_test(), &Supervisor::background()).await.expect("loaded").is_some());
 }
 
 #[tokio::test]
@@ -132,7 +130,7 @@ async fn the_oldest_copies_make_room() {
     let copies = copies(&objects, all.bytes() * 2);
     for number in 1..=3 {
         let at = Lsn(LSN.0 + number);
-        copies.save(tree(number), (&all, at, &leaves()), None).await.expect("stored");
+        copies.save(tree(number), &all, at, &leaves(), None).await.expect("stored");
     }
     assert_eq!([1, 2, 3].map(|number| copies.has(tree(number), &ids(&[0]))), [false, true, true]);
     assert_eq!(count(&objects).await, 5, "the manifest, two states and two segments");
@@ -144,11 +142,11 @@ async fn copies_expire_with_the_history_that_they_may_show() {
     let copies = copies(&objects, 1 << 20);
     let expire = |cutoff| alluvium_storage::stored_columns::expire(&objects, "branches/7/columns", Lsn(cutoff));
     let mut table = copy(vec![segment(0)]);
-    let (first, _) = copies.save(tree(1), (&table, Lsn(100), &leaves()), None).await.expect("stored");
+    let (first, _) = copies.save(tree(1), &table, Lsn(100), &leaves(), None).await.expect("stored");
     let key = |number: i64| std::ops::Bound::Included(Bytes::copy_from_slice(&number.to_be_bytes()));
     table.segments[0].remove(&[(key(2), key(4))]).expect("masked");
-    let (second, _) = copies.save(tree(1), (&table, Lsn(300), &leaves()), Some(&first)).await.expect("stored");
-    copies.save(tree(2), (&copy(vec![segment(50)]), Lsn(300), &leaves()), None).await.expect("stored");
+    let (second, _) = copies.save(tree(1), &table, Lsn(300), &leaves(), Some(&first)).await.expect("stored");
+    copies.save(tree(2), &copy(vec![segment(50)]), Lsn(300), &leaves(), None).await.expect("stored");
     objects.put("branches/7/columns/1-999", Bytes::from_static(b"left by a crash")).await.expect("put");
 
     expire(100).await.expect("expired");
@@ -156,10 +154,10 @@ async fn copies_expire_with_the_history_that_they_may_show() {
     // The second state still uses the segment with the three deleted rows.
     expire(200).await.expect("expired");
     assert_eq!(count(&objects).await, 3);
-    copies.save(tree(1), (&table, Lsn(400), &leaves()), Some(&second)).await.expect("stored");
+    copies.save(tree(1), &table, Lsn(400), &leaves(), Some(&second)).await.expect("stored");
     for (number, rows) in [(1, 7), (2, 10)] {
         let loaded = copies
-            .load(tree(number), layout, (&Pool::of_test(), &Supervisor::background()))
+            .load(tree(number), layout, &Pool::of_test(), &Supervisor::background())
             .await
             .expect("loaded")
             .expect("there is one");
@@ -183,7 +181,7 @@ async fn a_flipped_bit_in_any_object_is_reported_by_the_scrubber_or_its_reader()
             .with_sink(alluvium_storage::object::FindingSink(Arc::new(move |finding| sink.lock().push(finding))));
         let (first, all) = (StoredCopies { base_number: 0, ..copies(&objects, 1 << 20) }, copy(vec![segment(0)]));
         for number in [1, 2] {
-            first.save(tree(number), (&all, LSN, &leaves()), None).await.expect("stored");
+            first.save(tree(number), &all, LSN, &leaves(), None).await.expect("stored");
         }
         let scrub = || alluvium_storage::stored_columns::scrub(&objects, "branches/7/columns", |_| async { true });
         assert_eq!(scrub().await, Ok(Vec::new()));
@@ -196,13 +194,13 @@ async fn a_flipped_bit_in_any_object_is_reported_by_the_scrubber_or_its_reader()
         next.refresh().await.expect("a manifest");
         assert_eq!(next.has(tree(2), &[]), name != "manifest", "the other table is kept");
         assert!(
-            !matches!(next.load(tree(1), layout, (&Pool::of_test(), &Supervisor::background())).await, Ok(Some(_))),
+            !matches!(next.load(tree(1), layout, &Pool::of_test(), &Supervisor::background()).await, Ok(Some(_))),
             "{name}"
         );
         next.give_up(tree(1));
-        next.save(tree(1), (&all, LSN, &leaves()), None).await.expect("stored");
+        next.save(tree(1), &all, LSN, &leaves(), None).await.expect("stored");
         assert!(
-            next.load(tree(1), layout, (&Pool::of_test(), &Supervisor::background())).await.expect("loaded").is_some()
+            next.load(tree(1), layout, &Pool::of_test(), &Supervisor::background()).await.expect("loaded").is_some()
         );
         assert_eq!(*found.lock(), [discarded(&key)], "{name}, {scrubs}");
     }
@@ -213,7 +211,7 @@ async fn the_loss_of_the_manifest_gives_no_name_out_twice() {
     for (expires, loses_all) in [(false, false), (true, false), (false, true)] {
         let objects = store();
         let (old, new) = (copies(&objects, 1 << 20), copies(&objects, 1 << 20));
-        old.save(tree(1), (&copy(vec![segment(0)]), LSN, &leaves()), None).await.expect("stored");
+        old.save(tree(1), &copy(vec![segment(0)]), LSN, &leaves(), None).await.expect("stored");
         flip(&objects, "branches/7/columns/manifest").await;
         if expires {
             alluvium_storage::stored_columns::expire(&objects, "branches/7/columns", Lsn(0)).await.expect("expired");
@@ -224,12 +222,12 @@ async fn the_loss_of_the_manifest_gives_no_name_out_twice() {
         // Both writers now have the number 1.
         for (writer, number) in [(&new, 2), (&new, 3), (&old, 1)] {
             writer
-                .save(tree(number), (&copy(vec![segment(100 * number as i64)]), LSN, &leaves()), None)
+                .save(tree(number), &copy(vec![segment(100 * number as i64)]), LSN, &leaves(), None)
                 .await
                 .expect("stored");
         }
         let loaded = new
-            .load(tree(3), layout, (&Pool::of_test(), &Supervisor::background()))
+            .load(tree(3), layout, &Pool::of_test(), &Supervisor::background())
             .await
             .expect("loaded")
             .expect("there is one");

@@ -29,6 +29,7 @@ use crate::copies::cache::ColumnCache;
 use crate::copies::changed::{Version, ranges_of};
 use crate::copies::copy::TableCopy;
 use crate::copies::layout::{Layout, refused};
+use crate::copies::segment::VisibleTable;
 use crate::copies::stored::StoredAs;
 
 /// Columns that could not be read are tried again after this time: the rows or the room may have changed.
@@ -141,26 +142,27 @@ impl Tables {
         self: &Arc<Self>,
         table: &Arc<Table>,
         columns: &[ColumnId],
-        (context, waits): (&ExecContext, bool),
+        context: &ExecContext,
+        waits: bool,
     ) -> Result<Arc<TableCopy>> {
         let statement = &context.statement;
         // No LSN tells its versions apart, so its copy lasts for one execution.
         if table.tree.is_temporary() {
             let ascending: BTreeSet<ColumnId> = columns.iter().cloned().collect();
             let layout = Layout::new(table, ascending.into_iter().collect(), &self.cache)?;
-            return TableCopy::read((statement, table), layout, self.limit_bytes).map(Arc::new);
+            return TableCopy::read(VisibleTable { statement, table }, layout, self.limit_bytes).map(Arc::new);
         }
         statement.note_read_of_copy(table.tree);
         let source = TableSource::new(table, context)?;
         let too_much = || refused(format!("this transaction's writes to table {} do not fit in memory", table.name));
         let written = ranges_of(statement.written_keys(table.tree)?.ok_or_else(too_much)?);
         let at_snapshot = |known: Version| {
-            let version = known.moved((statement, table), &*context.store)?;
+            let version = known.moved(VisibleTable { statement, table }, &*context.store)?;
             // Other transactions must never see uncommitted rows.
             if written.is_empty() {
                 self.keep(table.tree, &known, &version);
             }
-            version.copy.patched((statement, table), &written)
+            version.copy.patched(VisibleTable { statement, table }, &written)
         };
         let known = match self.look(&source, columns, waits)? {
             None => self.load(&source, columns, statement.interrupt())?,
@@ -332,7 +334,7 @@ impl Tables {
                     columns.extend(small);
                 }
                 let layout = Layout::new(table, columns.into_iter().collect(), &self.cache)?;
-                let copy = Arc::new(TableCopy::read((statement, table), layout, self.limit_bytes)?);
+                let copy = Arc::new(TableCopy::read(VisibleTable { statement, table }, layout, self.limit_bytes)?);
                 let leaves = store.changed_keys().is_none().then(|| statement.leaves(table.tree)).transpose()?;
                 Ok(Version { copy, at: statement.snapshot_lsn()?, leaves: leaves.map(Arc::new) })
             })

@@ -16,6 +16,7 @@ use super::{TableSource, Tables};
 use crate::columns::id::ColumnId;
 use crate::copies::changed::{Version, ranges_of};
 use crate::copies::layout::Layout;
+use crate::copies::segment::VisibleTable;
 use crate::copies::stored::{Loaded, STORE_EVERY_BYTES, StoredAs, StoredCopies};
 use crate::execution::pool::{INTERRUPT_POLL, Pool};
 
@@ -110,7 +111,7 @@ impl Tables {
         let (table, began) = (&source.table, Instant::now());
         let layout = |columns| Layout::new(table, columns, &self.cache);
         let delegation = Delegation::apart_from(interrupt);
-        let loading = storing.copies.load(table.tree, layout, (&storing.pool, delegation.supervisor()));
+        let loading = storing.copies.load(table.tree, layout, &storing.pool, delegation.supervisor());
         let loaded = storing.pool.wait(interrupt, loading)?;
         let unusable = |error: &dyn std::fmt::Display| SqlError::new(SqlState::IO_ERROR, error.to_string());
         let Some(loaded) = loaded.map_err(|error| unusable(&error))? else { return Ok(None) };
@@ -121,8 +122,8 @@ impl Tables {
         store.learn_changes(at)?;
         let found = source.at_newest(interrupt.clone(), |statement, store| {
             // A row that has not changed since is the same as at that time; `moved` reads the others again.
-            let copy = Arc::new(copy).patched((statement, table), &ranges_of(changed))?;
-            Version { copy, at, leaves: Some(Arc::new(leaves)) }.moved((statement, table), store)
+            let copy = Arc::new(copy).patched(VisibleTable { statement, table }, &ranges_of(changed))?;
+            Version { copy, at, leaves: Some(Arc::new(leaves)) }.moved(VisibleTable { statement, table }, store)
         })?;
         tracing::info!(
             table = table.name,
@@ -155,11 +156,14 @@ impl Tables {
             return Ok(());
         }
         let (version, leaves) = source.at_newest(Arc::default(), |statement, store| {
-            Ok((newest.moved((statement, &source.table), store)?, statement.leaves(source.table.tree)?))
+            Ok((
+                newest.moved(VisibleTable { statement, table: &source.table }, store)?,
+                statement.leaves(source.table.tree)?,
+            ))
         })?;
         // What a lost end of the log could take back is not stored.
         store.block_until_durable(version.at)?;
-        let saving = storing.copies.save(tree, (&version.copy, version.at, &leaves), before.as_ref());
+        let saving = storing.copies.save(tree, &version.copy, version.at, &leaves, before.as_ref());
         let stored = storing.pool.wait(&wait_interrupt().unwrap_or_default(), saving)?;
         let (stored, rebuilt) = stored.map_err(|error| SqlError::new(SqlState::IO_ERROR, error.to_string()))?;
         if let Some(rebuilt) = rebuilt {

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::{Busy, TableSource, Tables};
 use crate::copies::changed::Version;
+use crate::copies::segment::VisibleTable;
 
 /// How often copies are brought up to date while no query asks for them.
 const UPKEEP_EVERY: Duration = Duration::from_secs(1);
@@ -100,7 +101,8 @@ impl Tables {
             if !is_replica || !before.copy.layout.has(table, &[]) {
                 continue;
             }
-            let moved = source.at_newest(Arc::default(), |statement, store| before.moved((statement, table), store));
+            let moved = source
+                .at_newest(Arc::default(), |statement, store| before.moved(VisibleTable { statement, table }, store));
             // A failure is dealt with by the next upkeep.
             let Ok(moved) = moved else { continue };
             self.keep(table.tree, &before, &moved);
@@ -134,7 +136,8 @@ impl Tables {
         let Some(before) = self.newest(table.tree).filter(|newest| newest.copy.layout.has(table, &[])) else {
             return Ok(());
         };
-        let moved = source.at_newest(Arc::default(), |statement, store| before.moved((statement, table), store))?;
+        let moved = source
+            .at_newest(Arc::default(), |statement, store| before.moved(VisibleTable { statement, table }, store))?;
         self.keep(table.tree, &before, &moved);
         if moved.copy.changed_rows() > 0 {
             self.install(source, Version { copy: Arc::new(moved.copy.compacted()?), ..moved }, Some(&before));

@@ -111,7 +111,7 @@ pub(super) fn value(shape: &Shape, array: &dyn Array, row: usize, to: DataType, 
         _ if let Some((element, item, levels)) = elements_of(shape, to) => {
             let mut lengths = Vec::with_capacity(levels);
             let mut elements = Parts::default();
-            flatten((array, row), 0, levels, &mut lengths, &mut |array, row| {
+            flatten(array, row, 0, levels, &mut lengths, &mut |array, row| {
                 elements.push(value(item, array, row, element, eval)?)
             })?;
             let dimensions = lengths.into_iter().filter(|_| !elements.is_empty()).map(|length| (length, 1)).collect();
@@ -124,7 +124,8 @@ pub(super) fn value(shape: &Shape, array: &dyn Array, row: usize, to: DataType, 
 
 /// Visits the items of nested lists in order, and notes the length of each level. 2202E unless the lists of a level are equally long.
 fn flatten(
-    (array, row): (&dyn Array, usize),
+    array: &dyn Array,
+    row: usize,
     level: usize,
     levels: usize,
     lengths: &mut Vec<u32>,
@@ -142,7 +143,7 @@ fn flatten(
         let message = "multidimensional arrays must have sub-arrays with matching dimensions";
         return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message).with_hint("Use a column of type jsonb."));
     }
-    items.try_for_each(|item| flatten((list.values().as_ref(), item), level + 1, levels, lengths, visit))
+    items.try_for_each(|item| flatten(list.values().as_ref(), item, level + 1, levels, lengths, visit))
 }
 
 fn span(offsets: &[i32], row: usize) -> Range<usize> {

@@ -43,7 +43,8 @@ impl Object {
     pub(super) fn new(
         store: ObjectStore,
         object: ForeignObject,
-        (pool, supervisor): (Pool, Supervisor),
+        pool: Pool,
+        supervisor: Supervisor,
         requests: Arc<Semaphore>,
     ) -> Arc<Object> {
         Arc::new(Object { store, object, pool, supervisor, requests, tail: OnceLock::new() })

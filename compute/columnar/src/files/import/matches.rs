@@ -102,6 +102,6 @@ impl Listing for Matches {
     }
 
     fn import(&self, object: ForeignObject, copy: &mut CopyIn) -> Result<()> {
-        super::feed((&self.store, &self.workers), vec![object], copy, &self.interrupt)
+        super::feed(&self.store, &self.workers, vec![object], copy, &self.interrupt)
     }
 }

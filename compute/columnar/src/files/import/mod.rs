@@ -80,17 +80,19 @@ impl Queue {
 
 /// Feeds `copy` with the objects that match a pattern.
 pub(crate) fn run(
-    (store, workers): (&ObjectStore, &Workers),
+    store: &ObjectStore,
+    workers: &Workers,
     pattern: &str,
     copy: &mut CopyIn,
     interrupt: &Interrupt,
 ) -> Result<()> {
     let found = workers.pool.wait(interrupt, matches::find(store, pattern))??;
-    feed((store, workers), found, copy, interrupt)
+    feed(store, workers, found, copy, interrupt)
 }
 
 fn feed(
-    (store, workers): (&ObjectStore, &Workers),
+    store: &ObjectStore,
+    workers: &Workers,
     found: Vec<ForeignObject>,
     copy: &mut CopyIn,
     interrupt: &Interrupt,
@@ -105,7 +107,7 @@ fn feed(
         for object in found.by_ref().take(OPEN_FILES - open.len()) {
             let (sender, pieces) = mpsc::channel((2 * workers.partitions).clamp(4, 16));
             open.push_back((object.key().to_owned(), object.bytes(), pieces));
-            let object = Object::new(store.clone(), object, (pool.clone(), supervisor.clone()), requests.clone());
+            let object = Object::new(store.clone(), object, pool.clone(), supervisor.clone(), requests.clone());
             start_reader(object, copy, Queue { sender, pool: pool.clone(), supervisor: supervisor.clone() })?;
         }
         let Some((name, mut bytes_left, mut pieces)) = open.pop_front() else { return Ok(()) };

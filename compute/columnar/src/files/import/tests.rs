@@ -278,8 +278,9 @@ fn reads_cross_windows_and_stay_within_their_range() {
     let content: Vec<u8> = (0..100).collect();
     bed.put("a", &content);
     let found = block_on(bed.objects.find("exports/a")).unwrap();
-    let workers = (runtime.block_on(async { Pool::of_test() }), Supervisor::background());
-    let object = Object::new(bed.objects.clone(), found, workers, Arc::new(Semaphore::new(1)));
+    let pool = runtime.block_on(async { Pool::of_test() });
+    let supervisor = Supervisor::background();
+    let object = Object::new(bed.objects.clone(), found, pool, supervisor, Arc::new(Semaphore::new(1)));
     assert_eq!(object.tail(20).unwrap(), content[80..]);
     let mut download = Download::start(&object, 10..95, 7);
     for range in [10..12, 12..40, 41..42, 60..95, 11..30] {

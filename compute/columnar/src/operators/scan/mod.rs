@@ -122,6 +122,15 @@ struct Filter {
     schema: SchemaRef,
 }
 
+/// The columns that a scan reads.
+#[derive(Clone, Copy)]
+pub(crate) struct Projection<'a> {
+    /// The columns, in the order of the scan's schema.
+    pub(crate) columns: &'a [ColumnId],
+    /// The number of leading columns that the scan returns. The other columns are read only for its filters.
+    pub(crate) kept: usize,
+}
+
 /// State shared by the partitions of a scan.
 pub(crate) struct Input {
     /// Of what comes out: the first of the columns that are read.
@@ -167,7 +176,8 @@ impl Filter {
         &self,
         piece: &Piece,
         passing: Option<BooleanBuffer>,
-        (from, length): (usize, usize),
+        from: usize,
+        length: usize,
     ) -> Result<BooleanBuffer> {
         // Comparing all packed numbers costs less than picking some.
         if let Some(range) = &self.numbers
@@ -180,7 +190,7 @@ impl Filter {
         let spread = |found: BooleanBuffer| rows.passing.map(|passing| among(passing, &found)).unwrap_or(found);
         let quickly = match self.is_by_rows && rows.count() > 0 {
             true => self.passing(piece, rows).map(spread),
-            false => narrowed(passing.clone(), (from, length), |rows| self.passing(piece, rows)),
+            false => narrowed(passing.clone(), from, length, |rows| self.passing(piece, rows)),
         };
         // Whole batches and dictionaries hold the values of dropped and deleted rows, too. Errors count only for the other rows.
         quickly.or_else(|_| self.evaluate(&piece.read(&self.columns, &self.schema, rows)?).map(spread))
@@ -202,16 +212,17 @@ impl Filter {
 }
 
 impl Input {
-    /// `columns`: in the order of `schema`. The first `kept` of them come out, the others are for `filters` only.
+    /// The columns of `projection` are in the order of `schema`.
     /// `ranges`: the keys that are read; none: all. `widened` counts the values that are converted to bytes.
     pub(crate) fn new(
         copy: &TableCopy,
-        (columns, kept): (&[ColumnId], usize),
+        projection: Projection<'_>,
         schema: &SchemaRef,
         filters: Vec<Arc<dyn PhysicalExpr>>,
         ranges: Option<&[Range]>,
         widened: &Arc<AtomicUsize>,
     ) -> Result<Input> {
+        let Projection { columns, kept } = projection;
         let places: Vec<usize> = columns.iter().map(|column| copy.layout.place(column)).collect();
         let (tests, mut pieces, mut skipped) = (bounds::tests(&filters), Vec::new(), 0);
         for (at, masked) in copy.all().enumerate().filter(|(_, masked)| masked.live_rows > 0) {
@@ -304,7 +315,7 @@ impl Input {
         }
         let (cheap, costly) = self.filters.split_at(self.cheap_filters);
         for filter in cheap {
-            passing = Some(filter.narrow(piece, passing, (from, length))?);
+            passing = Some(filter.narrow(piece, passing, from, length)?);
         }
         for filter in of_joins {
             let Some(keys) = filter.keys() else { continue };
@@ -314,11 +325,11 @@ impl Input {
                 let found = column.and_then(|column| column.numbers_passing(rows, &|key| keys.may_have(key)));
                 Ok(found.unwrap_or_else(|| BooleanBuffer::new_set(rows.count())))
             };
-            passing = Some(narrowed(passing, (from, length), test)?);
+            passing = Some(narrowed(passing, from, length, test)?);
             filter.judge(before, count(&passing));
         }
         for filter in costly {
-            passing = Some(filter.narrow(piece, passing, (from, length))?);
+            passing = Some(filter.narrow(piece, passing, from, length)?);
         }
         if count(&passing) == 0 {
             return Ok(RecordBatch::new_empty(self.schema.clone()));
@@ -330,7 +341,8 @@ impl Input {
 /// Those of the rows that also pass a filter. It is asked about these only if they are few, else about all.
 fn narrowed(
     passing: Option<BooleanBuffer>,
-    (from, length): (usize, usize),
+    from: usize,
+    length: usize,
     filter: impl FnOnce(Rows<'_>) -> Result<BooleanBuffer>,
 ) -> Result<BooleanBuffer> {
     Ok(match passing {

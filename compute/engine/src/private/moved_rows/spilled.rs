@@ -29,7 +29,8 @@ pub(super) struct SpilledMoves {
     is_of_transaction: bool,
 }
 
-fn encode(tree: TreeId, key: &[u8], (commit, number): Position) -> Vec<u8> {
+fn encode(tree: TreeId, key: &[u8], position: Position) -> Vec<u8> {
+    let (commit, number) = position;
     let [head, tail] = [[tree.0.0, key.len() as u64], [commit.0, number as u64]].map(|pair| pair.map(u64::to_be_bytes));
     [head.as_flattened(), key, tail.as_flattened()].concat()
 }

@@ -65,7 +65,8 @@ impl Base {
 /// See [`alluvium_base::store::Statement::peek`].
 pub(super) fn peek(
     cache: &Arc<PageCache>,
-    (tree, at): (TreeId, Lsn),
+    tree: TreeId,
+    at: Lsn,
     range: &KeyRange,
     direction: Direction,
     visit: &mut PeekVisitor<'_>,
@@ -237,6 +238,6 @@ impl Cursor for MergeCursor {
                 Direction::Backward => rest.upper = start,
             }
         }
-        peek(&base.cache, (base.tree, base.at), &rest, self.direction, visit)
+        peek(&base.cache, base.tree, base.at, &rest, self.direction, visit)
     }
 }

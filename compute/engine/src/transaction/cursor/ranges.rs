@@ -270,7 +270,8 @@ fn queue_children(parent: &Page, ranges: &RangeBatch, positions: Range<usize>, v
 }
 
 /// The slots of a leaf whose keys lie in a range.
-fn slots_of(leaf: &Page, (first, last): (&[u8], Option<&[u8]>)) -> Range<usize> {
+fn slots_of(leaf: &Page, range: (&[u8], Option<&[u8]>)) -> Range<usize> {
+    let (first, last) = range;
     let from = leaf.search(first);
     let to = last.map_or(from, |last| leaf.search(last));
     from.unwrap_or_else(|slot| slot)..to.map_or_else(|slot| slot, |slot| slot + 1)
@@ -301,6 +302,6 @@ impl Cursor for RangesCursor {
         let last = self.leaf.as_ref().and_then(|_| self.ranges.get(self.later_ranges.start - 1).1);
         let Some(last) = last.filter(|_| !self.ranges.only_firsts) else { return Ok(()) };
         let (lower, upper) = (Excluded(Bytes::copy_from_slice(&self.key)), Included(Bytes::copy_from_slice(last)));
-        super::peek(&self.cache, (self.tree, self.at), &KeyRange { lower, upper }, Direction::Forward, visit)
+        super::peek(&self.cache, self.tree, self.at, &KeyRange { lower, upper }, Direction::Forward, visit)
     }
 }

@@ -270,7 +270,7 @@ impl StatementReads for EngineTransaction {
     ) -> Result<bool> {
         match self.begin_read(id, tree, key)? {
             Source::Known(value) => Ok(value.inspect(|value| out.extend_from_slice(value)).is_some()),
-            Source::Pages(at) => get_near(&self.engine.cache, (tree, at), key, hint, out),
+            Source::Pages(at) => get_near(&self.engine.cache, tree, at, key, hint, out),
         }
     }
 
@@ -293,7 +293,7 @@ impl StatementReads for EngineTransaction {
         Ok(match recorder {
             None => Box::new(open(range)),
             Some((participant, at)) => {
-                Box::new(RecordingCursor::new(participant.clone(), (tree, at), range, direction, open))
+                Box::new(RecordingCursor::new(participant.clone(), tree, at, range, direction, open))
             }
         })
     }
@@ -459,7 +459,7 @@ impl StatementPages for EngineTransaction {
         visit: &mut PeekVisitor<'_>,
     ) -> Result<()> {
         let at = self.base_of(&self.shared.state.lock(), id, tree)?;
-        at.map_or(Ok(()), |at| cursor::peek(&self.engine.cache, (tree, at), range, direction, visit))
+        at.map_or(Ok(()), |at| cursor::peek(&self.engine.cache, tree, at, range, direction, visit))
     }
 
     fn sample_leaves(&self, id: StatementId, tree: TreeId, share: f64) -> Result<Option<LeafSample>> {
