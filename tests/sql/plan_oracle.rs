@@ -152,7 +152,7 @@ fn cases() -> Vec<Case> {
                         if form == Form::Subquery && DIFFERENT_WITH_SUBQUERIES.contains(condition) {
                             continue;
                         }
-                        cases.push(case(family, own, (other, value_type), condition, form));
+                        cases.push(case(family, own, other, value_type, condition, form));
                     }
                 }
             }
@@ -161,7 +161,7 @@ fn cases() -> Vec<Case> {
     cases
 }
 
-fn case(family: &Family, own: &str, (other, value_type): (&str, &Type), condition: &str, form: Form) -> Case {
+fn case(family: &Family, own: &str, other: &str, value_type: &Type, condition: &str, form: Form) -> Case {
     let mut sql = format!("SELECT id FROM item WHERE {}", condition.replace("{c}", &column(own)));
     let mut parameters = Vec::new();
     for (place, number) in [("{v}", 500), ("{w}", 503), ("{h}", ROWS - 3)] {

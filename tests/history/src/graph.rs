@@ -184,7 +184,7 @@ impl Graph {
     }
 
     /// Adds the commit, or the check, that later statements see because this one read the newest state.
-    fn add_seen(&mut self, history: &History, seen: usize, (transaction, statement): (usize, usize), why: Why) {
+    fn add_seen(&mut self, history: &History, seen: usize, transaction: usize, statement: usize, why: Why) {
         let next = self.snapshots[transaction].iter().skip(statement + 1).flatten().next().copied();
         if history.transactions[transaction].isolation == Isolation::ReadCommitted
             && let Some(next) = next
@@ -206,7 +206,7 @@ impl Graph {
         {
             self.arrow(before, snapshot, Why::Ww(key));
         }
-        self.add_seen(history, before, next, Why::Ww(key));
+        self.add_seen(history, before, next.0, next.1, Why::Ww(key));
     }
 
     fn add_versions(&mut self, history: &History, lists: &Lists) {
@@ -279,7 +279,7 @@ impl Graph {
         }
         // A read under a lock has these arrows from `add_read`.
         if read.is_check {
-            self.add_seen(history, point, (transaction, statement), Why::Order);
+            self.add_seen(history, point, transaction, statement, Why::Order);
             self.commits[transaction].into_iter().for_each(|commit| self.arrow(point, commit, Why::Order));
         }
     }
@@ -302,7 +302,7 @@ impl Graph {
             point.into_iter().for_each(|point| self.arrow(before, point, Why::Wr(key)));
             point.into_iter().for_each(|point| self.serial_arrow(before, point, Why::Wr(key)));
             if !read.of_snapshot {
-                self.add_seen(history, before, (transaction, statement), Why::Wr(key));
+                self.add_seen(history, before, transaction, statement, Why::Wr(key));
             }
         }
         let Some(point) = point else { return };

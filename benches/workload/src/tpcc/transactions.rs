@@ -266,7 +266,7 @@ impl Running<'_> {
     }
 
     /// Six of ten customers are asked for by their last name: of several, the one in the middle.
-    async fn find_customer(&self, (warehouse, district): (i32, i32), random: &mut Random) -> Result<i32, Error> {
+    async fn find_customer(&self, warehouse: i32, district: i32, random: &mut Random) -> Result<i32, Error> {
         if !random.percent(60) {
             return Ok(random.customer(self.size.customers));
         }
@@ -279,7 +279,7 @@ impl Running<'_> {
     async fn payment(&self, random: &mut Random) -> Result<Ended, Error> {
         let (statements, home) = (self.statements, &self.home);
         let (district, amount) = (random.between(1, DISTRICTS), random.between(100, 500_000));
-        let of = match random.percent(85) {
+        let (customer_warehouse, customer_district) = match random.percent(85) {
             true => (*home, district),
             false => (self.elsewhere(random), random.between(1, DISTRICTS)),
         };
@@ -289,24 +289,31 @@ impl Running<'_> {
                 (&statements.pay_district, vec![home, &district, &amount]),
             ])
             .await?;
-        let customer = self.find_customer(of, random).await?;
+        let customer = self.find_customer(customer_warehouse, customer_district, random).await?;
         let data = format!("{}    {}", places[0].get::<_, &str>(0), places[1].get::<_, &str>(0));
         let paid = self
             .all(vec![
-                (&statements.pay_customer, vec![&of.0, &of.1, &customer, &amount]),
-                (&statements.add_history, vec![&customer, &of.1, &of.0, &district, home, &amount, &data]),
+                (&statements.pay_customer, vec![&customer_warehouse, &customer_district, &customer, &amount]),
+                (
+                    &statements.add_history,
+                    vec![&customer, &customer_district, &customer_warehouse, &district, home, &amount, &data],
+                ),
             ])
             .await?;
         if paid[0].as_ref().is_some_and(|paid| paid.get::<_, &str>(0) == "BC") {
-            let note = format!("{customer} {} {} {district} {home} {amount}", of.1, of.0);
-            self.all(vec![(&statements.note_customer, vec![&of.0, &of.1, &customer, &note])]).await?;
+            let note = format!("{customer} {customer_district} {customer_warehouse} {district} {home} {amount}");
+            self.all(vec![(
+                &statements.note_customer,
+                vec![&customer_warehouse, &customer_district, &customer, &note],
+            )])
+            .await?;
         }
         Ok(Ended::Committed)
     }
 
     async fn order_status(&self, random: &mut Random) -> Result<Ended, Error> {
         let (statements, home, district) = (self.statements, &self.home, random.between(1, DISTRICTS));
-        let customer = self.find_customer((*home, district), random).await?;
+        let customer = self.find_customer(*home, district, random).await?;
         let found = self
             .all(vec![
                 (&statements.customer, vec![home, &district, &customer]),

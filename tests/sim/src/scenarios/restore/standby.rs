@@ -56,9 +56,9 @@ pub async fn follow(
             loop {
                 let age = log.backup_age(branch).expect("the log is read from backups");
                 let end = log.status(branch).await.expect("the status is in memory").durable_lsn;
-                check_lag(age, (branch, end), &first);
+                check_lag(age, branch, end, &first);
                 *shown.lock() = Some((branch, end));
-                let compared = check_pages(&*pages, (&snapshot, branch, end), &first).await;
+                let compared = check_pages(&*pages, &snapshot, branch, end, &first).await;
                 report.lock().standby_pages += compared;
                 sleep(dice.between(50, 1_000)).await;
             }
@@ -72,7 +72,7 @@ pub async fn follow(
 }
 
 /// Checks the age that `alluvium.max_lag` relies on: no commit beyond `end` may have been acknowledged longer ago.
-fn check_lag(age: Duration, (branch, end): (BranchId, Lsn), first: &Shared) {
+fn check_lag(age: Duration, branch: BranchId, end: Lsn, first: &Shared) {
     let ledger = first.ledger.lock();
     let missing = ledger.groups.get(&branch).into_iter().flatten().find(|(chunk, _)| chunk.start_lsn >= end);
     if let Some((_, Some(acknowledged_us))) = missing {
@@ -101,11 +101,7 @@ async fn check_stream(log: &dyn LogClient, branch: BranchId, first: &Shared, rep
 }
 
 /// Compares the pages at a position in a branch's stream, and returns how many could be read.
-async fn check_pages(
-    pages: &dyn PageClient,
-    (snapshot, branch, end): (&Snapshot, BranchId, Lsn),
-    first: &Shared,
-) -> u64 {
+async fn check_pages(pages: &dyn PageClient, snapshot: &Snapshot, branch: BranchId, end: Lsn, first: &Shared) -> u64 {
     let oracle = first.ledger.lock().oracle(snapshot, branch);
     let at = oracle.last_before(end.advance(oracle.begin.0)).max(oracle.begin);
     let expected = oracle.pages(at);
