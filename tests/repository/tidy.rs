@@ -3,6 +3,7 @@
 //! Each test lists *all* offenders, with the file and the rule, so that one run is enough to mend them.
 
 mod imports;
+mod style;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
