@@ -68,13 +68,13 @@ impl ProblemKind {
             Self::JobFailed => "Read the error in cron.job_run_details.",
             Self::ImportFailed => "Read the error with `alluvium ctl import status`, and run the failed command again.",
             Self::AddressUnreachable => "Check the load balancer, and its route to the primary's ports.",
-            Self::LogUnreachable | Self::LogFull => {
+            Self::LogUnreachable => {
                 "Start a majority of the log nodes, and check their disks. Only if those are lost, run `alluvium ctl disaster-recovery`."
             }
             Self::LogNodeSilent => {
                 "Start that log node, and stop no other meanwhile. `alluvium ctl log remove` removes one for good."
             }
-            Self::LogNodeFull => {
+            Self::LogFull | Self::LogNodeFull => {
                 "Enlarge that disk. The log is trimmed once the archive and the page servers have caught up."
             }
             Self::ArchiveOverdue => "Check the object store. Keep the log's disks meanwhile.",
