@@ -170,6 +170,12 @@ impl EngineTransaction {
 
     /// The end of everything but the commit itself, which ends at `committed`.
     fn finish(&self, state: &mut State, committed: Option<Lsn>) {
+        assert!(!state.finished, "a transaction ends twice, the second time with the commit {committed:?}");
+        if let Some(lsn) = committed {
+            // The next holder of a lock reads the newest pages, which must include this commit.
+            let applied = self.engine.positions.applied();
+            assert!(lsn <= applied, "locks are released for the commit at {lsn}, but the pages end at {applied}");
+        }
         state.finished = true;
         if let Some(participant) = &self.serializable {
             participant.leave();
@@ -187,6 +193,7 @@ impl EngineTransaction {
 
     fn abort(&self, state: &mut State) {
         if state.finished {
+            // Every transaction comes here when it is dropped, also after its commit.
             return;
         }
         self.depend_on_cause_of_failure();
@@ -222,16 +229,18 @@ impl EngineTransaction {
         let mut attached = Vec::new();
         for mut own in std::mem::take(&mut state.trees.created) {
             if dropped.contains(&own.tree) {
+                // The transaction has created and dropped the tree, so no other transaction has ever seen it.
                 reclaim.extend(own.pending_free());
                 continue;
             }
             if own.load.is_some() && own.loaded.is_none() {
-                // Begun and never finished: nothing leads to its pages.
+                // A bulk load was begun and not finished, so the root does not lead to its pages.
                 reclaim.extend(own.runs.split_off(1).into_iter().map(PageRun::pending_free));
             }
             attached.push(own.tree);
             rows.extend(own.pending_free().map(|row| (Box::from(&row.key()[..]), Write::Delete)));
             if own.is_provisional {
+                // The tree is that of an unfinished concurrent build. It is freed unless a later commit adopts it.
                 let row = PendingFree::Dropped { tree: own.tree };
                 rows.insert(Box::from(&row.key()[..]), Write::Put(Bytes::from(row.value())));
             }
@@ -246,6 +255,7 @@ impl EngineTransaction {
         }
         for tree in dropped {
             if reclaim.iter().any(|row| matches!(row, PendingFree::Run { first, .. } if *first == tree.0)) {
+                // The transaction has created this tree itself, and its pages were listed above.
                 continue;
             }
             let row = PendingFree::Dropped { tree };
@@ -285,6 +295,11 @@ impl EngineTransaction {
 impl EngineTransaction {
     /// In one go within the sequencer, or, if there is much of it, mostly outside.
     fn commit_assembled(&self, commit: &Commit) -> Result<Lsn> {
+        assert!(
+            commit.trees.is_sorted_by(|a, b| a.tree < b.tree),
+            "the trees of a commit must be distinct and ascending"
+        );
+        assert!(!commit.trees.iter().any(|writes| writes.tree.is_temporary()), "temporary rows must not reach the log");
         if let Some(participant) = &self.serializable {
             self.begin_serializable_commit(participant, commit)?;
         }
@@ -294,6 +309,7 @@ impl EngineTransaction {
         {
             return Ok(lsn);
         }
+        // The commit would hold the sequencer for too long, or the cache has no room for all of its pages.
         large::commit(&self.engine, &self.shared.interrupt, commit)
     }
 }
@@ -698,6 +714,7 @@ impl Transaction for EngineTransaction {
             return Err(over());
         }
         if let Some(changes) = state.temporary.take() {
+            // The transaction has used temporary tables. Their changes are kept only if the rest commits.
             let writes = state.overlay.take_temporary();
             drop(state);
             return self.commit_with_temporary(*changes, writes);
@@ -711,6 +728,7 @@ impl Transaction for EngineTransaction {
             && retired.is_empty()
             && changes.is_none()
         {
+            // The transaction has only read or locked rows, so it writes nothing to the log.
             self.commit_reads(&mut state)?;
             self.finish(&mut state, None);
             // The commits that it has seen must last, too.
@@ -721,6 +739,7 @@ impl Transaction for EngineTransaction {
         let loaded = state.trees.loaded_rows();
         let (commit, reclaim) = self.assemble(&mut state, &omitted, changes);
         if commit.trees.is_empty() && commit.changes.is_none() {
+            // No write is left, for example because the transaction has dropped the only table that it created.
             self.engine.reclaim_later(reclaim);
             self.commit_reads(&mut state)?;
             self.finish(&mut state, None);
@@ -750,6 +769,7 @@ impl Transaction for EngineTransaction {
                 Ok(Some(lsn))
             }
             Err(error) => {
+                // The commit was refused, so nothing refers to the trees that the transaction has created.
                 self.engine.reclaim_later(runs);
                 Err(error)
             }
