@@ -13,7 +13,7 @@ use crate::service::ReplicationService;
 
 pub(super) fn slots_of(server: &Server) -> Result<&Arc<Slots>> {
     let slots = server.service::<ReplicationService>().and_then(|service| service.slots.as_ref());
-    slots.ok_or_else(|| SqlError::unsupported("logical decoding in a store without a log"))
+    slots.ok_or_else(|| SqlError::unsupported("logical decoding on a server without replication slots"))
 }
 
 pub(super) fn known_databases(server: &Server) -> Result<Databases> {
