@@ -2,12 +2,9 @@
 
 use std::sync::Arc;
 
-use alluvium_base::error::Result;
-use alluvium_base::interrupt::Interrupt;
-use alluvium_catalog::Subscription;
 use alluvium_node::Environment;
 use alluvium_process::shell;
-use alluvium_replication::{Publisher, Source};
+use alluvium_replication::client::{Network, Tcp};
 use alluvium_storage::object::RetryPolicy;
 use futures::future::BoxFuture;
 use tokio::runtime::Handle;
@@ -37,8 +34,8 @@ impl Environment for System {
         self.runtime.spawn_blocking(work);
     }
 
-    fn connect(&self, subscription: &Subscription, interrupt: &Arc<Interrupt>) -> Result<Box<dyn Publisher>> {
-        Ok(Box::new(Source::connect(subscription, interrupt)?))
+    fn network(&self) -> Arc<dyn Network> {
+        Arc::new(Tcp)
     }
 
     fn retry_policy(&self) -> RetryPolicy {

@@ -3,9 +3,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_base::interrupt::Interrupt;
-use alluvium_catalog::Subscription;
-use alluvium_replication::Publisher;
+use alluvium_replication::client::Network;
 use alluvium_storage::object::RetryPolicy;
 use futures::FutureExt;
 use futures::future::{AbortHandle, BoxFuture, abortable};
@@ -25,8 +23,8 @@ pub trait Environment: Send + Sync + 'static {
     /// Runs work on a thread that may block and that has a stack for SQL statements. The thread has entered the runtime.
     fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>);
 
-    /// Connects to the publisher of a subscription. The call blocks until `interrupt` is raised at the latest.
-    fn connect(&self, subscription: &Subscription, interrupt: &Arc<Interrupt>) -> Result<Box<dyn Publisher>>;
+    /// Returns the network through which subscriptions reach their publishers.
+    fn network(&self) -> Arc<dyn Network>;
 
     /// Returns the policy by which requests to named stores are repeated.
     fn retry_policy(&self) -> RetryPolicy;

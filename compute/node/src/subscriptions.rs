@@ -3,12 +3,11 @@
 use std::sync::{Arc, OnceLock};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::interrupt::Interrupt;
-use alluvium_catalog::{Subscription, SubscriptionHome};
+use alluvium_catalog::SubscriptionHome;
 use alluvium_compute::blocking::block_on;
 use alluvium_pageserver::cluster::directory::Directory;
-use alluvium_replication::client::ConnectionString;
-use alluvium_replication::{Publisher, SubscriptionHost};
+use alluvium_replication::SubscriptionHost;
+use alluvium_replication::client::{ConnectionString, Network};
 use alluvium_storage::BranchId;
 use tokio::runtime::Handle;
 
@@ -57,7 +56,7 @@ impl SubscriptionHost for BranchSubscriptions {
         ConnectionString::parse(connection)?.check()
     }
 
-    fn connect(&self, subscription: &Subscription, interrupt: &Arc<Interrupt>) -> Result<Box<dyn Publisher>> {
-        self.environment.connect(subscription, interrupt)
+    fn network(&self) -> Arc<dyn Network> {
+        self.environment.network()
     }
 }

@@ -108,7 +108,7 @@ impl Worker {
         retry: &mut Retry,
     ) -> Result<(), SubscriptionError> {
         let slot = self.subscription.slot_name.as_deref().expect("an enabled subscription has a slot");
-        let mut source = Source::connect(&self.subscription, interrupt)?;
+        let mut source = Source::connect(&self.server, &self.subscription, interrupt)?;
         let origin = source.check_slot(slot, session.origin())?;
         if session.origin().is_none() {
             session.start_at(origin)?;
@@ -166,7 +166,7 @@ impl Worker {
         };
         let job = || {
             self.in_session(Task::Copy, |mut session, interrupt| {
-                let mut source = Source::connect(&self.subscription, interrupt)?;
+                let mut source = Source::connect(&self.server, &self.subscription, interrupt)?;
                 source.check_system(origin)?;
                 let Some(snapshot) = begin(&mut source)? else { return Ok(()) };
                 while let Some(table) = next() {

@@ -8,7 +8,7 @@ use alluvium_base::interrupt::Interrupt;
 use super::connection_string::invalid;
 use super::options::{Options, bad_value};
 use super::transport::failure;
-use super::{Client, ConnectionString};
+use super::{Client, ConnectionString, Network, Tcp};
 
 /// The hosts of one connection string.
 pub(super) const MAX_HOSTS: usize = 32;
@@ -53,13 +53,21 @@ impl Client {
     /// Connects to the first suitable host, and authenticates. `parameters` are added to the startup packet: settings, or
     /// `replication`. Raising `interrupt` ends this wait and all later ones. As in libpq, a refused login ends the search.
     pub fn connect(string: &ConnectionString, parameters: &[(&str, &str)], interrupt: &Arc<Interrupt>) -> Result<Self> {
+        Self::connect_in(&Tcp, string, parameters, interrupt)
+    }
+
+    /// Connects as [`Client::connect`] does, to the hosts of `network`.
+    pub(crate) fn connect_in(
+        network: &dyn Network,
+        string: &ConnectionString,
+        parameters: &[(&str, &str)],
+        interrupt: &Arc<Interrupt>,
+    ) -> Result<Self> {
         let (hosts, mut errors) = (split(string)?, Vec::<SqlError>::new());
         for condition in wanted_sessions(string)? {
             errors.clear();
             for host in &hosts {
-                match Self::connect_to_host(host, parameters, interrupt)
-                    .and_then(|client| client.require(condition, host))
-                {
+                match network.connect(host, parameters, interrupt).and_then(|client| client.require(condition, host)) {
                     Err(error)
                         if [SqlState::CONNECTION_FAILURE, SqlState::CANNOT_CONNECT_NOW].contains(&error.state()) =>
                     {

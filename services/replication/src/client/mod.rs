@@ -7,6 +7,7 @@
 mod backend;
 mod connection_string;
 mod hosts;
+mod network;
 mod options;
 mod startup;
 pub mod testing;
@@ -26,7 +27,9 @@ pub use self::backend::Row;
 use self::backend::{Frame, too_large, unexpected};
 pub(crate) use self::backend::{copy_data, violation};
 pub use self::connection_string::ConnectionString;
-use self::transport::{POLL_INTERVAL, Transport, WaitLimit, failure};
+pub use self::network::{Network, Tcp};
+pub use self::transport::Transport;
+use self::transport::{POLL_INTERVAL, WaitLimit, failure};
 
 /// The most bytes of one read.
 const READ_BYTES: usize = 128 << 10;

@@ -52,14 +52,15 @@ impl Client {
         }
     }
 
-    /// Authenticates over a stream that is already connected.
-    pub(super) fn over(
+    /// Authenticates over a stream that is already connected. The other arguments are those of [`Client::connect`].
+    pub fn over(
         stream: Box<dyn Transport>,
         string: &ConnectionString,
+        parameters: &[(&str, &str)],
         interrupt: &Arc<Interrupt>,
     ) -> Result<Self> {
         let options = Options::of(string)?;
-        Self::start(stream, &options, &[], connect_limit(&options, interrupt))
+        Self::start(stream, &options, parameters, connect_limit(&options, interrupt))
     }
 
     fn start(

@@ -16,7 +16,7 @@ pub fn framed(message: &[u8]) -> Vec<u8> {
 
 /// Connects to a server that sends these bytes, whatever it is asked, and then closes the connection.
 pub fn connect(string: &str, answers: Vec<u8>) -> Result<Client> {
-    Client::over(Box::new(Recording(Cursor::new(answers))), &ConnectionString::parse(string)?, &Arc::default())
+    Client::over(Box::new(Recording(Cursor::new(answers))), &ConnectionString::parse(string)?, &[], &Arc::default())
 }
 
 struct Recording(Cursor<Vec<u8>>);

@@ -20,7 +20,7 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const ADDRESS_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// A connected stream of bytes. A read or write that has waited too long fails with [`ErrorKind::WouldBlock`].
-pub(super) trait Transport: Read + Write + Send {
+pub trait Transport: Read + Write + Send {
     /// Sets the longest wait of a read.
     fn set_read_wait(&self, wait: Duration) -> io::Result<()>;
     /// The server's certificate, if the stream is encrypted.

@@ -10,13 +10,14 @@ use std::time::Duration;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::Interrupt;
 use alluvium_catalog::Subscription;
+use alluvium_session::Server;
 use alluvium_storage::Lsn;
 use alluvium_types::functions::system::information::SequencePosition;
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
 pub(crate) use self::snapshot::Snapshot;
 use crate::client::{Client, ConnectionString, Row, violation};
-use crate::{OriginProgress, Publisher, RelationName};
+use crate::{OriginProgress, Publisher, RelationName, ReplicationService};
 
 /// The time for a command, other than the creation of a slot and COPY.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
@@ -50,11 +51,13 @@ pub struct Source {
 }
 
 impl Source {
-    /// Connects. `interrupt` ends every wait of the connection.
-    pub fn connect(subscription: &Subscription, interrupt: &Arc<Interrupt>) -> Result<Self> {
+    /// Connects through the network of `server`. `interrupt` ends every wait of the connection.
+    pub fn connect(server: &Server, subscription: &Subscription, interrupt: &Arc<Interrupt>) -> Result<Self> {
+        let unreachable = || SqlError::unsupported("connecting to a publisher from a server without a network");
+        let network = ReplicationService::of(server).host.as_ref().ok_or_else(unreachable)?.network();
         let mut string = ConnectionString::parse(&subscription.connection.0)?;
         string.set("fallback_application_name", &subscription.name);
-        let connected = Client::connect(&string, &PARAMETERS, interrupt);
+        let connected = Client::connect_in(&*network, &string, &PARAMETERS, interrupt);
         interrupt.check()?;
         let mut client = connected.map_err(|error| {
             let message = format!("could not connect to the publisher: {}", error.message());

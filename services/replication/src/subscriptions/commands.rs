@@ -13,6 +13,7 @@ use alluvium_syntax::ast::{Ddl, ObjectAddress, ObjectKind, SubscriptionAction};
 
 use super::progress::{Copied, with_progress};
 use super::{Publisher, is_detached, subscription_home};
+use crate::Source;
 use crate::apply::target::local_table;
 use crate::service::ReplicationService;
 
@@ -123,8 +124,7 @@ fn connect_to_publisher(runner: &Runner, subscription: &Subscription) -> Result<
     if is_detached(server, subscription)? {
         return Err(detached(subscription));
     }
-    let unreachable = || SqlError::unsupported("connecting to a publisher from a server without a network");
-    ReplicationService::of(server).host.as_ref().ok_or_else(unreachable)?.connect(subscription, &context.interrupt)
+    Ok(Box::new(Source::connect(server, subscription, &context.interrupt)?))
 }
 
 fn refresh_tables(

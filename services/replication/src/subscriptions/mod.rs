@@ -11,7 +11,6 @@ pub(crate) mod status;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use alluvium_base::interrupt::Interrupt;
 use alluvium_catalog::changes::DdlRow;
 use alluvium_catalog::{POSTGRES_DATABASE_OID, Subscription, SubscriptionHome};
 use alluvium_session::Server;
@@ -19,6 +18,7 @@ use alluvium_types::functions::system::information::SequencePosition;
 use alluvium_types::text::quote_identifier;
 
 use self::progress::OriginProgress;
+use crate::client::Network;
 use crate::service::ReplicationService;
 
 /// The name of a table or sequence, which is the same at the source and here.
@@ -47,8 +47,8 @@ pub trait SubscriptionHost: Send + Sync {
     fn home(&self) -> Result<SubscriptionHome>;
     /// Checks a connection string without connecting.
     fn check_connection(&self, connection: &str) -> Result<()>;
-    /// Connects to the source. `interrupt` ends every wait of the connection.
-    fn connect(&self, subscription: &Subscription, interrupt: &Arc<Interrupt>) -> Result<Box<dyn Publisher>>;
+    /// Returns the network through which subscriptions reach their publishers.
+    fn network(&self) -> Arc<dyn Network>;
 }
 
 /// A connection to the source of a subscription.
