@@ -35,6 +35,7 @@ mod hooks;
 mod keepalive;
 mod limits;
 mod logins;
+mod memory_listener;
 mod placement;
 mod proxy;
 mod rows;
@@ -64,6 +65,7 @@ use bytes::BytesMut;
 use client_gone::Watchers;
 use connection::{Connection, End};
 use logins::Attempt;
+pub use memory_listener::MemoryListener;
 use parking_lot::Mutex;
 pub use proxy::proxy_header;
 use rand::Rng;
@@ -74,6 +76,7 @@ pub use tls::{ClientAuthority, Tls, UnusableCertificate, pinned_connector};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, watch};
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 use trusted_proxies::TrustedProxies;
 pub use trusted_proxies::{InvalidProxy, TrustedProxy};
@@ -230,19 +233,9 @@ async fn accept(
     config: WireConfig,
     mut stop: watch::Receiver<Option<Duration>>,
 ) {
-    let proxies = Arc::new(TrustedProxies::new(&config.trusted_proxies));
+    let front = Front::new(server, config, stop.clone());
     // UNSUPERVISED: the task resolves the names of proxies for the listener.
-    let resolving = tokio::spawn(proxies.clone().resolve());
-    let front = Arc::new(Front {
-        proxies,
-        server,
-        config,
-        sessions: AtomicUsize::new(0),
-        relays: AtomicUsize::new(0),
-        opening: Openings::default(),
-        watchers: Arc::default(),
-        stop: stop.clone(),
-    });
+    let resolving = tokio::spawn(front.proxies.clone().resolve());
     if let Err(error) = watchdog::start(Arc::downgrade(&front.watchers)) {
         tracing::error!(%error, "cannot start the watchdog thread that monitors sessions");
     }
@@ -251,7 +244,7 @@ async fn accept(
         // UNSUPERVISED: the task watches all sessions.
         tokio::spawn(async move { front.watchers.watch().await })
     };
-    let mut connections = tokio::task::JoinSet::new();
+    let mut connections = JoinSet::new();
     let patience = loop {
         tokio::select! {
             patience = asked_to_stop(&mut stop) => break patience,
@@ -264,7 +257,7 @@ async fn accept(
                     }
                     let front = front.clone();
                     // UNSUPERVISED: the hooks of a connection supervise each of its statements.
-                    connections.spawn(async move { front.connection(stream, peer).await });
+                    connections.spawn(async move { front.tcp_connection(stream, peer).await });
                 }
                 Err(error) => {
                     // Out of file descriptors, most likely: let some connections end.
@@ -278,15 +271,7 @@ async fn accept(
     drop(listener);
     watching.abort();
     resolving.abort();
-    let begun = Instant::now();
-    while front.server.activity.terminate_idle() > 0 && begun.elapsed() < patience {
-        tokio::time::sleep(DRAIN_PAUSE).await;
-    }
-    front.server.activity.terminate_all();
-    let ended = async { while connections.join_next().await.is_some() {} };
-    if tokio::time::timeout(Duration::from_secs(10), ended).await.is_err() {
-        tracing::warn!("sessions did not end in 10 s; closing their connections");
-    }
+    front.end_connections(connections, patience).await;
 }
 
 /// Resolves when `stop` names a time, or when its sender is gone.
@@ -295,16 +280,47 @@ async fn asked_to_stop(stop: &mut watch::Receiver<Option<Duration>>) -> Duration
 }
 
 impl Front {
-    async fn connection(&self, stream: TcpStream, peer: SocketAddr) {
+    fn new(server: Arc<Server>, config: WireConfig, stop: watch::Receiver<Option<Duration>>) -> Arc<Front> {
+        Arc::new(Front {
+            proxies: Arc::new(TrustedProxies::new(&config.trusted_proxies)),
+            server,
+            config,
+            sessions: AtomicUsize::new(0),
+            relays: AtomicUsize::new(0),
+            opening: Openings::default(),
+            watchers: Arc::default(),
+            stop,
+        })
+    }
+
+    /// Ends all sessions after the port has been closed. Those in a transaction may finish it within `patience`.
+    async fn end_connections(&self, mut connections: JoinSet<()>, patience: Duration) {
+        let begun = Instant::now();
+        while self.server.activity.terminate_idle() > 0 && begun.elapsed() < patience {
+            tokio::time::sleep(DRAIN_PAUSE).await;
+        }
+        self.server.activity.terminate_all();
+        let ended = async { while connections.join_next().await.is_some() {} };
+        if tokio::time::timeout(Duration::from_secs(10), ended).await.is_err() {
+            tracing::warn!("sessions did not end in 10 s; closing their connections");
+        }
+    }
+
+    async fn tcp_connection(&self, stream: TcpStream, peer: SocketAddr) {
         // Empty when the client is gone already.
         let reached = stream.local_addr().map_or_else(|_| String::new(), |address| address.to_string());
-        let mut stream = match ClientStream::new(stream) {
-            Ok(stream) => Stream::Plain(stream),
-            Err(error) => return tracing::debug!(%peer, %error, "connection lost before startup"),
-        };
+        match ClientStream::new(stream) {
+            Ok(stream) => self.connection(Stream::Plain(stream), peer, reached).await,
+            Err(error) => tracing::debug!(%peer, %error, "connection lost before startup"),
+        }
+    }
+
+    /// Serves a connection from its first byte to its end. `reached` is the address to which the client has connected.
+    async fn connection(&self, mut stream: Stream, peer: SocketAddr, reached: String) {
         let mut input = BytesMut::with_capacity(limits::IDLE_BUFFER_BYTES / 4);
         let mut attempt = Attempt { client: peer, names: None, branch: None };
         let opening = self.opening.take();
+        let mut stop = self.stop.clone();
         let opened = tokio::select! {
             opened = tokio::time::timeout(limits::AUTHENTICATION_TIMEOUT, self.open(&mut stream, &mut input, &mut attempt, reached)) => {
                 opened
@@ -312,13 +328,18 @@ impl Front {
             () = opening.displaced.notified() => {
                 return tracing::debug!(%peer, "closed an unauthenticated connection to free its slot");
             }
+            // A promotion waits for the end of all connections, so a slow login must not hold it up.
+            _ = asked_to_stop(&mut stop) => return tell_fatal(&mut stream, &shutting_down()).await,
         };
         drop(opening);
         let peer = attempt.client;
         let (connection_output, session, _place) = match opened {
+            // The listener may have ended all sessions just before this one began.
+            Ok(Ok(Some(Admitted::Session(..)))) if stop.borrow().is_some() => {
+                return tell_fatal(&mut stream, &shutting_down()).await;
+            }
             Ok(Ok(Some(Admitted::Session(output, session, place)))) => (output, session, place),
             Ok(Ok(Some(Admitted::Relay(relay, _slot)))) => {
-                let mut stop = self.stop.clone();
                 return tokio::select! {
                     () = relay.run(stream, &input) => {}
                     _ = asked_to_stop(&mut stop) => {}
@@ -479,6 +500,10 @@ impl Front {
             }
         }
     }
+}
+
+fn shutting_down() -> SqlError {
+    SqlError::new(SqlState::CANNOT_CONNECT_NOW, "the database system is shutting down")
 }
 
 async fn tell_fatal<S: AsyncWrite + Unpin>(stream: &mut S, error: &SqlError) {

@@ -163,6 +163,8 @@ impl ServerCertVerifier for Pinned {
 pub(super) enum Stream {
     Plain(ClientStream),
     Encrypted(Box<TlsStream<ClientStream>>, Option<Vec<u8>>),
+    /// A connection of a [`crate::MemoryListener`].
+    Memory(tokio::io::DuplexStream),
     /// It was lost while it was being encrypted.
     Lost,
 }
@@ -207,7 +209,7 @@ impl Stream {
         match self {
             Stream::Plain(plain) => Some(plain),
             Stream::Encrypted(encrypted, _) => Some(encrypted.get_ref().0),
-            Stream::Lost => None,
+            Stream::Memory(_) | Stream::Lost => None,
         }
     }
 }
@@ -217,6 +219,7 @@ impl AsyncRead for Stream {
         match self.get_mut() {
             Stream::Plain(plain) => Pin::new(plain).poll_read(context, out),
             Stream::Encrypted(encrypted, _) => Pin::new(encrypted).poll_read(context, out),
+            Stream::Memory(memory) => Pin::new(memory).poll_read(context, out),
             Stream::Lost => Poll::Ready(Ok(())),
         }
     }
@@ -227,6 +230,7 @@ impl AsyncWrite for Stream {
         match self.get_mut() {
             Stream::Plain(plain) => Pin::new(plain).poll_write(context, bytes),
             Stream::Encrypted(encrypted, _) => Pin::new(encrypted).poll_write(context, bytes),
+            Stream::Memory(memory) => Pin::new(memory).poll_write(context, bytes),
             Stream::Lost => Poll::Ready(Err(io::ErrorKind::BrokenPipe.into())),
         }
     }
@@ -235,6 +239,7 @@ impl AsyncWrite for Stream {
         match self.get_mut() {
             Stream::Plain(plain) => Pin::new(plain).poll_flush(context),
             Stream::Encrypted(encrypted, _) => Pin::new(encrypted).poll_flush(context),
+            Stream::Memory(memory) => Pin::new(memory).poll_flush(context),
             Stream::Lost => Poll::Ready(Ok(())),
         }
     }
@@ -243,6 +248,7 @@ impl AsyncWrite for Stream {
         match self.get_mut() {
             Stream::Plain(plain) => Pin::new(plain).poll_shutdown(context),
             Stream::Encrypted(encrypted, _) => Pin::new(encrypted).poll_shutdown(context),
+            Stream::Memory(memory) => Pin::new(memory).poll_shutdown(context),
             Stream::Lost => Poll::Ready(Ok(())),
         }
     }

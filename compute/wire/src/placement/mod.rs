@@ -152,7 +152,8 @@ impl Placement {
     /// Lets another thread take over the worker on which the running work has begun, if it has begun on one.
     pub fn give_worker_away(&self) {
         self.keep_thread();
-        if !self.is_on_worker() {
+        // A connection in memory is polled outside any task, on a thread that is its own from the beginning.
+        if !self.is_on_worker() || tokio::task::try_id().is_none() {
             return;
         }
         // A blocking section queues the worker for the runtime's pool of threads, and takes it back at its end unless one of them has
