@@ -41,8 +41,16 @@ pub const MAX_RUNS: usize = 16;
 pub const MAX_RUNS_OF_ROLE: usize = MAX_RUNS / 2;
 /// The pause after the tables could not be read or written.
 const RETRY_US: i64 = 2 * SECOND_US;
+/// A clock that goes back by more than this has been corrected, and schedules begin again at the new time. After a smaller step they
+/// wait, so that no time has two runs. The limit is that of cron.
+const CLOCK_CORRECTION_US: i64 = 3 * 3600 * SECOND_US;
 /// A process number that no client gets.
 const PROCESS: u32 = u32::MAX - 1;
+
+/// Whether a pause of [`RETRY_US`] that ends at `until_us` is in progress. A clock that goes back can at most double it.
+fn is_pausing(until_us: i64, now_us: i64) -> bool {
+    (until_us.saturating_sub(2 * RETRY_US)..until_us).contains(&now_us)
+}
 
 /// Decides which jobs of one primary run.
 pub struct Scheduler {

@@ -14,10 +14,10 @@ use alluvium_types::Datum;
 use alluvium_types::functions::EvalContext;
 use parking_lot::Mutex;
 
-use crate::RETRY_US;
 use crate::receipt::{PendingReceipt, Progress, Receipt};
 use crate::status::JobStatus;
 use crate::tables::{CronTables, literal};
+use crate::{RETRY_US, is_pausing};
 
 /// The length at which the message of a run is cut.
 const MAX_MESSAGE_BYTES: usize = 4096;
@@ -44,7 +44,7 @@ impl RunControl {
     }
 
     pub fn is_over(&self, now_us: i64) -> bool {
-        self.over_at_us.get().is_some_and(|time_us| *time_us <= now_us)
+        self.over_at_us.get().is_some_and(|time_us| !is_pausing(*time_us, now_us))
     }
 
     /// Ends the command of a job that has been removed, and applies the timeouts of its session.
@@ -125,6 +125,10 @@ impl JobRun {
         let (id, role, database) = (self.job.id, literal(&self.job.role), literal(&self.job.database));
         let start = format!("SELECT * FROM cron._start_run('{id}'::bigint, {role}, {database}, {process}::integer)");
         let started = self.transact(|tables| {
+            if self.job.is_ahead_of_clock((self.server.clock)()) {
+                tables
+                    .query(&format!("UPDATE cron.job_state SET started_until = now() WHERE jobid = '{id}'::bigint"))?;
+            }
             let row = tables.query(&start)?.pop();
             let Some([Datum::Int8(number), command]) = row.as_deref() else { return Ok(None) };
             let receipt = Receipt::new(&*tables.session.context().catalog()?, *number);

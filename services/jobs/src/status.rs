@@ -12,13 +12,14 @@ use alluvium_session::Server;
 use alluvium_types::Datum;
 use alluvium_types::functions::extensions::cron::PG_CRON;
 
-use crate::RETRY_US;
 use crate::service::JobService;
 use crate::tables::CronTables;
+use crate::{CLOCK_CORRECTION_US, RETRY_US, is_pausing};
 
 /// The texts are cut, because they stay in memory.
 const QUERY: &str = "SELECT jobid, left(jobname, 256), left(username, 64), left(database, 64), schedule, active, detached, \
-    next_run, current_runid, succeeded, failed, last_end, left(last_error, 256) FROM cron.job_status ORDER BY jobid";
+    next_run, current_runid, succeeded, failed, last_end, left(last_error, 256), \
+    (SELECT started_until FROM cron.job_state s WHERE s.jobid = j.jobid) FROM cron.job_status j ORDER BY jobid";
 
 /// A row of `cron.job_status`. Times are in microseconds since 2000-01-01 UTC.
 #[derive(Clone, Debug)]
@@ -48,6 +49,8 @@ pub struct JobStatus {
     pub last_end_us: Option<i64>,
     /// The beginning of that run's error, which may quote data.
     pub last_error: Option<String>,
+    /// The time up to which all its runs have been started.
+    started_until_us: Option<i64>,
 }
 
 impl JobStatus {
@@ -69,6 +72,7 @@ impl JobStatus {
             failed: number(10)?,
             last_end_us: number(11),
             last_error: text(12),
+            started_until_us: number(13),
         })
     }
 
@@ -81,7 +85,12 @@ impl JobStatus {
     }
 
     pub(crate) fn is_due(&self, now_us: i64) -> bool {
-        self.due_us().is_some_and(|due_us| due_us <= now_us)
+        self.due_us().is_some_and(|due_us| due_us <= now_us || self.is_ahead_of_clock(now_us))
+    }
+
+    /// Whether its schedule was advanced under a clock that was far ahead of the present one.
+    pub(crate) fn is_ahead_of_clock(&self, now_us: i64) -> bool {
+        self.started_until_us.is_some_and(|until_us| until_us.saturating_sub(now_us) > CLOCK_CORRECTION_US)
     }
 }
 
@@ -114,7 +123,7 @@ struct Pause(Option<i64>);
 
 impl Pause {
     fn attempt<T>(&mut self, server: &Server, step: impl FnOnce() -> Result<T>) -> Option<T> {
-        if self.0.is_some_and(|until_us| (server.clock)() < until_us) {
+        if self.0.is_some_and(|until_us| is_pausing(until_us, (server.clock)())) {
             return None;
         }
         let outcome = step();

@@ -87,6 +87,16 @@ fn a_job_runs_when_it_is_due_and_once_for_all_missed_times() {
 }
 
 #[test]
+fn a_job_waits_after_a_small_step_back_of_the_clock_and_goes_on_after_a_large_one() {
+    let mut bed = Bed::new(INSERT);
+    let runs = [86_400, -3_600, 3_600, 60, -86_400, 60].map(|seconds| {
+        bed.pass(seconds);
+        bed.run("SELECT count(*) FROM t").concat()
+    });
+    assert_eq!(runs, ["1", "1", "1", "2", "2", "3"]);
+}
+
+#[test]
 fn no_part_of_a_run_commits_twice() {
     for (command, status) in [
         (INSERT.to_owned(), "succeeded"),
