@@ -1,5 +1,6 @@
 //! Session activity: the source of `pg_stat_activity`, and the target of cancel and terminate.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -96,7 +97,8 @@ impl TransactionCounts {
 /// All sessions of a compute.
 #[derive(Default)]
 pub struct Activity {
-    sessions: Mutex<HashMap<u32, Arc<SessionActivity>>>,
+    /// The map is ordered, so that a stop ends the sessions in an order that a simulation can repeat.
+    sessions: Mutex<BTreeMap<u32, Arc<SessionActivity>>>,
     last_process: AtomicU32,
     /// Of sessions that are gone, by database.
     ended: Mutex<HashMap<u32, TransactionCounts>>,
