@@ -57,6 +57,8 @@ jobs:
               for target in $(cargo fuzz list --fuzz-dir tests/fuzz/libfuzzer); do cargo fuzz run --fuzz-dir tests/fuzz/libfuzzer --dev -s none "$target" -- -max_total_time=600; done
           - name: simulator
             command: cargo run --locked --profile sim -p alluvium-sim -- --seeds 20000 --from "$SEED" --jobs 4
+          - name: SQL in the simulator
+            command: cargo run --locked --profile sim -p alluvium-sim -- --sql --seeds 5000 --from "$SEED" --jobs 4
     env:
       CARGO_INCREMENTAL: "0"
     defaults:

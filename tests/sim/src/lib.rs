@@ -46,6 +46,7 @@ pub use scenarios::latency::{Slow, with_a_slow_disk};
 pub use scenarios::outage::{Outage, away_for_an_hour};
 pub use scenarios::outage_reads::read_without_the_store;
 pub use scenarios::restore::{Restores, lose_and_restore};
+pub use scenarios::sql::{SqlEvents, run_sql};
 pub use scenarios::takeovers::{Takeovers, break_connections};
 pub use scenarios::zones::{ZonePauses, lose_a_zone};
 pub use simulation::run;

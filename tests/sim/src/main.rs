@@ -7,10 +7,10 @@ use std::io::Read;
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
-use alluvium_sim::{Histories, Mixture, Vectors};
+use alluvium_sim::{Histories, Mixture, SqlEvents, Vectors};
 use clap::Parser;
 
-/// So many seeds of `--histories` must meet every situation that they count.
+/// So many seeds of `--histories` or `--sql` must meet every situation that they count.
 const COVERING_SEEDS: u64 = 30;
 
 /// Simulates whole clusters under faults, one run for each seed.
@@ -73,6 +73,11 @@ struct Arguments {
     #[arg(long, conflicts_with_all = ["outage", "failover", "zones", "branch_computes", "restore", "ageing", "histories"])]
     vectors: bool,
 
+    /// Every seed runs SQL sessions, DDL, a slot, a subscription and a job through failovers, restores and wrong clocks.
+    #[arg(long, conflicts_with_all = ["outage", "outage_reads", "failover", "zones", "takeovers", "branch_computes"])]
+    #[arg(conflicts_with_all = ["restore", "ageing", "histories", "vectors"])]
+    sql: bool,
+
     /// With that seed: what its processes log; twice: also what happens in the world.
     #[arg(long, short, action = clap::ArgAction::Count)]
     verbose: u8,
@@ -101,7 +106,17 @@ fn main() -> ExitCode {
 /// In this process. Prints what it did.
 fn run_one(seed: u64, mixture: Mixture, arguments: &Arguments) -> ExitCode {
     let Arguments {
-        outage, outage_reads, zones, takeovers, branch_computes, restore, ageing, histories, vectors, ..
+        outage,
+        outage_reads,
+        zones,
+        takeovers,
+        branch_computes,
+        restore,
+        ageing,
+        histories,
+        vectors,
+        sql,
+        ..
     } = *arguments;
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
@@ -121,6 +136,7 @@ fn run_one(seed: u64, mixture: Mixture, arguments: &Arguments) -> ExitCode {
         false if branch_computes => format!("{:?}", alluvium_sim::host_branches(seed)),
         false if histories => format!("{:?}", alluvium_sim::check_histories(seed)),
         false if vectors => format!("{:?}", alluvium_sim::check_vectors(seed)),
+        false if sql => format!("{:?}", alluvium_sim::run_sql(seed)),
         false if restore => format!("{:?}", alluvium_sim::lose_and_restore(seed)),
         false if let Some(days) = ageing => format!("{:?}", alluvium_sim::age(seed, days)),
         false => format!("{:?}", alluvium_sim::run(seed, mixture)),
@@ -153,6 +169,7 @@ impl Running {
             .args(arguments.takeovers.then_some("--takeovers"))
             .args(arguments.histories.then_some("--histories"))
             .args(arguments.vectors.then_some("--vectors"))
+            .args(arguments.sql.then_some("--sql"))
             .args(arguments.restore.then_some("--restore"))
             .args(arguments.ageing.map(|days| format!("--ageing={days}")))
             // The message says what is wrong; a seed that failed can be run again for more.
@@ -202,7 +219,7 @@ fn pause() {
 
 /// A number in a report.
 fn number(report: &str, name: &str) -> u64 {
-    let text = report.split_once(&format!("{name}: ")).map_or("", |(_, rest)| rest);
+    let text = report.split_once(&format!(" {name}: ")).map_or("", |(_, rest)| rest);
     let digits = text.find(|character: char| !character.is_ascii_digit()).unwrap_or(text.len());
     text[..digits].parse().unwrap_or(0)
 }
@@ -258,6 +275,7 @@ fn run_many(arguments: &Arguments) -> ExitCode {
         Arguments { ageing: Some(_), .. } => &of_ageing,
         Arguments { histories: true, .. } => Histories::SITUATIONS,
         Arguments { vectors: true, .. } => Vectors::SITUATIONS,
+        Arguments { sql: true, .. } => SqlEvents::NAMES,
         _ => &of_faults,
     };
     let mut totals = vec![0; names.len()];
@@ -293,7 +311,8 @@ fn run_many(arguments: &Arguments) -> ExitCode {
         });
         pause();
     }
-    let lacks_situation = arguments.histories && arguments.seeds >= COVERING_SEEDS && totals.contains(&0);
+    let lacks_situation =
+        (arguments.histories || arguments.sql) && arguments.seeds >= COVERING_SEEDS && totals.contains(&0);
     if lacks_situation {
         eprintln!("a situation has occurred in no seed");
     }

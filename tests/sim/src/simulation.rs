@@ -93,8 +93,13 @@ impl Sim {
 
 /// Runs a simulation on this thread.
 pub fn block_on<T>(run: impl Future<Output = T>) -> T {
+    runtime().block_on(run)
+}
+
+/// Builds a runtime of one thread, whose clock advances only when no task can go on.
+pub fn runtime() -> tokio::runtime::Runtime {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
-    runtime.expect("a runtime without I/O can be built").block_on(run)
+    runtime.expect("a runtime without I/O can be built")
 }
 
 /// Runs one seed on this thread. Panics when a check fails.

@@ -143,3 +143,20 @@ fn a_vector_index_holds_through_failovers() {
     let run = || simulate(&["--vectors", "--seed", "1"]);
     assert_eq!(run(), run());
 }
+
+/// The assertions are in `scenarios/sql`. The run also fails if a kind of event has occurred in no seed.
+#[test]
+fn sql_holds_through_failovers_restores_and_wrong_clocks() {
+    let (holds, report, failures) = simulate(&["--sql", "--seeds", "30", "--jobs", "2", "--limit-s", "300"]);
+    assert!(holds, "{report}\n{failures}");
+    println!("{report}");
+}
+
+#[test]
+fn a_seed_with_sql_repeats_itself() {
+    let run = |seed: &str| simulate(&["--sql", "--seed", seed]);
+    let first = ["1", "2"].map(run);
+    assert!(first.iter().all(|(holds, ..)| *holds), "{first:?}");
+    assert_eq!(["1", "2"].map(run), first);
+    assert_ne!(first[0], first[1]);
+}

@@ -43,6 +43,7 @@ pub struct SimLog {
     target: AtomicU64,
     avoided: Avoided,
     before_epoch_request: OnceLock<Box<dyn Fn() + Send + Sync>>,
+    before_append: OnceLock<Box<dyn Fn(&[u8]) + Send + Sync>>,
 }
 
 fn unavailable(reason: &str) -> LogError {
@@ -58,12 +59,18 @@ impl SimLog {
             target: AtomicU64::new(target),
             avoided: Avoided::default(),
             before_epoch_request: OnceLock::new(),
+            before_append: OnceLock::new(),
         })
     }
 
     /// Calls `hook` before each request for an epoch.
     pub fn before_epoch_request(&self, hook: impl Fn() + Send + Sync + 'static) {
         assert!(self.before_epoch_request.set(Box::new(hook)).is_ok(), "a client has one hook");
+    }
+
+    /// Calls `hook` with the bytes of each append, before they are sent.
+    pub fn before_append(&self, hook: impl Fn(&[u8]) + Send + Sync + 'static) {
+        assert!(self.before_append.set(Box::new(hook)).is_ok(), "a client has one hook");
     }
 
     /// Asks `leader` from now on, or the node after `asked`. Does nothing if another call has already moved on.
@@ -134,6 +141,9 @@ impl LogClient for SimLog {
     }
 
     async fn append(&self, branch: BranchId, epoch: Epoch, start_lsn: Lsn, bytes: Bytes) -> Result<Lsn, LogError> {
+        if let Some(hook) = self.before_append.get() {
+            hook(&bytes);
+        }
         let length = bytes.len();
         self.process.sim.with(|world| world.history.sent(branch, start_lsn, epoch, bytes.clone()));
         match self.order(Command::Append { branch, epoch, start_lsn, bytes }, false).await? {

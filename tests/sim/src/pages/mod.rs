@@ -27,7 +27,7 @@ pub mod compactors;
 mod computes;
 mod faults;
 mod lists;
-mod nodes;
+pub mod nodes;
 pub mod readers;
 pub mod servers;
 mod sessions;
@@ -56,7 +56,7 @@ use crate::world::MAIN;
 /// The process of readers and operators, which never fails.
 pub const CLIENT: u64 = 900;
 /// Page servers are numbered from here.
-const FIRST_SERVER: u64 = 100;
+pub const FIRST_SERVER: u64 = 100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum BranchState {
@@ -215,9 +215,14 @@ impl Plane {
     }
 
     /// The wall clock of the machine that a process runs on.
-    fn clock(&self, id: u64) -> WallClock {
+    pub fn clock(&self, id: u64) -> WallClock {
         let (sim, clocks) = (self.sim.clone(), self.clocks.clone());
         WallClock::new(move || sim.now() * 1_000 + clocks.lock().get(&id).copied().unwrap_or(0))
+    }
+
+    /// Puts the wall clock of a process's machine so far ahead of the simulation's time.
+    pub fn set_clock(&self, id: u64, ahead_us: u64) {
+        self.clocks.lock().insert(id, ahead_us);
     }
 
     fn live_branches(&self) -> Vec<BranchId> {

@@ -7,5 +7,6 @@ pub(crate) mod outage;
 pub(crate) mod outage_reads;
 pub(crate) mod pauses;
 pub(crate) mod restore;
+pub(crate) mod sql;
 pub(crate) mod takeovers;
 pub(crate) mod zones;

@@ -30,9 +30,9 @@ use crate::threads::{block_on, spawn};
 use crate::world::MAIN;
 
 /// The program's default of `--log-silence`.
-const SILENCE_LIMIT_MS: u64 = 500;
+pub const SILENCE_LIMIT_MS: u64 = 500;
 /// The read lease that follows from it.
-const READ_LEASE_MS: u64 = 200;
+pub const READ_LEASE_MS: u64 = 200;
 
 /// The nodes of a run.
 #[derive(Default)]
@@ -122,7 +122,7 @@ impl Plane {
     }
 
     /// The cluster's directory, as `alluvium ctl` reaches it.
-    fn instances(&self) -> Computes {
+    pub fn instances(&self) -> Computes {
         Computes::new(self.log.clone(), self.log.clone(), self.clock(CLIENT))
     }
 }
@@ -154,7 +154,7 @@ async fn supervise(plane: Arc<Plane>, id: u64, options: FailoverOptions) {
 }
 
 /// Faults of other tiers may end a node. Damage and broken invariants may not.
-fn check(error: &NodeError) {
+pub fn check(error: &NodeError) {
     let is_expected = match error {
         NodeError::Start(error) | NodeError::Promotion(error) => is_expected_at_start(error),
         NodeError::Cluster(refusal) => refusal.kind == alluvium_cluster::RefusalKind::Unavailable,

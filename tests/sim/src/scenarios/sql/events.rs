@@ -1,0 +1,83 @@
+//! [`SqlEvents`]: the counts that show that the checks of a seed had something to check.
+
+macro_rules! events {
+    ($($(#[$comment:meta])* $name:ident,)*) => {
+        /// The number of times that each kind of event has occurred in a seed.
+        #[derive(Clone, Debug, Default)]
+        pub struct SqlEvents {
+            /// A hash of all messages of the log and of all bytes between SQL clients and nodes, with their times.
+            pub trace: u64,
+            $($(#[$comment])* pub $name: u64,)*
+        }
+
+        impl SqlEvents {
+            /// The names of the counts.
+            pub const NAMES: &[&str] = &[$(stringify!($name)),*];
+        }
+    };
+}
+
+events! {
+    /// The length of the seed in simulated milliseconds.
+    simulated_ms,
+    /// Transactions whose commit was acknowledged.
+    acknowledged,
+    /// Transactions that failed or were rolled back.
+    refused,
+    /// Transactions of unknown outcome that turned out to have committed.
+    unknown_kept,
+    /// Transactions of unknown outcome that turned out to be lost.
+    unknown_lost,
+    /// Acknowledged transactions with DDL.
+    ddl_acknowledged,
+    /// Transactions with DDL whose outcome was unknown.
+    ddl_unknown,
+    /// Values of the sequence that a client has received.
+    sequence_values,
+    /// Comparisons of a temporary table with the commits of its session.
+    temporary_tables,
+    /// Snapshots that were checked on a primary.
+    primary_snapshots,
+    /// Snapshots that were checked on a standby or a read replica.
+    replica_snapshots,
+    /// Snapshots of a replica whose session had begun under an earlier primary.
+    outlived_primaries,
+    /// Snapshots that were checked on a node of the subscriber.
+    subscriber_snapshots,
+    /// Transactions that the consumer of the slot has received for the first time.
+    streamed,
+    /// Transactions that the consumer has received again, because it had named no position.
+    streamed_again,
+    /// Streams that a replica has served.
+    replica_streams,
+    /// Runs of the job that have committed.
+    job_runs,
+    /// Runs that committed in a later attempt than their first.
+    job_retries,
+    /// Faults during the commit of a run.
+    job_faults,
+    /// Faults of the subscriber's primary.
+    subscriber_faults,
+    /// Primaries that were killed.
+    crashes,
+    /// Primaries that were paused.
+    pauses,
+    /// Primaries that were cut off from all but their clients.
+    partitions,
+    /// Switchovers that were ordered.
+    switchovers,
+    /// Primaries that were told to stop.
+    stops,
+    /// Leaders of the log that were killed.
+    log_crashes,
+    /// Standbys that became a primary.
+    promotions,
+    /// Steps of a primary's wall clock.
+    clock_steps,
+    /// Restores of `main` in place.
+    restores,
+    /// Restores of `main` that were undone.
+    restores_undone,
+    /// Restores of the subscriber, each of which was undone.
+    subscriber_restores,
+}
