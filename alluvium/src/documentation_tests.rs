@@ -110,7 +110,8 @@ struct Group<'a> {
 fn groups<'a>(commands: &'a [(String, &'a Command)]) -> Vec<Group<'a>> {
     let options =
         |command: &'a Command| command.get_arguments().filter(|arg| !arg.is_positional() && !arg.is_hide_set());
-    let (mut groups, mut seen) = (Vec::<Group<'a>>::new(), BTreeSet::new());
+    let mut groups = Vec::<Group<'a>>::new();
+    let mut seen = BTreeSet::new();
     for arg in commands.iter().flat_map(|(_, command)| options(command)).filter(|arg| seen.insert(option(arg))) {
         let users = commands.iter().filter(|(_, command)| options(command).any(|other| option(other) == option(arg)));
         let users: Vec<&str> = users.map(|(path, _)| path.as_str()).collect();
@@ -139,7 +140,8 @@ fn render_commands(page: &mut String) {
         let _ = write!(page, "{level} `{path}`\n\n{}.\n\n", about.trim_end_matches('.'));
         for arg in command.get_positionals() {
             let default = arg.get_default_values().first().map(|value| format!(" Default: `{}`.", value.display()));
-            let (name, help) = (arg.get_id().as_str().to_uppercase(), arg.get_help().expect("it has a comment"));
+            let name = arg.get_id().as_str().to_uppercase();
+            let help = arg.get_help().expect("it has a comment");
             let _ = write!(page, "`{name}`: {help}.{}\n\n", default.unwrap_or_default());
         }
         page.extend(own.iter().filter(|group| group.commands == [path.as_str()]).map(Group::table));

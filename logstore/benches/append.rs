@@ -74,7 +74,8 @@ impl Spent {
 
     /// For each of `count`, since `self`.
     fn each(self, count: usize) -> String {
-        let (now, count) = (Spent::now(), count as f64);
+        let now = Spent::now();
+        let count = count as f64;
         let cpu_us = (now.cpu_us - self.cpu_us) as f64 / count;
         let switches = now.switches.saturating_sub(self.switches) as f64 / count;
         format!("{cpu_us:.1} us of CPU and {switches:.1} context switches each")
@@ -83,7 +84,8 @@ impl Spent {
 
 async fn one_at_a_time(client: &dyn LogClient, count: usize) {
     let grant = client.acquire_epoch(BRANCH).await.expect("epoch");
-    let (mut end, mut samples) = (grant.end_lsn, Vec::new());
+    let mut end = grant.end_lsn;
+    let mut samples = Vec::new();
     let group = Bytes::from(vec![7; GROUP_BYTES]);
     let spent = Spent::now();
     for _ in 0..count {
@@ -97,7 +99,9 @@ async fn one_at_a_time(client: &dyn LogClient, count: usize) {
 async fn pipelined(client: &dyn LogClient, depth: usize, bytes: usize, count: usize) {
     let grant = client.acquire_epoch(BRANCH).await.expect("epoch");
     let group = Bytes::from(vec![7; bytes]);
-    let (mut end, started, spent) = (grant.end_lsn, Instant::now(), Spent::now());
+    let mut end = grant.end_lsn;
+    let started = Instant::now();
+    let spent = Spent::now();
     let mut running: FuturesOrdered<BoxFuture<'_, Result<Lsn, LogError>>> = FuturesOrdered::new();
     for _ in 0..count {
         if running.len() == depth {
@@ -110,7 +114,8 @@ async fn pipelined(client: &dyn LogClient, depth: usize, bytes: usize, count: us
         done.expect("append");
     }
     let seconds = started.elapsed().as_secs_f64();
-    let (rate, mebibytes) = (count as f64 / seconds, (count * bytes) as f64 / seconds / f64::from(1 << 20));
+    let rate = count as f64 / seconds;
+    let mebibytes = (count * bytes) as f64 / seconds / f64::from(1 << 20);
     let each = spent.each(count);
     println!("{depth:>4} in flight, {bytes:>5} bytes: {rate:>7.0}/s, {mebibytes:>6.1} MiB/s, {each}");
 }

@@ -49,7 +49,8 @@ pub async fn report(metadata: &dyn MetadataClient, finding: &Finding) {
 }
 
 async fn store(metadata: &dyn MetadataClient, finding: &Finding) -> Result<bool, LogError> {
-    let (key, stored) = (format!("{PREFIX}{}", finding.object), metadata.list(PREFIX).await?);
+    let key = format!("{PREFIX}{}", finding.object);
+    let stored = metadata.list(PREFIX).await?;
     let version = stored.iter().find(|(other, _)| *other == key).map(|(_, value)| value.version);
     if version.is_none() && stored.len() >= MAX_REPORTS {
         return Ok(false);

@@ -306,7 +306,8 @@ impl Inbox {
             }
         }
         let mut queue = self.queue.lock();
-        let (mut taken, mut bytes) = (Vec::new(), 0);
+        let mut taken = Vec::new();
+        let mut bytes = 0;
         while let Some(request) = queue.requests.front() {
             bytes += match request {
                 Request::Propose { command: Command::Append { bytes, .. }, .. } => bytes.len() as u64 + 256,
@@ -378,7 +379,8 @@ impl LogStore {
                 return Err(error.into());
             }
         };
-        let (committed_tail, segments) = (node.committed_tail().clone(), node.segments().clone());
+        let committed_tail = node.committed_tail().clone();
+        let segments = node.segments().clone();
         let inbox = Arc::new(Inbox::new(config.queue_bytes));
         let tick = Duration::from_millis(config.tick_ms);
         let raft_id = node.raft_id();
@@ -386,7 +388,8 @@ impl LogStore {
         let (fetches, to_fetch) = std::sync::mpsc::sync_channel::<FetchRequest>(MAX_FETCHES);
         node.set_reader(fetches);
         let reader = {
-            let (inbox, segments) = (inbox.clone(), segments.clone());
+            let inbox = inbox.clone();
+            let segments = segments.clone();
             let read = move || {
                 for request in to_fetch {
                     let entries = read_entries(&segments, request.low, request.high, request.max_bytes);

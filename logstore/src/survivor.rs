@@ -94,7 +94,8 @@ impl Survivor {
     /// Groups of a stream from the one that holds `from`: up to `end`, which the files must reach, or until they have `max_bytes`.
     pub fn read(&self, branch: BranchId, from: Lsn, end: Lsn, max_bytes: usize) -> Result<Vec<LogChunk>, StoreError> {
         let mut cursor = BranchCursor::new(self.recovered.log.set(), branch, from)?;
-        let (mut chunks, mut bytes) = (Vec::new(), 0);
+        let mut chunks = Vec::new();
+        let mut bytes = 0;
         while cursor.position() < end && bytes < max_bytes {
             let chunk = cursor.next_chunk()?;
             bytes += chunk.bytes.len();

@@ -387,7 +387,8 @@ async fn hold(log: &dyn LogClient, branch: BranchId, stream: BranchId, consumer:
         log.report_consumer(stream, consumer, from).await
     };
     let unavailable = |error: LogError| {
-        let (key, reason) = (format!("WAL of branch {stream}"), error.to_string());
+        let key = format!("WAL of branch {stream}");
+        let reason = error.to_string();
         StartError { branch, source: ObjectError::Transient { key, reason }.into() }
     };
     held.await.map_err(unavailable)

@@ -171,7 +171,8 @@ impl PageServer {
 
     /// Reads the shard's first page as a client would, and returns how far the log has been received. Damage has its own report.
     pub async fn probe(&self) -> Result<Lsn, PageError> {
-        let (shard, at) = (&self.shard, self.ingested());
+        let shard = &self.shard;
+        let at = self.ingested();
         let mut stripes = (0..).map(|stripe| PageNo(stripe * u64::from(shard.config.layout.stripe_pages())));
         let page = stripes.find(|page| shard.holds(*page)).expect("stripes are spread over all shards");
         match shard.own_page(GetPage { page, at, not_modified_since: at, priority: Priority::Background }).await {

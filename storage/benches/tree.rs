@@ -124,8 +124,10 @@ fn report(what: &str, count: u64, unit: &str, work: impl FnOnce()) {
     let start = Instant::now();
     let before = used_seconds(start);
     work();
-    let (seconds, wall) = (used_seconds(start) - before, start.elapsed().as_secs_f64());
-    let (rate, each) = (count as f64 / seconds / 1e6, seconds * 1e9 / count as f64);
+    let seconds = used_seconds(start) - before;
+    let wall = start.elapsed().as_secs_f64();
+    let rate = count as f64 / seconds / 1e6;
+    let each = seconds * 1e9 / count as f64;
     println!("{what:<44} {rate:>8.2} M {unit}/s {each:>9.1} ns each ({wall:.1} s elapsed)");
 }
 

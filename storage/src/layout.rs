@@ -58,7 +58,8 @@ impl ShardLayout {
 
     /// The shards that one may come from by splits, the nearest first, with their layouts; not itself.
     pub fn origins(self, shard: ShardId) -> Vec<(ShardId, ShardLayout)> {
-        let (mut layout, mut origins) = (self, Vec::new());
+        let mut layout = self;
+        let mut origins = Vec::new();
         while layout.shards.is_multiple_of(2) {
             layout.shards /= 2;
             let origin = ShardId(shard.0 % u64::from(layout.shards));
@@ -125,7 +126,8 @@ mod tests {
             let split = layout.split().expect("within the limits");
             assert!(split.is_split_of(layout) && !layout.is_split_of(split) && !split.is_split_of(split));
             for page in (0..40_000).step_by(7).map(PageNo) {
-                let (before, after) = (layout.shard_of(page), split.shard_of(page));
+                let before = layout.shard_of(page);
+                let after = split.shard_of(page);
                 assert!(after == before || after.0 == before.0 + u64::from(layout.shards()), "page {page}");
                 assert!(layout.heirs(before).contains(&before) && split.heirs(before).contains(&after));
                 assert!(after == before || split.origins(after)[0] == (before, layout), "page {page}");

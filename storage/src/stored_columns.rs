@@ -128,7 +128,8 @@ pub async fn scrub<F: Future<Output = bool>>(
     if is_damaged(&key, &found.bytes) {
         return manifest.replace(store, &key, &found).await.map(|()| vec![discarded(&key)]);
     }
-    let (mut findings, mut unusable) = (Vec::new(), HashSet::new());
+    let mut findings = Vec::new();
+    let mut unusable = HashSet::new();
     let states: Vec<_> =
         manifest.tables.values().filter_map(|entry| entry["name"].as_str().map(str::to_owned)).collect();
     'copies: for state in states {

@@ -28,8 +28,10 @@ async fn spills_and_scratch_objects_are_encrypted_once_that_is_enabled() {
         if is_encrypted {
             local::enable(insecure_random);
         }
-        let (spills, objects) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let (file, mut read) = (BlockFile::new(&SpillSpace::unlimited(spills.path())).unwrap(), Vec::new());
+        let spills = tempfile::tempdir().unwrap();
+        let objects = tempfile::tempdir().unwrap();
+        let file = BlockFile::new(&SpillSpace::unlimited(spills.path())).unwrap();
+        let mut read = Vec::new();
         let blocks = [MARKER, b"", MARKER].map(|block| (block, file.append(block).unwrap()));
         for (block, place) in blocks {
             file.read(place, &mut read).unwrap();

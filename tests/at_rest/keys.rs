@@ -36,8 +36,10 @@ fn rows(data: &Path, options: &str) -> String {
 #[test]
 fn a_wrong_missing_or_unexpected_key_is_refused_before_any_write() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let (path, root) = (directory.path(), directory.path().display());
-    let (right, wrong) = (key_option(path, "right", &[1]), key_option(path, "wrong", &[2]));
+    let path = directory.path();
+    let root = directory.path().display();
+    let right = key_option(path, "right", &[1]);
+    let wrong = key_option(path, "wrong", &[2]);
     for (data, key) in [("encrypted", right.as_str()), ("plain", "")] {
         let program = Program::start_with(&path.join(data), &words(key));
         query(program.address, TABLE);
@@ -49,8 +51,8 @@ fn a_wrong_missing_or_unexpected_key_is_refused_before_any_write() {
         ("encrypted", "", "it is encrypted"),
         ("plain", &right, "not encrypted"),
     ] {
-        let (store, node) =
-            (format!("--store file://{root}/{data}/objects"), "--node-id 1 --cluster-id c --peers 1=127.0.0.1:1");
+        let store = format!("--store file://{root}/{data}/objects");
+        let node = "--node-id 1 --cluster-id c --peers 1=127.0.0.1:1";
         for command in [
             format!("dev {PORTS} --data-dir {root}/{data}"),
             // The log alone, and the store alone.
@@ -76,9 +78,11 @@ fn a_wrong_missing_or_unexpected_key_is_refused_before_any_write() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_running_cluster_is_rotated_twice_and_restored_with_the_last_key_alone() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let (path, root) = (directory.path(), directory.path().display());
+    let path = directory.path();
+    let root = directory.path().display();
     let key = key_option(path, "key", &[1]);
-    let (store, backups) = (format!("--store file://{root}/objects"), format!("file://{root}/backups"));
+    let store = format!("--store file://{root}/objects");
+    let backups = format!("file://{root}/backups");
     let nodes = LogNodes::start_with(path, 3, &words(&format!("{store} {key} --archive-within 1s")));
     let mut cluster = Cluster::of_log(path, nodes).await;
     cluster.page_options = words(&key).into_iter().map(str::to_owned).collect();
@@ -91,7 +95,8 @@ async fn a_running_cluster_is_rotated_twice_and_restored_with_the_last_key_alone
     run(&format!("ctl backup create {all} {key}"));
 
     // A process that lacks the new key stops the rotation before it changes anything.
-    let (ring, new) = (contents(&path.join("objects/keys")), key_option(path, "new", &[2, 1]));
+    let ring = contents(&path.join("objects/keys"));
+    let new = key_option(path, "new", &[2, 1]);
     assert_refused(&format!("ctl encryption rotate {all} {new}"), "pages/a lacks the encryption key");
     assert!(contents(&path.join("objects/keys")) == ring);
     for master in [2, 3] {
@@ -137,7 +142,8 @@ async fn a_running_cluster_is_rotated_twice_and_restored_with_the_last_key_alone
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restore_encrypts_a_database_whose_damage_is_then_reported_and_repaired() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let (path, root) = (directory.path(), directory.path().display());
+    let path = directory.path();
+    let root = directory.path().display();
     let program = Program::start(&path.join("plain"));
     query(program.address, TABLE);
     program.stop();
@@ -146,8 +152,8 @@ async fn a_restore_encrypts_a_database_whose_damage_is_then_reported_and_repaire
     assert_refused(&restore, "not encrypted");
     run(&format!("{restore} --from-unencrypted"));
 
-    let (data, backed_up) =
-        (path.join("data"), format!("{store} --backup-to file://{root}/backups --archive-within 300ms"));
+    let data = path.join("data");
+    let backed_up = format!("{store} --backup-to file://{root}/backups --archive-within 300ms");
     let program = Program::start_with(&data, &words(&backed_up));
     let api = format!("--api http://{}", program.address_of("watch"));
     run(&format!("ctl backup create {api}"));
@@ -177,8 +183,10 @@ async fn a_restore_encrypts_a_database_whose_damage_is_then_reported_and_repaire
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_log_alone_keeps_out_processes_without_its_key() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let (path, root) = (directory.path(), directory.path().display());
-    let (key, wrong) = (key_option(path, "key", &[1]), key_option(path, "wrong", &[2]));
+    let path = directory.path();
+    let root = directory.path().display();
+    let key = key_option(path, "key", &[1]);
+    let wrong = key_option(path, "wrong", &[2]);
     let mut nodes = LogNodes::start_with(path, 3, &words(&key));
     // At once, whether or not the nodes have published their keys.
     let compute = format!("compute {PORTS} --log {} --temp-dir {root}/compute", nodes.addresses().join(","));
@@ -190,7 +198,8 @@ async fn the_log_alone_keeps_out_processes_without_its_key() {
     assert_refused(&format!("{pages} --data-dir {root}/pages {wrong}"), "wrong encryption key");
     assert!(contents(&path.join("objects")).is_empty());
     nodes.wait_in_sync(&[1, 2, 3]).await;
-    let (marker, log) = ("qZ7xK2vW9jR4mT6y", nodes.client());
+    let marker = "qZ7xK2vW9jR4mT6y";
+    let log = nodes.client();
     log.compare_and_swap("marker", None, Some(marker.into())).await.expect("there is a leader");
 
     // A node returns without its disk, and with no key or a wrong one, while the others are down.

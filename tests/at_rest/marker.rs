@@ -36,7 +36,8 @@ fn is_in_memory(tier: &Tier) -> bool {
     let maps = std::fs::read_to_string(format!("/proc/{}/maps", tier.id())).expect("it runs");
     maps.lines().filter(|line| line.contains(" rw-p ")).any(|line| {
         let mut ends = line.split([' ', '-']).map(|end| u64::from_str_radix(end, 16).expect("an address"));
-        let (start, end) = (ends.next().expect("a start"), ends.next().expect("an end"));
+        let start = ends.next().expect("a start");
+        let end = ends.next().expect("an end");
         let mut bytes = vec![0; (end - start) as usize];
         memory.read_exact_at(&mut bytes, start).is_ok() && has_marker(&bytes)
     })
@@ -45,7 +46,8 @@ fn is_in_memory(tier: &Tier) -> bool {
 /// For each place, whether it has the marker after a load, spills, a restart and a backup. `key` is an option, or empty.
 async fn search(directory: &Path, key: &str) -> BTreeMap<&'static str, bool> {
     let options = |line: &str| words(line).into_iter().map(str::to_owned).collect::<Vec<_>>();
-    let (root, mut found) = (directory.display(), BTreeMap::new());
+    let root = directory.display();
+    let mut found = BTreeMap::new();
     let store = format!("--store file://{root}/objects {key}");
     let nodes =
         LogNodes::start_with(directory, 1, &words(&format!("{store} --archive-within 1s --archive-retention 1GiB")));
@@ -73,7 +75,8 @@ async fn search(directory: &Path, key: &str) -> BTreeMap<&'static str, bool> {
     cluster.log.start_node(1);
     cluster.start_pages("pages");
     cluster.start_compute();
-    let (compute, client) = (cluster.compute.as_ref().expect("it runs"), connect(&config(cluster.address())).await);
+    let compute = cluster.compute.as_ref().expect("it runs");
+    let client = connect(&config(cluster.address())).await;
     let count = format!("SELECT count(padding) FROM t WHERE v LIKE '{MARKER}%'");
     wait_for("the caches hold pages", || {
         let scans = format!("SET alluvium.columnar = off; SET enable_seqscan = off; {count} AND n > 0");

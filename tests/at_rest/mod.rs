@@ -14,7 +14,8 @@ use crate::harness::binary;
 
 /// Writes a key file whole, and returns its path.
 fn key_file(directory: &Path, name: &str, keys: &[u8]) -> String {
-    let (path, staged) = (directory.join(name), directory.join("staged-keys"));
+    let path = directory.join(name);
+    let staged = directory.join("staged-keys");
     std::fs::write(&staged, master_key_text(keys)).expect("the directory can be written");
     std::fs::rename(staged, &path).expect("the directory can be written");
     path.display().to_string()

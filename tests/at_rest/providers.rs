@@ -32,7 +32,8 @@ fn google(directory: &Path, server: &S3Server) -> String {
 }
 
 async fn drill(directory: &Path, bucket: &str, options: &str) {
-    let (root, store) = (directory.display(), format!("--store {bucket}/database {options}"));
+    let root = directory.display();
+    let store = format!("--store {bucket}/database {options}");
     run(&format!("ctl prepare-store {store} --wait 0s"));
     let nodes = LogNodes::start_with(directory, 1, &words(&format!("{store} --archive-within 1s")));
     let mut cluster = Cluster::of_log(directory, nodes).await;
@@ -94,7 +95,8 @@ async fn a_bucket_carries_failover_backups_and_restores() {
         noted.fetch_or(request.query.contains_key("partNumber"), Ordering::Relaxed);
         Fault::None
     });
-    let (server, key) = (server.await, key_file(directory.path(), "key", &[1]));
+    let server = server.await;
+    let key = key_file(directory.path(), "key", &[1]);
     let options = format!("{} --encryption-key-file {key}", google(directory.path(), &server));
     drill(directory.path(), "gs://alluvium", &options).await;
     assert!(has_parts.load(Ordering::Relaxed), "no object was uploaded in parts");
@@ -115,8 +117,8 @@ async fn a_store_that_ignores_generations_is_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_kind_of_upload_asks_for_server_side_encryption() {
-    let (directory, seen) =
-        (tempfile::tempdir().expect("a temporary directory"), Arc::new(Mutex::new(BTreeSet::new())));
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let seen = Arc::new(Mutex::new(BTreeSet::new()));
     let noted = seen.clone();
     let server = S3Server::start(Honesty::Honest, move |_, request| {
         let header = |name: &str| request.headers.get(name).map(String::as_str);
@@ -133,7 +135,8 @@ async fn each_kind_of_upload_asks_for_server_side_encryption() {
         noted.lock().insert((kind, asked == [Some("aws:kms"), Some("own-key")]));
         Fault::None
     });
-    let (server, root) = (server.await, directory.path().display());
+    let server = server.await;
+    let root = directory.path().display();
     let credentials = "[default]\naws_access_key_id = tester\naws_secret_access_key = secret\n";
     std::fs::write(directory.path().join("credentials"), credentials).expect("the directory can be written");
     let line = format!(

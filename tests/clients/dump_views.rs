@@ -33,9 +33,12 @@ fn rows(address: SocketAddr, database: &str) -> String {
 #[test]
 fn dumps_of_random_views_restore_with_their_rows() {
     let temporary = tempfile::tempdir().expect("a temporary directory");
-    let (program, postgres) = (Program::start(&temporary.path().join("data")), Postgres::start());
+    let program = Program::start(&temporary.path().join("data"));
+    let postgres = Postgres::start();
     for seed in 0..SEEDS {
-        let (mut random, origin, copy) = (Random(seed), format!("origin_{seed}"), format!("copy_{seed}"));
+        let mut random = Random(seed);
+        let origin = format!("origin_{seed}");
+        let copy = format!("copy_{seed}");
         psql_text(program.address, &["-q"], &format!("CREATE DATABASE {origin}"));
         let views = (0..ATTEMPTS).map(|at| format!("CREATE VIEW views.v{at} AS {}", query(&mut random, 1)));
         attempt(program.address, &origin, [SETUP.to_owned()].into_iter().chain(views));

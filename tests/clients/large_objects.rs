@@ -29,7 +29,8 @@ fn large_objects_are_imported_dumped_and_copied() {
         ["source", "exported", "dump"].map(|name| temporary.path().join(name).display().to_string());
     let program =
         Program::start_with(&temporary.path().join("data"), &["--replicas", "1", "--read-listen", "127.0.0.1:0"]);
-    let (here, postgres) = (program.address, Postgres::start());
+    let here = program.address;
+    let postgres = Postgres::start();
     let contents: Vec<u8> = (0..100_000u32).map(|number| (number % 251) as u8).collect();
     std::fs::write(&source, &contents).expect("a file");
     run(postgres.address, "postgres", "CREATE ROLE reader");

@@ -127,7 +127,8 @@ fn the_addresses_of_dev_belong_to_one_instance_each() {
 async fn displayed_statements_hold_no_passwords() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let program = Program::start(directory.path());
-    let (client, observer) = (program.connect().await, program.connect().await);
+    let client = program.connect().await;
+    let observer = program.connect().await;
     let check = async |statement: &str, expected: &str| {
         let both = "SELECT query FROM pg_stat_activity UNION ALL SELECT query FROM pg_stat_statements";
         let shown: Vec<String> = observer.query(both, &[]).await.unwrap().iter().map(|row| row.get(0)).collect();

@@ -22,7 +22,8 @@ fn trials(api: Api<'_>) -> Vec<Value> {
 async fn the_workload_of_a_replica_counts_and_its_values_are_not_shown() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let program = Program::start_with(directory.path(), &["--replicas", "1", "--read-listen", "127.0.0.1:0"]);
-    let (api, primary) = (Api { address: program.address_of("watch"), token: "" }, program.connect().await);
+    let api = Api { address: program.address_of("watch"), token: "" };
+    let primary = program.connect().await;
     primary.batch_execute(SETUP).await.unwrap();
     let replica = connect(&config(program.address_of("reads"))).await;
     let lsn: String = primary.query_one("SELECT pg_current_wal_lsn()::text", &[]).await.unwrap().get(0);
@@ -38,7 +39,8 @@ async fn the_workload_of_a_replica_counts_and_its_values_are_not_shown() {
     assert!(plan[0].get::<_, &str>(0).contains("<14000>"), "{plan:?}");
 
     let advice = api.get(ADVICE);
-    let (missing, unneeded) = (&advice["missing"][0], advice["unneeded"].as_array().expect("a list"));
+    let missing = &advice["missing"][0];
+    let unneeded = advice["unneeded"].as_array().expect("a list");
     assert_eq!(missing["definition"], "CREATE INDEX ON public.t USING btree (((doc ->> $1::text)))", "{advice}");
     assert_eq!(unneeded.iter().map(|index| &index["name"]).collect::<Vec<_>>(), ["idle"]);
     let verify = |ids: Value| api.call("POST", &format!("{ADVICE}:verify"), &json!({ "ids": ids }).to_string());

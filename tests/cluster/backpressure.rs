@@ -51,7 +51,10 @@ async fn a_load_that_page_servers_cannot_follow_is_slowed_and_does_not_fail() {
     });
     let (client, connection) = writers::config(address).connect(tokio_postgres::NoTls).await.expect("it connects");
     tokio::spawn(connection);
-    let (mut limiting, mut worst_lag, mut slowest_read, mut slowest_commit) = (0, 0, Duration::ZERO, Duration::ZERO);
+    let mut limiting = 0;
+    let mut worst_lag = 0;
+    let mut slowest_read = Duration::ZERO;
+    let mut slowest_commit = Duration::ZERO;
     let mut n = 0i32;
     while !done.load(Ordering::Relaxed) {
         n += 1;
@@ -84,7 +87,8 @@ async fn a_load_that_page_servers_cannot_follow_is_slowed_and_does_not_fail() {
     assert_eq!(load.join().expect("the load does not fail"), format!("SELECT {rows}"));
     let took = begun.elapsed();
     let compute = cluster.compute.as_ref().expect("it runs");
-    let (of_compute, of_pages) = (peak_bytes(compute.id()), peak_bytes(cluster.pages["one"].id()));
+    let of_compute = peak_bytes(compute.id());
+    let of_pages = peak_bytes(cluster.pages["one"].id());
     let delayed_s = metric(compute, "alluvium_backpressure_delayed_us_total") / 1e6;
     println!(
         "{rows} rows in {took:?}; writers waited {delayed_s:.1} s; worst lag {} MiB of {LIMIT_MIB}; slowest read \

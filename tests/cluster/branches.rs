@@ -141,7 +141,8 @@ async fn dev_has_branches_at_its_one_address() {
     assert!(try_at(&rescue.replace("postgres@", "later@"), "SELECT 1").is_err());
 
     // Two computes: an unused one makes room, one with a session does not.
-    let (odd, short) = (ctl.run_with("branch create --parent rescue", "a b\\c:é"), ctl.run("branch create short"));
+    let odd = ctl.run_with("branch create --parent rescue", "a b\\c:é");
+    let short = ctl.run("branch create short");
     let held = (connect(&config(&rescue)).await, connect(&config(&short)).await);
     assert!(try_at(&odd, "SELECT 1").expect_err("both are in use").contains("too many branches"));
     drop(held.0);
@@ -184,11 +185,13 @@ async fn a_branch_is_opened_only_with_the_present_passwords_of_main() {
     std::fs::write(&password_file, PASSWORD).expect("the directory can be written");
     let options = ["--require-password", "--initial-password-file", &password_file];
     let program = Program::start_with(&directory.path().join("data"), &options);
-    let (ctl, main) = (Ctl::of_dev(&program), program.address);
+    let ctl = Ctl::of_dev(&program);
+    let main = program.address;
     for role in ["rotated", "dropped", "locked", "demoted SUPERUSER", "revoked IN ROLE postgres"] {
         query(main, &format!("CREATE ROLE {role} LOGIN PASSWORD 'old'"));
     }
-    let (trial, unused) = (ctl.run("branch create trial"), "/v1/clusters/dev/branches/unused/tables");
+    let trial = ctl.run("branch create trial");
+    let unused = "/v1/clusters/dev/branches/unused/tables";
     ctl.run("branch create unused");
     query(main, "ALTER ROLE rotated PASSWORD 'new'; DROP ROLE dropped; ALTER ROLE locked NOLOGIN");
     query(main, "ALTER ROLE demoted NOSUPERUSER; CREATE ROLE later LOGIN PASSWORD 'new'");
@@ -214,7 +217,9 @@ async fn a_branch_is_opened_only_with_the_present_passwords_of_main() {
 async fn a_restore_in_place_keeps_the_address_and_the_former_state() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let program = Program::start_with(directory.path(), &["--replicas", "1", "--read-listen", "127.0.0.1:0"]);
-    let (ctl, main, reads) = (Ctl::of_dev(&program), program.address, program.address_of("reads"));
+    let ctl = Ctl::of_dev(&program);
+    let main = program.address;
+    let reads = program.address_of("reads");
     query(main, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (0)");
     query(main, "SELECT pg_create_restore_point('clean')");
     ctl.refuses("restore-point create clean", "already");
@@ -233,7 +238,8 @@ async fn a_restore_in_place_keeps_the_address_and_the_former_state() {
     });
     ctl.run("branch restore main --restore-point clean --save-as damaged --yes");
     assert_eq!(query(main, "SELECT count(*) FROM t"), "1");
-    let (acknowledged, damaged) = (writing.await.expect("it ends"), ctl.run("branch connection-string damaged"));
+    let acknowledged = writing.await.expect("it ends");
+    let damaged = ctl.run("branch connection-string damaged");
     let all_there = format!("SELECT count(*) = {acknowledged} FROM t WHERE id BETWEEN 1 AND {acknowledged}");
     assert_eq!(at(&damaged, &all_there), "t");
     query(main, "INSERT INTO t VALUES (-1)");

@@ -37,7 +37,8 @@ fn the_program_knows_every_option_and_variable() {
     let mut of_any = BTreeSet::new();
     for (name, command) in WORKLOADS {
         let help = Command::new(binary()).args(command.split(' ')).arg("--help").output().expect("it starts");
-        let (known, template) = (settings(&tools::succeeded(name, help)), read(&format!("templates/{name}.yaml")));
+        let known = settings(&tools::succeeded(name, help));
+        let template = read(&format!("templates/{name}.yaml"));
         let lines: Vec<&str> = template.lines().filter_map(|line| line.trim().strip_prefix("- ")).collect();
         assert!(lines.join(" ").contains(&format!("{command} ")), "{name} does not run {command}");
         let used = settings(&template);

@@ -19,7 +19,8 @@ const JOBS: &str = "alluvium_pageserver_compaction_jobs_total";
 const PATIENCE: Duration = Duration::from_secs(120);
 
 fn compactor(cluster: &Cluster<'_>, directory: &Path, id: &str) -> Tier {
-    let (log, store) = (cluster.log.addresses().join(","), format!("file://{}", directory.join("objects").display()));
+    let log = cluster.log.addresses().join(",");
+    let store = format!("file://{}", directory.join("objects").display());
     let fixed = ["pageserver", "--role", "compactor", "--admin-listen", "127.0.0.1:0", "--memory", "64MiB"];
     Tier::start(&[&fixed[..], &["--id", id, "--log", &log, "--store", &store]].concat())
 }
@@ -74,7 +75,8 @@ async fn compactors_rewrite_and_may_be_killed() {
     eventually("it has a job", || metric(&first, "alluvium_compactor_running") > 0.0).await;
     signal(first.id(), libc::SIGSTOP);
     let second = compactor(&cluster, directory.path(), "second");
-    let (lost, done) = (jobs(&cluster, "compactor", "lost"), jobs(&cluster, "compactor", "done"));
+    let lost = jobs(&cluster, "compactor", "lost");
+    let done = jobs(&cluster, "compactor", "done");
     eventually("the job is missed, or was done just before", || {
         jobs(&cluster, "compactor", "lost") > lost || jobs(&cluster, "compactor", "done") > done + 2.0
     })

@@ -100,10 +100,12 @@ fn certificate(volumes: &Path, kind: &str) -> Tls {
 /// Puts TLS in front of a store, and accepts the requests that create accounts, which are counted.
 async fn serve_with_tls(listener: TcpListener, store: SocketAddr, tls: Tls, admin_requests: Arc<AtomicUsize>) {
     while let Ok((socket, _)) = listener.accept().await {
-        let (acceptor, admin_requests) = (tls.admin_acceptor(), admin_requests.clone());
+        let acceptor = tls.admin_acceptor();
+        let admin_requests = admin_requests.clone();
         tokio::spawn(async move {
             socket.set_nodelay(true)?;
-            let (mut client, mut first) = (acceptor.accept(socket).await?, [0; 11]);
+            let mut client = acceptor.accept(socket).await?;
+            let mut first = [0; 11];
             client.read_exact(&mut first).await?;
             if &first == b"PUT /minio/" {
                 admin_requests.fetch_add(1, Ordering::SeqCst);
@@ -178,7 +180,8 @@ async fn the_compose_file_brings_up_a_cluster() {
         running.insert(name.clone(), Tier::of(child, name));
     }
     let secret = |name: &str| std::fs::read_to_string(directory.path().join("secrets").join(name)).expect("a secret");
-    let (token, password) = (secret("operator-token"), secret("postgres-password"));
+    let token = secret("operator-token");
+    let password = secret("postgres-password");
     let control = format!("{}:8430", network.host(nodes["control"])).parse().expect("an address");
     let plain = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let api = Api { address: plain.local_addr().expect("it is bound"), token: &token };
@@ -245,7 +248,8 @@ async fn the_compose_file_brings_up_a_cluster() {
     }
 
     // Other certificates replace the generated ones while the cluster runs.
-    let (own, made) = (directory.path().join("own"), trial::make(vec!["localhost".to_owned()]).expect("a valid name"));
+    let own = directory.path().join("own");
+    let made = trial::make(vec!["localhost".to_owned()]).expect("a valid name");
     std::fs::create_dir(&own).expect("the directory can be written");
     let import = |part: &str, pem: &str| {
         std::fs::write(own.join(format!("clients-{part}.pem")), pem).expect("the directory can be written");
@@ -265,7 +269,8 @@ async fn the_compose_file_brings_up_a_cluster() {
 
 #[test]
 fn the_image_is_built_once_and_has_every_mount_point() {
-    let (file, dockerfile) = (yaml(&read("compose/compose.yaml")), read("Dockerfile"));
+    let file = yaml(&read("compose/compose.yaml"));
+    let dockerfile = read("Dockerfile");
     let services = own_services(&file);
     assert_eq!(file["name"], "alluvium");
     assert_eq!(services.iter().filter(|(_, found)| !found["build"].is_null()).count(), 1);
@@ -294,7 +299,8 @@ fn compose_builds_the_release_profile_and_limits_every_log() {
 fn health_checks_take_less_than_two_percent_of_a_core() {
     /// CPU time of one check, the container engine's included: 11 checks every 2 s took 18 % of a core under Docker.
     const CHECK_SECONDS: f64 = 0.033;
-    let (file, dockerfile) = (yaml(&read("compose/compose.yaml")), read("Dockerfile"));
+    let file = yaml(&read("compose/compose.yaml"));
+    let dockerfile = read("Dockerfile");
     let mut words = dockerfile.split_whitespace();
     let default = words.find_map(|word| word.strip_prefix("--interval=")).expect("the image has a health check");
     let mut cores = 0.0;
@@ -309,7 +315,8 @@ fn health_checks_take_less_than_two_percent_of_a_core() {
 #[test]
 fn the_encryption_key_outlives_the_loss_of_the_other_secrets() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let (all, copies) = (directory.path().join("all"), directory.path().join("copies"));
+    let all = directory.path().join("all");
+    let copies = directory.path().join("copies");
     let make = || {
         let mut ctl = Command::new(binary());
         ctl.args(["ctl", "secrets"]).arg(&all).arg("--distribute").arg(&copies);
@@ -333,7 +340,8 @@ fn a_balancer_ends_write_sessions_only_after_a_standby_would_have_taken_over() {
             value.expect(setting).trim_end_matches("ms").parse().expect(setting)
         };
         let lost_check_ms = number("timeout connect").min(number("inter")).min(number("timeout check"));
-        let (pause_ms, further_checks) = (number("fastinter"), number("fall") - 1);
+        let pause_ms = number("fastinter");
+        let further_checks = number("fall") - 1;
         assert!(further_checks * (lost_check_ms + pause_ms) > TAKEOVER_AFTER_MS, "{path}: a stall ends sessions");
         assert!(number("inter") + further_checks * pause_ms < 300, "{path}: a compute that refuses stays too long");
     }

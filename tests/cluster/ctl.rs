@@ -226,7 +226,8 @@ fn secrets(root: &str) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_command_works_against_dev() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let (root, data) = (directory.path().display().to_string(), directory.path().join("data"));
+    let root = directory.path().display().to_string();
+    let data = directory.path().join("data");
     let secrets = secrets(&root);
     let options = format!(
         "--tokens {secrets}/tokens --backup-to file://{root}/backups --archive-within 300ms --read-listen 127.0.0.1:0"
@@ -271,7 +272,8 @@ async fn every_command_works_against_dev() {
 async fn every_command_works_against_a_cluster() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let root = directory.path().display().to_string();
-    let (secrets, store) = (secrets(&root), format!("--store file://{root}/objects"));
+    let secrets = secrets(&root);
+    let store = format!("--store file://{root}/objects");
     let token = format!("--cluster-token-file {secrets}/cluster-token");
     let options = format!("{token} {store} --archive-within 300ms --admin-listen 127.0.0.1:0");
     let mut log = LogNodes::start_with(directory.path(), 1, &options.split(' ').collect::<Vec<_>>());
@@ -279,7 +281,8 @@ async fn every_command_works_against_a_cluster() {
     let start = |line: String| Tier::start(&format!("{line} {common}").split(' ').collect::<Vec<_>>());
     let tier = |line: String| start(format!("{line} --admin-listen 127.0.0.1:0 --memory 64MiB"));
     let pages = |id: &str| tier(format!("pageserver --id {id} --shards 1 {store} --data-dir {root}/{id}"));
-    let (one, cache) = (pages("one"), tier("cache --id memory".to_owned()));
+    let one = pages("one");
+    let cache = tier("cache --id memory".to_owned());
     let compute =
         |name| tier(format!("compute --pool --node-name {name} --takeover-after 5s --temp-dir {root}/{name}"));
     let _computes = ["a", "b", "c"].map(compute);

@@ -20,7 +20,9 @@ async fn a_cluster_encrypts_what_its_processes_say() {
     let again = Command::new(binary()).args(make).output().expect("it starts");
     assert!(!again.status.success(), "certificates that are there stay as they are");
 
-    let (authority, certificate, key) = (file("authority.pem"), file("certificate.pem"), file("key.pem"));
+    let authority = file("authority.pem");
+    let certificate = file("certificate.pem");
+    let key = file("key.pem");
     let tiers =
         ["--cluster-tls-authority", &authority, "--cluster-tls-certificate", &certificate, "--cluster-tls-key", &key];
     let clients = ["--tls-certificate", &certificate, "--tls-key", &key];
@@ -69,7 +71,8 @@ async fn a_cluster_encrypts_what_its_processes_say() {
         "ctl certificates",
         Command::new(binary()).args(["ctl", "certificates", &foreign]).output().expect("it starts"),
     );
-    let (shown, shown_key) = (format!("{foreign}/certificate.pem"), format!("{foreign}/key.pem"));
+    let shown = format!("{foreign}/certificate.pem");
+    let shown_key = format!("{foreign}/key.pem");
     let mut refused = Command::new(binary());
     refused.args(["ctl", "status", "--log", &nodes, "--cluster-tls-authority", &authority]);
     refused.args(["--cluster-tls-certificate", &shown, "--cluster-tls-key", &shown_key]);

@@ -90,7 +90,8 @@ async fn every_node_serves_what_was_trimmed() {
     nodes.wait_in_sync(&[1, 2, 3]).await;
     let log = nodes.client();
     let grant = log.acquire_epoch(BRANCH).await.expect("an epoch");
-    let (epoch, mut end) = (grant.epoch, grant.end_lsn);
+    let epoch = grant.epoch;
+    let mut end = grant.end_lsn;
     append(&log, epoch, &mut end, 70).await;
     // The leader goes while it archives or soon after; its successor goes on from where the archive ends.
     let leader = nodes.wait_for("a leader", |_| true).await.leader;

@@ -32,7 +32,8 @@ struct Writer {
 impl Writer {
     async fn start(log: Arc<dyn LogClient>) -> Writer {
         let grant = log.acquire_epoch(BRANCH).await.expect("an epoch");
-        let (stop, acknowledged) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(grant.end_lsn.0)));
+        let stop = Arc::new(AtomicBool::new(false));
+        let acknowledged = Arc::new(AtomicU64::new(grant.end_lsn.0));
         let task = tokio::spawn(write(log, grant.epoch, grant.end_lsn, stop.clone(), acknowledged.clone()));
         Writer { stop, acknowledged, task }
     }
@@ -43,7 +44,8 @@ impl Writer {
 
     /// Waits for some more acknowledgements; tells how long the first took.
     async fn progress(&self) -> Duration {
-        let (begun, before) = (Instant::now(), self.acknowledged());
+        let begun = Instant::now();
+        let before = self.acknowledged();
         while self.acknowledged() == before {
             assert!(begun.elapsed() < Duration::from_secs(30), "no write for 30 s");
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -67,7 +69,8 @@ async fn write(
     acknowledged: Arc<AtomicU64>,
 ) -> Duration {
     let mut under_way = futures::stream::FuturesOrdered::new();
-    let (mut last, mut longest) = (Instant::now(), Duration::ZERO);
+    let mut last = Instant::now();
+    let mut longest = Duration::ZERO;
     loop {
         while under_way.len() < PIPELINE && !stop.load(Ordering::SeqCst) {
             let length = 200 + (end.0 % 3000) as usize;

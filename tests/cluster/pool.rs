@@ -27,7 +27,8 @@ pub fn tokens() -> String {
 }
 
 fn compute(directory: &Path, log: &str, port: u16) -> Tier {
-    let (listen, data) = (format!("127.0.0.1:{port}"), directory.join(format!("compute-{port}")).display().to_string());
+    let listen = format!("127.0.0.1:{port}");
+    let data = directory.join(format!("compute-{port}")).display().to_string();
     let fixed = ["compute", "--pool", "--admin-listen", "127.0.0.1:0", "--memory", "64MiB"];
     Tier::start(&[&fixed[..], &["--log", log, "--listen", &listen, "--temp-dir", &data]].concat())
 }
@@ -44,8 +45,8 @@ async fn instances_grow_shrink_and_change_their_primary() {
     let path = directory.path();
     let log = TestLog::start(&path.join("log")).await;
     let log_address = log.address.to_string();
-    let (store, data) =
-        (format!("file://{}", path.join("objects").display()), path.join("pages").display().to_string());
+    let store = format!("file://{}", path.join("objects").display());
+    let data = path.join("pages").display().to_string();
     let fixed = ["pageserver", "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--memory", "64MiB"];
     let pages = Tier::start(&[&fixed[..], &["--log", &log_address, "--store", &store, "--data-dir", &data]].concat());
     std::fs::write(path.join("tokens"), tokens()).expect("the directory can be written");

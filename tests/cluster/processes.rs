@@ -236,7 +236,8 @@ async fn two_page_servers_are_sent_half_of_the_log_each() {
         let begun = std::time::Instant::now();
         loop {
             let status = log.status(BranchId(1)).await.expect("the log answers");
-            let (read, end) = (read_to(), status.durable_lsn.0 as f64);
+            let read = read_to();
+            let end = status.durable_lsn.0 as f64;
             if read == [end; 2] {
                 return end;
             }
@@ -253,7 +254,9 @@ async fn two_page_servers_are_sent_half_of_the_log_each() {
     // Once more if a shard was read twice meanwhile: by who had it before it moved, or because its server was taken for dead.
     for attempt in 0.. {
         cluster.wait_for_shards(&servers, &[2, 2], Duration::from_secs(30)).await;
-        let (begin, before, omitted_before) = (settled().await, sent(), omitted());
+        let begin = settled().await;
+        let before = sent();
+        let omitted_before = omitted();
         pgbench::initialise(cluster.address(), 1);
         let report = pgbench::run(cluster.address(), "prepared", 8, 2);
         pgbench::check_sums(cluster.address(), report.processed);
@@ -315,7 +318,8 @@ async fn branches_go_their_own_way() {
     assert_eq!(digest(before.address("psql")), first, "the branch made of the past");
     add(&now, 20_001, 20_500);
     add(&before, 2001, 2010);
-    let (of_now, of_before) = (digest(now.address("psql")), digest(before.address("psql")));
+    let of_now = digest(now.address("psql"));
+    let of_before = digest(before.address("psql"));
     assert_eq!(digest(main.address("psql")), third, "branches do not touch where they come from");
     // Everything again from page servers, of which one is gone.
     for tier in [main, now, before] {

@@ -111,8 +111,8 @@ async fn replicas_follow_data_and_schema() {
 async fn a_standby_takes_over() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let log = TestLog::start(&directory.path().join("log")).await;
-    let (log_address, store) =
-        (log.address.to_string(), format!("file://{}", directory.path().join("objects").display()));
+    let log_address = log.address.to_string();
+    let store = format!("file://{}", directory.path().join("objects").display());
     let path = |name: &str| directory.path().join(name).display().to_string();
     let common =
         ["--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--memory", "64MiB", "--log", &log_address];
@@ -183,8 +183,8 @@ async fn a_replica_that_the_log_has_left_behind_begins_anew() {
         ..LogStoreConfig::new(directory.path().join("log"))
     };
     let log = TestLog::start_with(config).await;
-    let (log_address, store) =
-        (log.address.to_string(), format!("file://{}", directory.path().join("objects").display()));
+    let log_address = log.address.to_string();
+    let store = format!("file://{}", directory.path().join("objects").display());
     let path = |name: &str| directory.path().join(name).display().to_string();
     let common =
         ["--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--memory", "64MiB", "--log", &log_address];
@@ -241,8 +241,8 @@ async fn a_replica_that_the_log_has_left_behind_begins_anew() {
 async fn a_long_transaction_on_a_replica_keeps_its_snapshot() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let log = TestLog::start(&directory.path().join("log")).await;
-    let (log_address, store) =
-        (log.address.to_string(), format!("file://{}", directory.path().join("objects").display()));
+    let log_address = log.address.to_string();
+    let store = format!("file://{}", directory.path().join("objects").display());
     let path = |name: &str| directory.path().join(name).display().to_string();
     let common =
         ["--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--memory", "64MiB", "--log", &log_address];
@@ -265,7 +265,9 @@ async fn a_long_transaction_on_a_replica_keeps_its_snapshot() {
     let expected: i64 = long.query_one(sum, &[]).await.expect("readable").get(0);
 
     let limit = Duration::from_secs(crate::harness::tools::setting("ALLUVIUM_READER_SECONDS", 10));
-    let (begun, mut reads, mut longest) = (std::time::Instant::now(), 0, Duration::ZERO);
+    let begun = std::time::Instant::now();
+    let mut reads = 0;
+    let mut longest = Duration::ZERO;
     let writes = ["UPDATE t SET b = repeat('y', 1000)", "ALTER TABLE t ADD COLUMN c int DEFAULT 1", "DELETE FROM t"];
     let writes = writes.into_iter().chain(["DROP TABLE t; CREATE TABLE t (a int PRIMARY KEY, b text)"]);
     let mut writes = writes.chain(std::iter::repeat(

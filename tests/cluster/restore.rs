@@ -116,7 +116,8 @@ async fn the_bucket_is_enough_and_the_old_log_is_fenced() {
     cluster.pages.remove("a").expect("it runs").stop();
     cluster.log.kill(1);
     let lost_at = Instant::now();
-    let (old_log, new_log) = (directory.path().join("old-log"), cluster.log.data_dir(1));
+    let old_log = directory.path().join("old-log");
+    let new_log = cluster.log.data_dir(1);
     std::fs::rename(&new_log, &old_log).expect("it is ours");
 
     cluster.log.start_node(1);
@@ -140,7 +141,8 @@ async fn the_bucket_is_enough_and_the_old_log_is_fenced() {
     assert_eq!(query(branch.address("psql"), "SELECT count(*) FROM kept"), "1000");
 
     let mut old = LogNodes::new(directory.path(), 1);
-    (old.options, old.elsewhere) = (cluster.log.options.clone(), [(1, old_log)].into());
+    old.options = cluster.log.options.clone();
+    old.elsewhere = [(1, old_log)].into();
     old.start_all();
     old.take(1).wait_for_failure();
     // From layers, with a new cache.
@@ -186,7 +188,8 @@ async fn one_surviving_log_node_has_what_the_archive_lacks() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_damaged_piece_of_the_archive_is_repaired_from_the_log_or_a_backup() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let (objects, backups) = (directory.path().join("objects"), url(&directory.path().join("backups")));
+    let objects = directory.path().join("objects");
+    let backups = url(&directory.path().join("backups"));
     let mut cluster = archiving(directory.path(), 1).await;
     cluster.start_pages("a");
     cluster.start_compute();
@@ -194,7 +197,8 @@ async fn a_damaged_piece_of_the_archive_is_repaired_from_the_log_or_a_backup() {
     cluster.kill_compute();
     // Before it has flushed the table.
     cluster.kill_pages("a");
-    let (store, log) = (url(&objects), cluster.log.address(1));
+    let store = url(&objects);
+    let log = cluster.log.address(1);
     // It waits for the archive.
     ctl(&["backup", "create", "--store", &store, "--backup-to", &url(&directory.path().join("first")), "--log", &log]);
     let piece = crate::faults::damage::largest_file(&objects.join("log")).1;
@@ -223,7 +227,8 @@ async fn the_api_fences_no_log_that_it_cannot_reach() {
     let mut cluster = archiving(directory.path(), 1).await;
     cluster.start_pages("a");
     cluster.start_compute();
-    let (store, tokens) = (url(&directory.path().join("objects")), directory.path().join("tokens"));
+    let store = url(&directory.path().join("objects"));
+    let tokens = directory.path().join("tokens");
     std::fs::write(&tokens, crate::cluster::pool::tokens()).expect("the directory can be written");
     let log = cluster.log.address(1);
     let fixed = ["control", "--log", &log, "--listen", "127.0.0.1:0", "--store", &store, "--tokens"];
@@ -241,7 +246,8 @@ async fn the_api_fences_no_log_that_it_cannot_reach() {
     cluster.log.kill(1);
     std::fs::remove_dir_all(cluster.log.data_dir(1)).expect("it is ours");
     cluster.log.start_node(1);
-    let (address, token) = (format!("http://{}", api.address), format!("{}/token", directory.path().display()));
+    let address = format!("http://{}", api.address);
+    let token = format!("{}/token", directory.path().display());
     std::fs::write(&token, api.token).expect("it is ours");
     let recovery = ["disaster-recovery", "--api", &address, "--token-file", &token, "--yes"];
     assert_refused(&recovery[..5], "confirm with --yes");
@@ -255,7 +261,8 @@ async fn the_api_fences_no_log_that_it_cannot_reach() {
 async fn backups_are_incremental_verified_and_restored() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let path = |name: &str| directory.path().join(name);
-    let (backups, copy) = (url(&path("backups")), url(&path("copy")));
+    let backups = url(&path("backups"));
+    let copy = url(&path("copy"));
     // An automatic ANALYZE between the two backups would add its statistics to the second.
     let options = ["--backup-to", &backups, "--archive-within", "1s", "--autovacuum", "off"];
     let program = Program::start_with(&path("dev"), &options);
@@ -328,7 +335,8 @@ async fn backups_are_incremental_verified_and_restored() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cache_node_serves_no_page_from_before_a_restore() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let (objects, backups) = (directory.path().join("objects"), directory.path().join("backups"));
+    let objects = directory.path().join("objects");
+    let backups = directory.path().join("backups");
     let mut cluster = archiving(directory.path(), 1).await;
     let line = format!(
         "cache --listen 127.0.0.1:0 --admin-listen 127.0.0.1:0 --memory 64MiB --log {}",
@@ -342,7 +350,8 @@ async fn a_cache_node_serves_no_page_from_before_a_restore() {
         cluster.start_compute();
         let asked =
             || metric(&node, "alluvium_cache_node_hits_total") + metric(&node, "alluvium_cache_node_misses_total");
-        let (before, mut keys) = (asked(), (1..).step_by(15));
+        let before = asked();
+        let mut keys = (1..).step_by(15);
         wait_for("a request to the cache node", || {
             cluster.query(&format!("SELECT version FROM t WHERE key = {}", keys.next().expect("it has no end")));
             asked() > before
@@ -392,10 +401,12 @@ async fn the_directory_of_dev_becomes_a_cluster() {
     cluster.start_compute();
     let secrets = directory.path().display().to_string();
     ctl(&["secrets", &secrets]);
-    let (log, tokens) = (cluster.log.addresses().join(","), format!("{secrets}/tokens"));
+    let log = cluster.log.addresses().join(",");
+    let tokens = format!("{secrets}/tokens");
     let control = Tier::start(&["control", "--log", &log, "--listen", "127.0.0.1:0", "--tokens", &tokens]);
     let token = std::fs::read_to_string(directory.path().join("reader-token")).expect("a token");
-    let (api, mut events) = (Api { address: control.address("watch"), token: token.trim() }, String::new());
+    let api = Api { address: control.address("watch"), token: token.trim() };
+    let mut events = String::new();
     wait_for("an event of the compute", || {
         events = api.get("/v1/clusters/main/events").to_string();
         events.contains(r#""subject":"first""#)
@@ -408,10 +419,12 @@ async fn the_directory_of_dev_becomes_a_cluster() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dev_keeps_its_data_in_a_bucket_and_asks_nothing_while_idle() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let (server, credentials) = (S3Server::honest().await, directory.path().join("credentials"));
+    let server = S3Server::honest().await;
+    let credentials = directory.path().join("credentials");
     std::fs::write(&credentials, "[default]\naws_access_key_id = tester\naws_secret_access_key = secret\n")
         .expect("ours");
-    let (endpoint, credentials) = (server.endpoint(), credentials.display().to_string());
+    let endpoint = server.endpoint();
+    let credentials = credentials.display().to_string();
     let store = ["--store", "s3://alluvium/dev", "--store-region", "us-east-1", "--store-endpoint", &endpoint];
     let store = [&store[..], &["--store-credentials", &credentials]].concat();
     let program =

@@ -115,7 +115,8 @@ async fn check_races(store: ObjectStore, racers: u64, rounds: u64) {
     let successes = Arc::new(AtomicU64::new(0));
     let mut racing = tokio::task::JoinSet::new();
     for racer in 0..racers {
-        let (store, successes) = (store.clone(), successes.clone());
+        let store = store.clone();
+        let successes = successes.clone();
         racing.spawn(async move {
             for round in 0..rounds {
                 let Ok(found) = store.read_versioned(key).await else { continue };
@@ -133,7 +134,8 @@ async fn check_races(store: ObjectStore, racers: u64, rounds: u64) {
         ended.expect("no racer fails");
     }
     let end = store.read_versioned(key).await.expect("readable").expect("somebody won");
-    let (end, told) = (number(&end.bytes), successes.load(Ordering::SeqCst));
+    let end = number(&end.bytes);
+    let told = successes.load(Ordering::SeqCst);
     // A write of ours that took effect and was then overwritten before we looked is told as a conflict: it counts in the
     // object and not among the successes. The other way round would be a lost update.
     assert!(told <= end && told > 0, "{told} told to have succeeded, {end} counted");

@@ -89,11 +89,13 @@ async fn a_fault_of_a_cache_is_only_a_miss() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let mut cluster = Cluster::of_log(directory.path(), LogNodes::start(directory.path(), 1)).await;
     let log = cluster.log.addresses().join(",");
-    let (first, second) = (cache_node(&log, "first", &[]), cache_node(&log, "second", &[]));
+    let first = cache_node(&log, "first", &[]);
+    let second = cache_node(&log, "second", &[]);
     cluster.start_pages("pages");
     cluster.compute_options = options("--node-name writer --disk-cache 16MiB --cache-latency-target 100ms");
     cluster.start_compute();
-    let (address, compute) = (cluster.address(), cluster.compute.as_ref().expect("it runs"));
+    let address = cluster.address();
+    let compute = cluster.compute.as_ref().expect("it runs");
     lists::prepare(address).await;
     let mut ballast = Ballast::load(address).await;
     let appenders = Appenders::start(address, 1, 29);
@@ -103,7 +105,8 @@ async fn a_fault_of_a_cache_is_only_a_miss() {
 
     // Every slot gets the intact bytes of another page.
     let file = std::fs::File::options().read(true).write(true).open(directory.path().join("compute/page-cache"));
-    let (file, mut page) = (file.expect("the cache has a file"), vec![0; 8192]);
+    let file = file.expect("the cache has a file");
+    let mut page = vec![0; 8192];
     for slot in 1..file.metadata().expect("it is open").len() / 8192 {
         file.read_exact_at(&mut page, slot * 8192).expect("it is readable");
         file.write_all_at(&page, (slot - 1) * 8192).expect("it is writable");
@@ -175,7 +178,8 @@ async fn a_cache_node_refuses_callers_without_the_token() {
     let request = GetPage { page: PageNo(1), at: Lsn(1), not_modified_since: Lsn(1), priority: Priority::Foreground };
     for (token, is_accepted) in [(TOKEN, true), ("fedcba9876543210fedcba9876543210", false), ("", false)] {
         let client = GrpcCacheClient::new(|| endpoint.connect_lazy(), &Secret::new(token));
-        let (read, written) = (client.get(Keyspace(1), &[request]).await, client.put(Keyspace(1), Vec::new()).await);
+        let read = client.get(Keyspace(1), &[request]).await;
+        let written = client.put(Keyspace(1), Vec::new()).await;
         assert_eq!((read.is_ok(), written.is_ok()), (is_accepted, is_accepted), "{token:?}: {read:?}, {written:?}");
     }
 }
@@ -202,7 +206,8 @@ async fn reads_go_on_without_a_page_server_and_writes_without_a_zone() {
     wait_until("it has a standby", || has_role(&neighbour, "/replica")).await;
     let standby = start("b1");
     wait_until("the standby is in the other zone", || has_role(&standby, "/replica")).await;
-    let (old, new): (SocketAddr, SocketAddr) = (primary.address("psql"), standby.address("psql"));
+    let old: SocketAddr = primary.address("psql");
+    let new: SocketAddr = standby.address("psql");
     lists::prepare(old).await;
     let mut ballast = Ballast::load(old).await;
     let appenders = Appenders::start(old, 1, 29);
@@ -215,7 +220,8 @@ async fn reads_go_on_without_a_page_server_and_writes_without_a_zone() {
 
     // The server of the primary's own zone answers nothing, and closes no connection.
     signal(cluster.pages["a"].id(), libc::SIGSTOP);
-    let (began, mut longest) = (Instant::now(), Duration::ZERO);
+    let began = Instant::now();
+    let mut longest = Duration::ZERO;
     while began.elapsed() < Duration::from_secs(1) || metric(&primary, "alluvium_hedged_reads_total") == 0.0 {
         longest = longest.max(ballast.change(20).await);
         assert!(began.elapsed() < PATIENCE, "no read was hedged");

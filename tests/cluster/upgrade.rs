@@ -26,7 +26,10 @@ fn local() -> SocketAddr {
 
 /// Inserts ascending keys, and reconnects after errors. Returns the acknowledged keys, and the longest pause between two.
 async fn write(config: Config, stop: Arc<AtomicBool>) -> (Vec<i32>, Duration) {
-    let (mut keys, mut acknowledged, mut last, mut longest) = (0.., Vec::new(), Instant::now(), Duration::ZERO);
+    let mut keys = 0..;
+    let mut acknowledged = Vec::new();
+    let mut last = Instant::now();
+    let mut longest = Duration::ZERO;
     loop {
         tokio::time::sleep(Duration::from_millis(20)).await;
         let Ok((client, connection)) = config.connect(NoTls).await else { continue };
@@ -36,7 +39,8 @@ async fn write(config: Config, stop: Arc<AtomicBool>) -> (Vec<i32>, Duration) {
                 break;
             }
             acknowledged.push(key);
-            (longest, last) = (longest.max(last.elapsed()), Instant::now());
+            longest = longest.max(last.elapsed());
+            last = Instant::now();
             if stop.load(Ordering::Relaxed) {
                 return (acknowledged, longest);
             }
@@ -60,7 +64,9 @@ async fn the_leader_of_the_log_hands_over_before_it_stops() {
 async fn a_cluster_is_upgraded_and_gets_new_tokens_under_load() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let root = directory.path().display().to_string();
-    let (logs, postgres, control) = ([local(), local(), local()], [local(), local()], local());
+    let logs = [local(), local(), local()];
+    let postgres = [local(), local()];
+    let control = local();
     let log_service = logs.map(|address| address.to_string()).join(",");
     let command = |program: &str, line: &str| {
         let mut command = Command::new(program);
@@ -97,7 +103,8 @@ async fn a_cluster_is_upgraded_and_gets_new_tokens_under_load() {
     };
     let old = setting("ALLUVIUM_OLD_BINARY", binary());
     let mut running: BTreeMap<&str, Tier> = lines.iter().map(|(line, _)| (line.as_str(), start(&old, line))).collect();
-    let (old_token, old_cluster_token) = (secret("operator-token"), secret("cluster-token"));
+    let old_token = secret("operator-token");
+    let old_cluster_token = secret("cluster-token");
     let primary = |token: &str| Api { address: control, token }.call("GET", "/v1/clusters/main/instances/primary", "");
     wait_for("a primary and its standby", || primary(&old_token).1["state"] == "READY");
 

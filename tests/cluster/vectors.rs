@@ -71,7 +71,8 @@ async fn a_vector_index_outlives_its_primaries() {
         let reader = connect(&config(standby.address("psql"))).await;
         reader.batch_execute("SET enable_seqscan = off").await.expect("a known setting");
 
-        let (commits, is_killed) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicBool::new(false)));
+        let commits = Arc::new(AtomicUsize::new(0));
+        let is_killed = Arc::new(AtomicBool::new(false));
         let start = |writer| tokio::spawn(write(primary, writer, commits.clone(), is_killed.clone()));
         let writers: Vec<_> = (0..WRITERS).map(start).collect();
         let searches = async {

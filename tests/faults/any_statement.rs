@@ -47,7 +47,8 @@ async fn every_statement_is_answered_or_refused() {
 
     let count: u64 = setting("ALLUVIUM_STATEMENTS", 60);
     let first: u64 = setting("ALLUVIUM_SEED", 1);
-    let (mut answered, mut refused) = (0, 0);
+    let mut answered = 0;
+    let mut refused = 0;
     for seed in first..first + count {
         let statement = Statement { random: Random(seed) }.any();
         let shown: String = statement.chars().take(300).collect();
@@ -86,7 +87,8 @@ impl Statement {
             1 => self.deep(size),
             _ => {
                 let size = size.min(400);
-                let (list, filter) = (self.value(size / 2), self.condition(size / 2));
+                let list = self.value(size / 2);
+                let filter = self.condition(size / 2);
                 let tail = self.pick(&["", " ORDER BY 1", " LIMIT 3", " ORDER BY id DESC OFFSET 2", " FOR UPDATE"]);
                 format!("SELECT {list} FROM t WHERE {filter}{tail}")
             }
@@ -194,7 +196,8 @@ impl Statement {
             return leaf.to_owned();
         }
         let left = 1 + self.below(size as u64 - 1) as usize;
-        let (a, b) = (self.value(left), self.value(size - left));
+        let a = self.value(left);
+        let b = self.value(size - left);
         match self.below(18) {
             0..=3 => format!("{a} {} {b}", self.pick(&["+", "-", "*", "/", "||", "%", "^"])),
             4 => format!("({a})"),

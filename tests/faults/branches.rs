@@ -54,7 +54,8 @@ async fn something_happens(cluster: &mut Cluster<'_>, random: &mut Random) -> St
 
 /// Rewrites a part of all rows in a transaction; where the log ends then, and what the table holds.
 fn write(address: SocketAddr, random: &mut Random) -> (String, String) {
-    let (part, by) = (random.below(7), random.below(1_000));
+    let part = random.below(7);
+    let by = random.below(1_000);
     query(address, &format!("UPDATE ledger SET value = value + {by}, note = md5(note) WHERE n % 7 = {part}"));
     (query(address, "SELECT pg_current_wal_lsn()"), digest(address))
 }
@@ -93,7 +94,8 @@ async fn a_branch_holds_what_was_there_whatever_happens_meanwhile() {
     cluster.query("CREATE TABLE ledger (n int PRIMARY KEY, value bigint NOT NULL, note text NOT NULL)");
     cluster.query(&format!("INSERT INTO ledger SELECT i, i, md5(i::text) FROM generate_series(1, {ROWS}) AS i"));
     let mut branches: BTreeMap<String, String> = BTreeMap::new();
-    let (mut of_the_past, mut too_old) = (0, 0);
+    let mut of_the_past = 0;
+    let mut too_old = 0;
     for round in 0..rounds {
         let states: Vec<_> = (0..4).map(|_| write(address, &mut random)).collect();
         let (at, expected) = &states[random.below(states.len() as u64) as usize];

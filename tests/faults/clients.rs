@@ -75,7 +75,8 @@ async fn a_client_cut_off_at_any_byte_of_a_copy_or_commit_leaves_all_or_nothing(
         frame(b'Q', b"COMMIT\0"),
     ];
     let stream = frames.concat();
-    let (mut whole, mut none) = (0, 0);
+    let mut whole = 0;
+    let mut none = 0;
     for cut in 0..=stream.len() {
         let mut raw = Raw::ready(&program);
         raw.send(&stream[..cut]);
@@ -150,7 +151,8 @@ async fn statements_beyond_their_memory_spill() {
     let other = program.connect().await;
     let wide = |rows: u32| format!("SELECT g, repeat('x', 20000) || g AS t FROM generate_series(1, {rows}) AS g");
     // Twice what all hash tables together may take: rows are set aside.
-    let (many, more) = (wide(6000), wide(6500));
+    let many = wide(6000);
+    let more = wide(6500);
     for (statement, expected) in [
         (format!("SELECT count(*) FROM (SELECT DISTINCT t FROM ({many}) AS w) AS d"), 6000),
         (
@@ -240,7 +242,8 @@ async fn a_proxy_says_whose_connection_it_is() {
 /// Certificates that `openssl` makes: a self-signed one for localhost.
 fn certificate(directory: &std::path::Path, name: &str) -> [String; 2] {
     let path = |kind: &str| directory.join(format!("{name}.{kind}")).display().to_string();
-    let (certificate, key) = (path("crt"), path("key"));
+    let certificate = path("crt");
+    let key = path("key");
     let output = std::process::Command::new("openssl")
         .args(["req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-days", "2"])
         .args([
@@ -262,7 +265,8 @@ fn certificate(directory: &std::path::Path, name: &str) -> [String; 2] {
 async fn connections_are_encrypted_and_servers_prove_who_they_are() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let path = directory.path();
-    let ([first, first_key], [second, second_key]) = (certificate(path, "first"), certificate(path, "second"));
+    let [first, first_key] = certificate(path, "first");
+    let [second, second_key] = certificate(path, "second");
     let password = path.join("password").display().to_string();
     std::fs::write(&password, crate::harness::PASSWORD).expect("the directory can be written");
     let tls = ["--tls-certificate", &first, "--tls-key", &first_key, "--require-tls"];

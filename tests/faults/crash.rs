@@ -91,7 +91,8 @@ async fn nothing_acknowledged_is_lost_when_the_process_is_killed() {
     let acknowledged: Vec<_> = (0..WRITERS).map(|_| Arc::new(AtomicU64::new(0))).collect();
     // The slowest answer after a restart: of a young database, of one that has lived.
     let mut slowest = [Duration::ZERO; 2];
-    let (mut transactions, mut aged) = (0, 0);
+    let mut transactions = 0;
+    let mut aged = 0;
     for round in 0..rounds {
         let old = round >= rounds / 2;
         if round == rounds / 2 {

@@ -45,7 +45,8 @@ fn ctl(program: &Program, arguments: &[&str]) -> (bool, String) {
 
 /// A stopped `dev` with the table `cold` in one layer, and a backup of that. Returns the URL of the backups.
 fn backed_up(directory: &Path) -> String {
-    let (data, backups) = (directory.join("data"), format!("file://{}", directory.join("backups").display()));
+    let data = directory.join("data");
+    let backups = format!("file://{}", directory.join("backups").display());
     let program = Program::start(&data);
     query(program.address, &format!("CREATE TABLE hot (n int); {COLD}"));
     program.stop();
@@ -59,7 +60,8 @@ fn backed_up(directory: &Path) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_damaged_table_harms_no_other_and_is_repaired_by_hand() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let (backups, data) = (backed_up(directory.path()), directory.path().join("data"));
+    let backups = backed_up(directory.path());
+    let data = directory.path().join("data");
     let (layer, _) = flip(&data.join("objects"));
     let key = layer.strip_prefix(data.join("objects")).expect("it lies there").display().to_string();
     // Every stop writes a layer, so the damaged one is compacted.
@@ -95,7 +97,8 @@ async fn a_damaged_table_harms_no_other_and_is_repaired_by_hand() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_backup_repairs_by_itself_and_a_damaged_table_can_be_dropped() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let (backups, data) = (backed_up(directory.path()), directory.path().join("data"));
+    let backups = backed_up(directory.path());
+    let data = directory.path().join("data");
     let (layer, sound) = flip(&data.join("objects"));
     let program = Program::start_with(&data, &["--backup-to", &backups]);
     assert_eq!(query(program.address, COUNT), "8000");
@@ -198,12 +201,15 @@ async fn stored_columns(program: &Program, objects: &Path) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_flipped_bit_in_each_kind_of_object_is_an_event_and_is_repaired_under_load() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let (url, data) = (backed_up(directory.path()), directory.path().join("data"));
-    let (objects, backups) = (data.join("objects"), directory.path().join("backups"));
+    let url = backed_up(directory.path());
+    let data = directory.path().join("data");
+    let objects = data.join("objects");
+    let backups = directory.path().join("backups");
     let options = ["--backup-to", &url, "--archive-within", "1s"];
     let program = Program::start_with(&data, &options);
     let columns = stored_columns(&program, &objects).await;
-    let (client, stops) = (program.connect().await, Arc::new(AtomicBool::new(false)));
+    let client = program.connect().await;
+    let stops = Arc::new(AtomicBool::new(false));
     let stopped = stops.clone();
     let load = tokio::spawn(async move {
         client.batch_execute("SET alluvium.columnar = off").await.expect("a setting");
@@ -222,7 +228,8 @@ async fn a_flipped_bit_in_each_kind_of_object_is_an_event_and_is_repaired_under_
 
     let layer = largest_file(&objects.join("branches/1/shards")).1;
     let layer = layer.strip_prefix(&objects).expect("it lies there").display().to_string();
-    let (manifest, log) = ("branches/1/shards/0/manifest", keys(&objects, "log"));
+    let manifest = "branches/1/shards/0/manifest";
+    let log = keys(&objects, "log");
     check_repair(&program, &layer, || flip_byte(&objects.join(&layer), |_| 5));
     let of_shard =
         [&layer, manifest, "branches/1/shards/0/manifest-versions/1", &columns[0], "branches/1/columns/manifest"];

@@ -76,7 +76,9 @@ async fn log_nodes_whose_disks_are_full_refuse_and_resume() {
     let done = Arc::new(AtomicBool::new(false));
     let filling = tokio::spawn(fill(address, done.clone()));
     // A commit in flight when the disks fill up soon reports an unknown outcome; later ones are refused.
-    let (begun, mut added, mut under_way) = (Instant::now(), 0, 0);
+    let begun = Instant::now();
+    let mut added = 0;
+    let mut under_way = 0;
     loop {
         let probe = connect(address).await;
         let sql = format!("INSERT INTO filler VALUES (-{}, 'probe')", added + under_way + 1);
@@ -166,7 +168,8 @@ async fn a_runaway_statement_leaves_room_for_the_temporary_files_of_others() {
     cluster.compute_options = ["--disk-cache", "0"].map(str::to_owned).to_vec();
     cluster.start_pages("one");
     cluster.start_compute();
-    let (runaway, neighbour) = (connect(cluster.address()).await, connect(cluster.address()).await);
+    let runaway = connect(cluster.address()).await;
+    let neighbour = connect(cluster.address()).await;
     let kilobytes = |count: u32| format!("SELECT repeat(md5(i::text), 32) FROM generate_series(1, {count}) AS i");
     neighbour.batch_execute("SET work_mem = '64kB'; CREATE TABLE notes (note text)").await.expect("it is made");
     // Each needs more room than the runaway takes in a step. The transaction is too large for its 4 MiB of memory.
@@ -211,7 +214,8 @@ async fn a_leader_whose_disk_is_full_hands_over_and_says_so() {
     cluster.start_compute();
     writers::prepare(cluster.address()).await;
     let full = cluster.log.wait_in_sync(&[1, 2, 3]).await.leader;
-    let (disk, node) = (&disks[full as usize - 1], cluster.log.tiers().nth(full as usize - 1).expect("it runs"));
+    let disk = &disks[full as usize - 1];
+    let node = cluster.log.tiers().nth(full as usize - 1).expect("it runs");
     let writers = Writers::start(cluster.address(), 1);
     writers.wait_for_more(5, RESUMES_WITHIN).await;
     disk.fill(0);
@@ -239,7 +243,8 @@ async fn a_disk_cache_that_fills_its_disk_shrinks() {
     let mut ballast = Ballast::load(cluster.address()).await;
     small.fill(MIB);
     ballast.change(50).await;
-    let (compute, begun) = (cluster.compute.as_ref().expect("it runs"), Instant::now());
+    let compute = cluster.compute.as_ref().expect("it runs");
+    let begun = Instant::now();
     while metric(compute, "alluvium_disk_cache_errors_total") == 0.0 {
         ballast.check().await;
         assert!(begun.elapsed() < 2 * RESUMES_WITHIN, "the cache never found its disk full");

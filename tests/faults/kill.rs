@@ -47,7 +47,9 @@ async fn nothing_acknowledged_is_lost_whichever_tier_is_killed() {
     writers::prepare(address).await;
     let writers = Writers::start(address, 3);
     let mut bench = Some(Running::start(address, "simple", 3, 3600));
-    let (begun, mut slowest, mut kills) = (Instant::now(), Duration::ZERO, [0; 4]);
+    let begun = Instant::now();
+    let mut slowest = Duration::ZERO;
+    let mut kills = [0; 4];
     while begun.elapsed() < Duration::from_secs(seconds) {
         tokio::time::sleep(Duration::from_millis(100 + random.below(1_200))).await;
         let victim = random.below(4) as usize;

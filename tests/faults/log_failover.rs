@@ -25,7 +25,9 @@ async fn the_logs_leader_is_killed_under_pgbench() {
     let mut nodes = LogNodes::start(directory.path(), 3);
     nodes.wait_in_sync(&[1, 2, 3]).await;
     let log = nodes.addresses().join(",");
-    let (store, cache, temporary) = (format!("file://{}", path("objects")), path("pageserver"), path("tmp"));
+    let store = format!("file://{}", path("objects"));
+    let cache = path("pageserver");
+    let temporary = path("tmp");
     let any = ["--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--memory", "64MiB", "--log", &log];
     let pages = Tier::start(&[&["pageserver"], &any[..], &["--store", &store, "--data-dir", &cache]].concat());
     let pages_address = pages.address("pages").to_string();

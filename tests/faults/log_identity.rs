@@ -111,7 +111,8 @@ async fn a_cluster_refuses_a_log_that_is_not_its_stores() {
         cluster.compute.take().expect("it runs").wait_for_failure();
         cluster.pages.remove("one").expect("it runs").wait_for_failure();
         let before = cluster.log.client().status(BranchId(1)).await.expect("the log answers");
-        let (admin, log) = (format!("127.0.0.1:{}", free_port()), cluster.log.address(1));
+        let admin = format!("127.0.0.1:{}", free_port());
+        let log = cluster.log.address(1);
         let temporary = directory.path().join("waiting").display().to_string();
         let arguments =
             ["compute", "--listen", "127.0.0.1:0", "--admin-listen", &admin, "--log", &log, "--temp-dir", &temporary];

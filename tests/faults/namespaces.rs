@@ -24,7 +24,8 @@ async fn nodes_that_lose_packets_or_their_cable() {
     nodes.start_all();
     let secret = nodes.options.clone();
     let mut cluster = Cluster::of_log(directory.path(), nodes).await;
-    (cluster.page_options, cluster.compute_options) = (secret.clone(), secret);
+    cluster.page_options = secret.clone();
+    cluster.compute_options = secret;
     cluster.start_pages("one");
     cluster.start_compute();
     let address = cluster.address();

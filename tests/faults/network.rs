@@ -137,7 +137,8 @@ async fn a_primary_that_was_replaced_while_it_was_stopped_acknowledges_nothing()
         let (client, connection) = writers::config(old).connect(tokio_postgres::NoTls).await.expect("it connects");
         sessions.push((client, tokio::spawn(connection)));
     }
-    let (idle, transaction) = (sessions.pop().expect("three"), sessions.pop().expect("three"));
+    let idle = sessions.pop().expect("three");
+    let transaction = sessions.pop().expect("three");
     idle.0.batch_execute("SELECT 1").await.expect("it answers");
     transaction.0.batch_execute("BEGIN; INSERT INTO notes VALUES (-1)").await.expect("it answers");
     let acknowledged = Arc::new(AtomicU64::new(0));

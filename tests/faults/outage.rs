@@ -39,7 +39,8 @@ async fn commits_go_on_while_the_object_store_is_away() {
     let bench = std::thread::spawn(move || pgbench::run(address, "simple", 4, seconds + 5));
     tokio::time::sleep(Duration::from_secs(2)).await;
     away.store(true, Ordering::Relaxed);
-    let (left, written) = (Instant::now(), writers.acknowledged());
+    let left = Instant::now();
+    let written = writers.acknowledged();
     while left.elapsed() < Duration::from_secs(seconds) {
         writers.wait_for_more(1, Duration::from_secs(20)).await;
         tokio::time::sleep(Duration::from_millis(200)).await;

@@ -44,7 +44,8 @@ impl Stored {
 
     /// Restores the backup of one of the directories into an empty store, and starts the program on that.
     fn restore(&self, name: &str, options: &[&str]) -> Program {
-        let (backups, store) = (self.url(&format!("{name}/backups")), self.url("restored-store"));
+        let backups = self.url(&format!("{name}/backups"));
+        let store = self.url("restored-store");
         ctl(&[&["disaster-recovery", "--from", &backups, "--store", &store, "--yes"], options].concat());
         Program::start_with(&self.path("restored"), &[&["--autovacuum", "off", "--store", &store], options].concat())
     }
@@ -56,7 +57,8 @@ impl Stored {
 
     /// Asserts that the answers are those of the version itself, and that the database is sound.
     fn assert_as_written(&self, program: &Program) {
-        let (given, expected) = (self.run(program, "questions.sql"), read(&self.folder.join("answers.txt")));
+        let given = self.run(program, "questions.sql");
+        let expected = read(&self.folder.join("answers.txt"));
         for (number, (given, expected)) in given.lines().zip(expected.lines()).enumerate() {
             assert_eq!(given, expected, "line {} of answers.txt in {}", number + 1, self.folder.display());
         }

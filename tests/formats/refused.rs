@@ -30,7 +30,8 @@ fn checksums(directory: &Path) -> BTreeMap<PathBuf, u32> {
 
 /// Starts the program, which must fail for `reason` and change nothing below `kept`.
 fn assert_refused(directory: &Path, kept: &Path, reason: &str) {
-    let (before, errors) = (checksums(kept), tempfile::NamedTempFile::new().expect("a temporary file"));
+    let before = checksums(kept);
+    let errors = tempfile::NamedTempFile::new().expect("a temporary file");
     let mut dev = Command::new(binary());
     dev.args(["dev", "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--data-dir"]).arg(directory);
     dev.arg("--backup-to").arg(format!("file://{}/backups", directory.display()));
@@ -59,7 +60,8 @@ fn a_newer_log_is_refused_untouched() {
     let checkpoint = Checkpoint::decode(header.index, header.term, payload.into()).expect("a checkpoint");
     let mut machine = checkpoint.machine.to_vec();
     machine[0] += 1;
-    let (newer, mut record) = (Checkpoint { machine: machine.into(), ..checkpoint }.encode(), Vec::new());
+    let newer = Checkpoint { machine: machine.into(), ..checkpoint }.encode();
+    let mut record = Vec::new();
     let place = RecordPosition { index: header.index, term: header.term };
     put_record(&mut record, sequence, RecordKind::Checkpoint, place, header.synced_bytes, &[&newer]);
     bytes[at..at + record.len()].copy_from_slice(&record);
@@ -73,7 +75,8 @@ fn a_newer_store_is_refused_untouched() {
     let path = stored.path("plain/objects/branches/1/shards/0/manifest");
     let mut bytes = std::fs::read(&path).expect("the manifest");
     bytes[4] += 1;
-    let (version, body) = (bytes[4], &bytes[16..]);
+    let version = bytes[4];
+    let body = &bytes[16..];
     let checksum = crc32fast::hash(&[&[version][..], &(body.len() as u64).to_le_bytes(), body].concat());
     bytes[12..16].copy_from_slice(&checksum.to_le_bytes());
     std::fs::write(&path, bytes).expect("it is ours");

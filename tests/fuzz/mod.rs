@@ -98,8 +98,11 @@ impl Target {
         }
         let seeds = Seeds::from_environment("ALLUVIUM_FUZZ", gate_seeds);
         let originals = self.corpus.iter().map(|input| (None, input.clone()));
-        let (name, function) = (self.name, self.function);
-        let (mut valid, mut refused, mut failed) = (0_u64, 0_u64, 0_u64);
+        let name = self.name;
+        let function = self.function;
+        let mut valid = 0_u64;
+        let mut refused = 0_u64;
+        let mut failed = 0_u64;
         for (seed, input) in originals.chain(seeds.iter().map(|seed| (Some(seed), self.input(seed)))) {
             match std::panic::catch_unwind(|| function(&input)) {
                 Ok(true) => valid += 1,

@@ -17,7 +17,8 @@ impl Api<'_> {
     /// Status and body of an answer.
     pub fn call(&self, method: &str, path: &str, body: &str) -> (u16, Value) {
         let mut stream = std::net::TcpStream::connect(self.address).expect("the API listens");
-        let (token, length) = (self.token, body.len());
+        let token = self.token;
+        let length = body.len();
         let head =
             format!("{method} {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Length: {length}");
         write!(stream, "{head}\r\nAuthorization: Bearer {token}\r\n\r\n{body}").expect("it is read");

@@ -46,7 +46,8 @@ impl Ballast {
     pub async fn change(&mut self, rows: usize) -> Duration {
         let mut longest = Duration::ZERO;
         for _ in 0..rows {
-            let (id, began) = (self.random.below(ROWS as u64) as usize, Instant::now());
+            let id = self.random.below(ROWS as u64) as usize;
+            let began = Instant::now();
             let update = format!("UPDATE ballast SET value = value + 1 WHERE id = {id} RETURNING value");
             let row = self.client.query_one(&update, &[]).await.expect("a fault of a cache is not an error");
             self.values[id] += 1;

@@ -79,7 +79,8 @@ impl<'a> Cluster<'a> {
 
     /// Starts a page server, on what its directory holds.
     pub fn start_pages(&mut self, id: &str) {
-        let (data, log) = (self.directory.join(id).display().to_string(), self.log.addresses().join(","));
+        let data = self.directory.join(id).display().to_string();
+        let log = self.log.addresses().join(",");
         let memory = if self.page_options.iter().any(|option| option == "--memory") { "" } else { "64MiB" };
         let fixed = ["pageserver", "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"];
         let own = ["--id", id, "--log", &log, "--data-dir", &data];
@@ -100,7 +101,8 @@ impl<'a> Cluster<'a> {
 
     /// Starts a compute of a branch.
     pub fn compute_of(&self, branch: &str, listen: &str, directory: &str) -> Tier {
-        let (data, log) = (self.directory.join(directory).display().to_string(), self.log.addresses().join(","));
+        let data = self.directory.join(directory).display().to_string();
+        let log = self.log.addresses().join(",");
         let fixed = ["compute", "--listen", listen, "--admin-listen", "127.0.0.1:0", "--branch", branch];
         let own = ["--log", &log, "--temp-dir", &data];
         let mut arguments = [&fixed[..], &own[..]].concat();

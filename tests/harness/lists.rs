@@ -115,7 +115,8 @@ impl Appenders {
 
     /// A number for a primary that will be started now, while others may still run.
     pub fn another_primary(&self) -> u64 {
-        let (now, mut history) = (self.shared.tick(), self.shared.history.lock());
+        let now = self.shared.tick();
+        let mut history = self.shared.history.lock();
         let number = history.primaries.len() as u64 + 1;
         history.primaries.insert(number, now);
         number
@@ -138,7 +139,8 @@ impl Appenders {
     /// Waits until so many more transactions have been acknowledged.
     pub async fn wait_for_more(&self, count: u64, within: Duration) {
         let committed = || self.shared.committed.iter().map(|of_level| of_level.load(Ordering::Relaxed)).sum::<u64>();
-        let (begun, target) = (Instant::now(), committed() + count);
+        let begun = Instant::now();
+        let target = committed() + count;
         while committed() < target {
             assert!(begun.elapsed() < within, "no {count} transactions in {within:?}");
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -283,7 +285,8 @@ impl Session {
         if choice < 4 {
             return self.select(self.tick(), client, random).await;
         }
-        let (list, begun) = (self.pick(random), self.tick());
+        let list = self.pick(random);
+        let begun = self.tick();
         let key = list as u64;
         match choice {
             // Under a lock, and perhaps written back with one more.
@@ -314,7 +317,8 @@ impl Session {
     }
 
     async fn write_back(&mut self, client: &Client, list: i64, found: &[u64]) -> Result<(), Error> {
-        let (begun, value) = (self.tick(), self.value());
+        let begun = self.tick();
+        let value = self.value();
         let text: String = found.iter().chain([&value]).map(|item| format!(" {item}")).collect();
         client.execute("UPDATE lists SET items = $2 WHERE list = $1", &[&list, &text]).await?;
         self.add(begun, vec![Operation::Append { key: list as u64, value }]);

@@ -116,7 +116,9 @@ impl LogNodes {
             named.push(node);
         }
         let peers: Vec<String> = named.iter().map(|&node| format!("{node}={}", self.address(node))).collect();
-        let (number, peers, data) = (node.to_string(), peers.join(","), self.data_dir(node).display().to_string());
+        let number = node.to_string();
+        let peers = peers.join(",");
+        let data = self.data_dir(node).display().to_string();
         let mut arguments = vec!["logstore", "--node-id", &number, "--cluster-id", CLUSTER, "--peers", &peers];
         arguments.extend(["--data-dir", &data, "--segment-size", "32MiB", "--log-retention", "0"]);
         let listen = self.behind.get(&node).map(|port| format!("127.0.0.1:{port}"));

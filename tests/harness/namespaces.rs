@@ -31,7 +31,8 @@ impl Network {
         ip(&["address", "add", &format!("{}.254/24", network.subnet), "dev", &bridge])?;
         ip(&["link", "set", &bridge, "up"])?;
         for node in 1..=count {
-            let (name, outside) = (network.name(node), network.outside(node));
+            let name = network.name(node);
+            let outside = network.outside(node);
             ip(&["netns", "add", &name])?;
             ip(&["link", "add", &outside, "type", "veth", "peer", "name", "inside", "netns", &name])?;
             ip(&["link", "set", &outside, "master", &bridge, "up"])?;
@@ -79,7 +80,8 @@ impl Network {
 
     /// From now on, or no longer, what one sends to the other is lost.
     pub fn lose(&self, from: u64, to: u64, lost: bool) {
-        let (name, host) = (self.name(from), self.host(to));
+        let name = self.name(from);
+        let host = self.host(to);
         let change = if lost { "add" } else { "del" };
         ip(&["-n", &name, "route", change, "blackhole", &format!("{host}/32")]).expect("it is ours");
     }

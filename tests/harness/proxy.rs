@@ -59,7 +59,8 @@ impl Wires {
 
     /// A way to what listens, or will listen, at `to`, which is called `name`.
     pub fn lead(&self, listener: TcpListener, name: &str, to: SocketAddr) {
-        let (wires, name) = (self.clone(), name.to_owned());
+        let wires = self.clone();
+        let name = name.to_owned();
         tokio::spawn(async move {
             while let Ok((stream, peer)) = listener.accept().await {
                 tokio::spawn(wires.clone().connection(stream, peer, name.clone(), to));

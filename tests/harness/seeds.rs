@@ -22,7 +22,9 @@ impl Seeds {
             let name = format!("{prefix}_{suffix}");
             std::env::var_os(&name).map(|_| setting(&name, 0_u64))
         };
-        let (first, count, seconds) = (read("SEED"), read("SEEDS"), read("SECONDS"));
+        let first = read("SEED");
+        let count = read("SEEDS");
+        let seconds = read("SECONDS");
         Seeds {
             first: first.unwrap_or(1),
             is_gate: (first, count, seconds) == (None, None, None),

@@ -71,7 +71,8 @@ pub fn psql_text(address: SocketAddr, arguments: &[&str], script: &str) -> Strin
 
 /// Standard output of a program that ended well.
 pub fn succeeded(name: &str, output: Output) -> String {
-    let (text, errors) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let text = String::from_utf8_lossy(&output.stdout);
+    let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{name} ended with {}:\n{errors}\n{text}", output.status);
     text.into_owned()
 }

@@ -80,7 +80,8 @@ impl Writers {
     /// `count` clients of a server whose tables are there.
     pub fn start(address: SocketAddr, count: usize) -> Writers {
         let told: Vec<_> = (0..count).map(|_| Arc::new(Mutex::new(Told::default()))).collect();
-        let (stop, acknowledged) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
+        let stop = Arc::new(AtomicBool::new(false));
+        let acknowledged = Arc::new(AtomicU64::new(0));
         let mut running = JoinSet::new();
         for (writer, told) in told.iter().enumerate() {
             running.spawn(write(address, writer as i32, told.clone(), stop.clone(), acknowledged.clone()));
@@ -95,7 +96,8 @@ impl Writers {
 
     /// Waits until so many more are acknowledged; answers how long it took.
     pub async fn wait_for_more(&self, count: u64, within: Duration) -> Duration {
-        let (begun, target) = (Instant::now(), self.acknowledged() + count);
+        let begun = Instant::now();
+        let target = self.acknowledged() + count;
         while self.acknowledged() < target {
             assert!(begun.elapsed() < within, "no {count} writes in {within:?}");
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -151,7 +153,8 @@ pub async fn check_bank(client: &Client) {
 
 /// One transaction: a row that says its number, and a transfer between two accounts.
 async fn once(client: &mut Client, writer: i32, n: i64) -> Result<(), tokio_postgres::Error> {
-    let (from, to) = ((n * 7 + i64::from(writer) * 13) % ACCOUNTS + 1, (n * 11 + 5) % ACCOUNTS + 1);
+    let from = (n * 7 + i64::from(writer) * 13) % ACCOUNTS + 1;
+    let to = (n * 11 + 5) % ACCOUNTS + 1;
     // In one order, so that writers do not deadlock.
     let ((first, first_sum), (second, second_sum)) =
         if from < to { ((from, -1i64), (to, 1i64)) } else { ((to, 1), (from, -1)) };

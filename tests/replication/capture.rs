@@ -30,7 +30,8 @@ impl Bed {
     fn new(setup: &str) -> Self {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().expect("a runtime");
-        let (log, temporary) = (Arc::new(MemoryLog::default()), tempfile::tempdir().expect("a temporary directory"));
+        let log = Arc::new(MemoryLog::default());
+        let temporary = tempfile::tempdir().expect("a temporary directory");
         let config =
             ComputeConfig { backpressure: BackpressureConfig::OFF, ..ComputeConfig::new(BranchId(1), 32 << 20) };
         let compute = runtime
@@ -61,7 +62,8 @@ impl Bed {
 
     /// The changes from a position on, as publication `p` sends them.
     fn changes(&self, from: Lsn) -> Vec<String> {
-        let (mut reader, mut shown) = (ChangeReader::new(self.server.store.change_feed().read(from)), Vec::new());
+        let mut reader = ChangeReader::new(self.server.store.change_feed().read(from));
+        let mut shown = Vec::new();
         while let Some(commit) = reader.next_commit().expect("the feed is readable") {
             assert_eq!(commit.xid != 0, commit.is_transactional);
             while let Some((_, change)) = reader.next_change().expect("the change is sound") {
@@ -280,7 +282,8 @@ fn capture_begins_after_the_present_writers() {
     let mut old = connect(&bed.server);
     bed.run(&mut old, "PREPARE w AS INSERT INTO t VALUES (1); EXECUTE w").unwrap();
     bed.run(&mut old, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT FROM t").unwrap();
-    let (catalogs, interrupt) = (&bed.server.catalogs, Arc::new(Interrupt::of_process(9999)));
+    let catalogs = &bed.server.catalogs;
+    let interrupt = Arc::new(Interrupt::of_process(9999));
     for script in ["INSERT INTO t VALUES (0)", "CREATE TABLE first AS SELECT 1"] {
         bed.check_waits_for(script, || _ = catalogs.start_capturing_all(POSTGRES_DATABASE_OID, &interrupt).unwrap());
         for (is_needed, expected) in [(true, "unpublished t"), (false, "")] {
@@ -304,10 +307,12 @@ fn capture_begins_after_the_present_writers() {
 #[test]
 fn a_publication_is_created_beside_writers_that_lock_in_opposite_orders() {
     let bed = Bed::new("CREATE TABLE a (id int); CREATE TABLE b (id int)");
-    let (is_published, commits) = (AtomicBool::new(false), AtomicUsize::new(0));
+    let is_published = AtomicBool::new(false);
+    let commits = AtomicUsize::new(0);
     let write = |first: &str, second: &str| {
         let script = format!("INSERT INTO {first} VALUES (1); SELECT pg_sleep(0.005); INSERT INTO {second} VALUES (1)");
-        let (mut session, mut is_last) = (connect(&bed.server), false);
+        let mut session = connect(&bed.server);
+        let mut is_last = false;
         while !is_last {
             is_last = is_published.load(Ordering::Acquire);
             bed.run(&mut session, &script).unwrap();

@@ -57,7 +57,8 @@ pub fn wait_for_rows(address: SocketAddr, query: &str, expected: &str) {
     let begun = Instant::now();
     loop {
         let output = psql(address, &["-Atq"], query);
-        let (rows, errors) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+        let rows = String::from_utf8_lossy(&output.stdout);
+        let errors = String::from_utf8_lossy(&output.stderr);
         if output.status.success() && rows.trim_end() == expected {
             return;
         }

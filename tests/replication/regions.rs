@@ -9,7 +9,8 @@ const PAGE: &str = include_str!("../../docs/replication/regions.md");
 fn a_region_gets_its_rows_and_then_keeps_them_alone() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let programs = ["central", "regional"].map(|name| Program::start(&directory.path().join(name)));
-    let (central, regional) = (programs[0].address, programs[1].address);
+    let central = programs[0].address;
+    let regional = programs[1].address;
     let example = "postgres://replicator:secret@central.example.org/shop?sslmode=verify-full";
     let page = PAGE.replace(example, &connection_string(central));
     let blocks: Vec<&str> = page.split("```sql\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();

@@ -95,8 +95,10 @@ impl Backups {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sessions_outlast_a_flush_and_a_gap_or_another_lineage_ends_them() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let (path, root) = (directory.path(), directory.path().display());
-    let (store, backups) = (format!("--store file://{root}/objects"), Backups::new(path));
+    let path = directory.path();
+    let root = directory.path().display();
+    let store = format!("--store file://{root}/objects");
+    let backups = Backups::new(path);
     // `dev` puts all its log into layers when it stops, so a restore needs none of it.
     let write = |data: &str, work: &dyn Fn(SocketAddr)| {
         let program = Program::start_with(&path.join(data), &words(&store));
@@ -165,9 +167,12 @@ async fn sessions_outlast_a_flush_and_a_gap_or_another_lineage_ends_them() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_encrypted_bucket_is_only_read_and_outlives_the_first_region() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let (path, root) = (directory.path(), directory.path().display());
-    let (is_away, writes) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
-    let (away, written) = (is_away.clone(), writes.clone());
+    let path = directory.path();
+    let root = directory.path().display();
+    let is_away = Arc::new(AtomicBool::new(false));
+    let writes = Arc::new(AtomicU64::new(0));
+    let away = is_away.clone();
+    let written = writes.clone();
     let server = S3Server::start(Honesty::Honest, move |_, request| {
         let is_standby = request.headers.get("authorization").is_some_and(|value| value.contains("=reader/"));
         written.fetch_add(u64::from(is_standby && !["GET", "HEAD"].contains(&&*request.method)), Ordering::Relaxed);
@@ -182,9 +187,11 @@ async fn an_encrypted_bucket_is_only_read_and_outlives_the_first_region() {
         set(account, format!("[default]\naws_access_key_id = {account}\naws_secret_access_key = secret\n"));
     }
     set("key", master_key_text(&[1]));
-    let (bucket, key) = ("s3://backups/database", format!("--encryption-key-file {root}/key"));
+    let bucket = "s3://backups/database";
+    let key = format!("--encryption-key-file {root}/key");
     let reach = format!("--store-region us-east-1 --store-endpoint {} --store-credentials {root}", server.endpoint());
-    let (writer, reader) = (format!("{reach}/writer {key}"), format!("--from {bucket} {reach}/reader"));
+    let writer = format!("{reach}/writer {key}");
+    let reader = format!("--from {bucket} {reach}/reader");
     let options = format!("--backup-to {bucket} --backup-continuous --archive-within 300ms {writer}");
     let first = Program::start_with(&path.join("first"), &words(&options));
     create_table(first.address);
@@ -249,8 +256,8 @@ async fn first_region(path: &Path) -> (Cluster<'_>, Backups, RemoteLog) {
     cluster.start_pages("a");
     cluster.start_compute();
     create_table(cluster.address());
-    let (backups, log) =
-        (Backups::new(path), RemoteLog::open(RemoteConfig::new(cluster.log.addresses())).expect("a log"));
+    let backups = Backups::new(path);
+    let log = RemoteLog::open(RemoteConfig::new(cluster.log.addresses())).expect("a log");
     backups.make_of(&log).await;
     (cluster, backups, log)
 }
@@ -258,7 +265,8 @@ async fn first_region(path: &Path) -> (Cluster<'_>, Backups, RemoteLog) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_standby_follows_its_branch_through_a_split_and_a_restore_in_place() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let (path, root) = (directory.path(), directory.path().display());
+    let path = directory.path();
+    let root = directory.path().display();
     let (cluster, backups, log) = first_region(path).await;
     assert_says(&format!("ctl certificates {root}/tls"), "");
     let tls = format!("--tls-certificate {root}/tls/certificate.pem --tls-key {root}/tls/key.pem --require-tls");
@@ -300,9 +308,11 @@ async fn a_standby_follows_its_branch_through_a_split_and_a_restore_in_place() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_switchover_loses_nothing_and_leaves_one_region_writable() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let (path, root) = (directory.path(), directory.path().display());
+    let path = directory.path();
+    let root = directory.path().display();
     let (mut cluster, _, log) = first_region(path).await;
-    let (stores, old) = (format!("--from file://{root}/backups --old-store file://{root}/objects"), cluster.address());
+    let stores = format!("--from file://{root}/backups --old-store file://{root}/objects");
+    let old = cluster.address();
     let switchover = format!("ctl switchover {stores} --old-log {} --yes", cluster.log.address(1));
     let is_writable = || wait_for_rows(old, "UPDATE t SET v = v; SELECT 1;", "1");
 
@@ -361,11 +371,13 @@ async fn a_switchover_loses_nothing_and_leaves_one_region_writable() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_switchover_neither_reopens_a_replaced_region_nor_promotes_a_short_backup() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let (path, root) = (directory.path(), directory.path().display());
+    let path = directory.path();
+    let root = directory.path().display();
     let (cluster, _, log) = first_region(path).await;
     insert(cluster.address(), 1);
     alluvium_backup::wait_until_archived(&log, &log).await.expect("the log is archived");
-    let (from, old) = (format!("--from file://{root}/backups --yes"), format!("--old-store file://{root}/objects"));
+    let from = format!("--from file://{root}/backups --yes");
+    let old = format!("--old-store file://{root}/objects");
     let switchover = format!("ctl switchover {from} {old} --old-log {}", cluster.log.address(1));
     // A switchover is killed, and a promotion fails after it has closed the store without the last commit.
     WriteStop::begin(&log).await.expect("the log runs");

@@ -28,7 +28,8 @@ fn allowed() -> BTreeSet<String> {
 fn satisfied(expression: &str, allowed: &BTreeSet<String>) -> bool {
     let expression = expression.replace('/', " OR ").replace('(', " ( ").replace(')', " ) ");
     let words: Vec<&str> = expression.split_whitespace().collect();
-    let (mut words, allowed) = (words.as_slice(), allowed);
+    let mut words = words.as_slice();
+    let allowed = allowed;
     let result = any(&mut words, allowed);
     assert!(words.is_empty(), "licence {expression:?} cannot be read from {words:?}");
     result
@@ -112,7 +113,8 @@ fn every_licence_is_allowed() {
 
 #[test]
 fn exceptions_are_explained_and_still_needed() {
-    let (lock, deny) = (read("Cargo.lock"), read("deny.toml"));
+    let lock = read("Cargo.lock");
+    let deny = read("deny.toml");
     for (name, version, advisory) in EXCEPTIONS {
         let locked = lock.contains(&format!("name = \"{name}\"\nversion = \"{version}\""));
         assert!(locked, "{name} {version} is gone from Cargo.lock: take {advisory} out of deny.toml and of this test");

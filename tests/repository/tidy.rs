@@ -189,7 +189,8 @@ fn files() -> Vec<(String, PathBuf)> {
             }
         }
     }
-    let (root, mut found) = (root(), Vec::new());
+    let root = root();
+    let mut found = Vec::new();
     walk(&root, &root, &mut found);
     found.sort();
     assert!(found.len() > 100, "the repository's files are not at {}", root.display());
@@ -241,7 +242,8 @@ fn every_file_begins_with_what_it_is_for() {
 
 /// Names under `[dependencies]`, `[dev-dependencies]` and `[build-dependencies]` of a crate, by section.
 fn dependencies(manifest: &str) -> BTreeMap<String, BTreeSet<String>> {
-    let (mut section, mut found) = (String::new(), BTreeMap::<String, BTreeSet<String>>::new());
+    let mut section = String::new();
+    let mut found = BTreeMap::<String, BTreeSet<String>>::new();
     for line in manifest.lines().map(str::trim) {
         if let Some(name) = line.strip_prefix('[').and_then(|line| line.strip_suffix(']')) {
             section = name.trim_matches(['[', ']']).to_owned();
@@ -709,7 +711,8 @@ fn source_files_that_documents_name_exist() {
 #[test]
 fn every_format_version_is_documented() {
     let document = read("docs/internals/formats.md");
-    let (mut offenders, mut seen) = (Vec::new(), 0);
+    let mut offenders = Vec::new();
+    let mut seen = 0;
     for (path, text) in texts(&[".rs"]).into_iter().filter(|(path, _)| !is_test(path)) {
         for line in text.lines() {
             let Some(constant) =

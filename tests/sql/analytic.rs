@@ -41,7 +41,8 @@ impl Generator {
                 .one(&["a", "b", "s", "n", "m", "f.id", "dim", "3", "2.50", "0", "length(t)", "coalesce(a, s)"])
                 .to_owned();
         }
-        let (left, right) = (self.number(depth - 1), self.number(depth - 1));
+        let left = self.number(depth - 1);
+        let right = self.number(depth - 1);
         match self.0.below(6) {
             0 => format!("({left} + {right})"),
             1 => format!("({left} - {right})"),
@@ -77,7 +78,8 @@ impl Generator {
     fn condition(&mut self, depth: u32) -> String {
         let compare = self.one(&["=", "<>", "<", "<=", ">", ">="]);
         if depth > 0 && self.chance(40) {
-            let (left, right) = (self.condition(depth - 1), self.condition(depth - 1));
+            let left = self.condition(depth - 1);
+            let right = self.condition(depth - 1);
             return match self.0.below(3) {
                 0 => format!("({left} AND {right})"),
                 1 => format!("({left} OR {right})"),
@@ -144,7 +146,8 @@ impl Generator {
         keys.extend_from_slice(if joined { &["name", "part", "weight"] } else { &[] });
         let keys: Vec<&str> = (0..self.0.below(4)).map(|_| self.one(&keys)).collect();
         if self.chance(15) {
-            let (value, distinct) = (self.number(2), self.one(&["", "DISTINCT "]));
+            let value = self.number(2);
+            let distinct = self.one(&["", "DISTINCT "]);
             return format!("SELECT {distinct}{value}, t, d FROM {from}{filter}");
         }
         let aggregates: Vec<String> = (0..=self.0.below(4)).map(|_| self.aggregate()).collect();
@@ -184,7 +187,8 @@ async fn random_queries_have_the_same_answers_by_rows_by_columns_and_on_postgres
     let postgres = Postgres::start();
     let directory = tempfile::tempdir().expect("a temporary directory");
     let program = Program::start(directory.path());
-    let (by_rows, by_columns) = (program.connect().await, program.connect().await);
+    let by_rows = program.connect().await;
+    let by_columns = program.connect().await;
     let oracle = crate::harness::connect(&crate::harness::config(postgres.address)).await;
     for client in [&by_rows, &oracle] {
         client.batch_execute(SETUP).await.expect("tables");
@@ -193,7 +197,9 @@ async fn random_queries_have_the_same_answers_by_rows_by_columns_and_on_postgres
     by_columns.batch_execute("SET alluvium.columnar = force").await.expect("a setting");
     let mut generator = Generator(Random(setting("ALLUVIUM_ANALYTIC_SEED", 1)));
     let count = setting("ALLUVIUM_ANALYTIC_QUERIES", 250u64);
-    let (mut columnar, mut errors, mut failures) = (0, 0, Vec::new());
+    let mut columnar = 0;
+    let mut errors = 0;
+    let mut failures = Vec::new();
     for number in 0..count {
         let query = generator.query();
         let (rows, columns, expected) =

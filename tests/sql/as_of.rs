@@ -41,7 +41,8 @@ async fn the_past_has_its_own_rows_and_catalog() {
     expect(&client, &[(after, ""), (point, "x"), (point, "x"), ("SELECT f()", "3")]).await;
     let prepared = client.prepare(point).await.expect("it is prepared");
 
-    let (set, set_local) = (format!("SET alluvium.as_of = '{time}'"), format!("SET LOCAL alluvium.as_of = '{time}'"));
+    let set = format!("SET alluvium.as_of = '{time}'");
+    let set_local = format!("SET LOCAL alluvium.as_of = '{time}'");
     let in_the_past = [
         (set.as_str(), ""),
         (point, "a"),

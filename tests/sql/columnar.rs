@@ -75,7 +75,8 @@ const QUERY: &str =
 /// Changes the table for some seconds. Answers how often.
 async fn write(client: Client) -> usize {
     let seconds = if std::env::var_os("ALLUVIUM_COLUMNAR_SECONDS").is_some() { 60 } else { 6 };
-    let (begun, mut round) = (Instant::now(), 0);
+    let begun = Instant::now();
+    let mut round = 0;
     while begun.elapsed() < Duration::from_secs(seconds) {
         round += 1;
         let id = round * 7919 % 20_000;
@@ -92,7 +93,8 @@ async fn write(client: Client) -> usize {
 
 /// Compares the engines at new and old snapshots for as long as `writing` goes on.
 async fn compare_meanwhile(client: &Client, writing: JoinHandle<usize>) {
-    let (mut compared, mut by_columns) = (0, 0);
+    let mut compared = 0;
+    let mut by_columns = 0;
     while !writing.is_finished() {
         let begin = "BEGIN ISOLATION LEVEL REPEATABLE READ; SET LOCAL alluvium.columnar = force";
         client.batch_execute(begin).await.expect("begun");
@@ -104,7 +106,8 @@ async fn compare_meanwhile(client: &Client, writing: JoinHandle<usize>) {
         let ([by_row, by_column], is_columnar) = both(client, QUERY).await;
         assert_eq!(by_row, by_column, "round {compared}");
         client.batch_execute("COMMIT").await.expect("ended");
-        (compared, by_columns) = (compared + 1, by_columns + u32::from(is_columnar));
+        compared += 1;
+        by_columns += u32::from(is_columnar);
     }
     let changes = writing.await.expect("no failure");
     println!("{compared} answers compared, {by_columns} of them by columns; {changes} changes");

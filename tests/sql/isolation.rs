@@ -63,7 +63,8 @@ async fn histories_are_right_when_the_program_is_killed() {
     let mut program = Program::start(directory.path());
     lists::prepare(program.address).await;
     let appenders = Appenders::start(program.address, 6, seed());
-    let (begun, mut kills) = (Instant::now(), 0);
+    let begun = Instant::now();
+    let mut kills = 0;
     while begun.elapsed() < lasts() {
         appenders.wait_for_more(20, GOES_ON_WITHIN).await;
         tokio::time::sleep(Duration::from_millis(random.below(1_500))).await;

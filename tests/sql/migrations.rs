@@ -40,7 +40,8 @@ async fn start(program: &Program, watcher: &Client, statement: &'static str) -> 
 async fn an_open_writer_holds_up_nothing_but_the_migration() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let program = Program::start(directory.path());
-    let (writer, other) = (program.connect().await, program.connect().await);
+    let writer = program.connect().await;
+    let other = program.connect().await;
     run(&writer, TABLES).await;
     run(&other, "SET lock_timeout = '5s'").await;
     for (step, waits) in [
@@ -70,7 +71,8 @@ async fn an_open_writer_holds_up_nothing_but_the_migration() {
 async fn a_failed_build_leaves_no_index_and_no_pages() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let mut program = Program::start(directory.path());
-    let (writer, other) = (program.connect().await, program.connect().await);
+    let writer = program.connect().await;
+    let other = program.connect().await;
     run(&writer, TABLES).await;
     let build = "CREATE UNIQUE INDEX CONCURRENTLY i ON t (code)";
 
@@ -107,7 +109,8 @@ async fn a_failed_build_leaves_no_index_and_no_pages() {
 async fn a_build_ends_although_a_writer_is_always_open() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let program = Program::start(directory.path());
-    let (writers, other) = ([program.connect().await, program.connect().await], program.connect().await);
+    let writers = [program.connect().await, program.connect().await];
+    let other = program.connect().await;
     let reader = program.connect().await;
     run(&other, TABLES).await;
     for has_duplicate in [false, true] {
@@ -115,7 +118,8 @@ async fn a_build_ends_although_a_writer_is_always_open() {
         let build = start(&program, &other, "CREATE UNIQUE INDEX CONCURRENTLY i ON t (code)").await;
         // Each of the build's three waits ends only after the next writer has begun.
         for (turn, stage) in [(1, "NOT indisready"), (2, "indisready"), (3, "")] {
-            let (ending, next) = (&writers[(turn + 1) % 2], &writers[turn % 2]);
+            let ending = &writers[(turn + 1) % 2];
+            let next = &writers[turn % 2];
             run(next, &format!("BEGIN; UPDATE t SET code = -code WHERE id = {turn}0")).await;
             run(ending, &format!("UPDATE t SET code = code + 10000 WHERE id IN (1, {}0)", turn - 1)).await;
             if turn == 2 {
@@ -159,7 +163,8 @@ async fn a_build_ends_although_a_writer_is_always_open() {
 async fn an_index_is_rebuilt_and_dropped_although_a_writer_is_always_open() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let program = Program::start(directory.path());
-    let (writers, other) = ([program.connect().await, program.connect().await], program.connect().await);
+    let writers = [program.connect().await, program.connect().await];
+    let other = program.connect().await;
     run(&other, TABLES).await;
     run(&other, "CREATE UNIQUE INDEX i ON t (code); CREATE INDEX j ON t (p, code)").await;
     run(&other, "CREATE INDEX k ON t USING gin ((ARRAY[p, code]))").await;
@@ -187,7 +192,8 @@ async fn an_index_is_rebuilt_and_dropped_although_a_writer_is_always_open() {
 
 /// Changes rows of one remainder of `id`, keeping `code` unique at each commit.
 async fn write(client: Client, remainder: u64, stop: Arc<AtomicBool>) -> u64 {
-    let (mut random, mut commits) = (Random(remainder + 1), 0);
+    let mut random = Random(remainder + 1);
+    let mut commits = 0;
     while !stop.load(Ordering::Relaxed) {
         let [a, b] = [(); 2].map(|()| 2 + random.below(2400) * 2 + remainder);
         let statement = match random.below(4) {
@@ -214,7 +220,8 @@ async fn indexes_built_beside_writers_are_exact() {
     run(&client, TABLES).await;
     run(&client, "CREATE SEQUENCE codes START 10000; CREATE TABLE passed0 (code int); CREATE TABLE passed1 (code int)")
         .await;
-    let (stop, mut writers) = (Arc::new(AtomicBool::new(false)), Vec::new());
+    let stop = Arc::new(AtomicBool::new(false));
+    let mut writers = Vec::new();
     for remainder in 0..2 {
         writers.push(tokio::spawn(write(program.connect().await, remainder, stop.clone())));
     }
@@ -247,7 +254,8 @@ async fn a_build_in_a_copied_database_waits_for_its_writers() {
     run(&client, "CREATE DATABASE original").await;
     run(&connect("original").await, TABLES).await;
     run(&client, "CREATE DATABASE copied TEMPLATE original").await;
-    let (writer, builder) = (connect("copied").await, connect("copied").await);
+    let writer = connect("copied").await;
+    let builder = connect("copied").await;
     run(&writer, "BEGIN; INSERT INTO t (id, code) VALUES (9001, -1)").await;
     let build = tokio::spawn(async move { run(&builder, "CREATE UNIQUE INDEX CONCURRENTLY i ON t (code)").await });
     while !build.is_finished() && count(&client, "pg_stat_progress_create_index WHERE phase LIKE 'waiting%'").await == 0

@@ -71,11 +71,13 @@ async fn parquet_files_hold_what_the_query_gives() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn copy_writes_files_and_objects_for_roles_that_may() {
-    let (directory, files) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
+    let directory = tempfile::tempdir().expect("a directory");
+    let files = tempfile::tempdir().expect("a directory");
     let program = Program::start_with(directory.path(), &["--export-dir", files.path().to_str().expect("text")]);
     let client = program.connect().await;
     client.batch_execute("CREATE TABLE t AS SELECT 1 AS id; CREATE ROLE clerk").await.expect("a table");
-    let (file, exports) = (files.path().join("t.parquet"), directory.path().join("objects/exports"));
+    let file = files.path().join("t.parquet");
+    let exports = directory.path().join("objects/exports");
     for (name, path) in
         [(file.to_str().expect("text"), &file), ("store://day=1/t.parquet", &exports.join("day=1/t.parquet"))]
     {

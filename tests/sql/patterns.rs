@@ -45,7 +45,8 @@ impl Generator {
             2..4 if depth > 0 => format!("(?:{})", self.alternatives(depth - 1, may_capture)),
             4..10 if depth > 0 && may_capture && self.groups < 9 => {
                 self.groups += 1;
-                let (number, inner) = (self.groups, self.alternatives(depth - 1, true));
+                let number = self.groups;
+                let inner = self.alternatives(depth - 1, true);
                 self.closed.push(number);
                 format!("({inner})")
             }
@@ -61,7 +62,8 @@ impl Generator {
     }
 
     fn pattern(&mut self) -> String {
-        (self.groups, self.closed) = (0, Vec::new());
+        self.groups = 0;
+        self.closed = Vec::new();
         let pattern = self.one_of(&["", "", "", "(?i)"]) + &self.alternatives(2, true);
         if self.random.below(20) == 0 { pattern + &self.one_of(&FLAWS) } else { pattern }
     }
@@ -70,12 +72,14 @@ impl Generator {
 #[tokio::test]
 async fn patterns_match_as_in_postgresql() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let (program, postgres) = (Program::start(directory.path()), Postgres::start());
+    let program = Program::start(directory.path());
+    let postgres = Postgres::start();
     let clients = [program.connect().await, connect(&config(postgres.address)).await];
     let mut generator = Generator { random: Random(setting("ALLUVIUM_SEED", 1)), groups: 0, closed: Vec::new() };
     let mut differences = Vec::new();
     for number in 0..setting("ALLUVIUM_PATTERNS", 1000) {
-        let (pattern, collation) = (generator.pattern(), if number % 4 == 0 { "C" } else { "default" });
+        let pattern = generator.pattern();
+        let collation = if number % 4 == 0 { "C" } else { "default" };
         let query = format!(
             r#"SELECT format('%s: %s %s %s', t, t ~ p, regexp_match(t, p), regexp_replace(t, p, '<\&>', 'g'))
                FROM unnest(ARRAY[{TEXTS}]) AS t, (SELECT $1::text COLLATE "{collation}" AS p) AS pattern"#

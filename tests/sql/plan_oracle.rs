@@ -186,7 +186,8 @@ async fn fill(client: &Client) {
         FAMILIES.iter().flat_map(|family| family.types.iter().map(|(name, _)| (*name, family.expression))).collect();
     let columns: Vec<String> = types.iter().map(|(name, _)| format!("{} {name}", column(name))).collect();
     let values: Vec<String> = types.iter().map(|(name, expression)| format!("({expression})::{name}")).collect();
-    let (columns, values) = (columns.join(", "), values.join(", "));
+    let columns = columns.join(", ");
+    let values = values.join(", ");
     let mut script = format!(
         "SET timezone = 'UTC';
          CREATE TABLE item (id int PRIMARY KEY, kind int NOT NULL, note text, {columns});
@@ -252,12 +253,14 @@ async fn rows_that_postgresql_finds_by_an_index_are_found_by_an_index() {
     let program = Program::start(directory.path());
     let mut config = Config::new();
     config.host(postgres.address.ip().to_string()).port(postgres.address.port()).user("postgres").dbname("postgres");
-    let (ours, theirs) = (program.connect().await, connect(&config).await);
+    let ours = program.connect().await;
+    let theirs = connect(&config).await;
     fill(&ours).await;
     fill(&theirs).await;
 
     let all = std::env::var("ALLUVIUM_PLAN_ORACLE").is_ok_and(|value| value == "all");
-    let (mut tried, mut by_index) = (0, 0);
+    let mut tried = 0;
+    let mut by_index = 0;
     let mut wrong: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for case in cases().iter().step_by(if all { 1 } else { USUAL_SHARE }) {
         tried += 1;

@@ -53,7 +53,8 @@ async fn until_sessions(observer: &Client, condition: &str, count: usize) {
 async fn each_waiter_keeps_a_thread_until_its_connection_is_idle() {
     const EACH: usize = 40;
     let (program, _directory) = start();
-    let (holder, observer) = (program.connect().await, program.connect().await);
+    let holder = program.connect().await;
+    let observer = program.connect().await;
     let definitions = "
         CREATE TABLE hot (id int PRIMARY KEY, n int); INSERT INTO hot VALUES (1, 0);
         CREATE FUNCTION bump() RETURNS int LANGUAGE sql AS 'UPDATE hot SET n = n + 1 WHERE id = 1 RETURNING n';
@@ -125,9 +126,11 @@ async fn each_waiter_keeps_a_thread_until_its_connection_is_idle() {
 async fn point_queries_that_wait_for_a_safe_snapshot_hold_no_worker() {
     const SESSIONS: usize = 60;
     let (program, _directory) = start();
-    let (writer, observer) = (program.connect().await, program.connect().await);
+    let writer = program.connect().await;
+    let observer = program.connect().await;
     run(&writer, "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0)").await;
-    let (query, mut readers) = ("SELECT n FROM t WHERE id = 1", Vec::new());
+    let query = "SELECT n FROM t WHERE id = 1";
+    let mut readers = Vec::new();
     for _ in 0..SESSIONS {
         let reader = program.connect().await;
         let prepared = reader.prepare(query).await.expect("it is prepared");
@@ -153,7 +156,8 @@ async fn point_queries_that_wait_for_a_safe_snapshot_hold_no_worker() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waits_end_beside_endless_statements() {
     let (program, _directory) = start();
-    let (holder, observer) = (program.connect().await, program.connect().await);
+    let holder = program.connect().await;
+    let observer = program.connect().await;
     let definitions = "
         CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0);
         CREATE PROCEDURE bump(k int) LANGUAGE plpgsql AS 'BEGIN UPDATE t SET n = n + 1 WHERE id = k; END';
@@ -177,7 +181,8 @@ async fn waits_end_beside_endless_statements() {
         assert_eq!(state(outcome(waiter).await), expected);
     }
     let client = program.connect().await;
-    let (cancel, waiter) = (client.cancel_token(), spawn(client, "CALL bump(1)".to_owned()));
+    let cancel = client.cancel_token();
+    let waiter = spawn(client, "CALL bump(1)".to_owned());
     until_sessions(&observer, "wait_event_type = 'Lock'", 1).await;
     cancel.cancel_query(NoTls).await.expect("the request is sent");
     assert_eq!(state(outcome(waiter).await), "57014");
@@ -211,7 +216,8 @@ async fn waits_end_beside_endless_statements() {
 async fn a_client_that_stops_reading_keeps_no_thread_and_misses_no_row() {
     const ROWS: i32 = 40_000;
     let (program, _directory) = start();
-    let (reader, observer) = (program.connect().await, program.connect().await);
+    let reader = program.connect().await;
+    let observer = program.connect().await;
     let query = format!("SELECT n, repeat('x', 1000) FROM generate_series(1, {ROWS}) n");
     let rows = reader.query_raw(&query, [] as [i32; 0]).await.expect("it begins");
     until_sessions(&observer, "wait_event = 'ClientWrite'", 1).await;
@@ -225,7 +231,8 @@ async fn a_client_that_stops_reading_keeps_no_thread_and_misses_no_row() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_commit_that_fails_after_a_wait_is_reported() {
     let (program, _directory) = start();
-    let (rival, observer) = (program.connect().await, program.connect().await);
+    let rival = program.connect().await;
+    let observer = program.connect().await;
     let definitions = "
         CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0);
         CREATE PROCEDURE skew() LANGUAGE plpgsql AS 'BEGIN

@@ -93,7 +93,8 @@ async fn more_than_memory_is_loaded_and_changed_within_it() {
     step("COPY into an empty table, keys shuffled");
     run("CREATE INDEX big_n ON big (n)").await;
     step("CREATE INDEX");
-    let (count, keys) = (rows as i64, (rows * (rows - 1) / 2) as i64);
+    let count = rows as i64;
+    let keys = (rows * (rows - 1) / 2) as i64;
     let numbers: i64 = (0..rows).map(|id| (id % 1000) as i64).sum();
     assert_eq!(sums(&client).await, [count, keys, numbers, count]);
     step("sums");

@@ -61,7 +61,9 @@ async fn a_long_reader_sees_its_snapshot_and_hinders_nobody() {
 
     let address = program.address;
     let writers = tokio::task::spawn_blocking(move || pgbench::run(address, "prepared", 4, seconds));
-    let (begun, mut reads, mut most_resident) = (Instant::now(), 0, 0);
+    let begun = Instant::now();
+    let mut reads = 0;
+    let mut most_resident = 0;
     while !writers.is_finished() {
         assert_eq!(sums(&reader).await, expected, "after {:?} the reader's snapshot changed", begun.elapsed());
         reads += 1;

@@ -98,7 +98,8 @@ fn prepare(server: &Arc<Server>) {
 
 /// pgbench's transaction.
 fn transfer(session: &mut Session, random: &mut Random) {
-    let (account, delta) = (1 + random.below(2000), random.below(1000));
+    let account = 1 + random.below(2000);
+    let delta = random.below(1000);
     // Deadlocks and the like cost a transaction, as they would a client.
     let _ = run(
         session,
@@ -189,7 +190,8 @@ fn work(server: &Arc<Server>, rounds: u64) {
         .map(|number| {
             let server = server.clone();
             std::thread::spawn(move || {
-                let (mut session, mut random) = (connect(&server), Random(number));
+                let mut session = connect(&server);
+                let mut random = Random(number);
                 for round in 0..rounds {
                     match number {
                         0 if round % 4 == 0 => define(&mut session, &mut random, round / 4),
@@ -276,7 +278,10 @@ fn the_log_replayed_from_empty_gives_the_pages_of_every_tier() {
 
     let log_bytes = runtime.block_on(read_log(&*log.client()));
     let batches = decode_log(&log_bytes);
-    let (count, mut replayed, mut compared, mut in_memory) = (batches.len(), Pages::new(), 0, 0);
+    let count = batches.len();
+    let mut replayed = Pages::new();
+    let mut compared = 0;
+    let mut in_memory = 0;
     for (number, batch) in batches.iter().enumerate() {
         for record in batch.records() {
             let record = record.expect("records decode");
@@ -344,15 +349,18 @@ fn any_prefix_that_ends_at_a_batch_is_a_sound_database() {
 /// The log takes four groups without answering, so its end at the failover lies among the acknowledged transactions.
 #[test]
 fn a_failover_loses_asynchronous_commits_only_as_a_whole() {
-    let (runtime, log) = (runtime(), Arc::new(MemoryLog::default()));
+    let runtime = runtime();
+    let log = Arc::new(MemoryLog::default());
     let start = || {
         let pages = Arc::new(ReplayPages::new(log.clone()));
         runtime.block_on(Compute::start(ComputeConfig::new(BRANCH, 64 << 20), log.clone(), pages)).expect("it starts")
     };
     let server = open(start());
-    let (mut writer, mut reader) = (connect(&server), connect(&server));
+    let mut writer = connect(&server);
+    let mut reader = connect(&server);
     must(&mut writer, "CREATE TABLE t (k int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0)");
-    let (update, query) = ("UPDATE t SET n = n + 1", "SELECT DISTINCT n FROM t");
+    let update = "UPDATE t SET n = n + 1";
+    let query = "SELECT DISTINCT n FROM t";
     must(&mut writer, update);
     must(&mut writer, "SET synchronous_commit = off");
     log.hold(true);

@@ -216,7 +216,8 @@ async fn a_replica_reads_loaded_rows_without_the_page_server() {
     for (table, keys) in [("read", "1, 1000"), ("read", "1001, 10000"), ("unread", "1, 1000")] {
         cluster.query(&format!("INSERT INTO {table} SELECT i, repeat('n', 600) FROM generate_series({keys}) i"));
     }
-    let (read, unread) = (scan("read"), scan("unread"));
+    let read = scan("read");
+    let unread = scan("unread");
     assert!(read[0] == 50_005_000 && read[1] < 10, "{read:?}");
     assert!(unread[0] == 500_500 && unread[1] > 50, "{unread:?}");
 }

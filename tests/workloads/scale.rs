@@ -23,7 +23,8 @@ fn digest(address: SocketAddr) -> String {
 
 /// Reads of all page servers, and how many of these touched eight layers at most.
 fn reads(servers: &[&Tier]) -> (f64, f64) {
-    let (mut all, mut within) = (0.0, 0.0);
+    let mut all = 0.0;
+    let mut within = 0.0;
     for server in servers {
         for line in admin_get(server, "/metrics").lines() {
             let value = || line.rsplit(' ').next().and_then(|value| value.parse::<f64>().ok()).expect("a number");
@@ -50,10 +51,12 @@ async fn a_large_database_stays_quick_to_read_and_to_branch() {
     cluster.wait_for_shards(&["one", "two"], &[2, 2], Duration::from_secs(60)).await;
     // Some 250 bytes a row; eight pieces, after each of which a quarter of what is there is rewritten.
     let piece = megabytes * MIB / 250 / 8;
-    let (mut middle, mut slowest_read) = (None, Duration::ZERO);
+    let mut middle = None;
+    let mut slowest_read = Duration::ZERO;
     let begun = Instant::now();
     for step in 0..8 {
-        let (from, to) = (step * piece + 1, (step + 1) * piece);
+        let from = step * piece + 1;
+        let to = (step + 1) * piece;
         cluster.query(&format!(
             "INSERT INTO wide SELECT i, 0, repeat(md5(i::text), 7) FROM generate_series({from}, {to}) AS i"
         ));

@@ -7,7 +7,8 @@ use crate::harness::tools::succeeded;
 use crate::harness::{Program, binary};
 
 fn run(address: std::net::SocketAddr, seconds: u64) -> Output {
-    let (url, time) = (format!("postgres://postgres@{address}/postgres"), format!("{seconds}s"));
+    let url = format!("postgres://postgres@{address}/postgres");
+    let time = format!("{seconds}s");
     let small = ["--warehouses", "2", "--percent", "2", "--clients", "4"];
     let bench = ["bench", "tpcc", "--url", &url, "--time", &time];
     Command::new(binary()).args(bench).args(small).output().expect("it starts")

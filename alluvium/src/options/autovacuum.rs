@@ -29,7 +29,8 @@ pub struct AutovacuumArguments {
 impl AutovacuumArguments {
     /// The settings, if they are within PostgreSQL's ranges.
     pub fn settings(&self) -> Result<AutoAnalyzeSettings, CommandError> {
-        let (threshold_rows, scale_factor) = (self.autovacuum_analyze_threshold, self.autovacuum_analyze_scale_factor);
+        let threshold_rows = self.autovacuum_analyze_threshold;
+        let scale_factor = self.autovacuum_analyze_scale_factor;
         if i32::try_from(threshold_rows).is_err() {
             return Err(command_error!("--autovacuum-analyze-threshold must be at most 2147483647"));
         }

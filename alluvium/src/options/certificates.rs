@@ -35,8 +35,10 @@ impl TlsArguments {
         };
         let paths = [&certificate, &key].into_iter().chain(&authority).chain(&revocations).cloned().collect();
         let load = move || {
-            let (authority, revocations) = (authority.as_deref().map(read), revocations.as_deref().map(read));
-            let (authority, revocations) = (authority.transpose()?, revocations.transpose()?);
+            let authority = authority.as_deref().map(read);
+            let revocations = revocations.as_deref().map(read);
+            let authority = authority.transpose()?;
+            let revocations = revocations.transpose()?;
             let revocations = revocations.as_deref();
             let clients = authority.as_deref().map(|certificates| ClientAuthority { certificates, revocations });
             let loaded = Tls::new(&read(&certificate)?, &read(&key)?, clients);

@@ -86,7 +86,8 @@ impl TierArguments {
         let fitting =
             || memory_bytes.saturating_mul(DISK_CACHE_TIMES).min(free_bytes(directory).unwrap_or(u64::MAX) / 2);
         let capacity_bytes = self.disk_cache.unwrap_or_else(fitting);
-        let (secret, key) = (cluster.secret.clone(), masters.map(|masters| masters.first()));
+        let secret = cluster.secret.clone();
+        let key = masters.map(|masters| masters.first());
         let connect = move |address: &str| -> Result<Arc<dyn CacheClient>, Refusal> {
             let endpoint = shell::endpoint(address, "a cache node")
                 .map_err(|error| Refusal::new(RefusalKind::InvalidArgument, error.to_string()))?;

@@ -62,7 +62,8 @@ pub fn run(arguments: CacheArguments) -> Result<(), CommandError> {
 }
 
 async fn serve(arguments: CacheArguments) -> Result<(), CommandError> {
-    let (memory_bytes, max_memory_bytes) = (arguments.memory, arguments.max_memory.unwrap_or(arguments.memory));
+    let memory_bytes = arguments.memory;
+    let max_memory_bytes = arguments.max_memory.unwrap_or(arguments.memory);
     if max_memory_bytes < memory_bytes {
         return Err(command_error!("--max-memory must not be less than --memory"));
     }

@@ -52,7 +52,8 @@ pub async fn serve(
     let servers =
         Discovery::new(directory, move |address| cluster.jobs(address).map_err(|error| SourceError(error.to_string())));
     let looking = tokio::spawn(servers.clone().keep_looking());
-    let (worker, (stop, stopped)) = (Arc::new(Worker::new(name.clone(), store)), watch::channel(false));
+    let worker = Arc::new(Worker::new(name.clone(), store));
+    let (stop, stopped) = watch::channel(false);
     let mut running = JoinSet::new();
     for slot in 0..jobs {
         let slot = usize::try_from(slot).expect("no more than processors");

@@ -245,7 +245,8 @@ async fn serve(arguments: ComputeArguments) -> Result<(), CommandError> {
     let routes = readiness::of_compute(record.subscribe(), served.subscribe(), api.computes.clone());
     let routes =
         routes.merge(alluvium_admin::node_api::router(observatory.clone(), remote.secret.clone(), access.clone()));
-    let (name, computes) = (compute.name.clone(), api.computes.clone());
+    let name = compute.name.clone();
+    let computes = api.computes.clone();
     tokio::spawn(alluvium_failover::takeovers::record(
         name,
         record.subscribe(),

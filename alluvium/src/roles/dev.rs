@@ -156,7 +156,8 @@ async fn serve(arguments: DevArguments) -> Result<(), CommandError> {
     };
     if archive.is_some() {
         // A new log stays blank until it is known whether it continues a restore.
-        (log_config.peers, log_config.incarnation) = (Vec::new(), alluvium_process::shell::renewal().archive);
+        log_config.peers = Vec::new();
+        log_config.incarnation = alluvium_process::shell::renewal().archive;
     }
     let log =
         tokio::task::block_in_place(|| LogStore::open(log_config).map(Arc::new)).context("cannot open the WAL")?;
@@ -165,7 +166,8 @@ async fn serve(arguments: DevArguments) -> Result<(), CommandError> {
     #[expect(clippy::disallowed_methods, reason = "the shell is where randomness comes from")]
     let identity = Uuid::new_v4();
     if let Err(error) = Directory::new(log.metadata()).join_store(&objects, &log.client(), identity).await {
-        let (store, shown) = (stores.store.as_deref().unwrap_or("objects/"), arguments.data_dir.display());
+        let store = stores.store.as_deref().unwrap_or("objects/");
+        let shown = arguments.data_dir.display();
         let recovery_store = archive.as_ref().map_or(&objects, Archive::store);
         return Err(match alluvium_failover::timeline::successor(&*log.metadata(), recovery_store).await {
             Some(timeline) => command_error!(

@@ -205,7 +205,8 @@ async fn serve(arguments: PageServerArguments) -> Result<(), CommandError> {
     let mut serving = tokio::spawn(serve_calls(Server::builder(), routes, incoming_calls(listener, &cluster.secret)));
     tokio::spawn(agent.watch_branches());
     let (stop, mut stopped) = watch::channel(false);
-    let (encryption, keys_of_log) = (arguments.store.s3.encryption, cluster.log()?);
+    let encryption = arguments.store.s3.encryption;
+    let keys_of_log = cluster.log()?;
     let mut taking_part = tokio::spawn(async move {
         // An empty store accepts any key or none, and the agent's first write would fix that for good.
         tokio::select! {

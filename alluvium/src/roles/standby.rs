@@ -135,8 +135,8 @@ async fn serve(arguments: StandbyArguments) -> Result<(), CommandError> {
     let computes = Arc::new(Computes::new(log, metadata.clone(), WallClock::default()));
     let routes = readiness::of_compute(record.subscribe(), served.subscribe(), computes);
     let tiers = Tiers { served: served.subscribe(), pages: None, page_problems: None, computes: None };
-    let (port, access) =
-        (alluvium_admin::Port::of_tier(admin_listener, &secret), alluvium_admin::tier_access(&secret, admin_address));
+    let port = alluvium_admin::Port::of_tier(admin_listener, &secret);
+    let access = alluvium_admin::tier_access(&secret, admin_address);
     let admin = AdminServer { port, metrics, access, directory: Some(arguments.temp_dir) };
     admin.serve(Arc::new(StandbyTiers { tiers, follower: follower.clone() }), routes);
     tokio::spawn(banner(record.subscribe(), address, admin_address));

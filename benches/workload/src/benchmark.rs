@@ -117,7 +117,8 @@ async fn once(benchmark: &Benchmark, url: &str) -> Result<Report, BenchmarkError
             if !is_there(&client, "supplier").await? {
                 ch::load(&client).await?;
             }
-            let (clients, name) = (run.clients.into(), format!("CH-benCHmark, {} warehouses", orders.warehouses));
+            let clients = run.clients.into();
+            let name = format!("CH-benCHmark, {} warehouses", orders.warehouses);
             let all = run.clients.saturating_add(*analysts);
             let outcome = drive(Mixed { orders: workload, clients }, all, run.time, "new orders").await?;
             Report::of_rate(name, version, clients, outcome, "new orders a minute", 60.0)
@@ -149,7 +150,8 @@ fn same_size(is_same: bool) -> Result<(), BenchmarkError> {
 /// TPC-C's tables, loaded if they are not there.
 async fn prepare(client: &Client, url: &str, orders: &Orders) -> Result<TpcC, BenchmarkError> {
     let full = Size::of(orders.warehouses);
-    let (items, customers) = (full.items * orders.percent / 100, full.customers * orders.percent / 100);
+    let items = full.items * orders.percent / 100;
+    let customers = full.customers * orders.percent / 100;
     let size = Size { items, customers, ..full };
     if !is_there(client, "warehouse").await? {
         println!("loading {} warehouses", size.warehouses);

@@ -100,7 +100,8 @@ pub async fn run<W: Workload>(
         Ok(())
     };
     let begun = Instant::now();
-    let (mut by_second, mut before) = (Vec::new(), 0);
+    let mut by_second = Vec::new();
+    let mut before = 0;
     while by_second.len() < lasts.as_secs() as usize {
         tokio::select! {
             // Clients end before their time only with an error.

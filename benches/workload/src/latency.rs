@@ -55,7 +55,8 @@ mod tests {
 
     #[test]
     fn percentiles_are_of_all() {
-        let (mut one, mut other) = (Latencies::default(), Latencies::default());
+        let mut one = Latencies::default();
+        let mut other = Latencies::default();
         (1..=50).for_each(|ms| one.add(Duration::from_millis(ms)));
         (51..=100).for_each(|ms| other.add(Duration::from_millis(ms)));
         one.merge(other);

@@ -74,7 +74,8 @@ impl Report {
                     .expect("writing to a String cannot fail");
             }
         }
-        let (result, known) = (shown(self.result), shown(other.result));
+        let result = shown(self.result);
+        let known = shown(other.result);
         write!(text, "{:<14} {result:>12} {known:>12} {:>8.2}", self.unit, self.result / other.result)
             .expect("as above");
         text
@@ -114,7 +115,8 @@ mod tests {
 
     #[test]
     fn reports_are_read_again_and_compared() {
-        let (one, other) = (report(30.0), report(10.0));
+        let one = report(30.0);
+        let other = report(10.0);
         let again: Report = serde_json::from_str(&serde_json::to_string(&one).expect("JSON")).expect("a report");
         assert_eq!(again.text(), one.text());
         let beside = one.beside(&other);

@@ -22,7 +22,8 @@ pub struct TpcB {
 
 /// Makes and fills pgbench's tables, which must not be there yet.
 pub async fn load(client: &Client, scale: i32) -> Result<(), Error> {
-    let (tellers, accounts) = (scale * TELLERS, i64::from(scale) * i64::from(ACCOUNTS));
+    let tellers = scale * TELLERS;
+    let accounts = i64::from(scale) * i64::from(ACCOUNTS);
     client
         .batch_execute(&format!(
             "CREATE TABLE pgbench_branches (bid int PRIMARY KEY, bbalance int, filler char(88));
@@ -69,9 +70,10 @@ impl Workload for TpcB {
 
     async fn work(&self, session: &mut Session) -> Result<Done, Error> {
         let Session { client, statements: [account, balance, teller, branch, history], random } = session;
-        let (aid, tid) =
-            (random.random_range(1..=self.scale * ACCOUNTS), random.random_range(1..=self.scale * TELLERS));
-        let (bid, delta) = (random.random_range(1..=self.scale), random.random_range(-5000..=5000));
+        let aid = random.random_range(1..=self.scale * ACCOUNTS);
+        let tid = random.random_range(1..=self.scale * TELLERS);
+        let bid = random.random_range(1..=self.scale);
+        let delta = random.random_range(-5000..=5000);
         #[expect(clippy::disallowed_methods, reason = "measures a server")]
         let begun = Instant::now();
         let transaction = client.transaction().await?;

@@ -45,7 +45,8 @@ fn main() {
                     .collect();
                 workers.into_iter().map(|worker| worker.join().expect("no panic")).unzip()
             });
-            let (done, cpu) = (done.iter().sum::<u64>() as f64, cpu.iter().sum::<Duration>().as_secs_f64());
+            let done = done.iter().sum::<u64>() as f64;
+            let cpu = cpu.iter().sum::<Duration>().as_secs_f64();
             let rate = done / began.elapsed().as_secs_f64() / 1e3;
             let cost = cpu / done * 1e6;
             println!(
@@ -70,7 +71,8 @@ fn lookups(compute: &Arc<Compute>, tree: TreeId) {
     let statement = transaction.begin_statement().expect("statement");
     let mut state = 1;
     for round in 0..2 {
-        let (began, cpu_before) = (Instant::now(), thread_cpu());
+        let began = Instant::now();
+        let cpu_before = thread_cpu();
         let mut bytes = 0;
         for _ in 0..LOOKUPS {
             let found = statement.get(tree, &key(random(&mut state) % ROWS)).expect("get");
@@ -88,7 +90,8 @@ fn tpcb(compute: &Arc<Compute>, trees: [TreeId; 4], thread: u64, locks: bool) ->
     let [accounts, tellers, branches, history] = trees;
     let interrupt = Arc::new(Interrupt::default());
     let mut state = thread + 1;
-    let (began, mut done) = (Instant::now(), 0_u64);
+    let began = Instant::now();
+    let mut done = 0_u64;
     // Rows of history are a thread's own.
     let unique = (began.elapsed().as_nanos() as u64) << 20 | thread << 56 | u64::from(locks) << 55;
     while !done.is_multiple_of(64) || began.elapsed() < RUN {

@@ -46,7 +46,8 @@ fn main() {
             let (begin_lsn, _, _) = compute.positions();
             let start = Barrier::new(threads as usize);
             let spent: Spent = std::thread::scope(|scope| {
-                let (compute, start) = (&compute, &start);
+                let compute = &compute;
+                let start = &start;
                 let run = |thread| scope.spawn(move || commits(compute, trees, first, thread, threads, start));
                 let workers: Vec<_> = (0..threads).map(run).collect();
                 let all = workers.into_iter().map(|worker| worker.join().expect("no panic"));
@@ -101,7 +102,8 @@ fn commits(
             })
             .collect();
         start.wait();
-        let (cpu, clock) = (thread_cpu(), Instant::now());
+        let cpu = thread_cpu();
+        let clock = Instant::now();
         for commit in &ready {
             commit.run(compute).expect("the commit goes through");
         }

@@ -128,7 +128,8 @@ mod tests {
         let results = check(2, || {
             LAST_SLOT.set(0);
             let snapshots = Arc::new(Snapshots::default());
-            let (other, own) = (snapshots.register(Lsn(1)), snapshots.register(Lsn(5)));
+            let other = snapshots.register(Lsn(1));
+            let own = snapshots.register(Lsn(5));
             drop(other);
             LAST_SLOT.set(0);
             let retain = |snapshots: &Snapshots| {

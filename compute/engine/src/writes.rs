@@ -48,7 +48,8 @@ pub(crate) fn spill_failed(error: SpillError) -> SqlError {
                 .with_hint("Split it into several transactions, or create and load the table in one transaction.")
         }
         SpillError::Share { used_bytes, free_bytes } => {
-            let (used, free) = (used_bytes / 1024, free_bytes / 1024);
+            let used = used_bytes / 1024;
+            let free = free_bytes / 1024;
             SqlError::new(SqlState::DISK_FULL, "uncommitted writes exceed this transaction's share of the disk")
                 .with_detail(format!("They would take {used}kB and leave {free}kB to other sessions."))
                 .with_hint(
@@ -278,7 +279,8 @@ impl MemoryCursor {
         if self.older.is_empty() {
             return self.newest.pop();
         }
-        let (key, mut found) = (Box::<[u8]>::from(self.peek()?), None);
+        let key = Box::<[u8]>::from(self.peek()?);
+        let mut found = None;
         for map in std::iter::once(&mut self.newest).chain(&mut self.older).filter(|map| map.peek() == Some(&key)) {
             found = found.or(map.pop());
         }
@@ -299,7 +301,8 @@ struct MapCursor {
 
 impl MapCursor {
     fn new(writes: Arc<TreeWrites>, lower: Bound<&[u8]>, upper: Bound<&[u8]>, forward: bool) -> Self {
-        let (lower, upper) = (lower.map(Box::from), upper.map(Box::from));
+        let lower = lower.map(Box::from);
+        let upper = upper.map(Box::from);
         let mut cursor = Self { writes, lower, upper, forward, taken: VecDeque::new() };
         // Many cursors are only asked for their first.
         cursor.take(1);
@@ -325,7 +328,8 @@ impl MapCursor {
     }
 
     fn take(&mut self, most: usize) {
-        let (lower, upper) = (&self.lower, &self.upper);
+        let lower = &self.lower;
+        let upper = &self.upper;
         if is_empty(lower, upper) {
             return;
         }

@@ -28,7 +28,8 @@ impl Branch {
     pub async fn find(name: &str, clients: &Clients) -> Result<Branch, NodeError> {
         let directory = Directory::new(clients.metadata.clone());
         let found = directory.load().await.map_err(unknown)?;
-        let (log, metadata) = (clients.log.clone(), clients.metadata.clone());
+        let log = clients.log.clone();
+        let metadata = clients.metadata.clone();
         match found.branch(name) {
             Some(record) => {
                 let log = log_of(&found, record.branch, log).map_err(|error| NodeError::Branch(error.to_string()))?;

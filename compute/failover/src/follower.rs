@@ -30,7 +30,9 @@ impl Follower {
             |page: &PageNo| list.memory.binary_search(page).is_ok() || list.disk.binary_search(page).is_ok();
         self.steady.memory.retain(is_listed);
         self.steady.disk.retain(is_listed);
-        (self.newest, self.is_pending, self.has_changed) = (list, true, true);
+        self.newest = list;
+        self.is_pending = true;
+        self.has_changed = true;
     }
 
     /// The pages to fetch now. `is_full`: they would displace others.
@@ -44,7 +46,8 @@ impl Follower {
         }
         let steady = std::mem::replace(&mut self.steady, self.newest.clone());
         self.is_pending = is_full && self.has_changed;
-        (self.polls, self.has_changed) = (0, false);
+        self.polls = 0;
+        self.has_changed = false;
         Some(if is_full { steady } else { self.newest.clone() })
     }
 

@@ -54,7 +54,8 @@ async fn ask<T, E: ToString>(request: impl Future<Output = Result<T, E>>) -> Res
 impl Assessment {
     /// Asks the log service and the page servers, and looks at the compute if there is one.
     pub async fn of<S>(served: &Served<S>, pages: Option<&dyn PageClient>) -> Assessment {
-        let (mut found, branch) = (Assessment::default(), served.branch);
+        let mut found = Assessment::default();
+        let branch = served.branch;
         let own_end = served.compute.as_ref().map(|compute| compute.positions().2);
         let pages = async { Some(ask(pages?.status(branch)).await) };
         let (log, pages) = tokio::join!(ask(log_status(&*served.log, branch)), pages);
@@ -110,7 +111,9 @@ impl Assessment {
             add(self, ProblemKind::PrimaryInDoubt, COMPUTE, message);
         }
         for limit in compute.log_limits() {
-            let (component, bytes, reason) = (limit.component, limit.lag_bytes, limit.reason);
+            let component = limit.component;
+            let bytes = limit.lag_bytes;
+            let reason = limit.reason;
             self.warn(
                 ProblemKind::WritesThrottled,
                 &component,

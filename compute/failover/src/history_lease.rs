@@ -61,7 +61,8 @@ impl Policy {
 /// Holds a lease for the oldest snapshot of a compute, until the future is dropped.
 pub(crate) async fn hold(compute: Arc<Compute>, clients: Clients, config: ComputeConfig) {
     let branches = Branches::new(Directory::new(clients.metadata.clone()), clients.log, clients.pages);
-    let (name, branch) = (format!("node-{}", config.name.replace('/', "-")), config.branch.to_string());
+    let name = format!("node-{}", config.name.replace('/', "-"));
+    let branch = config.branch.to_string();
     let mut policy = Policy::default();
     loop {
         sleep(CHECK_INTERVAL).await;

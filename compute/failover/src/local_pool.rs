@@ -83,7 +83,9 @@ pub fn register_local_primary(
     clock: WallClock,
     record: watch::Sender<Node>,
 ) -> JoinHandle<()> {
-    let (name, takes, role) = ("dev".to_owned(), vec![InstanceType::Primary], watch::Sender::new(None));
+    let name = "dev".to_owned();
+    let takes = vec![InstanceType::Primary];
+    let role = watch::Sender::new(None);
     let agent = Agent { log, metadata, name, takes, primary_nodes: 1, clock, role };
     tokio::spawn(async move { agent.run(record.subscribe()).await })
 }

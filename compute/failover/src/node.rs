@@ -76,7 +76,8 @@ pub struct ComputeNode<H: Host> {
 impl<H: Host> ComputeNode<H> {
     /// Serves one role after another until `stop` resolves, or until a fixed role fails.
     pub async fn run(self, stop: impl Future<Output = ()> + Send + 'static) -> Result<(), NodeError> {
-        let (Clients { log, metadata, .. }, name) = (&self.clients, &self.config.compute.name);
+        let Clients { log, metadata, .. } = &self.clients;
+        let name = &self.config.compute.name;
         if self.config.owns_process {
             let address = self.record.borrow().address.clone();
             Agent::claim_name(&**log, &**metadata, name, &address).await?;

@@ -79,7 +79,8 @@ async fn confirmed(database: Option<String>, metadata: &Arc<dyn MetadataClient>)
 }
 
 async fn keep_warm(compute: &Compute, metadata: &Arc<dyn MetadataClient>, config: &ComputeConfig) {
-    let (own, primary) = (key(config.branch, !compute.is_replica()), key(config.branch, true));
+    let own = key(config.branch, !compute.is_replica());
+    let primary = key(config.branch, true);
     if compute.is_replica() && config.tiers.is_standby {
         return follow(compute, &**metadata, &primary).await;
     }
@@ -96,24 +97,28 @@ async fn keep_warm(compute: &Compute, metadata: &Arc<dyn MetadataClient>, config
     if let Some(list) = stored.and_then(|stored| PageList::decode(&stored.bytes)) {
         let began = Instant::now();
         let is_complete = compute.warm_up(&list).await;
-        let (pages, seconds) = (list.memory.len() + list.disk.len(), began.elapsed().as_secs_f64());
+        let pages = list.memory.len() + list.disk.len();
+        let seconds = began.elapsed().as_secs_f64();
         tracing::info!(pages, seconds, is_complete, "cache warm-up finished");
     }
-    let (mut published, mut size_bytes) = (PageList::default(), 0);
+    let mut published = PageList::default();
+    let mut size_bytes = 0;
     loop {
         sleep(pause_after(size_bytes)).await;
         let list = compute.pages_in_use().await;
         if differs(&list, &published)
             && let Ok(Some(bytes)) = publish(metadata, &own, &list).await
         {
-            (published, size_bytes) = (list, bytes);
+            published = list;
+            size_bytes = bytes;
         }
     }
 }
 
 /// Warms up from the lists of the primary, as far as a [`Follower`] asks for it.
 async fn follow(compute: &Compute, metadata: &dyn MetadataClient, key: &str) {
-    let (mut version, mut follower) = (None, Follower::default());
+    let mut version = None;
+    let mut follower = Follower::default();
     loop {
         let stored = metadata.get(key).await.ok().flatten();
         if let Some(stored) = stored.as_ref().filter(|stored| version != Some(stored.version))

@@ -67,7 +67,8 @@ impl AuditFiles {
         let mut length = file.metadata()?.len();
         if length > 0 && length + line.len() as u64 > self.file_bytes {
             self.rotate(name)?;
-            (file, length) = (self.file(name)?, 0);
+            file = self.file(name)?;
+            length = 0;
         }
         // A part of a line would spoil the next record too.
         file.write_all(line).inspect_err(|_| drop(file.set_len(length)))

@@ -76,7 +76,8 @@ impl BranchHost for SqlHost {
             trial.take();
             *trial = Some((branch, Extra::take(self.settings.process_memory_bytes)));
         }
-        let (own, temporary) = (&self.settings.compute, self.settings.temporary(branch));
+        let own = &self.settings.compute;
+        let temporary = self.settings.temporary(branch);
         std::fs::create_dir_all(&temporary).context(temporary.display()).map_err(HostError::other)?;
         Ok(ComputeConfig {
             spill_directory: Some(temporary),

@@ -57,7 +57,8 @@ impl alluvium_columnar::Peers for Peers {
                 nodes.retain(|(_, address)| *address != self.own_address);
                 let mut known = self.known.lock();
                 known.clients.retain(|address, _| nodes.iter().any(|(_, known)| known == address));
-                (known.nodes, known.asked) = (nodes, Some(Instant::now()));
+                known.nodes = nodes;
+                known.asked = Some(Instant::now());
             }
             let mut known = self.known.lock();
             let Known { nodes, clients, .. } = &mut *known;
@@ -87,7 +88,8 @@ impl Peer for Replica {
     }
 
     fn take(&self, request: Bytes) -> BoxFuture<'static, Result<Fragment, String>> {
-        let (mut client, branch) = (self.client.clone(), self.branch.0);
+        let mut client = self.client.clone();
+        let branch = self.branch.0;
         Box::pin(async move {
             let answer = client.run_fragment(RunFragmentRequest { branch, request }).await;
             let batches = answer.map_err(|status| status.message().to_owned())?.into_inner();

@@ -40,9 +40,11 @@ mod tests {
 
     #[tokio::test]
     async fn a_slow_or_failing_resolver_closes_no_port() {
-        let (listener, unused) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), TcpSocket::new_v4().unwrap());
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let unused = TcpSocket::new_v4().unwrap();
         unused.bind(([127, 0, 0, 1], 0).into()).unwrap();
-        let (open, closed) = (listener.local_addr().unwrap(), unused.local_addr().unwrap());
+        let open = listener.local_addr().unwrap();
+        let closed = unused.local_addr().unwrap();
         let patience = Duration::from_secs(2);
         let slow = async {
             tokio::time::sleep(patience * 5 / 4).await;

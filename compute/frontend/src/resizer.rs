@@ -83,9 +83,11 @@ impl Resizer {
     }
 
     async fn follow_load(&self, least_bytes: u64, first_bytes: u64) {
-        let (name, began) = (&self.compute.name, Instant::now());
+        let name = &self.compute.name;
+        let began = Instant::now();
         let mut sizer = Sizer::new(least_bytes, first_bytes, self.compute.memory_bytes as f64 / first_bytes as f64);
-        let (mut readings, mut records) = (interval(READ_EVERY), self.record.subscribe());
+        let mut readings = interval(READ_EVERY);
+        let mut records = self.record.subscribe();
         readings.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let mut greatest_bytes = first_bytes;
         loop {
@@ -116,7 +118,8 @@ impl Resizer {
     }
 
     fn demand(&self) -> Demand {
-        let (state, compute) = (self.record.borrow().state, self.served.borrow().compute.clone());
+        let state = self.record.borrow().state;
+        let compute = self.served.borrow().compute.clone();
         match (state, compute) {
             (NodeState::Standby, _) => Demand::Standby,
             (_, Some(compute)) => Demand::WorkingSet(compute.working_set_bytes(WINDOW)),

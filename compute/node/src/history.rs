@@ -70,7 +70,9 @@ impl History for BranchHistory {
     }
 
     fn create_restore_point(&self, name: &str) -> Result<Lsn> {
-        let (storage, branch, name) = (self.storage.clone(), self.branch.clone(), name.to_owned());
+        let storage = self.storage.clone();
+        let branch = self.branch.clone();
+        let name = name.to_owned();
         // A task of its own: a cancelled statement must not leave a restore point that holds no history.
         let (sender, creating) = oneshot::channel();
         // UNSUPERVISED: the task only writes one record of metadata.

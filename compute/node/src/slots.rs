@@ -159,7 +159,8 @@ async fn run(environment: Arc<dyn Environment>, server: Arc<Server>, interrupt: 
     let mut was_failing = false;
     loop {
         sleep(PAUSE).await;
-        let (server, interrupt) = (server.clone(), interrupt.clone());
+        let server = server.clone();
+        let interrupt = interrupt.clone();
         // UNSUPERVISED: the round belongs to no statement, and has an interrupt for its waits.
         let round = environment::spawn_round(&*environment, move || {
             let _scope = alluvium_base::supervision::interruptible(&interrupt);

@@ -36,7 +36,8 @@ pub struct CacheAgent {
 impl CacheAgent {
     /// Works until it is dropped. The node serves reads whether the log answers or not.
     pub async fn run(self) {
-        let (directory, name) = (self.directory.clone(), self.name.clone());
+        let directory = self.directory.clone();
+        let name = self.name.clone();
         // Apart from the rounds, whose calls can add up to more than the time after which a node counts as gone.
         let heartbeats = async {
             loop {
@@ -52,8 +53,10 @@ impl CacheAgent {
     }
 
     async fn rounds(mut self) {
-        let (mut absent, mut has_failed) = (BTreeMap::new(), false);
-        let (first_bytes, mut borrowers) = (self.record.memory_bytes, Absences::default());
+        let mut absent = BTreeMap::new();
+        let mut has_failed = false;
+        let first_bytes = self.record.memory_bytes;
+        let mut borrowers = Absences::default();
         loop {
             let outcome = self.round(first_bytes, &mut absent, &mut borrowers).await;
             if let Err(error) = &outcome

@@ -36,7 +36,9 @@ pub struct Renewal {
 impl Renewal {
     /// Renewals that together cover all pages. `changed` ascends.
     pub fn split(since: Lsn, through: Lsn, changed: &[(PageNo, Lsn)]) -> Vec<Renewal> {
-        let (mut renewals, mut first, mut rest) = (Vec::new(), 0, changed);
+        let mut renewals = Vec::new();
+        let mut first = 0;
+        let mut rest = changed;
         loop {
             let (part, later) = rest.split_at(rest.len().min(MAX_CHANGES_PER_RENEWAL));
             let end = later.first().map_or(u64::MAX, |(page, _)| page.0);
@@ -44,7 +46,8 @@ impl Renewal {
             if later.is_empty() {
                 return renewals;
             }
-            (first, rest) = (end, later);
+            first = end;
+            rest = later;
         }
     }
 }

@@ -141,7 +141,8 @@ impl DiskCache {
             is_new && !is_full
         };
         if is_wanted(&mut self.queue.lock()) {
-            let (bytes, mut queue) = (copy(), self.queue.lock());
+            let bytes = copy();
+            let mut queue = self.queue.lock();
             assert_eq!(bytes.len(), PAGE_SIZE_BYTES, "page {page} would not fit its slot");
             if is_wanted(&mut queue) && queue.unwritten.insert(page, (validity, bytes)).is_none() {
                 queue.order.push_back(page);
@@ -209,7 +210,8 @@ impl DiskCache {
 
     /// Its counters.
     pub fn status(&self) -> DiskStatus {
-        let (queue, (written_bytes, capacity_bytes)) = (self.queue.lock(), self.pages.usage());
+        let queue = self.queue.lock();
+        let (written_bytes, capacity_bytes) = self.pages.usage();
         let used_bytes = capacity_bytes.min(written_bytes + queue.unwritten.len() as u64 * PAGE_BYTES);
         DiskStatus { used_bytes, capacity_bytes, ..queue.counters }
     }

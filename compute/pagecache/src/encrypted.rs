@@ -80,7 +80,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_node_holds_ciphertext_and_cannot_exchange_pages() {
-        let (node, space) = (Arc::new(CacheNode::new(1 << 20)), Keyspace(1));
+        let node = Arc::new(CacheNode::new(1 << 20));
+        let space = Keyspace(1);
         let client = |key| EncryptedClient::new(node.clone(), master_keys(&[key]).first());
         let priority = alluvium_pageserver::client::Priority::default();
         let request = |page| [GetPage { page: PageNo(page), at: Lsn(5), not_modified_since: Lsn(5), priority }];

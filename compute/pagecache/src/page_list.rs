@@ -60,7 +60,8 @@ impl PageList {
 }
 
 fn decode_runs(input: &mut Input<'_>) -> Option<Vec<PageNo>> {
-    let (mut pages, mut end) = (Vec::new(), 0u64);
+    let mut pages = Vec::new();
+    let mut end = 0u64;
     loop {
         let length = input.varint().ok().filter(|length| *length <= (MAX_LISTED_PAGES - pages.len()) as u64)?;
         if length == 0 {

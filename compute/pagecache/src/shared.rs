@@ -84,7 +84,8 @@ impl SharedCache {
                 members.holder(self.space, request.page).filter(|holder| members.link(*holder).breaker.is_closed());
             parts.entry(holder).or_default().push(number);
         }
-        let (members, page_servers) = (&members, &page_servers);
+        let members = &members;
+        let page_servers = &page_servers;
         let reads = parts.iter().map(|(holder, numbers)| async move {
             let part: Vec<GetPage> = numbers.iter().map(|number| requests[*number]).collect();
             match holder {
@@ -219,7 +220,8 @@ impl SharedCache {
 
     /// Sends all nodes the changes of `(since, through]`, as [`Renewal`] describes them. False if a node has not received them.
     pub async fn renew(&self, since: Lsn, through: Lsn, changed: &[(PageNo, Lsn)]) -> bool {
-        let (members, renewals) = (self.pool.members(), Renewal::split(since, through, changed));
+        let members = self.pool.members();
+        let renewals = Renewal::split(since, through, changed);
         join_all(members.links().map(|link| self.renew_at(link, &renewals))).await.into_iter().all(|done| done)
     }
 

@@ -45,7 +45,8 @@ impl Disk for MemoryDisk {
     }
 
     fn write(&self, _: &str, offset: u64, bytes: &[u8], _: u32) -> io::Result<()> {
-        let (mut state, end) = (self.0.lock(), offset as usize + bytes.len());
+        let mut state = self.0.lock();
+        let end = offset as usize + bytes.len();
         if state.full_at.is_some_and(|full_at| end as u64 > full_at) {
             return Err(io::ErrorKind::StorageFull.into());
         }

@@ -31,7 +31,8 @@ fn version(page: u64, page_lsn: u64, valid_through: u64) -> CachedPage {
 }
 
 fn request(page: u64, not_modified_since: u64, at: u64) -> GetPage {
-    let (at, not_modified_since) = (Lsn(at), Lsn(not_modified_since));
+    let at = Lsn(at);
+    let not_modified_since = Lsn(not_modified_since);
     GetPage { page: PageNo(page), at, not_modified_since, priority: Priority::Foreground }
 }
 
@@ -169,7 +170,8 @@ fn databases_and_branches_have_keyspaces_of_their_own() {
 }
 
 fn member(name: &str, zone: &str, memory_bytes: u64) -> CacheNodeStatus {
-    let (address, zone) = (name.to_owned(), zone.to_owned());
+    let address = name.to_owned();
+    let zone = zone.to_owned();
     let record = CacheRecord { address, zone, memory_bytes, max_memory_bytes: memory_bytes, used_bytes: 0 };
     CacheNodeStatus { name: name.to_owned(), record, is_present: true }
 }

@@ -136,13 +136,15 @@ pub fn decode(message_type: u8, body: &[u8]) -> Result<Frontend<'_>, Malformed> 
     let message = match message_type {
         b'Q' => Frontend::Query(fields.text()?),
         b'P' => {
-            let (statement, query) = (fields.text()?, fields.text()?);
+            let statement = fields.text()?;
+            let query = fields.text()?;
             let count = fields.count()?;
             let parameter_types = (0..count).map(|_| fields.u32()).collect::<Result<_, _>>()?;
             Frontend::Parse { statement, query, parameter_types }
         }
         b'B' => {
-            let (portal, statement) = (fields.text()?, fields.text()?);
+            let portal = fields.text()?;
+            let statement = fields.text()?;
             let parameter_formats = fields.formats()?;
             let count = fields.count()?;
             let parameters = (0..count).map(|_| fields.value()).collect::<Result<_, _>>()?;
@@ -156,7 +158,9 @@ pub fn decode(message_type: u8, body: &[u8]) -> Result<Frontend<'_>, Malformed> 
         b'p' => return Ok(Frontend::Password(body)),
         b'f' => Frontend::CopyFail(fields.text()?),
         b'F' => {
-            let (oid, formats, count) = (fields.u32()?, fields.formats()?, fields.count()?);
+            let oid = fields.u32()?;
+            let formats = fields.formats()?;
+            let count = fields.count()?;
             let arguments = (0..count).map(|_| fields.value()).collect::<Result<_, _>>()?;
             Frontend::FunctionCall(FunctionCall { oid, formats, arguments, result_format: fields.format()? })
         }

@@ -57,7 +57,8 @@ impl<S: AsyncWrite + Unpin> State<S> {
             }
         }
         ready!(Pin::new(&mut self.stream).poll_flush(task))?;
-        (self.held, self.is_holding) = (Vec::new(), false);
+        self.held = Vec::new();
+        self.is_holding = false;
         Poll::Ready(Ok(()))
     }
 
@@ -174,7 +175,8 @@ impl<S: AsyncWrite + Unpin + Send + 'static> BufferedResponses<S> {
 
     /// A function that releases the held answers. It never blocks, and does not keep the stream open.
     pub fn releaser(&self) -> Box<dyn Fn() + Send + Sync> {
-        let (shared, runtime) = (Arc::downgrade(&self.0), tokio::runtime::Handle::current());
+        let shared = Arc::downgrade(&self.0);
+        let runtime = tokio::runtime::Handle::current();
         Box::new(move || {
             let Some(stream) = shared.upgrade() else { return };
             let mut state = stream.lock();

@@ -59,7 +59,8 @@ mod tests {
             keepalive_count: socket.tcp_keepalive_retries().unwrap(),
             user_timeout_ms: socket.tcp_user_timeout().unwrap().map_or(0, |time| time.as_millis() as u64),
         };
-        let (defaults, mut keepalive) = (read(), Keepalive::default());
+        let defaults = read();
+        let mut keepalive = Keepalive::default();
         let wanted = TcpSettings {
             keepalive_idle_s: 11,
             keepalive_interval_s: 12,

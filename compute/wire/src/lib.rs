@@ -464,7 +464,9 @@ impl Front {
         if target.audit_log().is_some() {
             let tls = session.context().activity.encryption.as_ref();
             let certificate = tls.and_then(|tls| tls.certificate.as_ref()).map(|found| found.subject.as_str());
-            let (method, tls, replication) = (demand.method(), tls.is_some(), is_replication);
+            let method = demand.method();
+            let tls = tls.is_some();
+            let replication = is_replication;
             let login = AuditEvent::Login { method, tls, replication, certificate };
             tokio::task::block_in_place(|| session.context().audit(login))?;
         }

@@ -105,7 +105,8 @@ pub async fn origin<S: AsyncRead + Unpin>(
         (Command::Local, ..) => (peer, &[]),
         _ => return Err(violation("unsupported address family in the PROXY header")),
     };
-    let (mut branch, mut needs_password) = (None, false);
+    let mut branch = None;
+    let mut needs_password = false;
     for field in TypeLengthValues::from(fields) {
         let field = field.map_err(|_| violation("a field of the PROXY header is truncated"))?;
         if let Some(name) = field.value.strip_prefix(BRANCH_PREFIX).filter(|_| field.kind == UNIQUE_ID) {
@@ -145,7 +146,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_header_cannot_make_a_client_local() {
-        let (near, far) = (SocketAddr::from(([127, 0, 0, 1], 9)), SocketAddr::from(([203, 0, 113, 7], 9)));
+        let near = SocketAddr::from(([127, 0, 0, 1], 9));
+        let far = SocketAddr::from(([203, 0, 113, 7], 9));
         for (peer, is_trusted, named, may_be_local, expected) in [
             (near, true, near, true, (near, true)),
             (near, true, far, true, (far, false)),

@@ -129,7 +129,8 @@ pub async fn fill<S: AsyncRead + Unpin>(stream: &mut S, input: &mut BytesMut, by
 }
 
 fn parse(version: u32, packet: &[u8]) -> Result<Startup, SqlError> {
-    let (major, minor) = ((version >> 16) as u16, version as u16);
+    let major = (version >> 16) as u16;
+    let minor = version as u16;
     if major != 3 {
         return Err(SqlError::new(
             SqlState::FEATURE_NOT_SUPPORTED,

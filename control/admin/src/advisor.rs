@@ -69,14 +69,16 @@ impl Keys {
         let sealed = STANDARD.decode(sealed).ok()?;
         let (nonce, ciphertext) = sealed.split_first_chunk()?;
         self.0.iter().find_map(|key| {
-            let (nonce, mut bytes) = (Nonce::assume_unique_for_key(*nonce), ciphertext.to_vec());
+            let nonce = Nonce::assume_unique_for_key(*nonce);
+            let mut bytes = ciphertext.to_vec();
             Self::cipher(key).open_in_place(nonce, Aad::empty(), &mut bytes).ok().map(|text| text.to_vec())
         })
     }
 
     /// The sum of some sealed workloads, and the number of those that cannot be opened.
     fn merge(&self, sealed: &[String]) -> (Workload, u64) {
-        let (mut sum, mut unreadable) = (Workload::default(), 0);
+        let mut sum = Workload::default();
+        let mut unreadable = 0;
         for sealed in sealed {
             match self.open(sealed).and_then(|bytes| serde_json::from_slice(&bytes).ok()) {
                 Some(workload) => sum.merge(workload),

@@ -78,7 +78,8 @@ impl<L: Listener<Addr = SocketAddr>> Connected<IncomingStream<'_, Bounded<L>>> f
 async fn track(ConnectInfo(Caller(state)): ConnectInfo<Caller>, request: Request, next: Next) -> Response {
     state.is_busy.store(true, Ordering::Release);
     let mut request = request.map(|body| {
-        let (mut data, state) = (body.into_data_stream(), state.clone());
+        let mut data = body.into_data_stream();
+        let state = state.clone();
         Body::from_stream(futures::stream::poll_fn(move |context| {
             let polled = data.poll_next_unpin(context);
             state.is_busy.store(polled.is_ready(), Ordering::Release);
@@ -135,7 +136,8 @@ impl<L: Listener<Addr = SocketAddr>> Listener for Bounded<L> {
             if let Ok((stream, peer)) = accepted
                 && self.make_room()
             {
-                let (answered, task) = (Mutex::new(Instant::now()), AtomicWaker::new());
+                let answered = Mutex::new(Instant::now());
+                let task = AtomicWaker::new();
                 let state = Arc::new(State { peer, answered, is_busy: false.into(), is_closed: false.into(), task });
                 self.open.push(Arc::downgrade(&state));
                 return (Closable { stream, state }, peer);
@@ -227,7 +229,8 @@ mod tests {
 
     /// Whether a connection gets a response, and the time until it is closed.
     async fn outcome(client: &mut DuplexStream) -> (bool, Duration) {
-        let (begun, mut answer) = (Instant::now(), String::new());
+        let begun = Instant::now();
+        let mut answer = String::new();
         timeout(2 * WORK, client.read_to_string(&mut answer)).await.unwrap().unwrap();
         (answer.starts_with("HTTP/1.1 200"), begun.elapsed())
     }
@@ -248,7 +251,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_connection_beyond_the_limit_replaces_an_idle_one_and_never_a_busy_one() {
-        let (port, mut busy) = (serve(), Vec::new());
+        let port = serve();
+        let mut busy = Vec::new();
         for _ in 1..BOUNDS.connections {
             busy.push(send(&port, WHOLE).await);
         }

@@ -56,14 +56,16 @@ impl ClusterTiers {
 
     /// The console over these tiers. `read_address` is for connection strings.
     pub fn console(self, api: &Admin, read_address: Option<String>) -> Arc<Console> {
-        let (computes, storage) = (api.computes.clone(), api.storage.clone());
+        let computes = api.computes.clone();
+        let storage = api.storage.clone();
         let monitor = Monitor::new(self.metadata.clone(), computes, storage, WallClock::default(), self.is_local());
         Console::new(api, monitor, Box::new(self), read_address)
     }
 
     /// Starts the console's monitor. Returns the status with the monitor's problems, and the routes of console and API.
     pub fn start(self, api: Admin, read_address: Option<String>) -> (Monitored, axum::Router) {
-        let (tiers, backups) = (self.tiers.clone(), api.backups.clone());
+        let tiers = self.tiers.clone();
+        let backups = api.backups.clone();
         let console = self.console(&api, read_address);
         tokio::spawn(console.clone().run());
         let routes = console.router().merge(alluvium_control::admin::router(api));
@@ -91,7 +93,8 @@ impl TierClient for ClusterTiers {
         };
         let view = log.view().await.map_err(refusal)?;
         let node_id = alluvium_logstore::cluster::identity::node_id(view.raft_id);
-        let (address, incarnation) = ("local".to_owned(), view.raft_id >> 16);
+        let address = "local".to_owned();
+        let incarnation = view.raft_id >> 16;
         Ok(LogClusterStatus {
             term: view.term,
             leader: node_id,

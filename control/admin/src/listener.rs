@@ -102,7 +102,9 @@ fn sort(
             {
                 oldest.abort();
             }
-            let (limited, full, acceptor) = (limited.clone(), full.clone(), acceptor());
+            let limited = limited.clone();
+            let full = full.clone();
+            let acceptor = acceptor();
             handshakes.push_back(tokio::spawn(async move {
                 match timeout(handshake_within, open(socket, acceptor)).await {
                     Ok(Ok((stream, is_encrypted))) => {
@@ -170,7 +172,8 @@ mod tests {
         for _ in 0..MAX_HANDSHAKES {
             silent.push(TcpStream::connect(address).await.unwrap());
         }
-        let (mut check, mut answer) = (TcpStream::connect(address).await.unwrap(), String::new());
+        let mut check = TcpStream::connect(address).await.unwrap();
+        let mut answer = String::new();
         check.write_all(b"GET /healthz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").await.unwrap();
         let patience = Duration::from_secs(60);
         timeout(patience, check.read_to_string(&mut answer)).await.unwrap().unwrap();

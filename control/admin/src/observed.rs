@@ -139,7 +139,8 @@ fn answer_now(observatory: &Observatory, question: &Question) -> Result<Value, S
 
 impl Observed {
     fn session(&self, session: &SessionActivity) -> Session {
-        let (now, now_us) = (session.now.lock().clone(), shell::clock());
+        let now = session.now.lock().clone();
+        let now_us = shell::clock();
         let seconds_since = |then_us: i64| ((now_us - then_us).max(0) / 1000) as f64 / 1e3;
         Session {
             node: self.node.to_string(),

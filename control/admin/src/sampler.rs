@@ -85,7 +85,8 @@ fn run(observatory: &Weak<Observatory>) {
             let cpu_cores = (now_us > since_us).then(|| busy_us / (now_us - since_us) as f64);
             let memory_bytes = memory::resident_bytes();
             for interval in &mut intervals {
-                (interval.cpu_cores, interval.memory_bytes) = (cpu_cores, memory_bytes);
+                interval.cpu_cores = cpu_cores;
+                interval.memory_bytes = memory_bytes;
             }
             observatory.history.lock().extend(intervals);
         }
@@ -130,7 +131,8 @@ fn publish_sessions(all: &[Arc<Observed>]) {
 impl Sampled {
     fn new(observed: &Arc<Observed>) -> Sampled {
         // A standby that is promoted keeps its compute, with counters that were reported before.
-        let (durable_lsn, page_reads) = (observed.compute.durable_lsn().0, observed.compute.total_page_reads().pages);
+        let durable_lsn = observed.compute.durable_lsn().0;
+        let page_reads = observed.compute.total_page_reads().pages;
         Sampled { observed: Arc::downgrade(observed), durable_lsn, page_reads, ..Sampled::default() }
     }
 
@@ -167,10 +169,13 @@ impl Sampled {
     }
 
     fn end_interval(&mut self, observed: &Observed, time: u64) -> Interval {
-        let (compute, activity) = (&observed.compute, &observed.server.activity);
-        let (sessions, transactions) = (activity.sessions(), activity.all_transactions());
+        let compute = &observed.compute;
+        let activity = &observed.server.activity;
+        let sessions = activity.sessions();
+        let transactions = activity.all_transactions();
         let before = std::mem::replace(&mut self.transactions, transactions);
-        let (durable_lsn, reads) = (compute.durable_lsn().0, compute.total_page_reads().pages);
+        let durable_lsn = compute.durable_lsn().0;
+        let reads = compute.total_page_reads().pages;
         let log_bytes = durable_lsn.saturating_sub(std::mem::replace(&mut self.durable_lsn, durable_lsn));
         let reads_before = std::mem::replace(&mut self.page_reads, reads);
         let holds_transaction = |state| !matches!(state, ActivityState::Active | ActivityState::Idle);
@@ -220,7 +225,8 @@ impl Sampled {
     fn take_shares(&mut self) -> Vec<Share> {
         let mut entries: Vec<_> = std::mem::take(&mut self.shares).into_iter().collect();
         entries.sort_by(|(_, one), (_, other)| other.total_cmp(one));
-        let (mut counts, mut sums) = (HashMap::<Dimension, usize>::new(), HashMap::<_, f64>::new());
+        let mut counts = HashMap::<Dimension, usize>::new();
+        let mut sums = HashMap::<_, f64>::new();
         for ((dimension, name, wait), seconds) in entries {
             let count = counts.entry(dimension).or_default();
             *count += 1;

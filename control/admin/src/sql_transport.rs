@@ -18,7 +18,8 @@ pub async fn connect(target: &SqlTarget, max_read_bytes: u64) -> io::Result<Box<
     socket.set_nodelay(true)?;
     let header = alluvium_wire::proxy_header(target.client, &target.port_branch, target.is_local);
     socket.write_all(&[&header[..], &SSL_REQUEST].concat()).await?;
-    let (answer, name) = (socket.read_u8().await?, ServerName::from(socket.peer_addr()?.ip()));
+    let answer = socket.read_u8().await?;
+    let name = ServerName::from(socket.peer_addr()?.ip());
     let (reading, writing) = socket.into_split();
     let limited = tokio::io::join(reading.take(max_read_bytes), writing);
     match (answer, &target.certificate) {
@@ -44,12 +45,14 @@ mod tests {
             let made = trial::make(vec!["localhost".to_owned()]).unwrap();
             Tls::new(made.certificate.as_bytes(), made.key.as_bytes(), None).unwrap()
         });
-        let (own, foreign) = (Some(&own), Some(&foreign));
+        let own = Some(&own);
+        let foreign = Some(&foreign);
         for (published, shown, is_accepted) in
             [(own, own, true), (None, None, true), (own, foreign, false), (own, None, false), (None, own, false)]
         {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            let (client, branch) = (listener.local_addr().unwrap(), "main".to_owned());
+            let client = listener.local_addr().unwrap();
+            let branch = "main".to_owned();
             let serve = async {
                 let mut socket = listener.accept().await.unwrap().0;
                 let mut opening = vec![0; alluvium_wire::proxy_header(client, "main", false).len() + SSL_REQUEST.len()];
@@ -57,7 +60,8 @@ mod tests {
                 socket.write_u8(if shown.is_some() { b'S' } else { b'N' }).await.unwrap();
                 Some(shown?.acceptor().accept(socket).await)
             };
-            let (address, certificate) = (client.to_string(), published.map(|tls| tls.fingerprint().to_owned()));
+            let address = client.to_string();
+            let certificate = published.map(|tls| tls.fingerprint().to_owned());
             let target =
                 SqlTarget { address, certificate, port_branch: branch.clone(), branch, client, is_local: false };
             assert_eq!(tokio::join!(connect(&target, 1 << 20), serve).0.is_ok(), is_accepted);

@@ -30,7 +30,8 @@ impl StatusSource for StandbyTiers {
 
     /// A problem of the follower leaves the process healthy: its reads go on, and a restart would only lose its caches.
     async fn status(&self) -> ClusterStatus {
-        let (mut status, found) = (self.tiers.status().await, self.follower.status());
+        let mut status = self.tiers.status().await;
+        let found = self.follower.status();
         status.reasons.extend(found.problem);
         if found.state == FollowerState::Starting && status.reasons.is_empty() {
             status.reasons.push("no backup has been read yet".to_owned());

@@ -111,7 +111,8 @@ async fn role(
         Ok(selector) => selector,
         Err(error) => return (StatusCode::BAD_REQUEST, format!("{error}\n")),
     };
-    let ((role, assignment), lag_bytes) = (shared.source.role(), shared.source.lag_bytes());
+    let (role, assignment) = shared.source.role();
+    let lag_bytes = shared.source.lag_bytes();
     if role != Role::None && !selector.selects(&assignment) {
         return (StatusCode::SERVICE_UNAVAILABLE, "serving another branch or instance\n".to_owned());
     }

@@ -24,7 +24,8 @@ pub(crate) fn in_doubt(headers: &HeaderMap, is_exclusive: bool, is_overdue: bool
 /// Whether another server of the backend is up. `weight` is this server's, and the sum of those that take connections.
 fn has_other_server(state: &str) -> Option<bool> {
     let (own, total) = state.split(';').find_map(|field| field.trim().strip_prefix("weight="))?.split_once('/')?;
-    let (own, total) = (own.parse::<u32>().ok()?, total.parse::<u32>().ok()?);
+    let own = own.parse::<u32>().ok()?;
+    let total = total.parse::<u32>().ok()?;
     Some(total > if state.starts_with("UP") { own } else { 0 })
 }
 

@@ -102,7 +102,8 @@ async fn copy_tail(
     store: &ObjectStore,
     archive: ArchiveId,
 ) -> Result<ArchivedRange, BackupError> {
-    let (mut reader, mut range) = (log.read(branch, from, end), ArchivedRange { archive, begin: end, end });
+    let mut reader = log.read(branch, from, end);
+    let mut range = ArchivedRange { archive, begin: end, end };
     let mut piece = Piece { branch, chunks: Vec::new() };
     while let Some(chunks) = reader.next().await? {
         piece.chunks.extend(chunks);

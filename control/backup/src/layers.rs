@@ -111,7 +111,8 @@ async fn copy_layer(
     target: &ObjectStore,
     progress: &Progress,
 ) -> Result<StoredObject, BackupError> {
-    let (key, size_bytes) = (layer.key(), layer.size_bytes);
+    let key = layer.key();
+    let size_bytes = layer.size_bytes;
     let expected = Expected { key: &key, size_bytes, crc: None };
     let crc = expected.copy(source.unwrap_or(target), source.and(Some(target)), progress).await?;
     let fault = find_fault(target, layer).await?;

@@ -74,8 +74,8 @@ async fn set_layers(store: &ObjectStore, numbers: std::ops::Range<u64>) {
         layers.extend(writer.finish().await.unwrap());
     }
     let empty = Manifest::empty(MAIN_BRANCH, ShardId(0), ShardLayout::SINGLE);
-    let (key, manifest) =
-        (key_of(MAIN_BRANCH, ShardId(0)), Manifest { durable_lsn: END, layers: layers.into_iter().collect(), ..empty });
+    let key = key_of(MAIN_BRANCH, ShardId(0));
+    let manifest = Manifest { durable_lsn: END, layers: layers.into_iter().collect(), ..empty };
     let found = store.read_versioned(&key).await.unwrap();
     store.swap(&key, found.as_ref(), manifest.encode()).await.unwrap();
 }
@@ -92,7 +92,8 @@ pub(crate) async fn restore(target: &Stores, source: Source) -> Result<Summary, 
 
 #[tokio::test(start_paused = true)]
 async fn a_continuous_backup_does_not_wait_for_new_layers() {
-    let (source, backups) = (database(&[]).await, BackupStore::new(ObjectStore::memory(RetryPolicy::none()), 1));
+    let source = database(&[]).await;
+    let backups = BackupStore::new(ObjectStore::memory(RetryPolicy::none()), 1);
     let mut writer = BackupWriter::new(source.clone(), backups.clone());
     let layer_of = async |writer: &mut BackupWriter, kind| {
         let id = writer.run(kind, WallTime::default(), &Progress::default()).await.unwrap().id;
@@ -113,7 +114,8 @@ async fn a_continuous_backup_does_not_wait_for_new_layers() {
     let earlier = backups.open(None, false).await.unwrap().1.image;
     let most = crate::layers::MAX_DEFERRED_BYTES;
     for (bytes, begin, stands_in) in [(most, END, true), (most + 1, END, false), (most, END.advance(1), false)] {
-        let (mut fresh, end) = (earlier.clone(), END.advance(bytes));
+        let mut fresh = earlier.clone();
+        let end = END.advance(bytes);
         fresh.point.state.streams.entry(MAIN_BRANCH).or_default().end_lsn = end;
         fresh.point.ranges.insert(MAIN_BRANCH, ArchivedRange { archive: ArchiveId(1), begin, end });
         fresh.manifests[0].durable_lsn = end;
@@ -123,7 +125,9 @@ async fn a_continuous_backup_does_not_wait_for_new_layers() {
 
 /// Archives `bytes` of log after [`END`], which the layers then hold as well.
 async fn append_and_flush(store: &ObjectStore, bytes: u64) {
-    let (archive, end, zeros) = (ArchiveId(1), END.advance(bytes), Bytes::from(vec![0; 1 << 20]));
+    let archive = ArchiveId(1);
+    let end = END.advance(bytes);
+    let zeros = Bytes::from(vec![0; 1 << 20]);
     for start_lsn in (END.0..end.0).step_by(zeros.len()).map(Lsn) {
         let bytes = zeros.slice(..zeros.len().min(end.since(start_lsn) as usize));
         let piece = Piece { branch: MAIN_BRANCH, chunks: vec![LogChunk { start_lsn, epoch: Epoch(1), bytes }] };
@@ -143,7 +147,8 @@ async fn append_and_flush(store: &ObjectStore, bytes: u64) {
 async fn a_backup_has_a_bounded_amount_of_log_for_a_standby_alone() {
     let most = crate::writer::MAX_BRIDGE_BYTES;
     for (bytes, begin) in [(most, Some(END)), (most + 1, None)] {
-        let (source, backups) = (database(&[]).await, BackupStore::new(ObjectStore::memory(RetryPolicy::none()), 1));
+        let source = database(&[]).await;
+        let backups = BackupStore::new(ObjectStore::memory(RetryPolicy::none()), 1);
         let mut writer = BackupWriter::new(source.clone(), backups.clone());
         writer.run(BackupKind::Continuous, WallTime::default(), &Progress::default()).await.unwrap();
         append_and_flush(&source.objects, bytes).await;
@@ -157,13 +162,15 @@ async fn a_backup_has_a_bounded_amount_of_log_for_a_standby_alone() {
 
 #[tokio::test(start_paused = true)]
 async fn garbage_collection_reads_each_descriptor_once() {
-    let (source, target) = (database(&[]).await, ObjectStore::memory(RetryPolicy::none()));
+    let source = database(&[]).await;
+    let target = ObjectStore::memory(RetryPolicy::none());
     let mut writer = BackupWriter::new(source.clone(), BackupStore::new(target.clone(), 1));
     // The first backup stays, as the first of its hour. Each later one replaces the one before.
     let mut layers_after = async |numbers: std::ops::Range<u64>| {
         set_layers(&source.objects, numbers).await;
         // The first backup defers the new layers, and an object goes at the second collection that finds it unneeded.
-        let (soon, later) = (Duration::from_secs(1), crate::writer::COLLECT_EVERY);
+        let soon = Duration::from_secs(1);
+        let later = crate::writer::COLLECT_EVERY;
         for pause in [soon, soon, later, later] {
             tokio::time::sleep(pause).await;
             writer.run(BackupKind::Continuous, WallTime::default(), &Progress::default()).await.unwrap();
@@ -194,7 +201,8 @@ async fn the_loser_of_two_restores_does_not_fence_the_winner() {
 
 #[tokio::test]
 async fn nothing_expires_in_the_first_day_after_a_restore() {
-    let (soon, later) = (RENEWAL.now.to_unix_us() + 23 * HOUR_US, RENEWAL.now.to_unix_us() + 25 * HOUR_US);
+    let soon = RENEWAL.now.to_unix_us() + 23 * HOUR_US;
+    let later = RENEWAL.now.to_unix_us() + 25 * HOUR_US;
     let point = |name: &str, expires_us: u64| json!({ "name": name, "branch": 1, "lsn": END.0, "time_us": null, "created_us": 0, "expires_us": expires_us });
     let store = database(&[
         ("branches/expiry/2", json!(HOUR_US)),
@@ -220,7 +228,8 @@ async fn nothing_expires_in_the_first_day_after_a_restore() {
 
 #[tokio::test(start_paused = true)]
 async fn a_backup_adopts_no_object_that_is_being_deleted() {
-    let (source, objects) = (database(&[]).await, Arc::new(InMemory::new()));
+    let source = database(&[]).await;
+    let objects = Arc::new(InMemory::new());
     let target = ObjectStore::new(objects.clone(), Default::default(), RetryPolicy::none());
     let first = back_up(&source, &target, 1).await;
     let slow = ThrottleConfig { wait_delete_per_call: Duration::from_secs(10), ..ThrottleConfig::default() };
@@ -239,7 +248,8 @@ async fn a_backup_adopts_no_object_that_is_being_deleted() {
 
 #[tokio::test]
 async fn a_backup_that_is_collected_during_the_prompt_is_not_restored() {
-    let (source, target) = (database(&[]).await, Stores::single(ObjectStore::memory(RetryPolicy::none())));
+    let source = database(&[]).await;
+    let target = Stores::single(ObjectStore::memory(RetryPolicy::none()));
     let first = back_up(&source, &target.objects, 1).await;
     let planned = Restore::plan(target.clone(), Source::Own).await.unwrap();
     set_layer(&source.objects, 2).await;
@@ -283,7 +293,8 @@ async fn a_flipped_bit_in_the_recovery_point_loses_nothing() {
 
 #[tokio::test]
 async fn a_layer_that_was_damaged_when_it_was_copied_is_copied_again() {
-    let (source, target) = (database(&[]).await, ObjectStore::memory(RetryPolicy::none()));
+    let source = database(&[]).await;
+    let target = ObjectStore::memory(RetryPolicy::none());
     let key = source.objects.list("branches/1/shards/0/layers").await.unwrap().remove(0);
     let sound = source.objects.get(&key).await.unwrap();
     let mut flipped = sound.to_vec();
@@ -310,7 +321,8 @@ async fn flip(store: &ObjectStore, key: &str, at: usize) -> Bytes {
 
 #[tokio::test]
 async fn a_flipped_bit_in_the_catalog_loses_no_backup() {
-    let (source, target) = (database(&[]).await, ObjectStore::memory(RetryPolicy::none()));
+    let source = database(&[]).await;
+    let target = ObjectStore::memory(RetryPolicy::none());
     back_up(&source, &target, 1).await;
     for at in 0..target.get("backup/catalog").await.unwrap().len() {
         let sound = flip(&target, "backup/catalog", at).await;
@@ -321,7 +333,8 @@ async fn a_flipped_bit_in_the_catalog_loses_no_backup() {
 
 #[tokio::test]
 async fn a_flipped_bit_in_a_descriptor_loses_no_backup() {
-    let (source, target) = (database(&[]).await, ObjectStore::memory(RetryPolicy::none()));
+    let source = database(&[]).await;
+    let target = ObjectStore::memory(RetryPolicy::none());
     let key = format!("backup/descriptors/{}", back_up(&source, &target, 1).await);
     for at in 0..target.get(&key).await.unwrap().len() {
         let sound = flip(&target, &key, at).await;
@@ -332,8 +345,10 @@ async fn a_flipped_bit_in_a_descriptor_loses_no_backup() {
 
 #[tokio::test]
 async fn the_next_backup_replaces_a_copy_that_was_found_damaged() {
-    let (source, target) = (database(&[]).await, ObjectStore::memory(RetryPolicy::none()));
-    let (first, backups) = (back_up(&source, &target, 1).await, BackupStore::new(target.clone(), 3));
+    let source = database(&[]).await;
+    let target = ObjectStore::memory(RetryPolicy::none());
+    let first = back_up(&source, &target, 1).await;
+    let backups = BackupStore::new(target.clone(), 3);
     flip(&target, &target.list("branches/1/shards/0/layers").await.unwrap()[0], 20).await;
     assert!(verify_objects(&backups, Some(first), &Progress::default()).await.is_err());
     back_up(&source, &target, 2).await;
@@ -343,7 +358,8 @@ async fn the_next_backup_replaces_a_copy_that_was_found_damaged() {
 
 #[tokio::test]
 async fn the_next_backup_replaces_more_damaged_copies_than_the_catalog_lists() {
-    let (source, target) = (database(&[]).await, ObjectStore::memory(RetryPolicy::none()));
+    let source = database(&[]).await;
+    let target = ObjectStore::memory(RetryPolicy::none());
     set_layers(&source.objects, 2..2 + 10 * crate::catalog::MAX_SUSPECTS as u64).await;
     back_up(&source, &target, 1).await;
     for key in target.list("branches/1/shards/0/layers").await.unwrap() {
@@ -357,7 +373,8 @@ async fn the_next_backup_replaces_more_damaged_copies_than_the_catalog_lists() {
 
 #[tokio::test]
 async fn a_damaged_source_is_an_event_and_replaces_no_damaged_copy() {
-    let (source, target) = (database(&[]).await, ObjectStore::memory(RetryPolicy::none()));
+    let source = database(&[]).await;
+    let target = ObjectStore::memory(RetryPolicy::none());
     let key = source.objects.list("branches/1/shards/0/layers").await.unwrap().remove(0);
     flip(&source.objects, &key, 20).await;
     let log = MemoryMetadata::of(LogState::default()).0;
@@ -374,7 +391,8 @@ async fn a_damaged_source_is_an_event_and_replaces_no_damaged_copy() {
 
 #[tokio::test]
 async fn a_clock_that_is_ahead_expires_no_backup() {
-    let (source, target) = (database(&[]).await, ObjectStore::memory(RetryPolicy::none()));
+    let source = database(&[]).await;
+    let target = ObjectStore::memory(RetryPolicy::none());
     back_up(&source, &target, 1).await;
     let backups = BackupStore::new(target, 2);
     let mut writer = BackupWriter::new(source, backups.clone());
@@ -416,7 +434,8 @@ async fn truncate(store: &ObjectStore, key: &str, kept_bytes: usize) {
 #[tokio::test(start_paused = true)]
 async fn a_lost_catalog_is_rebuilt_from_the_descriptors() {
     for is_deleted in [false, true] {
-        let (source, target) = (database(&[]).await, ObjectStore::memory(RetryPolicy::none()));
+        let source = database(&[]).await;
+        let target = ObjectStore::memory(RetryPolicy::none());
         let first = back_up(&source, &target, 1).await;
         set_layer(&source.objects, 2).await;
         back_up(&source, &target, 2).await;
@@ -430,7 +449,8 @@ async fn a_lost_catalog_is_rebuilt_from_the_descriptors() {
         let empty = Stores::single(ObjectStore::memory(RetryPolicy::none()));
         restore(&empty, Source::Backup(backups.clone(), Some(first))).await.unwrap();
 
-        let (log, begun) = (MemoryMetadata::of(LogState::default()).0, tokio::time::Instant::now());
+        let log = MemoryMetadata::of(LogState::default()).0;
+        let begun = tokio::time::Instant::now();
         let mut writer = BackupWriter::new(source, backups.clone()).with_log(log.clone());
         let third = writer.run(BackupKind::OnDemand, WallTime::default(), &Progress::default()).await.unwrap();
         assert!(begun.elapsed() >= Duration::from_secs(120), "a garbage collection may have been deleting objects");
@@ -443,10 +463,12 @@ async fn a_lost_catalog_is_rebuilt_from_the_descriptors() {
 
 #[tokio::test]
 async fn a_restore_reads_all_objects_if_the_catalog_could_not_list_all_suspects() {
-    let (source, target) = (database(&[]).await, ObjectStore::memory(RetryPolicy::none()));
+    let source = database(&[]).await;
+    let target = ObjectStore::memory(RetryPolicy::none());
     set_layers(&source.objects, 2..2 + 2 * crate::catalog::MAX_SUSPECTS as u64).await;
     back_up(&source, &target, 1).await;
-    let (backups, mut sound) = (BackupStore::new(target.clone(), 3), Vec::new());
+    let backups = BackupStore::new(target.clone(), 3);
+    let mut sound = Vec::new();
     for key in target.list("branches/1/shards/0/layers").await.unwrap() {
         sound.push((flip(&target, &key, 20).await, key));
     }
@@ -461,7 +483,8 @@ async fn a_restore_reads_all_objects_if_the_catalog_could_not_list_all_suspects(
 
 #[tokio::test(start_paused = true)]
 async fn a_truncated_layer_that_fails_backups_is_one_event() {
-    let (source, target) = (database(&[]).await, ObjectStore::memory(RetryPolicy::none()));
+    let source = database(&[]).await;
+    let target = ObjectStore::memory(RetryPolicy::none());
     let key = source.objects.list("branches/1/shards/0/layers").await.unwrap().remove(0);
     truncate(&source.objects, &key, 20).await;
     let log = MemoryMetadata::of(LogState::default()).0;
@@ -478,7 +501,8 @@ async fn a_truncated_layer_that_fails_backups_is_one_event() {
 
 #[tokio::test]
 async fn a_catalog_is_not_rebuilt_without_an_unreadable_backup() {
-    let (source, target) = (database(&[]).await, ObjectStore::memory(RetryPolicy::none()));
+    let source = database(&[]).await;
+    let target = ObjectStore::memory(RetryPolicy::none());
     let key = format!("backup/descriptors/{}", back_up(&source, &target, 1).await);
     truncate(&target, &key, 3).await;
     target.delete("backup/catalog").await.unwrap();
@@ -488,12 +512,14 @@ async fn a_catalog_is_not_rebuilt_without_an_unreadable_backup() {
 
 #[tokio::test(start_paused = true)]
 async fn a_rebuilt_catalog_lacks_a_backup_that_overlapped_with_a_deletion() {
-    let (source, objects) = (database(&[]).await, Arc::new(InMemory::new()));
+    let source = database(&[]).await;
+    let objects = Arc::new(InMemory::new());
     let backups = BackupStore::new(ObjectStore::new(objects.clone(), Default::default(), RetryPolicy::none()), 3);
     let first = back_up(&source, backups.objects(), 1).await;
     let slow = ThrottleConfig { wait_put_per_call: Duration::from_secs(2), ..ThrottleConfig::default() };
     let slow = ObjectStore::new(Arc::new(ThrottledStore::new(objects, slow)), Default::default(), RetryPolicy::none());
-    let (mut writer, progress) = (BackupWriter::new(source, BackupStore::new(slow, 2)), Progress::default());
+    let mut writer = BackupWriter::new(source, BackupStore::new(slow, 2));
+    let progress = Progress::default();
     // While the descriptor of backup 2 is written.
     let deletion = async {
         tokio::time::sleep(Duration::from_secs(3)).await;
@@ -565,7 +591,8 @@ impl Inspector for SilentLog {
 
 #[tokio::test(start_paused = true)]
 async fn a_log_that_returns_while_a_recovery_is_planned_is_not_fenced() {
-    let (store, directory) = (database(&[]).await, tempfile::tempdir().unwrap());
+    let store = database(&[]).await;
+    let directory = tempfile::tempdir().unwrap();
     let config = LogStoreConfig::new(directory.path());
     let log = LogStore::open(LogStoreConfig { segment_bytes: 1 << 20, max_append_bytes: 1 << 10, ..config }).unwrap();
     let before = store.archive.get(RECOVERY_OBJECT).await.unwrap();

@@ -219,7 +219,8 @@ impl Restore {
         source: &ObjectStore,
         mut summary: Summary,
     ) -> Result<Restore, BackupError> {
-        let (point, fence) = (&import.image.point, import.found.as_ref().map_or(0, |(found, _)| found.fence));
+        let point = &import.image.point;
+        let fence = import.found.as_ref().map_or(0, |(found, _)| found.fence);
         match &import.found {
             _ if summary.consumes_backups => {}
             Some((found, _)) if matches!(found.stage, Stage::Importing(_)) => {
@@ -268,7 +269,8 @@ impl Restore {
     /// run it again. Refused if another restore has overtaken this one since the plan.
     pub fn run(self, renewal: Renewal, progress: &Progress) -> BoxFuture<'_, Result<Summary, BackupError>> {
         Box::pin(async move {
-            let (archive, fence) = (self.target.archive.clone(), self.fence);
+            let archive = self.target.archive.clone();
+            let fence = self.fence;
             let outcome = self.run_steps(renewal, progress).await;
             // A race shows in many ways, such as a conflict or a missing object.
             if outcome.is_err()
@@ -473,7 +475,8 @@ async fn summarize(image: &Image, log: &LogSource, ahead: &BTreeMap<BranchId, Ls
         // A manifest that ends before its branch begins lacks the last inherited commits.
         let newest = own.filter(|manifest| manifest.durable_lsn.0 >= begin).max_by_key(|manifest| manifest.durable_lsn);
         let mut last_commit_us = newest.map_or(record.commit_us, last_commit_us);
-        let (mut reader, mut decoder) = (log.read(branch, from, end), BatchDecoder::new(from.advance(begin)));
+        let mut reader = log.read(branch, from, end);
+        let mut decoder = BatchDecoder::new(from.advance(begin));
         while let Some(chunks) = reader.next().await? {
             for chunk in chunks {
                 let fed = decoder.feed(chunk.start_lsn.advance(begin), chunk.epoch, chunk.bytes);
@@ -511,7 +514,8 @@ fn last_commit_us(manifest: &alluvium_storage::manifest::Manifest) -> Option<u64
 /// Branches in the store that were made after the image.
 async fn later_branches(store: &ObjectStore, image: &Image) -> Result<Vec<BranchId>, BackupError> {
     let first = first_unused_number(&image.snapshot().await?);
-    let (mut found, mut number) = (Vec::<BranchId>::new(), first);
+    let mut found = Vec::<BranchId>::new();
+    let mut number = first;
     while number < found.last().map_or(first, |last| last.0 + 1) + UNUSED_NUMBERS {
         if store.read_versioned(&key_of(BranchId(number), ShardId(0))).await?.is_some() {
             found.push(BranchId(number));

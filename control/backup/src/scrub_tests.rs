@@ -71,7 +71,9 @@ struct Database {
 impl Database {
     /// `values` of 64 KiB are added to the metadata map, which a descriptor holds.
     async fn new(values: u8) -> Database {
-        let (directory, store, backups) = (tempfile::tempdir().unwrap(), memory(), memory());
+        let directory = tempfile::tempdir().unwrap();
+        let store = memory();
+        let backups = memory();
         let log = LogStore::open(LogStoreConfig {
             segment_bytes: if values == 0 { 64 << 10 } else { 4 << 20 },
             checkpoint_every_bytes: 16 << 10,
@@ -79,7 +81,8 @@ impl Database {
             ..LogStoreConfig::new(directory.path())
         });
         let log = log.unwrap();
-        let (client, metadata) = (log.client(), log.metadata());
+        let client = log.client();
+        let metadata = log.metadata();
         let branches = Directory::new(metadata.clone());
         branches.join_store(&store, &client, Uuid::from_u128(u128::MAX / 7)).await.unwrap();
         let main = BranchRecord::new(MAIN_BRANCH, MAIN_NAME, ShardLayout::SINGLE);
@@ -100,7 +103,8 @@ impl Database {
             ..ArchiveConfig::new(store.clone(), 77)
         };
         let archiver = Archiver::start(&log, config);
-        let (epoch, mut end) = (client.acquire_epoch(MAIN_BRANCH).await.unwrap().epoch, Lsn::ZERO);
+        let epoch = client.acquire_epoch(MAIN_BRANCH).await.unwrap().epoch;
+        let mut end = Lsn::ZERO;
         for _ in 0..50 {
             end = client.append(MAIN_BRANCH, epoch, end, vec![7; 6000].into()).await.unwrap();
         }
@@ -179,7 +183,8 @@ async fn every_object_of_the_database_is_repaired() {
     let database = Database::new(0).await;
     database.wait_until_trimmed().await;
     assert_eq!(database.scrub().await, []);
-    let (store, mut messages) = (&database.store, String::new());
+    let store = &database.store;
+    let mut messages = String::new();
     let keys = [store.list("identity").await.unwrap(), store.list("log").await.unwrap()].concat();
     assert!(keys.len() >= 6, "{keys:?}");
     for key in &keys {
@@ -232,7 +237,8 @@ async fn a_piece_without_a_copy_is_a_problem_only_while_it_is_needed() {
     let mut database = Database::new(0).await;
     database.wait_until_trimmed().await;
     database.scrubber.backups = None;
-    let (log, key) = (&database.scrubber.log, database.pieces().await.remove(0));
+    let log = &database.scrubber.log;
+    let key = database.pieces().await.remove(0);
     let sound = damage(&database.store, &key, Fault::Flipped).await;
     let outcomes = async || database.scrub().await.iter().map(|finding| finding.outcome).collect::<Vec<_>>();
     assert_eq!((outcomes().await, database.events(&key).await.len()), (vec![Outcome::Unneeded], 1));
@@ -271,7 +277,9 @@ async fn a_pass_comes_every_day_whatever_the_restarts() {
     let directory = tempfile::tempdir().unwrap();
     let config =
         LogStoreConfig { segment_bytes: 1 << 20, max_append_bytes: 1 << 10, ..LogStoreConfig::new(directory.path()) };
-    let (log, store, begun) = (LogStore::open(config).unwrap(), memory(), Instant::now());
+    let log = LogStore::open(config).unwrap();
+    let store = memory();
+    let begun = Instant::now();
     let (metadata, branches) = MemoryMetadata::of(LogState::default());
     branches.renew("database", alluvium_storage::BranchId(2)).await.unwrap();
     store.put("identity/database", Bytes::from_static(b"database")).await.unwrap();
@@ -383,7 +391,8 @@ async fn a_request_for_a_pass_survives_a_concurrent_update_of_the_position() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_recheck_repairs_the_missing_successor_of_a_reported_piece() {
     let database = Database::new(0).await;
-    let (log, metadata) = (&*database.scrubber.log, &*database.scrubber.metadata);
+    let log = &*database.scrubber.log;
+    let metadata = &*database.scrubber.metadata;
     // The archive then has at least two pieces.
     let epoch = log.acquire_epoch(MAIN_BRANCH).await.unwrap().epoch;
     log.append(MAIN_BRANCH, epoch, database.end, vec![7; 6000].into()).await.unwrap();

@@ -81,7 +81,8 @@ pub async fn archive_status(
 
 /// Waits until the recovery point has all commits and all metadata from before the call.
 pub async fn wait_until_archived(log: &dyn LogClient, metadata: &dyn MetadataClient) -> Result<(), BackupError> {
-    let (ends, values) = (stream_ends(log, metadata).await?, metadata.list("").await?);
+    let ends = stream_ends(log, metadata).await?;
+    let values = metadata.list("").await?;
     let is_archived = |key: &str| !VOLATILE_PREFIXES.iter().any(|prefix| key.starts_with(prefix));
     let version = values.iter().filter(|(key, _)| is_archived(key)).map(|(_, value)| value.version).max();
     let deadline = Instant::now() + ARCHIVED_WITHIN;

@@ -115,7 +115,8 @@ async fn find_damage(
             continue;
         }
         checks.push(async move {
-            let (expected, store) = (object.expected(), backups.objects());
+            let expected = object.expected();
+            let store = backups.objects();
             let read = match expected.copy(store, None, progress).await {
                 Err(BackupError::Unavailable(reason)) => {
                     expected.find(store).await.and(Err(BackupError::Unavailable(reason)))
@@ -137,6 +138,8 @@ fn refuse_damage(record: &BackupRecord, damaged: &[String]) -> Result<(), Backup
         return Ok(());
     }
     let named = damaged[..damaged.len().min(MAX_NAMED)].join("; ");
-    let (id, count, objects) = (record.id, damaged.len(), record.objects);
+    let id = record.id;
+    let count = damaged.len();
+    let objects = record.objects;
     Err(BackupError::Damaged(format!("backup {id} cannot be restored ({count} of {objects} objects): {named}")))
 }

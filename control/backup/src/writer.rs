@@ -183,7 +183,9 @@ impl BackupWriter {
             if kind == BackupKind::OnDemand {
                 self.branches.forget_all();
             }
-            let (mut copied_bytes, mut last, mut repeated) = (0, None, 0);
+            let mut copied_bytes = 0;
+            let mut last = None;
+            let mut repeated = 0;
             for _ in 0..MAX_ROUNDS {
                 match self.round(kind, now, progress, &mut copied_bytes).await {
                     Ok(Some(record)) => {
@@ -303,7 +305,8 @@ impl BackupWriter {
         if kind == BackupKind::Continuous
             && let Some(manifests) = copier.defer_layers(&mut self.base, &image, is_rewound).await?
         {
-            (image.manifests, is_rewound) = (manifests, false);
+            image.manifests = manifests;
+            is_rewound = false;
         } else if copier.missing(&image).is_empty() {
             // Its image is older than this one.
             copier.inventory.copying = None;
@@ -343,7 +346,8 @@ impl BackupWriter {
             branch_count: branches.len() as u64,
             branches: branches.into_iter().take(MAX_NAMED_BRANCHES).map(|record| record.name.clone()).collect(),
         };
-        let (key, descriptor) = (descriptor_key(record.id), Descriptor { record: record.clone(), image, objects });
+        let key = descriptor_key(record.id);
+        let descriptor = Descriptor { record: record.clone(), image, objects };
         copier.inventory.chunks =
             chunks::write(self.backups.objects(), &key, descriptor.encode(&key), &copier.inventory.chunks).await?;
         let chunks = &copier.inventory.chunks.stored;
@@ -535,8 +539,10 @@ impl Copier<'_> {
                 Some(object) => object,
                 None => {
                     let piece = self.piece(stream, &range, copied.end, next.map(Lsn)).await?;
-                    let (key, bytes) = (key_at(piece.start_lsn().0), piece.encode(range.archive));
-                    let (size_bytes, crc) = (bytes.len() as u64, crc32fast::hash(&bytes));
+                    let key = key_at(piece.start_lsn().0);
+                    let bytes = piece.encode(range.archive);
+                    let size_bytes = bytes.len() as u64;
+                    let crc = crc32fast::hash(&bytes);
                     self.backups.objects().put(&key, bytes).await?;
                     self.count(size_bytes);
                     let piece = Some((stream.0, piece.start_lsn().0, piece.end_lsn().0));
@@ -546,7 +552,9 @@ impl Copier<'_> {
                 }
             };
             let (_, start, until) = object.piece.expect("only pieces have such keys");
-            (copied.begin, copied.end, next) = (copied.begin.min(Lsn(start)), Lsn(until), Some(until));
+            copied.begin = copied.begin.min(Lsn(start));
+            copied.end = Lsn(until);
+            next = Some(until);
             objects.push(object);
         }
         Ok(copied)

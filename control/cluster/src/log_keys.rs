@@ -104,7 +104,8 @@ impl Follower {
 
     /// `record` outlives a failure to publish it, so that a rotation is not repeated.
     async fn round(&self, record: &mut Option<LogKeys>, members: &[u64]) -> Result<(), Refusal> {
-        let (metadata, published) = (&*self.metadata, load(&*self.metadata).await?);
+        let metadata = &*self.metadata;
+        let published = load(&*self.metadata).await?;
         let wanted = metadata.get(ROTATION).await?.map(|value| decode::<Rotation>(ROTATION, &value)).transpose()?;
         let (mut rotation, mut problem) = match record.as_ref().or(published.get(&self.node)) {
             Some(known) => (known.rotation, None),

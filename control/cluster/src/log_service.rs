@@ -84,7 +84,8 @@ impl Storage {
     /// The archive's id and its contents; none if the log is not archived.
     pub async fn archived_logs(&self) -> Result<Option<(String, Vec<ArchivedLog>)>, Refusal> {
         let Some(noted) = self.metadata.get(ARCHIVE_KEY).await? else { return Ok(None) };
-        let (id, mut logs) = (ArchiveId::decode(noted.bytes).map_err(malformed)?, Vec::new());
+        let id = ArchiveId::decode(noted.bytes).map_err(malformed)?;
+        let mut logs = Vec::new();
         let ranges: Result<Vec<_>, _> = archived_ranges(&self.metadata.list(RANGE_PREFIX).await?).collect();
         for (branch, range, _) in ranges.map_err(malformed)? {
             let durable = self.log.status(branch).await?.durable_lsn;

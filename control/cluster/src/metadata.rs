@@ -58,7 +58,8 @@ pub(crate) async fn change<T: Serialize + DeserializeOwned>(
 
 /// Decodes all values below [`ALL`].
 pub(crate) fn read_all(values: &[(String, MetadataValue)]) -> Result<(Snapshot, Vec<Operation>), Refusal> {
-    let (mut found, mut operations) = (Snapshot::default(), Vec::new());
+    let mut found = Snapshot::default();
+    let mut operations = Vec::new();
     for (key, value) in values {
         if let Some(id) = key.strip_prefix(INSTANCES) {
             found.instances.insert(id.to_owned(), (decode(key, value)?, value.version));

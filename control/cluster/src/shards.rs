@@ -32,7 +32,8 @@ fn no_shard(branch: &str, shard: u64) -> String {
 impl Storage {
     /// All shards, and the reason why page servers refuse to serve this log, if they do. Asks no page server.
     pub async fn placements(&self) -> Result<(Vec<ShardPlacement>, Option<String>), Refusal> {
-        let (found, mut shards) = (self.directory.load().await?, Vec::new());
+        let found = self.directory.load().await?;
+        let mut shards = Vec::new();
         for record in found.branches.values().filter(|record| !record.retired) {
             for (shard, placement) in record.shards() {
                 let secondaries = found.secondaries_of((record.branch, shard)).map(|id| id.to_string());
@@ -79,7 +80,8 @@ impl Storage {
 
     /// Checks one shard of a branch, or all of them in turn, reading at most `pace` bytes a second.
     pub async fn scrub(&self, branch: &str, only: Option<u64>, pace: u64) -> Result<Vec<(u64, ScrubReport)>, Refusal> {
-        let (found, mut reports) = (self.directory.load().await?, Vec::new());
+        let found = self.directory.load().await?;
+        let mut reports = Vec::new();
         let record = live(&found, branch)?;
         for shard in record.layout.ids().filter(|shard| only.is_none_or(|only| shard.0 == only)) {
             let report = self.pages.scrub(record.branch, shard, pace).await;

@@ -229,7 +229,8 @@ impl Storage {
     pub async fn clock_problem(&self, branch: &BranchRecord) -> Option<Problem> {
         let last = self.pages.commit_at(branch.branch, Moment::Lsn(Lsn::MAX));
         let ahead_us = timeout(WINDOW_WITHIN, last).await.ok()?.ok()?.latest_us.saturating_sub(self.now().to_unix_us());
-        let (name, minutes) = (&branch.name, ahead_us / 60_000_000);
+        let name = &branch.name;
+        let minutes = ahead_us / 60_000_000;
         let message = format!(
             "branch {name} has commits dated {minutes} min ahead of the clock: correct the clocks of the primary and of this \
              machine; until that time has passed, restore by LSN or restore point, since times after those commits are refused"

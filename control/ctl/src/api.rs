@@ -175,7 +175,8 @@ impl ApiArguments {
         if self.http.api.is_none()
             && let Some(cluster) = self.cluster()?
         {
-            let (log, secret) = (cluster.log()?, cluster.secret.clone());
+            let log = cluster.log()?;
+            let secret = cluster.secret.clone();
             let pages = Arc::new(cluster.pages(log.clone()));
             let api = alluvium_admin::api(shell::CLUSTER, log.clone(), log.clone(), pages.clone(), Access::Open);
             let served = follow_main(Clients { log: log.clone(), metadata: log.clone(), pages: pages.clone() });
@@ -281,7 +282,8 @@ impl Api {
             Transport::InProcess(router, _) => {
                 let request = Request::builder().method(method).uri(&path).body(Body::from(body));
                 let Ok(response) = router.clone().oneshot(request.context(&path)?).await;
-                let (status, body) = (response.status(), to_bytes(response.into_body(), MAX_RESPONSE_BYTES).await);
+                let status = response.status();
+                let body = to_bytes(response.into_body(), MAX_RESPONSE_BYTES).await;
                 (status, body?.into())
             }
         };

@@ -245,7 +245,8 @@ async fn recover(arguments: RecoveryArguments, from: &S3Arguments, output: Outpu
         ),
         error => command_error!("{error}. Nothing was changed."),
     })?;
-    let (planned, is_in_place) = (restore.summary.clone(), restore.fences_a_log());
+    let planned = restore.summary.clone();
+    let is_in_place = restore.fences_a_log();
     if is_in_place && !arguments.dry_run {
         check_log_is_down(&arguments).await?;
     }

@@ -96,13 +96,15 @@ struct HostReport {
 
 /// The rings that this process reaches itself, with their places. All are opened before any is changed.
 async fn open_rings(arguments: &EncryptionCommandArguments) -> Result<Vec<(String, Arc<KeyRing>)>, CommandError> {
-    let (s3, mut rings) = (&arguments.stores.s3, Vec::new());
+    let s3 = &arguments.stores.s3;
+    let mut rings = Vec::new();
     let mut stores: Vec<(String, S3Arguments)> = arguments.stores.urls().map(|url| (url.clone(), s3.clone())).collect();
     stores
         .extend(arguments.backup_to.clone().filter(|url| !url.is_empty()).map(|url| (url, arguments.backup_s3.or(s3))));
     if let Some(directory) = &arguments.data_dir {
         let directory = std::path::absolute(directory)?;
-        let (log, objects) = (directory.join("log"), directory.join("objects"));
+        let log = directory.join("log");
+        let objects = directory.join("objects");
         if !has_log(&log) {
             return Err(command_error!("{} is not a data directory with a log", directory.display()));
         }
@@ -189,7 +191,8 @@ pub async fn run(arguments: EncryptionCommandArguments, output: Output) -> Resul
     let rings = open_rings(&arguments).await?;
     let cluster = (!arguments.log.is_empty()).then(|| ClusterArguments::new(arguments.log, arguments.secret).cluster());
     let cluster = cluster.transpose()?;
-    let (mut nodes, mut rotation) = (BTreeMap::new(), None);
+    let mut nodes = BTreeMap::new();
+    let mut rotation = None;
     match &cluster {
         Some(cluster) => nodes = log_nodes(cluster).await?,
         None if rings.is_empty() => {

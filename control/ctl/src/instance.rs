@@ -113,7 +113,8 @@ pub async fn run(command: InstanceCommand, api: &Api) -> Result<(), CommandError
         let progress = &operation.metadata;
         if progress.waits_for != shown {
             shown = progress.waits_for.clone();
-            let (ready, wanted) = (&progress.ready_nodes, &progress.wanted_nodes);
+            let ready = &progress.ready_nodes;
+            let wanted = &progress.wanted_nodes;
             api.output.note(format!("{ready} of {wanted} nodes ready; waiting for {shown}"));
         }
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -43,8 +43,10 @@ pub enum NodeCommand {
 
 /// One line about a cache node.
 pub fn describe(node: &CacheNode) -> String {
-    let (used, size) = (node.used_bytes >> 20, node.memory_bytes >> 20);
-    let (zone, state) = (zone_suffix(&node.zone), if node.state == "GONE" { ", gone" } else { "" });
+    let used = node.used_bytes >> 20;
+    let size = node.memory_bytes >> 20;
+    let zone = zone_suffix(&node.zone);
+    let state = if node.state == "GONE" { ", gone" } else { "" };
     format!("{:<24} {:<24} {used} of {size} MiB{zone}{state}", short_name(&node.name), node.address)
 }
 
@@ -72,7 +74,7 @@ pub async fn cache(command: CacheCommand, api: &Api) -> Result<(), CommandError>
 
 /// Runs a command of `alluvium ctl node`.
 pub async fn node(NodeCommand::Resize { node, memory }: NodeCommand, api: &Api) -> Result<(), CommandError> {
-    let (path, message) =
-        (format!("nodes/{}", percent_encoded(&node)), format!("compute {node} has {}", ByteSize(memory)));
+    let path = format!("nodes/{}", percent_encoded(&node));
+    let message = format!("compute {node} has {}", ByteSize(memory));
     api.change(Method::PATCH, &path, &Resize { memory_bytes: memory }, message).await
 }

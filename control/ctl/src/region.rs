@@ -248,7 +248,8 @@ pub async fn promote(arguments: PromoteArguments, output: Output) -> Result<(), 
 /// Stops the first region's writes, backs up its last commit, fences it and promotes.
 pub async fn switchover(arguments: SwitchoverArguments, output: Output) -> Result<(), CommandError> {
     let SwitchoverArguments { stores, old_log, secret, max_pause, abort, force } = arguments;
-    let (backups, log) = (stores.backups()?, ClusterArguments::new(old_log, secret).cluster()?.log()?);
+    let backups = stores.backups()?;
+    let log = ClusterArguments::new(old_log, secret).cluster()?.log()?;
     let switchover = Switchover { log: log.clone(), metadata: log, backups: backups.clone(), url: stores.from.clone() };
     if abort {
         let was_stopped = switchover.abort(force).await?;
@@ -266,7 +267,8 @@ pub async fn switchover(arguments: SwitchoverArguments, output: Output) -> Resul
         promoted_before(output);
         return Ok(());
     };
-    let (progress, is_fenced) = (Progress::default(), fencing.is_fenced().await.map_err(unchanged)?);
+    let progress = Progress::default();
+    let is_fenced = fencing.is_fenced().await.map_err(unchanged)?;
     if !is_fenced {
         switchover.check(&fencing).await.map_err(unchanged)?;
     }

@@ -57,7 +57,8 @@ pub async fn run(arguments: RepairArguments, api: &Api) -> Result<(), CommandErr
             kept.map(|branch| short_name(&branch.name).to_owned()).collect()
         }
     };
-    let (mut failures, mut results) = (Vec::new(), Vec::new());
+    let mut failures = Vec::new();
+    let mut results = Vec::new();
     for branch in &branches {
         let mut result = BranchReport { branch: branch.clone(), outcome: None, error: None };
         if let Err(error) = repair(&arguments, api, branch, &mut result).await {

@@ -103,7 +103,9 @@ pub fn print_compactors(found: &Compaction) {
             println!("  compactor {} last seen {} ms ago", compactor.name, compactor.last_seen_ms);
         }
         for job in jobs {
-            let (kind, input, seconds) = (job.kind.to_lowercase(), size(job.input_bytes), job.age_ms / 1000);
+            let kind = job.kind.to_lowercase();
+            let input = size(job.input_bytes);
+            let seconds = job.age_ms / 1000;
             let compactor = if job.compactor.is_empty() { "queued" } else { &job.compactor };
             println!("  {kind} of branch {} shard {}, {input}, for {seconds} s: {compactor}", job.branch, job.shard);
         }

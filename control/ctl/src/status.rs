@@ -118,7 +118,8 @@ fn print(status: &Status) {
     let log = &status.log;
     println!("log    epoch {}, durable up to {}", log.epoch, log.durable_lsn);
     for node in &log.nodes {
-        let (name, role) = (format!("node {}", node.id), node.role.to_lowercase());
+        let name = format!("node {}", node.id);
+        let role = node.role.to_lowercase();
         item(&format!("{name:<24} {:<24} {role}{}", node.address, zone_suffix(&node.zone)));
     }
     log.nodes_error.as_deref().inspect(|error| item(&format!("the members are unknown: {error}")));

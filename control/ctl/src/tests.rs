@@ -29,7 +29,8 @@ fn check_options(command: &Command, path: &str, is_offline: bool) {
 #[test]
 fn every_command_has_json_and_api() {
     for command in subcommands(&ctl()) {
-        let (name, help) = (command.get_name(), command.get_long_about().map(ToString::to_string));
+        let name = command.get_name();
+        let help = command.get_long_about().map(ToString::to_string);
         let is_offline = OFFLINE.contains(&name);
         check_options(command, name, is_offline);
         assert_eq!(help.is_some_and(|help| help.contains("has no --api")), is_offline, "the help of {name}");

@@ -154,7 +154,8 @@ fn interrupt_at_signals(pauses_writes: bool) -> Result<Arc<Interrupt>, CommandEr
         kinds.push(SignalKind::hangup());
     }
     for kind in kinds {
-        let (mut signals, interrupt) = (signal(kind)?, interrupt.clone());
+        let mut signals = signal(kind)?;
+        let interrupt = interrupt.clone();
         tokio::spawn(async move {
             signals.recv().await;
             interrupt.raise(InterruptReason::UserCancel);

@@ -78,7 +78,8 @@ pub(crate) fn read(source: &Address, version: u32, follows_ddl: bool) -> Result<
 
 /// Divides a script at the comments that introduce its objects. `None` if it is malformed or ambiguous.
 pub fn split(mut script: &str) -> Option<Vec<Definition>> {
-    let (mut definitions, mut counts) = (Vec::<Definition>::new(), BTreeMap::<String, usize>::new());
+    let mut definitions = Vec::<Definition>::new();
+    let mut counts = BTreeMap::<String, usize>::new();
     while !script.is_empty() {
         let is_skipped = ["--", "\\", "\n", "SET default_table"].iter().any(|start| script.starts_with(start));
         let length = if is_skipped { script.find('\n')? + 1 } else { line_length(script)? };

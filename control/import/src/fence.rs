@@ -107,13 +107,15 @@ pub(crate) fn closed_by(server: &mut Server) -> Result<Option<String>> {
 
 /// Refuses the writes of all statements that have yet to lock their table.
 pub(crate) fn close(server: &mut Server, token: &str) -> Result<()> {
-    let (function, database) = (define(REFUSAL, &escape_literal(token)), escape_identifier(server.database()));
+    let function = define(REFUSAL, &escape_literal(token));
+    let database = escape_identifier(server.database());
     server.run(&format!("{function}; ALTER DATABASE {database} SET default_transaction_read_only = on"))
 }
 
 /// Accepts writes. The present sessions keep their read-only default until [`end_sessions`].
 pub(crate) fn open(server: &mut Server) -> Result<()> {
-    let (function, database) = (define("", "NULL"), escape_identifier(server.database()));
+    let function = define("", "NULL");
+    let database = escape_identifier(server.database());
     server.run(&format!("{function}; ALTER DATABASE {database} RESET default_transaction_read_only"))
 }
 
@@ -148,7 +150,8 @@ pub(crate) fn wait_for_writers(server: &mut Server) -> Result<()> {
          WHERE mode IN ('RowExclusiveLock', 'AccessExclusiveLock') AND relation IN (SELECT oid FROM relations)
              AND database = (SELECT oid FROM pg_database WHERE datname = current_database())",
     );
-    let (mut writers, begun) = (server.names(&holders)?, now());
+    let mut writers = server.names(&holders)?;
+    let begun = now();
     let mut have_ended = |server: &mut Server| -> Result<bool> {
         if !writers.is_empty() {
             writers = &writers & &server.names(&holders)?;

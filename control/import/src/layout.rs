@@ -66,7 +66,8 @@ impl Layout {
                 columns: BTreeMap::new(),
             });
             if let Some(name) = row.optional(2)? {
-                let (is_generated, is_key) = (row.text(4)? == "t", row.optional(5)? == Some("t"));
+                let is_generated = row.text(4)? == "t";
+                let is_key = row.optional(5)? == Some("t");
                 relation
                     .columns
                     .insert(escape_identifier(name), Column { type_name: row.parse(3)?, is_generated, is_key });
@@ -86,7 +87,8 @@ impl Layout {
 
     /// The layout of `from`, after a check that `to` has each of its relations in the same form.
     pub fn shared(from: &mut Server, to: &mut Server, left_out: &BTreeSet<String>) -> Result<Self> {
-        let (layout, other) = (Self::read(from, left_out)?, Self::read(to, left_out)?);
+        let layout = Self::read(from, left_out)?;
+        let other = Self::read(to, left_out)?;
         let unequal = layout.0.iter().filter(|(name, relation)| other.0.get(*name) != Some(*relation));
         let names = unequal.map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ");
         if names.is_empty() {

@@ -61,8 +61,10 @@ impl Globals {
         for row in source.rows(&format!(
             "SELECT rolname, {ATTRIBUTES}, rolpassword, rolcanlogin, rolvaliduntil FROM {catalog} WHERE rolname !~ '^(pg|alluvium_import)_'"
         ))? {
-            let (name, stored) = (row.text(0)?, row.optional(2)?);
-            let (label, alter) = (format!("ROLE {name}"), format!("ALTER ROLE {}", escape_identifier(name)));
+            let name = row.text(0)?;
+            let stored = row.optional(2)?;
+            let label = format!("ROLE {name}");
+            let alter = format!("ALTER ROLE {}", escape_identifier(name));
             if is_foreign(name) {
                 globals.warn(&label, "exists at the target, and keeps its password and attributes there");
                 if promoted.contains(name) {
@@ -106,7 +108,8 @@ impl Globals {
         for label in applied.keys().filter(|label| label.starts_with("ROLE ")) {
             globals.records.entry(label.clone()).or_default();
         }
-        let (database, query) = (escape_literal(target.database()), include_str!("sql/globals.sql"));
+        let database = escape_literal(target.database());
+        let query = include_str!("sql/globals.sql");
         let query = query.replace("pg_auth_members", memberships(source)?);
         for row in
             source.rows(&format!("WITH target (name) AS (VALUES ({database})) SELECT * FROM ({query}) globals"))?

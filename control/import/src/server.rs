@@ -86,7 +86,8 @@ impl Server {
     ) -> Result<Self> {
         let client =
             Client::connect(&address.for_client()?, parameters, interrupt).map_err(|error| side.explain(&error))?;
-        let (address, interrupt) = (address.clone(), interrupt.clone());
+        let address = address.clone();
+        let interrupt = interrupt.clone();
         let mut server = Self {
             client,
             address,

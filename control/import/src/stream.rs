@@ -75,7 +75,8 @@ impl Stream<'_> {
 
     /// Creates the subscription, unless it exists.
     pub fn subscribe(&mut self, connection: &str, options: &str) -> Result<()> {
-        let (name, connection) = (&self.name, escape_literal(connection));
+        let name = &self.name;
+        let connection = escape_literal(connection);
         if has_subscription(self.to, name)? {
             return Ok(());
         }
@@ -100,7 +101,8 @@ impl Stream<'_> {
 
     /// Waits until the target has copied all tables.
     pub fn wait_for_copy(&mut self, estimated_rows: u64) -> Result<()> {
-        let (mut meter, mut watch) = (Meter::new(progress::rows), Watch::new());
+        let mut meter = Meter::new(progress::rows);
+        let mut watch = Watch::new();
         loop {
             self.observe(&mut watch)?;
             let [ready, tables, rows, bytes] = copy_progress(self.to, &self.name)?;
@@ -118,8 +120,11 @@ impl Stream<'_> {
 
     /// Waits until the subscriber has processed all that is committed now, and returns the time that this took.
     pub fn catch_up(&mut self) -> Result<Duration> {
-        let (position, begun) = (self.position()?, now());
-        let (mut meter, mut watch, mut first) = (Meter::new(progress::size), Watch::new(), None);
+        let position = self.position()?;
+        let begun = now();
+        let mut meter = Meter::new(progress::size);
+        let mut watch = Watch::new();
+        let mut first = None;
         loop {
             self.observe(&mut watch)?;
             if watch.received >= position {
@@ -181,7 +186,8 @@ impl Stream<'_> {
 
     /// Looks at the subscription. Fails at a new error that a retry cannot resolve, or if it has not worked for [`PATIENCE`].
     fn observe(&mut self, watch: &mut Watch) -> Result<()> {
-        let (name, side) = (&self.name, self.to.side);
+        let name = &self.name;
+        let side = self.to.side;
         let columns = match self.to.is_alluvium {
             true => format!(
                 "coalesce(greatest(received_lsn, applied_lsn), '0/0'), errors, state, coalesce({ERROR_TEXT}, state)
@@ -197,7 +203,9 @@ impl Stream<'_> {
         };
         let row = self.to.rows(&format!("SELECT {columns} WHERE subname = '{name}'"))?.pop();
         let row = row.ok_or_else(|| failure(format!("the {side} has no subscription {name}")))?;
-        let (received, errors, state) = (row.parse::<Lsn>(0)?, row.parse::<u64>(1)?, row.text(2)?);
+        let received = row.parse::<Lsn>(0)?;
+        let errors = row.parse::<u64>(1)?;
+        let state = row.text(2)?;
         if state != "failed" || received > watch.received {
             watch.last_working = now();
         }

@@ -25,7 +25,8 @@ pub(crate) fn copy_sequences(stream: &mut Stream<'_>, layout: &Layout) -> Result
         let mut writes = Vec::new();
         for ((name, wanted), present) in batch.iter().zip(wanted).zip(present) {
             if wanted != present {
-                let (value, is_called) = (wanted.parse::<i64>(0)?, wanted.text(1)? == "t");
+                let value = wanted.parse::<i64>(0)?;
+                let is_called = wanted.text(1)? == "t";
                 writes.push(format!("SELECT setval({}, '{value}', {is_called})", escape_literal(name)));
             }
         }
@@ -63,7 +64,8 @@ pub(crate) fn replace_rows(from: Option<&mut Server>, to: &mut Server, name: &st
     let columns = table.list(|column| !column.is_generated);
     let columns = if columns.is_empty() { columns } else { format!("({columns})") };
     // TRUNCATE would refuse a table that a foreign key refers to.
-    let (delete, target) = (format!("DELETE FROM ONLY {name}"), format!("{}::regclass", escape_literal(name)));
+    let delete = format!("DELETE FROM ONLY {name}");
+    let target = format!("{}::regclass", escape_literal(name));
     pin_name(to, name)?;
     let is_trusted = to.exists(&format!(
             "SELECT 1 FROM pg_class c JOIN pg_roles r ON r.oid = relowner WHERE c.oid = {target} AND (rolsuper OR rolname = current_user)"

@@ -72,7 +72,8 @@ fn run_command(command: &str, timeout: Duration) -> Result<String, CommandError>
     let failed = |error: std::io::Error| command_error!("cannot run the key command: {error}");
     let started = Command::new("sh").args(["-c", command]).stdin(Stdio::null()).stdout(Stdio::piped()).spawn();
     let mut child = started.map_err(failed)?;
-    let (process, (sender, outcome)) = (child.id(), std::sync::mpsc::sync_channel(1));
+    let process = child.id();
+    let (sender, outcome) = std::sync::mpsc::sync_channel(1);
     let wait = move || {
         let text = read_bounded(child.stdout.take().expect("it is piped"));
         // Fails after the timeout.

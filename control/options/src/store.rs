@@ -126,7 +126,8 @@ impl S3Arguments {
 
     /// The same check for a process that must start while the store is away. A failure is a warning.
     pub fn check_in_background(&self, url: &str, store: ObjectStore) {
-        let (s3, url) = (self.clone(), url.to_owned());
+        let s3 = self.clone();
+        let url = url.to_owned();
         tokio::spawn(async move {
             for _ in 0..CHECKS.0 {
                 let Err(Unusable { reason, .. }) = s3.check(&url, &store).await else { return };

@@ -63,7 +63,8 @@ pub fn to_tier(secret: &Secret, method: Method, address: &str, path: &str) -> Re
 
 /// Sends a request, and returns the response's status and its body of at most `max_bytes`.
 pub async fn send(request: RequestBuilder, max_bytes: usize) -> Result<(StatusCode, Vec<u8>), HttpError> {
-    let (mut response, mut body) = (request.send().await?, Vec::new());
+    let mut response = request.send().await?;
+    let mut body = Vec::new();
     while let Some(chunk) = response.chunk().await? {
         if body.len() + chunk.len() > max_bytes {
             return Err(HttpError::TooLarge { max_bytes });

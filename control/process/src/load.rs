@@ -25,15 +25,18 @@ pub fn worked() -> Duration {
 /// Updates a node's CPU load until all receivers of `node` are dropped.
 pub async fn tell(node: watch::Sender<Node>) {
     let processors = std::thread::available_parallelism().map_or(1, usize::from) as f64;
-    let (mut before, mut then) = (worked(), Instant::now());
+    let mut before = worked();
+    let mut then = Instant::now();
     loop {
         tokio::select! {
             () = node.closed() => return,
             () = tokio::time::sleep(LOOK_EVERY) => {}
         }
-        let (now, at) = (worked(), Instant::now());
+        let now = worked();
+        let at = Instant::now();
         let share = (now - before).as_secs_f64() / (at - then).as_secs_f64() / processors;
-        (before, then) = (now, at);
+        before = now;
+        then = at;
         let load = (share * 100.0).round() / 100.0;
         node.send_if_modified(|node| {
             let differs = (node.load - load).abs() >= WORTH_TELLING;

@@ -24,11 +24,14 @@ pub fn follow(
     let load = Arc::new(load);
     tokio::spawn(async move {
         // The files may have changed since the caller has loaded them, so the first contents are loaded again.
-        let (mut loaded, mut seen, mut is_valid) = (None, None, true);
+        let mut loaded = None;
+        let mut seen = None;
+        let mut is_valid = true;
         loop {
             metrics::gauge!("alluvium_reloaded_file_valid", "file" => kind).set(f64::from(u8::from(is_valid)));
             let is_asked = matches!(tokio::time::timeout(READ_EVERY, hangups.recv()).await, Ok(Some(())));
-            let (read, load) = (read.clone(), load.clone());
+            let read = read.clone();
+            let load = load.clone();
             let Ok(contents) = tokio::task::spawn_blocking(move || Some(read())).await else { return };
             if is_asked || (contents == seen && contents != loaded) {
                 let Ok(outcome) = tokio::task::spawn_blocking(move || load()).await else { return };
@@ -39,7 +42,8 @@ pub fn follow(
                         tracing::error!(file = kind, %error, "cannot reload a file; keeping its old contents")
                     }
                 }
-                (loaded, is_valid) = (contents.clone(), outcome.is_ok());
+                loaded = contents.clone();
+                is_valid = outcome.is_ok();
             }
             seen = contents;
         }

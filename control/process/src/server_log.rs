@@ -90,7 +90,8 @@ fn unfiltered_line(text: String) -> String {
 
 /// Replaces the default panic hook, which would block on standard error.
 fn report_panic(panic: &std::panic::PanicHookInfo<'_>) {
-    let (thread, backtrace) = (std::thread::current(), Backtrace::capture());
+    let thread = std::thread::current();
+    let backtrace = Backtrace::capture();
     let frames = if backtrace.status() == BacktraceStatus::Captured { backtrace.to_string() } else { String::new() };
     let report = format!("thread '{}' {panic}\n{frames}", thread.name().unwrap_or("<unnamed>"));
     enqueue(unfiltered_line(report).as_bytes(), QUEUE_LIMIT_BYTES);

@@ -71,7 +71,8 @@ pub fn cluster_token_text(tokens: &[String]) -> String {
 /// `apply` refuses it, the tokens stay as they were. `kind` labels the metric.
 pub fn follow(path: PathBuf, kind: &'static str, apply: impl Fn(&str) -> Result<(), CommandError> + Send + 'static) {
     tokio::spawn(async move {
-        let (mut last, mut is_valid) = (None, true);
+        let mut last = None;
+        let mut is_valid = true;
         loop {
             let file = path.clone();
             let Ok(text) = tokio::task::spawn_blocking(move || read(&file)).await else { return };

@@ -226,8 +226,11 @@ impl Work {
         let held = |branch: &BranchId| ranges.get(branch).map_or(Lsn::ZERO, |known| known.range.end);
         let mut lag_bytes: u64 = targets.iter().map(|(branch, end)| end.0.saturating_sub(held(branch).0)).sum();
         self.metrics.lag_bytes.set(lag_bytes as f64);
-        let (mut last, mut archived) = (Ok(()), BTreeMap::new());
-        let (mut targets, mut under_way, work) = (targets.into_iter(), FuturesUnordered::new(), &*self);
+        let mut last = Ok(());
+        let mut archived = BTreeMap::new();
+        let mut targets = targets.into_iter();
+        let mut under_way = FuturesUnordered::new();
+        let work = &*self;
         loop {
             for (branch, target) in targets.by_ref().take(BRANCHES_AT_ONCE - under_way.len()) {
                 let archiving = work.archive_branch(archive, branch, ranges.get(&branch).copied(), target);
@@ -376,7 +379,8 @@ impl Work {
 
     /// Makes a piece, or finds that one that starts there exists: returns where it ends.
     async fn create(&self, archive: ArchiveId, piece: &Piece) -> Result<Lsn, ArchiveRoundError> {
-        let (branch, start) = (piece.branch, piece.start_lsn());
+        let branch = piece.branch;
+        let start = piece.start_lsn();
         let key = piece_key(archive, branch, start);
         let bytes: Bytes = piece.encode(archive);
         let length = bytes.len() as u64;

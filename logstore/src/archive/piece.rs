@@ -101,17 +101,22 @@ impl Piece {
             return Err(malformed("maximum size exceeded"));
         }
         let mut header = bytes.slice(8..HEADER_BYTES);
-        let (found_branch, found_start, end) = (header.get_u64_le(), header.get_u64_le(), header.get_u64_le());
-        let (groups, crc) = (header.get_u32_le() as usize, header.get_u32_le());
+        let found_branch = header.get_u64_le();
+        let found_start = header.get_u64_le();
+        let end = header.get_u64_le();
+        let groups = header.get_u32_le() as usize;
+        let crc = header.get_u32_le();
         if checksum(archive, &bytes) != crc || (found_branch, found_start) != (branch.0, start_lsn.0) {
             return Err(PieceError::Checksum);
         }
         let table_bytes = groups.checked_mul(GROUP_BYTES).filter(|table| *table <= bytes.len() - HEADER_BYTES);
         let mut stream = bytes.slice(HEADER_BYTES..);
         let mut table = stream.split_to(table_bytes.ok_or(malformed("commit group count exceeds the file size"))?);
-        let (mut position, mut chunks) = (start_lsn, Vec::with_capacity(groups));
+        let mut position = start_lsn;
+        let mut chunks = Vec::with_capacity(groups);
         for _ in 0..groups {
-            let (epoch, length) = (Epoch(table.get_u64_le()), table.get_u32_le() as usize);
+            let epoch = Epoch(table.get_u64_le());
+            let length = table.get_u32_le() as usize;
             if length == 0 || length > stream.len() {
                 return Err(malformed("invalid commit group length"));
             }

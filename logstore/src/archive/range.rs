@@ -76,7 +76,8 @@ impl ArchivedRange {
     pub fn decode(mut bytes: Bytes) -> Result<ArchivedRange, Malformed> {
         const WHAT: &str = "archived range";
         let archive = begin(&mut bytes)?;
-        let (begin, end) = (Lsn(get_u64(&mut bytes, WHAT)?), Lsn(get_u64(&mut bytes, WHAT)?));
+        let begin = Lsn(get_u64(&mut bytes, WHAT)?);
+        let end = Lsn(get_u64(&mut bytes, WHAT)?);
         if !bytes.is_empty() || begin > end {
             return Err(Malformed(WHAT));
         }

@@ -31,7 +31,8 @@ impl ArchiveReader {
 
     /// The groups of the piece that holds `position`, from the one that holds it on.
     pub(crate) async fn read(&mut self, position: Lsn) -> Result<Vec<LogChunk>, LogError> {
-        let (mut range, mut hint) = (self.range(position).await?, self.next);
+        let mut range = self.range(position).await?;
+        let mut hint = self.next;
         let piece = loop {
             match find_piece(&self.store, self.branch, &range, position, hint).await {
                 Err(ReadError::Missing(key)) => {
@@ -40,7 +41,8 @@ impl ArchiveReader {
                     if newest == range && hint.is_none() {
                         break Err(ReadError::Missing(key));
                     }
-                    (range, hint) = (newest, None);
+                    range = newest;
+                    hint = None;
                 }
                 found => break found,
             }

@@ -96,7 +96,8 @@ impl Recorder {
 
     /// Forgets the object, so that it is read again. Another node writes it while this one does not lead.
     pub(super) fn step_down(&mut self) {
-        (self.stored, self.written_at) = (None, None);
+        self.stored = None;
+        self.written_at = None;
     }
 
     /// Whether `sample` is to become a point.
@@ -151,7 +152,9 @@ impl Recorder {
             }
             let index = object.point.state.index;
             stored = Stored { lineage, object: Some(object), version: Some(version), index, fault: None };
-            (covered_at, self.written_at, self.is_noted) = (Some(at), Some(at), false);
+            covered_at = Some(at);
+            self.written_at = Some(at);
+            self.is_noted = false;
         }
         if let Some(object) = stored.object.as_ref().filter(|_| !self.is_noted) {
             {
@@ -182,7 +185,8 @@ async fn load(log: &LocalClient, config: &ArchiveConfig, archive: ArchiveId) -> 
         }
         Ok(Some((found, version))) => {
             refuse_fenced(&found, lineage)?;
-            let (index, fault) = (found.point.state.index, (!RecoveryObject::is_intact(&version)).then_some(ALTERED));
+            let index = found.point.state.index;
+            let fault = (!RecoveryObject::is_intact(&version)).then_some(ALTERED);
             return Ok(Stored { lineage, object: Some(found), version: Some(version), index, fault });
         }
         Ok(None) => None,
@@ -192,7 +196,8 @@ async fn load(log: &LocalClient, config: &ArchiveConfig, archive: ArchiveId) -> 
     let index = RecoveryPointRecord::read(log).await?.map_or(0, |note| note.index);
     let fault = version.as_ref().map(|_| ALTERED).or((index > 0).then_some(MISSING));
     if let Some(fault) = fault {
-        let (fence, store) = (fence_key(lineage.timeline + 1), &config.store);
+        let fence = fence_key(lineage.timeline + 1);
+        let store = &config.store;
         let refusal = if store.read_versioned(&fence).await?.is_some() {
             Some(format!("a disaster recovery has begun. If it has not changed the store, delete object {fence:?}"))
         } else if version.is_some() && (index == 0 || store.read_versioned(&identity_key(archive)).await?.is_none()) {
@@ -288,7 +293,8 @@ pub(super) async fn measure_lag(log: LocalClient, config: ArchiveConfig, progres
             _ => None,
         };
         let Some((sample, members)) = sample else {
-            (progress.lock().covered_at, published) = (None, None);
+            progress.lock().covered_at = None;
+            published = None;
             lag_seconds.set(0.0);
             continue;
         };

@@ -232,13 +232,15 @@ impl RecoveryObject {
             (5, 0) => Stage::Backup,
             _ => return Err(Malformed("stage of a recovery point")),
         };
-        let (fence, lineage) = (get_u32(&mut bytes, WHAT)?, Lineage::take(&mut bytes)?);
+        let fence = get_u32(&mut bytes, WHAT)?;
+        let lineage = Lineage::take(&mut bytes)?;
         let time = WallTime::from_unix_us(get_u64(&mut bytes, WHAT)?);
         let term = get_u64(&mut bytes, WHAT)?;
         let mut ranges = BTreeMap::new();
         for _ in 0..get_length(&mut bytes, MAX_BRANCHES, WHAT)? {
             let mut number = || get_u64(&mut bytes, WHAT);
-            let (branch, archive) = (BranchId(number()?), ArchiveId(number()?));
+            let branch = BranchId(number()?);
+            let archive = ArchiveId(number()?);
             ranges.insert(branch, ArchivedRange { archive, begin: Lsn(number()?), end: Lsn(number()?) });
         }
         let machine = StateMachine::decode(bytes)?;

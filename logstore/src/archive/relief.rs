@@ -31,7 +31,8 @@ async fn leader_in_need(log: &LocalClient) -> Option<(u64, u32)> {
     let (_, noted) =
         log.read(|reply| Read::Snapshot(LATE_KEY.to_owned(), reply)).await.ok()?.values.into_iter().next()?;
     let view = log.read(Read::View).await.ok().filter(|view| !view.is_leader && !view.disk_is_full)?;
-    let (own, leader) = (node_id(view.raft_id), node_id(view.leader?));
+    let own = node_id(view.raft_id);
+    let leader = node_id(view.leader?);
     let rank = view.members.nodes().keys().filter(|node| **node < own && **node != leader).count();
     ArchiveLagRecord::decode(noted.bytes).ok()?.reason.starts_with(UNREACHABLE).then_some((view.term, rank as u32))
 }

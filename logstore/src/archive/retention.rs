@@ -123,7 +123,8 @@ impl Retention {
         let seen = (needed, Instant::now());
         let passed = self.branches.entry(branch).or_insert(Passed { seen, settled: Lsn::ZERO, listed: Lsn::ZERO });
         if passed.seen.1.elapsed() >= self.config.retention_delay {
-            (passed.settled, passed.seen) = (passed.seen.0, seen);
+            passed.settled = passed.seen.0;
+            passed.seen = seen;
         }
         self.is_waiting |= passed.settled < needed;
         let until = Lsn(horizon).min(needed).min(passed.settled);

@@ -52,7 +52,9 @@ pub(super) async fn next_piece(
     wanted: Range<Lsn>,
     config: &ArchiveConfig,
 ) -> Result<Piece, LogError> {
-    let (mut chunks, mut bytes, mut position) = (Vec::new(), 0, wanted.start);
+    let mut chunks = Vec::new();
+    let mut bytes = 0;
+    let mut position = wanted.start;
     while position < wanted.end && bytes < config.piece_bytes {
         let Some(chunk) = groups.next().await.transpose()? else { break };
         position = chunk.start_lsn.advance(chunk.bytes.len() as u64);

@@ -52,7 +52,8 @@ pub async fn check_piece(
         Err(ReadError::Damaged(_)) => ALTERED,
     };
     // The retention shortens the range before it deletes a piece, and a dropped branch loses its stream first.
-    let (now, status) = (current_range(metadata, branch).await?, log.status(branch).await?);
+    let now = current_range(metadata, branch).await?;
+    let status = log.status(branch).await?;
     let Some(now) = now.filter(|now| now.archive == range.archive && status.durable_lsn > start) else {
         return Ok(None);
     };

@@ -133,7 +133,8 @@ impl LogClient for ShiftedLog {
         for replica in &mut status.replicas {
             replica.report.applied_lsn = lsn(begin, replica.report.applied_lsn);
         }
-        let (first_lsn, durable_lsn) = (lsn(begin, status.first_lsn), lsn(begin, status.durable_lsn));
+        let first_lsn = lsn(begin, status.first_lsn);
+        let durable_lsn = lsn(begin, status.durable_lsn);
         let consumers = status.consumers.into_iter().map(|(name, position)| (name, lsn(begin, position))).collect();
         Ok(BranchStatus { first_lsn, durable_lsn, consumers, ..status })
     }

@@ -72,7 +72,8 @@ impl StreamPiece {
         match self {
             StreamPiece::Whole(chunk) => StreamPiece::Whole(LogChunk { start_lsn: shown(chunk.start_lsn), ..chunk }),
             StreamPiece::Filtered(chunk) => {
-                let (start_lsn, end_lsn) = (shown(chunk.start_lsn), shown(chunk.end_lsn));
+                let start_lsn = shown(chunk.start_lsn);
+                let end_lsn = shown(chunk.end_lsn);
                 StreamPiece::Filtered(FilteredChunk { start_lsn, end_lsn, ..chunk })
             }
         }

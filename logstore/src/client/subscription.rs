@@ -113,8 +113,10 @@ impl Subscription {
     }
 
     async fn read_files(&mut self, durable: Lsn) -> Result<(), LogError> {
-        let (branch, position) = (self.branch, self.position);
-        let (cursor, segments) = (self.cursor.take(), self.segments.clone());
+        let branch = self.branch;
+        let position = self.position;
+        let cursor = self.cursor.take();
+        let segments = self.segments.clone();
         let read = blocking(move || read_portion(cursor, &segments, branch, position, durable)).await;
         let read = read.ok_or_else(|| LogError::Unavailable { reason: "the WAL read was cancelled".into() })?;
         match read {
@@ -181,7 +183,8 @@ fn read_portion(
 }
 
 fn read_on(mut cursor: BranchCursor, durable: Lsn) -> Result<Portion, StoreError> {
-    let (mut chunks, mut bytes) = (VecDeque::new(), 0);
+    let mut chunks = VecDeque::new();
+    let mut bytes = 0;
     while cursor.position() < durable && bytes < PORTION_BYTES {
         let chunk = cursor.next_chunk()?;
         bytes += chunk.bytes.len();

@@ -266,7 +266,8 @@ impl Joining {
                     None => Ok(None),
                 };
                 let restored = restored.map_err(|error| LogError::Unavailable { reason: error.to_string() })?;
-                let (nodes, is_restored) = (members.nodes().len(), restored.is_some());
+                let nodes = members.nodes().len();
+                let is_restored = restored.is_some();
                 tracing::info!(
                     nodes,
                     cluster = members.cluster(),
@@ -328,7 +329,8 @@ mod tests {
     #[test]
     fn slow_attempts_do_not_delay_the_reason_for_a_wait() {
         for attempt_seconds in [1, 5, 10] {
-            let (mut reminder, begun) = (Reminder::default(), Instant::now());
+            let mut reminder = Reminder::default();
+            let begun = Instant::now();
             let failures = (0..=30).step_by(attempt_seconds);
             let warned: Vec<u64> = failures.filter(|at| reminder.is_due(begun + Duration::from_secs(*at))).collect();
             assert_eq!(warned, [10, 20, 30]);

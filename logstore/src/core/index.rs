@@ -64,7 +64,8 @@ impl LogIndex {
         assert_eq!(terms.last_index(), next, "the term index must end at the last entry");
         assert_eq!(terms.first_index(), snapshot.get_metadata().index, "the term index must begin at the snapshot");
         let tail_bytes = tail.iter().map(cost_bytes).sum();
-        let (fetches, fetched) = (RefCell::default(), Vec::new());
+        let fetches = RefCell::default();
+        let fetched = Vec::new();
         LogIndex {
             hard_state,
             conf_state,

@@ -252,7 +252,8 @@ impl Core {
     fn needed_followers(&self) -> Option<usize> {
         let raft = &self.node.raft;
         let followers = raft.prs().iter().filter(|(id, _)| **id != raft.id);
-        let (mut count, mut replicate) = (0, true);
+        let mut count = 0;
+        let mut replicate = true;
         followers.for_each(|(_, progress)| {
             count += 1;
             replicate &= progress.state == ProgressState::Replicate;

@@ -52,7 +52,8 @@ impl QuorumFirst {
         let appends = messages.iter().filter(|message| message.get_msg_type() == MessageType::MsgAppend);
         let Some(newest) = appends.filter_map(last_index).max() else { return messages };
         if needed != self.needed {
-            (self.needed, self.race) = (needed, None);
+            self.needed = needed;
+            self.race = None;
             self.prompt.clear();
         }
         let knows = self.prompt.len() == needed;

@@ -10,7 +10,8 @@ const FILE_BYTES: u64 = 300_000;
 fn writes_through_and_others_mix() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     for seed in 0..8 {
-        let (mut random, mut end) = (Random(seed), 0);
+        let mut random = Random(seed);
+        let mut end = 0;
         let disk = LocalDisk::open(directory.path()).expect("opens");
         let file = disk.create("file", FILE_BYTES).expect("there is room");
         let mut expected = vec![0u8; FILE_BYTES as usize];

@@ -136,7 +136,9 @@ impl SimulatedDisk {
     /// Cancels all pending injected faults and crashes, and lifts the space limit.
     pub fn heal(&self) {
         let mut state = self.state.lock();
-        (state.crash_at_operation, state.fail_next_sync, state.capacity_bytes) = (None, false, None);
+        state.crash_at_operation = None;
+        state.fail_next_sync = false;
+        state.capacity_bytes = None;
     }
 
     /// Stops the machine and starts it again: keeps what was durable and a seeded choice of what was not. All
@@ -212,7 +214,8 @@ impl SimulatedDisk {
     pub fn flip_bit(&self, name: &str, bit: u64) {
         let mut state = self.state.lock();
         let file = *state.names.get(name).expect("the test names an existing file");
-        let (byte, mask) = ((bit / 8) as usize, 1u8 << (bit % 8));
+        let byte = (bit / 8) as usize;
+        let mask = 1u8 << (bit % 8);
         state.files[file].current[byte] ^= mask;
         if let Some(durable) = state.files[file].durable.get_mut(byte) {
             *durable ^= mask;
@@ -310,7 +313,8 @@ impl DiskFile for SimulatedFile {
         state.alive(self.life)?;
         let crashing = state.begin(self.life);
         // The write at which the machine stops may have reached the device in part.
-        let (start, end) = (offset as usize, offset as usize + bytes.len());
+        let start = offset as usize;
+        let end = offset as usize + bytes.len();
         let file = &mut state.files[self.file];
         if file.current.len() < end {
             file.current.resize(end, 0);

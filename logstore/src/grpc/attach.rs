@@ -34,7 +34,8 @@ impl Backoff {
             self.pause = FIRST_PAUSE;
         }
         sleep(self.pause).await;
-        (self.pause, self.called) = ((self.pause * 2).min(LAST_PAUSE), Instant::now());
+        self.pause = (self.pause * 2).min(LAST_PAUSE);
+        self.called = Instant::now();
     }
 }
 

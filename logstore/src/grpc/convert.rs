@@ -86,7 +86,8 @@ pub(super) fn from_status_request(request: StatusRequest) -> (BranchId, StatusCa
 /// A read replica as a message.
 pub(super) fn to_replica(status: ReplicaStatus) -> Replica {
     let ReplicaStatus { report: ReplicaReport { name, applied_lsn, lag }, silence } = status;
-    let (lag_us, silence_ms) = (lag.as_micros() as u64, silence.as_millis() as u64);
+    let lag_us = lag.as_micros() as u64;
+    let silence_ms = silence.as_millis() as u64;
     Replica { name, applied_lsn: applied_lsn.0, lag_us, silence_ms }
 }
 
@@ -115,7 +116,8 @@ pub(super) fn unavailable(status: &tonic::Status) -> LogError {
 /// The error in a message. An unknown kind, of a newer server, counts as unavailable: the outcome is not known.
 pub(crate) fn from_failure(failure: Failure) -> LogError {
     let branch = BranchId(failure.branch);
-    let (asked, actual) = (Lsn(failure.asked_lsn), Lsn(failure.actual_lsn));
+    let asked = Lsn(failure.asked_lsn);
+    let actual = Lsn(failure.actual_lsn);
     let kind = failure.kind();
     let reason = failure.reason;
     match kind {

@@ -73,13 +73,16 @@ impl Follower {
     async fn connect(&mut self) -> Result<(), LogError> {
         let deadline = self.attempts.deadline();
         loop {
-            let (mut refused, mut unreachable) = (None, None);
+            let mut refused = None;
+            let mut unreachable = None;
             let (filter, filter_base_lsn) = match &self.filter {
                 Some(filter) => (filter.bytes.clone(), filter.base_lsn.0),
                 None => Default::default(),
             };
             for (address, mut client) in self.endpoints.readers() {
-                let (branch, from_lsn, filter) = (self.branch.0, self.position.0, filter.clone());
+                let branch = self.branch.0;
+                let from_lsn = self.position.0;
+                let filter = filter.clone();
                 self.named = self.endpoints.seen.get();
                 let seen = self.named.map(to_position);
                 let request = wire::SubscribeRequest { branch, from_lsn, filter, filter_base_lsn, seen };
@@ -92,7 +95,8 @@ impl Follower {
                 });
                 match subscribed.await {
                     Ok(Ok(stream)) => {
-                        (self.stream, self.address) = (Some(stream), address);
+                        self.stream = Some(stream);
+                        self.address = address;
                         self.connected = Instant::now();
                         return Ok(());
                     }
@@ -133,7 +137,9 @@ impl Follower {
                 Ok(Some(wire::SubscribeResponse {
                     start_lsn, epoch, bytes, filtered_end_lsn, failure: None, ..
                 })) => {
-                    let (start_lsn, end_lsn, epoch) = (Lsn(start_lsn), Lsn(filtered_end_lsn), Epoch(epoch));
+                    let start_lsn = Lsn(start_lsn);
+                    let end_lsn = Lsn(filtered_end_lsn);
+                    let epoch = Epoch(epoch);
                     let piece = match filtered_end_lsn {
                         0 => StreamPiece::Whole(LogChunk { start_lsn, epoch, bytes }),
                         _ => StreamPiece::Filtered(FilteredChunk { start_lsn, end_lsn, epoch, bytes }),

@@ -91,7 +91,8 @@ mod tests {
         check(vec![chunk(5, 1, 3), chunk(8, 2, 2)], &[(5, 1, 3), (8, 2, 2)]).await;
         check(vec![chunk(5, 1, 3), chunk(7, 1, 4)], &[(5, 1, 3), (7, 1, 4)]).await;
         // Not beyond the limit, unless one chunk is.
-        let (half, most) = (LIMIT_BYTES / 2, LIMIT_BYTES as u64);
+        let half = LIMIT_BYTES / 2;
+        let most = LIMIT_BYTES as u64;
         check(vec![chunk(0, 1, half), chunk(most / 2, 1, half), chunk(most, 1, 1)], &[(0, 1, 2 * half), (most, 1, 1)])
             .await;
         check(vec![chunk(0, 1, 4 * half), chunk(2 * most, 1, 1)], &[(0, 1, 4 * half), (2 * most, 1, 1)]).await;

@@ -103,7 +103,8 @@ impl Operator {
 
     /// Removes a node. It loses its vote first, and before that its leadership. Refused unless the others are a live majority.
     pub async fn remove(&self, node_id: u64) -> Result<(), LogError> {
-        let (mut hands_over, mut refusals) = (false, 0);
+        let mut hands_over = false;
+        let mut refusals = 0;
         for _ in 0..HAND_OVER_ATTEMPTS {
             match self.remove_at_leader(node_id).await {
                 // Nothing was done: another node is about to lead.

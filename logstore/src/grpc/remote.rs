@@ -372,7 +372,8 @@ impl LogClient for RemoteLog {
 
     async fn report_consumer(&self, branch: BranchId, consumer: &str, durable_lsn: Lsn) -> Result<(), LogError> {
         self.call(Repeat::Always, |mut client, seen| async move {
-            let (consumer, durable_lsn) = (consumer.to_owned(), durable_lsn.0);
+            let consumer = consumer.to_owned();
+            let durable_lsn = durable_lsn.0;
             let request = wire::ReportConsumerRequest { branch: branch.0, consumer, durable_lsn, seen };
             let answer = client.report_consumer(request).await?.into_inner();
             Ok(((), answer.failure, answer.position))

@@ -38,7 +38,8 @@ impl LogServer {
         filtering: Option<Arc<dyn Filtering>>,
         clock: Option<fn() -> u64>,
     ) -> Versioned<LogServiceServer<LogServer>> {
-        let (log, is_encrypted) = (store.local_client(), store.is_encrypted());
+        let log = store.local_client();
+        let is_encrypted = store.is_encrypted();
         let server = LogServer { log, filtering, clock, attachments: Attachments::default(), is_encrypted };
         checking(LogServiceServer::new(server).max_decoding_message_size(MAX_MESSAGE_BYTES))
     }
@@ -73,14 +74,17 @@ fn to_response(piece: StreamPiece) -> wire::SubscribeResponse {
         StreamPiece::Whole(LogChunk { start_lsn, epoch, bytes }) => (start_lsn, Lsn::ZERO, epoch, bytes),
         StreamPiece::Filtered(FilteredChunk { start_lsn, end_lsn, epoch, bytes }) => (start_lsn, end_lsn, epoch, bytes),
     };
-    let (start_lsn, epoch, filtered_end_lsn) = (start_lsn.0, epoch.0, filtered_end_lsn.0);
+    let start_lsn = start_lsn.0;
+    let epoch = epoch.0;
+    let filtered_end_lsn = filtered_end_lsn.0;
     wire::SubscribeResponse { start_lsn, epoch, bytes, filtered_end_lsn, failure: None, position: None }
 }
 
 impl LogServer {
     async fn pieces(&self, request: wire::SubscribeRequest) -> Result<Pieces, LogError> {
         let wire::SubscribeRequest { branch, from_lsn, filter, filter_base_lsn, .. } = request;
-        let (branch, from_lsn) = (BranchId(branch), Lsn(from_lsn));
+        let branch = BranchId(branch);
+        let from_lsn = Lsn(from_lsn);
         let chunks = gather(self.log.subscribe(branch, from_lsn).await?).boxed();
         match &self.filtering {
             Some(filtering) if !filter.is_empty() => {

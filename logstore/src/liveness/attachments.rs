@@ -83,7 +83,8 @@ impl Drop for Attachment {
             let Some(known) = branches.get_mut(&self.branch).filter(|known| known.primary.epoch == self.epoch) else {
                 return;
             };
-            (known.connections, known.changed) = (known.connections.saturating_sub(1), Instant::now());
+            known.connections = known.connections.saturating_sub(1);
+            known.changed = Instant::now();
             let lost = || branches.iter().filter(|(_, known)| known.connections == 0);
             let oldest = lost().min_by_key(|(_, known)| known.changed).map(|(branch, _)| *branch);
             if let Some(oldest) = oldest.filter(|_| lost().count() > MAX_LOST) {
@@ -132,12 +133,14 @@ mod tests {
     fn a_node_reports_the_newest_primary_while_it_has_no_connection() {
         let node = Attachments::default();
         let mut losses = node.losses(BRANCH);
-        let (first, second) = (node.attach(BRANCH, primary(1)), node.attach(BRANCH, primary(1)));
+        let first = node.attach(BRANCH, primary(1));
+        let second = node.attach(BRANCH, primary(1));
         drop(first);
         assert_eq!(told(&mut losses), [0]);
         drop(second);
         assert_eq!((told(&mut losses), told(&mut node.losses(BRANCH))), (vec![1], vec![1]));
-        let (_old, new) = (node.attach(BRANCH, primary(1)), node.attach(BRANCH, primary(2)));
+        let _old = node.attach(BRANCH, primary(1));
+        let new = node.attach(BRANCH, primary(2));
         drop(node.attach(BRANCH, primary(1)));
         assert_eq!(told(&mut losses), [0]);
         drop(new);

@@ -50,7 +50,8 @@ impl Leases {
     /// Records the arrival of a status request.
     pub(crate) fn arrived(&self, branch: BranchId, by: &StatusCaller) {
         let (StatusCaller::Writer(epoch) | StatusCaller::Leaving(epoch)) = *by else { return };
-        let (now, branches) = (Instant::now(), &mut self.0.lock().branches);
+        let now = Instant::now();
+        let branches = &mut self.0.lock().branches;
         if !branches.contains_key(&branch) {
             branches.retain(|_, known| now - known.last().unwrap_or(known.newest) < REMEMBERED_FOR);
         }
@@ -68,7 +69,8 @@ impl Leases {
     /// A time for which no epoch below `current` has been confirmed. To be called after a linearizable read, with the ID of the term
     /// of the last applied command.
     pub(crate) fn predecessor_silence(&self, branch: BranchId, current: Epoch, term_id: Option<u64>) -> Duration {
-        let (now, mut state) = (Instant::now(), self.0.lock());
+        let now = Instant::now();
+        let mut state = self.0.lock();
         state.term.take_if(|(known, _)| *known != term_id);
         let (_, leads_since) = *state.term.get_or_insert((term_id, now));
         let known = state.branches.get(&branch);

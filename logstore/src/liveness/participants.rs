@@ -53,7 +53,8 @@ impl Participants {
         // Only the next epoch undoes a departure: a heartbeat that was sent before it may arrive after it.
         seen.has_left &= seen.epoch == status.epoch;
         if is_writer || seen.epoch != status.epoch || now.duration_since(seen.asked) > UNOBSERVED_AFTER {
-            (seen.epoch, seen.heard) = (status.epoch, now);
+            seen.epoch = status.epoch;
+            seen.heard = now;
         }
         seen.has_left |= matches!(by, StatusCaller::Leaving(epoch) if *epoch == status.epoch);
         seen.asked = now;
@@ -90,7 +91,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_logs_own_delay_is_not_the_writers_silence() {
-        let (participants, pause) = (Participants::default(), Duration::from_millis(100));
+        let participants = Participants::default();
+        let pause = Duration::from_millis(100);
         let mut status = ask(&participants, 1, &StatusCaller::Writer(Epoch(1)));
         tokio::time::advance(pause).await;
         let arrived = Instant::now();
@@ -101,7 +103,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn silence_counts_while_it_can_be_observed() {
-        let (participants, pause) = (Participants::default(), Duration::from_millis(300));
+        let participants = Participants::default();
+        let pause = Duration::from_millis(300);
         let asked = |current, by: Option<u64>| {
             let by = by.map_or(StatusCaller::Other, |epoch| StatusCaller::Writer(Epoch(epoch)));
             ask(&participants, current, &by).writer_silence.expect("it is observed")
@@ -150,7 +153,8 @@ mod tests {
             let one = |replica: ReplicaStatus| (replica.report.name, replica.report.applied_lsn.0, replica.silence);
             status.replicas.into_iter().map(one).collect::<Vec<_>>()
         };
-        let (six, none) = (Duration::from_secs(6), Duration::ZERO);
+        let six = Duration::from_secs(6);
+        let none = Duration::ZERO;
         let known = names(ask(&participants, 1, &StatusCaller::Other));
         assert_eq!(known, [("a".to_owned(), 10, six), ("b".to_owned(), 30, none)]);
         tokio::time::advance(Duration::from_secs(6)).await;

@@ -126,7 +126,8 @@ impl Node {
         };
         let hard_state = HardState { term: FIRST, commit: first, ..HardState::default() };
         self.log.restart_at(&checkpoint, hard_state.clone())?;
-        let (snapshot, limit) = (checkpoint.to_snapshot(), self.config.recent_bytes);
+        let snapshot = checkpoint.to_snapshot();
+        let limit = self.config.recent_bytes;
         let index = LogIndex::new(hard_state, conf_state, terms, first, Vec::new(), snapshot, limit);
         self.core = Core::new(&self.config.core, index, first).map_err(|error| StoreError::Io {
             location: "a new cluster".into(),
@@ -288,12 +289,14 @@ impl Node {
     /// of the present voters to commit the loss of its vote.
     pub(super) fn refuses_removal(&self, command: &Command) -> Option<LogError> {
         let Command::RemoveMember { node_id: going } = command else { return None };
-        let (members, peers) = (self.machine.members().nodes(), self.core.peers());
+        let members = self.machine.members().nodes();
+        let peers = self.core.peers();
         let voters = self.core.index().conf_state().get_voters();
         let removed = members.get(going)?.raft_id;
         let is_active = |id: u64| id == self.raft_id() || peers.iter().any(|peer| peer.raft_id == id && peer.is_active);
         let staying = members.values().map(|member| member.raft_id).filter(|id| *id != removed && voters.contains(id));
-        let (live, all) = (staying.filter(|id| is_active(*id)).count(), voters.len());
+        let live = staying.filter(|id| is_active(*id)).count();
+        let all = voters.len();
         let reason = format!(
             "without log node {going}, only {live} of {all} voters would be reachable, which is not a majority"
         );

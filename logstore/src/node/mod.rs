@@ -328,7 +328,8 @@ impl Node {
         match self.core.propose(context, data) {
             Ok((index, term)) => {
                 self.unwritten_bytes += bytes;
-                (self.owes_entry, self.named_term) = (false, term);
+                self.owes_entry = false;
+                self.named_term = term;
                 self.proposals.insert(index, (term, reply));
                 Ok(())
             }
@@ -357,7 +358,8 @@ impl Node {
                 if let Some(state) = self.machine.branch(*branch)
                     && state.epoch > *epoch
                 {
-                    let (current, end_lsn) = (state.epoch, state.end_lsn);
+                    let current = state.epoch;
+                    let end_lsn = state.end_lsn;
                     return Err(LogError::Fenced { branch: *branch, epoch: *epoch, current, end_lsn });
                 }
                 Ok(())
@@ -430,7 +432,8 @@ impl Node {
         }
         let writes = must_sync && (hard_state.is_some() || !entries.is_empty());
         if writes {
-            let (core, machine) = (&self.core, &self.machine);
+            let core = &self.core;
+            let machine = &self.machine;
             // With every entry, what is known to be committed when it comes: Raft counts on it where an entry follows a
             // change of the membership. A node that starts again and does not know that the change is committed would
             // campaign among the members from before it, of whom a majority may elect it beside another.
@@ -461,7 +464,8 @@ impl Node {
         let Some(last) = entries.last().map(|entry| entry.index) else { return Ok(()) };
         let mut may_trim = false;
         for entry in entries {
-            let (index, term) = (entry.index, entry.term);
+            let index = entry.index;
+            let term = entry.term;
             let command = self.decode(&entry)?;
             if let Some((term_id, _)) = split_term_id(&entry.context) {
                 self.machine.begin_term(term_id);

@@ -221,7 +221,8 @@ impl Node {
 
     fn status(&self, branch: BranchId) -> BranchStatus {
         let first_lsn = self.committed_tail.branch(branch).first_lsn();
-        let (silent_nodes, full_nodes) = (self.silent_nodes(), self.full_nodes());
+        let silent_nodes = self.silent_nodes();
+        let full_nodes = self.full_nodes();
         match self.machine.branch(branch) {
             Some(state) => BranchStatus {
                 epoch: state.epoch,

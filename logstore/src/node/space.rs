@@ -79,7 +79,8 @@ impl Space {
 impl Node {
     /// A tick has passed.
     pub(super) fn watch_space(&mut self) {
-        let (now, timeout) = (self.space.ticks, self.config.core.election_ticks as u64);
+        let now = self.space.ticks;
+        let timeout = self.config.core.election_ticks as u64;
         self.space.ticks += 1;
         self.space.followers.retain(|_, (_, reported)| *reported + timeout > now);
         if now.is_multiple_of(timeout) {

@@ -68,7 +68,9 @@ fn marks_stand_in_the_last_two_sectors_in_turns() {
 
 #[test]
 fn a_log_of_an_earlier_release_is_refused_unchanged() {
-    let (disk, mut bytes, mut machine) = (SimulatedDisk::new(), Vec::new(), StateMachine::default().encode());
+    let disk = SimulatedDisk::new();
+    let mut bytes = Vec::new();
+    let mut machine = StateMachine::default().encode();
     machine[0] -= 1;
     let first = Checkpoint { machine: machine.into(), ..first_checkpoint() }.encode();
     let position = RecordPosition { index: 1, term: 0 };
@@ -85,7 +87,8 @@ fn a_log_of_an_earlier_release_is_refused_unchanged() {
 fn a_log_that_a_newer_release_has_continued_is_refused_unchanged() {
     let disk = SimulatedDisk::new();
     for sequence in 1..=2 {
-        let (mut bytes, mut machine) = (Vec::new(), StateMachine::default().encode());
+        let mut bytes = Vec::new();
+        let mut machine = StateMachine::default().encode();
         machine[0] += u8::from(sequence == 2);
         let first = Checkpoint { machine: machine.into(), ..first_checkpoint() }.encode();
         let position = RecordPosition { index: 1, term: 0 };

@@ -193,7 +193,8 @@ fn put_stored(
     let length = payload.len();
     assert!(length <= MAX_PAYLOAD_BYTES, "record payload of {length} bytes exceeds {MAX_PAYLOAD_BYTES}");
     header[..2].copy_from_slice(&MAGIC.to_le_bytes());
-    (header[2], header[3]) = (VERSION, kind);
+    header[2] = VERSION;
+    header[3] = kind;
     header[4..8].copy_from_slice(&(length as u32).to_le_bytes());
     header[8..32].copy_from_slice([position.index, position.term, synced_bytes].map(u64::to_le_bytes).as_flattened());
     header[32..36].copy_from_slice(&crc32fast::hash(payload).to_le_bytes());

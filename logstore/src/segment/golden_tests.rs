@@ -75,8 +75,10 @@ fn commands_as_they_stand_in_entries() {
     let mut rest = Bytes::from(golden("commands", &written));
     for command in commands() {
         let head = rest.split_to(4);
-        let (context, data) = (u16::from_le_bytes([head[0], head[1]]), u16::from_le_bytes([head[2], head[3]]));
-        let (context, data) = (rest.split_to(context.into()), rest.split_to(data.into()));
+        let context = u16::from_le_bytes([head[0], head[1]]);
+        let data = u16::from_le_bytes([head[2], head[3]]);
+        let context = rest.split_to(context.into());
+        let data = rest.split_to(data.into());
         assert_eq!(Command::decode(context.clone(), data.clone()).expect("it decodes"), Some(command.clone()));
         // An empty context is a new leader's entry.
         for length in 1..context.len() {
@@ -154,7 +156,8 @@ fn a_segment_of_every_record() {
     let bytes = golden("segment", &written);
     // Every record of a sound prefix of the file, until something is wrong.
     let read = |sequence: u64, bytes: &[u8]| -> (usize, Result<(), Damage>) {
-        let (mut offset, mut count) = (0, 0);
+        let mut offset = 0;
+        let mut count = 0;
         while offset < bytes.len() {
             let Some(header) = bytes.get(offset..offset + RECORD_HEADER_BYTES) else {
                 return (count, Err(Damage::Empty));
@@ -222,7 +225,8 @@ fn a_segment_of_every_record() {
 
 #[test]
 fn a_piece_of_the_archive() {
-    let (archive, branch) = (ArchiveId(0x1122_3344_5566_7788), BranchId(7));
+    let archive = ArchiveId(0x1122_3344_5566_7788);
+    let branch = BranchId(7);
     let group = |start: u64, epoch, bytes: &'static [u8]| LogChunk {
         start_lsn: Lsn(start),
         epoch: Epoch(epoch),
@@ -259,7 +263,8 @@ fn what_the_metadata_map_says_of_the_archive() {
     let range = ArchivedRange { archive, begin: Lsn(100), end: Lsn(1 << 40) };
     let written = [archive.encode(), range.encode()].concat();
     let bytes = Bytes::from(golden("archive_records", &written));
-    let (name, stored) = (bytes.slice(..9), bytes.slice(9..));
+    let name = bytes.slice(..9);
+    let stored = bytes.slice(9..);
     assert_eq!(ArchiveId::decode(name.clone()), Ok(archive));
     assert_eq!(ArchivedRange::decode(stored.clone()), Ok(range));
     for length in 0..stored.len() {

@@ -225,7 +225,8 @@ fn remove_before_restart(
     config: &SegmentConfig,
     segments: &mut Vec<Arc<Segment>>,
 ) -> Result<u64, StoreError> {
-    let (mut first, mut found) = (0, None);
+    let mut first = 0;
+    let mut found = None;
     // Such a segment is the last or near it: the older ones are removed right after it was made.
     for (position, segment) in segments.iter().enumerate().rev().take(4) {
         let record = segment.reader_at(0).next().map_err(|stop| read_error(disk, segment, stop))?;
@@ -274,7 +275,8 @@ fn begin(
     log.start_segment(&checkpoint, &checkpoint.encode(), 0)?;
     log.sync()?;
     let start = checkpoint.clone();
-    let (tail, hard_state) = (Vec::new(), HardState::default());
+    let tail = Vec::new();
+    let hard_state = HardState::default();
     let raft_id = config.raft_id;
     Ok(Recovered { log, checkpoint, tail, terms, hard_state, start, torn_bytes: 0, raft_id })
 }
@@ -351,7 +353,8 @@ fn recover(
         set.insert(segment.clone());
     }
     let mut log = writer(disk.clone(), set, spare, config, segments[last].clone());
-    (log.written_bytes, log.synced_bytes) = (scan.end_offset, scan.end_offset);
+    log.written_bytes = scan.end_offset;
+    log.synced_bytes = scan.end_offset;
     log.hard_state = scan.hard_state.clone();
     log.last_index = last_index;
     log.since_checkpoint_bytes = scan.since_checkpoint_bytes;
@@ -426,7 +429,9 @@ impl Scan {
                     return Ok(());
                 }
             };
-            let (index, term, offset) = (record.header.index, record.header.term, record.offset);
+            let index = record.header.index;
+            let term = record.header.term;
+            let offset = record.offset;
             // What is durable only grows: sound records of this segment that a stray write has put here are told by it.
             if record.header.synced_bytes < synced_bytes {
                 return Err(corrupt(offset, "a record is older than the records that precede it".to_owned()));
@@ -501,7 +506,8 @@ impl Scan {
     /// `is_last`: the entry was written after the checkpoint that the scan began with. One in a segment before may
     /// have been replaced before that checkpoint was written, and then does not fit to it; its replacement follows.
     fn entry(&mut self, entry: Entry, location: Location, is_last: bool) -> Result<(), String> {
-        let (index, term) = (entry.index, entry.term);
+        let index = entry.index;
+        let term = entry.term;
         if index <= self.checkpoint.index {
             // Applied long since; only its place in an older segment made us meet it.
             return Ok(());

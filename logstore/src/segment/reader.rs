@@ -120,7 +120,8 @@ impl RecordReader {
 
     /// End of the last block before `limit` that holds anything but zeros, at or after the current offset.
     pub(super) fn end_of_written(&mut self, limit: u64) -> std::io::Result<u64> {
-        let (start, mut end) = (self.offset, self.offset);
+        let start = self.offset;
+        let mut end = self.offset;
         while self.offset < limit {
             let length = (limit - self.offset).min(PROBE_BYTES as u64) as usize;
             let probe = self.bytes(0, length)?;
@@ -143,7 +144,8 @@ pub(super) fn to_entry(record: &Record) -> Result<Option<Entry>, &'static str> {
         _ => return Ok(None),
     };
     let (context, data) = split_entry(&record.payload).ok_or("entry context is longer than the entry")?;
-    let (index, term) = (record.header.index, record.header.term);
+    let index = record.header.index;
+    let term = record.header.term;
     Ok(Some(Entry { entry_type, index, term, context, data, ..Entry::default() }))
 }
 
@@ -200,7 +202,8 @@ impl EntryReader {
 pub fn read_entries(set: &Arc<SegmentSet>, low: u64, high: u64, max_bytes: u64) -> Result<Vec<Entry>, StoreError> {
     let segment = set.segment_of_entry(low)?;
     let mut reader = EntryReader::new(set.clone(), segment, 0, low);
-    let (mut entries, mut bytes) = (Vec::new(), 0);
+    let mut entries = Vec::new();
+    let mut bytes = 0;
     while reader.next_index < high && (entries.is_empty() || bytes < max_bytes) {
         let (entry, ..) = reader.next()?;
         bytes += (entry.data.len() + entry.context.len()) as u64;
@@ -231,8 +234,9 @@ impl BranchCursor {
     fn skip_until(&mut self, from_lsn: Lsn) -> Result<(), StoreError> {
         while self.end_lsn < from_lsn {
             let before = (self.end_lsn, self.epoch);
-            let (segment, offset, index) =
-                (self.entries.segment.clone(), self.entries.reader.offset(), self.entries.next_index);
+            let segment = self.entries.segment.clone();
+            let offset = self.entries.reader.offset();
+            let index = self.entries.next_index;
             let chunk = self.next_chunk()?;
             if chunk.start_lsn.advance(chunk.bytes.len() as u64) > from_lsn {
                 // The group that holds `from_lsn`: give it out by reading it once more.

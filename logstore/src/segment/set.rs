@@ -212,7 +212,8 @@ impl SegmentSet {
         let mut below = segments.len();
         // Entries may have been replaced after a segment was opened, so first_index is not quite monotonic; walking
         // back from the binary search's answer keeps this right.
-        let (mut low, mut high) = (0, segments.len());
+        let mut low = 0;
+        let mut high = segments.len();
         while low < high {
             let middle = (low + high) / 2;
             if self.head(&segments[middle])?.first_index <= index {
@@ -237,7 +238,8 @@ impl SegmentSet {
     /// Where to begin reading `branch` so that the group holding `lsn` is met.
     pub(super) fn find(&self, branch: BranchId, lsn: Lsn) -> Result<Start, StoreError> {
         let segments = self.all();
-        let (mut low, mut high) = (0, segments.len());
+        let mut low = 0;
+        let mut high = segments.len();
         while low < high {
             let middle = (low + high) / 2;
             if self.head(&segments[middle])?.branch(branch).1 <= lsn {
@@ -259,7 +261,8 @@ impl SegmentSet {
             .max_by_key(|(_, mark)| mark.start_lsn);
         let (epoch, end_lsn) = head.branch(branch);
         if let Some((segment, mark)) = marked.filter(|(_, mark)| mark.start_lsn >= end_lsn) {
-            let (offset, index) = (mark.offset, mark.index);
+            let offset = mark.offset;
+            let index = mark.index;
             return Ok(Start { segment, offset, index, epoch: mark.epoch, end_lsn: mark.start_lsn });
         }
         let index = head.applied_index + 1;

@@ -202,9 +202,11 @@ impl SegmentLog {
     /// Writes that are not known to be durable.
     pub fn unsynced(&self) -> Unsynced {
         assert!(self.buffer.is_empty(), "{} bytes were not written", self.buffer.len());
-        let (sequence, written_bytes) = (self.active.sequence(), self.written_bytes);
+        let sequence = self.active.sequence();
+        let written_bytes = self.written_bytes;
         let before = self.before.as_ref().map(|before| before.segment.file().clone());
-        let (file, marked_bytes) = (self.active.file().clone(), self.marked_bytes);
+        let file = self.active.file().clone();
+        let marked_bytes = self.marked_bytes;
         Unsynced { before, file, sequence, written_bytes, marked_bytes }
     }
 
@@ -341,7 +343,8 @@ impl SegmentLog {
             return;
         }
         if let Some(segment) = self.set.get(location.sequence) {
-            let (index, offset) = (location.index, location.offset);
+            let index = location.index;
+            let offset = location.offset;
             segment.add_mark(Mark { branch, start_lsn, epoch, index, offset });
             self.marks.insert(branch, (location.sequence, start_lsn));
         }
@@ -353,7 +356,8 @@ impl SegmentLog {
     }
 
     fn put(&mut self, kind: RecordKind, position: RecordPosition, parts: &[&[u8]]) {
-        let (buffer, sequence) = (&mut self.buffer, self.active.sequence());
+        let buffer = &mut self.buffer;
+        let sequence = self.active.sequence();
         match self.series.as_mut().filter(|_| kind.has_data()) {
             Some(series) => put_encrypted_record(buffer, sequence, series, kind, position, self.synced_bytes, parts),
             None => put_record(buffer, sequence, kind, position, self.synced_bytes, parts),
@@ -411,7 +415,8 @@ impl SegmentLog {
 
     /// Begins the segment after the active one, which must be complete, with room for entries of `bytes`.
     pub(super) fn create_segment(&mut self, checkpoint: &Checkpoint, flags: u8, bytes: u64) -> Result<(), StoreError> {
-        let (sequence, first_index) = (self.active.sequence() + 1, self.last_index + 1);
+        let sequence = self.active.sequence() + 1;
+        let first_index = self.last_index + 1;
         let payload = checkpoint.encode();
         // The head's other two records are small.
         let needed_bytes =
@@ -428,8 +433,10 @@ impl SegmentLog {
         flags: u8,
     ) -> Result<(), StoreError> {
         self.buffer.clear();
-        (self.written_bytes, self.synced_bytes) = (0, 0);
-        (self.marked_bytes, self.end_marked_bytes) = (0, 0);
+        self.written_bytes = 0;
+        self.synced_bytes = 0;
+        self.marked_bytes = 0;
+        self.end_marked_bytes = 0;
         let mut payload = vec![flags];
         payload.extend_from_slice(&self.config.raft_id.to_le_bytes());
         self.put(RecordKind::Header, RecordPosition { index: self.last_index + 1, term: 0 }, &[&payload]);

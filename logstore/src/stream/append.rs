@@ -220,7 +220,8 @@ impl Shared {
     }
 
     async fn connect(&self, writer: Writer) -> std::io::Result<TierStream> {
-        let (version, lowest_version) = (CLIENT_VERSIONS.newest, CLIENT_VERSIONS.lowest);
+        let version = CLIENT_VERSIONS.newest;
+        let lowest_version = CLIENT_VERSIONS.lowest;
         let Writer { near, secret, .. } = writer;
         let mut stream = open(&self.address, &secret).await?;
         let token = secret.text().to_string();

@@ -97,7 +97,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             return Ok(None);
         }
         let number = |at: usize| u32::from_le_bytes(self.buffer[at..at + 4].try_into().expect("four bytes"));
-        let (length, crc) = (number(0) as usize, number(4));
+        let length = number(0) as usize;
+        let crc = number(4);
         if length == 0 || length > self.limit_bytes + 1 {
             return Err(invalid(format!("invalid length of a log service message: {length} bytes")));
         }

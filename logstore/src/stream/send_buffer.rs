@@ -118,9 +118,12 @@ mod tests {
         let sender = TcpStream::connect(listener.local_addr().expect("bound")).await.expect("it listens");
         let (mut receiver, _) = listener.accept().await.expect("connected");
         let (_, write) = sender.into_split();
-        let (write, help, mut buffer) = (Arc::new(WriteHalf::Plain(write)), Notify::new(), SendBuffer::default());
+        let write = Arc::new(WriteHalf::Plain(write));
+        let help = Notify::new();
+        let mut buffer = SendBuffer::default();
         buffer.attach(write.clone());
-        let (mut sent, mut received) = (0, 0);
+        let mut sent = 0;
+        let mut received = 0;
         let mut read = vec![0; 1 << 20];
         while received < 4 * WAITING_BYTES {
             while buffer.unwritten_bytes() < WAITING_BYTES {

@@ -117,7 +117,8 @@ async fn appends_that_the_socket_does_not_take_at_once_keep_their_order() {
     let grant = store.client().acquire_epoch(BranchId(1)).await.expect("epoch");
     let secret = Secret::new("t");
     let remote = RemoteLog::open(RemoteConfig { secret, ..RemoteConfig::new(vec![address]) }).expect("an address");
-    let (mut end, mut calls) = (grant.end_lsn, Vec::new());
+    let mut end = grant.end_lsn;
+    let mut calls = Vec::new();
     // More than may be in flight, in large pieces with small ones between them.
     for round in 0..20usize {
         for length in [5 << 20, 100] {
@@ -243,7 +244,8 @@ async fn messages_reach_a_peer_in_order_however_slowly_it_reads() {
     let hello: wire::StreamHello = decode(hello.1).expect("a hello");
     assert_eq!(hello.introduction, Some(credentials("c", "t").introduction()));
     let mut welcome = Vec::new();
-    let (version, lowest_version) = (PEER_VERSIONS.newest, PEER_VERSIONS.lowest);
+    let version = PEER_VERSIONS.newest;
+    let lowest_version = PEER_VERSIONS.lowest;
     put_message(&mut welcome, Kind::Welcome, &wire::StreamWelcome { version, lowest_version, refusal: String::new() });
     write.write_all(&welcome).await.expect("open");
     for expected in 0..COUNT {
@@ -332,7 +334,8 @@ async fn connections_beyond_the_limit_are_closed_until_others_end() {
 #[test]
 fn nodes_with_and_without_a_key_refuse_each_other() {
     let plain = credentials("c", "t");
-    let (store, masters) = (ObjectStore::memory(RetryPolicy::none()), master_keys(&[1]));
+    let store = ObjectStore::memory(RetryPolicy::none());
+    let masters = master_keys(&[1]);
     let keys = NodeKeys { ring: Arc::new(KeyRing::new(&store, "memory", masters.clone())), masters };
     let encrypted = Credentials { node_id: 1, keys: Some(keys), ..plain.clone() };
     for (own, other) in [(&plain, &encrypted), (&encrypted, &plain)] {

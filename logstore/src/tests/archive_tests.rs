@@ -86,7 +86,8 @@ fn small_segment() -> u64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_trimmed_is_read_from_the_archive() {
-    let (directory, store) = (tempfile::tempdir().expect("tempdir"), memory());
+    let directory = tempfile::tempdir().expect("tempdir");
+    let store = memory();
     let mut end = Lsn(0);
     for life in 0..3 {
         let log = LogStore::open(small(&directory)).expect("open");
@@ -219,7 +220,8 @@ async fn an_unreliable_store_and_archivers_that_end_anywhere() {
 /// Two archivers that both believe to lead, cutting pieces of different sizes: one chain comes of it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_archivers_make_one_chain() {
-    let (directory, store) = (tempfile::tempdir().expect("tempdir"), memory());
+    let directory = tempfile::tempdir().expect("tempdir");
+    let store = memory();
     let log = LogStore::open(small(&directory)).expect("open");
     let archivers = [7_000, 20_000].map(|piece_bytes| {
         Archiver::start(&log, ArchiveConfig { piece_bytes, new_id: piece_bytes as u64, ..config(&store) })
@@ -238,7 +240,8 @@ async fn two_archivers_make_one_chain() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_neither_a_consumer_nor_the_retention_needs_is_dropped() {
-    let (directory, store) = (tempfile::tempdir().expect("tempdir"), memory());
+    let directory = tempfile::tempdir().expect("tempdir");
+    let store = memory();
     let log = LogStore::open(small(&directory)).expect("open");
     let retention_bytes = 100_000;
     let _archiver = Archiver::start(&log, ArchiveConfig { retention_bytes: Some(retention_bytes), ..config(&store) });
@@ -280,7 +283,8 @@ async fn what_neither_a_consumer_nor_the_retention_needs_is_dropped() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_damaged_or_missing_piece_is_told_by_name() {
-    let (directory, store) = (tempfile::tempdir().expect("tempdir"), memory());
+    let directory = tempfile::tempdir().expect("tempdir");
+    let store = memory();
     let log = LogStore::open(small(&directory)).expect("open");
     let archiver = Archiver::start(&log, config(&store));
     let client = log.client();
@@ -334,7 +338,8 @@ async fn a_store_is_tried_out_first() {
 /// An operator gives the archive up: the log is trimmed without it again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_archive_is_given_up() {
-    let (directory, store) = (tempfile::tempdir().expect("tempdir"), memory());
+    let directory = tempfile::tempdir().expect("tempdir");
+    let store = memory();
     let log = LogStore::open(small(&directory)).expect("open");
     let archiver = Archiver::start(&log, config(&store));
     let client = log.client();
@@ -399,7 +404,8 @@ fn a_follower_does_not_call_gone_what_it_has_not_heard_of() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn damaged_pieces_and_the_identity_are_written_again() {
-    let (directory, store) = (tempfile::tempdir().expect("tempdir"), memory());
+    let directory = tempfile::tempdir().expect("tempdir");
+    let store = memory();
     let log = LogStore::open(small(&directory)).expect("open");
     let archiver = Archiver::start(&log, config(&store));
     let epoch = log.client().acquire_epoch(BRANCH).await.expect("epoch").epoch;

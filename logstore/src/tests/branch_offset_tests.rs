@@ -14,7 +14,9 @@ use crate::{LogStore, LogStoreConfig};
 async fn positions_become_lsns() {
     let directory = tempfile::tempdir().expect("tempdir");
     let store = LogStore::open(LogStoreConfig::new(directory.path())).expect("open");
-    let (branch, root, begin) = (BranchId(7), BranchId(1), Lsn(1000));
+    let branch = BranchId(7);
+    let root = BranchId(1);
+    let begin = Lsn(1000);
     let log = Arc::new(ShiftedLog::new(store.client(), [(branch, begin)]));
     assert_eq!(log.status(branch).await.expect("status").durable_lsn, begin);
     log.report_consumer(branch, "reader", begin).await.expect("reported");

@@ -53,10 +53,12 @@ fn branch_numbers_do_not_run_out() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_archive_of_a_dropped_branch_is_deleted() {
-    let (directory, store) = (tempfile::tempdir().expect("tempdir"), ObjectStore::memory(RetryPolicy::none()));
+    let directory = tempfile::tempdir().expect("tempdir");
+    let store = ObjectStore::memory(RetryPolicy::none());
     let log = LogStore::open(small(&directory)).expect("it opens");
     let archive = ArchiveConfig { max_lag: std::time::Duration::from_millis(30), ..config(&store) };
-    let (_archiver, client) = (Archiver::start(&log, archive), log.client());
+    let _archiver = Archiver::start(&log, archive);
+    let client = log.client();
     for branch in [BRANCH, BranchId(BRANCH.0 + 1)] {
         let epoch = client.acquire_epoch(branch).await.expect("granted").epoch;
         client.append(branch, epoch, Lsn::ZERO, vec![7; 100].into()).await.expect("appended");
@@ -64,7 +66,8 @@ async fn the_archive_of_a_dropped_branch_is_deleted() {
     let keys = async || log.metadata().list("log/").await.expect("listed").len();
     let notes = async || log.metadata().list("log/recovery/").await.expect("listed").len();
     wait_for("both are archived", async || (notes().await == 2).then_some(())).await;
-    let (keys_before, objects) = (keys().await, store.list("log").await.expect("listed").len());
+    let keys_before = keys().await;
+    let objects = store.list("log").await.expect("listed").len();
     client.drop_branch(BRANCH).await.expect("dropped");
     wait_for("its keys go", async || (range(&log).await.is_none() && notes().await == 1).then_some(())).await;
     assert!(keys().await < keys_before);

@@ -45,7 +45,8 @@ fn a_second_crash_during_recovery_changes_nothing() {
         disk.restart(crash_at);
         (disk, has_crashed)
     };
-    let (mut pairs, mut crash_at) = (0, 0);
+    let mut pairs = 0;
+    let mut crash_at = 0;
     loop {
         let (once, has_crashed) = crashed(crash_at);
         if !has_crashed {
@@ -87,7 +88,8 @@ fn is_noticed(disk: &SimulatedDisk, acknowledged: Lsn, case: &str) -> bool {
 #[test]
 fn misdirected_and_short_writes_are_noticed() {
     let fresh = || {
-        let (disk, mut client) = (SimulatedDisk::new(), Client::default());
+        let disk = SimulatedDisk::new();
+        let mut client = Client::default();
         closed_log(&disk, &mut client);
         (disk, client.acknowledged)
     };
@@ -99,11 +101,13 @@ fn misdirected_and_short_writes_are_noticed() {
         (contents, written_bytes(&reference, name))
     };
     let mut choice = Random(8);
-    let (mut noticed, mut cases) = (0, 0);
+    let mut noticed = 0;
+    let mut cases = 0;
     for from in &names {
         for to in &names {
             for _ in 0..60 {
-                let ((source, source_bytes), (target, target_bytes)) = (written(from), written(to));
+                let (source, source_bytes) = written(from);
+                let (target, target_bytes) = written(to);
                 let length = 512 * (1 + choice.below(8)) as usize;
                 let begin = choice.below(source_bytes as u64) as usize / 512 * 512;
                 let place = choice.below(target_bytes as u64) as usize / 512 * 512;
@@ -173,8 +177,10 @@ async fn read(log: &dyn LogClient, end: Lsn) -> Result<(), LogError> {
 /// there is neither, an error.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bit_rot_is_made_good_by_a_peer_or_the_archive() {
-    let (disk, peer_disk) = (SimulatedDisk::new(), SimulatedDisk::new());
-    let (store, peer) = (store_on(&disk), store_on(&peer_disk));
+    let disk = SimulatedDisk::new();
+    let peer_disk = SimulatedDisk::new();
+    let store = store_on(&disk);
+    let peer = store_on(&peer_disk);
     let end = write(&*store.client(), 400).await;
     assert_eq!(write(&*peer.client(), 400).await, end);
     let names = disk.list().expect("list");
@@ -184,7 +190,8 @@ async fn bit_rot_is_made_good_by_a_peer_or_the_archive() {
     let length = disk.contents(&first).expect("exists").iter().rposition(|byte| *byte != 0).expect("written") as u64;
     let addresses = vec![serve(&store, None).await.0, serve(&peer, None).await.0];
     let patience = Duration::from_millis(300);
-    let (mut detected, mut harmless) = (0, 0);
+    let mut detected = 0;
+    let mut harmless = 0;
     for bit in (0..length * 8).step_by(40_009) {
         disk.flip_bit(&first, bit);
         // A client of its own each time: each begins at another node.
@@ -302,7 +309,9 @@ fn change_members(crashing: u64, crash_at: u64, gone: u64) -> bool {
     cluster.disks[&crashing].crash_at_operation(cluster.disks[&crashing].operations() + crash_at);
     let mut world = Crashing { cluster, seed: crash_at * 10 + crashing, crashes: 0 };
     let key = "register".to_owned();
-    let (mut version, mut swapped, mut doubtful) = (None, 0_u64, 0_u64);
+    let mut version = None;
+    let mut swapped = 0_u64;
+    let mut doubtful = 0_u64;
     let mut wanted: Vec<u64> = vec![1, 2, 3, 4];
     for round in 0_u64.. {
         assert!(round < 3_000, "node {crashing} at {crash_at}: voters {:?}, not {wanted:?}", world.voters());

@@ -78,7 +78,10 @@ async fn read(
     filter: &StreamFilter,
 ) -> Result<(Vec<u8>, usize, usize), LogError> {
     let mut pieces = log.subscribe_filtered(BRANCH, from, filter).await?;
-    let (mut position, mut bytes, mut whole, mut filtered) = (from, Vec::new(), 0, 0);
+    let mut position = from;
+    let mut bytes = Vec::new();
+    let mut whole = 0;
+    let mut filtered = 0;
     while position < end {
         match pieces.next().await.expect("it goes on")? {
             StreamPiece::Whole(LogChunk { start_lsn, epoch, bytes: here }) => {

@@ -51,7 +51,8 @@ async fn the_silence_of_a_replaced_primary_crosses_the_wire() {
     let (address, _server) = serve(&store, None).await;
     let log = connect(vec![address], PATIENCE);
     let old = log.acquire_epoch(BRANCH).await.expect("epoch").epoch;
-    let (began, pause) = (std::time::Instant::now(), Duration::from_millis(30));
+    let began = std::time::Instant::now();
+    let pause = Duration::from_millis(30);
     log.status_for(BRANCH, &StatusCaller::Writer(old)).await.expect("status");
     tokio::time::sleep(pause).await;
     let new = log.acquire_epoch(BRANCH).await.expect("epoch").epoch;

@@ -99,7 +99,8 @@ fn a_cluster_at_rest_remembers_its_members() {
 fn a_removal_that_would_leave_no_live_majority_is_refused() {
     let mut cluster = Cluster::with_members();
     let leader = cluster.leader();
-    let (dead, live) = (1 + leader % 3, 1 + (leader + 1) % 3);
+    let dead = 1 + leader % 3;
+    let live = 1 + (leader + 1) % 3;
     cluster.nodes.remove(&dead);
     cluster.cut_off.push(dead);
     let remove = |cluster: &mut Cluster, node_id| {

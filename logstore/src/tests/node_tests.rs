@@ -103,7 +103,8 @@ impl Client {
         };
         assert!(grant.epoch > self.epoch, "epochs grow");
         assert!(grant.end_lsn >= self.acknowledged, "acknowledged {} but ends at {}", self.acknowledged, grant.end_lsn);
-        (self.epoch, self.end) = (grant.epoch, grant.end_lsn);
+        self.epoch = grant.epoch;
+        self.end = grant.end_lsn;
         let mut sent = 0;
         while sent < groups {
             let mut answers = Vec::new();
@@ -240,7 +241,8 @@ fn flipped_bits_are_never_silent() {
     closed_log(&reference, &mut client);
     let segments = begun_segments(&reference);
     assert!(segments.len() >= 2, "{segments:?}");
-    let (mut detected, mut harmless) = (0, 0);
+    let mut detected = 0;
+    let mut harmless = 0;
     for name in &segments {
         let written = written_bytes(&reference, name) as u64;
         let mut bit = 3;
@@ -354,9 +356,11 @@ fn a_disk_that_fails_when_room_is_made_stops_the_node() {
         let mut client = Client::default();
         client.run(&mut node, &mut Random(3), 5).expect("no fault");
         disk.set_capacity_bytes(Some(SEGMENT_BYTES));
-        let (branch, epoch) = (BRANCH, client.epoch);
+        let branch = BRANCH;
+        let epoch = client.epoch;
         loop {
-            let (start_lsn, bytes) = (client.end, content(client.end, 1000, epoch.0));
+            let start_lsn = client.end;
+            let bytes = content(client.end, 1000, epoch.0);
             let mut answer = propose(&mut node, &Command::Append { branch, epoch, start_lsn, bytes });
             node.run(&mut NoPeers).expect("a full disk does not stop the node");
             match answer.try_recv().expect("an answer") {
@@ -475,9 +479,12 @@ impl Cluster {
 
     /// The same, begun as real clusters are: the nodes know each other's addresses, `node-1` and so on.
     pub(super) fn with_members() -> Cluster {
-        let (voters, wire, cut_off) = (Vec::new(), Wire::default(), Vec::new());
+        let voters = Vec::new();
+        let wire = Wire::default();
+        let cut_off = Vec::new();
         let disks = (1..=3).map(|id| (id, SimulatedDisk::new())).collect();
-        let (nodes, segment_bytes) = (BTreeMap::new(), BTreeMap::new());
+        let nodes = BTreeMap::new();
+        let segment_bytes = BTreeMap::new();
         let mut cluster = Cluster { disks, nodes, wire, cut_off, snapshots: 0, voters, segment_bytes };
         (1..=3).for_each(|id| cluster.start(id));
         let member = |id| (id, Member { raft_id: id, address: format!("node-{id}") });

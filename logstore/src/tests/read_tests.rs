@@ -29,7 +29,8 @@ impl Slow {
             node.run(wire).expect("no fault");
         }
         loop {
-            let (now, delay_ticks) = (self.now, self.delay_ticks);
+            let now = self.now;
+            let delay_ticks = self.delay_ticks;
             self.under_way.extend(wire.queue.drain(..).map(|message| (now + delay_ticks, message)));
             let Some((_, message)) = self.under_way.pop_front_if(|(arrives, _)| *arrives <= now) else { break };
             let node = nodes.get_mut(&message.to).expect("it runs");

@@ -50,14 +50,17 @@ fn assert_refused<T: std::fmt::Debug>(outcome: Result<T, LogError>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_older_copy_is_refused_however_far_it_has_grown() {
-    let (ours, older) = (tempfile::tempdir().expect("tempdir"), tempfile::tempdir().expect("tempdir"));
+    let ours = tempfile::tempdir().expect("tempdir");
+    let older = tempfile::tempdir().expect("tempdir");
     let store = open(ours.path(), 1);
     store.client().acquire_epoch(BRANCH).await.expect("granted");
     append(&*store.client(), 0, 1, 10).await.expect("appended");
     drop(store);
     copy_files(ours.path(), older.path());
-    let (store, copy) = (open(ours.path(), 2), open(older.path(), 3));
-    let ((first, _), (second, _)) = (serve(&store, None).await, serve(&copy, None).await);
+    let store = open(ours.path(), 2);
+    let copy = open(older.path(), 3);
+    let (first, _) = serve(&store, None).await;
+    let (second, _) = serve(&copy, None).await;
     let [writer, reader, watcher] = [(); 3].map(|()| client(&[&first, &second]));
     append(&writer, 10, 2, 10).await.expect("appended");
     let mut chunks = reader.subscribe(BRANCH, Lsn(10)).await.expect("subscribed");
@@ -98,7 +101,8 @@ async fn an_older_copy_is_refused_however_far_it_has_grown() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restarted_log_confirms_appends_only_after_a_witness_has_written() {
-    let (ours, older) = (tempfile::tempdir().expect("tempdir"), tempfile::tempdir().expect("tempdir"));
+    let ours = tempfile::tempdir().expect("tempdir");
+    let older = tempfile::tempdir().expect("tempdir");
     let store = open(ours.path(), 1);
     let accept = async |address: &String, key: &str| {
         let witness = client(&[address]);
@@ -112,7 +116,8 @@ async fn a_restarted_log_confirms_appends_only_after_a_witness_has_written() {
     let copy = open(older.path(), 2);
     let second = serve(&copy, None).await.0;
     let config = RemoteConfig::new(vec![first, second.clone()]);
-    let (witness_key, patience) = (Some("witness"), Duration::from_secs(2));
+    let witness_key = Some("witness");
+    let patience = Duration::from_secs(2);
     let writer = RemoteLog::open(RemoteConfig { detects_rollback: true, witness_key, patience, ..config });
     let writer = writer.expect("addresses");
     writer.status(BRANCH).await.expect("answered");
@@ -195,7 +200,8 @@ fn a_history_contains_its_own_commands_only() {
 
 #[test]
 fn old_positions_are_checked_by_their_run() {
-    let (mut history, terms) = (History::default(), 10 * MAX_TERMS as u64);
+    let mut history = History::default();
+    let terms = 10 * MAX_TERMS as u64;
     let of = |term: u64, index| at(term_id(1, term, Some(term as u32 / 100)), index);
     (1..=terms).for_each(|term| history.push(of(term, 10 * term)));
     assert!((1..=terms).all(|term| history.contains(of(term, 10 * term - 1))));
@@ -208,7 +214,8 @@ fn old_positions_are_checked_by_their_run() {
 
 #[test]
 fn a_position_before_the_kept_runs_is_refused() {
-    let (mut history, runs) = (History::default(), 10 * MAX_RUNS as u64);
+    let mut history = History::default();
+    let runs = 10 * MAX_RUNS as u64;
     let of = |run| at(term_id(1, run, None), run);
     (1..=runs).for_each(|run| history.push(of(run)));
     let forgotten = runs - (MAX_RUNS + MAX_TERMS) as u64;

@@ -116,7 +116,8 @@ async fn pipelined_appends_are_queued_in_the_order_of_the_calls() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn subscribe_across_segments_and_restarts() {
     let directory = tempfile::tempdir().expect("tempdir");
-    let (mut end, mut ends) = (Lsn(0), vec![Lsn(0)]);
+    let mut end = Lsn(0);
+    let mut ends = vec![Lsn(0)];
     for round in 0..4 {
         let store = LogStore::open(small(&directory)).expect("open");
         let client = store.client();

@@ -72,7 +72,8 @@ fn stopped(disk: &SimulatedDisk, stop: Stop, groups: u64) -> (Lsn, (String, usiz
     let mut node = open(disk).expect("open");
     let mut choice = Random(groups);
     client.run(&mut node, &mut choice, groups as usize).expect("no fault");
-    let (acknowledged, end) = (client.acknowledged, log_end(disk));
+    let acknowledged = client.acknowledged;
+    let end = log_end(disk);
     match stop {
         Stop::InGoodOrder => node.close().expect("no fault"),
         Stop::Process => node.tick().expect("no fault"),
@@ -125,7 +126,8 @@ fn with_one_behind() -> (Cluster, [u64; 3], Epoch, Lsn) {
     let leader = cluster.leader();
     let (epoch, mut end) = cluster.acquire(leader);
     cluster.append(leader, epoch, &mut end, 3);
-    let (damaged, behind) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let damaged = leader % 3 + 1;
+    let behind = (leader + 1) % 3 + 1;
     cluster.cut_off = vec![behind];
     cluster.append(leader, epoch, &mut end, 1);
     (cluster, [leader, damaged, behind], epoch, end)

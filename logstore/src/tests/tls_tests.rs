@@ -22,7 +22,8 @@ fn secret(certificates: &TrialCertificates) -> Secret {
 async fn only_the_clusters_certificates_are_taken() {
     let directory = tempfile::tempdir().expect("tempdir");
     let made = || make(vec!["127.0.0.1".to_owned()]).expect("certificates");
-    let (ours, others) = (made(), made());
+    let ours = made();
+    let others = made();
     let store = LogStore::open(LogStoreConfig::new(directory.path())).expect("open");
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
     let address = listener.local_addr().expect("bound").to_string();

@@ -158,7 +158,9 @@ fn who_comes_before_the_first_writer_holds_the_log() {
     apply(&mut machine, &report("gone", Lsn::MAX));
     let granted = apply(&mut machine, &Command::AcquireEpoch { branch: BRANCH });
     assert!(matches!(granted, Outcome::Granted(grant) if grant.epoch == Epoch(1)), "{granted:?}");
-    let (epoch, start_lsn, bytes) = (Epoch(1), Lsn::ZERO, vec![7; 100].into());
+    let epoch = Epoch(1);
+    let start_lsn = Lsn::ZERO;
+    let bytes = vec![7; 100].into();
     apply(&mut machine, &Command::Append { branch: BRANCH, epoch, start_lsn, bytes });
     apply(&mut machine, &report("late", Lsn(100)));
     let floor = |machine: &StateMachine| machine.trim_floor(machine.branch(BRANCH).expect("it was written"));

@@ -98,7 +98,8 @@ impl LogClient for FileLog {
     }
 
     async fn status(&self, _: BranchId) -> Result<BranchStatus, LogError> {
-        let (epoch, first_lsn) = (Epoch(1), Lsn::ZERO);
+        let epoch = Epoch(1);
+        let first_lsn = Lsn::ZERO;
         Ok(BranchStatus { epoch, first_lsn, durable_lsn: self.end(), ..BranchStatus::default() })
     }
 

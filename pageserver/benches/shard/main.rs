@@ -108,7 +108,9 @@ async fn reached(server: &PageServer, lsn: Lsn) {
 async fn decoded_only(directory: &Path, log: &Arc<FileLog>, from: Lsn, end: Lsn, shards: u32) {
     let until = Lsn(end.0.min(from.0 + (64 << 20)));
     let layout = ShardLayout::new(shards, STRIPE_PAGES).expect("within the limits");
-    let (buffer_bytes, buffer_log_bytes, buffer_age) = (usize::MAX, u64::MAX, Duration::MAX);
+    let buffer_bytes = usize::MAX;
+    let buffer_log_bytes = u64::MAX;
+    let buffer_age = Duration::MAX;
     let config =
         PageServerConfig { buffer_bytes, buffer_log_bytes, burst_bytes: u64::MAX, buffer_age, layout, ..config() };
     log.end_at(from);
@@ -129,8 +131,10 @@ async fn decoded_only(directory: &Path, log: &Arc<FileLog>, from: Lsn, end: Lsn,
 /// Replays the log into level 0 layers without compaction: the work of a page server that has compactors.
 async fn flushed_only(directory: &Path, log: &Arc<FileLog>, from: Lsn, end: Lsn) {
     let mut config = config();
-    (config.compaction.run_places, config.compaction.max_depth) = (usize::MAX, usize::MAX);
-    (config.compaction.run_trigger, config.compaction.layer_target_bytes) = (usize::MAX, u64::MAX);
+    config.compaction.run_places = usize::MAX;
+    config.compaction.max_depth = usize::MAX;
+    config.compaction.run_trigger = usize::MAX;
+    config.compaction.layer_target_bytes = u64::MAX;
     log.end_at(from);
     let server = PageServer::start(config, open(&directory.join("flushed")), log.clone()).await.expect("starts");
     let flushed = async |lsn: Lsn| {
@@ -146,7 +150,8 @@ async fn flushed_only(directory: &Path, log: &Arc<FileLog>, from: Lsn, end: Lsn)
     flushed(log.end()).await;
     let spent = cpu_seconds() - began;
     let manifest = server.manifest().await;
-    let (bytes, layers) = (log.end().since(from) as f64 / MIB, manifest.layers.len());
+    let bytes = log.end().since(from) as f64 / MIB;
+    let layers = manifest.layers.len();
     println!(
         "ingest into {layers} layers, without compaction: {bytes:.0} MiB of log at {:.0} MiB a CPU second",
         bytes / spent
@@ -169,7 +174,8 @@ async fn ingest(
     let mut before = Lsn::ZERO;
     let all = cpu_seconds();
     for (name, until) in [("load", loaded), ("transactions", end)] {
-        let (began, cpu) = (Instant::now(), cpu_seconds());
+        let began = Instant::now();
+        let cpu = cpu_seconds();
         meters.take_layers_per_read();
         let written = meters.written_bytes();
         log.end_at(until);
@@ -188,7 +194,8 @@ async fn ingest(
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         let mut layers = meters.take_layers_per_read();
-        let (bytes, seconds) = (until.since(before) as f64, began.elapsed().as_secs_f64());
+        let bytes = until.since(before) as f64;
+        let seconds = began.elapsed().as_secs_f64();
         println!("{name}: {:.1} s, {:.0} MiB of log a second", seconds, bytes / MIB / seconds);
         println!("  {:.0} MiB of log a CPU second, compaction and reads included", bytes / MIB / (cpu_seconds() - cpu));
         println!("  {:.2} bytes to the object store for each byte of log", (meters.written_bytes() - written) / bytes);

@@ -38,8 +38,8 @@ async fn layer(
     end_lsn: Lsn,
 ) -> Vec<LayerDescriptor> {
     let kind = if start_lsn == end_lsn { LayerKind::Image } else { LayerKind::Delta };
-    let (identity, range) =
-        (LayerIdentity { branch: BRANCH, kind, start_lsn, end_lsn }, PageNo(pages.start)..=PageNo(pages.end - 1));
+    let identity = LayerIdentity { branch: BRANCH, kind, start_lsn, end_lsn };
+    let range = PageNo(pages.start)..=PageNo(pages.end - 1);
     let settings = RunSettings { shard: ShardId(0), identity, level: 1, pages: range, layer_target_bytes: u64::MAX };
     let mut writer = RunWriter::new(store, settings, || LayerName { generation: Generation(0), sequence });
     for page in pages.map(PageNo) {
@@ -59,7 +59,8 @@ async fn layer(
 
 /// For each range of pages an image, a layer of records, another one, and a newer image, all at LSNs of their own.
 async fn history(store: &ObjectStore, layers: u64, pages: u64) -> Manifest {
-    let (mut manifest, width) = (Manifest::empty(BRANCH, ShardId(0), ShardLayout::SINGLE), pages / (layers / 4));
+    let mut manifest = Manifest::empty(BRANCH, ShardId(0), ShardLayout::SINGLE);
+    let width = pages / (layers / 4);
     for start in (0..pages).step_by(width as usize) {
         let [first, second, third] = [0, 1, 2].map(|round| Lsn(1 + round * pages + start));
         for (number, (start_lsn, end_lsn)) in
@@ -75,7 +76,8 @@ async fn history(store: &ObjectStore, layers: u64, pages: u64) -> Manifest {
 
 /// CPU microseconds of a read of the newest state, of a read of an old state, and of a flush with its share of the merges.
 async fn measure(directory: &Path, layers: u64, pages: u64) -> [f64; 3] {
-    let (store, mut random) = (ObjectStore::memory(RetryPolicy::none()), Random(1));
+    let store = ObjectStore::memory(RetryPolicy::none());
+    let mut random = Random(1);
     let manifest = history(&store, layers, pages).await;
     let began = cpu_seconds();
     drop(LayerMap::new(&manifest));

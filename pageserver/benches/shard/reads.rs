@@ -34,25 +34,30 @@ async fn ask(client: &dyn PageClient, requests: &[GetPage]) {
 async fn cold(name: &str, client: &dyn PageClient, pages: u64, at: Lsn) {
     let mut random = Random(3);
     let count = 2000;
-    let (mut latencies_us, cpu) = (Vec::new(), cpu_seconds());
+    let mut latencies_us = Vec::new();
+    let cpu = cpu_seconds();
     for _ in 0..count {
         let began = Instant::now();
         ask(client, &[request(random.below(pages), at)]).await;
         latencies_us.push(began.elapsed().as_secs_f64() * 1e6);
     }
     let cpu_us = (cpu_seconds() - cpu) * 1e6 / f64::from(count);
-    let (p50, p99) = (percentile(&mut latencies_us, 0.5), percentile(&mut latencies_us, 0.99));
+    let p50 = percentile(&mut latencies_us, 0.5);
+    let p99 = percentile(&mut latencies_us, 0.99);
     println!("{name}: p50 {p50:.0} µs, p99 {p99:.0} µs, {cpu_us:.0} µs of CPU a page");
 }
 
 async fn many(name: &str, clients: Vec<Arc<dyn PageClient>>, batch: usize, at: Lsn) {
-    let (began, until) = (Instant::now(), Instant::now() + Duration::from_secs(4));
-    let (cpu, of_clients) = (cpu_seconds(), cpu_seconds_of(CLIENT));
+    let began = Instant::now();
+    let until = Instant::now() + Duration::from_secs(4);
+    let cpu = cpu_seconds();
+    let of_clients = cpu_seconds_of(CLIENT);
     let mut tasks = tokio::task::JoinSet::new();
     for number in 0..16 {
         let client = clients[number % clients.len()].clone();
         tasks.spawn(async move {
-            let (mut random, mut pages) = (Random(number as u64), 0);
+            let mut random = Random(number as u64);
+            let mut pages = 0;
             while Instant::now() < until {
                 let requests: Vec<_> = (0..batch).map(|_| request(random.below(WARM_PAGES), at)).collect();
                 ask(client.as_ref(), &requests).await;
@@ -63,7 +68,8 @@ async fn many(name: &str, clients: Vec<Arc<dyn PageClient>>, batch: usize, at: L
     }
     let pages: usize = tasks.join_all().await.into_iter().sum();
     let rate = pages as f64 / began.elapsed().as_secs_f64();
-    let (cpu, of_clients) = (cpu_seconds() - cpu, cpu_seconds_of(CLIENT) - of_clients);
+    let cpu = cpu_seconds() - cpu;
+    let of_clients = cpu_seconds_of(CLIENT) - of_clients;
     let each = |seconds: f64| seconds * 1e6 / pages as f64;
     println!(
         "{name}, {batch} at a time: {rate:.0} pages/s, {:.1} µs of CPU a page by the server, {:.1} by the clients",

@@ -48,7 +48,8 @@ pub async fn run(directory: &Path, manifest: Manifest) {
         image_job(manifest, LayerMap::new(manifest).tiling().tiles().to_vec()).expect("there are tiles")
     };
     let measured = async |what: &str, job: Job| {
-        let (read, began) = (bytes_of(job.runs.iter().flatten()), cpu_seconds());
+        let read = bytes_of(job.runs.iter().flatten());
+        let began = cpu_seconds();
         let made = run_job(&context, &job).await.expect("done");
         let spent = cpu_seconds() - began;
         let entries: u64 = made.iter().map(|layer| layer.entries).sum();

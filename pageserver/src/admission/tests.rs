@@ -119,7 +119,8 @@ fn a_place_given_to_who_gave_up_goes_on() {
     let admission = Admission::new(AdmissionSettings { most_working: 1, working: [1; 3], waiting: [9; 3] });
     let enter = || admission.enter(Priority::Foreground).expect("room to wait").begin();
     let first = enter().now_or_never().expect("nobody else is there");
-    let (mut second, mut third) = (Box::pin(enter()), Box::pin(enter()));
+    let mut second = Box::pin(enter());
+    let mut third = Box::pin(enter());
     assert!(second.as_mut().now_or_never().is_none() && third.as_mut().now_or_never().is_none());
     drop(first);
     drop(second);

@@ -315,7 +315,8 @@ impl Directory {
         shard: ShardId,
         damage: Option<String>,
     ) -> Result<(), DirectoryError> {
-        let (decode, encode) = (|bytes: &Bytes| Ok(text(bytes)), |damage: &String| Bytes::from(damage.clone()));
+        let decode = |bytes: &Bytes| Ok(text(bytes));
+        let encode = |damage: &String| Bytes::from(damage.clone());
         self.change(&format!("{DAMAGE}{branch}/{shard}"), &decode, &encode, &|_| Ok(damage.clone())).await
     }
 
@@ -326,7 +327,8 @@ impl Directory {
         shard: ShardId,
         layers: Option<u64>,
     ) -> Result<(), DirectoryError> {
-        let (key, number) = (format!("{INHERITED}{branch}/{shard}"), layers.map(BranchId));
+        let key = format!("{INHERITED}{branch}/{shard}");
+        let number = layers.map(BranchId);
         self.change(&key, &|bytes| decode_number(bytes), &|number| encode_number(*number), &|_| Ok(number)).await
     }
 

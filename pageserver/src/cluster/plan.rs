@@ -49,7 +49,8 @@ pub fn steps(sight: PlacementView<'_>) -> Vec<Step> {
     let PlacementView { me, alive, branches, dormant, attached, secondaries } = sight;
     let mut steps = Vec::new();
     let mut loads: BTreeMap<&str, Vec<ShardKey>> = alive.iter().map(|id| (id.as_str(), Vec::new())).collect();
-    let (mut orphans, mut moving) = (Vec::new(), false);
+    let mut orphans = Vec::new();
+    let mut moving = false;
     let lives = |id: &str| alive.contains(id);
     // What is being deleted is not served.
     let live = branches.iter().filter(|(_, record)| record.is_served());

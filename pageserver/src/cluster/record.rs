@@ -256,7 +256,8 @@ pub fn encode_names(names: &BTreeMap<BranchId, String>) -> Bytes {
 
 /// Checks and reads what [`encode_names`] gave.
 pub fn decode_names(bytes: &[u8]) -> Result<BTreeMap<BranchId, String>, RecordError> {
-    let (mut input, mut names) = (Input::new(bytes, b'M')?, BTreeMap::new());
+    let mut input = Input::new(bytes, b'M')?;
+    let mut names = BTreeMap::new();
     while !input.0.is_empty() {
         names.insert(BranchId(input.u64()?), input.text()?);
     }
@@ -431,7 +432,8 @@ impl ZoneRecord {
     pub fn decode(bytes: &[u8]) -> Result<ZoneRecord, RecordError> {
         let mut input = Input::new(bytes, b'Z')?;
         let incarnation = Uuid::from_slice(input.take(16)?).expect("16 bytes");
-        let (takes_secondaries, zone) = (input.take(1)?[0] != 0, input.text()?);
+        let takes_secondaries = input.take(1)?[0] != 0;
+        let zone = input.text()?;
         let mut secondaries = BTreeSet::new();
         for _ in 0..input.u32()? {
             secondaries.insert((BranchId(input.u64()?), ShardId(u64::from(input.u32()?))));
@@ -541,8 +543,10 @@ impl BranchRecord {
             2 => (true, true),
             _ => return Err(RecordError("invalid branch state")),
         };
-        let (branch, parent) = (BranchId(input.u64()?), BranchId(input.u64()?));
-        let (branch_lsn, created_us) = (Lsn(input.u64()?), input.u64()?);
+        let branch = BranchId(input.u64()?);
+        let parent = BranchId(input.u64()?);
+        let branch_lsn = Lsn(input.u64()?);
+        let created_us = input.u64()?;
         let layout = ShardLayout::new(input.u32()?, input.u32()?).ok_or(RecordError("invalid shard layout"))?;
         let parent = (parent.0 != 0).then_some((parent, branch_lsn));
         let retention = Some(Retention { bytes: input.u64()?, time_us: input.u64()? });

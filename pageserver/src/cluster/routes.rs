@@ -237,14 +237,16 @@ impl RoutedPages {
             Ok(route) => route,
             Err(error) => return failed(error),
         };
-        let (address, secondary) = (route.address(shard), route.secondary(shard));
+        let address = route.address(shard);
+        let secondary = route.secondary(shard);
         let answers = async {
             match (address, secondary) {
                 ("", None) => failed(PageError::NotServed { branch, shard }),
                 ("", Some((only, _))) => self.client(only).get_pages(branch, &part).await,
                 (only, None) => self.client(only).get_pages(branch, &part).await,
                 (owner, Some((secondary, is_nearer))) => {
-                    let (owner, secondary) = (self.connection(owner), self.connection(secondary));
+                    let owner = self.connection(owner);
+                    let secondary = self.connection(secondary);
                     hedging::read(&owner, &secondary, *is_nearer, branch, &part).await
                 }
             }

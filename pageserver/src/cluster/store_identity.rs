@@ -174,7 +174,8 @@ impl Directory {
         log: &Arc<dyn LogClient>,
         new: Uuid,
     ) -> Result<String, DirectoryError> {
-        let (stored, snapshot) = (read_if_present(store, CURRENT).await?, self.load().await?);
+        let stored = read_if_present(store, CURRENT).await?;
+        let snapshot = self.load().await?;
         match (stored.as_ref().map(text), &snapshot.store) {
             (_, Some(recorded)) if is_paired(store, stored.as_deref(), recorded).await? => {}
             (Some(current), Some(recorded)) => {
@@ -225,12 +226,15 @@ impl Directory {
     /// store is not that of this log.
     pub async fn repair_identity(&self, store: &ObjectStore) -> Result<Vec<Finding>, DirectoryError> {
         // The object first: a restore that changes it afterwards makes the swap fail.
-        let (current, snapshot) = (store.read_versioned(CURRENT).await?, self.load().await?);
+        let current = store.read_versioned(CURRENT).await?;
+        let snapshot = self.load().await?;
         let Some(identity) = &snapshot.store else { return Ok(Vec::new()) };
         if !is_paired(store, current.as_ref().map(|found| &found.bytes[..]), identity).await? {
             return Err(other_store(&format!("it does not hold database {identity}")));
         }
-        let (named, bytes, mut findings) = (identity_key(identity), Bytes::from(identity.clone()), Vec::new());
+        let named = identity_key(identity);
+        let bytes = Bytes::from(identity.clone());
+        let mut findings = Vec::new();
         for (key, found) in [(CURRENT, current), (&named, store.read_versioned(&named).await?)] {
             if found.as_ref().is_some_and(|found| found.bytes == bytes) {
                 continue;

@@ -79,7 +79,8 @@ impl Zoning {
             for (shard, placement) in
                 record.shards().filter(|(shard, _)| snapshot.dormancy((record.branch, *shard)).is_none())
             {
-                let (key, owner) = ((record.branch, shard), &placement.owner);
+                let key = (record.branch, shard);
+                let owner = &placement.owner;
                 // A secondary stays until another copy has replaced it: through a takeover, here or elsewhere.
                 let is_needed = running.get(&key).is_some_and(|secondary| match *owner == identity.id {
                     true => host.ingested(key.0, key.1).is_none_or(|reached| reached < secondary.ingested()),

@@ -15,7 +15,8 @@ const MAX_MERGED_BYTES: u64 = 16 << 20;
 /// manifest. The last commit at or below that point stays: it made the oldest state that is kept. The horizon may be ahead of the
 /// cutoff, and the next cutoff is found by its time.
 pub(crate) fn expire(manifest: &mut Manifest, cutoff: Lsn, now_us: u64) -> HashSet<LayerId> {
-    let (layers, horizon) = (manifest.time_layers(), manifest.horizon.min(cutoff));
+    let layers = manifest.time_layers();
+    let horizon = manifest.horizon.min(cutoff);
     let begun = layers.partition_point(|layer| layer.first_commit().lsn <= horizon);
     let recent = manifest.recent_commits.partition_point(|commit| commit.lsn <= horizon);
     let gone = &layers[..if recent > 0 { begun } else { begun.saturating_sub(1) }];

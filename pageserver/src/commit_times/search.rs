@@ -53,10 +53,12 @@ pub(super) fn resolve(probes: &[Probe], dropped_time_us: u64) -> CommitAt {
 /// Commits that are ahead of the clock go once a later commit has left the window. Otherwise one commit that is dated ten years
 /// ahead would hold all history for ten years.
 pub(super) fn retained_from(probes: &[Probe], now_us: u64) -> Lsn {
-    let (mut retained, mut is_held) = (Lsn::ZERO, false);
+    let mut retained = Lsn::ZERO;
+    let mut is_held = false;
     for probe in probes {
         if let Some(at) = probe.found.at {
-            (retained, is_held) = (at.lsn, false);
+            retained = at.lsn;
+            is_held = false;
         }
         match probe.found.next {
             Some(next) if next.time_us > now_us.saturating_add(CLOCKS_DIFFER_US) => is_held = true,

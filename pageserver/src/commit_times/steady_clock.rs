@@ -31,7 +31,8 @@ impl Offsets {
     fn observe(&mut self, offset_us: i64) -> i64 {
         let ahead_us = offset_us - self.accepted_us;
         if ahead_us <= CLOCKS_DIFFER_US.cast_signed() {
-            (self.accepted_us, self.jump) = (offset_us, None);
+            self.accepted_us = offset_us;
+            self.jump = None;
             return offset_us;
         }
         let (since, least_us) = self.jump.get_or_insert_with(|| {
@@ -46,7 +47,8 @@ impl Offsets {
         *least_us = offset_us.min(*least_us);
         if since.elapsed() >= ACCEPT_AFTER {
             tracing::warn!("the system clock has stayed ahead for a day; old page versions now expire by the new time");
-            (self.accepted_us, self.jump) = (*least_us, None);
+            self.accepted_us = *least_us;
+            self.jump = None;
         }
         self.accepted_us
     }
@@ -56,11 +58,13 @@ impl WallClock {
     /// This clock without its jumps ahead of the last day. It is never later than this one.
     #[must_use]
     pub fn steady(self) -> WallClock {
-        let (began, raw) = (Instant::now(), self.raw.clone());
+        let began = Instant::now();
+        let raw = self.raw.clone();
         let offsets = Mutex::new(Offsets { accepted_us: self.now().to_unix_us().cast_signed(), jump: None });
         let now = Arc::new(move || {
             // In this order: a pause between the readings then looks like a jump, which the next reading takes back.
-            let (elapsed_us, wall_us) = (began.elapsed().as_micros() as i64, self.now().to_unix_us().cast_signed());
+            let elapsed_us = began.elapsed().as_micros() as i64;
+            let wall_us = self.now().to_unix_us().cast_signed();
             (elapsed_us + offsets.lock().observe(wall_us - elapsed_us)).cast_unsigned()
         });
         WallClock { now, raw }

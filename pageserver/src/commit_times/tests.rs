@@ -72,7 +72,8 @@ fn retention_keeps_the_state_at_the_beginning_of_the_window() {
 #[test]
 fn the_commit_of_the_oldest_state_stays() {
     let mut manifest = Manifest::empty(BranchId(1), ShardId(0), ShardLayout::SINGLE);
-    (manifest.recent_commits, manifest.horizon) = (commits(&[10, 9000, 30, 40]), Lsn(35));
+    manifest.recent_commits = commits(&[10, 9000, 30, 40]);
+    manifest.horizon = Lsn(35);
     assert!(expire(&mut manifest, Lsn::MAX, 50 * SECOND_US).is_empty());
     assert_eq!(manifest.recent_commits, commits(&[10, 9000, 30, 40])[2..]);
     assert_eq!(manifest.dropped_time_us, 50 * SECOND_US);
@@ -81,7 +82,8 @@ fn the_commit_of_the_oldest_state_stays() {
 /// Ten seconds at 10,000 commits a second, in eight flushes and one merge.
 #[tokio::test]
 async fn a_lookup_is_exact_and_reads_few_blocks() {
-    let (requests, names) = (Arc::new(AtomicU64::new(0)), AtomicU64::new(0));
+    let requests = Arc::new(AtomicU64::new(0));
+    let names = AtomicU64::new(0);
     let counted = requests.clone();
     let store = FaultyStore::new(Arc::new(object_store::memory::InMemory::new()), move |_| {
         counted.fetch_add(1, Ordering::Relaxed);
@@ -101,7 +103,8 @@ async fn a_lookup_is_exact_and_reads_few_blocks() {
         stopped: &|| false,
         throttle: None,
     };
-    let (mut random, mut last) = (Random(7), Commit { lsn: Lsn::ZERO, time_us: 1_800_000_000 * SECOND_US });
+    let mut random = Random(7);
+    let mut last = Commit { lsn: Lsn::ZERO, time_us: 1_800_000_000 * SECOND_US };
     let mut next = || {
         last = Commit { lsn: last.lsn.advance(50 + random.below(900)), time_us: last.time_us + random.below(200) };
         last
@@ -115,14 +118,16 @@ async fn a_lookup_is_exact_and_reads_few_blocks() {
     let merged = merge(&context, planned).await.expect("merged").remove(0);
     assert!(merged.size_bytes < 8 * merged.entries, "{} bytes", merged.size_bytes);
     for visible in [all.len(), 61_234] {
-        let (seen, visible_lsn) = (&all[..visible], all[visible - 1].lsn);
+        let seen = &all[..visible];
+        let visible_lsn = all[visible - 1].lsn;
         let times = StoredTimes { layers: vec![LayerDescriptor { visible_lsn, ..merged.clone() }], recent: Vec::new() };
         // Both sides of the ends of blocks are among them.
         let index = reader.index(&merged).await.expect("sound");
         let edges = index.blocks.iter().step_by(4).flat_map(|block| [block.first_page.0 - 1, block.first_page.0]);
         let lsns = [0, 1, 61_233, 99_999].map(|number| Moment::Lsn(all[number].lsn.advance(3)));
         for moment in edges.map(Moment::Time).chain(lsns) {
-            let (before, mut probes) = (requests.load(Ordering::Relaxed), Vec::new());
+            let before = requests.load(Ordering::Relaxed);
+            let mut probes = Vec::new();
             times.probe(&reader, moment, &mut probes).await.expect("sound");
             assert_eq!(probes[0].found, Neighbours::among(seen, moment), "{moment:?}");
             let most = if visible == all.len() && matches!(moment, Moment::Time(_)) { 3 } else { 14 };

@@ -55,7 +55,8 @@ pub(crate) async fn merge(
     context: &JobContext<'_>,
     layers: &[LayerDescriptor],
 ) -> Result<Vec<LayerDescriptor>, JobError> {
-    let (first, last) = (&layers[0], &layers[layers.len() - 1]);
+    let first = &layers[0];
+    let last = &layers[layers.len() - 1];
     let level = first.level.saturating_add(1);
     let lsns = LsnRange { start_lsn: first.start_lsn, end_lsn: last.end_lsn };
     let mut writer = context.writer(LayerKind::Times, level, lsns, ALL_PAGES, u64::MAX);

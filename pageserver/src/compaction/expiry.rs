@@ -39,7 +39,8 @@ impl Retention {
 
     /// The age of the cutoff in microseconds. `phase` moves the steps, so that shards do not begin their passes together.
     pub fn cutoff_age_us(&self, now_us: u64, phase: u64) -> u64 {
-        let (window_us, step_us) = (self.time_us.max(MIN_STEP_US), self.step_us());
+        let window_us = self.time_us.max(MIN_STEP_US);
+        let step_us = self.step_us();
         window_us.saturating_add(now_us.saturating_sub(window_us).wrapping_add(phase % step_us) % step_us)
     }
 

@@ -204,7 +204,8 @@ impl<'a> MergedScan<'a> {
     }
 
     fn find_least(&mut self) {
-        let (mut least, mut next) = (None, None);
+        let mut least = None;
+        let mut next = None;
         for place in (0..self.runs.len()).filter_map(|number| self.place(number)) {
             if least.is_none_or(|least| place < least) {
                 (least, next) = (Some(place), least);
@@ -212,7 +213,8 @@ impl<'a> MergedScan<'a> {
                 next = Some(place);
             }
         }
-        (self.least, self.next) = (least.map(|(.., number)| number), next);
+        self.least = least.map(|(.., number)| number);
+        self.next = next;
     }
 
     /// Goes on to the next needed entry as far as that takes no waiting. False: [`MergedScan::advance`] does the rest.

@@ -15,7 +15,8 @@ pub async fn tile_loads(reader: &LayerReader, map: &LayerMap) -> Result<Vec<Tile
         // The last tile that counts this run already.
         let mut counted = None;
         for layer in &run.layers {
-            let (first, last) = (tiling.position(layer.first_page), tiling.position(layer.last_page));
+            let first = tiling.position(layer.first_page);
+            let last = tiling.position(layer.last_page);
             let index = if first == last { None } else { Some(reader.with_missing_as_lost().index(layer).await?) };
             for (position, load) in (first..).zip(&mut loads[first..=last]).filter(|(_, load)| load.tile.needs(layer)) {
                 load.record_bytes += index.as_ref().map_or(layer.size_bytes, |index| {

@@ -187,15 +187,20 @@ pub fn plan_images(manifest: &Manifest, settings: &CompactionSettings, loads: &[
     };
     // Neighbours together, but not so many that others wait long for their turn.
     let mut groups: Vec<(&[TileLoad], u64, u64)> = Vec::new();
-    let (mut first, mut records, mut all) = (0, 0, 0);
+    let mut first = 0;
+    let mut records = 0;
+    let mut all = 0;
     for (number, load) in loads.iter().enumerate() {
         let bytes = load.record_bytes + load.tile.image_bytes();
         if !due(load) || (number > first && all + bytes > settings.image_job_bytes) {
             groups.push((&loads[first..number], records, all));
-            (first, records, all) = (number + usize::from(!due(load)), 0, 0);
+            first = number + usize::from(!due(load));
+            records = 0;
+            all = 0;
         }
         if due(load) {
-            (records, all) = (records + load.record_bytes, all + bytes);
+            records += load.record_bytes;
+            all += bytes;
         }
     }
     groups.push((&loads[first..], records, all));
@@ -222,7 +227,8 @@ pub fn image_job(manifest: &Manifest, tiles: Vec<Tile>) -> Option<Job> {
 
 /// The same as of an LSN, for tiles of images at or below it.
 pub(super) fn image_job_at(manifest: &Manifest, tiles: Vec<Tile>, at: Lsn) -> Option<Job> {
-    let (first_page, last_page) = (tiles.first()?.first_page, tiles.last()?.last_page);
+    let first_page = tiles.first()?.first_page;
+    let last_page = tiles.last()?.last_page;
     let concerns = |layer: &&LayerDescriptor| {
         layer.kind == LayerKind::Delta && layer.start_lsn < at && layer.overlaps(first_page, last_page)
     };

@@ -59,7 +59,8 @@ impl Throttle {
 
     /// Whether the job is to be slowed now.
     pub(crate) fn is_active(&self) -> bool {
-        let (now, Demand { ingested, merges_lag }) = (Instant::now(), (self.demand)());
+        let now = Instant::now();
+        let Demand { ingested, merges_lag } = (self.demand)();
         let samples = &mut self.state.lock().samples;
         if now - samples[1].0 >= RATE_WINDOW {
             *samples = [samples[1], (now, ingested)];
@@ -99,7 +100,8 @@ mod tests {
 
     /// The seconds that so many jobs take for one second of work each, beside a log that grows at this rate.
     async fn seconds(jobs: usize, log_bytes_per_second: f64, merges_lag: bool) -> u64 {
-        let (began, budget) = (Instant::now(), ThrottleBudget::default());
+        let began = Instant::now();
+        let budget = ThrottleBudget::default();
         let ingested = move || Lsn((began.elapsed().as_secs_f64() * log_bytes_per_second) as u64);
         let job = async |_| {
             let throttle = Throttle::new(budget.clone(), move || Demand { ingested: ingested(), merges_lag });

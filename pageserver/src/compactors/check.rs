@@ -17,7 +17,8 @@ use crate::compaction::{Floor, JobKind};
 
 /// Says what is wrong, if anything is. Whether the objects are what their descriptors say, their footers tell.
 pub fn check(assignment: &Assignment, layers: &[LayerDescriptor]) -> Result<(), String> {
-    let (job, lease) = (&assignment.job, assignment.lease);
+    let job = &assignment.job;
+    let lease = assignment.lease;
     let (kind, lsns) = match job.kind {
         JobKind::Merge => (LayerKind::Delta, (job.start_lsn, job.end_lsn)),
         JobKind::Image => (LayerKind::Image, (job.end_lsn, job.end_lsn)),
@@ -52,7 +53,8 @@ pub fn check(assignment: &Assignment, layers: &[LayerDescriptor]) -> Result<(), 
         return Err(format!("incomplete compaction output: last page is {last:?}, expected {}", job.pages.end()));
     }
     let entries = |layers: &mut dyn Iterator<Item = &LayerDescriptor>| layers.map(|layer| layer.entries).sum::<u64>();
-    let (read, made) = (entries(&mut job.runs.iter().flatten()), entries(&mut layers.iter()));
+    let read = entries(&mut job.runs.iter().flatten());
+    let made = entries(&mut layers.iter());
     if kind == LayerKind::Delta && made > read {
         return Err(format!("invalid compaction output: {made} WAL records were written, but {read} were read"));
     }

@@ -112,7 +112,9 @@ impl JobQueue {
     /// Offers a job and waits for what becomes of it. Dropping the future takes the job back: what a worker still makes of it
     /// is not wanted.
     pub async fn hand_over(&self, assignment: Assignment) -> Handed {
-        let (lease, since, changed) = (assignment.lease, Instant::now(), Arc::new(Notify::new()));
+        let lease = assignment.lease;
+        let since = Instant::now();
+        let changed = Arc::new(Notify::new());
         {
             let mut state = self.state.lock();
             if state.about(since) == 0 {
@@ -125,7 +127,8 @@ impl JobQueue {
         let _withdrawal = Withdrawal { offers: self, lease };
         loop {
             let wake_at = {
-                let (mut state, now) = (self.state.lock(), Instant::now());
+                let mut state = self.state.lock();
+                let now = Instant::now();
                 let about = state.about(now);
                 let offer = state.offers.get_mut(&lease).expect("taken back by us only");
                 match &mut offer.stage {
@@ -164,7 +167,8 @@ fn milliseconds(since: Instant, now: Instant) -> u64 {
 #[async_trait]
 impl JobSource for JobQueue {
     async fn take(&self, worker: &str) -> Result<Option<Assignment>, SourceError> {
-        let (mut state, now) = (self.state.lock(), Instant::now());
+        let mut state = self.state.lock();
+        let now = Instant::now();
         if !state.hear_of(worker, now) {
             return Ok(None);
         }
@@ -178,7 +182,8 @@ impl JobSource for JobQueue {
     }
 
     async fn renew(&self, lease: LeaseId) -> Result<bool, SourceError> {
-        let (mut state, now) = (self.state.lock(), Instant::now());
+        let mut state = self.state.lock();
+        let now = Instant::now();
         let Some(Offer { stage: Stage::Leased { worker, until }, .. }) = state.offers.get_mut(&lease) else {
             return Ok(false);
         };
@@ -192,7 +197,8 @@ impl JobSource for JobQueue {
     }
 
     async fn finish(&self, lease: LeaseId, outcome: Result<Vec<LayerDescriptor>, String>) -> Result<bool, SourceError> {
-        let (mut state, now) = (self.state.lock(), Instant::now());
+        let mut state = self.state.lock();
+        let now = Instant::now();
         let Some(offer) = state.offers.get_mut(&lease) else { return Ok(false) };
         match &offer.stage {
             Stage::Leased { until, .. } if now < *until => {}
@@ -204,7 +210,8 @@ impl JobSource for JobQueue {
     }
 
     async fn list(&self) -> Result<(Vec<CompactorInfo>, Vec<QueuedJobStatus>), SourceError> {
-        let (state, now) = (self.state.lock(), Instant::now());
+        let state = self.state.lock();
+        let now = Instant::now();
         let recent = state.workers.iter().filter(|(_, heard)| now.duration_since(**heard) < LEASE);
         let workers = recent
             .map(|(name, heard)| CompactorInfo { name: name.clone(), silent_ms: milliseconds(*heard, now) })

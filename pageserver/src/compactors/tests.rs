@@ -267,7 +267,8 @@ fn assigned(kind: JobKind, first: u64) -> Assignment {
 
 #[test]
 fn what_comes_back_is_checked() {
-    let (merge, image) = (assigned(JobKind::Merge, 100), assigned(JobKind::Image, 100));
+    let merge = assigned(JobKind::Merge, 100);
+    let image = assigned(JobKind::Image, 100);
     let delta = |name, pages| layer(LayerKind::Delta, name, pages, (10, 30));
     let made = |name, pages| layer(LayerKind::Image, name, pages, (30, 30));
     let other = |change: fn(&mut LayerDescriptor)| {
@@ -282,7 +283,8 @@ fn what_comes_back_is_checked() {
     elsewhere.job.floors[0].first_page = PageNo(91);
     let entries = |first: u64, second: u64| {
         let mut layers = other(|_| {});
-        (layers[0].entries, layers[1].entries) = (first, second);
+        layers[0].entries = first;
+        layers[1].entries = second;
         layers
     };
     let cases: Vec<(&str, &Assignment, Vec<LayerDescriptor>, bool)> = vec![
@@ -406,7 +408,8 @@ async fn jobs_travel_over_a_socket() {
         let mut assignment = assigned(kind, 7);
         assignment.job.floors = vec![Floor { first_page: PageNo(0), last_page: PageNo(u64::MAX), lsn: Lsn(4) }];
         for outcome in [Ok(vec![layer(LayerKind::Delta, 7, (1, 2), (3, 4))]), Err("no room".to_owned())] {
-            let (offers, offered) = (offers.clone(), assignment.clone());
+            let offers = offers.clone();
+            let offered = assignment.clone();
             let handed = tokio::spawn(async move { offers.hand_over(offered).await });
             let mut taken = None;
             while taken.is_none() {

@@ -117,10 +117,14 @@ impl Worker {
         stop: watch::Receiver<bool>,
     ) -> Result<Vec<LayerDescriptor>, JobError> {
         let lease = assignment.lease;
-        let (given_up, used) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
+        let given_up = Arc::new(AtomicBool::new(false));
+        let used = Arc::new(AtomicU64::new(0));
         let work = {
-            let (store, reader, assignment) = (self.store.clone(), self.reader.clone(), assignment.clone());
-            let (given_up, used) = (given_up.clone(), used.clone());
+            let store = self.store.clone();
+            let reader = self.reader.clone();
+            let assignment = assignment.clone();
+            let given_up = given_up.clone();
+            let used = used.clone();
             move || async move {
                 let next_name = || {
                     let number = used.fetch_add(1, Ordering::Relaxed);

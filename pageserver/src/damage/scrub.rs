@@ -164,7 +164,8 @@ async fn check_layer(shard: &Shard, layer: &LayerDescriptor) -> Result<(), Layer
     };
     reader.check_head(layer).await?;
     let mut scan = reader.scan(layer, ALL_PAGES).await?;
-    let (mut entries, mut last) = (0, None);
+    let mut entries = 0;
+    let mut last = None;
     loop {
         scan.advance().await?;
         let Some((page, lsn, bytes)) = scan.head() else { break };

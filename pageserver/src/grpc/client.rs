@@ -173,7 +173,8 @@ impl PageClient for GrpcPageClient {
         let answer = tokio::time::timeout(self.timeout, call).await.map_err(late)?;
         let found = answer.map_err(|status| unavailable(status.message()))?.into_inner();
         let UsageResponse { present_bytes, history_bytes, own_bytes, layers, garbage_objects, .. } = found;
-        let (durable_lsn, horizon_lsn) = (Lsn(found.durable_lsn), Lsn(found.horizon_lsn));
+        let durable_lsn = Lsn(found.durable_lsn);
+        let horizon_lsn = Lsn(found.horizon_lsn);
         Ok(ShardUsage { present_bytes, history_bytes, own_bytes, layers, garbage_objects, durable_lsn, horizon_lsn })
     }
 

@@ -45,7 +45,8 @@ fn job_kind(number: i32) -> Result<JobKind, Nonsense> {
 
 fn wire_lease(lease: LeaseId) -> wire::Lease {
     let LeaseId { branch, shard, first_name } = lease;
-    let (generation, first_sequence) = (first_name.generation.0, first_name.sequence);
+    let generation = first_name.generation.0;
+    let first_sequence = first_name.sequence;
     wire::Lease { branch: branch.0, shard: shard.0, generation, first_sequence }
 }
 
@@ -98,7 +99,8 @@ fn wire_assignment(assignment: &Assignment) -> wire::Assignment {
 
 fn assignment(assignment: wire::Assignment) -> Result<Assignment, Nonsense> {
     let wire::Assignment { lease: whose, job, layer_target_bytes, names } = assignment;
-    let (lease, job) = (lease(whose)?, job.ok_or("the compaction job is missing")?);
+    let lease = lease(whose)?;
+    let job = job.ok_or("the compaction job is missing")?;
     let tile = |tile: &wire::Tile| {
         let image = tile.image.as_deref().map(one_layer).transpose()?;
         Ok(Tile { first_page: PageNo(tile.first_page), last_page: PageNo(tile.last_page), image })
@@ -256,7 +258,8 @@ impl JobSource for GrpcJobs {
     async fn list(&self) -> Result<(Vec<CompactorInfo>, Vec<QueuedJobStatus>), SourceError> {
         let answer = self.within(self.client.clone().list_jobs(wire::ListJobsRequest {})).await?;
         let job = |job: wire::OfferedJob| {
-            let (lease, kind) = (lease(job.lease)?, job_kind(job.kind)?);
+            let lease = lease(job.lease)?;
+            let kind = job_kind(job.kind)?;
             let wire::OfferedJob { input_bytes, age_ms, worker, .. } = job;
             Ok(QueuedJobStatus { lease, kind, input_bytes, age_ms, worker })
         };

@@ -55,7 +55,8 @@ fn request(asked: &PageAsked) -> GetPage {
         WirePriority::Prefetch => Priority::Prefetch,
         WirePriority::Background => Priority::Background,
     };
-    let (at, not_modified_since) = (Lsn(asked.at), Lsn(asked.not_modified_since));
+    let at = Lsn(asked.at);
+    let not_modified_since = Lsn(asked.not_modified_since);
     GetPage { page: PageNo(asked.page), at, not_modified_since, priority }
 }
 
@@ -94,7 +95,9 @@ fn outcome(answer: PageAnswer) -> Result<PageImage, PageError> {
     match answer.outcome {
         Some(Outcome::Found(found)) => Ok(PageImage { bytes: found.bytes, page_lsn: Lsn(found.page_lsn) }),
         Some(Outcome::Failure(failure)) => {
-            let (page, at, lsn) = (PageNo(failure.page), Lsn(failure.at), Lsn(failure.lsn));
+            let page = PageNo(failure.page);
+            let at = Lsn(failure.at);
+            let lsn = Lsn(failure.lsn);
             Err(match failure.kind() {
                 Kind::NotFound => PageError::NotFound { page, at },
                 Kind::BelowHorizon => PageError::BelowHorizon { page, at, horizon: lsn },

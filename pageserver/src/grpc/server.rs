@@ -131,7 +131,8 @@ impl page_service_server::PageService for PageService {
         &self,
         requests: Request<Streaming<GetPagesRequest>>,
     ) -> Result<Response<Self::GetPagesStream>, Status> {
-        let (pages, stream) = (self.pages.clone(), Arc::<InFlight>::default());
+        let pages = self.pages.clone();
+        let stream = Arc::<InFlight>::default();
         let answers = requests
             .into_inner()
             .map(move |asked| take_on(pages.clone(), &stream, asked))
@@ -152,7 +153,8 @@ impl page_service_server::PageService for PageService {
         let found = self.pages.usage(BranchId(branch), ShardId(shard)).await;
         let found = found.map_err(|error| Status::unavailable(error.to_string()))?;
         let ShardUsage { present_bytes, history_bytes, own_bytes, layers, garbage_objects, .. } = found;
-        let (durable_lsn, horizon_lsn) = (found.durable_lsn.0, found.horizon_lsn.0);
+        let durable_lsn = found.durable_lsn.0;
+        let horizon_lsn = found.horizon_lsn.0;
         Ok(Response::new(UsageResponse {
             present_bytes,
             history_bytes,
@@ -205,7 +207,8 @@ impl page_service_server::PageService for PageService {
         let found = found.map_err(|error| Status::unavailable(error.to_string()))?;
         let commit = |Commit { lsn, time_us }| CommitTime { lsn: lsn.0, time_us };
         let CommitAt { at, next, is_doubtful, latest_us, read_lsn } = found;
-        let (at, next) = (at.map(commit), next.map(commit));
+        let at = at.map(commit);
+        let next = next.map(commit);
         Ok(Response::new(CommitAtResponse { at, next, is_doubtful, latest_us, read_lsn: read_lsn.0 }))
     }
 

@@ -168,7 +168,8 @@ async fn floods_do_not_hold_up_the_urgent() {
         let (told, mut answers) = tokio::sync::mpsc::channel(64);
         let mut tasks = tokio::task::JoinSet::new();
         for _ in 0..20 {
-            let (client, told) = (client.clone(), told.clone());
+            let client = client.clone();
+            let told = told.clone();
             tasks.spawn(async move {
                 let mut requests = requests(0, MAX_PAGES_PER_REQUEST as u64);
                 requests.iter_mut().for_each(|request| request.priority = flood);

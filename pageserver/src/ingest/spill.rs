@@ -101,7 +101,8 @@ impl Spill {
         mut room: Room,
     ) -> SpilledBuffer {
         room.shrink(layers.iter().chain(&times.layers).map(|layer| layer.size_bytes).sum());
-        let (start_lsn, end_lsn) = (buffer.start_lsn(), buffer.end_lsn());
+        let start_lsn = buffer.start_lsn();
+        let end_lsn = buffer.end_lsn();
         SpilledBuffer { start_lsn, end_lsn, times, layers, room, scratch: self.scratch.clone() }
     }
 }

@@ -38,7 +38,8 @@ impl IntervalIndex {
             while from < to {
                 listed.extend((from % 2 == 1).then_some((from, number)));
                 listed.extend((to % 2 == 1).then_some((to - 1, number)));
-                (from, to) = (from.div_ceil(2), to / 2);
+                from = from.div_ceil(2);
+                to /= 2;
             }
         }
         listed.sort_unstable();

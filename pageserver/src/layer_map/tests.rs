@@ -42,7 +42,9 @@ fn check(map: &LayerMap, manifest: &Manifest, page: PageNo, at: Lsn) {
 fn updated_maps_find_what_a_search_of_all_layers_finds() {
     let mut random = Random(7);
     let mut manifest = Manifest::empty(BranchId(1), ShardId(0), ShardLayout::SINGLE);
-    let (mut map, mut shared, mut parts) = (LayerMap::new(&manifest), 0, 1 << 32..);
+    let mut map = LayerMap::new(&manifest);
+    let mut shared = 0;
+    let mut parts = 1 << 32..;
     for now in 1..700 {
         let before = manifest.clone();
         match random.below(10) {

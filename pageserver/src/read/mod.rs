@@ -165,12 +165,14 @@ impl Shard {
     ) -> Result<Making, Answer> {
         let GetPage { page, at, .. } = *request;
         if !self.holds(page) {
-            let (branch, shard) = (self.config.branch, self.config.layout.shard_of(page));
+            let branch = self.config.branch;
+            let shard = self.config.layout.shard_of(page);
             return Err(Err(PageError::NotServed { branch, shard }));
         }
         if ingested < needed_log(request) {
             if self.is_lost() {
-                let (branch, shard) = (self.config.branch, self.config.shard);
+                let branch = self.config.branch;
+                let shard = self.config.shard;
                 return Err(Err(PageError::NotServed { branch, shard }));
             }
             if self.is_stranded() {
@@ -274,7 +276,8 @@ impl Shard {
             let plan = view.layers().plan(page.page, page.at, page.from);
             page.layers += plan.deltas.len() + usize::from(plan.image.is_some());
             if !plan.from_known {
-                (page.base, page.cached) = (None, None);
+                page.base = None;
+                page.cached = None;
                 page.from = plan.image.as_ref().map(|image| image.end_lsn);
             }
             for layer in plan.image.into_iter().chain(plan.deltas) {
@@ -360,7 +363,9 @@ impl Making {
         records.append(&mut self.records);
         self.records = records;
         if drop_before_initializing(&mut self.records) {
-            (self.base, self.cached, self.from) = (None, None, Some(Lsn::MAX));
+            self.base = None;
+            self.cached = None;
+            self.from = Some(Lsn::MAX);
         }
     }
 

@@ -179,7 +179,8 @@ impl PageClient for BackupPages {
 
     /// A branch is not served until its shards have read the log that it inherits.
     async fn status(&self, branch: BranchId) -> Result<PageServerStatus, PageError> {
-        let (served, mut all) = (self.served(branch)?, None::<PageServerStatus>);
+        let served = self.served(branch)?;
+        let mut all = None::<PageServerStatus>;
         for shard in &served.shards {
             let one = LocalPageClient { shard: shard.clone() }.status(branch).await?;
             all = Some(all.map_or(one, |all| all.beside(one)));

@@ -68,7 +68,8 @@ impl BranchHistory {
         layout: ShardLayout,
     ) -> Result<Manifest, OwnerError> {
         let oldest = self.ancestors.first().map_or(self.branch, |(branch, _)| *branch);
-        let (mut from, mut manifest) = (0, Manifest::empty(oldest, shard, layout));
+        let mut from = 0;
+        let mut manifest = Manifest::empty(oldest, shard, layout);
         for (number, (ancestor, _)) in self.ancestors.iter().enumerate().rev() {
             let mut found = inherited(store, *ancestor, shard, layout).await?;
             if found.is_none() {
@@ -79,7 +80,8 @@ impl BranchHistory {
                 found = inherited(store, *ancestor, shard, layout).await?;
             }
             if let Some(found) = found {
-                (from, manifest) = (number, found);
+                from = number;
+                manifest = found;
                 break;
             }
         }

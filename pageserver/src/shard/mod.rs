@@ -385,7 +385,8 @@ impl Shard {
             begins
         };
         if begins {
-            let (branch, shard) = (self.config.branch, self.config.shard);
+            let branch = self.config.branch;
+            let shard = self.config.shard;
             tracing::warn!(%branch, %shard, "cannot upload to the object store; keeping page changes on local disk");
         }
         self.set_spill_gauges(&self.view());
@@ -395,7 +396,8 @@ impl Shard {
     /// Says, once, that nothing more can be set aside.
     pub fn note_full_spill(&self) {
         if !self.spill_is_full.swap(true, Ordering::Relaxed) {
-            let (branch, shard) = (self.config.branch, self.config.shard);
+            let branch = self.config.branch;
+            let shard = self.config.shard;
             tracing::warn!(
                 %branch, %shard,
                 "no local disk space for page changes that await upload to the object store; pausing WAL replay"
@@ -405,7 +407,8 @@ impl Shard {
 
     /// Handles an unreadable spilled buffer. Only the log has it now: the shard is given up, to be taken over anew.
     pub fn lose_spill(&self, error: &(dyn std::fmt::Display + Sync)) {
-        let (branch, shard) = (self.config.branch, self.config.shard);
+        let branch = self.config.branch;
+        let shard = self.config.shard;
         tracing::error!(
             %branch, %shard, %error,
             "a temporary file of WAL records is damaged; reloading the storage shard"
@@ -606,14 +609,16 @@ impl Shard {
                 self.store_fails.store(false, Ordering::Release);
                 self.spill_is_full.store(false, Ordering::Relaxed);
                 if ends {
-                    let (branch, shard) = (self.config.branch, self.config.shard);
+                    let branch = self.config.branch;
+                    let shard = self.config.shard;
                     tracing::info!(%branch, %shard, "uploaded the page changes kept on local disk to the object store");
                 }
                 self.publish();
                 self.announce_change();
             }
             Err(error) => {
-                let (branch, shard) = (self.config.branch, self.config.shard);
+                let branch = self.config.branch;
+                let shard = self.config.shard;
                 tracing::warn!(
                     %branch, %shard, %error,
                     "this page server is no longer in charge of a storage shard"

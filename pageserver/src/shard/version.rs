@@ -106,7 +106,8 @@ impl ShardVersion {
     /// The same for a secondary, whose buffers do not end where the owner's layers do.
     #[must_use]
     pub(crate) fn with_owners_manifest(&self, manifest: &Manifest, layers: LayerMap) -> ShardVersion {
-        let (durable_lsn, mut frozen) = (manifest.durable_lsn, self.frozen.clone());
+        let durable_lsn = manifest.durable_lsn;
+        let mut frozen = self.frozen.clone();
         frozen.retain(|buffer| buffer.end_lsn() > durable_lsn);
         let first = frozen.first().unwrap_or(&self.open).start_lsn();
         assert!(first <= durable_lsn && durable_lsn <= self.open.end_lsn(), "the buffers do not cover {durable_lsn}");

@@ -135,9 +135,11 @@ async fn rewrite(shard: &Arc<Shard>, job: &Job) -> Result<Vec<LayerDescriptor>, 
     if let Some(layers) = hand_over(shard, job).await? {
         return Ok(layers);
     }
-    let (owned, rewrite) = (shard.clone(), job.clone());
+    let owned = shard.clone();
+    let rewrite = job.clone();
     let work = move || async move {
-        let (next_name, stopped) = (|| owned.next_name(), || owned.stopping() || owned.is_lost());
+        let next_name = || owned.next_name();
+        let stopped = || owned.stopping() || owned.is_lost();
         let context = owned.job_context(&owned.reader, &owned.store, &next_name, &stopped);
         run_job(&JobContext { throttle: Some(&owned.throttle()), ..context }, &rewrite).await
     };

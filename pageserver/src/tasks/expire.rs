@@ -94,7 +94,8 @@ pub(crate) async fn expire(shard: Arc<Shard>) {
 
 /// The cutoff, which is the end of a commit or the LSN of a lease, and the length of a step. `None` while they are not known.
 async fn cutoff(shard: &Shard, manifest: &Manifest, kept: Option<Kept>) -> Option<(Lsn, Duration)> {
-    let (config, kept) = (&shard.config, kept?);
+    let config = &shard.config;
+    let kept = kept?;
     let retention = kept.retention;
     let clocks = kept.clocks(&config.clock);
     let phase = (config.branch.0 << 8 ^ config.shard.0).wrapping_mul(0x9E37_79B9_7F4A_7C15);
@@ -134,7 +135,8 @@ async fn pass(shard: &Arc<Shard>, cutoff: Lsn, budget: &mut Budget, step: Durati
     if given_up(shard, step).await?.is_none() {
         return Ok(false);
     }
-    let (settings, manifest) = (&shard.config.compaction, shard.manifest().await);
+    let settings = &shard.config.compaction;
+    let manifest = shard.manifest().await;
     // Images that take the place of as many bytes of records cost nothing extra.
     let dropped = expired_layers(&manifest, cutoff).filter(|layer| layer.visible_lsn <= cutoff);
     budget.bytes = budget.bytes.min(BURST_BYTES) + dropped.map(|layer| layer.size_bytes as f64).sum::<f64>();

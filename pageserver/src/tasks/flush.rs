@@ -41,7 +41,8 @@ impl Oldest {
 
     async fn write(&self, shard: &Shard) -> Result<Vec<LayerDescriptor>, JobError> {
         // Also when the server stops: the next one then has less log to read.
-        let (next_name, stopped) = (|| shard.next_name(), || shard.is_lost());
+        let next_name = || shard.next_name();
+        let stopped = || shard.is_lost();
         match self {
             Oldest::Frozen(buffer) => {
                 let context = shard.job_context(&shard.reader, &shard.store, &next_name, &stopped);
@@ -76,7 +77,8 @@ impl Oldest {
             }
             (Oldest::Spilled(_), None) => unreachable!("buffers are spilled only where there is a place for them"),
         }
-        let (next_name, stopped) = (|| shard.next_name(), || shard.is_lost());
+        let next_name = || shard.next_name();
+        let stopped = || shard.is_lost();
         let context = shard.job_context(&shard.reader, &shard.store, &next_name, &stopped);
         StoredTimes::write(&context, commits, shard.config.recent_commits).await
     }
@@ -100,7 +102,8 @@ fn upload(shard: &Shard, buffers: &[Arc<SpilledBuffer>]) -> Job {
 
 /// Whether a read may touch as many runs as are allowed, and a merge will change that.
 fn must_wait(shard: &Shard) -> bool {
-    let (view, settings) = (shard.view(), &shard.config.compaction);
+    let view = shard.view();
+    let settings = &shard.config.compaction;
     let mergeable = view.layers().mergeable_runs().len();
     // A page is in at most one of the other runs.
     let depth = mergeable + usize::from(view.layers().live_runs().len() > mergeable);

@@ -157,7 +157,8 @@ pub(crate) async fn delete_garbage(shard: Arc<Shard>, log: Arc<dyn LogClient>) {
         if garbage.is_empty() || shard.stopping() || shard.is_lost() {
             continue;
         }
-        let (branch, id) = (shard.config.branch, shard.config.shard);
+        let branch = shard.config.branch;
+        let id = shard.config.shard;
         let pinned = shard.config.descendants.as_ref().and_then(|descendants| descendants.named_of_late(branch, id));
         if pinned.is_some_and(|pinned| garbage.iter().all(|name| pinned.contains(name))) {
             continue;
@@ -216,11 +217,13 @@ async fn delete_strays(shard: &Shard, log: &dyn LogClient) -> Result<(), SweepEr
 /// Fails if the manifest is behind the position that the log has recorded for the shard, or names a missing layer. After objects were
 /// lost, an older kept version may stand in for the manifest, and the layers that it does not name may be the only copy.
 async fn check_is_newest(shard: &Shard, log: &dyn LogClient) -> Result<(), SweepError> {
-    let (config, history) = (&shard.config, &shard.config.branch_history);
+    let config = &shard.config;
+    let history = &shard.config.branch_history;
     let (current, _) = history.stream_at(shard.ingested());
     for (stream, begin) in history.begins().into_iter().filter(|(stream, _)| [current, config.branch].contains(stream))
     {
-        let (consumer, status) = (consumer_name(stream, config.branch, config.shard), log.status(stream).await?);
+        let consumer = consumer_name(stream, config.branch, config.shard);
+        let status = log.status(stream).await?;
         let reached = shard.manifest().await.durable_lsn.max(begin);
         if status.consumers.iter().any(|(name, reported)| *name == consumer && *reported > reached) {
             return Err("the shard's file list (manifest) is older than the LSN already reported as flushed".into());

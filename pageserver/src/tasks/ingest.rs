@@ -100,7 +100,9 @@ async fn ingest_stream(shard: &Shard, log: &dyn LogClient, stalls: &mut Stalls) 
     };
     // Any node of the log serves a stream, also one that hears nothing of the others any more: whether there is more to
     // read, the leader knows.
-    let (mut read_until, mut heard, mut owed) = (from_lsn, Instant::now(), None);
+    let mut read_until = from_lsn;
+    let mut heard = Instant::now();
+    let mut owed = None;
     let mut silence = SILENCE;
     // A length of the stream that is known to have been read.
     let mut read_length = None;
@@ -116,7 +118,9 @@ async fn ingest_stream(shard: &Shard, log: &dyn LogClient, stalls: &mut Stalls) 
                 let piece = piece?;
                 let piece_end = piece.end_lsn();
                 metrics::counter!(names::LOG_RECEIVED_BYTES).increment(piece.sent_bytes() as u64);
-                (read_until, heard, owed) = (read_until.max(piece_end), Instant::now(), None);
+                read_until = read_until.max(piece_end);
+                heard = Instant::now();
+                owed = None;
                 silence = SILENCE;
                 if read_until >= stalls.owed {
                     stalls.count = 0;

@@ -6,7 +6,9 @@ use crate::shard::Shard;
 
 /// Publishes the number whenever it changes.
 pub(crate) async fn tell_inherited(shard: Arc<Shard>) {
-    let (config, mut changes, mut told) = (&shard.config, shard.watch_changes(), None);
+    let config = &shard.config;
+    let mut changes = shard.watch_changes();
+    let mut told = None;
     let Some(descendants) = &config.descendants else { return };
     while !shard.stopping() && !shard.is_lost() && told != Some(0) {
         changes.borrow_and_update();

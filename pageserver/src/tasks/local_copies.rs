@@ -50,7 +50,8 @@ pub(crate) async fn copy_all(shard: Arc<Shard>) {
     if shard.disk.is_none() {
         return;
     }
-    let (mut changes, mut appended) = (shard.watch_changes(), HashMap::new());
+    let mut changes = shard.watch_changes();
+    let mut appended = HashMap::new();
     while !shard.stopping() && !shard.is_lost() {
         let seen = *changes.borrow_and_update();
         let mut layers: Vec<_> = shard.manifest().await.layers.into_iter().collect();
@@ -88,7 +89,8 @@ fn leave_out_loads(
     layers: &mut Vec<LayerDescriptor>,
     first_seen: &mut HashMap<LayerId, Instant>,
 ) -> usize {
-    let (view, now) = (shard.view(), Instant::now());
+    let view = shard.view();
+    let now = Instant::now();
     let live = view.layers().live_runs().iter().filter(|run| run.level == APPENDED_LEVEL).flat_map(|run| &run.layers);
     *first_seen = live.map(|layer| (layer.id(), first_seen.get(&layer.id()).copied().unwrap_or(now))).collect();
     let has_settled = |seen: &Instant| now - *seen >= SETTLE;

@@ -50,9 +50,11 @@ pub(crate) async fn merge_times(shard: Arc<Shard>) {
 async fn merge_once(shard: &Arc<Shard>, layers: &[LayerDescriptor]) -> Result<(), JobError> {
     let replaced: HashSet<_> = layers.iter().map(LayerDescriptor::id).collect();
     let _in_use = shard.use_layers(replaced.iter().copied(), false);
-    let (owned, layers) = (shard.clone(), layers.to_vec());
+    let owned = shard.clone();
+    let layers = layers.to_vec();
     let work = move || async move {
-        let (next_name, stopped) = (|| owned.next_name(), || owned.stopping() || owned.is_lost());
+        let next_name = || owned.next_name();
+        let stopped = || owned.stopping() || owned.is_lost();
         merge(&owned.job_context(&owned.reader, &owned.store, &next_name, &stopped), &layers).await
     };
     let merged = apart(work).await?;

@@ -50,7 +50,8 @@ pub(crate) async fn repair(shard: &Arc<Shard>, mut retries: bool) -> Result<(), 
     let _one_at_a_time = shard.findings.repairing.lock().await;
     loop {
         // Before the manifest: layers that it names later must not be taken for gone.
-        let (mut keys, damaged) = (shard.findings.take_suspects(), shard.findings.damaged_layers());
+        let mut keys = shard.findings.take_suspects();
+        let damaged = shard.findings.damaged_layers();
         if keys.is_empty() && damaged.is_empty() {
             return Ok(());
         }
@@ -136,9 +137,11 @@ async fn fill(shard: &Arc<Shard>, layer: &LayerDescriptor, holes: &[Hole]) -> Re
     let sources: BTreeSet<LayerId> = holes.iter().map(|hole| hole.source.id()).collect();
     for source in sources {
         let holes: Vec<Hole> = holes.iter().filter(|hole| hole.source.id() == source).cloned().collect();
-        let (owned, carrier) = (shard.clone(), layer.clone());
+        let owned = shard.clone();
+        let carrier = layer.clone();
         let work = move || async move {
-            let (next_name, stopped) = (|| owned.next_name(), || owned.stopping() || owned.is_lost());
+            let next_name = || owned.next_name();
+            let stopped = || owned.stopping() || owned.is_lost();
             fill_holes(&owned.job_context(&owned.reader, &owned.store, &next_name, &stopped), &carrier, &holes).await
         };
         if let Some(made) = apart(work).await? {
@@ -162,7 +165,8 @@ async fn remake(shard: &Arc<Shard>, image: &LayerDescriptor) -> Result<bool, Job
     }
     let owned = shard.clone();
     let work = move || async move {
-        let (next_name, stopped) = (|| owned.next_name(), || owned.stopping() || owned.is_lost());
+        let next_name = || owned.next_name();
+        let stopped = || owned.stopping() || owned.is_lost();
         run_job(&owned.job_context(&owned.reader, &owned.store, &next_name, &stopped), &job).await
     };
     replace(shard, image, apart(work).await?, |_| false, "its pages were rebuilt from their history").await

@@ -29,7 +29,9 @@ pub(crate) async fn scrub_again_and_again(shard: Arc<Shard>) {
         if shard.stopping() || shard.is_lost() {
             return;
         }
-        let (branch, id, mut report) = (config.branch, config.shard, ScrubReport::default());
+        let branch = config.branch;
+        let id = config.shard;
+        let mut report = ScrubReport::default();
         if let Err(error) = shard.verify_manifest().await {
             tracing::warn!(%branch, shard = %id, %error, "cannot verify the list of data files of a storage shard");
         }

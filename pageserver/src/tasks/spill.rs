@@ -62,7 +62,8 @@ fn due(shard: &Shard) -> Option<Arc<RecordBuffer>> {
 }
 
 async fn set_aside(shard: &Shard, spill: &Spill, buffer: &RecordBuffer, room: Room) -> Result<(), JobError> {
-    let (next_name, stopped) = (|| shard.next_name(), || shard.stopping() || shard.is_lost());
+    let next_name = || shard.next_name();
+    let stopped = || shard.stopping() || shard.is_lost();
     let context = shard.job_context(&spill.reader, &spill.store, &next_name, &stopped);
     let layers = write_buffer(shard, &context, buffer, Some(IMAGES_TIME), None).await?;
     let times = StoredTimes::write(&context, buffer.commits(), shard.config.recent_commits).await;

@@ -31,7 +31,8 @@ pub(super) async fn write_buffer(
     let lsns = LsnRange { start_lsn: buffer.start_lsn(), end_lsn: buffer.end_lsn() };
     let mut writer = context.writer(LayerKind::Delta, 0, lsns, ALL_PAGES, u64::MAX);
     let mut frontier = frontier.filter(|page| buffer.bytes_from(*page) >= shard.config.buffer_bytes / APPENDED_PART);
-    let (mut scan, mut layers) = (BufferScan::new(buffer), Vec::new());
+    let mut scan = BufferScan::new(buffer);
+    let mut layers = Vec::new();
     while let Some(page) = scan.next_page() {
         context.check_stopped()?;
         if frontier.take_if(|frontier| page >= *frontier).is_some() {

@@ -41,10 +41,13 @@ async fn write(fixture: &mut Fixture, config: &PageServerConfig, batches: usize)
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_commit_is_found_until_its_history_is_dropped() {
     const WINDOW_US: u64 = 20_000_000;
-    let (mut fixture, mut config, now) = (Fixture::new(61, 20), config(), Arc::new(AtomicU64::new(0)));
+    let mut fixture = Fixture::new(61, 20);
+    let mut config = config();
+    let now = Arc::new(AtomicU64::new(0));
     let clock = now.clone();
     config.clock = WallClock::new(move || clock.load(Ordering::SeqCst));
-    (config.recent_commits, config.compaction.retention) = (2, Retention { bytes: 0, time_us: WINDOW_US });
+    config.recent_commits = 2;
+    config.compaction.retention = Retention { bytes: 0, time_us: WINDOW_US };
     let server = write(&mut fixture, &config, 500).await;
     eventually("time layers are merged", async || server.manifest().await.time_layers()[0].level > 0).await;
     check(&server, fixture.workload.commits()).await;
@@ -62,7 +65,8 @@ async fn every_commit_is_found_until_its_history_is_dropped() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_branch_from_before_a_wrong_clock_has_no_doubt() {
-    let (mut fixture, config) = (Fixture::new(62, 20), config());
+    let mut fixture = Fixture::new(62, 20);
+    let config = config();
     write(&mut fixture, &config, 60).await.shutdown().await;
     let (_, right_us) = fixture.workload.last_commit();
     fixture.workload.set_clock(right_us + 86_400_000_000);
@@ -73,7 +77,8 @@ async fn a_branch_from_before_a_wrong_clock_has_no_doubt() {
     check(&server, &commits[..59]).await;
     assert!(at(&server, right_us + 1).await.1 && at(&server, commits[110].0).await.1);
 
-    let (child, (branch_us, branch_lsn)) = (BranchId(99), commits[40]);
+    let child = BranchId(99);
+    let (branch_us, branch_lsn) = commits[40];
     let branch_history = BranchHistory::root(BRANCH).child(child, branch_lsn);
     let log = Arc::new(ShiftedLog::new(fixture.log.clone(), branch_history.begins()));
     let config = PageServerConfig { branch: child, branch_history, ..config };

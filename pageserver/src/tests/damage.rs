@@ -135,7 +135,8 @@ async fn a_damaged_cache_is_mended_from_the_object_store() {
     let server = fixture.start(config.clone()).await;
     fixture.check(server.client().as_ref(), 200).await;
     server.shutdown().await;
-    let (mut damaged, mut random) = (0, Random(6));
+    let mut damaged = 0;
+    let mut random = Random(6);
     for file in std::fs::read_dir(directory.path()).expect("the cache") {
         let path = file.expect("a file").path();
         let mut bytes = std::fs::read(&path).expect("a piece");

@@ -17,7 +17,8 @@ struct Aging {
 
 impl Aging {
     fn new(seed: u64, pages: u64) -> Aging {
-        let (mut config, now_us) = (config(), Arc::new(AtomicU64::new(0)));
+        let mut config = config();
+        let now_us = Arc::new(AtomicU64::new(0));
         config.compaction.retention = Retention { bytes: 0, time_us: WINDOW_US };
         let clock = now_us.clone();
         config.clock = WallClock::new(move || clock.load(Ordering::SeqCst));
@@ -86,7 +87,8 @@ async fn freed_pages_and_old_versions_leave_an_idle_store() {
     aging.rest(WINDOW_US + WINDOW_US / 8).await;
     assert!(!aging.holds("DROPPED-ROW").await && !aging.holds("OLD-VERSION").await);
     assert!(aging.holds("KEPT-ROW").await);
-    let (after, objects) = (aging.bytes().await, aging.objects().await.len());
+    let after = aging.bytes().await;
+    let objects = aging.objects().await.len();
     assert!(after < before / 10 && objects <= 20, "{after} of {before} bytes are left, in {objects} objects");
     aging.fixture.check(server.client().as_ref(), 600).await;
     let change = server.manifest().await.change;
@@ -123,7 +125,9 @@ async fn pages_equal_replay_while_the_window_moves() {
         aging.now_us.store(now_us, Ordering::SeqCst);
         tokio::time::sleep(Duration::from_secs(70)).await;
         let committed = |age_us| aging.fixture.workload.committed(now_us.saturating_sub(age_us)).unwrap_or_default();
-        let (manifest, window, cutoff) = (server.manifest().await, committed(20_000_000), committed(25_000_000));
+        let manifest = server.manifest().await;
+        let window = committed(20_000_000);
+        let cutoff = committed(25_000_000);
         assert!((cutoff..=window).contains(&manifest.horizon), "round {round}: the horizon is {}", manifest.horizon);
         assert_eq!(crate::compaction::expired_layers(&manifest, cutoff).count(), 0, "round {round}");
         aging.fixture.check(server.client().as_ref(), 300).await;
@@ -137,7 +141,8 @@ async fn pages_equal_replay_while_the_window_moves() {
 #[tokio::test(start_paused = true)]
 async fn a_load_is_written_as_records_and_as_images_but_not_merged() {
     let mut aging = Aging::new(4, 1500);
-    (aging.config.buffer_bytes, aging.config.frozen_bytes) = (400 << 10, 400 << 10);
+    aging.config.buffer_bytes = 400 << 10;
+    aging.config.frozen_bytes = 400 << 10;
     aging.config.compaction.layer_target_bytes = 300 << 10;
     let server = aging.fixture.start(aging.config.clone()).await;
     for first in (1..1500).step_by(100) {
@@ -159,7 +164,8 @@ async fn damage_delays_the_expiry_by_one_window_and_stays_damage() {
     for is_repaired in [true, false] {
         let mut aging = Aging::new(5, 20);
         let (key, sound) = aging.damage_records().await;
-        let (store, at) = (aging.fixture.store.clone(), aging.fixture.workload.end);
+        let store = aging.fixture.store.clone();
+        let at = aging.fixture.workload.end;
         let server = aging.fixture.start(aging.config.clone()).await;
         aging.rest(2 * WINDOW_US).await;
         let has_records = async || server.manifest().await.layers.iter().any(|layer| layer.kind == LayerKind::Delta);
@@ -184,8 +190,9 @@ async fn a_jump_of_the_clock_expires_history_only_after_a_day_or_a_restart() {
     const HOUR: Duration = Duration::from_secs(3600);
     const YEAR_US: u64 = 365 * 24 * 3_600_000_000;
     for restarts in [false, true] {
-        let (mut aging, began, error_us) =
-            (Aging::new(6, 20), tokio::time::Instant::now(), Arc::new(AtomicU64::new(0)));
+        let mut aging = Aging::new(6, 20);
+        let began = tokio::time::Instant::now();
+        let error_us = Arc::new(AtomicU64::new(0));
         let error = error_us.clone();
         let clock = WallClock::new(move || began.elapsed().as_micros() as u64 + error.load(Ordering::SeqCst));
         aging.config.compaction.retention.time_us = YEAR_US / 52;

@@ -153,7 +153,8 @@ impl LogClient for FakeLog {
     async fn status(&self, branch: BranchId) -> Result<BranchStatus, LogError> {
         self.requests.fetch_add(1, Ordering::SeqCst);
         let stream = self.stream(branch);
-        let (first_lsn, durable_lsn) = (*stream.first.lock(), *stream.end.borrow());
+        let first_lsn = *stream.first.lock();
+        let durable_lsn = *stream.end.borrow();
         let consumers = stream.reported.lock().iter().map(|(name, lsn)| (name.clone(), *lsn)).collect();
         Ok(BranchStatus { epoch: Epoch(1), first_lsn, durable_lsn, consumers, ..BranchStatus::default() })
     }

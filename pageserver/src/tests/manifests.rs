@@ -81,10 +81,12 @@ async fn an_outdated_manifest_of_a_child_has_no_layer_deleted() {
     drop(parent);
     // The child's first manifest ends before the branch point, in the parent's log.
     fixture.workload.run(&fixture.log, 5);
-    let (branch, begin) = (BranchId(4), fixture.workload.last_commit().0);
+    let branch = BranchId(4);
+    let begin = fixture.workload.last_commit().0;
     let branch_history = config().branch_history.child(branch, begin);
     let log = Arc::new(ShiftedLog::new(fixture.log.clone(), branch_history.begins()));
-    let (config, store) = (PageServerConfig { branch, branch_history, ..config() }, fixture.store.clone());
+    let config = PageServerConfig { branch, branch_history, ..config() };
+    let store = fixture.store.clone();
     let run = async || {
         let server = PageServer::start(config.clone(), store.clone(), log.clone()).await.unwrap();
         tokio::time::sleep(Duration::from_secs(100)).await;
@@ -97,8 +99,8 @@ async fn an_outdated_manifest_of_a_child_has_no_layer_deleted() {
     let outdated = store.get(CHILD_KEY).await.unwrap();
 
     // A missing layer of the parent shows that the manifest may be outdated, too.
-    let (stray, inherited) =
-        ("branches/4/shards/0/layers/00000001-00099999", first.layers.iter().next().unwrap().key());
+    let stray = "branches/4/shards/0/layers/00000001-00099999";
+    let inherited = first.layers.iter().next().unwrap().key();
     let sound = store.get(&inherited).await.unwrap();
     store.delete(&inherited).await.unwrap();
     store.put(stray, "stray".into()).await.unwrap();
@@ -188,8 +190,8 @@ async fn an_abandoned_update_is_not_overwritten() {
         let decided = fate.clone();
         let faulty = FaultyStore::new(Arc::new(object_store::memory::InMemory::new()), move |_| *decided.lock());
         let store = ObjectStore::new(Arc::new(faulty), Path::default(), RetryPolicy::none());
-        let (config, writer) =
-            (config(), WriterIdentity { id: uuid::Uuid::nil(), first_generation: alluvium_storage::Generation(0) });
+        let config = config();
+        let writer = WriterIdentity { id: uuid::Uuid::nil(), first_generation: alluvium_storage::Generation(0) };
         let owner = ManifestOwner::attach(&store, None, &config.branch_history, config.shard, config.layout, writer);
         let owner = owner.await.unwrap();
         *fate.lock() = Fate::AnswerLost;
@@ -268,11 +270,9 @@ async fn either_object_of_a_part_is_enough_and_the_other_is_written_again() {
 async fn unreported_repairs_are_bounded() {
     use crate::shard::owner::{MAX_UNREPORTED, ManifestOwner};
 
-    let (fixture, config, writer) = (
-        Fixture::new(3, 30),
-        config(),
-        WriterIdentity { id: uuid::Uuid::nil(), first_generation: alluvium_storage::Generation(0) },
-    );
+    let fixture = Fixture::new(3, 30);
+    let config = config();
+    let writer = WriterIdentity { id: uuid::Uuid::nil(), first_generation: alluvium_storage::Generation(0) };
     let owner =
         ManifestOwner::attach(&fixture.store, None, &config.branch_history, config.shard, config.layout, writer);
     let owner = owner.await.unwrap();
@@ -286,7 +286,8 @@ async fn a_server_with_an_older_log_leaves_the_owner_alone() {
     *fixture.log.newest_index.lock() = Some(20);
     let owner = fixture.start(config()).await;
     flushed(&mut fixture, &owner).await;
-    let (older, before) = (FakeLog::new(), fixture.store.get(KEY).await);
+    let older = FakeLog::new();
+    let before = fixture.store.get(KEY).await;
     *older.newest_index.lock() = Some(19);
     let refused = PageServer::start(config(), fixture.store.clone(), Arc::new(older)).await;
     assert!(refused.is_err_and(|error| error.to_string().contains("rolled back")));

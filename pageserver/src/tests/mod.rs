@@ -73,7 +73,8 @@ impl Fixture {
 
 /// Whether a client's answers are those of direct replay.
 pub(crate) async fn check_pages(workload: &mut Workload, client: &dyn PageClient, questions: usize) {
-    let (branch, end) = (workload.branch, workload.end);
+    let branch = workload.branch;
+    let end = workload.end;
     let horizon = client.status(branch).await.expect("status").horizon_lsn;
     let requests: Vec<_> = (0..questions)
         .map(|_| {
@@ -123,7 +124,9 @@ pub(crate) async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool)
 async fn log_that_goes_by_a_quiet_shard_is_let_go() {
     let mut fixture = Fixture::new(91, 40);
     let mut config = config();
-    (config.buffer_bytes, config.buffer_age, config.burst_bytes) = (usize::MAX, Duration::from_secs(3600), u64::MAX);
+    config.buffer_bytes = usize::MAX;
+    config.buffer_age = Duration::from_secs(3600);
+    config.burst_bytes = u64::MAX;
     config.buffer_log_bytes = 4 << 10;
     let server = fixture.start(config).await;
     let client = server.client();

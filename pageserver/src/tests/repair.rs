@@ -30,7 +30,9 @@ enum Fault {
 pub(super) fn without_rewrites() -> PageServerConfig {
     let mut config = config();
     let compaction = &mut config.compaction;
-    (compaction.run_places, compaction.run_trigger, compaction.max_depth) = (usize::MAX - 1, usize::MAX, usize::MAX);
+    compaction.run_places = usize::MAX - 1;
+    compaction.run_trigger = usize::MAX;
+    compaction.max_depth = usize::MAX;
     compaction.layer_target_bytes = u64::MAX;
     config
 }
@@ -65,7 +67,8 @@ async fn written(seed: u64, kind: LayerKind) -> (Fixture, LayerDescriptor) {
 /// Returns the sound bytes.
 async fn damage(store: &ObjectStore, layer: &LayerDescriptor, fault: Fault) -> Bytes {
     let sound = store.get(&layer.key()).await.expect("it was written");
-    let (mut bytes, end) = (sound.to_vec(), sound.len());
+    let mut bytes = sound.to_vec();
+    let end = sound.len();
     match fault {
         Fault::Block => bytes[16] ^= 1,
         Fault::Index => bytes[end - 2 * 76 - 3] ^= 1,
@@ -99,7 +102,8 @@ async fn damaged_reads(fixture: &Fixture, server: &PageServer, lsns: &[Lsn], key
 
 /// LSNs from just before a layer's end to the end of the log.
 fn from_layer_on(fixture: &Fixture, layer: &LayerDescriptor) -> Vec<Lsn> {
-    let (from, length) = (layer.end_lsn.0, fixture.workload.end.since(layer.end_lsn));
+    let from = layer.end_lsn.0;
+    let length = fixture.workload.end.since(layer.end_lsn);
     [Lsn(from - 1)].into_iter().chain((0..=16).map(|step| Lsn(from + length * step * step / 256))).collect()
 }
 
@@ -107,7 +111,8 @@ fn from_layer_on(fixture: &Fixture, layer: &LayerDescriptor) -> Vec<Lsn> {
 async fn rewrites_carry_holes_and_a_late_copy_fills_them() {
     for (seed, fault) in [(500, Fault::Block), (501, Fault::Missing), (502, Fault::CutShort)] {
         let (mut fixture, layer) = written(seed, LayerKind::Delta).await;
-        let (sound, key) = (damage(&fixture.store, &layer, fault).await, layer.key());
+        let sound = damage(&fixture.store, &layer, fault).await;
+        let key = layer.key();
         // Merges first, so that they meet the layer before an image covers it.
         let mut merging = without_rewrites();
         merging.compaction.run_places = 1;
@@ -166,7 +171,8 @@ async fn damage_without_a_copy_ends_when_its_pages_are_initialized() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_fault_is_repaired_from_a_backup_or_the_local_disk() {
     let (fixture, layer) = written(520, LayerKind::Delta).await;
-    let (backup, directory) = (ObjectStore::memory(RetryPolicy::none()), tempfile::tempdir().expect("tempdir"));
+    let backup = ObjectStore::memory(RetryPolicy::none());
+    let directory = tempfile::tempdir().expect("tempdir");
     backup.put(&layer.key(), fixture.store.get(&layer.key()).await.expect("written")).await.expect("memory");
     let with_backup = PageServerConfig { copies: vec![Arc::new(backup)], ..without_rewrites() };
     let with_disk = PageServerConfig { cache_dir: Some(directory.path().to_owned()), ..without_rewrites() };
@@ -196,8 +202,8 @@ async fn every_fault_is_repaired_from_a_backup_or_the_local_disk() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_scrubber_repairs_a_header_from_the_footer() {
     let (fixture, layer) = written(522, LayerKind::Delta).await;
-    let (server, sound) =
-        (fixture.start(without_rewrites()).await, fixture.store.get(&layer.key()).await.expect("written"));
+    let server = fixture.start(without_rewrites()).await;
+    let sound = fixture.store.get(&layer.key()).await.expect("written");
     for byte in 0..alluvium_storage::layer::format::HEAD_BYTES {
         let mut flipped = sound.to_vec();
         flipped[byte] ^= 1;
@@ -262,7 +268,8 @@ async fn the_scrubber_goes_on_where_the_last_owner_stopped() {
     server.shutdown().await;
 
     // Faults that only the check of layers finds.
-    let (checked, unchecked) = (&layers[0], &layers[layers.len() - 1]);
+    let checked = &layers[0];
+    let unchecked = &layers[layers.len() - 1];
     damage(&fixture.store, unchecked, Fault::Footer).await;
     let slow = PageServerConfig { scrub_bytes_per_second: 1, repairs_damage: false, ..without_rewrites() };
     let server = fixture.start(slow.clone()).await;

@@ -54,7 +54,8 @@ impl Outage {
         self.check_what_is_at_hand(server).await;
         for back_us in [0, 1_000_000, 10_000_000] {
             let (_, last_us) = self.fixture.workload.last_commit();
-            let (time_us, client) = (last_us - back_us, server.client());
+            let time_us = last_us - back_us;
+            let client = server.client();
             let found = client.commit_at(BRANCH, Moment::Time(time_us)).await.expect("times are known").at;
             assert_eq!(found.map(|commit| commit.lsn), self.fixture.workload.committed(time_us));
         }
@@ -62,8 +63,8 @@ impl Outage {
 
     /// Pages at LSNs of the outage: what lies in the object store only is away, and said to be; everything else is right.
     async fn check_what_is_at_hand(&mut self, server: &PageServer) {
-        let (durable, end) =
-            (server.client().status(BRANCH).await.expect("status").durable_lsn, self.fixture.workload.end);
+        let durable = server.client().status(BRANCH).await.expect("status").durable_lsn;
+        let end = self.fixture.workload.end;
         let mut answered = 0;
         for _ in 0..300 {
             let workload = &mut self.fixture.workload;
@@ -140,7 +141,8 @@ async fn pages_equal_replay_while_the_store_is_away_and_afterwards() {
 async fn every_page_can_be_had_while_the_store_is_away() {
     for taken_over in [false, true] {
         let mut outage = Outage::new(750, false);
-        (outage.config.page_cache_bytes, outage.config.block_cache_bytes) = (0, 0);
+        outage.config.page_cache_bytes = 0;
+        outage.config.block_cache_bytes = 0;
         let mut server = outage.fixture.start(outage.config.clone()).await;
         outage.fixture.workload.run(&outage.fixture.log, 600);
         let end = outage.fixture.workload.end;

@@ -143,7 +143,10 @@ impl Workload {
     /// The workload of a branch that leaves this one at an LSN.
     pub fn branched(&self, branch: BranchId, at: Lsn, seed: u64) -> Workload {
         let mut child = Workload::new(seed, self.page_space);
-        (child.branch, child.begin, child.end, child.commit_time_us) = (branch, at, at, self.commit_time_us);
+        child.branch = branch;
+        child.begin = at;
+        child.end = at;
+        child.commit_time_us = self.commit_time_us;
         child.encoder = BatchEncoder::new(at, alluvium_storage::batch::MIN_PART_BYTES);
         for (page_no, versions) in &self.versions {
             let open = |bytes: &Bytes| Page::open(bytes, self.branch, *page_no).expect("sealed by this workload");

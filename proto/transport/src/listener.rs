@@ -74,7 +74,9 @@ pub fn sorted(
                     continue;
                 }
             };
-            let (others, tls, framed) = (others.clone(), tls.clone(), framed.clone());
+            let others = others.clone();
+            let tls = tls.clone();
+            let framed = framed.clone();
             tokio::spawn(async move {
                 // A silent connection is closed.
                 match timeout(HANDSHAKE_TIMEOUT, look_at(stream, tls.as_ref())).await {

@@ -197,7 +197,8 @@ pub(crate) mod tests {
     #[test]
     fn neighbouring_steps_of_a_rotation_accept_each_other() {
         let steps: [&[&str]; 4] = [&["old"], &["old", "new"], &["new", "old"], &["new"]];
-        let (caller, server) = (Secret::new("old"), Secret::new("old"));
+        let caller = Secret::new("old");
+        let server = Secret::new("old");
         for (at_caller, tokens) in steps.iter().enumerate() {
             caller.replace(tokens);
             for (at_server, accepted) in steps.iter().enumerate() {

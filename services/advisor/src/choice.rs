@@ -103,7 +103,8 @@ pub(crate) fn advise(runner: &Runner, workload: &Workload) -> Result<Advice> {
             break;
         }
     }
-    let (statements, skipped) = (workload.statements.len() - analysis.skipped, analysis.skipped);
+    let statements = workload.statements.len() - analysis.skipped;
+    let skipped = analysis.skipped;
     Ok(Advice { missing: search.describe(&chosen, workload)?, statements, skipped })
 }
 
@@ -170,7 +171,8 @@ impl<'a> Search<'a> {
     /// The gain of adding indexes to `chosen`, less their writes, for each index that is new.
     fn gain_ms(&mut self, chosen: &Indexes, more: &Indexes) -> Result<f64> {
         alluvium_base::supervision::poll()?;
-        let (new, all) = (more - chosen, more | chosen);
+        let new = more - chosen;
+        let all = more | chosen;
         let mut gain_ms = -new.iter().map(|at| self.prices[at].1).sum::<f64>();
         for query in 0..self.relevant.len() {
             if !self.relevant[query].is_disjoint(&new) {
@@ -241,8 +243,10 @@ impl<'a> Search<'a> {
             HelpedStatement { id: own.id, text: own.text.clone(), calls: own.calls, gain_ms }
         };
         let missing = gains.into_iter().map(|(index, gains)| {
-            let (proposal, (size, write_ms)) = (&self.analysis.proposals[index], self.prices[&index]);
-            let (table, gain_ms) = (&proposal.parts[0].table, gains.values().sum::<f64>());
+            let proposal = &self.analysis.proposals[index];
+            let (size, write_ms) = self.prices[&index];
+            let table = &proposal.parts[0].table;
+            let gain_ms = gains.values().sum::<f64>();
             let mut statements: Vec<_> = gains.into_iter().map(helped).collect();
             statements.sort_by(|a, b| b.gain_ms.total_cmp(&a.gain_ms));
             MissingIndex {

@@ -78,7 +78,8 @@ pub(crate) fn columns_of(index: &Index) -> impl Iterator<Item = usize> {
 
 /// An index with its table as it is now, unless that has changed below it.
 fn current(defined: &TableIndex, catalog: &Catalog) -> Option<TableIndex> {
-    let (table, index) = (catalog.table(defined.table.oid)?, defined.index.as_ref()?);
+    let table = catalog.table(defined.table.oid)?;
+    let index = defined.index.as_ref()?;
     let is_same = |at: usize| {
         let then = &defined.table.columns[at];
         let now = table.columns.get(at);
@@ -124,7 +125,8 @@ impl Hypothetical {
         let parts = self.indexes.iter().filter_map(|parts| self.current(parts[0].oid(), catalog)).flatten();
         let mut hidden = self.hidden.clone();
         for found in self.hidden.iter().filter_map(|oid| catalog.index_by_oid(*oid)) {
-            let (table, partitions) = (found.table.oid, catalog.descendants(found.table.oid));
+            let table = found.table.oid;
+            let partitions = catalog.descendants(found.table.oid);
             hidden.extend(partitions.iter().filter_map(|partition| catalog.part_in(partition, table, found.oid())));
         }
         IndexChanges { added: parts.filter_map(|part| part.index).collect(), hidden }
@@ -189,7 +191,8 @@ fn create_hypothetical(runner: &Runner, sql: &str) -> Result<Vec<Row>> {
             runner.context.notify(Severity::Warning, SqlError::new(SqlState::WARNING, message));
             continue;
         };
-        let (catalog, role) = (runner.context.catalog()?, runner.context.role());
+        let catalog = runner.context.catalog()?;
+        let role = runner.context.role();
         let table = table_to_index(runner, statement, &catalog)?;
         let oid = runner.context.extension::<SessionIndexes>().0.lock().free_oid()?;
         let parts = runner
@@ -206,7 +209,8 @@ fn create_hypothetical(runner: &Runner, sql: &str) -> Result<Vec<Row>> {
 
 /// The table of CREATE INDEX. 42501 unless the role may read one of its columns.
 fn table_to_index(runner: &Runner, statement: &CreateIndex, catalog: &Catalog) -> Result<Arc<Table>> {
-    let (name, role) = (&statement.table.name, runner.context.role());
+    let name = &statement.table.name;
+    let role = runner.context.role();
     if name.database().is_some_and(|database| database != runner.context.activity.database) {
         return Err(SqlError::unsupported(format!("the cross-database reference \"{}\"", name.dotted())));
     }

@@ -194,7 +194,8 @@ impl<'a> Analysis<'a> {
         let Some((query, outcome)) = self.query(position, statement.role, &statement.samples, false)? else {
             return Ok(false);
         };
-        let (calls, mut writes) = (statement.calls.max(1) as f64, outcome.writes);
+        let calls = statement.calls.max(1) as f64;
+        let mut writes = outcome.writes;
         // The count of a statement that is one change is that of the changed rows.
         if let [only] = &mut writes[..]
             && query.samples[0].bound.kind != alluvium_planner::StatementKind::Select
@@ -202,8 +203,10 @@ impl<'a> Analysis<'a> {
             only.rows = statement.rows as f64 / calls;
         }
         // Each with its runs in one execution.
-        let (mut queries, mut cost) = (vec![(query, 1.0)], STATEMENT_COST + outcome.cost);
-        let (catalog, mut at) = (self.catalog.clone(), 0);
+        let mut queries = vec![(query, 1.0)];
+        let mut cost = STATEMENT_COST + outcome.cost;
+        let catalog = self.catalog.clone();
+        let mut at = 0;
         while let Some(write) = writes.get(at).cloned() {
             at += 1;
             for (child, key) in catalog.references_into(&write.table) {
@@ -247,7 +250,8 @@ impl<'a> Analysis<'a> {
         samples: &[TextSample],
         is_of_foreign_key: bool,
     ) -> Result<Option<(Query, Outcome)>> {
-        let (proposals, ms_per_unit) = (Vec::new(), 0.0);
+        let proposals = Vec::new();
+        let ms_per_unit = 0.0;
         let mut query = Query { statement, is_of_foreign_key, role, samples: Vec::new(), ms_per_unit, proposals };
         for sample in samples {
             let bind = || self.bind(sample, role, is_of_foreign_key);
@@ -286,7 +290,8 @@ impl<'a> Analysis<'a> {
         let Some(table) = self.catalog.table(candidate.table).filter(|_| position < MAX_PROPOSALS) else {
             return Ok(None);
         };
-        let (name, keys) = (self.catalog.qualified_name(table.schema, &table.name), candidate.keys.join(", "));
+        let name = self.catalog.qualified_name(table.schema, &table.name);
+        let keys = candidate.keys.join(", ");
         let definition = format!("CREATE INDEX ON {name} USING {} ({keys})", candidate.method);
         let parts = as_role(self.runner, table.owner, &own_settings(), || {
             let parsed = alluvium_syntax::parse(&definition)?;

@@ -144,7 +144,8 @@ mod tests {
     use super::*;
 
     fn sample(taken_us: i64, spent_us: i64) -> Sample {
-        let (types, settings) = (Vec::new(), Vec::new());
+        let types = Vec::new();
+        let settings = Vec::new();
         Sample {
             text: StatementText::default(),
             types,
@@ -158,7 +159,8 @@ mod tests {
 
     #[test]
     fn an_old_sample_gives_way() {
-        let (samples, key) = (Samples::default(), (1, 1, 1));
+        let samples = Samples::default();
+        let key = (1, 1, 1);
         (0..MAX_SAMPLES as i64).for_each(|time_us| samples.add(key, sample(time_us, 0)));
         assert!(!samples.wants(key, REPLACED_AFTER_US) && samples.wants(key, REPLACED_AFTER_US + 1));
         samples.add(key, sample(7, 0));

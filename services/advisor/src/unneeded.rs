@@ -34,7 +34,8 @@ pub struct UnneededIndex {
 
 /// The unneeded indexes by the scans of a workload, the largest first.
 pub(crate) fn unneeded_indexes(runner: &Runner, workload: &Workload) -> Result<Vec<UnneededIndex>> {
-    let (catalog, mut found) = (runner.context.catalog()?, Vec::new());
+    let catalog = runner.context.catalog()?;
+    let mut found = Vec::new();
     for table in catalog.tables().filter(|table| !catalog.is_temporary(table.schema)) {
         let secondary = table
             .indexes
@@ -115,7 +116,8 @@ fn covers(cover: &TableIndex, index: &TableIndex) -> bool {
         };
         columns.map(key).collect()
     };
-    let (own, wanted) = (keys(cover), keys(index));
+    let own = keys(cover);
+    let wanted = keys(index);
     let holds = |column: &usize| cover.included().contains(column) || own.iter().any(|key| key.0 == Err(*column));
     (method(cover), predicate(cover)) == (method(index), predicate(index))
         && if method(index) == IndexMethod::BTree { own.starts_with(&wanted) } else { own == wanted }

@@ -232,7 +232,8 @@ impl Advisor {
 
     /// The quickest run of a sample, after the columnar copies that it asks for have been built.
     fn replay(&self, session: &mut Session, sample: &TextSample, values: &[Option<String>]) -> Result<Measurement> {
-        let (context, Server { clock, store, .. }) = (session.context().clone(), &*self.server);
+        let context = session.context().clone();
+        let Server { clock, store, .. } = &*self.server;
         context.begin_replay();
         let settings = sample.settings.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         for (name, value) in settings.chain([("default_transaction_read_only", "on")]) {
@@ -255,7 +256,9 @@ impl Advisor {
         let cpu_us = || self.thread_cpu_us.zip(workers).map(|(own, workers)| (own(), workers.total_us()));
         let run = || -> Result<Measurement> {
             let cpu_before_us = cpu_us();
-            let (began_us, reads_before, mut row) = (clock(), store.page_reads(), Row::new());
+            let began_us = clock();
+            let reads_before = store.page_reads();
+            let mut row = Row::new();
             let mut source = runner.start(&plan, values.clone(), context.eval_context())?;
             while source.next(&mut row)? {}
             let reads = store.page_reads() - reads_before;

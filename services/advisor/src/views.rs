@@ -12,7 +12,8 @@ use crate::workload::{Workload, workload_of};
 
 /// The statements of this compute that the current role may see.
 fn visible_workload(runner: &Runner) -> Result<Workload> {
-    let (catalog, reader) = (runner.context.catalog()?, runner.context.role());
+    let catalog = runner.context.catalog()?;
+    let reader = runner.context.role();
     let sees_all = catalog.acts_as(reader, READ_ALL_STATS_OID);
     workload_of(&runner.context.server, &catalog, |role| sees_all || catalog.acts_as(reader, role))
 }

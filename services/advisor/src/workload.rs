@@ -129,18 +129,22 @@ pub fn workload(server: &Server, database: &str) -> Result<Workload> {
 
 /// The same with the statements of some roles.
 pub(crate) fn workload_of(server: &Server, catalog: &Catalog, has_role: impl Fn(Oid) -> bool) -> Result<Workload> {
-    let (database, mut totals) = (catalog.database_oid(), server.statement_totals());
+    let database = catalog.database_oid();
+    let mut totals = server.statement_totals();
     totals.retain(|totals| totals.database == database && has_role(totals.role));
     totals.sort_by(|a, b| b.total_ms.total_cmp(&a.total_ms).then((a.id, a.role).cmp(&(b.id, b.role))));
     let eval = EvalContext::detached_with(Some(server.catalogs.committed(database)?));
     let mut statements = Vec::new();
     for totals in totals {
         poll()?;
-        let (kept, mut samples) =
-            (AdvisorService::of(server).samples.of((totals.role, database, totals.id)), Vec::new());
+        let kept = AdvisorService::of(server).samples.of((totals.role, database, totals.id));
+        let mut samples = Vec::new();
         add_samples(&mut samples, kept.iter().map(|sample| TextSample::of(sample, &eval)));
         if !samples.is_empty() {
-            let (role, id, calls, rows) = (totals.role, totals.id, totals.calls, totals.rows);
+            let role = totals.role;
+            let id = totals.id;
+            let calls = totals.calls;
+            let rows = totals.rows;
             let text = totals.text;
             let total_us = (totals.total_ms * 1e3).round() as i64;
             statements.push(RecordedStatement { role, id, text, calls, rows, total_us, samples });

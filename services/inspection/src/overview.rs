@@ -90,7 +90,9 @@ pub fn running_statements(server: &Server) -> Vec<RunningStatement> {
             (now.state == ActivityState::Active)
                 .then(|| (now.query.clone(), now.application_name.clone(), session.interrupt.wait()))?
         };
-        let (database, role, client) = (session.database.clone(), session.user.clone(), session.client.clone());
+        let database = session.database.clone();
+        let role = session.user.clone();
+        let client = session.client.clone();
         Some(RunningStatement { database, role, application, client, text, wait })
     });
     running.collect()
@@ -120,7 +122,9 @@ pub fn named_locks(server: &Server) -> Result<Vec<NamedLock>> {
             }
             _ => String::new(),
         };
-        let (process, granted, blocked_by) = (lock.process, lock.granted, lock.blocked_by);
+        let process = lock.process;
+        let granted = lock.granted;
+        let blocked_by = lock.blocked_by;
         NamedLock { process, kind: entry.kind, object, mode: entry.mode, granted, blocked_by }
     });
     Ok(named.collect())
@@ -177,7 +181,8 @@ pub fn table_structure(server: &Server, database: &str, table: u32) -> Result<Op
             if key.descending { name + " DESC" } else { name }
         };
         let keys = index.columns.iter().map(key).collect::<Vec<_>>().join(", ");
-        let (unique, method) = (if index.unique { "UNIQUE " } else { "" }, index.method.name());
+        let unique = if index.unique { "UNIQUE " } else { "" };
+        let method = index.method.name();
         let partial = if index.predicate.is_some() { " WHERE …" } else { "" };
         (index.oid, format!("{unique}{method} ({keys}){partial}"))
     });

@@ -82,7 +82,8 @@ impl Scheduler {
         self.runs.lock().retain(|_, run| !run.is_over(now_us));
         let _waits = supervision::interruptible(&self.interrupt);
         self.knows_jobs.store(self.survey.lock().refresh(&self.server, &self.interrupt), Ordering::Release);
-        let (jobs, mut runs) = (job_statuses(&self.server), self.runs.lock());
+        let jobs = job_statuses(&self.server);
+        let mut runs = self.runs.lock();
         if self.interrupt.ends_session() {
             return Vec::new();
         }

@@ -122,7 +122,9 @@ impl JobRun {
         let session = self.connect();
         let process =
             session.as_ref().map_or("NULL".to_owned(), |session| session.context().activity.process.to_string());
-        let (id, role, database) = (self.job.id, literal(&self.job.role), literal(&self.job.database));
+        let id = self.job.id;
+        let role = literal(&self.job.role);
+        let database = literal(&self.job.database);
         let start = format!("SELECT * FROM cron._start_run('{id}'::bigint, {role}, {database}, {process}::integer)");
         let started = self.transact(|tables| {
             if self.job.is_ahead_of_clock((self.server.clock)()) {
@@ -169,7 +171,8 @@ impl JobRun {
     pub fn finish(&self, EndedRun { number, receipt, outcome }: &EndedRun) -> Result<()> {
         let (Ok(message) | Err(message)) = outcome;
         let message = literal(&message[..message.floor_char_boundary(MAX_MESSAGE_BYTES)]);
-        let (id, is_success) = (self.job.id, outcome.is_ok());
+        let id = self.job.id;
+        let is_success = outcome.is_ok();
         self.transact(|tables| {
             tables.query(&format!(
                 "SELECT cron._finish_run('{id}'::bigint, '{number}'::bigint, {is_success}, {message})"
@@ -193,8 +196,8 @@ fn run_command(mut session: Session, command: &str, receipt: &Receipt) -> Result
     };
     let _waits = supervision::interruptible(&context.interrupt);
     supervision::supervise(&context.interrupt, || {
-        let (mut statements, mut message) =
-            (session.parse_script(&session.conforming(command))?.into_iter(), String::new());
+        let mut statements = session.parse_script(&session.conforming(command))?.into_iter();
+        let mut message = String::new();
         expect(Progress::Partial);
         while let Some(parsed) = statements.next() {
             context.interrupt.check()?;
@@ -206,7 +209,8 @@ fn run_command(mut session: Session, command: &str, receipt: &Receipt) -> Result
                 expect(Progress::Complete("COMMIT".to_owned()));
             }
             context.begin_activity(command);
-            let (has_rows, mut rows) = (session.run_statement(parsed)?.is_some(), RowCount(0));
+            let has_rows = session.run_statement(parsed)?.is_some();
+            let mut rows = RowCount(0);
             message = match session.fetch_simple(&mut rows)? {
                 Fetched::Complete(_) if has_rows => format!("{} row{}", rows.0, if rows.0 == 1 { "" } else { "s" }),
                 Fetched::Complete(tag) => tag,

@@ -142,20 +142,23 @@ impl Survey {
     /// Reads what has changed. A database whose tables cannot be read keeps its jobs, and holds up no other.
     /// Returns whether all could be read.
     pub fn refresh(&mut self, server: &Arc<Server>, interrupt: &Arc<Interrupt>) -> bool {
-        let (version, mut has_changed) = (server.store.schema_version(), false);
+        let version = server.store.schema_version();
+        let mut has_changed = false;
         if self.version != Some(version)
             && let Some(found) = self.pause.attempt(server, || databases_with_extension(server, interrupt))
         {
             let mut known = std::mem::take(&mut self.databases);
             self.databases = found.into_iter().map(|oid| (oid, known.remove(&oid).unwrap_or_default())).collect();
-            (self.version, has_changed) = (Some(version), true);
+            self.version = Some(version);
+            has_changed = true;
         }
         for (&database, DatabaseJobs { jobs, read_at, pause }) in &mut self.databases {
             pause.attempt(server, || {
                 let now = Some((version, written_rows(server, database)?));
                 if *read_at != now {
                     *jobs = read_jobs(server, database, interrupt, read_at.is_none())?;
-                    (*read_at, has_changed) = (now, true);
+                    *read_at = now;
+                    has_changed = true;
                 }
                 Ok(())
             });
@@ -172,7 +175,8 @@ impl Survey {
 fn databases_with_extension(server: &Server, interrupt: &Arc<Interrupt>) -> Result<Vec<Oid>> {
     interrupt.clear();
     let transaction = server.store.begin(TransactionOptions::default(), interrupt.clone())?;
-    let (statement, mut found) = (transaction.begin_statement_at_newest()?, Vec::new());
+    let statement = transaction.begin_statement_at_newest()?;
+    let mut found = Vec::new();
     let range = KeyRange::prefix(vec![ObjectKind::Extension as u8].into());
     let mut cursor = statement.scan(server.store.catalog_tree(), range, Direction::Forward)?;
     while cursor.advance()? {

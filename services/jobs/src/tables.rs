@@ -45,7 +45,8 @@ impl CronTables {
 
     /// The rows of some statements; none if the extension has been dropped.
     pub fn query(&mut self, statements: &str) -> Result<Vec<Row>> {
-        let (catalog, mut rows) = (self.session.context().catalog()?, Collected(Vec::new()));
+        let catalog = self.session.context().catalog()?;
+        let mut rows = Collected(Vec::new());
         let Some(extension) = catalog.extension_named(PG_CRON) else { return Ok(rows.0) };
         // Another role may have created a schema under the former name.
         if !catalog.schema_oid("cron").is_some_and(|schema| extension.has_member(schema)) {

@@ -26,12 +26,14 @@ pub struct ImportStatus {
 pub fn import_statuses(server: &Server) -> Result<Vec<ImportStatus>> {
     let Some(table) = table_of_imports(server)? else { return Ok(Vec::new()) };
     let transaction = server.store.begin(TransactionOptions::default(), Arc::default())?;
-    let (statement, mut imports) = (transaction.begin(StatementMode::Query)?, Vec::new());
+    let statement = transaction.begin(StatementMode::Query)?;
+    let mut imports = Vec::new();
     // No lock is held, so the snapshot has the tree only if the catalogs before and after it do.
     if table_of_imports(server)?.is_none_or(|again| again.tree != table.tree) {
         return Ok(imports);
     }
-    let (codec, mut cursor) = (RowCodec::new(&table), statement.scan(table.tree, KeyRange::ALL, Direction::Forward)?);
+    let codec = RowCodec::new(&table);
+    let mut cursor = statement.scan(table.tree, KeyRange::ALL, Direction::Forward)?;
     let names = ["database", "name", "step", "error", "verified_at"];
     let decoders = codec.decoders(&Vec::from_iter(names.iter().filter_map(|name| table.column(name))), &[]);
     while cursor.advance()? {

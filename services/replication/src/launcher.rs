@@ -35,7 +35,8 @@ impl SubscriptionLauncher {
     /// Starts it for a primary. To be called within the runtime that drives the server's store.
     pub fn start(server: &Arc<Server>) -> Result<Self> {
         // There may be subscriptions until the catalog has been read.
-        let (interrupt, has_workers) = (Arc::<Interrupt>::default(), Arc::new(AtomicBool::new(true)));
+        let interrupt = Arc::<Interrupt>::default();
+        let has_workers = Arc::new(AtomicBool::new(true));
         let workers = Workers { server: server.clone(), runtime: Handle::current(), running: BTreeMap::new() };
         let shared = (interrupt.clone(), has_workers.clone());
         let run = move || workers.run(&shared.0, &shared.1);
@@ -66,11 +67,13 @@ struct Workers {
 impl Workers {
     fn run(mut self, interrupt: &Arc<Interrupt>, has_workers: &AtomicBool) {
         let runtime = self.runtime.clone();
-        let (_runtime, _waits) = (runtime.enter(), supervision::interruptible(interrupt));
+        let _runtime = runtime.enter();
+        let _waits = supervision::interruptible(interrupt);
         let mut settled_at = None;
         let mut idle_rounds = 0;
         while !interrupt.ends_session() {
-            let (version, mut pause) = (self.server.store.schema_version(), POLL_INTERVAL);
+            let version = self.server.store.schema_version();
+            let mut pause = POLL_INTERVAL;
             let is_idle = settled_at == Some(version) && self.running.is_empty();
             idle_rounds = if is_idle { idle_rounds + 1 } else { 0 };
             if settled_at != Some(version) {

@@ -154,7 +154,8 @@ impl<'a> Stream<'a> {
     fn commit_and_report(&mut self) -> Result<()> {
         if !self.applier.is_in_transaction() && self.applier.pending_lsn() > self.applier.durable_lsn() {
             self.applier.commit()?;
-            (self.group, self.committed_at) = (None, now());
+            self.group = None;
+            self.committed_at = now();
         }
         self.report(false)
     }

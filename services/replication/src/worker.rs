@@ -199,7 +199,8 @@ impl Worker {
         work: impl FnOnce(WorkerSession, &Arc<Interrupt>) -> Result<(), SubscriptionError>,
     ) -> bool {
         let Some(interrupt) = self.new_interrupt() else { return false };
-        let (_runtime, _waits) = (self.runtime.enter(), supervision::interruptible(&interrupt));
+        let _runtime = self.runtime.enter();
+        let _waits = supervision::interruptible(&interrupt);
         let run = || work(WorkerSession::open(&self.server, &self.subscription, &interrupt)?, &interrupt);
         let error = match catch_unwind(AssertUnwindSafe(|| supervision::supervise(&interrupt, run))) {
             Ok(Ok(())) => return true,

@@ -289,7 +289,8 @@ impl SqlError {
                 return Self::new(SqlState::CONFIGURATION_LIMIT_EXCEEDED, message);
             }
             SpillError::Share { used_bytes, free_bytes } => {
-                let (used, free) = (used_bytes / 1024, free_bytes / 1024);
+                let used = used_bytes / 1024;
+                let free = free_bytes / 1024;
                 return Self::new(SqlState::DISK_FULL, "temporary file size exceeds this session's share of the disk")
                     .with_detail(format!(
                         "Its temporary files would take {used}kB and leave {free}kB to other sessions."

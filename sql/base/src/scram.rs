@@ -36,7 +36,8 @@ pub fn end_point(certificate: &[u8]) -> Option<Vec<u8>> {
 
 /// Contents of the first DER element, and what comes after it.
 pub fn element(der: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (first, rest) = (*der.get(1)?, der.get(2..)?);
+    let first = *der.get(1)?;
+    let rest = der.get(2..)?;
     let (length, rest) = match first {
         0..0x80 => (usize::from(first), rest),
         _ => {

@@ -95,7 +95,8 @@ impl Catalog {
     /// The value to store for `default_text_search_config`: the qualified name. 22023 if there is no such configuration.
     pub fn configuration_setting(&self, value: &str, search_path: &[String]) -> Result<String> {
         let mut parts = alluvium_types::text::split_qualified_name(value).unwrap_or_default();
-        let (name, schema) = (parts.pop().filter(|_| parts.len() < 2), parts.pop());
+        let name = parts.pop().filter(|_| parts.len() < 2);
+        let schema = parts.pop();
         let kind = TextSearchKind::Configuration;
         let found = name.and_then(|name| self.text_search_object_named(kind, schema.as_deref(), &name, search_path));
         found.map(|found| self.qualified_text_search_name(found)).ok_or_else(|| {

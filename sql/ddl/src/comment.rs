@@ -25,7 +25,8 @@ pub(super) fn comment(work: &mut DdlTransaction<'_>, Comment { kind, object, tex
             let Some(relation) = relation_of_column(name, work)? else {
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, "column name must be qualified"));
             };
-            let (found, column) = (lock(work, &relation)?, &name.name);
+            let found = lock(work, &relation)?;
+            let column = &name.name;
             let at = match &found {
                 Relation::Table(table) => table.column(column),
                 Relation::View(view) => view.columns.iter().position(|(name, _)| name == column),

@@ -183,7 +183,9 @@ fn run(
     let source = if matches!(statement, Ddl::CreateDomain(_) | Ddl::AlterDomain(_)) { "" } else { source };
     let variables = variables.filter(|_| matches!(statement, Ddl::CreateTableAs(create) if !create.materialized));
     in_statement(context, |work| {
-        let (context, catalog, step) = (work.context, work.catalog.clone(), work.step);
+        let context = work.context;
+        let catalog = work.catalog.clone();
+        let step = work.step;
         let mut inner = DdlTransaction {
             context,
             catalog,

@@ -369,7 +369,9 @@ impl DdlTransaction<'_> {
             Some(value) => SequencePosition { last_value: value.unwrap_or(changed.start), is_called: false },
             None => standing,
         };
-        let (value, min, max) = (position.last_value, changed.min, changed.max);
+        let value = position.last_value;
+        let min = changed.min;
+        let max = changed.max;
         if value < min || value > max {
             let (word, bound, limit) =
                 if value < min { ("less", "MINVALUE", min) } else { ("greater", "MAXVALUE", max) };

@@ -31,7 +31,8 @@ fn syntax_error(message: impl Into<String>) -> SqlError {
 
 /// CREATE TEXT SEARCH CONFIGURATION and DICTIONARY.
 pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTextSearch) -> Result<()> {
-    let (kind, name) = (kind_of(statement.kind), qualified(&statement.name, work)?);
+    let kind = kind_of(statement.kind);
+    let name = qualified(&statement.name, work)?;
     let schema = work.creation_schema(&name)?;
     let definition = match kind {
         TextSearchKind::Configuration => TextSearchDefinition::Configuration(first_mappings(work, &statement.options)?),
@@ -73,7 +74,8 @@ fn name_value(work: &DdlTransaction<'_>, option: &Definition) -> Result<Qualifie
 
 /// The mappings of a new configuration: none with PARSER, those of another with COPY.
 fn first_mappings(work: &mut DdlTransaction<'_>, options: &[Definition]) -> Result<Mappings> {
-    let (mut has_parser, mut copied) = (false, None);
+    let mut has_parser = false;
+    let mut copied = None;
     for option in options {
         match option.name.name.as_str() {
             "parser" => {
@@ -100,7 +102,8 @@ fn first_mappings(work: &mut DdlTransaction<'_>, options: &[Definition]) -> Resu
 }
 
 fn new_dictionary(work: &DdlTransaction<'_>, given: &[Definition]) -> Result<Dictionary> {
-    let (mut template, mut options) = (None, Vec::new());
+    let mut template = None;
+    let mut options = Vec::new();
     for option in given {
         match option.name.name.as_str() {
             "template" => template = Some(find_template(work, &name_value(work, option)?)?),
@@ -175,7 +178,9 @@ fn change_mappings(work: &mut DdlTransaction<'_>, mappings: &mut Mappings, actio
             }
         }
         TextSearchAction::Replace { tokens, old, new } => {
-            let (tokens, old, new) = (token_types(tokens)?, dictionary(old)?, dictionary(new)?);
+            let tokens = token_types(tokens)?;
+            let old = dictionary(old)?;
+            let new = dictionary(new)?;
             let is_chosen = |token: u8| tokens.is_empty() || tokens.iter().any(|(chosen, _)| *chosen == token);
             let chosen = mappings.iter_mut().filter(|(token, _)| is_chosen(**token)).flat_map(|(_, listed)| listed);
             chosen.filter(|listed| **listed == old).for_each(|listed| *listed = new);
@@ -277,7 +282,8 @@ impl DdlTransaction<'_> {
 
     /// An object of the current role, locked to be changed.
     pub fn lock_own_text_search(&mut self, kind: ObjectKind, name: &ast::QualifiedName) -> Result<TextSearchObject> {
-        let (kind, name) = (kind_of(kind), qualified(name, self)?);
+        let kind = kind_of(kind);
+        let name = qualified(name, self)?;
         if let Some(found) = self.find_text_search(kind, &name) {
             self.require_owner(found.owner, kind.noun(), &found.name)?;
             if built_in_by_oid(found.oid).is_some() {

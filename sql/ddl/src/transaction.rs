@@ -157,13 +157,15 @@ impl<'a> DdlTransaction<'a> {
         if database == self.context.database {
             self.add_initial_privileges(&mut object)?;
         }
-        let (key, value) = (object.key(database), object.encode()?);
+        let key = object.key(database);
+        let value = object.encode()?;
         let charge = self.catalog.admit(self.context.role, key, &object, &value)?;
         self.outcome.note_write(key);
         if key.is_temporary() {
             self.check_temporary(&object)?;
             Arc::make_mut(&mut self.catalog).insert_admitted(object, charge.clone());
-            let (schema, registry) = (self.context.temporary.schema(), self.context.manager.temporary());
+            let schema = self.context.temporary.schema();
+            let registry = self.context.manager.temporary();
             let row = AdmittedRow { key, value, charge };
             self.context.changes.lock().put_temporary(row, &self.catalog, schema, registry);
             return Ok(());
@@ -501,7 +503,8 @@ impl<'a> DdlTransaction<'a> {
 
     /// 42501 unless the role may use a type in the definition of an object.
     pub fn require_type_usage(&self, data_type: DataType) -> Result<()> {
-        let (role, element) = (self.context.role, DataType { array: false, ..data_type });
+        let role = self.context.role;
+        let element = DataType { array: false, ..data_type };
         match self.catalog.custom_type(data_type.custom) {
             Some(custom) if !self.catalog.may_use_type(role, custom) => {
                 Err(alluvium_catalog::denied("type", &self.shown_type(custom.oid)))

@@ -62,7 +62,8 @@ impl Decoder {
         let slot = held.readable()?;
         let remaining = range.start.max(Lsn(slot.confirmed))..range.end;
         let plugin = slot.plugin.start(options, eval).map_err(|error| {
-            let (name, plugin) = (held.name(), slot.plugin.name());
+            let name = held.name();
+            let plugin = slot.plugin.name();
             error.with_context(format!("slot \"{name}\", output plugin \"{plugin}\", in the startup callback"))
         })?;
         let reader = ChangeReader::new(held.feed().read(remaining.start));

@@ -313,7 +313,8 @@ impl Finished {
 /// The value of a query of one column: NULL without a row; 21000 for several.
 pub fn scalar(plan: &Arc<Plan>, context: &ExecContext) -> Result<Datum> {
     let mut execution = Execution::open(Arc::new(Prepared::new(plan.clone(), &context.eval)?), context.clone())?;
-    let (mut row, mut other) = (Row::new(), Row::new());
+    let mut row = Row::new();
+    let mut other = Row::new();
     if !execution.next(&mut row)? {
         return Ok(Datum::Null);
     }

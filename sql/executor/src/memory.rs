@@ -189,7 +189,8 @@ impl Reservation {
         if let Some(memory) = self.memory.as_ref().filter(|_| self.taken_bytes > 0) {
             memory.give_back(self.taken_bytes);
         }
-        (self.used_bytes, self.taken_bytes) = (0, 0);
+        self.used_bytes = 0;
+        self.taken_bytes = 0;
     }
 }
 

@@ -63,7 +63,8 @@ impl Window {
 
     /// Begins a new series of rows. It is loaded at once if pages have been missed since the thread had so many `waits`.
     pub(crate) fn renew(&mut self, waits: u64) {
-        (self.waits, self.covered) = (self.waits.min(waits), 0);
+        self.waits = self.waits.min(waits);
+        self.covered = 0;
     }
 
     /// Makes the check after so many rows, the current one included, the next one.
@@ -133,7 +134,8 @@ pub fn load_by_unique_keys(
     rows: &[Row],
     eval: &EvalContext,
 ) -> Result<()> {
-    let (mut row_keys, mut key) = (KeyBatch::default(), Vec::new());
+    let mut row_keys = KeyBatch::default();
+    let mut key = Vec::new();
     for row in rows.iter().filter(|row| access.key_columns().iter().all(|part| !row[part.column].is_null())) {
         key.clear();
         if matches!(access.primary_key(row, &mut key), Ok(true)) {
@@ -192,7 +194,8 @@ impl RowLoader<'_> {
         if most_rows == 0 || index.is_none() && self.long_columns.is_empty() {
             return Ok((KeyBatch::default(), ranges.len()));
         }
-        let (mut rows, mut covered) = (KeyBatch::default(), 0);
+        let mut rows = KeyBatch::default();
+        let mut covered = 0;
         for range in ranges {
             if rows.len() >= self.batch_pages {
                 break;
@@ -235,7 +238,9 @@ impl RowLoader<'_> {
         &self,
         rows: impl FnOnce(&mut dyn FnMut(&[u8]) -> bool) -> Result<()>,
     ) -> Result<usize> {
-        let (mut values, mut pages, mut covered) = (KeyBatch::default(), 0, 0);
+        let mut values = KeyBatch::default();
+        let mut pages = 0;
+        let mut covered = 0;
         rows(&mut |row| {
             pages += self.access.codec().add_out_of_line(row, self.long_columns, &mut values);
             covered += 1;

@@ -41,8 +41,8 @@ struct Others {
 impl Others {
     fn of(&mut self, path: AccessPath) -> &mut Counters {
         if self.paths.get(self.last).is_none_or(|(last, _)| *last != path) {
-            let (listed, end) =
-                (self.paths.iter().take(MAX_LISTED).position(|(own, _)| *own == path), self.paths.len());
+            let listed = self.paths.iter().take(MAX_LISTED).position(|(own, _)| *own == path);
+            let end = self.paths.len();
             self.last =
                 listed.unwrap_or_else(|| if end < MAX_LISTED { end } else { *self.places.entry(path).or_insert(end) });
             if self.last == end {

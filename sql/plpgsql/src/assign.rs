@@ -77,7 +77,8 @@ impl Interpreter<'_> {
     fn assign_field(&mut self, variable: PlVariableId, field: (usize, DataType), typed: Typed) -> Result<()> {
         let (at, to) = field;
         let (value, from) = typed;
-        let (value, slot) = (convert(value, from, to, self.eval())?, &self.instance.slots[variable]);
+        let value = convert(value, from, to, self.eval())?;
+        let slot = &self.instance.slots[variable];
         // The rules of a domain may refuse the row, which must then stay as it was.
         if !slot.data_type.is_domain()
             && let Datum::Record(record) = &mut self.values[variable]
@@ -97,7 +98,8 @@ impl Interpreter<'_> {
         if let [PlStep::Index(index)] = written
             && let Some(element) = data_type.element().filter(|_| data_type.array && !data_type.has_domain())
         {
-            let (index, value) = (self.evaluate_as(*index, DataType::INT4)?, self.evaluate_as(value, element)?);
+            let index = self.evaluate_as(*index, DataType::INT4)?;
+            let value = self.evaluate_as(value, element)?;
             if let Datum::Array(array) = &self.values[variable] {
                 array.check_room_for(&value)?;
             }
@@ -268,7 +270,8 @@ fn with_elements(
         return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
     };
     // For each subscript its lower and its upper bound, each with whether it was given. An index is a slice from 1.
-    let (one, mut bounds) = ((Datum::Int4(1), DataType::INT4), Vec::new());
+    let one = (Datum::Int4(1), DataType::INT4);
+    let mut bounds = Vec::new();
     for step in subscripts {
         let (lower, upper) = match step {
             Step::Slice(lower, upper) => (lower.as_ref(), upper.as_ref()),

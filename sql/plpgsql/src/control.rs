@@ -183,7 +183,9 @@ impl Interpreter<'_> {
     }
 
     fn over_rows(&mut self, body: Body<'_>, targets: &[PlTarget], mut rows: Box<dyn Rows>) -> Result<(Flow, bool)> {
-        let (columns, mut row, mut shape) = (rows.columns().cloned().unwrap_or_default(), Row::new(), None);
+        let columns = rows.columns().cloned().unwrap_or_default();
+        let mut row = Row::new();
+        let mut shape = None;
         self.refresh();
         let ended = self.repeat(body, |this| match rows.next(&mut row)? {
             true => this.assign_row(targets, &columns, &mut row, &mut shape).map(|()| true),

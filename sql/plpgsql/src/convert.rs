@@ -46,7 +46,8 @@ fn by_user_cast(value: &Datum, from: DataType, to: DataType, eval: &EvalContext)
     if value.is_null() && function.is_strict() {
         return Ok(Some(Datum::Null));
     }
-    let (arguments, count) = ([value.clone(), Datum::Int4(to.modifier), Datum::Bool(false)], function.args().len());
+    let arguments = [value.clone(), Datum::Int4(to.modifier), Datum::Bool(false)];
+    let count = function.args().len();
     let converted = function.call(eval, &arguments[..count], &types[..count])?;
     cast(&converted, to.with_modifier(-1), to, false, eval).map(Some)
 }
@@ -79,7 +80,8 @@ pub(crate) fn check_structure(
     let counts = (given.len(), expected.len());
     let detail = match given.zip(expected).enumerate().find(|(_, (given, expected))| !given.same_type(*expected)) {
         Some((at, (given, expected))) => {
-            let (given, expected) = (given.name(eval), expected.name(eval));
+            let given = given.name(eval);
+            let expected = expected.name(eval);
             format!("Returned type {given} does not match expected type {expected} in column {}.", at + 1)
         }
         None if counts.0 == counts.1 => return Ok(()),

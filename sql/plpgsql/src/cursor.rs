@@ -62,7 +62,9 @@ impl Interpreter<'_> {
                 direction(self.integer(count, "relative or absolute cursor position is null")?)
             }
         };
-        let (mut rows, mut row, mut count) = (self.host.fetch(&name, direction)?, Row::new(), 0);
+        let mut rows = self.host.fetch(&name, direction)?;
+        let mut row = Row::new();
+        let mut count = 0;
         while rows.next(&mut row)? {
             count += 1;
         }

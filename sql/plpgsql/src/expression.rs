@@ -88,8 +88,9 @@ impl Interpreter<'_> {
             None => self.bind(&self.tree.queries[id]),
             Some(kept) => match &kept.simple {
                 Some(simple) if !self.host.is_current(&simple.plan)? => {
-                    let (statement, sources, shapes) =
-                        (kept.statement.clone(), kept.sources.clone(), kept.shapes.clone());
+                    let statement = kept.statement.clone();
+                    let sources = kept.sources.clone();
+                    let shapes = kept.shapes.clone();
                     Planned { statement, sources, shapes, simple: None }
                 }
                 _ => return Ok(kept),
@@ -115,9 +116,12 @@ impl Interpreter<'_> {
 
     /// Gives each variable and field that a piece of SQL may name a parameter.
     pub(crate) fn bind(&self, query: &PlQuery) -> Planned {
-        let (mut sources, mut shapes, mut entries) = (Vec::<Source>::new(), Vec::new(), Vec::new());
+        let mut sources = Vec::<Source>::new();
+        let mut shapes = Vec::new();
+        let mut entries = Vec::new();
         for PlReference { names, target } in &query.references {
-            let (variable, data_type) = (target.variable, self.instance.slots[target.variable].data_type);
+            let variable = target.variable;
+            let data_type = self.instance.slots[target.variable].data_type;
             let source = match &target.field {
                 None => Ok(Source { variable, field: None, data_type }),
                 Some(_) if !data_type.is_record() => continue,
@@ -234,7 +238,8 @@ impl Interpreter<'_> {
         if next.is_none() {
             return Ok(false);
         }
-        let (value, is_pure) = (self.evaluator.evaluate(element, &self.values)?, element.is_pure());
+        let value = self.evaluator.evaluate(element, &self.values)?;
+        let is_pure = element.is_pure();
         if let Datum::Array(array) = &mut self.values[variable] {
             array.check_room_for(&value)?;
             let array = Arc::make_mut(array);
@@ -269,7 +274,8 @@ impl Interpreter<'_> {
 
     fn evaluate_query(&mut self, id: PlQueryId) -> Result<Typed> {
         let (mut rows, origin) = self.start(id)?;
-        let (query, columns) = (&self.tree.queries[id], rows.columns().cloned().unwrap_or_default());
+        let query = &self.tree.queries[id];
+        let columns = rows.columns().cloned().unwrap_or_default();
         let is_assignment = query.noun.ends_with("assignment");
         let wrong =
             |state, message: String| SqlError::new(state, message).add_context(format!("query: {}", query.parsed.text));

@@ -74,7 +74,8 @@ impl Instance {
             _ => VariableConflict::Error,
         };
         let plans = program.tree.queries.iter().map(|_| Mutex::default()).collect();
-        let (shapes, checked) = (Mutex::default(), Mutex::new(Arc::downgrade(&catalog)));
+        let shapes = Mutex::default();
+        let checked = Mutex::new(Arc::downgrade(&catalog));
         Ok(Self { program, signature, oid, types, slots, conflict, plans, options: Mutex::default(), shapes, checked })
     }
 
@@ -164,7 +165,9 @@ fn resolve(program: &Program, types: &Types, host: &dyn Host) -> Result<Vec<Slot
         given.extend(TRIGGER_VARIABLES.map(|(_, data_type)| data_type));
         given.extend(system_slots().map(|(_, (.., data_type))| data_type));
     }
-    let (tree, catalog, search_path) = (&program.tree, host.catalog()?, host.search_path());
+    let tree = &program.tree;
+    let catalog = host.catalog()?;
+    let search_path = host.search_path();
     let mut resolver = Resolver { catalog: &catalog, search_path: &search_path, host, slots: Vec::new() };
     for (at, variable) in tree.variables.iter().enumerate() {
         let slot = match &variable.data_type {
@@ -182,7 +185,8 @@ fn resolve(program: &Program, types: &Types, host: &dyn Host) -> Result<Vec<Slot
             .and_then(|slot| Ok(Slot { collation: resolver.collation(variable, &slot)?.or(types.collation), ..slot }));
         resolver.slots.push(slot.map_err(|error| match (error.fields().position, variable.place) {
             (None, Some(place)) => {
-                let (name, line) = (&program.declaration.name, tree.places[place].0);
+                let name = &program.declaration.name;
+                let line = tree.places[place].0;
                 error.add_context(format!("compilation of PL/pgSQL function \"{name}\" near line {line}"))
             }
             _ => in_body(error, &tree.source),

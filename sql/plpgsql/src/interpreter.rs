@@ -115,7 +115,8 @@ impl Instance {
         run: impl FnOnce(&mut Interpreter<'_>) -> Result<T>,
     ) -> Result<T> {
         let values = self.initial_values(call, host)?;
-        let (frame, tree) = (Arc::new(Frame::new(self.clone())), &self.program.tree);
+        let frame = Arc::new(Frame::new(self.clone()));
+        let tree = &self.program.tree;
         host.call_stack().push(frame.clone());
         let mut interpreter = Interpreter {
             instance: self,
@@ -138,7 +139,8 @@ impl Instance {
     }
 
     fn initial_values(&self, call: Call<'_>, host: &dyn Host) -> Result<Vec<Datum>> {
-        let (mut values, found) = (vec![Datum::Null; self.slots.len()], self.program.found());
+        let mut values = vec![Datum::Null; self.slots.len()];
+        let found = self.program.found();
         let parameters = values.iter_mut().zip(&self.program.declaration.parameters);
         for ((value, _), argument) in parameters.filter(|(_, parameter)| parameter.is_input).zip(call.arguments) {
             *value = argument.clone();
@@ -148,7 +150,8 @@ impl Instance {
             self.set_trigger_variables(trigger, &mut values[found + 1..], host)?;
         }
         if let Some([event, tag]) = call.event {
-            (values[found + 1], values[found + 2]) = (Datum::text(event), Datum::text(tag));
+            values[found + 1] = Datum::text(event);
+            values[found + 2] = Datum::text(tag);
         }
         Ok(values)
     }
@@ -166,7 +169,8 @@ impl Interpreter<'_> {
     }
 
     pub fn options(&self) -> Options {
-        let (version, mut known) = (self.host.settings_version(), self.instance.options.lock());
+        let version = self.host.settings_version();
+        let mut known = self.instance.options.lock();
         match *known {
             Some((read_at, options)) if read_at == version => options,
             _ => known.insert((version, Options::read(self.host))).1,

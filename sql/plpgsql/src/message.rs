@@ -35,7 +35,9 @@ impl Interpreter<'_> {
 
     /// The format of a RAISE with its values in place.
     fn formatted(&mut self, format: &str, values: &[PlQueryId]) -> Result<String> {
-        let (mut message, mut values, mut characters) = (String::new(), values.iter(), format.chars().peekable());
+        let mut message = String::new();
+        let mut values = values.iter();
+        let mut characters = format.chars().peekable();
         while let Some(character) = characters.next() {
             if character != '%' || characters.next_if_eq(&'%').is_some() {
                 message.push(character);

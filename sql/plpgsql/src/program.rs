@@ -45,7 +45,8 @@ pub struct Declaration {
 impl Declaration {
     /// That of a DO block.
     pub fn inline() -> Self {
-        let (name, kind) = ("inline_code_block".to_owned(), RoutineKind::Function);
+        let name = "inline_code_block".to_owned();
+        let kind = RoutineKind::Function;
         Self { name, kind, parameters: Vec::new(), result: DataType::VOID, returns_set: false }
     }
 }

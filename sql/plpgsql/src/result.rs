@@ -101,7 +101,8 @@ impl Interpreter<'_> {
         let value = match value {
             None => self.outputs()?,
             Some(id) => {
-                let (value, query) = (self.evaluate(id)?, &self.tree.queries[id]);
+                let value = self.evaluate(id)?;
+                let query = &self.tree.queries[id];
                 self.check_composite(&value.0)?;
                 let is_variable = matches!(&query.references[..], [only] if only.names == [query.parsed.text.as_str()]);
                 if let ([only], true, Datum::Null) = (&query.references[..], is_variable, &value.0)
@@ -125,7 +126,8 @@ impl Interpreter<'_> {
         const MESSAGE: &str = "structure of query does not match function result type";
         let (statement, values, origin) = self.bound_rows(rows)?;
         let mut rows = self.guard(&origin, |host| host.run(&statement, values, false))?;
-        let (result, eval) = (self.instance.types.result, self.host.eval().clone());
+        let result = self.instance.types.result;
+        let eval = self.host.eval().clone();
         let columns = self.guard(&origin, |_| {
             rows.columns().cloned().ok_or_else(|| SqlError::new(SqlState::SYNTAX_ERROR, "query does not return tuples"))
         })?;
@@ -136,7 +138,8 @@ impl Interpreter<'_> {
             Some(row_type) => check_structure(given(), types_of(row_type), MESSAGE, &eval),
             None => check_structure(given(), std::iter::once(result), MESSAGE, &eval),
         })?;
-        let (mut row, mut count) = (Row::new(), 0);
+        let mut row = Row::new();
+        let mut count = 0;
         while self.next_row(&mut *rows, &mut row, &origin)? {
             let value = match &row_type {
                 Some(row_type) => fit_row(row.drain(..).zip(given()), row_type, &eval)?,

@@ -71,7 +71,8 @@ impl Interpreter<'_> {
 
     /// Starts a statement of the body.
     pub(crate) fn start(&mut self, id: PlQueryId) -> Result<(Box<dyn Rows>, Origin)> {
-        let (planned, origin) = (self.planned(id)?, Origin::Static(id));
+        let planned = self.planned(id)?;
+        let origin = Origin::Static(id);
         let values = self.parameters(&planned);
         Ok((self.guard(&origin, |host| host.run(&planned.statement, values, true))?, origin))
     }
@@ -111,7 +112,8 @@ impl Interpreter<'_> {
 
     /// Reads the remaining rows, and returns the count of the statement.
     fn drain(&mut self, rows: &mut dyn Rows, origin: &Origin) -> Result<u64> {
-        let (mut row, mut count) = (Row::new(), 0);
+        let mut row = Row::new();
+        let mut count = 0;
         while self.next_row(rows, &mut row, origin)? {
             count += 1;
         }
@@ -172,7 +174,8 @@ impl Interpreter<'_> {
         let Some(columns) = rows.columns().cloned() else {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "INTO used with a command that cannot return data"));
         };
-        let (mut row, is_dynamic) = (Row::new(), matches!(origin, Origin::Dynamic(_)));
+        let mut row = Row::new();
+        let is_dynamic = matches!(origin, Origin::Dynamic(_));
         let found = self.next_row(rows, &mut row, origin)?;
         let mut count = u64::from(found);
         if !found {
@@ -263,7 +266,8 @@ impl Interpreter<'_> {
         }
         let (mut rows, origin) = self.start(id)?;
         self.refresh();
-        let (columns, mut row) = (rows.columns().cloned().unwrap_or_default(), Row::new());
+        let columns = rows.columns().cloned().unwrap_or_default();
+        let mut row = Row::new();
         if self.next_row(&mut *rows, &mut row, &origin)? {
             let values = row.into_iter().zip(columns.iter().map(|column| column.data_type));
             targets.into_iter().zip(values).try_for_each(|(target, value)| self.assign_target(target, value))?;

@@ -54,7 +54,8 @@ impl Instance {
         let row = |values: Option<&[Datum]>| {
             values.map_or(Datum::Null, |values| Record::unchecked(row_type, values.to_vec()))
         };
-        (values[0], values[1]) = (row(call.new), row(call.old));
+        values[0] = row(call.new);
+        values[1] = row(call.old);
         for (at, (name, _)) in (2..).zip(TRIGGER_VARIABLES) {
             if self.program.is_read[first + at] {
                 values[at] = variable(name, call, host)?;

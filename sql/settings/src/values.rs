@@ -394,7 +394,8 @@ fn check_time_zone(definition: &Definition, value: &str) -> Result<(String, Opti
 
 /// A format, an order, or both. What is not named stays, but German dates begin with the day.
 fn check_date_style(definition: &Definition, value: &str) -> Result<(String, Option<Apply>)> {
-    let (mut format, mut order): (Option<DateFormat>, Option<DateOrder>) = (None, None);
+    let mut format: Option<DateFormat> = None;
+    let mut order: Option<DateOrder> = None;
     let mut conflict = false;
     for word in value.split(',').map(|word| word.trim().to_ascii_lowercase()) {
         let mut take_format = |found| conflict |= format.replace(found).is_some_and(|before| before != found);
@@ -469,7 +470,8 @@ fn split_identifiers(value: &str) -> Option<Vec<String>> {
             if end == 0 {
                 return None;
             }
-            (name, rest) = (rest[..end].to_ascii_lowercase(), &rest[end..]);
+            name = rest[..end].to_ascii_lowercase();
+            rest = &rest[end..];
         }
         name.truncate(name.floor_char_boundary(alluvium_types::text::MAX_NAME_BYTES));
         names.push(name);

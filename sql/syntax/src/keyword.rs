@@ -165,7 +165,8 @@ static TABLE: [Option<Kw>; SLOTS] = {
 
 /// A hash that ignores the case of letters.
 const fn first_slot(word: &[u8]) -> usize {
-    let (mut hash, mut index) = (0usize, 0);
+    let mut hash = 0usize;
+    let mut index = 0;
     while index < word.len() {
         hash = hash.wrapping_mul(31).wrapping_add((word[index] | 0x20) as usize);
         index += 1;

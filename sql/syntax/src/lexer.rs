@@ -177,7 +177,8 @@ impl<'s> Lexer<'s> {
 
     /// Takes the quotes that open here, and returns the text between them.
     pub fn quoted(&mut self, quoting: Quoting) -> Option<&'s str> {
-        let (quote, start) = (self.byte(0), self.at + 1);
+        let quote = self.byte(0);
+        let start = self.at + 1;
         self.at = start;
         while self.at < self.source.len() {
             self.skip_while(|byte| byte != quote && byte != b'\\');
@@ -196,7 +197,8 @@ impl<'s> Lexer<'s> {
 
     /// Moves to the next part of a string, if only white space with a line break stands before another quote.
     pub fn continue_string(&mut self) -> bool {
-        let (end, mut has_newline) = (self.at, false);
+        let end = self.at;
+        let mut has_newline = false;
         loop {
             match (self.byte(0), self.byte(1)) {
                 (b'\'', _) if has_newline => return true,
@@ -388,7 +390,8 @@ const fn begins_word(byte: u8) -> bool {
 
 pub(crate) fn continues_word(byte: u8) -> bool {
     static BY_BYTE: [bool; 256] = {
-        let (mut table, mut at) = ([false; 256], 0);
+        let mut table = [false; 256];
+        let mut at = 0;
         while at < table.len() {
             let byte = at as u8;
             table[at] = begins_word(byte) || byte.is_ascii_digit() || byte == b'$';

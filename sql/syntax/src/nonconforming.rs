@@ -11,11 +11,14 @@ pub fn with_escape_strings(text: &str) -> Option<String> {
     if text.len() > crate::MAX_STATEMENT_BYTES {
         return None;
     }
-    let (mut lexer, mut converted, mut copied) = (Lexer::new(text, 0).nonconforming(), String::new(), 0);
+    let mut lexer = Lexer::new(text, 0).nonconforming();
+    let mut converted = String::new();
+    let mut copied = 0;
     let mut previous = Tk::End;
     loop {
         let token = lexer.raw_token();
-        let (start, written) = (token.start as usize, token.text(text));
+        let start = token.start as usize;
+        let written = token.text(text);
         if written.starts_with('\'') && written.contains('\\') {
             converted.push_str(&text[copied..start]);
             if previous == Tk::Keyword(Kw::Nchar) {
@@ -36,7 +39,9 @@ pub fn with_escape_strings(text: &str) -> Option<String> {
 
 /// A conforming text in a form that means the same under both values of the setting; `None` if it has that form.
 pub fn with_doubled_backslashes(text: &str) -> Option<String> {
-    let (mut lexer, mut converted, mut copied) = (Lexer::new(text, 0), String::new(), 0);
+    let mut lexer = Lexer::new(text, 0);
+    let mut converted = String::new();
+    let mut copied = 0;
     loop {
         let token = lexer.raw_token();
         let written = token.text(text);

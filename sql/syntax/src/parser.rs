@@ -355,7 +355,8 @@ fn begins_query(first: Tk, second: Tk) -> bool {
 fn groups(tokens: &[Token]) -> Vec<Group> {
     let last = tokens.len() - 1;
     let kind = |index: usize| tokens[index.min(last)].kind;
-    let (mut groups, mut ends) = (vec![Group::default(); tokens.len()], Vec::new());
+    let mut groups = vec![Group::default(); tokens.len()];
+    let mut ends = Vec::new();
     for index in (0..last).rev() {
         if kind(index) == Tk::RParen {
             ends.push(index + 1);

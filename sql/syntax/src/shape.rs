@@ -48,7 +48,8 @@ pub fn shape(text: &str) -> Option<Shape> {
         return None;
     }
     let mut shape = Shape { text: String::with_capacity(text.len() + 16), literals: Vec::new() };
-    let (mut lexer, mut copied) = (Lexer::new(text, 0), 0);
+    let mut lexer = Lexer::new(text, 0);
+    let mut copied = 0;
     loop {
         alluvium_base::supervision::poll().ok()?;
         let token = lexer.raw_token();

@@ -31,7 +31,8 @@ pub(crate) fn string(token: Token, source: &str) -> Result<String> {
             Ok(text[delimiter..text.len() - delimiter].to_owned())
         }
         b'e' => {
-            let (mut lexer, mut bytes) = (Lexer::new(text, 1), Vec::with_capacity(text.len()));
+            let mut lexer = Lexer::new(text, 1);
+            let mut bytes = Vec::with_capacity(text.len());
             parts(&mut lexer, Quoting::Backslash)
                 .try_for_each(|part| backslash_escapes(part, &mut bytes))
                 .and_then(|()| utf8(bytes))

@@ -158,7 +158,8 @@ impl Client {
         let result = (|| {
             let prepared = Arc::new(Prepared::new(Arc::clone(&planned.plan), &Arc::new(EvalContext::detached()))?);
             let mut execution = Execution::open(prepared, context)?;
-            let (mut lines, mut row) = (String::new(), Row::new());
+            let mut lines = String::new();
+            let mut row = Row::new();
             while execution.next(&mut row)? {
                 for (position, (datum, column)) in row.iter().zip(&planned.plan.columns).enumerate() {
                     lines.push_str(if position > 0 { "|" } else { "" });

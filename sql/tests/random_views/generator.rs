@@ -26,14 +26,18 @@ pub fn query(random: &mut Random, depth: usize) -> String {
         1 => format!("(SELECT max({}) FROM {})", random.pick(&COLUMNS[..4]), random.pick(&RELATIONS[..3])),
         _ => random.pick(&COLUMNS[..4]).to_owned(),
     };
-    let (first, second, third) = (value(), value(), value());
+    let first = value();
+    let second = value();
+    let third = value();
     let entry = |random: &mut Random| match random.below(if depth > 0 { 7 } else { 5 }) {
         0 => format!("{} {} (d, a)", random.pick(&RELATIONS[..3]), random.pick(RELATIONS)),
         1 => format!("generate_series(1, 2) {}", random.pick(COLUMNS)),
         5 | 6 => format!("(SELECT * FROM ({}) s) {}", query(random, depth - 1), random.pick(RELATIONS)),
         _ => random.pick(&RELATIONS[..3]).to_owned(),
     };
-    let (left, right, kind) = (entry(random), entry(random), random.pick(&["", "LEFT", "RIGHT", "FULL"]));
+    let left = entry(random);
+    let right = entry(random);
+    let kind = random.pick(&["", "LEFT", "RIGHT", "FULL"]);
     let from = match random.below(5) {
         0 => left,
         1 => format!("{left}, {right}"),
@@ -50,7 +54,8 @@ pub fn query(random: &mut Random, depth: usize) -> String {
         5 => format!("CASE WHEN {third} > 1.5 THEN {third}::varchar END LIKE '_'"),
         _ => "true".to_owned(),
     };
-    let (x, y) = (random.pick(&COLUMNS[..2]), random.pick(&COLUMNS[2..4]));
+    let x = random.pick(&COLUMNS[..2]);
+    let y = random.pick(&COLUMNS[2..4]);
     let select = format!("SELECT {first} AS {x}, {second} AS {y} FROM {from} WHERE {filter}");
     match random.below(if depth > 0 { 6 } else { 4 }) {
         0 => format!("{select} ORDER BY {y} DESC, {x} LIMIT 2"),
@@ -75,8 +80,8 @@ pub fn change(random: &mut Random) -> String {
         9 => format!("SET search_path = {}, {}", random.pick(&schemas), random.pick(&schemas)),
         10 => format!("ALTER TYPE level RENAME VALUE '{}' TO '{}'", random.pick(&labels), random.pick(&labels)),
         _ => {
-            let (zone, style) =
-                (random.pick(&["UTC", "America/Lima"]), random.pick(&["ISO, MDY", "ISO, YMD", "German"]));
+            let zone = random.pick(&["UTC", "America/Lima"]);
+            let style = random.pick(&["ISO, MDY", "ISO, YMD", "German"]);
             format!("SET timezone = '{zone}'; SET datestyle = '{style}'")
         }
     }

@@ -44,7 +44,8 @@ fn run(session: &mut Session, text: &str) -> Result<Vec<String>> {
 fn random_views_keep_their_rows() {
     let mut with_rows = 0;
     for seed in 0..12 {
-        let (mut random, temporary) = (Random(seed), tempfile::tempdir().expect("a temporary directory"));
+        let mut random = Random(seed);
+        let temporary = tempfile::tempdir().expect("a temporary directory");
         let session = &mut connect(&server(empty_store(), temporary.path()));
         run(session, SETUP).expect("the setup is valid");
         let mut views = Vec::new();

@@ -42,7 +42,8 @@ fn on_error_skips_only_values_that_a_type_refuses() {
     let tables = "create domain positive as int not null check (value > 0);
         create table t (id serial, a int unique, b varchar(3), c positive) ";
     with_tables(tables, |session| {
-        let (t, data) = ("t (a, b, c)", "x\ta\t1\n1\tabcd\t1\n2\ta\t0\n3\ta\t\\N\n4\ta\t1\n");
+        let t = "t (a, b, c)";
+        let data = "x\ta\t1\n1\tabcd\t1\n2\ta\t0\n3\ta\t\\N\n4\ta\t1\n";
         let skipping = |line, rest| format!("skipping row {REASON} at line {line} for column {rest}");
         let expected = [
             skipping(1, r#""a": "x""#),

@@ -365,8 +365,10 @@ fn a_window_of_one_partition_ends_at_its_run_condition() {
         let inner = format!("select {calls}, a from t window w as ({window})");
         format!("select count(*), sum(v) from ({inner}) x (r, v) where {condition}")
     };
-    let (ends, reads_all): (&[&str], &[&str]) = (&["Run Condition", "!Sort"], &["!Run Condition"]);
-    let (index, dense) = ("create index on t (a, b)", "dense_rank() over w, id");
+    let ends: &[&str] = &["Run Condition", "!Sort"];
+    let reads_all: &[&str] = &["!Run Condition"];
+    let index = "create index on t (a, b)";
+    let dense = "dense_rank() over w, id";
     check(
         &[TABLE, index],
         &[

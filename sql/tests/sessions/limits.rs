@@ -102,7 +102,8 @@ fn statements_beyond_a_limit_get_the_documented_error() {
     let mut failures = String::new();
     for (limit, statement) in cases() {
         let row = page.lines().find(|line| line.starts_with(&format!("| {limit}"))).expect(limit);
-        let (beyond, found) = (row.rsplit('|').nth(1).expect("a row has cells"), answer(&mut session, &statement));
+        let beyond = row.rsplit('|').nth(1).expect("a row has cells");
+        let found = answer(&mut session, &statement);
         if !found.split_once("ERROR:  ").is_some_and(|(_, error)| beyond.contains(&error[..5])) {
             failures += &format!("{row}\n    {statement:.100}\n    {found:.200}\n");
         }

@@ -55,7 +55,8 @@ impl RowSink for Lines {
 }
 
 fn run(session: &mut Session, statement: &str, lines: &mut Lines) -> Result<String> {
-    let (mut last, statement) = (String::new(), &*session.conforming(statement));
+    let mut last = String::new();
+    let statement = &*session.conforming(statement);
     if session.run_repeated(statement)?.is_some() {
         match session.fetch_simple(lines)? {
             Fetched::Complete(tag) => last = tag,
@@ -142,7 +143,8 @@ fn references_and_what_they_refer_to_wait_for_each_other() {
                    DETAIL:  Key (p_id)=(1) is not present in table \"p\".";
     let referenced = "ERROR:  23503: update or delete on table \"p\" violates foreign key constraint \"c_p_id_fkey\" on \
                       table \"c\"\nDETAIL:  Key (id)=(1) is still referenced from table \"c\".";
-    let (insert, delete) = ("insert into c values (1)", "delete from p where id = 1");
+    let insert = "insert into c values (1)";
+    let delete = "delete from p where id = 1";
     for (first, second, end, waits, wanted) in [
         (insert, delete, "commit", true, referenced),
         (insert, delete, "rollback", true, "DELETE 1"),
@@ -164,9 +166,11 @@ fn references_and_what_they_refer_to_wait_for_each_other() {
 
 #[test]
 fn locks_are_as_strong_as_in_postgres_and_go_with_their_savepoint() {
-    let (share, key_share) = ("select id from p where id = 1 for share", "select id from p where id = 1 for key share");
+    let share = "select id from p where id = 1 for share";
+    let key_share = "select id from p where id = 1 for key share";
     let no_key_update = "select id from p where id = 1 for no key update";
-    let (update, insert) = ("update p set note = 'z' where id = 1", "insert into p values (7, 'a')");
+    let update = "update p set note = 'z' where id = 1";
+    let insert = "insert into p values (7, 'a')";
     let duplicate = "ERROR:  23505: duplicate key value violates unique constraint \"p_pkey\"\n\
                      DETAIL:  Key (id)=(7) already exists.";
     let late = "begin isolation level repeatable read; select 1; insert into p values (7, 'b')";
@@ -211,7 +215,8 @@ fn references_to_a_period_and_its_removal_wait_for_each_other() {
         create table p (id int, during int4range, note text, primary key (id, during without overlaps));
         create table c (id int, during int4range, foreign key (id, period during) references p);
         insert into p values (1, '[1,5)'), (1, '[5,9)')";
-    let (insert, delete) = ("insert into c values (1, '[2,8)')", "delete from p where during = '[5,9)'");
+    let insert = "insert into c values (1, '[2,8)')";
+    let delete = "delete from p where during = '[5,9)'";
     for (first, second, end, wanted) in [
         (insert, delete, "commit", "ERROR:  23503: update or delete"),
         (insert, delete, "rollback", "DELETE 1"),

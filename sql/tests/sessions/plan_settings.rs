@@ -12,10 +12,12 @@ fn check(cases: &[(&str, &str, &str)]) {
     run(&mut session, TABLE);
     run(&mut session, "create table u as select * from t where id <= 60; create index on t (b); analyze");
     for (settings, query, part) in cases {
-        let (text, is_lost) = (part.trim_start_matches('!'), part.starts_with('!'));
+        let text = part.trim_start_matches('!');
+        let is_lost = part.starts_with('!');
         run(&mut session, &format!("reset all; deallocate all; prepare q as {query}"));
         let explain = "explain (analyze, costs off) execute q";
-        let (expected, before) = (run(&mut session, "execute q"), run(&mut session, explain));
+        let expected = run(&mut session, "execute q");
+        let before = run(&mut session, explain);
         for setting in settings.split(' ') {
             run(&mut session, &format!("set enable_{setting} = off"));
         }

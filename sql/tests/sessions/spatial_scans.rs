@@ -89,7 +89,8 @@ fn cubes_of_any_dimensions_are_searched() {
         "insert into t (id, q) values (-1, '(NaN,1)'), (-2, '(1,1,1,NaN)'), (-3, '(-Infinity),(5)'), (-4, null)",
         "create index on t using gist (q); create index on t using gist (ll_to_earth(lat, lon))",
     ];
-    let (mut windows, mut nearest) = (Vec::new(), Vec::new());
+    let mut windows = Vec::new();
+    let mut nearest = Vec::new();
     for value in ["(4)", "(3,1),(8,2)", "(2,-1,1)", "(0,0,-5,1),(9,3,5,4)", "()"] {
         windows.extend(["&&", "@>", "<@", "="].map(|operator| selecting(&format!("q {operator} '{value}'"))));
         nearest.extend(["<->", "<#>", "<=>"].map(|by| format!("select q {by} '{value}' from t order by 1 limit 200")));

@@ -143,7 +143,8 @@ fn types(session: &mut Session, page: &mut String) {
             }
             if result.is_ok() { "yes" } else { "no" }
         };
-        let (scalar, array) = (probe(""), probe("[]"));
+        let scalar = probe("");
+        let array = probe("[]");
         if scalar == "yes" {
             let _ = writeln!(page, "| {} | {array} |", info.sql_name);
         }

@@ -198,7 +198,8 @@ impl Ranges {
 
     /// The first lower and the last upper bound; `None` if it is empty.
     pub fn extent(&self) -> Option<Span> {
-        let (first, last) = (self.spans.first()?, self.spans.last()?);
+        let first = self.spans.first()?;
+        let last = self.spans.last()?;
         Some(Span { lower: first.lower.clone(), upper: last.upper.clone() })
     }
 

@@ -74,7 +74,8 @@ impl Checker<'_> {
     }
 
     fn check_pending(&mut self) -> Result<()> {
-        let (header, mut entries) = (self.index.header(self.statement)?, self.scan(Kind::Pending)?);
+        let header = self.index.header(self.statement)?;
+        let mut entries = self.scan(Kind::Pending)?;
         let mut marks = Vec::new();
         while entries.advance()? {
             let damaged = || self.index.damaged("pending entry");
@@ -126,7 +127,9 @@ impl Checker<'_> {
 
     fn check_cell(&mut self, prefix: &Prefix, cell: u32, state: &State) -> Result<()> {
         let mut cells = self.cells(prefix);
-        let (centre, members, key) = (cells.centre(cell)?.to_vec(), cells.members(cell)?, cell.to_be_bytes());
+        let centre = cells.centre(cell)?.to_vec();
+        let members = cells.members(cell)?;
+        let key = cell.to_be_bytes();
         let is_attached = cell == ROOT
             || cell <= cells.totals()?.last_cell
                 && cells.find_state(state.parent.cell)?.is_some_and(|parent| parent.level == state.level + 1)
@@ -140,7 +143,8 @@ impl Checker<'_> {
     }
 
     fn check_block(&mut self, prefix: &Prefix, slot: Slot, state: &State, block: &[u8]) -> Result<()> {
-        let (fill, cell) = (state.fills.get((slot.part - FIRST_BLOCK) as usize), slot.cell);
+        let fill = state.fills.get((slot.part - FIRST_BLOCK) as usize);
+        let cell = slot.cell;
         self.require(fill == Some(&(block.len() as u32)), || {
             format!("cell {cell} has a block of another size than it counts")
         })?;
@@ -158,7 +162,8 @@ impl Checker<'_> {
     }
 
     fn check_places(&mut self) -> Result<()> {
-        let (mut places, tree) = (self.scan(Kind::Place)?, self.index.tree);
+        let mut places = self.scan(Kind::Place)?;
+        let tree = self.index.tree;
         while places.advance()? {
             let place = Place::decode(places.key(), places.value());
             let (Place { prefix, spot }, row) = place.ok_or_else(|| self.index.damaged("place of a row"))?;

@@ -82,8 +82,9 @@ impl Table {
         filter: &dyn Fn(&[u8]) -> bool,
     ) -> Result<(Nearest, Figures)> {
         let wanted = Query { vector: query.vector.clone(), prefixes: query.prefixes.clone(), keys: None, ..query };
-        let (mut search, mut seen, mut nearest) =
-            (Search::new(&self.index, query), crate::KeySet::default(), Nearest::new());
+        let mut search = Search::new(&self.index, query);
+        let mut seen = crate::KeySet::default();
+        let mut nearest = Nearest::new();
         while let Some(keys) =
             search.next_round(statement, nearest.get(wanted.rows - 1).map_or(f64::INFINITY, |row| row.0))?
         {
@@ -102,8 +103,8 @@ impl Table {
 
     /// The true answer of [`Table::search`], without the index.
     pub fn exact(&self, statement: &Statement, query: &Query, filter: &dyn Fn(&[u8]) -> bool) -> Result<Nearest> {
-        let (mut rows, mut nearest) =
-            (statement.scan(self.row_tree(), KeyRange::ALL, Direction::Forward)?, Nearest::new());
+        let mut rows = statement.scan(self.row_tree(), KeyRange::ALL, Direction::Forward)?;
+        let mut nearest = Nearest::new();
         while rows.advance()? {
             if filter(rows.key()) && query.keys.as_ref().is_none_or(|keys| keys.contains(rows.key())) {
                 nearest.extend(self.distance_of(query, rows.value()).map(|distance| (distance, rows.key().to_vec())));
@@ -140,7 +141,8 @@ impl Rows for Table {
 
 /// A query for `rows` rows of an index without leading columns, with the default effort.
 pub fn query(vector: &[f32], rows: usize) -> Query {
-    let (vector, prefixes) = (Some(vector.to_vec()), vec![Vec::new()]);
+    let vector = Some(vector.to_vec());
+    let prefixes = vec![Vec::new()];
     Query { vector, prefixes, rows, least_cells: 40, least_share: 0.0, keys: None, memory_bytes: 0 }
 }
 

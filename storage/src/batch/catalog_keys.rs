@@ -32,7 +32,8 @@ impl CatalogKeys {
     }
 
     pub(super) fn decode(input: &mut Input<'_>) -> Result<Self, DecodeError> {
-        let (mut list, mut keys) = (Input::new(input.bytes()?), Self::default());
+        let mut list = Input::new(input.bytes()?);
+        let mut keys = Self::default();
         while !list.is_empty() {
             keys = keys.with(list.bytes()?).ok_or(DecodeError("too many catalog keys"))?;
         }

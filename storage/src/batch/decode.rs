@@ -169,7 +169,8 @@ impl BatchDecoder {
     }
 
     fn accept(&mut self, start_lsn: Lsn, epoch: Epoch, bytes: Bytes) -> Result<(), BatchError> {
-        let (at, before) = (self.fed_lsn(), self.parts.epoch());
+        let at = self.fed_lsn();
+        let before = self.parts.epoch();
         if !self.parts.feed(start_lsn, epoch, bytes)? {
             return Ok(());
         }
@@ -195,7 +196,8 @@ impl BatchDecoder {
     }
 
     fn accept_filtered(&mut self, log: &FilteredLog) -> Result<(), BatchError> {
-        let (expected, before) = (self.fed_lsn(), self.parts.epoch());
+        let expected = self.fed_lsn();
+        let before = self.parts.epoch();
         if log.start_lsn > expected {
             return Err(BatchError::Gap { expected, got: log.start_lsn });
         }

@@ -83,7 +83,8 @@ impl PageFilter {
             return Err(FilterError::Version(version));
         }
         let mut number = || input.u32().map_err(|_| malformed("ends early"));
-        let (stripe_pages, shards) = (number()?, number()?);
+        let stripe_pages = number()?;
+        let shards = number()?;
         let layout = ShardLayout::new(shards, stripe_pages).ok_or(malformed("invalid shard layout"))?;
         let bits = input.rest();
         if bits.len() != shards.div_ceil(8) as usize {
@@ -137,7 +138,8 @@ impl BatchFilter {
     /// The wanted ones of the records of the part at `at` into `kept`; how many they are.
     fn keep(&self, at: Lsn, payload: &[u8], kept: &mut Vec<u8>) -> Result<u32, BatchError> {
         kept.clear();
-        let (mut input, mut records) = (Input::new(payload), 0);
+        let mut input = Input::new(payload);
+        let mut records = 0;
         while !input.is_empty() {
             let before = input.rest();
             let page = Record::pass(&mut input)

@@ -82,7 +82,8 @@ proptest! {
         plain.feed(BASE, Epoch(1), bytes.clone().into()).expect("sound");
         plain.feed(middle, Epoch(2), more.clone().into()).expect("sound");
 
-        let (mut reduced, mut decoder) = (BatchFilter::new(filter.clone(), from), BatchDecoder::new(from));
+        let mut reduced = BatchFilter::new(filter.clone(), from);
+        let mut decoder = BatchDecoder::new(from);
         let mut position = 0;
         let mut sent = 0;
         for cut in cuts.iter().copied().chain([bytes.len()]) {
@@ -191,7 +192,8 @@ fn plain_and_filtered_log_alternate() {
     let filter = filter_of(2, 64, |shard| shard == 1);
     let cut = parts[2];
     let at = BASE.advance(cut as u64);
-    let (front, back) = (Bytes::copy_from_slice(&bytes[..cut]), Bytes::copy_from_slice(&bytes[cut..]));
+    let front = Bytes::copy_from_slice(&bytes[..cut]);
+    let back = Bytes::copy_from_slice(&bytes[cut..]);
     let filtered = |from, start, bytes| {
         BatchFilter::new(filter.clone(), from).feed(start, Epoch(1), bytes).expect("sound").expect("whole parts")
     };

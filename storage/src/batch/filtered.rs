@@ -101,12 +101,14 @@ impl FilteredLog {
         }
         let mut fixed = Input::new(&header[CRC..]);
         let short = |DecodeError(reason)| damaged(reason);
-        let (stored, mut time) = (fixed.u32().map_err(short)?, fixed.u64().map_err(short)?);
+        let stored = fixed.u32().map_err(short)?;
+        let mut time = fixed.u64().map_err(short)?;
         if stored != checksum(at, end_lsn, epoch, bytes) {
             return Err(damaged("checksum of filtered WAL does not match"));
         }
         let mut input = Input::new(&bytes[FILTERED_HEADER_BYTES..]);
-        let (mut parts, mut total) = (Vec::new(), 0_u64);
+        let mut parts = Vec::new();
+        let mut total = 0_u64;
         while !input.is_empty() {
             let flags = input.byte().map_err(short)?;
             let length = input.varint().map_err(short)?;
@@ -117,7 +119,8 @@ impl FilteredLog {
             if !(HEADER_BYTES as u64..=MAX_BATCH_BYTES).contains(&length) {
                 return Err(damaged("invalid length of a filtered part"));
             }
-            let (mut records, mut payload) = (0, Bytes::new());
+            let mut records = 0;
+            let mut payload = Bytes::new();
             if flags & FLAG_NONE_HERE == 0 {
                 let count = input.varint().map_err(short)?;
                 let taken = input.bytes().map_err(short)?;

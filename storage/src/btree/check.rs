@@ -125,7 +125,8 @@ impl<'r, R: PageReader> Visit<'r, R> {
     }
 
     fn children(&mut self, page: &Page, low: Option<&[u8]>, high: Option<&[u8]>) -> Result<(), R::Error> {
-        let (mut left, mut right) = (low.map(<[u8]>::to_vec), Vec::new());
+        let mut left = low.map(<[u8]>::to_vec);
+        let mut right = Vec::new();
         for slot in 0..page.slot_count() {
             let last = slot + 1 == page.slot_count();
             if !last {
@@ -155,7 +156,8 @@ impl<'r, R: PageReader> Visit<'r, R> {
             return Ok(None);
         }
         self.summary.overflow_pages += 1;
-        let (bytes, next) = (page.overflow_data().len() as u64, page.overflow_next());
+        let bytes = page.overflow_data().len() as u64;
+        let next = page.overflow_next();
         Ok(Some(Piece { bytes, named: page.overflow_pages().collect(), next }))
     }
 
@@ -165,17 +167,20 @@ impl<'r, R: PageReader> Visit<'r, R> {
             return self.visitor.problem(reference.first, "value exceeds the maximum length");
         }
         let most = overflow_pages(length);
-        let (mut bytes, mut pages) = (0, 0);
+        let mut bytes = 0;
+        let mut pages = 0;
         let mut head = Some(reference.first);
         // Every page is opened once only, so a chain that runs in a circle ends.
         while let Some(number) = head.take() {
             let Some(piece) = self.piece(number)? else { return Ok(()) };
-            (bytes, pages) = (bytes + piece.bytes, pages + 1);
+            bytes += piece.bytes;
+            pages += 1;
             for numbers in piece.named.chunks(AHEAD) {
                 self.reader.prefetch(&mut numbers.iter().copied());
                 for number in numbers {
                     let Some(named) = self.piece(*number)? else { return Ok(()) };
-                    (bytes, pages) = (bytes + named.bytes, pages + 1);
+                    bytes += named.bytes;
+                    pages += 1;
                 }
             }
             head = piece.next;

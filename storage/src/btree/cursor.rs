@@ -169,7 +169,8 @@ impl<R: PageReader> Cursor<R> {
             return Ok(());
         }
         let slot = choose(&page);
-        let (child, level) = (page.child(slot), page.level());
+        let child = page.child(slot);
+        let level = page.level();
         drop(page);
         self.path.push((self.tree.0, slot));
         self.descend_from(child, level, choose)
@@ -236,7 +237,8 @@ impl<R: PageReader> Cursor<R> {
             if !is_wanted(&slot) {
                 return Ok(false);
             }
-            let (child, level) = (page.child(slot), page.level());
+            let child = page.child(slot);
+            let level = page.level();
             if level == 1 {
                 self.read_ahead.pass(&self.reader, number, &page, slot, forward, last);
             } else if self.read_ahead.is_long() {

@@ -12,12 +12,14 @@ use crate::record::RedoOp;
 /// The pages from the root to the leaf of the first key, and the number of keys that belong to that leaf. The keys ascend, and there
 /// is at least one. A leaf below the root is not read.
 pub fn leaf_run<R: PageReader>(reader: &R, tree: TreeId, keys: &[&[u8]]) -> Result<(LocatedPages, usize), R::Error> {
-    let (mut path, mut count) = (LocatedPages::new(), keys.len());
+    let mut path = LocatedPages::new();
+    let mut count = keys.len();
     path.push(tree.0);
     let mut page = reader.page(tree.0)?;
     check_root(&page, tree)?;
     while !page.is_leaf() {
-        let (slot, level) = (page.child_slot(keys[0]), page.level());
+        let slot = page.child_slot(keys[0]);
+        let level = page.level();
         if slot + 1 < page.slot_count() {
             count = 1 + keys[1..count].partition_point(|key| page.compare_key(slot + 1, key).is_gt());
         }

@@ -29,7 +29,8 @@ pub fn leaves<R: PageReader>(reader: &R, tree: TreeId, found: &mut dyn FnMut(Pag
             lower.clear();
             page.read_key(*next, &mut lower);
         }
-        let (child, level) = (page.child(*next), page.level());
+        let child = page.child(*next);
+        let level = page.level();
         *next += 1;
         if level == 1 {
             found(child, &lower);

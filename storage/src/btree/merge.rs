@@ -40,7 +40,8 @@ pub(super) fn settle_leaf<W: PageWriter>(writer: &mut W, tree: TreeId, located: 
 pub(super) fn lower_root<W: PageWriter>(writer: &mut W, tree: TreeId) -> Result<(), W::Error> {
     loop {
         let root = writer.latest(tree.0)?;
-        let (level, flags) = (root.level(), root.flags());
+        let level = root.level();
+        let flags = root.flags();
         if level == 0 || root.slot_count() > 1 {
             return Ok(());
         }
@@ -94,7 +95,8 @@ fn measure<W: PageWriter>(
     right_slot: usize,
 ) -> Result<Option<Pair>, W::Error> {
     let page = writer.latest(parent)?;
-    let (left_number, right_number) = (page.child(right_slot - 1), page.child(right_slot));
+    let left_number = page.child(right_slot - 1);
+    let right_number = page.child(right_slot);
     let (Some(left), Some(right)) = (writer.resident(left_number), writer.resident(right_number)) else {
         return Ok(None);
     };
@@ -105,7 +107,8 @@ fn measure<W: PageWriter>(
     }
     let mut separator = Vec::new();
     page.read_key(right_slot, &mut separator);
-    let (mut first, mut last) = (Vec::new(), Vec::new());
+    let mut first = Vec::new();
+    let mut last = Vec::new();
     key_or(left, left.first_key_slot(), &separator, &mut first);
     key_or(right, (right.slot_count() - 1).max(right.first_key_slot()), &separator, &mut last);
     let shared = common_prefix_len(&first, &last);
@@ -130,7 +133,8 @@ fn join<W: PageWriter>(writer: &mut W, parent: PageNo, pair: &Pair) -> Result<()
     let (from, to) = if pair.into_left { (pair.right, pair.left) } else { (pair.left, pair.right) };
     let mut separator = Vec::new();
     writer.latest(parent)?.read_key(pair.right_slot, &mut separator);
-    let (source, target) = (writer.latest(from)?, writer.latest(to)?);
+    let source = writer.latest(from)?;
+    let target = writer.latest(to)?;
     let run = encode_entries(source, &separator, pair.prefix_len)?;
     let entries = EntryRun::new(source.slot_count(), &run);
     let slot = if pair.into_left { target.slot_count() } else { 0 };

@@ -31,7 +31,8 @@ impl<W: PageWriter> BulkSink for Through<'_, W> {
 /// As [`write_overflow`], to pages that a bulk load owns.
 pub fn write_overflow_to<S: BulkSink>(sink: &mut S, tree: TreeId, value: &[u8]) -> Result<OverflowRef, S::Error> {
     let numbers: Vec<PageNo> = (0..overflow_pages(value.len())).map(|_| sink.allocate()).collect::<Result<_, _>>()?;
-    let (mut rest, mut pages) = (value, &numbers[..]);
+    let mut rest = value;
+    let mut pages = &numbers[..];
     let mut named = Vec::new();
     while let Some((&head, after)) = pages.split_first() {
         let (followers, later) = after.split_at(head_pages(rest.len()));

@@ -158,7 +158,8 @@ pub(super) fn locate_leaf<W: PageWriter>(writer: &W, tree: TreeId, key: &[u8]) -
     let mut page = writer.latest(number)?;
     check_root(page, tree)?;
     while !page.is_leaf() {
-        let (slot, level) = (page.child_slot(key), page.level());
+        let slot = page.child_slot(key);
+        let level = page.level();
         path.push((number, slot));
         number = page.child(slot);
         page = writer.latest(number)?;

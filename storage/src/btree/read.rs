@@ -83,7 +83,8 @@ pub fn estimate_rows<R: PageReader>(reader: &R, tree: TreeId) -> Result<f64, R::
     check_root(&page, tree)?;
     let mut rows = page.slot_count() as f64;
     while !page.is_leaf() {
-        let (number, level) = (page.child((page.slot_count() - 1) / 2), page.level());
+        let number = page.child((page.slot_count() - 1) / 2);
+        let level = page.level();
         page = reader.page(number)?;
         check_child(&page, tree, number, level)?;
         rows *= page.slot_count() as f64;
@@ -95,11 +96,13 @@ pub fn estimate_rows<R: PageReader>(reader: &R, tree: TreeId) -> Result<f64, R::
 pub fn estimate_pages<R: PageReader>(reader: &R, tree: TreeId) -> Result<f64, R::Error> {
     let mut page = reader.page(tree.0)?;
     check_root(&page, tree)?;
-    let (mut pages, mut of_level) = (1.0, 1.0);
+    let mut pages = 1.0;
+    let mut of_level = 1.0;
     while !page.is_leaf() {
         of_level *= page.slot_count() as f64;
         pages += of_level;
-        let (number, level) = (page.child((page.slot_count() - 1) / 2), page.level());
+        let number = page.child((page.slot_count() - 1) / 2);
+        let level = page.level();
         page = reader.page(number)?;
         check_child(&page, tree, number, level)?;
     }
@@ -115,7 +118,8 @@ pub(super) fn find_leaf<'r, R: PageReader>(reader: &'r R, tree: TreeId, key: &[u
     let mut page = reader.page(tree.0)?;
     check_root(&page, tree)?;
     while !page.is_leaf() {
-        let (child, level) = (page.child(page.child_slot(key)), page.level());
+        let child = page.child(page.child_slot(key));
+        let level = page.level();
         page = reader.page(child)?;
         page.prefetch();
         check_child(&page, tree, child, level)?;

@@ -38,10 +38,12 @@ pub fn reclaim_step<W: PageWriter>(writer: &mut W, tree: TreeId, max_pages: usiz
 
     // Leftmost page above the leaves. Everything is looked up before anything is changed.
     let mut path = Path::new();
-    let (mut number, mut page) = (tree.0, root);
+    let mut number = tree.0;
+    let mut page = root;
     while page.level() > 1 {
         path.push((number, 0));
-        let (child, level) = (page.child(0), page.level());
+        let child = page.child(0);
+        let level = page.level();
         number = child;
         page = writer.latest(number)?;
         check_child(page, tree, number, level)?;

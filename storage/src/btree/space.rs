@@ -20,7 +20,8 @@ impl PageSet {
         if page.0 >= Self::LIMIT {
             return false;
         }
-        let (word, bit) = ((page.0 / 64) as usize, 1 << (page.0 % 64));
+        let word = (page.0 / 64) as usize;
+        let bit = 1 << (page.0 % 64);
         if word >= self.words.len() {
             self.words.resize(word + 1, 0);
         }

@@ -122,7 +122,8 @@ fn split_insert<W: PageWriter>(
         return split_left_edge(writer, tree, path, number, new);
     }
     let plan = SplitPlan::choose(page, slot, &new);
-    let (level, count) = (page.level(), page.slot_count());
+    let level = page.level();
+    let count = page.slot_count();
     let separator = plan.separator(page, &new);
     let (prefix, run, entries) = plan.right_page(page, &new);
     let right = writer.allocate()?;
@@ -200,7 +201,8 @@ impl SplitPlan {
             std::cmp::Ordering::Greater => page.entry_bytes(index - 1),
         };
         let total: usize = (0..=count).map(size).sum();
-        let (mut left, mut best) = (0, (usize::MAX, 1));
+        let mut left = 0;
+        let mut best = (usize::MAX, 1);
         for cut in 1..=count {
             left += size(cut - 1);
             best = best.min((left.abs_diff(total - left), cut));

@@ -323,7 +323,8 @@ fn damage_is_reported_where_it_is() {
     let tree = pages.create_tree().expect("room");
     write(&mut pages, tree, &numbered(0..2000, 100));
     let root = PageReader::page(&pages, tree.0).expect("there").clone();
-    let (second, third) = (root.child(1), root.child(2));
+    let second = root.child(1);
+    let third = root.child(2);
     let to_third = third.0.to_le_bytes();
     let op = crate::record::RedoOp::Update { slot: 1, value: &to_third, out_of_line: false };
     pages.commit(|pages| pages.apply(tree.0, &op)).expect("applies");
@@ -390,7 +391,8 @@ fn replace(pages: &mut MemoryPages, tree: TreeId, writes: &Writes) {
     let is_even = writes.len().is_multiple_of(2);
     // What readers saw when the leaves were built.
     let seen = pages.clone();
-    let (mut replacements, mut finder) = (Vec::new(), LeafFinder::default());
+    let mut replacements = Vec::new();
+    let mut finder = LeafFinder::default();
     let mut rest = writes.iter().peekable();
     pages
         .commit(|pages| {
@@ -551,9 +553,12 @@ fn a_scan_reads_all_rows_up_to_its_end_and_no_leaf_beyond() {
     for (first, last) in (0..2_900).step_by(97).flat_map(|first| [0, 1, 7, 60].map(|rows| (first, first + rows))) {
         let leaves: BTreeSet<PageNo> = (first..=last).map(leaf_of).collect();
         for forward in [true, false] {
-            let (watched, (from, to)) = (watch(), if forward { (first, last) } else { (last, first) });
-            let (mut cursor, end) = (Cursor::new(&watched, tree), std::ops::Bound::Included(key(to)));
-            let (mut on_row, mut rows) = (cursor.seek_at_or_above(&key(from)).expect("readable"), 0);
+            let watched = watch();
+            let (from, to) = if forward { (first, last) } else { (last, first) };
+            let mut cursor = Cursor::new(&watched, tree);
+            let end = std::ops::Bound::Included(key(to));
+            let mut on_row = cursor.seek_at_or_above(&key(from)).expect("readable");
+            let mut rows = 0;
             while on_row && (&key(first)[..]..=&key(last)[..]).contains(&cursor.key()) {
                 rows += 1;
                 on_row = if forward { cursor.next_row_until(&end) } else { cursor.previous_row_until(&end) }
@@ -583,7 +588,8 @@ fn leaves_found_one_soon_after_another_are_asked_for_ahead() {
             let leaf = finder.find(&watched, tree, &key(number)).expect("readable");
             assert!(leaf.page.search(&key(number)).is_ok());
         }
-        let (waited, mut asked) = (watched.waited.borrow().len(), watched.asked.into_inner());
+        let waited = watched.waited.borrow().len();
+        let mut asked = watched.asked.into_inner();
         assert!(waited <= most_waited, "step {step}: {waited} leaves were waited for");
         let count = asked.len();
         assert!(count <= most_asked, "step {step}: {count} pages were asked for");
@@ -606,7 +612,8 @@ fn the_number_of_rows_is_guessed_within_a_factor_of_two() {
                 write(&mut pages, tree, &rows);
             }
             let guess = estimate_rows(&pages, tree).expect("readable");
-            let (low, high) = (f64::from(count) / 2.0, f64::from(count) * 2.0);
+            let low = f64::from(count) / 2.0;
+            let high = f64::from(count) * 2.0;
             assert!((low..=high).contains(&guess), "{guess} of {count} rows of {value_bytes} bytes");
         }
     }

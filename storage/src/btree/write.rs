@@ -159,7 +159,9 @@ impl<W: PageWriter> Run<'_, W> {
         let new = NewEntry { key, value, out_of_line };
         if !insert_entry(self.writer, self.tree, &mut located.path, number, slot, new)? {
             // A page that lost rows by deletion was split: both halves are full enough.
-            (self.at, self.deleted, self.intact) = (None, false, false);
+            self.at = None;
+            self.deleted = false;
+            self.intact = false;
         }
         Ok(())
     }
@@ -167,7 +169,8 @@ impl<W: PageWriter> Run<'_, W> {
     fn delete(&mut self, key: &[u8]) -> Result<(), W::Error> {
         let (located, leaf) = self.leaf()?;
         let Ok(slot) = leaf.search(key) else { return Ok(()) };
-        let (number, value) = (located.leaf, leaf.value(slot));
+        let number = located.leaf;
+        let value = leaf.value(slot);
         let reference = match value {
             EntryValue::Overflow(reference) => Some(reference),
             EntryValue::Inline(_) => None,
@@ -190,7 +193,8 @@ pub(super) fn update_op<'v>(slot: usize, old: &[u8], new: &'v [u8]) -> RedoOp<'v
         && let Ok(revisions @ 1..) = u16::try_from(after[1].wrapping_sub(before[1]))
     {
         let (front, back) = common_ends(old, new);
-        let (removed, middle) = ((old.len() - front - back) as u16, &new[front..new.len() - back]);
+        let removed = (old.len() - front - back) as u16;
+        let middle = &new[front..new.len() - back];
         let steps = (after[0].wrapping_sub(before[0]).cast_signed(), revisions);
         return RedoOp::Revise { slot, offset: front as u16, removed, middle, steps };
     }
@@ -232,7 +236,8 @@ mod tests {
             (b"c", ORIGIN, 6, b"\x0c\0\0\0\0\x03\x01"),
         ];
         for (columns, writer, revision, expected) in cases {
-            let (mut value, mut bytes) = (columns.to_vec(), Vec::new());
+            let mut value = columns.to_vec();
+            let mut bytes = Vec::new();
             RowVersion { origin: ORIGIN, writer, revision }.encode(&mut value);
             let op = put_within_leaf(&page, b"k", &value).unwrap();
             Record { page: PageNo(1), op }.encode(&mut bytes);

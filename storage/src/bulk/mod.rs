@@ -241,7 +241,8 @@ impl Level {
     fn restart(&mut self, separator: Vec<u8>) -> Vec<u8> {
         self.bytes.clear();
         self.entries.clear();
-        (self.prefix_len, self.used_bytes) = (0, 0);
+        self.prefix_len = 0;
+        self.used_bytes = 0;
         std::mem::replace(&mut self.separator, separator)
     }
 }

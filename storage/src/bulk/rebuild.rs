@@ -189,7 +189,8 @@ impl<P: Deref<Target = Page>> LeafRebuilder<P> {
         let mut leaves = self.builder.take().expect("just made").finish(sink)?;
         // The first and the last leaf have an open end.
         for next in 2..leaves.len() {
-            let (from, end) = (&*leaves[next - 1].separator, &*leaves[next].separator);
+            let from = &*leaves[next - 1].separator;
+            let end = &*leaves[next].separator;
             // A later rebuild may have further writes on either side of those that were pushed.
             let is_inside =
                 self.first_key.as_deref().is_some_and(|first| first < from) && end <= self.last_key.as_slice();

@@ -65,7 +65,8 @@ impl DataKeys {
 
     /// The key number, the salt and the cipher of a new write. There must be a key.
     pub(crate) fn begin(&self, purpose: Purpose, name: &[u8]) -> (u32, [u8; SALT_BYTES], Cipher) {
-        let (number, salt) = (self.count(), self.salt());
+        let number = self.count();
+        let salt = self.salt();
         (number, salt, self.cipher(number, purpose, &salt, name).expect("the key ring has been read"))
     }
 

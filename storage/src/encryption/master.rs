@@ -80,7 +80,8 @@ impl MasterKeys {
 
     /// Reads the source again. After an error the keys stay as they were.
     pub async fn reload(&self) -> Result<(), String> {
-        let (_reading, source) = (self.reading.lock().await, self.source.clone());
+        let _reading = self.reading.lock().await;
+        let source = self.source.clone();
         let text = blocking(move || source()).await.ok_or("the process is shutting down")??;
         *self.keys.write() = parse(&text)?;
         Ok(())

@@ -28,7 +28,8 @@ pub(crate) struct SealedRing {
 impl SealedRing {
     /// `keys` under the first master key.
     pub fn seal(keys: &[Key], masters: &MasterKeys) -> SealedRing {
-        let ((master, wrapping), count) = (masters.first(), keys.len() as u32);
+        let (master, wrapping) = masters.first();
+        let count = keys.len() as u32;
         let mut bytes = [&MAGIC[..], &[VERSION], &master.0.to_le_bytes(), &count.to_le_bytes()].concat();
         let keys: Vec<&[u8]> = keys.iter().map(|key| &key.bytes()[..]).collect();
         bytes.extend(wrapping.seal(Purpose::KeyRing, &bytes, &keys));
@@ -43,8 +44,8 @@ impl SealedRing {
         match body.and_then(<[u8]>::split_first) {
             None => Ok(None),
             Some((&VERSION, rest)) => Ok(rest.split_first_chunk().and_then(|(master, rest)| {
-                let (master, count) =
-                    (Fingerprint(u64::from_le_bytes(*master)), u32::from_le_bytes(*rest.first_chunk()?));
+                let master = Fingerprint(u64::from_le_bytes(*master));
+                let count = u32::from_le_bytes(*rest.first_chunk()?);
                 Some(SealedRing { bytes: bytes.clone(), master, count })
             })),
             Some((version, _)) => Err(format!("its key ring has format {version}, of a newer release")),

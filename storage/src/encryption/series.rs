@@ -39,7 +39,8 @@ fn cipher(keys: &DataKeys, number: u32, purpose: Purpose, salt: &[u8; OWN_SALT_B
 impl Series {
     /// There must be a key.
     pub fn new(keys: DataKeys, purpose: Purpose) -> Series {
-        let (number, salt) = (keys.count(), keys.salt());
+        let number = keys.count();
+        let salt = keys.salt();
         let cipher = cipher(&keys, number, purpose, &salt).expect("the key ring has been read");
         Series { keys, purpose, number, salt, cipher, position: 0, sealed_bytes: 0 }
     }

@@ -68,7 +68,8 @@ fn in_series(series: &mut Series, message: &[u8]) -> Vec<u8> {
 fn a_message_of_a_series_opens_only_as_it_was_sealed() {
     let keys = DataKeys::ephemeral(insecure_random);
     let mut series = Series::new(keys.clone(), Purpose::LogRecord);
-    let (first, sealed) = (in_series(&mut series, b"the same"), in_series(&mut series, b"the same"));
+    let first = in_series(&mut series, b"the same");
+    let sealed = in_series(&mut series, b"the same");
     assert_eq!((&first[..16], sealed.len()), (&sealed[..16], 8 + SEAL_BYTES));
     assert_ne!(first[20..28], sealed[20..28]);
     let unseal = |name: &[u8], sealed: &[u8]| Series::unseal(&keys, Purpose::LogRecord, name, sealed);
@@ -83,11 +84,13 @@ fn a_message_of_a_series_opens_only_as_it_was_sealed() {
 
 #[test]
 fn a_series_ends_when_it_is_full_and_at_a_rotation() {
-    let (first, second) = (Key::generate(insecure_random), Key::generate(insecure_random));
+    let first = Key::generate(insecure_random);
+    let second = Key::generate(insecure_random);
     let keys = DataKeys::new(vec![first.clone()], insecure_random);
     let mut series = Series::new(keys.clone(), Purpose::LogRecord);
     let large = in_series(&mut series, &vec![0; series::MAX_SERIES_BYTES - SEAL_BYTES - 1]);
-    let (last, next) = (in_series(&mut series, b""), in_series(&mut series, b""));
+    let last = in_series(&mut series, b"");
+    let next = in_series(&mut series, b"");
     assert!(last[..16] == large[..16] && next[4..16] != large[4..16] && next[16..20] == [0; 4]);
     assert!(keys.extend(vec![first, second]));
     let rotated = in_series(&mut series, b"");

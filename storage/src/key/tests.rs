@@ -118,7 +118,8 @@ proptest! {
 
     #[test]
     fn decimals_order(a in -100_000i64..100_000, b in -100_000i64..100_000, x in -4i32..4, y in -4i32..4) {
-        let (a, b) = (Scaled { mantissa: a, hundreds: x }, Scaled { mantissa: b, hundreds: y });
+        let a = Scaled { mantissa: a, hundreds: x };
+        let b = Scaled { mantissa: b, hundreds: y };
         check(Some(a), Some(b), put_scaled, scaled_order);
     }
 

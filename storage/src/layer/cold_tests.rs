@@ -64,7 +64,8 @@ impl Cold {
 
     /// Reads and checks batches of pages at the same time. Returns the round trips waited for, and the requests made.
     async fn read(&self, reader: &LayerReader, batches: &[Vec<u64>]) -> (u128, u64) {
-        let (started, before) = (Instant::now(), self.requests.load(Ordering::Relaxed));
+        let started = Instant::now();
+        let before = self.requests.load(Ordering::Relaxed);
         let read = async |pages: &Vec<u64>| {
             let wanted: Vec<Wanted> = pages.iter().map(|page| (PageNo(*page), Lsn::MAX)).collect();
             reader.pages(&self.layer, &wanted, |_| false).await
@@ -80,7 +81,8 @@ impl Cold {
 
 #[tokio::test(start_paused = true)]
 async fn scattered_pages_take_one_round_trip_after_the_index() {
-    let (cold, directory) = (Cold::new(PAGES, 1).await, tempfile::tempdir().expect("directory"));
+    let cold = Cold::new(PAGES, 1).await;
+    let directory = tempfile::tempdir().expect("directory");
     let disk = DiskCache::open(directory.path(), 1 << 30).expect("opens");
     let scattered = [(0..PAGES).step_by(47).collect::<Vec<_>>()];
     assert_eq!(cold.read(&cold.reader(), &scattered).await.0, 2);
@@ -96,7 +98,8 @@ async fn neighbouring_blocks_share_a_request() {
 
 #[tokio::test(start_paused = true)]
 async fn concurrent_readers_share_their_requests() {
-    let (cold, directory) = (Cold::new(PAGES, 1).await, tempfile::tempdir().expect("directory"));
+    let cold = Cold::new(PAGES, 1).await;
+    let directory = tempfile::tempdir().expect("directory");
     let reader = cold.reader().with_disk_cache(DiskCache::open(directory.path(), 1 << 30).expect("opens"));
     let (round_trips, requests) = cold.read(&reader, &(0..24).map(|page| vec![page]).collect::<Vec<_>>()).await;
     // The index may lie in two pieces.
@@ -112,7 +115,8 @@ async fn long_histories_are_read_together() {
 
 #[tokio::test(start_paused = true)]
 async fn an_index_that_is_not_in_memory_costs_no_request() {
-    let (cold, directory) = (Cold::new(PAGES, 1).await, tempfile::tempdir().expect("directory"));
+    let cold = Cold::new(PAGES, 1).await;
+    let directory = tempfile::tempdir().expect("directory");
     // No memory for indexes, and disk for a sixth of the layer.
     let open = |limit| {
         let disk = DiskCache::open(directory.path(), limit).expect("opens");
@@ -144,7 +148,8 @@ async fn an_index_that_is_not_in_memory_costs_no_request() {
 
 #[tokio::test(start_paused = true)]
 async fn a_layer_is_copied_to_local_disk_as_it_is_written() {
-    let (mut cold, directory) = (Cold::new(1, 1).await, tempfile::tempdir().expect("directory"));
+    let mut cold = Cold::new(1, 1).await;
+    let directory = tempfile::tempdir().expect("directory");
     let disk = DiskCache::open(directory.path(), 1 << 30).expect("opens");
     let files = || std::fs::read_dir(directory.path()).expect("listed").count();
     for (sequence, is_finished) in [(1, false), (2, true)] {

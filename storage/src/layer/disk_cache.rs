@@ -70,7 +70,8 @@ fn piece_numbers(range: &Range<u64>) -> Range<u64> {
 /// A range of an object, from the pieces that hold it.
 fn joined(pieces: &[Bytes], range: &Range<u64>) -> Option<Bytes> {
     let all = if let [one] = pieces { one.clone() } else { pieces.concat().into() };
-    let (start, length) = ((range.start % PIECE_BYTES) as usize, range.end.checked_sub(range.start)? as usize);
+    let start = (range.start % PIECE_BYTES) as usize;
+    let length = range.end.checked_sub(range.start)? as usize;
     all.get(start..start + length).map(|wanted| all.slice_ref(wanted))
 }
 
@@ -151,7 +152,9 @@ impl DiskCache {
     }
 
     async fn read(&self, files: &Files, name: Arc<str>, counts_use: bool) -> Option<Bytes> {
-        let ((at, ()), files, keys) = (files.find(&name, counts_use)?, files.clone(), self.keys().ok()?);
+        let (at, ()) = files.find(&name, counts_use)?;
+        let files = files.clone();
+        let keys = self.keys().ok()?;
         let mut bytes = vec![0; at.length as usize];
         let read = move || -> std::io::Result<Bytes> {
             files.read(&[(name.clone(), at)], &mut bytes)?;
@@ -350,7 +353,8 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn files_of_a_deleted_object_are_removed_on_another_thread() {
-        let (directory, (sender, removals)) = (tempfile::tempdir().unwrap(), std::sync::mpsc::channel());
+        let directory = tempfile::tempdir().unwrap();
+        let (sender, removals) = std::sync::mpsc::channel();
         let pieces = Arc::new(LocalCache::new(Box::new(Removals(sender)), 0, 100));
         pieces.write(piece_name("layer", 0), (), b"piece", false).unwrap();
         DiskCache { pieces, ..DiskCache::open(directory.path(), 100).unwrap() }.forget_object("layer".into()).await;
@@ -359,7 +363,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_piece_that_cannot_be_opened_survives_its_refetch() {
-        let (directory, store) = (tempfile::tempdir().unwrap(), ObjectStore::memory(RetryPolicy::none()));
+        let directory = tempfile::tempdir().unwrap();
+        let store = ObjectStore::memory(RetryPolicy::none());
         store.put("layer", Bytes::from_static(b"piece")).await.unwrap();
         let pieces = Arc::new(LocalCache::new(Box::<Exhausted>::default(), 0, 100));
         let cache = DiskCache { pieces, ..DiskCache::open(directory.path(), 100).unwrap() };

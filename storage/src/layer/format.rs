@@ -279,7 +279,8 @@ pub fn decode_block(
     if stored.len() < BLOCK_HEAD_BYTES {
         return Err(format!("data block {number} is truncated: it has {} bytes", stored.len()));
     }
-    let (crc, form) = (stored.get_u32_le(), stored.get_u32_le());
+    let crc = stored.get_u32_le();
+    let form = stored.get_u32_le();
     if block_crc(identity, number, first_page, form, stored) != crc {
         return Err(format!("data block {number} fails its checksum"));
     }
@@ -395,11 +396,15 @@ impl Entries {
     /// The entry that [`Entries::next_span`] gave last, and those after it of the same page up to an LSN: a piece of them, of about
     /// [`PIECE_BYTES`] at most.
     pub fn piece(&mut self, up_to: Lsn) -> PageEntries<'_> {
-        let (begin, first_lsn, mut count) = (self.length_at, self.lsn, 1);
+        let begin = self.length_at;
+        let first_lsn = self.lsn;
+        let mut count = 1;
         while self.at - begin < PIECE_BYTES && self.raw.get(self.at) == Some(&0) {
-            let (at, last_lsn) = (self.at, self.lsn);
+            let at = self.at;
+            let last_lsn = self.lsn;
             if !matches!(self.next_span(), Some(Ok((_, lsn, _))) if lsn <= up_to) {
-                (self.at, self.lsn) = (at, last_lsn);
+                self.at = at;
+                self.lsn = last_lsn;
                 break;
             }
             count += 1;
@@ -451,7 +456,8 @@ pub enum Tail {
 /// Reads the index from the last bytes of a layer, which include its footers.
 pub fn decode_tail(layer: &LayerDescriptor, bytes: &[u8]) -> Result<Tail, LayerError> {
     let mut footers = bytes.rchunks(FOOTER_BYTES);
-    let (last, before) = (footers.next().unwrap_or_default(), footers.next().unwrap_or_default());
+    let last = footers.next().unwrap_or_default();
+    let before = footers.next().unwrap_or_default();
     let footer = match decode_footer(layer, layer.branch, last) {
         Err(error @ LayerError::Damaged { .. }) => decode_footer(layer, layer.branch, before).map_err(|_| error)?,
         footer => footer?,
@@ -475,7 +481,8 @@ fn decode_index(footer: &Footer, mut bytes: &[u8]) -> Result<LayerIndex, String>
     let mut offset = HEAD_BYTES as u64;
     let mut previous = footer.first_page;
     for number in 0..footer.blocks {
-        let (first_page, last_page) = (PageNo(bytes.get_u64_le()), PageNo(bytes.get_u64_le()));
+        let first_page = PageNo(bytes.get_u64_le());
+        let last_page = PageNo(bytes.get_u64_le());
         let stored_bytes = bytes.get_u32_le();
         if first_page < previous || last_page < first_page || last_page > footer.last_page {
             return Err(format!(
@@ -537,11 +544,15 @@ fn decode_footer(layer: &LayerDescriptor, branch: BranchId, bytes: &[u8]) -> Res
     };
     let mut rest = &content[HEAD_BYTES..];
     let branch_found = BranchId(rest.get_u64_le());
-    let (first_page, last_page) = (PageNo(rest.get_u64_le()), PageNo(rest.get_u64_le()));
-    let (start_lsn, end_lsn) = (Lsn(rest.get_u64_le()), Lsn(rest.get_u64_le()));
+    let first_page = PageNo(rest.get_u64_le());
+    let last_page = PageNo(rest.get_u64_le());
+    let start_lsn = Lsn(rest.get_u64_le());
+    let end_lsn = Lsn(rest.get_u64_le());
     let identity = LayerIdentity { branch: branch_found, kind, start_lsn, end_lsn };
-    let (entries, index_offset) = (rest.get_u64_le(), rest.get_u64_le());
-    let (blocks, index_crc) = (rest.get_u32_le(), rest.get_u32_le());
+    let entries = rest.get_u64_le();
+    let index_offset = rest.get_u64_le();
+    let blocks = rest.get_u32_le();
+    let index_crc = rest.get_u32_le();
     let footer = Footer { identity, first_page, last_page, entries, index_offset, blocks, index_crc };
     let expected = LayerIdentity { branch, kind: layer.kind, start_lsn: layer.start_lsn, end_lsn: layer.end_lsn };
     if identity != expected || (first_page, last_page, entries) != (layer.first_page, layer.last_page, layer.entries) {

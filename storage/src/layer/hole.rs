@@ -45,7 +45,8 @@ impl Hole {
 
     /// Its part within a range of pages.
     pub fn within(&self, pages: &RangeInclusive<PageNo>) -> Option<Hole> {
-        let (first_page, last_page) = (self.first_page.max(*pages.start()), self.last_page.min(*pages.end()));
+        let first_page = self.first_page.max(*pages.start());
+        let last_page = self.last_page.min(*pages.end());
         (first_page <= last_page).then(|| Hole { first_page, last_page, ..self.clone() })
     }
 
@@ -90,11 +91,16 @@ impl Hole {
     pub(super) fn decode(bytes: &[u8; HOLE_BYTES]) -> Hole {
         let mut bytes = &bytes[..];
         let mut next = || bytes.get_u64_le();
-        let (first_page, last_page, start_lsn, end_lsn) = (PageNo(next()), PageNo(next()), Lsn(next()), Lsn(next()));
-        let (branch, shard) = (BranchId(next()), ShardId(next()));
+        let first_page = PageNo(next());
+        let last_page = PageNo(next());
+        let start_lsn = Lsn(next());
+        let end_lsn = Lsn(next());
+        let branch = BranchId(next());
+        let shard = ShardId(next());
         let name = LayerName { generation: Generation(next()), sequence: next() };
         let [is_image, level, ..] = next().to_le_bytes();
-        let (pages, lsns) = ((PageNo(next()), PageNo(next())), (Lsn(next()), Lsn(next())));
+        let pages = (PageNo(next()), PageNo(next()));
+        let lsns = (Lsn(next()), Lsn(next()));
         let source = LayerDescriptor {
             branch,
             shard,

@@ -25,7 +25,9 @@ pub struct PageEntries<'a> {
 impl<'a> PageEntries<'a> {
     /// The entries' LSNs and bytes, in order.
     pub fn iter(self) -> impl Iterator<Item = (Lsn, &'a [u8])> {
-        let (mut input, mut lsn, mut left) = (Input::new(self.encoded), self.first_lsn, self.count);
+        let mut input = Input::new(self.encoded);
+        let mut lsn = self.first_lsn;
+        let mut left = self.count;
         std::iter::from_fn(move || {
             left = left.checked_sub(1)?;
             let entry = (lsn, input.bytes().expect("encoded here"));

@@ -146,7 +146,8 @@ impl LayerReader {
     }
 
     fn lacks(&self, layer: &LayerDescriptor, hole: &Hole) -> LayerError {
-        let (first, last) = (hole.first_page, hole.last_page);
+        let first = hole.first_page;
+        let last = hole.last_page;
         self.damaged(layer, &format!("pages {first} to {last} were lost with object {}", hole.source.key()))
     }
 
@@ -218,7 +219,8 @@ impl LayerReader {
         stored: &[u8],
         memory: BytesMut,
     ) -> Result<Bytes, LayerError> {
-        let (identity, first_page) = (identity_of(layer), index.blocks[number].first_page);
+        let identity = identity_of(layer);
+        let first_page = index.blocks[number].first_page;
         let raw = format::decode_block(&identity, block_number(number), first_page, stored, memory);
         raw.map_err(|reason| self.damaged(layer, &reason))
     }
@@ -268,7 +270,8 @@ impl LayerReader {
         index: &LayerIndex,
         numbers: &[usize],
     ) -> Result<Vec<Bytes>, LayerError> {
-        let (begin, end) = (index.blocks[numbers[0]].offset, end_of(index, numbers[numbers.len() - 1]));
+        let begin = index.blocks[numbers[0]].offset;
+        let end = end_of(index, numbers[numbers.len() - 1]);
         let decode = |stored: &Bytes| {
             let block = |number: &usize| {
                 self.decode_block(layer, index, *number, &stored[block_range(index, *number, begin)], BytesMut::new())

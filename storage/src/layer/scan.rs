@@ -56,7 +56,9 @@ impl LayerScan {
         let end_block = index.blocks.partition_point(|block| block.first_page <= *pages.end()).max(next_block);
         let fetched = VecDeque::new();
         let holes = index.holes.iter().filter_map(|hole| hole.within(&pages)?.seen_through(&layer)).collect();
-        let (entries, head, damaged) = (None, None, None);
+        let entries = None;
+        let head = None;
+        let damaged = None;
         LayerScan {
             reader,
             layer,
@@ -81,7 +83,8 @@ impl LayerScan {
 
     /// The entry at hand: none before the first [`LayerScan::advance`] and after the last.
     pub fn head(&self) -> Option<(PageNo, Lsn, &[u8])> {
-        let ((page, lsn, span), entries) = (self.head.as_ref()?, self.entries.as_ref()?);
+        let (page, lsn, span) = self.head.as_ref()?;
+        let entries = self.entries.as_ref()?;
         Some((*page, *lsn, &entries.raw()[span.clone()]))
     }
 

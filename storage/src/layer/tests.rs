@@ -72,7 +72,8 @@ async fn check_round_trip(kind: LayerKind, entries: Vec<LayerEntry>, layer_targe
         assert!(pair[0].last_page < pair[1].first_page, "layers of a run overlap: {pair:?}");
     }
     if kind == LayerKind::Image {
-        let (first, last) = (fixture.layers.first().expect("one"), fixture.layers.last().expect("one"));
+        let first = fixture.layers.first().expect("one");
+        let last = fixture.layers.last().expect("one");
         assert_eq!((first.first_page, last.last_page), (PageNo(0), PageNo(u64::MAX)));
     }
     let reader = fixture.reader();
@@ -207,7 +208,8 @@ async fn torn_and_short_layers_are_found() {
     let fixture = write(LayerKind::Delta, &noise(2), u64::MAX).await;
     let layer = &fixture.layers[0];
     let key = layer_key(&shard_prefix(BRANCH, SHARD), layer.name);
-    let (good, old) = (fixture.store.get(&key).await.expect("get"), old.store.get(&key).await.expect("get"));
+    let good = fixture.store.get(&key).await.expect("get");
+    let old = old.store.get(&key).await.expect("get");
     let scan = async || {
         let reader = fixture.reader();
         let mut scan = reader.scan(layer, PAGES).await?;
@@ -217,7 +219,8 @@ async fn torn_and_short_layers_are_found() {
         }
         Ok::<_, LayerError>(found)
     };
-    let (sectors, mut cases) = (good.len().div_ceil(512), 0);
+    let sectors = good.len().div_ceil(512);
+    let mut cases = 0;
     for (begin, length) in (0..sectors).flat_map(|begin| [1, 2, 7, sectors].map(|length| (begin, length))) {
         let range = begin * 512..((begin + length) * 512).min(good.len());
         if range.len() == good.len() {
@@ -300,9 +303,11 @@ proptest! {
     #[test]
     fn short_entries_round_trip(entries in alike(), cut in any::<prop::sample::Index>(), flip in any::<prop::sample::Index>()) {
         let mut block = format::BlockBuilder::new(Lsn(0));
-        let (mut page, mut lsn) = (0, 0);
+        let mut page = 0;
+        let mut lsn = 0;
         for (pages, distance, bytes) in &entries {
-            (page, lsn) = (page + pages, if *pages == 0 { lsn + distance } else { *distance });
+            page += pages;
+            lsn = if *pages == 0 { lsn + distance } else { *distance };
             block.push(PageNo(page), Lsn(lsn), bytes);
         }
         let raw = block.raw();

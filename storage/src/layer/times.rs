@@ -24,10 +24,12 @@ impl LayerReader {
     /// over the blocks.
     pub async fn find_commit(&self, layer: &LayerDescriptor, moment: Moment) -> Result<Neighbours, LayerError> {
         let index = self.index(layer).await?;
-        let (mut low, mut high) = (0, index.blocks.len());
+        let mut low = 0;
+        let mut high = index.blocks.len();
         if let (Moment::Time(time_us), Some(_)) = (moment, layer.last_commit()) {
             let begun = index.blocks.partition_point(|block| block.first_page.0 <= time_us);
-            (low, high) = (begun.saturating_sub(1), high.min(begun + 1));
+            low = begun.saturating_sub(1);
+            high = high.min(begun + 1);
         }
         let mut found = Neighbours::default();
         while low < high {

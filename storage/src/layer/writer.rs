@@ -97,7 +97,8 @@ impl<N: FnMut() -> LayerName> RunWriter<N> {
     pub fn add_holes(&mut self, holes: impl IntoIterator<Item = Hole>) {
         let identity = self.settings.identity;
         for hole in holes {
-            let (first_page, last_page) = (hole.first_page, hole.last_page);
+            let first_page = hole.first_page;
+            let last_page = hole.last_page;
             let is_in_range = self.uncovered <= first_page && last_page <= *self.settings.pages.end();
             assert!(is_in_range, "a hole of pages {first_page}..={last_page} after page {}", self.uncovered);
             self.holes.push(match identity.kind {
@@ -149,7 +150,8 @@ impl<N: FnMut() -> LayerName> RunWriter<N> {
     async fn begin_layer(&mut self, page: PageNo) -> Result<(), LayerError> {
         let name = (self.next_name)();
         let key = layer_key(&shard_prefix(self.settings.identity.branch, self.settings.shard), name);
-        let (upload, local) = (self.store.upload(&key), self.disk.as_ref().map(|disk| WriteThrough::new(disk, &key)));
+        let upload = self.store.upload(&key);
+        let local = self.disk.as_ref().map(|disk| WriteThrough::new(disk, &key));
         let mut open = OpenLayer { name, upload, local, blocks: Vec::new(), entries: 0 };
         open.write(&format::head(self.settings.identity.kind)).await?;
         self.layer_first = match self.settings.identity.kind {
@@ -169,7 +171,9 @@ impl<N: FnMut() -> LayerName> RunWriter<N> {
         let first_page = self.block.first_page();
         let offset = open.upload.written_bytes();
         let longest = format::longest_block(self.block.raw().len());
-        let (identity, block, table) = (&self.settings.identity, &self.block, &mut self.table);
+        let identity = &self.settings.identity;
+        let block = &self.block;
+        let table = &mut self.table;
         let encode = |place: &mut [u8]| {
             let length = format::encode_block(identity, number, block, table, place);
             open.local.iter_mut().for_each(|local| local.pending.extend_from_slice(&place[..length]));

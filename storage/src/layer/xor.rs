@@ -78,7 +78,10 @@ fn split(different: u64) -> (u8, usize, u64) {
 
 /// Writes the entries of a raw block to `place`, and answers how many bytes they take. `None`: there is no room.
 pub(super) fn encode(raw: &[u8], place: &mut [u8]) -> Option<usize> {
-    let (mut at, mut before, mut length, mut out) = (0, 0, 0, 0);
+    let mut at = 0;
+    let mut before = 0;
+    let mut length = 0;
+    let mut out = 0;
     while at < raw.len() {
         let head = word(raw, at);
         let lsn_bytes = varint_bytes(head >> 8).unwrap_or(WORD_BYTES);
@@ -91,10 +94,12 @@ pub(super) fn encode(raw: &[u8], place: &mut [u8]) -> Option<usize> {
         out += 1;
         if is_like {
             put_word(place, out, head >> 8)?;
-            (at, out) = (at + lsn_bytes + 2, out + lsn_bytes);
+            at = at + lsn_bytes + 2;
+            out += lsn_bytes;
         } else {
             let mut input = Input::new(&raw[at..]);
-            let (page, lsn) = (input.varint().ok()?, input.varint().ok()?);
+            let page = input.varint().ok()?;
+            let lsn = input.varint().ok()?;
             length = usize::try_from(input.varint().ok()?).ok()?;
             at = raw.len() - input.rest().len();
             for number in [page, length as u64, lsn] {
@@ -112,10 +117,13 @@ pub(super) fn encode(raw: &[u8], place: &mut [u8]) -> Option<usize> {
         while from < length {
             let (control, others, bytes) = split(different(from));
             let [first, rest @ ..] = place.get_mut(out..)?.first_chunk_mut::<{ 1 + WORD_BYTES }>()?;
-            (*first, *rest) = (control, bytes.to_le_bytes());
-            (from, out) = (from + WORD_BYTES, out + 1 + others);
+            *first = control;
+            *rest = bytes.to_le_bytes();
+            from += WORD_BYTES;
+            out = out + 1 + others;
         }
-        (before, at) = (at, at + length);
+        before = at;
+        at += length;
     }
     Some(out)
 }
@@ -123,7 +131,10 @@ pub(super) fn encode(raw: &[u8], place: &mut [u8]) -> Option<usize> {
 /// Writes the raw block to `raw`, except for the last [`SPARE_BYTES`]. `None`: this is not what it was made into.
 pub(super) fn decode(stored: &[u8], raw: &mut [u8]) -> Option<()> {
     let all = raw.len().checked_sub(SPARE_BYTES)?;
-    let (mut at, mut before, mut length, mut out) = (0, 0, 0, 0);
+    let mut at = 0;
+    let mut before = 0;
+    let mut length = 0;
+    let mut out = 0;
     while out < all {
         let mut control = *stored.get(at)?;
         at += 1;
@@ -133,10 +144,13 @@ pub(super) fn decode(stored: &[u8], raw: &mut [u8]) -> Option<()> {
             put_word(raw, out, lsn << 8)?;
             out += 1 + lsn_bytes;
             *raw.get_mut(out)? = u8::try_from(length).ok()?;
-            (at, out) = (at + lsn_bytes, out + 1);
+            at += lsn_bytes;
+            out += 1;
         } else {
             let mut input = Input::new(stored.get(at..)?);
-            let (page, told, lsn) = (input.varint().ok()?, input.varint().ok()?, input.varint().ok()?);
+            let page = input.varint().ok()?;
+            let told = input.varint().ok()?;
+            let lsn = input.varint().ok()?;
             at = stored.len() - input.rest().len();
             for number in [page, lsn, told] {
                 put_varint_at(raw, &mut out, number)?;
@@ -147,11 +161,13 @@ pub(super) fn decode(stored: &[u8], raw: &mut [u8]) -> Option<()> {
         out = begin.checked_add(length).filter(|end| *end <= all)?;
         let mut from = 0;
         loop {
-            let (equal, others) = (control % 8, usize::from(control >> 4));
+            let equal = control % 8;
+            let others = usize::from(control >> 4);
             let different = (word(stored, at) & lowest(others)) << (8 * equal);
             // What this writes behind the entry's end is written again.
             put_word(raw, begin + from, reference(raw, before + from, begin) ^ different)?;
-            (at, from) = (at + others, from + WORD_BYTES);
+            at += others;
+            from += WORD_BYTES;
             if from >= length {
                 break;
             }

@@ -94,7 +94,8 @@ impl Disk for LocalFile {
 
     #[cfg(target_os = "linux")]
     fn read_ahead(&self, bytes: Range<u64>) {
-        let (offset, length) = (bytes.start.cast_signed(), (bytes.end - bytes.start).cast_signed());
+        let offset = bytes.start.cast_signed();
+        let length = (bytes.end - bytes.start).cast_signed();
         // SAFETY: the descriptor is open. The advice changes no content, and failing costs only speed.
         unsafe { libc::posix_fadvise(self.file.as_raw_fd(), offset, length, libc::POSIX_FADV_WILLNEED) };
     }
@@ -127,7 +128,8 @@ pub(super) struct Directory(pub PathBuf);
 
 impl Disk for Directory {
     fn read(&self, name: &str, _: u64, bytes: &mut [u8]) -> io::Result<Option<u32>> {
-        let (mut file, mut checksum) = (File::open(self.0.join(name))?, [0; CHECKSUM_BYTES]);
+        let mut file = File::open(self.0.join(name))?;
+        let mut checksum = [0; CHECKSUM_BYTES];
         let length = file.read_vectored(&mut [IoSliceMut::new(bytes), IoSliceMut::new(&mut checksum)])?;
         let is_whole = length == bytes.len() + CHECKSUM_BYTES;
         if is_whole { Ok(Some(u32::from_le_bytes(checksum))) } else { Err(io::ErrorKind::UnexpectedEof.into()) }

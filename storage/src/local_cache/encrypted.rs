@@ -44,10 +44,12 @@ impl Disk for EncryptedSlots {
     }
 
     fn write(&self, name: &str, offset: u64, bytes: &[u8], checksum: u32) -> io::Result<()> {
-        let (write, mut sealed) = (self.writes.fetch_add(1, Ordering::Relaxed), bytes.to_vec());
+        let write = self.writes.fetch_add(1, Ordering::Relaxed);
+        let mut sealed = bytes.to_vec();
         let tag = self.key.cipher(write).seal(0, &[], &mut sealed);
         self.disk.write(name, offset, &sealed, checksum)?;
-        let (slot, mut seals) = (self.slot(offset), self.seals.lock());
+        let slot = self.slot(offset);
+        let mut seals = self.seals.lock();
         if seals.len() <= slot {
             seals.resize(slot + 1, Default::default());
         }
@@ -92,7 +94,8 @@ mod tests {
         let cache = LocalCache::<u64>::new(Box::new(disk), 64, 128);
         let write = |key: u64, bytes: &[u8]| (key, cache.write(key, (), bytes, false).unwrap().unwrap());
         let entries = [write(1, &[7; 64]), write(2, &[8; 10])];
-        let (mut read, mut first) = ([0; 74], [0; 64]);
+        let mut read = [0; 74];
+        let mut first = [0; 64];
         cache.read(&entries, &mut read).unwrap();
         assert_eq!(read[..], [&[7; 64][..], &[8; 10]].concat());
         file.read_exact_at(&mut first, 0).unwrap();

@@ -193,7 +193,8 @@ impl<K: Key, T: Copy> LocalCache<K, T> {
         index.entries.retain(|entry| entry.is_some_and(|(at, _)| at.slot < slots));
         index.free.retain(|slot| *slot < slots);
         index.used_bytes = index.entries.count() as u64 * self.slot_bytes;
-        (index.slots, index.capacity_bytes) = (slots, capacity_bytes);
+        index.slots = slots;
+        index.capacity_bytes = capacity_bytes;
         drop(index);
         self.disk.truncate(self.offset(slots))
     }

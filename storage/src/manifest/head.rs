@@ -51,7 +51,8 @@ impl Head {
 
     /// The whole manifest, given either object of each of [`Head::missing_parts`], in their order.
     pub fn complete(self, known: Option<&Manifest>, objects: &[Bytes]) -> Result<Manifest, ManifestError> {
-        let (mut manifest, mut objects) = (self.manifest, objects.iter());
+        let mut manifest = self.manifest;
+        let mut objects = objects.iter();
         for (name, removed) in self.references {
             let [key, second] = manifest.part_keys(name);
             let layers = match known.and_then(|known| known.layers.part(name)) {

@@ -262,7 +262,8 @@ impl Manifest {
         }
         let (mut head, mut body) = bytes.split_at(HEAD_BYTES);
         head.advance(8);
-        let (length, crc) = (head.get_u32_le(), head.get_u32_le());
+        let length = head.get_u32_le();
+        let crc = head.get_u32_le();
         if length as usize != body.len() {
             return Err(damaged(format!("body has {} bytes, expected {length}", body.len())));
         }
@@ -276,16 +277,20 @@ impl Manifest {
             VERSION => return Err(damaged(format!("body of {length} bytes is too short"))),
             _ => return Err(ManifestError::Version { version }),
         }
-        let (branch, shard) = (BranchId(body.get_u64_le()), ShardId(body.get_u64_le()));
+        let branch = BranchId(body.get_u64_le());
+        let shard = ShardId(body.get_u64_le());
         let generation = Generation(body.get_u64_le());
         let mut writer = [0; 16];
         body.copy_to_slice(&mut writer);
         let change = body.get_u64_le();
-        let (durable_lsn, horizon) = (Lsn(body.get_u64_le()), Lsn(body.get_u64_le()));
+        let durable_lsn = Lsn(body.get_u64_le());
+        let horizon = Lsn(body.get_u64_le());
         let dropped_time_us = body.get_u64_le();
-        let (term_id, index) = (body.get_u64_le(), body.get_u64_le());
+        let term_id = body.get_u64_le();
+        let index = body.get_u64_le();
         let log_position = (index > 0).then_some(LogPosition { term_id, index });
-        let (shards, stripe_pages) = (body.get_u32_le(), body.get_u32_le());
+        let shards = body.get_u32_le();
+        let stripe_pages = body.get_u32_le();
         let refused = || damaged(format!("invalid layout: {shards} shards, {stripe_pages} pages per stripe"));
         let layout = ShardLayout::new(shards, stripe_pages).ok_or_else(refused)?;
         let [layers, garbage, commits] = [(); 3].map(|()| body.get_u32_le() as usize);
@@ -368,10 +373,14 @@ fn get_layer(body: &mut &[u8]) -> Result<LayerDescriptor, String> {
         other => return Err(format!("data file {name} is of unknown kind {other}")),
     };
     let level = body.get_u8();
-    let (first_page, last_page) = (PageNo(body.get_u64_le()), PageNo(body.get_u64_le()));
-    let (start_lsn, end_lsn) = (Lsn(body.get_u64_le()), Lsn(body.get_u64_le()));
-    let (size_bytes, entries) = (body.get_u64_le(), body.get_u64_le());
-    let (branch, visible_lsn) = (BranchId(body.get_u64_le()), Lsn(body.get_u64_le()));
+    let first_page = PageNo(body.get_u64_le());
+    let last_page = PageNo(body.get_u64_le());
+    let start_lsn = Lsn(body.get_u64_le());
+    let end_lsn = Lsn(body.get_u64_le());
+    let size_bytes = body.get_u64_le();
+    let entries = body.get_u64_le();
+    let branch = BranchId(body.get_u64_le());
+    let visible_lsn = Lsn(body.get_u64_le());
     let shard = ShardId(body.get_u64_le());
     if first_page > last_page || start_lsn > visible_lsn || visible_lsn > end_lsn {
         return Err(format!(

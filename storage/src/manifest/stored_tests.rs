@@ -70,12 +70,15 @@ impl Writer {
 
 #[tokio::test]
 async fn a_set_in_parts_equals_a_plain_one_after_every_change() {
-    let (mut writer, mut model, mut random) = (Writer::new(), HashSet::new(), 1_u64);
+    let mut writer = Writer::new();
+    let mut model = HashSet::new();
+    let mut random = 1_u64;
     let mut below = |limit: u64| {
         random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         (random >> 33) % limit
     };
-    let (mut next, mut known) = (0, writer.manifest.clone());
+    let mut next = 0;
+    let mut known = writer.manifest.clone();
     for round in 0..120 {
         let added: Vec<_> = (next..next + below(if round % 20 == 0 { 2500 } else { 40 })).map(layer).collect();
         let gone: HashSet<_> = (0..below(50)).map(|_| layer(below(next + 1)).id()).collect();
@@ -125,7 +128,8 @@ async fn the_newest_kept_version_stands_in_for_a_damaged_manifest() {
     for sequence in 0..6 {
         writer.change(|set| set.extend((sequence * 100..sequence * 100 + 100).map(layer))).await;
     }
-    let (key, expected) = (writer.stored.key().to_owned(), Ok(writer.manifest.clone()));
+    let key = writer.stored.key().to_owned();
+    let expected = Ok(writer.manifest.clone());
     let version = |back: u64| format!("{key}-versions/{}", (writer.manifest.change - back) % KEPT_VERSIONS as u64);
     for byte in [0, 3, 5, 9, 20, 33, 40, 500] {
         writer.flip(&key, byte).await;

@@ -91,7 +91,8 @@ fn a_branch_sees_its_parent_up_to_the_branch_point() {
     };
     let image = |at| LayerDescriptor { kind: LayerKind::Image, ..delta(at, at) };
     let mut parent = sample(vec![delta(0, 10), delta(10, 20), delta(20, 30), image(10), image(30)], vec![]);
-    (parent.durable_lsn, parent.horizon) = (Lsn(30), Lsn(5));
+    parent.durable_lsn = Lsn(30);
+    parent.horizon = Lsn(5);
     let child = parent.branched(BranchId(9), Lsn(15)).expect("kept");
     let seen: Vec<_> = child.layers.iter().map(|l| (l.start_lsn.0, l.end_lsn.0, l.visible_lsn.0, l.branch.0)).collect();
     assert_eq!(seen, [(0, 10, 10, 7), (10, 20, 15, 7), (10, 10, 10, 7)]);

@@ -50,7 +50,8 @@ impl ObjectStore {
             .run(|| async {
                 let found = self.inner.get_opts(&path, GetOptions::default()).await;
                 let found = found.map_err(|e| ObjectError::from_get(key, e))?;
-                let (e_tag, version) = (found.meta.e_tag.clone(), found.meta.version.clone());
+                let e_tag = found.meta.e_tag.clone();
+                let version = found.meta.version.clone();
                 let bytes = found.bytes().await.map_err(|e| ObjectError::from_get(key, e))?;
                 Ok(Versioned { bytes, e_tag, version })
             })

@@ -9,7 +9,8 @@ const MAX_POSITIONS: usize = 16;
 
 /// The first copy in `object` for which `is_sound` holds. In a truncated object that is the first one, if it is complete.
 pub fn sound_copy(object: &Bytes, is_sound: impl Fn(&[u8]) -> bool) -> Option<Bytes> {
-    let (length, half) = (object.len(), object.len() / 2);
+    let length = object.len();
+    let half = object.len() / 2;
     let begins_again = |at: &usize| object.starts_with(&object[*at..length.min(at + COMPARED_BYTES)]);
     let truncated = (half + 1..=length).filter(begins_again).take(MAX_POSITIONS).map(|end| object.slice(..end));
     [object.slice(..half), object.slice(half..)].into_iter().chain(truncated).find(|copy| is_sound(copy))

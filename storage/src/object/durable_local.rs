@@ -226,7 +226,8 @@ impl DurableLocal {
 
     /// Whether the store may be used. The file system may take its time to answer: not on a thread of the runtime.
     fn check(&self) -> impl Future<Output = Result<()>> + Send + use<> {
-        let (syncs, root) = (self.syncs.clone(), self.root.clone());
+        let syncs = self.syncs.clone();
+        let root = self.root.clone();
         async move {
             syncs.check()?;
             blocking(move || root.check()).await
@@ -243,7 +244,9 @@ impl DurableLocal {
 
     /// Moves staged bytes to `destination`: over what is there, or only where nothing is.
     async fn place(&self, destination: PathBuf, payload: PutPayload, overwrite: bool) -> Result<()> {
-        let (root, known, syncs) = (self.root.clone(), self.directories.clone(), self.syncs.clone());
+        let root = self.root.clone();
+        let known = self.directories.clone();
+        let syncs = self.syncs.clone();
         blocking(move || {
             let directory = destination.parent().expect("an object's path lies below the root").to_owned();
             root.create_below(&directory, &known, &syncs).map_err(failed)?;
@@ -307,7 +310,8 @@ impl DurableLocal {
         blocking(move || {
             let (file, staged) = stage(&destination, &payload, &syncs).map_err(failed)?;
             let place = || -> std::io::Result<()> {
-                let (old, new) = (std::fs::metadata(&destination)?.modified()?, file.metadata()?.modified()?);
+                let old = std::fs::metadata(&destination)?.modified()?;
+                let new = file.metadata()?.modified()?;
                 let least = old + Duration::from_micros(1);
                 if new < least {
                     file.set_modified(least)?;
@@ -364,7 +368,9 @@ impl ObjectStore for DurableLocal {
         self.check().await?;
         let path = self.files.path_to_filesystem(location)?;
         let directory = path.parent().expect("an object's path lies below the root").to_owned();
-        let (root, known, syncs) = (self.root.clone(), self.directories.clone(), self.syncs.clone());
+        let root = self.root.clone();
+        let known = self.directories.clone();
+        let syncs = self.syncs.clone();
         blocking(move || root.create_below(&directory, &known, &syncs).map_err(failed)).await?;
         let parts = self.files.put_multipart_opts(location, options).await?;
         Ok(Box::new(DurableUpload { parts, path, syncs: self.syncs.clone() }))
@@ -381,12 +387,15 @@ impl ObjectStore for DurableLocal {
     }
 
     fn delete_stream(&self, locations: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
-        let (check, files) = (self.check(), self.files.clone());
+        let check = self.check();
+        let files = self.files.clone();
         stream::once(async move { check.await.map(|()| files.delete_stream(locations)) }).try_flatten().boxed()
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
-        let (check, files, prefix) = (self.check(), self.files.clone(), prefix.cloned());
+        let check = self.check();
+        let files = self.files.clone();
+        let prefix = prefix.cloned();
         stream::once(async move { check.await.map(|()| files.list(prefix.as_ref())) }).try_flatten().boxed()
     }
 
@@ -418,7 +427,8 @@ impl MultipartUpload for DurableUpload {
     async fn complete(&mut self) -> Result<PutResult> {
         self.syncs.check()?;
         let result = self.parts.complete().await?;
-        let (path, syncs) = (self.path.clone(), self.syncs.clone());
+        let path = self.path.clone();
+        let syncs = self.syncs.clone();
         // The object is not read before this returns, so syncing it in its final place is early enough.
         blocking(move || {
             syncs.placed(&path).map_err(failed)?;

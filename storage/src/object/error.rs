@@ -32,7 +32,8 @@ impl ObjectError {
 
     pub(super) fn from_put(key: &str, error: object_store::Error) -> ObjectError {
         use object_store::Error;
-        let (key, reason) = (key.to_owned(), without_markup(with_cause(&error)));
+        let key = key.to_owned();
+        let reason = without_markup(with_cause(&error));
         match error {
             Error::Generic { .. } | Error::JoinError { .. } => ObjectError::Transient { key, reason },
             // A missing bucket or directory, a refused permission, a condition that failed.

@@ -66,7 +66,9 @@ impl ObjectStore {
         &self,
         below: &str,
     ) -> Result<BoxStream<'static, Result<ForeignObject, ObjectError>>, ObjectError> {
-        let (path, skip, below) = (self.path(below)?, self.prefix.parts().count(), below.to_owned());
+        let path = self.path(below)?;
+        let skip = self.prefix.parts().count();
+        let below = below.to_owned();
         let found = self.inner.list(Some(&path)).map(move |object| -> Result<ForeignObject, ObjectError> {
             let object = object.map_err(|e| lookup_failed(&below, e))?;
             let key = object.location.parts().skip(skip).collect::<Path>().to_string();
@@ -83,7 +85,8 @@ impl ObjectStore {
         limit: usize,
     ) -> Result<Vec<ForeignObject>, ObjectError> {
         let list = || async {
-            let (mut listed, mut found) = (self.find_below(below)?, Vec::new());
+            let mut listed = self.find_below(below)?;
+            let mut found = Vec::new();
             while found.len() < limit
                 && let Some(object) = listed.next().await
             {
@@ -100,7 +103,8 @@ impl ObjectStore {
 
     /// Reads exactly `range`, which is not empty. None if the object has been replaced.
     pub async fn read(&self, object: &ForeignObject, range: Range<u64>) -> Result<Option<Bytes>, ObjectError> {
-        let (key, path) = (&object.key, self.path(&object.key)?);
+        let key = &object.key;
+        let path = self.path(&object.key)?;
         let get = || async {
             let options = GetOptions { range: Some(GetRange::Bounded(range.clone())), ..Default::default() };
             let found = self.inner.get_opts(&path, options).await.map_err(|e| ObjectError::from_get(key, e))?;

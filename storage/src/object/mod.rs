@@ -167,7 +167,8 @@ impl ObjectStore {
 
     /// Writes a whole object under a key with a single writer. May be repeated.
     pub async fn put(&self, key: &str, bytes: Bytes) -> Result<(), ObjectError> {
-        let (path, bytes) = (self.path(key)?, self.seal(key, bytes).await?);
+        let path = self.path(key)?;
+        let bytes = self.seal(key, bytes).await?;
         self.retry
             .run(|| async {
                 let options = PutOptions { mode: PutMode::Overwrite, ..Default::default() };
@@ -251,7 +252,8 @@ impl ObjectStore {
         let path = self.path(below)?;
         let skip = self.prefix.parts().count();
         let list = || async {
-            let (mut keys, mut found) = (Vec::new(), self.inner.list(Some(&path)));
+            let mut keys = Vec::new();
+            let mut found = self.inner.list(Some(&path));
             while let Some(object) = found.next().await {
                 let object = object.map_err(|e| ObjectError::from_get(below, e))?;
                 keys.push(object.location.parts().skip(skip).collect::<Path>().to_string());

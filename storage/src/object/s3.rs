@@ -50,8 +50,11 @@ impl S3Credentials {
     /// Reads the text of a shared credentials file, as Amazon's tools use it: `[profile]` sections with
     /// `aws_access_key_id`, `aws_secret_access_key` and perhaps `aws_session_token`. The error says what is missing.
     pub fn parse(text: &str, profile: &str) -> Result<S3Credentials, String> {
-        let (mut inside, mut seen) = (false, false);
-        let (mut key, mut secret, mut session_token) = (None, None, None);
+        let mut inside = false;
+        let mut seen = false;
+        let mut key = None;
+        let mut secret = None;
+        let mut session_token = None;
         for (number, line) in text.lines().enumerate() {
             let line = line.trim();
             if line.is_empty() || line.starts_with(['#', ';']) {

@@ -96,7 +96,8 @@ impl Scratch {
 }
 
 fn meta(location: &Path, bytes: u64) -> ObjectMeta {
-    let (location, last_modified) = (location.clone(), Default::default());
+    let location = location.clone();
+    let last_modified = Default::default();
     ObjectMeta { location, last_modified, size: bytes, e_tag: None, version: None }
 }
 
@@ -129,7 +130,8 @@ impl object_store::ObjectStore for Scratch {
             }
             None => 0..bytes,
         };
-        let (offset, length) = (range.start, usize::try_from(range.end - range.start).unwrap_or(usize::MAX));
+        let offset = range.start;
+        let length = usize::try_from(range.end - range.start).unwrap_or(usize::MAX);
         let read = blocking(move || {
             let mut content = vec![0; length];
             file.read_exact_at(&mut content, offset).map(|()| Bytes::from(content))
@@ -141,7 +143,8 @@ impl object_store::ObjectStore for Scratch {
             None => return Err(failed(std::io::Error::other("the runtime is shutting down"))),
         };
         let stream = futures::stream::once(std::future::ready(Ok(content))).boxed();
-        let (payload, attributes) = (GetResultPayload::Stream(stream), Default::default());
+        let payload = GetResultPayload::Stream(stream);
+        let attributes = Default::default();
         Ok(GetResult { payload, meta: meta(location, bytes), range, attributes, extensions: Default::default() })
     }
 
@@ -193,7 +196,8 @@ struct ScratchUpload {
 #[async_trait]
 impl MultipartUpload for ScratchUpload {
     fn put_part(&mut self, data: PutPayload) -> UploadPart {
-        let (file, mut offset) = (self.object.file.clone(), self.object.bytes);
+        let file = self.object.file.clone();
+        let mut offset = self.object.bytes;
         self.object.bytes += data.content_length() as u64;
         Box::pin(off_task(move || {
             for piece in data.iter() {

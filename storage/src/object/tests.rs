@@ -67,7 +67,8 @@ fn scratch_leaves_nothing_behind() {
         let scratch = Scratch::new(directory.path().join("below"));
         let work = async {
             check_operations(scratch.store()).await;
-            let (store, bytes) = (scratch.store(), Bytes::from_static(b"set aside"));
+            let store = scratch.store();
+            let bytes = Bytes::from_static(b"set aside");
             store.put("one", bytes.clone()).await.expect("put");
             // Cleared while it is used: what is open stays.
             std::fs::remove_dir_all(directory.path().join("below")).expect("it is there, and empty");
@@ -108,7 +109,8 @@ async fn half_written_files_are_removed() {
 #[tokio::test]
 async fn a_directory_that_is_away_is_not_an_empty_store() {
     let parent = tempfile::tempdir().expect("tempdir");
-    let (root, away) = (parent.path().join("store"), parent.path().join("away"));
+    let root = parent.path().join("store");
+    let away = parent.path().join("away");
     let files = DurableLocal::open(&root).expect("opens");
     let store = ObjectStore::new(Arc::new(files), Path::default(), RetryPolicy::none());
     let one = Bytes::from_static(b"one");
@@ -142,7 +144,8 @@ async fn check_appending(open: impl Fn(u64) -> ObjectStore, writers: u64, rounds
     let tasks = (0..writers).map(|writer| {
         let store = open(writer);
         tokio::spawn(async move {
-            let (mut acknowledged, mut denied) = (Vec::new(), Vec::new());
+            let mut acknowledged = Vec::new();
+            let mut denied = Vec::new();
             for round in 0..rounds {
                 for trial in 0.. {
                     let Ok(found) = store.read_versioned("list").await else { continue };
@@ -260,7 +263,8 @@ async fn a_failed_sync_acknowledges_nothing() {
             None => Ok(()),
         }
     }
-    let (mut of_directories, mut of_files) = (0, 0);
+    let mut of_directories = 0;
+    let mut of_files = 0;
     for fails_at in 0.. {
         let directory = tempfile::tempdir().expect("a directory");
         let files = DurableLocal::open_with(directory.path(), sync).expect("opens");

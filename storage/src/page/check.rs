@@ -47,7 +47,8 @@ impl Page {
         if prefix_len > MAX_KEY_BYTES {
             return broken("prefix exceeds the maximum key length");
         }
-        let (count, heap) = (self.slot_count(), self.heap_start());
+        let count = self.slot_count();
+        let heap = self.heap_start();
         // In bounds before any slot is read: the sum cannot overflow, its parts are below 2^20.
         let slots_end = self.slots_start() + SLOT_BYTES * count;
         if slots_end > heap || heap > PAGE_SIZE_BYTES {
@@ -94,7 +95,8 @@ impl Page {
             return broken("entry lies outside the page");
         }
         let word = self.u16_at(slot.offset);
-        let (value_len, out_of_line) = (word & !OUT_OF_LINE, word & OUT_OF_LINE != 0);
+        let value_len = word & !OUT_OF_LINE;
+        let out_of_line = word & OUT_OF_LINE != 0;
         let suits = match (self.is_leaf(), out_of_line) {
             (true, false) => value_len <= MAX_INLINE_VALUE_BYTES,
             (true, true) => value_len == OverflowRef::ENCODED_BYTES,

@@ -68,7 +68,8 @@ impl Page {
         self.check_new_entry(slot, entry)?;
         self.make_room(entry.page_bytes(), SLOT_BYTES)?;
         let offset = self.push_heap(entry);
-        let (at, end) = (self.slots_start() + SLOT_BYTES * slot, self.slots_end());
+        let at = self.slots_start() + SLOT_BYTES * slot;
+        let end = self.slots_end();
         let bytes = self.bytes_mut();
         bytes.copy_within(at..end, at + SLOT_BYTES);
         let slot = Slot { offset, suffix_len: entry.suffix.len(), head: head_of(entry.suffix) };
@@ -85,7 +86,8 @@ impl Page {
             return Err(RedoError("entries to remove do not exist"));
         }
         let dead: usize = (slot..end).map(|slot| self.erase_entry(self.slot(slot))).sum();
-        let (start, slots_end) = (self.slots_start(), self.slots_end());
+        let start = self.slots_start();
+        let slots_end = self.slots_end();
         let bytes = self.bytes_mut();
         bytes.copy_within(start + SLOT_BYTES * end..slots_end, start + SLOT_BYTES * slot);
         bytes[slots_end - SLOT_BYTES * count..slots_end].fill(0);
@@ -107,7 +109,8 @@ impl Page {
         }
         self.check_value(value, out_of_line)?;
         let old = self.slot(slot);
-        let (old_len, new_len) = (self.raw_value(slot).0.len(), value.len());
+        let old_len = self.raw_value(slot).0.len();
+        let new_len = value.len();
         let mark = if out_of_line { OUT_OF_LINE } else { 0 };
         if new_len <= old_len {
             let start = old.offset + ENTRY_HEADER_BYTES + old.tail_len();
@@ -202,7 +205,8 @@ impl Page {
         if !self.is_slotted() {
             return Err(RedoError("only pages with slots have a prefix"));
         }
-        let (first, count) = (self.first_key_slot(), self.slot_count());
+        let first = self.first_key_slot();
+        let count = self.slot_count();
         let mut key = Vec::new();
         if first < count {
             self.read_key(first, &mut key);
@@ -312,7 +316,8 @@ impl Page {
     /// Takes the key off slot 0 of an internal page: the value stays where it is, the tail dies.
     fn forget_first_key(&mut self) {
         let slot = self.slot(0);
-        let (tail, word) = (slot.tail_len(), self.u16_at(slot.offset));
+        let tail = slot.tail_len();
+        let word = self.u16_at(slot.offset);
         let offset = slot.offset + tail;
         self.put_u16(offset, word);
         self.put_slot(0, Slot { offset, suffix_len: 0, head: 0 });

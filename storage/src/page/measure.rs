@@ -35,7 +35,8 @@ impl Page {
 
     /// Bytes of the body that the present entries would take under another prefix.
     pub fn size_with_prefix(&self, prefix_len: usize) -> usize {
-        let (first, present) = (self.first_key_slot(), self.u16_at(PREFIX));
+        let first = self.first_key_slot();
+        let present = self.u16_at(PREFIX);
         let entry = |number: usize| {
             let slot = self.slot(number);
             let key_len = if number < first { 0 } else { present + slot.suffix_len };
@@ -63,7 +64,8 @@ impl Page {
         if first + 1 >= slots.end {
             return self.u16_at(PREFIX);
         }
-        let (mut low, mut high) = (Vec::new(), Vec::new());
+        let mut low = Vec::new();
+        let mut high = Vec::new();
         self.read_key(first, &mut low);
         self.read_key(slots.end - 1, &mut high);
         common_prefix_len(&low, &high)

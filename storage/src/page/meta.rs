@@ -70,7 +70,8 @@ pub fn allocate<W: PageWriter + ?Sized>(writer: &mut W) -> Result<PageNo, W::Err
     if let Some(head) = meta.free_list_head()
         && let Some(list) = writer.resident(head)
     {
-        let (next, pages) = (list.free_list_next(), list.free_list_pages().as_flattened().to_vec());
+        let next = list.free_list_next();
+        let pages = list.free_list_pages().as_flattened().to_vec();
         writer.apply(META_PAGE, &RedoOp::MetaRefill { next, pages: PageRun::new(&pages) })?;
         return Ok(head);
     }

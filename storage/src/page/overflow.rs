@@ -67,7 +67,8 @@ pub fn head_capacity_bytes(pages: usize) -> usize {
 
 /// Pages, heads included, that a value of `bytes` takes.
 pub fn overflow_pages(bytes: usize) -> usize {
-    let (mut rest, mut pages) = (bytes, 0);
+    let mut rest = bytes;
+    let mut pages = 0;
     while rest > 0 {
         let named = head_pages(rest);
         rest = rest.saturating_sub(head_capacity_bytes(named) + named * OVERFLOW_CAPACITY_BYTES);

@@ -50,7 +50,8 @@ impl PendingFree {
 
     /// Inverse of [`PendingFree::key`] and [`PendingFree::value`].
     pub fn decode(key: &[u8], value: &[u8]) -> Result<Self, DecodeError> {
-        let (mut key, mut value) = (Input::new(key), Input::new(value));
+        let mut key = Input::new(key);
+        let mut value = Input::new(value);
         let tag = key.byte()?;
         let page = PageNo(key.u64()?.swap_bytes());
         let row = match tag {

@@ -7,7 +7,8 @@ fn rows_come_back_and_nothing_else_does() {
     let run = PendingFree::Run { first: PageNo(0x0102_0304_0506), pages: 77 };
     let dropped = PendingFree::Dropped { tree: TreeId(PageNo(9)) };
     for row in [run, dropped] {
-        let (key, value) = (row.key(), row.value());
+        let key = row.key();
+        let value = row.value();
         assert_eq!(PendingFree::decode(&key, &value), Ok(row));
         assert!(PendingFree::decode(&key[..8], &value).is_err());
         assert!(PendingFree::decode(&[&key[..], &[0]].concat(), &value).is_err());

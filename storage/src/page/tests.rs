@@ -47,7 +47,8 @@ fn a_sealed_page_opens_as_itself_and_nothing_else() {
 /// Some sectors of one version of a page, the rest of another: never a page.
 #[test]
 fn torn_pages_are_noticed() {
-    let (old, new) = (leaf(90).seal(BRANCH, NUMBER), leaf(120).seal(BRANCH, NUMBER));
+    let old = leaf(90).seal(BRANCH, NUMBER);
+    let new = leaf(120).seal(BRANCH, NUMBER);
     for begin in (0..PAGE_SIZE_BYTES).step_by(512) {
         for end in (begin + 512..=PAGE_SIZE_BYTES).step_by(512) {
             let mut torn = old.to_vec();

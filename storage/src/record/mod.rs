@@ -269,7 +269,9 @@ impl<'a> RedoOp<'a> {
                 RedoOp::InsertNew { slot: input.varint_u16()?, suffix: input.bytes()?, front: input.bytes()? }
             }
             code @ (REVISE | REVISE_ONCE) => {
-                let (slot, offset, middle) = (input.varint_u16()?, input.varint_u16()?, input.bytes()?);
+                let slot = input.varint_u16()?;
+                let offset = input.varint_u16()?;
+                let middle = input.bytes()?;
                 let first = take_signed(input)?;
                 let (removed, second) = match code {
                     REVISE => (input.varint_u16()?, input.varint_u16()?),

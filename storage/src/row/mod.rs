@@ -58,8 +58,10 @@ enum Slot {
 impl RowLayout {
     /// The layout of columns stored in this order. Panics above 65,535 columns.
     pub fn new(widths: impl IntoIterator<Item = ColumnWidth>) -> Self {
-        let (mut slots, mut prefixes) = (Vec::new(), vec![(0, 0)]);
-        let (mut offset, mut ordinal) = (0u32, 0u16);
+        let mut slots = Vec::new();
+        let mut prefixes = vec![(0, 0)];
+        let mut offset = 0u32;
+        let mut ordinal = 0u16;
         for width in widths {
             slots.push(match width {
                 ColumnWidth::Fixed(width) => {

@@ -139,7 +139,8 @@ fn malformed_rows_are_refused() {
 
 #[test]
 fn a_version_is_read_back_unless_it_is_truncated() {
-    let (version, mut bytes) = (RowVersion { origin: u32::MAX, writer: 4, revision: 258 }, vec![9]);
+    let version = RowVersion { origin: u32::MAX, writer: 4, revision: 258 };
+    let mut bytes = vec![9];
     version.encode(&mut bytes);
     assert_eq!(bytes, [9, 255, 255, 255, 255, 5, 0, 0, 0, 2, 1, 0, 0]);
     assert_eq!(RowVersion::split(&bytes), Ok((&[9][..], version)));

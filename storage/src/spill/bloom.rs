@@ -18,7 +18,8 @@ impl Bloom {
     }
 
     fn places(&self, key: &[u8]) -> impl Iterator<Item = (usize, u64)> + use<> {
-        let (first, bits) = (hash(key), self.words.len() as u64 * 64);
+        let first = hash(key);
+        let bits = self.words.len() as u64 * 64;
         let step = first.rotate_left(32) | 1;
         (0..PROBES).map(move |probe| {
             let bit = first.wrapping_add(probe.wrapping_mul(step)) % bits;

@@ -39,7 +39,8 @@ impl RunCursor {
         if self.block == block {
             return Ok(());
         }
-        (self.at, self.block) = (None, usize::MAX);
+        self.at = None;
+        self.block = usize::MAX;
         self.run.read_block(block, &mut self.payload)?;
         self.starts.clear();
         let mut start = 0;
@@ -142,7 +143,8 @@ impl RunCursor {
 
 /// The first position of `count` for which `before` is false.
 fn partition_point(count: usize, before: impl Fn(usize) -> bool) -> usize {
-    let (mut low, mut high) = (0, count);
+    let mut low = 0;
+    let mut high = count;
     while low < high {
         let middle = low.midpoint(high);
         if before(middle) {

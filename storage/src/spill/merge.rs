@@ -71,7 +71,8 @@ impl Merge {
     }
 
     fn comes_before(&self, a: usize, b: usize) -> bool {
-        let ((a_head, a), (b_head, b)) = (self.heap[a], self.heap[b]);
+        let (a_head, a) = self.heap[a];
+        let (b_head, b) = self.heap[b];
         let order = a_head.cmp(&b_head).then_with(|| self.cursors[a].key().cmp(&self.cursors[b].key()));
         let order = if self.forward { order } else { order.reverse() };
         order.then(a.cmp(&b)).is_lt()

@@ -62,7 +62,8 @@ impl Run {
 
     /// The block that holds `key` if any does; none when the key lies before the first.
     pub(super) fn block_of(&self, key: &[u8]) -> Option<usize> {
-        let (mut low, mut high) = (0, self.blocks.len());
+        let mut low = 0;
+        let mut high = self.blocks.len();
         while low < high {
             let middle = low.midpoint(high);
             if self.first_key(middle) <= key {
@@ -145,7 +146,8 @@ pub(super) struct EntryAt<'a> {
 pub(super) fn entry_at(payload: &[u8], at: usize) -> Result<EntryAt<'_>, SpillError> {
     let (header, rest) = payload.get(at..).and_then(|rest| rest.split_at_checked(8)).ok_or(SpillError::Damaged)?;
     let word = |at: usize| u32::from_le_bytes(header[at..at + 4].try_into().expect("four bytes"));
-    let (key_len, value_len) = (word(0) as usize, word(4));
+    let key_len = word(0) as usize;
+    let value_len = word(4);
     let held = if value_len == DELETED { 0 } else { value_len as usize };
     let (key, rest) = rest.split_at_checked(key_len).ok_or(SpillError::Damaged)?;
     let value = rest.get(..held).ok_or(SpillError::Damaged)?;

@@ -123,14 +123,18 @@ impl Sorter {
             return Ok(Some(Sorted(Inner::Memory { bytes: self.bytes, places: self.places, next: 0 })));
         }
         self.spill()?;
-        (self.bytes, self.places, self.file) = (Vec::new(), Vec::new(), None);
+        self.bytes = Vec::new();
+        self.places = Vec::new();
+        self.file = None;
         while self.runs.len() > MERGE_RUNS {
             if self.merged + 1 >= self.runs.len() {
-                (self.merged, self.file) = (0, None);
+                self.merged = 0;
+                self.file = None;
             }
             let count = MERGE_RUNS.min(self.runs.len() - MERGE_RUNS + 1).min(self.runs.len() - self.merged);
             let some = self.merged..self.merged + count;
-            let (mut merge, mut run) = (Merge::of_runs(&self.runs[some.clone()])?, self.writer()?);
+            let mut merge = Merge::of_runs(&self.runs[some.clone()])?;
+            let mut run = self.writer()?;
             while let Some((key, value)) = merge.entry() {
                 if !goes_on() {
                     return Ok(None);

@@ -58,7 +58,8 @@ impl SpillSpace {
 
     /// The same space with `limit_bytes` in place of its bound. The files of both count against either.
     pub fn with_limit(&self, limit_bytes: u64) -> Arc<Self> {
-        let (directory, counts) = (Arc::clone(&self.directory), Arc::clone(&self.counts));
+        let directory = Arc::clone(&self.directory);
+        let counts = Arc::clone(&self.counts);
         Arc::new(Self { directory, bound: Bound::Bytes(limit_bytes), counts })
     }
 

@@ -50,7 +50,8 @@ fn path(name: &str) -> std::path::PathBuf {
 }
 
 fn to_hex(bytes: &[u8]) -> String {
-    let (mut text, mut zeros) = (String::new(), 0);
+    let mut text = String::new();
+    let mut zeros = 0;
     for line in bytes.chunks(32) {
         if line == [0; 32] {
             zeros += 1;
@@ -218,7 +219,8 @@ fn batches_and_every_record() {
 
 #[test]
 fn a_batch_with_catalog_keys() {
-    let (start, keys) = (Lsn(1 << 33), CatalogKeys::default().with(b"one").and_then(|keys| keys.with(b"two")));
+    let start = Lsn(1 << 33);
+    let keys = CatalogKeys::default().with(b"one").and_then(|keys| keys.with(b"two"));
     let mut encoder = BatchEncoder::new(start, MIN_PART_BYTES);
     encoder.begin();
     encoder.mark_catalog(CatalogChange::Schema);
@@ -349,9 +351,11 @@ async fn layers_of_all_versions() {
 fn manifests_of_all_versions() {
     let layout = ShardLayout::new(4, 256).expect("a layout");
     let mut manifest = Manifest::empty(BRANCH, ShardId(1), layout).taken_over(uuid::Uuid::from_u128(42));
-    (manifest.durable_lsn, manifest.horizon) = (Lsn(900), Lsn(100));
+    manifest.durable_lsn = Lsn(900);
+    manifest.horizon = Lsn(100);
     let mut layers = [LayerKind::Delta, LayerKind::Image, LayerKind::Times].map(|kind| layer(kind).0);
-    (layers[0].branch, layers[0].visible_lsn) = (BranchId(3), Lsn(800));
+    layers[0].branch = BranchId(3);
+    layers[0].visible_lsn = Lsn(800);
     layers[1].shard = ShardId(3);
     manifest.layers.extend(layers);
     manifest.garbage = vec![LayerName { generation: Generation(2), sequence: 5 }];
@@ -406,7 +410,8 @@ async fn pieces_of_the_cache_on_disk() {
     const KEY: &str = "shard/7/layer-1";
     const NAME: &str = "shard_7_layer-1.0.piece";
     let content: Bytes = (0..1000u32).map(|at| (at * 7 + at / 256) as u8).collect();
-    let (full, empty) = (ObjectStore::memory(RetryPolicy::none()), ObjectStore::memory(RetryPolicy::none()));
+    let full = ObjectStore::memory(RetryPolicy::none());
+    let empty = ObjectStore::memory(RetryPolicy::none());
     full.put(KEY, content.clone()).await.expect("put");
     let directory = tempfile::tempdir().expect("a directory");
     let cache = DiskCache::open(directory.path(), 1 << 20).expect("opens");

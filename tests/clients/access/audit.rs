@@ -78,7 +78,8 @@ fn logins_and_ddl_are_recorded_with_their_outcome_and_without_secrets() {
     assert!(String::from_utf8_lossy(&refused.stderr).contains("too long for the audit log"));
 
     // Without the log, nothing that it would record takes effect.
-    let (directory, moved) = (files.path("audit"), files.path("moved"));
+    let directory = files.path("audit");
+    let moved = files.path("moved");
     let unrecorded = told(address, "", &[&format!("\\! mv {directory} {moved}"), "CREATE TABLE t ()", "SELECT 7"]);
     assert!(unrecorded.starts_with("7\nERROR:  58030"), "{unrecorded}");
     check(address, &[("", "could not write the audit log")]);

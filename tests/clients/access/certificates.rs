@@ -11,7 +11,8 @@ const NEW_KEY: &str = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v
 
 #[test]
 fn the_consoles_editor_follows_a_new_certificate() {
-    let (files, next) = (Files::new(), Files::new());
+    let files = Files::new();
+    let next = Files::new();
     let program = files.start("--require-tls");
     let api = Api { address: program.address_of("watch"), token: "" };
     let request = r#"{"user": "postgres", "sql": "SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()"}"#;
@@ -63,10 +64,12 @@ fn certificates_are_verified_shown_and_revoked() {
     let address = program.address;
     admin(address, "CREATE USER ann; CREATE USER bob PASSWORD 'b'; CREATE USER guest", "");
     let with = |name: &str, rest: &str| {
-        let (path, authority) = (files.path(name), files.path("tls/authority.pem"));
+        let path = files.path(name);
+        let authority = files.path("tls/authority.pem");
         format!("sslmode=verify-full sslrootcert={authority} sslcert={path}.crt sslkey={path}.key {rest}")
     };
-    let (missing, foreign) = ("connection requires a valid client certificate", "certificate authentication failed");
+    let missing = "connection requires a valid client certificate";
+    let foreign = "certificate authentication failed";
     check(
         address,
         &[

@@ -8,7 +8,9 @@ use crate::harness::binary;
 #[test]
 fn a_superuser_writes_only_in_the_export_directory_and_reads_no_file() {
     let files = Files::new();
-    let (exports, audit, rules) = (files.path("exports"), files.path("audit"), files.path("rules"));
+    let exports = files.path("exports");
+    let audit = files.path("audit");
+    let rules = files.path("rules");
     std::fs::create_dir(&exports).expect("it can be written");
     std::os::unix::fs::symlink(&rules, files.path("exports/link")).expect("it can be written");
     std::os::unix::fs::symlink(&audit, files.path("exports/folder")).expect("it can be written");

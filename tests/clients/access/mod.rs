@@ -40,7 +40,8 @@ impl Files {
 
     /// The options for the certificate and the rules.
     fn options(&self) -> String {
-        let (tls, rules) = (self.path("tls"), self.path("rules"));
+        let tls = self.path("tls");
+        let rules = self.path("rules");
         format!("--tls-certificate {tls}/certificate.pem --tls-key {tls}/key.pem --hba-file {rules}")
     }
 

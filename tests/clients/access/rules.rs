@@ -137,9 +137,11 @@ async fn rules_and_the_limit_go_by_the_address_that_a_trusted_proxy_names() {
 async fn a_client_is_relayed_to_an_instance_with_tls_and_under_the_rules() {
     let files = Files::new();
     files.set_rules("hostssl all +certified all trust clientcert=verify-ca\nhostssl all app,former all scram-sha-256");
-    let (tls, own) = (files.path("tls"), files.options());
+    let tls = files.path("tls");
+    let own = files.options();
     let options = format!("{own} --tls-client-authority {tls}/authority.pem");
-    let (root, log) = (files.path(""), TestLog::start(files.path("log").as_ref()).await);
+    let root = files.path("");
+    let log = TestLog::start(files.path("log").as_ref()).await;
     let common = format!("--log {} --listen 127.0.0.1:0 --admin-listen 127.0.0.1:0 --memory 64MiB", log.address);
     let start = |line: String| Tier::start(&format!("{line} {common}").split(' ').collect::<Vec<_>>());
     let ctl = |line: &str| {

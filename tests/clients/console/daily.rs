@@ -15,7 +15,8 @@ const NEXT: &str = "/v1/clusters/dev/branches/next";
 
 /// `alluvium dev` with tokens, and the tokens that operate and read.
 fn start(directory: &std::path::Path) -> (Program, [String; 2]) {
-    let (found, file) = (tokens(directory), directory.join("tokens").display().to_string());
+    let found = tokens(directory);
+    let file = directory.join("tokens").display().to_string();
     let program = Program::start_with(&directory.join("data"), &["--tokens", &file]);
     psql_text(program.address, &["-c", &format!("ALTER ROLE postgres PASSWORD '{PASSWORD}'")], "");
     (program, found)
@@ -103,7 +104,8 @@ fn roles_and_databases_take_any_name_and_leave_no_password_behind() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let (program, [operator, reader]) = start(directory.path());
     let api = Api { address: program.address_of("watch"), token: &operator };
-    let (name, password) = ("A\"; DROP ROLE \\ 'x' <b>", "hush' \\ \"é");
+    let name = "A\"; DROP ROLE \\ 'x' <b>";
+    let password = "hush' \\ \"é";
     let change = |api: Api<'_>, verb: &str, mut body: Value| {
         body.as_object_mut().unwrap().entry("login").or_insert_with(login);
         let (status, answer) = api.call("POST", &format!("{MAIN}/{verb}"), &body.to_string());

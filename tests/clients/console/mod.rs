@@ -56,7 +56,8 @@ async fn an_operator_walks_through_the_console() {
     let [operator, _] = tokens(directory.path());
     let tokens = directory.path().join("tokens").display().to_string();
     let program = Program::start_with(&directory.path().join("data"), &["--tokens", &tokens]);
-    let (holder, waiter) = (program.connect().await, program.connect().await);
+    let holder = program.connect().await;
+    let waiter = program.connect().await;
     let setup = format!("CREATE ROLE app LOGIN PASSWORD 'sesame'; CREATE TABLE \"{MARKUP}\" AS SELECT 0 AS n");
     holder.batch_execute(&setup).await.unwrap();
     let subscription =
@@ -123,7 +124,8 @@ fn sql_runs_with_limits_and_only_for_this_machines_pages() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_reports_failovers_and_missing_processes() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let (root, [operator, reader]) = (directory.path().display(), tokens(directory.path()));
+    let root = directory.path().display();
+    let [operator, reader] = tokens(directory.path());
     let start = |line: String| {
         let line = format!("{line} --cluster-token-file {root}/cluster-token");
         Tier::start(&line.split(' ').collect::<Vec<_>>())
@@ -146,7 +148,8 @@ async fn a_cluster_reports_failovers_and_missing_processes() {
         let process = found["processes"].as_array().unwrap().iter().find(|process| process["state"] == state);
         process.and_then(|process| process["id"].as_str()).unwrap_or_else(|| panic!("no {state}: {found}"))
     });
-    let (first, missing) = (computes.remove(primary).unwrap(), format!("compute {primary} is missing"));
+    let first = computes.remove(primary).unwrap();
+    let missing = format!("compute {primary} is missing");
 
     // A token is no password, and a reader's token interrupts nothing.
     let sql = |api: Api<'_>, password: Option<&str>| {
@@ -166,7 +169,8 @@ async fn a_cluster_reports_failovers_and_missing_processes() {
     let found = answer_with(looking, &format!("{main}/sessions"), "Sleep");
     let session = found["sessions"].as_array().unwrap().iter().find(|session| session["wait"] == "Sleep").unwrap();
     assert_eq!(session["statement"], "SELECT $1, pg_sleep($2)");
-    let (cancel, target) = (format!("{main}/sessions:cancel"), json!({ "pid": session["pid"] }).to_string());
+    let cancel = format!("{main}/sessions:cancel");
+    let target = json!({ "pid": session["pid"] }).to_string();
     assert_eq!(looking.call("POST", &cancel, &target).0, 403);
     let order = json!({ "Signal": { "branch": "main", "session": { "pid": session["pid"] }, "terminate": true } });
     assert_eq!(Api { address: first.address("watch"), ..api }.call("POST", "/node", &order.to_string()).0, 401);
@@ -202,7 +206,8 @@ async fn a_cluster_reports_failovers_and_missing_processes() {
             "control --log {log} --listen 127.0.0.1:0 --tokens {root}/tokens --check-write-address {address}"
         ))
     };
-    let (sound, broken) = (checking(first.address("psql").to_string()), checking(format!("127.0.0.1:{}", free_port())));
+    let sound = checking(first.address("psql").to_string());
+    let broken = checking(format!("127.0.0.1:{}", free_port()));
     answer_with(Api { address: broken.address("watch"), ..api }, &health, "Check the load balancer");
     answer_with(Api { address: sound.address("watch"), ..api }, &health, r#""state":"OK""#);
     drop((sound, broken));

@@ -29,7 +29,8 @@ async fn set(client: &impl GenericClient, balance: i32) -> Result<u64, tokio_pos
 }
 
 pub async fn commit(servers: &Servers) {
-    let (mut client, other) = (open(servers).await, open(servers).await);
+    let mut client = open(servers).await;
+    let other = open(servers).await;
     accounts(&client).await;
     let transaction = client.transaction().await.expect("it begins");
     assert_eq!(set(&transaction, 1).await.expect("updated"), 1);
@@ -94,7 +95,8 @@ pub async fn failed_block(servers: &Servers) {
 }
 
 pub async fn isolation_levels(servers: &Servers) {
-    let (mut reader, writer) = (open(servers).await, open(servers).await);
+    let mut reader = open(servers).await;
+    let writer = open(servers).await;
     accounts(&writer).await;
     let read_committed = reader.transaction().await.expect("it begins");
     assert_eq!(text(read_committed.client(), "SHOW transaction_isolation").await.as_deref(), Some("read committed"));

@@ -38,7 +38,8 @@ async fn table(client: &Client) {
 /// In, out again; the same bytes, the same rows.
 async fn round_trip(servers: &Servers, options: &str, data: &[u8]) {
     let client = open(servers).await;
-    let (into, from) = (format!("COPY rust_copy FROM STDIN {options}"), format!("COPY rust_copy TO STDOUT {options}"));
+    let into = format!("COPY rust_copy FROM STDIN {options}");
+    let from = format!("COPY rust_copy TO STDOUT {options}");
     for block in [1, 7, 1 << 20] {
         table(&client).await;
         assert_eq!(copy_in(&client, &into, data, block).await.expect("it is taken"), 7);

@@ -90,7 +90,8 @@ fn publications_subscriptions_and_event_triggers_are_shown_as_by_postgres() {
         CREATE EVENT TRIGGER e ON sql_drop WHEN TAG IN ('drop table', 'drop view') EXECUTE FUNCTION f();
         ALTER EVENT TRIGGER e ENABLE ALWAYS;";
     let temporary = tempfile::tempdir().expect("a temporary directory");
-    let (program, postgres) = (Program::start(&temporary.path().join("data")), Postgres::start());
+    let program = Program::start(&temporary.path().join("data"));
+    let postgres = Postgres::start();
     let [found, expected] = [program.address, postgres.address].map(|address| {
         load(address, "origin", SCHEMA);
         dump(address, "origin") + &psql_text(address, &["-d", "origin"], "\\d t\n\\dRp+\n\\dRs+\n\\dy\n")

@@ -80,7 +80,8 @@ fn compare(failures: &mut String, what: &str, found: &str, expected: &str) {
         return;
     }
     writeln!(failures, "== {what}").expect("a String takes all");
-    let (found, expected): (Vec<_>, Vec<_>) = (found.lines().collect(), expected.lines().collect());
+    let found: Vec<_> = found.lines().collect();
+    let expected: Vec<_> = expected.lines().collect();
     let same_start = found.iter().zip(&expected).take_while(|(a, b)| a == b).count();
     let rest = found.len().min(expected.len()) - same_start;
     let same_end = found.iter().rev().zip(expected.iter().rev()).take(rest).take_while(|(a, b)| a == b).count();

@@ -34,7 +34,8 @@ async fn point_work_that_runs_long_holds_no_worker() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_that_does_not_read_can_be_terminated() {
     let server = Server::start().await;
-    let (mut deaf, owner) = (Raw::ready(&server.program), server.program.connect().await);
+    let mut deaf = Raw::ready(&server.program);
+    let owner = server.program.connect().await;
     deaf.message(b'Q', b"BEGIN; LOCK few; SELECT repeat('x', 10000) FROM generate_series(1, 100000)\0");
     deaf.read_until(b'D');
     tokio::time::sleep(Duration::from_millis(500)).await;
@@ -44,7 +45,8 @@ async fn a_client_that_does_not_read_can_be_terminated() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sessions_that_hoard_memory_between_statements_are_terminated() {
-    let (server, mut hoarders) = (Server::start().await, Vec::new());
+    let server = Server::start().await;
+    let mut hoarders = Vec::new();
     for _ in 0..11 {
         let client = connect(server.program.config().user("hostile")).await;
         for number in 0..150 {

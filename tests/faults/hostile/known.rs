@@ -178,7 +178,8 @@ async fn values_of_the_columnar_engine_count_against_the_memory_limit() {
     };
     for statement in statements {
         // The row engine then takes long. On a busy machine the timeout may come before the refusal.
-        let (before, mut patience) = (refused_parts(&server), Duration::from_millis(500));
+        let before = refused_parts(&server);
+        let mut patience = Duration::from_millis(500);
         while refused_parts(&server) == before {
             assert!(patience < LONG, "its part was not refused: {statement:.300}");
             let outcome = server.run(&statement, patience, false).await;

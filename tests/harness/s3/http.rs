@@ -53,7 +53,9 @@ impl Answer {
 
 /// `%2F` and the like made characters again.
 fn decode(text: &str) -> String {
-    let (bytes, mut decoded, mut at) = (text.as_bytes(), Vec::new(), 0);
+    let bytes = text.as_bytes();
+    let mut decoded = Vec::new();
+    let mut at = 0;
     while at < bytes.len() {
         let code = text.get(at + 1..at + 3).filter(|_| bytes[at] == b'%');
         if let Some(byte) = code.and_then(|code| u8::from_str_radix(code, 16).ok()) {
@@ -81,7 +83,8 @@ pub async fn read_request(stream: &mut TcpStream, unread: &mut Vec<u8>) -> Optio
     unread.drain(..head_end + 4);
     let mut lines = head.split("\r\n");
     let mut first = lines.next()?.split(' ');
-    let (method, target) = (first.next()?.to_owned(), first.next()?);
+    let method = first.next()?.to_owned();
+    let target = first.next()?;
     let headers: HashMap<_, _> = lines
         .filter_map(|line| line.split_once(':'))
         .map(|(name, value)| (name.to_ascii_lowercase(), value.trim().to_owned()))

@@ -134,7 +134,8 @@ impl Graph {
         committed: bool,
         reads: impl Fn(usize) -> bool,
     ) {
-        let (mut points, mut last) = (Vec::new(), None::<usize>);
+        let mut points = Vec::new();
+        let mut last = None::<usize>;
         let repeatable = transaction.isolation != Isolation::ReadCommitted;
         for (place, statement) in transaction.statements.iter().enumerate() {
             if repeatable && last.is_some() {
@@ -405,8 +406,12 @@ impl Graph {
     fn components(&self, allowed: fn(Why) -> bool) -> Vec<Vec<usize>> {
         const UNSEEN: usize = usize::MAX;
         let count = self.points.len();
-        let (mut index, mut low, mut on_stack) = (vec![UNSEEN; count], vec![0; count], vec![false; count]);
-        let (mut stack, mut next, mut knots) = (Vec::new(), 0, Vec::new());
+        let mut index = vec![UNSEEN; count];
+        let mut low = vec![0; count];
+        let mut on_stack = vec![false; count];
+        let mut stack = Vec::new();
+        let mut next = 0;
+        let mut knots = Vec::new();
         for root in 0..count {
             if index[root] != UNSEEN {
                 continue;
@@ -415,7 +420,9 @@ impl Graph {
             while let Some((point, place)) = walk.last_mut() {
                 let point = *point;
                 if *place == 0 {
-                    (index[point], low[point], on_stack[point]) = (next, next, true);
+                    index[point] = next;
+                    low[point] = next;
+                    on_stack[point] = true;
                     next += 1;
                     stack.push(point);
                 }

@@ -166,7 +166,8 @@ impl History {
 impl Transaction {
     /// One that has just begun.
     pub fn begun(primary: u64, isolation: Isolation) -> Transaction {
-        let (statements, outcome) = (Vec::new(), Outcome::Aborted);
+        let statements = Vec::new();
+        let outcome = Outcome::Aborted;
         Transaction { primary, read_after: None, isolation, is_asynchronous: false, statements, asked: None, outcome }
     }
 

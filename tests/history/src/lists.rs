@@ -156,7 +156,8 @@ impl Lists {
 
     fn check_reads(&self, history: &History, findings: &mut Vec<Finding>) {
         for read in &self.reads {
-            let (reader, key) = (read.transaction, read.key);
+            let reader = read.transaction;
+            let key = read.key;
             let mut found = BTreeMap::<usize, Vec<u64>>::new();
             let mut seen = BTreeSet::new();
             for value in &read.base {

@@ -48,7 +48,8 @@ impl History {
 
     /// The transactions whose appends are in `last`. Notes the acknowledged ones that are not.
     fn survivors(&self, last: &BTreeMap<u64, Vec<u64>>, losses: &mut Losses) -> BTreeSet<usize> {
-        let (mut found, mut missing) = (BTreeSet::new(), BTreeSet::new());
+        let mut found = BTreeSet::new();
+        let mut missing = BTreeSet::new();
         for ((key, value), append) in appends(self).into_iter().filter(|(_, append)| !append.undone) {
             let is_found = last.get(&key).is_some_and(|list| list.contains(&value));
             let writers = if is_found { &mut found } else { &mut missing };

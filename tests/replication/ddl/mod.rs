@@ -68,7 +68,8 @@ fn migrate(source: SocketAddr, target: SocketAddr, more: &str) {
 fn migrations_reach_alluvium_once_it_accepts_them() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let programs = ["source", "target"].map(|name| Program::start(&directory.path().join(name)));
-    let (source, target) = (programs[0].address, programs[1].address);
+    let source = programs[0].address;
+    let target = programs[1].address;
     run(source, &format!("{SCHEMA}; {PUBLICATION}"));
     run(target, SCHEMA);
     subscribe(source, target, "WITH (copy_jobs = 1)");
@@ -93,7 +94,8 @@ fn migrations_reach_alluvium_once_it_accepts_them() {
 #[test]
 fn migrations_reach_postgres() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let (source, target) = (Program::start(directory.path()), start_peer());
+    let source = Program::start(directory.path());
+    let target = start_peer();
     run(source.address, &format!("{SCHEMA}; {PUBLICATION}"));
     run(target.address, &format!("{SCHEMA};\n{EXECUTE}"));
     subscribe(source.address, target.address, "");
@@ -131,8 +133,10 @@ fn migrations_reach_postgres() {
 #[test]
 fn migrations_arrive_from_postgres_or_stop_with_the_reason() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let (peer, program) = (start_peer(), Program::start(directory.path()));
-    let (source, target) = (peer.address, program.address);
+    let peer = start_peer();
+    let program = Program::start(directory.path());
+    let source = peer.address;
+    let target = program.address;
     run(source, &format!("{SCHEMA};\n{CAPTURE} CREATE PUBLICATION p FOR ALL TABLES"));
     run(target, SCHEMA);
     subscribe(source, target, "WITH (ddl_role = postgres)");

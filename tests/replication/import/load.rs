@@ -29,7 +29,8 @@ impl Load {
     }
 
     pub fn add_writer(&self, address: SocketAddr, database: &str) {
-        let (mut config, orders) = (config(address), self.orders.clone());
+        let mut config = config(address);
+        let orders = self.orders.clone();
         config.user("shop").dbname(database);
         self.runtime.spawn(async move {
             loop {

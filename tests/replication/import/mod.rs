@@ -54,7 +54,8 @@ impl Move {
             "wal_writer_delay=10s",
             "wal_retrieve_retry_interval=100ms",
         ];
-        let (peer, program) = (Postgres::start_with(&peer_programs(), &settings), Program::start(directory.path()));
+        let peer = Postgres::start_with(&peer_programs(), &settings);
+        let program = Program::start(directory.path());
         let (source, target) =
             if direction == "import" { (peer.address, program.address) } else { (program.address, peer.address) };
         run(source, include_str!("schema.sql"));
@@ -97,7 +98,8 @@ impl Move {
     fn run_until(&self, arguments: &[&str], message: &str) -> Child {
         let mut child =
             self.command(arguments).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().expect("the program starts");
-        let (mut errors, mut text) = (BufReader::new(child.stderr.take().expect("piped")), String::new());
+        let mut errors = BufReader::new(child.stderr.take().expect("piped"));
+        let mut text = String::new();
         while !text.contains(message) {
             assert!(errors.read_line(&mut text).expect("text") > 0, "{arguments:?} has ended before {message}: {text}");
         }

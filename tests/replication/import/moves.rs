@@ -28,7 +28,8 @@ fn interrupt_pause(import: &Move, arguments: &[&str], number: libc::c_int) {
 #[test]
 fn an_application_moves_in_and_back_under_load() {
     let import = Move::new("postgres", "app");
-    let (before, load) = (import.source_definitions(), Load::start(&import));
+    let before = import.source_definitions();
+    let load = Load::start(&import);
     import.ctl(&START);
     load.add_writer(import.target, "app");
     let definitions =
@@ -67,8 +68,10 @@ fn an_application_moves_in_and_back_under_load() {
 
 #[test]
 fn every_step_resumes_after_a_kill() {
-    let (import, runtime) = (Move::new("postgres", "app"), Runtime::new().unwrap());
-    let (before, load) = (import.source_definitions(), Load::start(&import));
+    let import = Move::new("postgres", "app");
+    let runtime = Runtime::new().unwrap();
+    let before = import.source_definitions();
+    let load = Load::start(&import);
     let kill_at = |arguments: &[&str], message: &str| signal(import.run_until(arguments, message), libc::SIGKILL);
     // The slot cannot be created while this is open.
     let writer = open_transaction(&runtime, &config(import.source), "SELECT pg_current_xact_id()");
@@ -116,7 +119,8 @@ fn every_step_resumes_after_a_kill() {
 
 #[test]
 fn a_failed_cutover_leaves_the_source_writable_also_without_a_superuser() {
-    let (import, runtime) = (Move::new("shop", "postgres"), Runtime::new().unwrap());
+    let import = Move::new("shop", "postgres");
+    let runtime = Runtime::new().unwrap();
     let load = Load::start(&import);
     import.ctl(&["--unkeyed", "copy"]);
     load.add_writer(import.target, "postgres");

@@ -9,9 +9,12 @@ use crate::replication::{run, wait_for_rows};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_file_and_each_run_commits_once_in_failovers() {
-    let (files, failovers): (usize, usize) = (setting("ALLUVIUM_FILES", 40), setting("ALLUVIUM_FAILOVERS", 2));
-    let (directory, server) = (tempfile::tempdir().expect("a directory"), S3Server::honest().await);
-    let (mut cluster, objects) = (Cluster::start(directory.path(), &["a"]).await, producer(&server));
+    let files: usize = setting("ALLUVIUM_FILES", 40);
+    let failovers: usize = setting("ALLUVIUM_FAILOVERS", 2);
+    let directory = tempfile::tempdir().expect("a directory");
+    let server = S3Server::honest().await;
+    let mut cluster = Cluster::start(directory.path(), &["a"]).await;
+    let objects = producer(&server);
     cluster.ctl(&add_command("landing", &server, directory.path()).split(' ').collect::<Vec<_>>());
     let mut address = cluster.address();
     let command = format!("{LOAD}; INSERT INTO runs SELECT current_runid FROM cron.job_status; SELECT pg_sleep(0.5)");

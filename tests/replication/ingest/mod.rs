@@ -19,7 +19,8 @@ const LOAD: &str = "COPY t FROM 'store://landing/*.csv' (FORMAT csv, NEW_FILES)"
 
 /// The store as a producer of files sees it.
 fn producer(server: &S3Server) -> ObjectStore {
-    let (endpoint, credentials) = (Some(server.endpoint()), Some(CREDENTIALS.to_owned()));
+    let endpoint = Some(server.endpoint());
+    let credentials = Some(CREDENTIALS.to_owned());
     let bucket = Bucket { url: URL.to_owned(), endpoint, region: None, credentials };
     bucket.open_foreign(RetryPolicy::immediate(3)).expect("it opens")
 }

@@ -23,10 +23,12 @@ async fn check(scheme: &str, [good, bad]: [String; 2], is_signed: impl Fn(&Reque
         move |_, request| if is_signed(request) { Fault::None } else { Fault::Status(403) },
     )
     .await;
-    let (program, file) = (Program::start(&directory.path().join("data")), directory.path().join("credentials"));
+    let program = Program::start(&directory.path().join("data"));
+    let file = directory.path().join("credentials");
     let add = |credentials: String| {
         std::fs::write(&file, credentials).expect("a file");
-        let (endpoint, file) = (server.endpoint(), file.display());
+        let endpoint = server.endpoint();
+        let file = file.display();
         succeeded(
             "ctl",
             ctl(&program, &format!("store add s {scheme}://shop/in --endpoint {endpoint} --credentials {file}")),
@@ -90,7 +92,8 @@ async fn requests_to_google_have_a_token_of_the_service_account() {
     let directory = parking_lot::Mutex::new(directory);
     check("gs", credentials, move |request| {
         let token = header(request, "authorization").trim_start_matches("Bearer ");
-        let ((claims, signature), directory) = (token.rsplit_once('.').unwrap_or_default(), directory.lock());
+        let (claims, signature) = token.rsplit_once('.').unwrap_or_default();
+        let directory = directory.lock();
         std::fs::write(directory.path().join("claims"), claims).expect("a file");
         std::fs::write(directory.path().join("signature"), URL_SAFE_NO_PAD.decode(signature).expect("base64"))
             .expect("a file");

@@ -11,7 +11,8 @@ use crate::replication::{error_of, run, wait_for_rows};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_needs_usage_and_confines_its_paths() {
-    let (directory, server) = (tempfile::tempdir().expect("a directory"), S3Server::honest().await);
+    let directory = tempfile::tempdir().expect("a directory");
+    let server = S3Server::honest().await;
     let program = Program::start(&directory.path().join("data"));
     let add = || succeeded("ctl", ctl(&program, &add_command("landing", &server, directory.path())));
     let sql = |script: &str| run(program.address, script);
@@ -19,8 +20,8 @@ async fn a_store_needs_usage_and_confines_its_paths() {
         let error = error_of(program.address, script);
         assert!(error.contains(part), "{script}: {error}");
     };
-    let (grant, export) =
-        ("GRANT USAGE ON STORE landing TO clerk", "SET ROLE clerk; COPY (SELECT 1) TO 'store://landing/a'");
+    let grant = "GRANT USAGE ON STORE landing TO clerk";
+    let export = "SET ROLE clerk; COPY (SELECT 1) TO 'store://landing/a'";
     sql("CREATE ROLE clerk; CREATE TABLE t (n int)");
     fails(grant, "42704");
     add();
@@ -52,7 +53,8 @@ async fn a_store_needs_usage_and_confines_its_paths() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_number_and_the_size_of_stores_are_bounded() {
-    let (directory, server) = (tempfile::tempdir().expect("a directory"), S3Server::honest().await);
+    let directory = tempfile::tempdir().expect("a directory");
+    let server = S3Server::honest().await;
     let program = Program::start(&directory.path().join("data"));
     let command = |number: u32| add_command(&format!("s{number}"), &server, directory.path());
     assert_eq!((0..100).position(|number| !ctl(&program, &command(number)).status.success()), Some(64));
@@ -65,7 +67,8 @@ async fn the_number_and_the_size_of_stores_are_bounded() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn neither_failures_of_the_store_nor_concurrent_runs_lose_or_repeat_a_file() {
-    let (directory, status) = (tempfile::tempdir().expect("a directory"), Arc::new(AtomicU16::new(503)));
+    let directory = tempfile::tempdir().expect("a directory");
+    let status = Arc::new(AtomicU16::new(503));
     let shared = status.clone();
     let server = S3Server::start(Honesty::Honest, move |_, request| match shared.load(Ordering::Relaxed) {
         status @ 400.. if request.method == "GET" && request.path.ends_with("2.csv") => Fault::Status(status),
@@ -77,8 +80,8 @@ async fn neither_failures_of_the_store_nor_concurrent_runs_lose_or_repeat_a_file
     for n in 1..=3 {
         producer(&server).put(&format!("{n}.csv"), format!("{n}\n").into()).await.expect("a file");
     }
-    let (address, states) =
-        (program.address, "SELECT string_agg(state, ' ' ORDER BY file) FROM alluvium_loaded_files('t')");
+    let address = program.address;
+    let states = "SELECT string_agg(state, ' ' ORDER BY file) FROM alluvium_loaded_files('t')";
     assert!(error_of(address, &format!("CREATE TABLE t (n int); {LOAD}")).contains("58030"));
     assert_eq!(run(address, states), "");
     status.store(403, Ordering::Relaxed);

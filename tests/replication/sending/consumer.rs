@@ -69,7 +69,8 @@ impl Consumer {
 
     /// The first values of the rows that the next transaction inserts, and its end.
     pub fn transaction(&mut self) -> (Vec<String>, Lsn) {
-        let (mut keys, mut announced) = (Vec::new(), Lsn::ZERO);
+        let mut keys = Vec::new();
+        let mut announced = Lsn::ZERO;
         loop {
             let (_, frame) = self.read();
             match SenderFrame::decode(&frame).expect("a frame") {
@@ -127,7 +128,8 @@ impl Consumer {
 
     /// Confirms a position, and asks for a keepalive.
     pub fn confirm(&mut self, lsn: Lsn) {
-        let (mut frame, reply_requested) = (Vec::new(), true);
+        let mut frame = Vec::new();
+        let reply_requested = true;
         ReceiverFrame::Status(StatusUpdate { written: lsn, flushed: lsn, applied: lsn, time_us: 0, reply_requested })
             .encode(&mut frame);
         self.0.message(b'd', &frame);

@@ -31,8 +31,10 @@ fn received(file: &Path) -> BTreeSet<String> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn consumers_lose_nothing_in_failovers() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let (mut cluster, peer) = (Cluster::start(directory.path(), &["a"]).await, start_peer());
-    let (mut address, mut spare) = (cluster.address(), SocketAddr::from(([127, 0, 0, 1], free_port())));
+    let mut cluster = Cluster::start(directory.path(), &["a"]).await;
+    let peer = start_peer();
+    let mut address = cluster.address();
+    let mut spare = SocketAddr::from(([127, 0, 0, 1], free_port()));
     let file = directory.path().join("changes");
     run(address, &format!("{TABLE} CREATE PUBLICATION p FOR TABLE t"));
     succeeded("pg_recvlogical", receiver(address, &file).arg("--create-slot").output().expect("it starts"));

@@ -34,7 +34,8 @@ const FENCE: &str = "unordered";
 
 fn transaction(seed: u64) -> String {
     let templates: Vec<&str> = include_str!("statements.txt").lines().skip(1).collect();
-    let (mut random, mut script) = (Random(seed), "BEGIN; SAVEPOINT s;\n".to_owned());
+    let mut random = Random(seed);
+    let mut script = "BEGIN; SAVEPOINT s;\n".to_owned();
     let fence = format!("SELECT pg_logical_emit_message(true, '{FENCE}', '');\n");
     for _ in 0..=random.below(8) {
         let [a, b] = [(); 2].map(|()| random.below(10).to_string());
@@ -60,7 +61,8 @@ fn records(address: SocketAddr, slot: &str, options: &str) -> Vec<Vec<u8>> {
 /// The messages of pgoutput, each with the definition that its table then has. PostgreSQL also repeats unchanged definitions.
 fn messages(records: &[Vec<u8>]) -> Vec<String> {
     let mut begun = None;
-    let (mut defined, mut lines) = (HashMap::<u32, String>::new(), Vec::new());
+    let mut defined = HashMap::<u32, String>::new();
+    let mut lines = Vec::new();
     for record in records {
         match Message::decode(record).expect("a message") {
             Message::Type { oid, schema, name } => _ = defined.insert(oid, format!("{schema}.{name}")),
@@ -163,7 +165,8 @@ fn compare(seeds: &[u64]) {
 #[test]
 fn an_applied_transaction_has_an_origin_and_definitions_are_sent_when_they_change() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let (program, peer) = (Program::start(directory.path()), start_peer());
+    let program = Program::start(directory.path());
+    let peer = start_peer();
     let schema = "CREATE DOMAIN d AS int; CREATE TABLE t (a d); CREATE PUBLICATION p FOR TABLE t;";
     run(peer.address, schema);
     let source = connection_string(peer.address);

@@ -81,7 +81,8 @@ fn every_ssl_mode_and_method_of_authentication() {
 #[test]
 fn the_first_suitable_host_of_a_list_is_used() {
     let pair = Pair::start("CREATE TABLE t (id int)");
-    let (source, target) = (pair.source, pair.target);
+    let source = pair.source;
+    let target = pair.target;
     let hosts = connection_string(source).replace('@', &format!("@127.0.0.1:1,{target},"));
     let string = |wanted: &str| format!("{hosts}?target_session_attrs={wanted}");
     run(source, "INSERT INTO t VALUES (1); ALTER ROLE postgres SET default_transaction_read_only = on");

@@ -13,7 +13,8 @@ const IDS: &str = "SELECT string_agg(id::text, ' ' ORDER BY id) FROM t";
 #[test]
 fn a_conflict_stops_at_its_transaction_which_can_be_skipped() {
     let pair = Pair::start(TABLE);
-    let (source, target) = (pair.source, pair.target);
+    let source = pair.source;
+    let target = pair.target;
     run(source, "INSERT INTO t VALUES (0)");
     pair.subscribe();
     // The transactions then arrive together.
@@ -41,7 +42,8 @@ fn a_conflict_stops_at_its_transaction_which_can_be_skipped() {
 #[test]
 fn a_row_that_enters_a_filter_without_its_long_value_is_mended_by_a_new_copy() {
     let pair = Pair::start("CREATE TABLE t (id int PRIMARY KEY, note text); CREATE TABLE other (id int PRIMARY KEY)");
-    let (source, target) = (pair.source, pair.target);
+    let source = pair.source;
+    let target = pair.target;
     run(source, "DROP PUBLICATION p; CREATE PUBLICATION p FOR TABLE other, t WHERE (id > 10)");
     run(source, "INSERT INTO t SELECT 1, string_agg(md5(n::text), '') FROM generate_series(1, 200) n");
     pair.subscribe();
@@ -73,7 +75,8 @@ fn a_gap_or_another_source_stops_the_subscription() {
 
 #[test]
 fn a_restored_database_stops_at_the_gap() {
-    let (pair, restored) = (Pair::start(TABLE), tempfile::tempdir().unwrap());
+    let pair = Pair::start(TABLE);
+    let restored = tempfile::tempdir().unwrap();
     let store = format!("file://{}/objects", restored.path().display());
     run(pair.source, "INSERT INTO t VALUES (1)");
     pair.subscribe();

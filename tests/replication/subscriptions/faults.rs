@@ -65,8 +65,10 @@ fn start_load(source: &Postgres) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kills_of_the_primary_the_source_and_the_link_lose_nothing() {
-    let (directory, mut peer) = (tempfile::tempdir().unwrap(), start_peer());
-    let (source, link) = (peer.address, Link::to(peer.address));
+    let directory = tempfile::tempdir().unwrap();
+    let mut peer = start_peer();
+    let source = peer.address;
+    let link = Link::to(peer.address);
     let mut cluster = Cluster::of_log(directory.path(), LogNodes::start(directory.path(), 3)).await;
     cluster.start_pages("a");
     cluster.compute_options.push("--standby".to_owned());

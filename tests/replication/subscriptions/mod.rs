@@ -26,8 +26,10 @@ impl Pair {
     /// Starts both with a schema. The source gets a publication `p` of all tables.
     fn start(schema: &str) -> Pair {
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let (peer, program) = (start_peer(), Program::start(directory.path()));
-        let (source, target) = (peer.address, program.address);
+        let peer = start_peer();
+        let program = Program::start(directory.path());
+        let source = peer.address;
+        let target = program.address;
         run(source, &format!("{schema}; CREATE PUBLICATION p FOR ALL TABLES"));
         run(target, schema);
         Pair { source, target, peer, program, directory }

@@ -91,7 +91,8 @@ fn every_kind_of_change_arrives_from_alluvium_and_does_not_return() {
 #[test]
 fn publications_select_rows_and_columns_for_tables_of_another_form() {
     let pair = Pair::start("");
-    let (source, target) = (pair.source, pair.target);
+    let source = pair.source;
+    let target = pair.target;
     let has_filters = run(source, "SELECT current_setting('server_version_num')::int >= 150000") == "t";
     run(source, "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 1), (2, 2)");
     run(source, "DROP PUBLICATION p; CREATE PUBLICATION p FOR TABLE t");

@@ -39,7 +39,8 @@ impl Archive {
     /// Lets nodes archive, and starts the readers, if this run has an archive.
     pub fn start(sim: &Arc<Sim>, store: &Arc<SimStore>) -> Option<Archive> {
         let options = sim.with(|world| world.options.archive.clone())?;
-        let (hosting_sim, hosting_store) = (sim.clone(), store.clone());
+        let hosting_sim = sim.clone();
+        let hosting_store = store.clone();
         let hosting: Hosting =
             Arc::new(move |options, machine, new_id| host(&hosting_sim, &hosting_store, options, machine, new_id));
         let (outages, has_pages, every_ms) = sim.with(|world| {
@@ -153,7 +154,8 @@ async fn end_archive(sim: Arc<Sim>) {
 
 /// Starts what runs beside a node.
 fn host(sim: &Arc<Sim>, store: &Arc<SimStore>, options: &ArchiveOptions, machine: &Machine, new_id: u64) -> Hosted {
-    let (id, life) = (machine.id, machine.life);
+    let id = machine.id;
+    let life = machine.life;
     let process = Process::new(sim, id);
     let driven = Arc::new(StepDriver::new(machine.node.as_ref().expect("it has just started"), QUEUE_BYTES));
     let config = ArchiveConfig {
@@ -169,7 +171,8 @@ fn host(sim: &Arc<Sim>, store: &Arc<SimStore>, options: &ArchiveOptions, machine
         let reason = archiver.ended().await;
         panic!("the archiver of node {id} gives up: {reason}");
     });
-    let (waking, asked) = (sim.clone(), driven.clone());
+    let waking = sim.clone();
+    let asked = driven.clone();
     process.spawn(async move {
         loop {
             asked.arrived().await;
@@ -177,7 +180,8 @@ fn host(sim: &Arc<Sim>, store: &Arc<SimStore>, options: &ArchiveOptions, machine
         }
     });
     // At one of the archiver's steps; then the node ends too.
-    let (sim, ending) = (sim.clone(), process.clone());
+    let sim = sim.clone();
+    let ending = process.clone();
     tokio::spawn(async move {
         ending.ended().await;
         sim.with(|world| world.process_ended(id, life));
@@ -208,7 +212,8 @@ async fn read(sim: Arc<Sim>) {
         let wanted = sim.with(|world| {
             let branches = world.branches().to_vec();
             let branch = world.random.one_of(&branches)?;
-            let (begin, known) = (world.trimming.begin(branch), world.history.shown_until(branch));
+            let begin = world.trimming.begin(branch);
+            let known = world.history.shown_until(branch);
             let from = if world.random.percent(40) { begin } else { Lsn(world.random.between(0, known.0)) };
             Some((branch, from, world.random.between(1, 60)))
         });

@@ -77,7 +77,8 @@ impl History {
     pub fn node_worked(&mut self, machine: &Machine) {
         let Some(node) = &machine.node else { return };
         if node.is_leader() {
-            let (term, raft_id) = (node.term(), node.raft_id());
+            let term = node.term();
+            let raft_id = node.raft_id();
             let leader = *self.leaders.entry(term).or_insert(raft_id);
             assert_eq!(leader, raft_id, "two leaders in term {term}");
         }

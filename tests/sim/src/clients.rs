@@ -192,15 +192,18 @@ impl Writer {
         for (&start, group) in &mut self.groups {
             if now >= group.sent_at + TIMEOUT_MS {
                 group.may_be_in = true;
-                (group.request, group.sent_at) = (new_request(), now);
-                let (branch, bytes) = (self.branch, group.bytes.clone());
+                group.request = new_request();
+                group.sent_at = now;
+                let branch = self.branch;
+                let bytes = group.bytes.clone();
                 let ask = Ask::Command(Command::Append { branch, epoch, start_lsn: start, bytes });
                 requests.push(Request { id: group.request, ask });
             }
         }
         while self.groups.len() < PIPELINE && random.percent(60) {
             let Some(bytes) = self.next_group(now, epoch, random) else { break };
-            let (start, request) = (self.next, new_request());
+            let start = self.next;
+            let request = new_request();
             history.sent(self.branch, start, epoch, bytes.clone());
             self.groups.insert(start, Group { bytes: bytes.clone(), request, sent_at: now, may_be_in: false });
             self.next = start.advance(bytes.len() as u64);
@@ -218,7 +221,8 @@ impl Writer {
                     history.granted(self.branch, grant.epoch, grant.end_lsn);
                     self.asking = None;
                     self.epoch = Some(grant.epoch);
-                    (self.next, self.acknowledged) = (grant.end_lsn, grant.end_lsn);
+                    self.next = grant.end_lsn;
+                    self.acknowledged = grant.end_lsn;
                     if let Source::Pages { workload, pieces } = &mut self.source {
                         *workload = None;
                         pieces.clear();

@@ -211,17 +211,21 @@ impl Machine {
         let (requests, to_sync) = sync_channel(1);
         node.set_syncer(requests);
         self.statuses = Some(StepDriver::new(&node, STATUS_QUEUE_BYTES));
-        (self.node, self.syncs) = (Some(node), Some(to_sync));
+        self.node = Some(node);
+        self.syncs = Some(to_sync);
         Ok(self.finish(now, syncs, outbox, None))
     }
 
     /// The process ends at once, whatever it was doing.
     pub fn stop(&mut self) {
-        (self.node, self.hosted, self.statuses) = (None, None, None);
+        self.node = None;
+        self.hosted = None;
+        self.statuses = None;
         self.attachments = Attachments::default();
         self.inbox.clear();
         self.waiting.clear();
-        (self.syncs, self.syncing) = (None, None);
+        self.syncs = None;
+        self.syncing = None;
     }
 
     /// Takes what arrives; it is worked on when the disk is free. True if the machine is to be woken now.
@@ -263,7 +267,8 @@ impl Machine {
         if let Some((request, outcome, took_ms)) = done {
             failure = node.synced(&request, outcome, took_ms * 1000, &mut outbox).err().map(|error| error.to_string());
         }
-        let (limit_bytes, mut bytes) = (node.batch_limit_bytes(), 0);
+        let limit_bytes = node.batch_limit_bytes();
+        let mut bytes = 0;
         // As much as a round may hold, at least one.
         while failure.is_none()
             && let Some(input) = self.inbox.pop_front_if(|next| bytes == 0 || bytes + next.bytes() <= limit_bytes)

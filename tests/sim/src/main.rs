@@ -279,7 +279,9 @@ fn run_many(arguments: &Arguments) -> ExitCode {
         _ => &of_faults,
     };
     let mut totals = vec![0; names.len()];
-    let (mut running, mut failed, mut done) = (Vec::<Running>::new(), Vec::new(), 0);
+    let mut running = Vec::<Running>::new();
+    let mut failed = Vec::new();
+    let mut done = 0;
     let mut seeds = arguments.from..arguments.from + arguments.seeds;
     loop {
         while running.len() < arguments.jobs.max(1)

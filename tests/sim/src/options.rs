@@ -139,7 +139,8 @@ impl StoreOptions {
         let [refused, lost_answers, late] = [chance(12), chance(12), chance(4)];
         let shortest = random.below(4);
         let ms = (shortest, shortest + random.between(1, 30));
-        let (stale_list, outages) = (random.percent(40), random.percent(25));
+        let stale_list = random.percent(40);
+        let outages = random.percent(25);
         StoreOptions { ms, refused, lost_answers, late, stale_list, outages, part_bytes: WHOLE }
     }
 }
@@ -297,8 +298,9 @@ impl Options {
         let mut archive = further.percent(40).then(|| ArchiveOptions::draw(further));
         let archives = archive.is_some();
         let mut store = store.or_else(|| archives.then(|| StoreOptions::draw(further)));
-        let (splits, in_parts, part_bytes) =
-            (further.percent(35), further.percent(50), further.between(500, 12_000) as usize);
+        let splits = further.percent(35);
+        let in_parts = further.percent(50);
+        let part_bytes = further.between(500, 12_000) as usize;
         if let Some(store) = store.as_mut().filter(|_| in_parts) {
             store.part_bytes = part_bytes;
         }

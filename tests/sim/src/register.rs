@@ -89,7 +89,9 @@ impl Swapper {
             return None;
         }
         *next_request += 1;
-        (self.request, self.began, self.floor) = (*next_request, now, register.newest);
+        self.request = *next_request;
+        self.began = now;
+        self.floor = register.newest;
         let ask = match self.known.take() {
             None => {
                 self.doing = Doing::Reading;

@@ -26,7 +26,8 @@ impl PieceKey {
         let parts: Vec<_> = key.split('/').collect();
         let ["log", archive, branch, _, start] = parts[..] else { return None };
         let hexadecimal = |text| u64::from_str_radix(text, 16).ok();
-        let (archive, start) = (ArchiveId(hexadecimal(archive)?), Lsn(hexadecimal(start)?));
+        let archive = ArchiveId(hexadecimal(archive)?);
+        let start = Lsn(hexadecimal(start)?);
         Some(PieceKey { archive, branch: BranchId(branch.parse().ok()?), start })
     }
 }
@@ -131,7 +132,8 @@ impl Trimming {
         let archives = node.machine().metadata(ARCHIVE_KEY).is_some();
         let before = self.seen.remove(&machine.id).filter(|seen| seen.life == machine.life);
         let applied = node.machine().applied_index();
-        let (mut first, mut consumers) = (BTreeMap::new(), BTreeMap::new());
+        let mut first = BTreeMap::new();
+        let mut consumers = BTreeMap::new();
         for (branch, state) in node.machine().branches() {
             let begin = node.first_lsn(branch);
             let names: BTreeSet<String> = state.consumers.keys().cloned().collect();

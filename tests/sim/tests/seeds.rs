@@ -15,7 +15,8 @@ fn a_seed_repeats_itself_event_by_event() {
     let mut reports = Vec::new();
     for seed in 1..=8u64 {
         let seed = seed.to_string();
-        let (first, second) = (simulate(&["--seed", &seed]), simulate(&["--seed", &seed]));
+        let first = simulate(&["--seed", &seed]);
+        let second = simulate(&["--seed", &seed]);
         assert_eq!(first, second, "seed {seed}");
         reports.push(first.1);
     }

@@ -104,7 +104,8 @@ impl Connections {
         if step.way == Way::Finish || self.running[position].is_some() {
             return earlier;
         }
-        let (connection, sent) = (self.connections[position].clone(), step.clone());
+        let connection = self.connections[position].clone();
+        let sent = step.clone();
         self.running[position] = Some(tokio::spawn(async move { connection.run(&sent).await }));
         if step.way != Way::Start {
             return self.settle(position, LONGEST_PAUSE).await;
@@ -166,7 +167,9 @@ impl Connection {
     }
 
     async fn simple(&self, step: &Step) -> Result<Outcome, tokio_postgres::Error> {
-        let (mut columns, mut count, mut rows) = (Vec::new(), 0, Vec::new());
+        let mut columns = Vec::new();
+        let mut count = 0;
+        let mut rows = Vec::new();
         for message in self.client.simple_query(&step.text).await? {
             match message {
                 SimpleQueryMessage::RowDescription(described) => {

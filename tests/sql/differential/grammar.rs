@@ -71,7 +71,8 @@ impl<'g> Expansion<'g> {
     fn text(&mut self, mut text: &'g str) -> String {
         let mut out = String::new();
         while let Some(brace) = text.find(['{', '}']) {
-            let (before, rest) = (&text[..brace], &text[brace + 1..]);
+            let before = &text[..brace];
+            let rest = &text[brace + 1..];
             if let Some(before) = before.strip_suffix('\\') {
                 out.extend([before, &text[brace..=brace]]);
                 text = rest;
@@ -135,7 +136,8 @@ impl<'g> Expansion<'g> {
 
 /// Position of the first `wanted` outside of nested directives, escaped braces and double bars.
 fn unnested(text: &str, wanted: u8) -> Option<usize> {
-    let (mut position, mut depth) = (0, 0);
+    let mut position = 0;
+    let mut depth = 0;
     loop {
         match text.as_bytes()[position..] {
             [] => return None,

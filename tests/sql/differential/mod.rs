@@ -72,12 +72,15 @@ async fn statements_have_the_same_outcome_as_on_postgresql() {
     let names = setting("ALLUVIUM_DIFFERENTIAL_GENERATORS", GENERATORS.to_owned());
     let mut generators: Vec<_> = names.split(',').map(Generator::named).collect();
     let seeds = Seeds::from_environment("ALLUVIUM_DIFFERENTIAL", GATE_SEEDS);
-    let (begun, mut last, mut failed) = (Instant::now(), seeds.first, Vec::new());
+    let begun = Instant::now();
+    let mut last = seeds.first;
+    let mut failed = Vec::new();
     'search: for seed in seeds.iter() {
         last = seed;
         for generator in &mut generators {
             let run = format!("ALLUVIUM_DIFFERENTIAL_GENERATORS={} ALLUVIUM_DIFFERENTIAL_SEED={seed}", generator.name);
-            let (steps, parts_before) = ((generator.steps)(seed), columnar_parts(&program));
+            let steps = (generator.steps)(seed);
+            let parts_before = columnar_parts(&program);
             let differences = servers.differences(&steps, &mut generator.totals).await;
             if !differences.is_empty() {
                 report(&servers, &run, &steps, &differences).await;

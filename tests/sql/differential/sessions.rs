@@ -119,7 +119,9 @@ impl Generator {
         // The same text must always name the same types, as a driver does that keeps its statements.
         let extended = self.below(3) == 0;
         let typed = chosen.is_multiple_of(2);
-        let (mut text, mut types, mut parameters) = (String::new(), Vec::new(), Vec::new());
+        let mut text = String::new();
+        let mut types = Vec::new();
+        let mut parameters = Vec::new();
         for piece in &shape {
             match piece {
                 Piece::Text(piece) => text.push_str(piece),
@@ -147,7 +149,8 @@ impl Generator {
 
     fn shape(&mut self) -> Vec<Piece> {
         let position = self.below(self.tables.len());
-        let (mut name, columns) = (self.tables[position].name, self.tables[position].columns.clone());
+        let mut name = self.tables[position].name;
+        let columns = self.tables[position].columns.clone();
         if self.below(3) > 0 {
             name = &name[3..];
         }

@@ -58,7 +58,8 @@ async fn answer(client: &Client, statement: &str) -> Result<String, String> {
         let sink = client.copy_in::<_, &[u8]>(statement).await.map_err(state)?;
         return std::pin::pin!(sink).finish().await.map(|count| format!("#{count}")).map_err(state);
     }
-    let (mut rows, mut last) = (Vec::new(), String::new());
+    let mut rows = Vec::new();
+    let mut last = String::new();
     for message in client.simple_query(statement).await.map_err(state)? {
         match message {
             SimpleQueryMessage::Row(row) => {
@@ -131,7 +132,8 @@ async fn run_with(name: &str, options: &[&str]) -> (Program, tempfile::TempDir) 
 /// Runs a script, and returns the lines whose outcome differs, each with that outcome.
 pub async fn play(script: &str, target: Target<'_>) -> Vec<(String, String)> {
     let observer = Session::open(target, "observer").await.client;
-    let (mut sessions, mut variables) = (HashMap::new(), HashMap::<&str, String>::new());
+    let mut sessions = HashMap::new();
+    let mut variables = HashMap::<&str, String>::new();
     let mut failures = Vec::new();
     for line in script.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let (step, expected) = line.rsplit_once(" => ").map_or((line, None), |(step, end)| (step, Some(end)));
@@ -224,7 +226,8 @@ async fn a_snapshot_keeps_its_rows_beside_ddl() {
 #[tokio::test]
 async fn a_replica_answers_as_a_hot_standby_and_can_be_dumped() {
     let (program, directory) = run("replicas").await;
-    let (replica, archive) = (program.address_of("reads"), directory.path().join("dump"));
+    let replica = program.address_of("reads");
+    let archive = directory.path().join("dump");
     let dump = tools::client_program("pg_dump", replica).args(["-Fd", "-j2", "-f"]).arg(&archive).output();
     tools::succeeded("pg_dump", dump.expect("pg_dump starts"));
     let script = tools::client_program("pg_restore", replica).args(["-f", "-"]).arg(&archive).output();

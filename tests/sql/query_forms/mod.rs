@@ -64,7 +64,8 @@ impl Script<'_> {
     }
 
     fn fail(&mut self, form: &str, statement: &str, expected: impl std::fmt::Debug, found: &Answer) {
-        let (name, Answer { rows, error, .. }) = (&self.name, found);
+        let name = &self.name;
+        let Answer { rows, error, .. } = found;
         self.report
             .failures
             .push(format!("{name}, {form}: {statement}\n  expected {expected:?}\n  found    {:?}", (rows, error)));
@@ -207,7 +208,8 @@ fn outermost(query: &str) -> String {
 /// expressions still match those of GROUP BY.
 fn with_parameters(query: &str) -> (String, String) {
     let pieces: Vec<&str> = query.split('\'').collect();
-    let (mut text, mut literals) = (pieces[0].to_owned(), Vec::new());
+    let mut text = pieces[0].to_owned();
+    let mut literals = Vec::new();
     for pair in pieces[1..].chunks(2) {
         let &[value, after] = pair else { return (query.to_owned(), String::new()) };
         let Some(cast) = after.strip_prefix("::").filter(|_| text.ends_with([' ', '('])) else {

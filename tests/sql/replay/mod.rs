@@ -58,7 +58,8 @@ async fn reset(admin: &Client) {
 /// The lines of the rows of all statements and the count of the last, or the SQLSTATE.
 async fn answer(client: &Client, statement: &str) -> Result<(Vec<String>, u64), String> {
     let state = |error: tokio_postgres::Error| error.code().map_or("closed", |code| code.code()).to_owned();
-    let (mut lines, mut count) = (Vec::new(), 0);
+    let mut lines = Vec::new();
+    let mut count = 0;
     for message in client.simple_query(statement).await.map_err(state)? {
         match message {
             SimpleQueryMessage::Row(row) => {

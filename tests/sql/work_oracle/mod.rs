@@ -134,18 +134,21 @@ impl Oracle {
 async fn queries_give_the_answers_of_postgresql_and_read_about_as_few_rows() {
     let seeds = Seeds::from_environment("ALLUVIUM_WORK", GATE_SEEDS);
     let rows = setting("ALLUVIUM_WORK_ROWS", if seeds.is_gate { GATE_ROWS } else { ROWS });
-    let (begun, postgres) = (Instant::now(), Postgres::start());
+    let begun = Instant::now();
+    let postgres = Postgres::start();
     let directory = tempfile::tempdir().expect("a temporary directory");
     // Statistics must not change at a moment that differs between runs.
     let program = Program::start_with(directory.path(), &["--memory", "2GiB", "--autovacuum", "off"]);
-    let (ours, theirs) = (program.connect().await, connect(&config(postgres.address)).await);
+    let ours = program.connect().await;
+    let theirs = connect(&config(postgres.address)).await;
     load(&ours, &theirs, rows).await;
     println!("ALLUVIUM_WORK_ROWS={rows}: loaded in {:.0?}", begun.elapsed());
     assert_rows_are_counted(&theirs, rows).await;
     assert_rows_are_counted(&ours, rows).await;
 
     let mut oracle = Oracle { program, ours, theirs, findings: BTreeMap::new(), nodes: BTreeMap::new() };
-    let (mut shapes, mut generated) = (Totals::default(), Totals::default());
+    let mut shapes = Totals::default();
+    let mut generated = Totals::default();
     for sql in entries("shapes.sql").iter().map(String::as_str).flat_map(for_each_table) {
         oracle.check("shapes.sql", &sql, true, &mut shapes).await;
     }

@@ -59,7 +59,8 @@ pub async fn run(client: &Client, sql: &str, is_ordered: bool) -> Outcome {
 impl Work {
     fn add(&mut self, node: &Value) {
         let number = |name: &str| node.get(name).map_or(0, |value| value.as_u64().expect("a count"));
-        let (kind, loops) = (node["Node Type"].as_str().expect("a node has a type"), number("Actual Loops"));
+        let kind = node["Node Type"].as_str().expect("a node has a type");
+        let loops = number("Actual Loops");
         if ["Seq Scan", "Index ", "Bitmap Heap Scan", "Tid "].iter().any(|scan| kind.starts_with(scan)) {
             let counts = ["Actual Rows", "Rows Removed by Filter", "Rows Removed by Index Recheck"].map(number);
             // The counts are rounded averages, so a search that finds nothing counts as one row.

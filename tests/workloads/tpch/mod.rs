@@ -93,7 +93,8 @@ fn comparable(number: u32, rows: &[String]) -> Vec<String> {
 
 /// The difference between two answers; empty if they are equal.
 fn difference(number: u32, found: &[String], expected: &[String]) -> String {
-    let (found, expected) = (comparable(number, found), comparable(number, expected));
+    let found = comparable(number, found);
+    let expected = comparable(number, expected);
     let mut text = String::new();
     if found.len() != expected.len() {
         writeln!(text, "  {} rows instead of {}", found.len(), expected.len()).expect("a String takes all");

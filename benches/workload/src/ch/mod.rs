@@ -54,7 +54,8 @@ pub async fn load(client: &Client) -> Result<(), Error> {
         write!(script, "INSERT INTO region VALUES ({key}, '{name}');").expect("writing to a String cannot fail");
     }
     for (at, code) in CODES.bytes().enumerate() {
-        let (name, region) = (NATIONS[at % NATIONS.len()], at % REGIONS.len());
+        let name = NATIONS[at % NATIONS.len()];
+        let region = at % REGIONS.len();
         let name = if at < NATIONS.len() { name.to_owned() } else { format!("{name} {}", at / NATIONS.len() + 1) };
         write!(script, "INSERT INTO nation VALUES ({code}, '{name}', {region});").expect("as above");
     }

@@ -95,7 +95,8 @@ impl Workload for TpcC {
             counts: (kind, ended) == (Kind::NewOrder, Ended::Committed),
             took: begun.elapsed(),
         };
-        (session.random, session.begun) = (random, None);
+        session.random = random;
+        session.begun = None;
         if self.thinks {
             sleep(kind.thinking(&mut session.random)).await;
         }

@@ -43,7 +43,9 @@ macro_rules! line {
 
 fn address(random: &mut Random) -> String {
     let street = |random: &mut Random| random.text(10, 20);
-    let (one, two, city) = (street(random), street(random), street(random));
+    let one = street(random);
+    let two = street(random);
+    let city = street(random);
     format!("{one}\t{two}\t{city}\t{}\t{}11111", random.text(2, 2).to_uppercase(), random.digits(4))
 }
 
@@ -54,7 +56,8 @@ pub async fn load(url: &str, size: Size, seed: u64, mut told: impl FnMut(i32)) -
     let mut random = Random::new(seed);
     copy(&client, "item", size.items, |item, out| {
         let price = random.between(100, 10_000);
-        let (image, name) = (random.between(1, 10_000), random.text(14, 24));
+        let image = random.between(1, 10_000);
+        let name = random.text(14, 24);
         line!(out, item, image, name, format_args!("{}.{:02}", price / 100, price % 100), random.data());
     })
     .await?;
@@ -72,7 +75,9 @@ async fn fill(client: &Client, size: Size, warehouse: i32, random: &mut Random) 
     // Each customer has paid 10.00 once.
     let paid = everybody * 10;
     copy(client, "warehouse", 1, |_, out| {
-        let (name, at, tax) = (random.text(6, 10), address(random), random.between(0, 2000));
+        let name = random.text(6, 10);
+        let at = address(random);
+        let tax = random.between(0, 2000);
         line!(out, warehouse, name, at, format_args!("0.{tax:04}"), format_args!("{paid}.00"));
     })
     .await?;
@@ -84,16 +89,22 @@ async fn fill(client: &Client, size: Size, warehouse: i32, random: &mut Random) 
     })
     .await?;
     copy(client, "district", DISTRICTS, |district, out| {
-        let (name, at, tax) = (random.text(6, 10), address(random), random.between(0, 2000));
-        let (tax, next) = (format!("0.{tax:04}"), per_district + 1);
+        let name = random.text(6, 10);
+        let at = address(random);
+        let tax = random.between(0, 2000);
+        let tax = format!("0.{tax:04}");
+        let next = per_district + 1;
         line!(out, warehouse, district, name, at, tax, format_args!("{}.00", paid / DISTRICTS), next);
     })
     .await?;
     copy(client, "customer", everybody, |number, out| {
         let (district, customer) = place(number);
         let last = if customer <= 1000 { last_name(customer - 1) } else { random.last_name_of_load() };
-        let (first, at, phone) = (random.text(8, 16), address(random), random.digits(16));
-        let (credit, discount) = (if random.percent(10) { "BC" } else { "GC" }, random.between(0, 5000));
+        let first = random.text(8, 16);
+        let at = address(random);
+        let phone = random.digits(16);
+        let credit = if random.percent(10) { "BC" } else { "GC" };
+        let discount = random.between(0, 5000);
         let discount = format!("0.{discount:04}");
         let data = random.text(300, 500);
         line!(
@@ -121,7 +132,8 @@ async fn orders(client: &Client, size: Size, warehouse: i32, random: &mut Random
     }
     let place = |number: i32| ((number - 1) / per_district + 1, (number - 1) % per_district + 1);
     copy(client, "orders", DISTRICTS * per_district, |number, out| {
-        let ((district, order), at) = (place(number), number as usize - 1);
+        let (district, order) = place(number);
+        let at = number as usize - 1;
         let carrier = match order < undelivered_from {
             true => random.between(1, 10).to_string(),
             false => "\\N".to_owned(),
@@ -130,9 +142,11 @@ async fn orders(client: &Client, size: Size, warehouse: i32, random: &mut Random
     })
     .await?;
     copy(client, "order_line", DISTRICTS * per_district, |number, out| {
-        let ((district, order), at) = (place(number), number as usize - 1);
+        let (district, order) = place(number);
+        let at = number as usize - 1;
         for line in 1..=lines[at] {
-            let (item, info) = (random.between(1, size.items), random.text(24, 24));
+            let item = random.between(1, size.items);
+            let info = random.text(24, 24);
             let (delivered, amount) = match order < undelivered_from {
                 true => ("now", "0.00".to_owned()),
                 false => ("\\N", format!("{}.{:02}", random.between(0, 9998), random.between(1, 99))),
@@ -143,7 +157,8 @@ async fn orders(client: &Client, size: Size, warehouse: i32, random: &mut Random
     .await?;
     let waiting = per_district - undelivered_from + 1;
     copy(client, "new_order", DISTRICTS * waiting, |number, out| {
-        let (district, order) = ((number - 1) / waiting + 1, (number - 1) % waiting + undelivered_from);
+        let district = (number - 1) / waiting + 1;
+        let order = (number - 1) % waiting + undelivered_from;
         line!(out, warehouse, district, order);
     })
     .await

@@ -41,7 +41,8 @@ impl Random {
 
     /// NURand(A, x, y): some are far more frequent than others.
     fn uneven(&mut self, a: i32, c: i32, least: i32, most: i32) -> i32 {
-        let (one, other) = (self.between(0, a), self.between(least, most));
+        let one = self.between(0, a);
+        let other = self.between(least, most);
         ((one | other) + c) % (most - least + 1) + least
     }
 

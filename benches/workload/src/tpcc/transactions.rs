@@ -154,7 +154,9 @@ impl Terminal {
 
     /// One transaction of a client that sits in the warehouse `home`.
     pub(super) async fn run(&mut self, kind: Kind, home: i32, random: &mut Random) -> Result<Ended, Error> {
-        let (size, pipelines, statements) = (self.size, self.pipelines, &self.statements);
+        let size = self.size;
+        let pipelines = self.pipelines;
+        let statements = &self.statements;
         let running = Running { transaction: self.client.transaction().await?, statements, size, home, pipelines };
         let ended = match kind {
             Kind::NewOrder => running.new_order(random).await?,
@@ -208,8 +210,10 @@ impl Running<'_> {
     }
 
     async fn new_order(&self, random: &mut Random) -> Result<Ended, Error> {
-        let (statements, home) = (self.statements, &self.home);
-        let (district, customer) = (random.between(1, DISTRICTS), random.customer(self.size.customers));
+        let statements = self.statements;
+        let home = &self.home;
+        let district = random.between(1, DISTRICTS);
+        let customer = random.customer(self.size.customers);
         let fails = random.percent(1);
         let mut lines: Vec<(i32, i32, i32)> = (0..random.between(5, 15))
             .map(|_| {
@@ -227,8 +231,10 @@ impl Running<'_> {
                 (&statements.next_order, vec![home, &district]),
             ])
             .await?;
-        let (discount, warehouse_tax): (f64, f64) = (begun[0].get(0), begun[0].get(3));
-        let (order, district_tax): (i32, f64) = (begun[1].get(0), begun[1].get(1));
+        let discount: f64 = begun[0].get(0);
+        let warehouse_tax: f64 = begun[0].get(3);
+        let order: i32 = begun[1].get(0);
+        let district_tax: f64 = begun[1].get(1);
         let line = |(number, (supply, item, quantity))| {
             // The last item of one order in a hundred has an unused number.
             let item = if fails && number == count { 0 } else { item };
@@ -277,8 +283,10 @@ impl Running<'_> {
     }
 
     async fn payment(&self, random: &mut Random) -> Result<Ended, Error> {
-        let (statements, home) = (self.statements, &self.home);
-        let (district, amount) = (random.between(1, DISTRICTS), random.between(100, 500_000));
+        let statements = self.statements;
+        let home = &self.home;
+        let district = random.between(1, DISTRICTS);
+        let amount = random.between(100, 500_000);
         let (customer_warehouse, customer_district) = match random.percent(85) {
             true => (*home, district),
             false => (self.elsewhere(random), random.between(1, DISTRICTS)),
@@ -312,7 +320,9 @@ impl Running<'_> {
     }
 
     async fn order_status(&self, random: &mut Random) -> Result<Ended, Error> {
-        let (statements, home, district) = (self.statements, &self.home, random.between(1, DISTRICTS));
+        let statements = self.statements;
+        let home = &self.home;
+        let district = random.between(1, DISTRICTS);
         let customer = self.find_customer(*home, district, random).await?;
         let found = self
             .all(vec![
@@ -327,7 +337,9 @@ impl Running<'_> {
     }
 
     async fn delivery(&self, random: &mut Random) -> Result<Ended, Error> {
-        let (statements, home, carrier) = (self.statements, &self.home, random.between(1, 10));
+        let statements = self.statements;
+        let home = &self.home;
+        let carrier = random.between(1, 10);
         for district in 1..=DISTRICTS {
             let oldest = self.all(vec![(&statements.oldest_new_order, vec![home, &district])]).await?;
             let Some(oldest) = &oldest[0] else { continue };
@@ -346,8 +358,10 @@ impl Running<'_> {
     }
 
     async fn stock_level(&self, random: &mut Random) -> Result<Ended, Error> {
-        let (statements, home) = (self.statements, &self.home);
-        let (district, threshold) = (random.between(1, DISTRICTS), random.between(10, 20));
+        let statements = self.statements;
+        let home = &self.home;
+        let district = random.between(1, DISTRICTS);
+        let threshold = random.between(10, 20);
         let next: i32 = self.transaction.query_one(&statements.next_of_district, &[home, &district]).await?.get(0);
         self.transaction.query_one(&statements.low_stock, &[home, &district, &next, &threshold]).await?;
         Ok(Ended::Committed)

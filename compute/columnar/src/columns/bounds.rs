@@ -44,7 +44,8 @@ pub(crate) struct Test {
 /// A filter as column, operator and constant, in this order.
 fn comparison(filter: &Arc<dyn PhysicalExpr>) -> Option<(&Arc<dyn PhysicalExpr>, Operator, &Arc<dyn PhysicalExpr>)> {
     let comparison = filter.downcast_ref::<BinaryExpr>()?;
-    let (left, right) = (comparison.left(), comparison.right());
+    let left = comparison.left();
+    let right = comparison.right();
     let is_constant = |side: &Arc<dyn PhysicalExpr>| side.downcast_ref::<Literal>().is_some();
     let is_column = |side: &Arc<dyn PhysicalExpr>| side.downcast_ref::<Column>().is_some();
     match comparison.op() {

@@ -21,7 +21,8 @@ const BUFFER_BYTES: usize = 1 << 20;
 /// The mantissa and the scale of a finite number that lies within its view.
 #[inline]
 pub(crate) fn short_number(view: u128) -> Option<(i128, u8)> {
-    let (length, scale) = (view as u32, (view >> 32) as u8);
+    let length = view as u32;
+    let scale = (view >> 32) as u8;
     if !(1..=INLINE_BYTES).contains(&length) || scale > MAX_SHORT_SCALE {
         return None;
     }
@@ -69,7 +70,8 @@ fn mantissa_in(precision: u8, scale: i8) -> impl Fn(u128) -> Option<i128> {
 
 /// The rows whose numbers decimals of this precision and scale hold. The answer for NULL is arbitrary.
 pub(crate) fn are_decimals(numbers: &BinaryViewArray, precision: u8, scale: i8) -> BooleanBuffer {
-    let (views, mantissa) = (numbers.views(), mantissa_in(precision, scale));
+    let views = numbers.views();
+    let mantissa = mantissa_in(precision, scale);
     BooleanBuffer::collect_bool(views.len(), |row| mantissa(views[row]).is_some())
 }
 
@@ -92,7 +94,8 @@ pub(crate) struct ViewBuilder {
 
 impl ViewBuilder {
     pub(crate) fn with_capacity(rows: usize) -> ViewBuilder {
-        let (views, nulls) = (Vec::with_capacity(rows), NullBufferBuilder::new(rows));
+        let views = Vec::with_capacity(rows);
+        let nulls = NullBufferBuilder::new(rows);
         ViewBuilder { views, nulls, buffers: Vec::new(), filling: Vec::new() }
     }
 

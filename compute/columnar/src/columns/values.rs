@@ -259,7 +259,8 @@ pub(crate) fn convert(
         return Ok(new_null_array(to, array.len()));
     }
     if let (DataType::Decimal128(_, scale), &BYTES, BaseType::Numeric) = (array.data_type(), to, of.base) {
-        let (mut numbers, scale) = (ViewBuilder::with_capacity(array.len()), scale.unsigned_abs().into());
+        let mut numbers = ViewBuilder::with_capacity(array.len());
+        let scale = scale.unsigned_abs().into();
         for mantissa in array.as_primitive::<Decimal128Type>() {
             match mantissa {
                 Some(mantissa) => numbers.push_number(&Numeric::new(mantissa, scale)),

@@ -31,7 +31,9 @@ impl Version {
         if at == self.at {
             return Ok(self.clone());
         }
-        let (after, until, mut keys) = (self.at.min(at), self.at.max(at), Vec::new());
+        let after = self.at.min(at);
+        let until = self.at.max(at);
+        let mut keys = Vec::new();
         let mut note = |key: &[u8]| keys.push(Bytes::copy_from_slice(key));
         if store.changed_keys().is_some_and(|changed| changed.between(table.tree, after, until, &mut note)) {
             return Ok(Version { copy: self.copy.patched(source, &ranges_of(keys))?, at, leaves: None });

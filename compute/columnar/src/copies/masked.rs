@@ -81,7 +81,8 @@ pub(crate) fn merge(sources: &[Masked], layout: &Layout) -> Result<Vec<Arc<Segme
     if let [Masked { segment, live: None, .. }] = &sources[..] {
         return Ok(vec![segment.clone()]);
     }
-    let (mut merged, mut next_rows) = (Vec::new(), vec![0; sources.len()]);
+    let mut merged = Vec::new();
+    let mut next_rows = vec![0; sources.len()];
     sources.sort_by_key(|source| &source.segment.first_key);
     let rows: usize = sources.iter().map(|source| source.live_rows).sum();
     let bytes: usize = sources.iter().map(|source| source.segment.bytes / source.segment.rows * source.live_rows).sum();

@@ -101,7 +101,8 @@ impl Segment {
             }
             _ => {}
         }
-        let (keys, mut end) = (self.keys()?, 0);
+        let keys = self.keys()?;
+        let mut end = 0;
         let rows = ranges.iter().map(|range| {
             let begin = gallop(&keys, end, |key| is_below(key, range));
             end = gallop(&keys, begin, |key| !is_above(key, range));
@@ -131,9 +132,12 @@ fn is_above(key: &[u8], range: &Range) -> bool {
 
 /// The first row from `low` on whose key is not `skipped`. Exponential search, as that row is usually near.
 fn gallop(keys: &BinaryArray, mut low: usize, skipped: impl Fn(&[u8]) -> bool) -> usize {
-    let (mut high, mut step) = (low, 1);
+    let mut high = low;
+    let mut step = 1;
     while high < keys.len() && skipped(keys.value(high)) {
-        (low, high, step) = (high + 1, keys.len().min(high + step), 2 * step);
+        low = high + 1;
+        high = keys.len().min(high + step);
+        step = 2 * step;
     }
     while low < high {
         let middle = low.midpoint(high);
@@ -179,7 +183,8 @@ impl<'t> SegmentWriter<'t> {
     /// Reads at the snapshot of `transaction`. The segments may take `room_bytes` together.
     pub(crate) fn new(source: VisibleTable<'t>, layout: &'t Layout, room_bytes: usize) -> SegmentWriter<'t> {
         let VisibleTable { statement, table } = source;
-        let (codec, filling) = (RowCodec::new(table), Filling::default());
+        let codec = RowCodec::new(table);
+        let filling = Filling::default();
         let mut positions: Vec<usize> = layout.columns.iter().map(|column| column.position).collect();
         positions.dedup();
         Self { statement, table, layout, codec, positions, row: Row::new(), filling, segments: Vec::new(), room_bytes }
@@ -207,13 +212,15 @@ impl<'t> SegmentWriter<'t> {
     }
 
     fn push(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
-        let (Layout { columns, types, .. }, filling) = (self.layout, &mut self.filling);
+        let Layout { columns, types, .. } = self.layout;
+        let filling = &mut self.filling;
         self.row.clear();
         self.codec.decode(value, &self.positions, self.statement, &mut self.row)?;
         if filling.keys.is_empty() {
             filling.builders = types.iter().map(|of| ColumnBuilder::new(of.data_type)).collect();
         }
-        let (mut at, mut path_bytes) = (0, 0);
+        let mut at = 0;
+        let mut path_bytes = 0;
         for (builder, column) in filling.builders.iter_mut().zip(columns) {
             at += usize::from(self.positions[at] != column.position);
             filling.bytes += match &column.path {

@@ -48,8 +48,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_query_waits_until_another_ends_or_has_had_its_turn() {
-        let (admission, begun) = (Admission::new(2), Instant::now());
-        let (_first, second) = (admission.turn().await, admission.turn().await);
+        let admission = Admission::new(2);
+        let begun = Instant::now();
+        let _first = admission.turn().await;
+        let second = admission.turn().await;
         drop(second);
         let _third = admission.turn().await;
         assert_eq!(begun.elapsed(), Duration::ZERO);

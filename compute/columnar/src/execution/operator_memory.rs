@@ -59,7 +59,8 @@ impl MemoryPool for PartMemoryPool {
     }
 
     fn try_grow(&self, reservation: &MemoryReservation, bytes: usize) -> Result<()> {
-        let (limit_bytes, wanted_bytes) = (self.server.spill_threshold_bytes(), reservation.size() + bytes);
+        let limit_bytes = self.server.spill_threshold_bytes();
+        let wanted_bytes = reservation.size() + bytes;
         let share_bytes = match self.is_frugal && reservation.consumer().can_spill() {
             true => limit_bytes / 2 / self.spilling_operators.load(Ordering::Relaxed).max(1),
             false => limit_bytes,

@@ -107,7 +107,8 @@ impl Workers {
             .with_sort_spill_reservation_bytes(memory.floor_bytes() / 2);
         let config = if is_frugal { config.with_batch_size(FRUGAL_BATCH_ROWS) } else { config };
         let (scalar, higher, aggregate, window) = Default::default();
-        let (memory_pool, disk_manager) = (Arc::new(memory), spill::disk_manager(space)?);
+        let memory_pool = Arc::new(memory);
+        let disk_manager = spill::disk_manager(space)?;
         let environment = Arc::new(RuntimeEnv { memory_pool, disk_manager, ..RuntimeEnv::clone(&self.environment) });
         Ok(Arc::new(TaskContext::new(None, String::new(), config, scalar, higher, aggregate, window, environment)))
     }
@@ -198,7 +199,8 @@ impl ColumnarPart {
     pub(crate) fn new(plan: Arc<Plan>, engine: Columnar) -> Result<ColumnarPart, Refusal> {
         let mut translator = Translator::new(Source::Nothing, engine.workers.partitions);
         catching(|| translator.whole(&plan)).map_err(|error| error.fields().message.clone())?;
-        let (reads, cost_by_rows) = (translator.reads, translator.cost_by_rows);
+        let reads = translator.reads;
+        let cost_by_rows = translator.cost_by_rows;
         Ok(ColumnarPart { plan, reads, cost_by_rows, engine, outcome: Arc::new(Mutex::new("not run yet".to_owned())) })
     }
 

@@ -80,7 +80,9 @@ impl PartResult {
         outputs: Vec<(usize, DataType)>,
         limits: &ResultLimits<'_>,
     ) -> Result<PartResult> {
-        let (mut batches, mut held_bytes, mut spilled_bytes) = (VecDeque::new(), 0, 0);
+        let mut batches = VecDeque::new();
+        let mut held_bytes = 0;
+        let mut spilled_bytes = 0;
         let mut file: Option<(SpillStream, StreamWriter<Writer>)> = None;
         while let Some(batch) = next()? {
             for output in outputs.iter().filter(|output| !always_converts(&batch, **output)) {

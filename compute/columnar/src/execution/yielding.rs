@@ -99,7 +99,8 @@ impl ExecutionPlan for YieldExec {
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let (begin, is_copied) = ((self.input.execute(partition, context)?, TimeSlice::new(), None), self.is_copied);
+        let begin = (self.input.execute(partition, context)?, TimeSlice::new(), None);
+        let is_copied = self.is_copied;
         let batches = futures::stream::try_unfold(begin, move |(mut input, mut slice, reserved)| async move {
             drop(reserved);
             slice.yield_if_over().await;

@@ -78,12 +78,14 @@ impl DecimalArithmetic {
     /// Takes the computed operands: evaluating them again would double the work at each level of an expression.
     fn slowly(&self, [left, right]: [ColumnarValue; 2], rows: usize) -> Result<ColumnarValue> {
         let both = RecordBatch::try_from_iter([("left", left.into_array(rows)?), ("right", right.into_array(rows)?)])?;
-        let (left, right) = (Arc::new(Column::new("left", 0)), Arc::new(Column::new("right", 1)));
+        let left = Arc::new(Column::new("left", 0));
+        let right = Arc::new(Column::new("right", 1));
         BinaryExpr::new(left, *self.checked.op(), right).with_fail_on_overflow(true).evaluate(&both)
     }
 
     fn quickly(&self, [left, right]: [ColumnarValue; 2], precision: u8, scale: i8) -> Option<ArrayRef> {
-        let (left, right) = (Side::new(left)?, Side::new(right)?);
+        let left = Side::new(left)?;
+        let right = Side::new(right)?;
         // Numbers of 64 bits with up to 18 more digits fit, and so do their sums.
         let shift = |side: &Side| {
             let digits = scale.checked_sub(side.scale()).filter(|digits| (0..=18).contains(digits))?;

@@ -48,7 +48,8 @@ impl Memo {
         }
         let idle = self.idle.lock().pop();
         let mut table = idle.map_or_else(|| Table::new(arguments), Ok)?;
-        let (known, mut entries) = (table.arguments.len(), Vec::with_capacity(rows));
+        let known = table.arguments.len();
+        let mut entries = Vec::with_capacity(rows);
         table.arguments.intern(arguments, &mut entries)?;
         let mut new_rows = vec![0; table.arguments.len() - known];
         for (row, entry) in entries.iter().enumerate().filter(|(_, entry)| **entry >= known) {

@@ -56,7 +56,8 @@ impl RowFunction {
 
     fn results(&self, arrays: &[ArrayRef], rows: usize) -> Result<ArrayRef> {
         self.computed.fetch_add(rows, Ordering::Relaxed);
-        let (mut results, mut values) = (Builder::new(&self.result), Row::with_capacity(arrays.len()));
+        let mut results = Builder::new(&self.result);
+        let mut values = Row::with_capacity(arrays.len());
         let mut bytes = 0;
         self.program.run(|compute| {
             (0..rows).try_for_each(|row| {

@@ -111,7 +111,8 @@ impl Request {
         let mut end = || -> Result<Option<Bytes>> {
             Ok(if reader.flag()? { Some(Bytes::copy_from_slice(reader.bytes()?)) } else { None })
         };
-        let (lower, upper): (Option<Bytes>, Option<Bytes>) = (end()?, end()?);
+        let lower: Option<Bytes> = end()?;
+        let upper: Option<Bytes> = end()?;
         let range = (lower.map_or(Bound::Unbounded, Bound::Included), upper.map_or(Bound::Unbounded, Bound::Excluded));
         let wanted = reader.list(Reader::size)?.into_iter().collect();
         let plan = reader.plan()?;
@@ -495,7 +496,8 @@ impl<'r> Reader<'r> {
 
     /// A table that is as it was for the compute that asks, as far as the columns go that are read.
     fn table(&mut self) -> Result<(Arc<Table>, Vec<usize>)> {
-        let (oid, tree) = (u32::try_from(self.number()?).map_err(|_| damaged())?, self.number()?);
+        let oid = u32::try_from(self.number()?).map_err(|_| damaged())?;
+        let tree = self.number()?;
         let columns = self.list(|reader| Ok((reader.size()?, reader.data_type()?)))?;
         let found = self.catalog.as_ref().and_then(|catalog| catalog.relation_by_oid(oid));
         let is_same = |table: &Table| {
@@ -519,7 +521,8 @@ impl<'r> Reader<'r> {
         alluvium_base::stack::check()?;
         let column = |data_type| OutputColumn::new("", data_type);
         let columns = self.list(|reader| reader.data_type().map(column))?;
-        let (rows, total_cost) = (f64::from_bits(self.number()?), f64::from_bits(self.number()?));
+        let rows = f64::from_bits(self.number()?);
+        let total_cost = f64::from_bits(self.number()?);
         let node = match self.byte()? {
             0 => {
                 let (table, columns) = self.table()?;

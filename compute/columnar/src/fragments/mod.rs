@@ -71,7 +71,8 @@ pub(crate) struct Divided {
 impl Divided {
     /// Takes the fragments of the others. No plan counts as the divided one afterwards, as its address may be used again.
     pub(crate) fn finish(&mut self) -> Option<Vec<Fragment>> {
-        (self.aggregate, self.scan) = (std::ptr::null(), std::ptr::null());
+        self.aggregate = std::ptr::null();
+        self.scan = std::ptr::null();
         self.others.take()
     }
 }
@@ -93,7 +94,8 @@ fn rows_of(plan: &Plan) -> Option<(&Plan, &Arc<Table>)> {
             match kind {
                 JoinKind::Inner => {
                     let cost = |found: &Option<(&Plan, &Arc<Table>)>| found.map_or(0.0, |(scan, _)| scan.total_cost);
-                    let (left, right) = (rows_of(left), rows_of(right));
+                    let left = rows_of(left);
+                    let right = rows_of(right);
                     if cost(&right) > cost(&left) { right } else { left }
                 }
                 JoinKind::Left | JoinKind::Semi | JoinKind::Anti => rows_of(left),

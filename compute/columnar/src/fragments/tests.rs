@@ -29,7 +29,8 @@ impl Peer for Other {
     }
 
     fn take(&self, request: Bytes) -> BoxFuture<'static, std::result::Result<Fragment, String>> {
-        let (server, does) = (self.server.clone(), self.does);
+        let server = self.server.clone();
+        let does = self.does;
         assert_ne!(does, Does::Panic, "a deliberate panic");
         Box::pin(async move {
             if does == Does::Nothing {
@@ -69,7 +70,8 @@ fn server(store: &Arc<dyn Store>, directory: &std::path::Path, others: &[(&Arc<S
 fn several_computes_answer_as_one_whatever_becomes_of_them() {
     let directory = tempfile::tempdir().expect("a directory");
     let store = empty_store();
-    let (second, third) = (server(&store, directory.path(), &[]), server(&store, directory.path(), &[]));
+    let second = server(&store, directory.path(), &[]);
+    let third = server(&store, directory.path(), &[]);
     let mut session = connect(&second);
     run(&mut session, TABLES);
     let queries = [
@@ -163,7 +165,8 @@ fn routines_with_built_in_names_are_neither_translated_nor_sent() {
         run(&mut connect(&server), statement);
     }
     let catalog = server.catalogs.committed(POSTGRES_DATABASE_OID).unwrap();
-    let (directory, operator_memory) = (directory.path().to_owned(), server.operator_memory.clone());
+    let directory = directory.path().to_owned();
+    let operator_memory = server.operator_memory.clone();
     let limits = crate::Limits { memory_bytes: MUCH, disk_bytes: MUCH, directory, operator_memory };
     let engine = crate::Columnar::new(limits, None, None).unwrap();
     let literal = |expr: &Expr| Ok(if let Expr::Literal { value, .. } = expr { Some(value.clone()) } else { None });

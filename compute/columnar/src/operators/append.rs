@@ -64,7 +64,8 @@ impl ExecutionPlan for AppendExec {
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let (step, schema) = (self.properties.output_partitioning().partition_count(), self.schema());
+        let step = self.properties.output_partitioning().partition_count();
+        let schema = self.schema();
         let shares = self.inputs.iter().flat_map(|input| {
             (partition..input.output_partitioning().partition_count()).step_by(step).map(|at| (input.clone(), at))
         });

@@ -162,7 +162,8 @@ impl GroupsAccumulator for Many {
     }
 
     fn evaluate(&mut self, emit_to: EmitTo) -> Result<ArrayRef> {
-        let (sums, seen) = (emit_to.take_needed(&mut self.sums), emit_to.take_needed(&mut self.seen));
+        let sums = emit_to.take_needed(&mut self.sums);
+        let seen = emit_to.take_needed(&mut self.seen);
         let sums = Decimal128Array::new(sums.into(), Some(seen.into()));
         Ok(Arc::new(sums.with_data_type(DataType::Decimal128(PRECISION, self.scale))))
     }

@@ -67,7 +67,9 @@ fn visit(
     let inputs = operator.children().into_iter().zip(description.parent_filters()).zip(description.self_filters());
     let mut from_above: Vec<ChildFilterPushdownResult> =
         filters.into_iter().map(|filter| ChildFilterPushdownResult { filter, child_results: Vec::new() }).collect();
-    let (mut own, mut children, mut is_changed) = (Vec::new(), Vec::new(), false);
+    let mut own = Vec::new();
+    let mut children = Vec::new();
+    let mut is_changed = false;
     let mut of_keys = key_filters(operator);
     for (number, ((input, offered), own_filters)) in inputs.enumerate() {
         let may_pass = |at: &usize| {

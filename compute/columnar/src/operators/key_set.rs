@@ -62,7 +62,9 @@ fn each(array: &ArrayRef, found: &mut impl FnMut(i64)) {
 
 impl Keys {
     fn new(arrays: &[ArrayRef]) -> Keys {
-        let (mut least, mut greatest, mut count) = (i64::MAX, i64::MIN, 0);
+        let mut least = i64::MAX;
+        let mut greatest = i64::MIN;
+        let mut count = 0;
         arrays.iter().for_each(|array| {
             each(array, &mut |key| (least, greatest, count) = (least.min(key), greatest.max(key), count + 1));
         });
@@ -195,7 +197,8 @@ impl ScanFilter {
 
     /// The keys, if it is worth it to look into them.
     pub(crate) fn keys(&self) -> Option<&Keys> {
-        let (seen, passed) = (self.seen.load(Ordering::Relaxed), self.passed.load(Ordering::Relaxed));
+        let seen = self.seen.load(Ordering::Relaxed);
+        let passed = self.passed.load(Ordering::Relaxed);
         let is_useful = seen <= JUDGED_ROWS || passed <= seen / 4 * 3;
         self.expr.keys.0.get().filter(|_| is_useful)
     }
@@ -291,7 +294,8 @@ mod tests {
             assert!(numbers.iter().all(|number| keys.may_have(*number)), "{step}");
             let others =
                 (0..100_000).map(|at| (at - 50_000) * step + 1).filter(|other| numbers.binary_search(other).is_err());
-            let (mut all, mut had) = (0, 0);
+            let mut all = 0;
+            let mut had = 0;
             others.for_each(|other| (all, had) = (all + 1, had + usize::from(keys.may_have(other))));
             assert!(had * 10 <= all, "{step}: {had} of {all}");
         }

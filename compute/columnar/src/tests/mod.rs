@@ -69,7 +69,8 @@ pub(crate) fn server_with(
 }
 
 pub(crate) fn connect(server: &Arc<Server>) -> Session {
-    let (user, database) = ("postgres".to_owned(), "postgres".to_owned());
+    let user = "postgres".to_owned();
+    let database = "postgres".to_owned();
     server.connect(ConnectionRequest { user, database, ..ConnectionRequest::default() }).expect("a session")
 }
 

@@ -68,7 +68,8 @@ fn only_the_chosen_partitions_are_read() {
 fn operators_spill_or_leave_their_part_to_the_row_engine() {
     let directory = tempfile::tempdir().unwrap();
     let server = server_with(&empty_store(), directory.path(), MUCH, MUCH, None);
-    let (session, memory) = (&mut connect(&server), &server.operator_memory);
+    let session = &mut connect(&server);
+    let memory = &server.operator_memory;
     run(session, TABLES);
     // `is_taken`: another statement has taken all of the memory.
     let mut check_with_little_memory = |query: &str, is_taken: bool, expected: &str| {
@@ -309,7 +310,8 @@ fn subqueries_that_repeat_a_scan_count_in_the_choice_of_engine() {
     // EXPLAIN shows a part only if its columns exist.
     check_whole(session, "SELECT max(id), max(kind), max(amount), max(day) FROM t");
     run(session, "SET alluvium.columnar = on; CREATE TABLE r (n bigint)");
-    let (count, later) = ("SELECT count(*) FROM t o WHERE", "EXISTS (SELECT FROM t WHERE day > o.day)");
+    let count = "SELECT count(*) FROM t o WHERE";
+    let later = "EXISTS (SELECT FROM t WHERE day > o.day)";
     for (query, is_columnar) in [
         (format!("{count} amount > 9 OR {later}"), true),
         (format!("{count} id < 500 AND (amount > 9 OR NOT {later})"), true),

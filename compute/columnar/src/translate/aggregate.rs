@@ -132,7 +132,8 @@ impl Translator<'_> {
     ) -> Result<Groups> {
         let schema = piece.operator.schema();
         let values = self.operands(keys, &piece.outputs, &schema)?;
-        let (mut groups, mut fields) = (Vec::new(), Vec::new());
+        let mut groups = Vec::new();
+        let mut fields = Vec::new();
         for (at, value) in values.iter().enumerate() {
             let key = value.key(&schema)?;
             let form = type_of(&key, &schema)?;
@@ -145,7 +146,8 @@ impl Translator<'_> {
         let mut calls = Calls::new(schema.clone(), fields);
         let key_schema = calls.schema();
         let shifted = ShiftedSum::among(aggregates);
-        let (mut results, mut uses) = (Vec::new(), Vec::new());
+        let mut results = Vec::new();
+        let mut uses = Vec::new();
         for index in wanted.iter().copied() {
             let result = match values.get(index) {
                 None => match &shifted[index - keys.len()] {
@@ -179,7 +181,9 @@ impl Translator<'_> {
         plan: &Plan,
         input_rows: f64,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let (input, by, schema) = (groups.input.clone(), groups.by.clone(), groups.input.schema());
+        let input = groups.input.clone();
+        let by = groups.by.clone();
+        let schema = groups.input.schema();
         let (functions, filters) = functions(&groups.calls, &schema)?;
         let keys = by.expr().len();
         let merges_alone = keys == 0 || keys > MAX_NARROW_KEYS || plan.rows <= FEW_ROWS || self.partitions == 1;
@@ -267,12 +271,14 @@ fn for_each_set(
         }
     }
     fields.insert(keys, set_field());
-    let (schema, sets) = (Arc::new(Schema::new(fields)), sets.to_vec());
-    let (count, empty_sets): (usize, Vec<usize>) =
-        (sets.len(), (0..sets.len()).filter(|at| sets[*at].is_empty()).collect());
+    let schema = Arc::new(Schema::new(fields));
+    let sets = sets.to_vec();
+    let count: usize = sets.len();
+    let empty_sets: Vec<usize> = (0..sets.len()).filter(|at| sets[*at].is_empty()).collect();
     let output = schema.clone();
     let in_set = Arc::new(move |columns: &[ArrayRef], set: usize| -> datafusion_common::Result<RecordBatch> {
-        let (rows, mut columns) = (columns[0].len(), columns.to_vec());
+        let rows = columns[0].len();
+        let mut columns = columns.to_vec();
         for key in (0..keys).filter(|key| !sets[set].contains(key)) {
             columns[key] = new_null_array(columns[key].data_type(), rows);
         }

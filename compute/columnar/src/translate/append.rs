@@ -50,7 +50,8 @@ impl Translator<'_> {
             narrow.push((forms.collect(), inputs[at].rows));
         }
         let usual = prevailing(&narrow).unwrap_or_else(|| common.clone());
-        let (mut ordinary, mut odd) = (Vec::new(), Vec::new());
+        let mut ordinary = Vec::new();
+        let mut odd = Vec::new();
         for (branches, (forms, _)) in all.into_iter().zip(narrow) {
             let side = if forms == usual { &mut ordinary } else { &mut odd };
             side.push(branches.ordinary);

@@ -62,7 +62,8 @@ fn checked(operator: Intrinsic, left: &Operand, right: &Operand) -> Option<Binar
 
 /// An operation on decimals whose results all have one scale.
 fn of_decimals(operator: Intrinsic, left: &Operand, right: &Operand) -> Option<Physical> {
-    let (left, right) = (left.as_decimal()?, right.as_decimal()?);
+    let left = left.as_decimal()?;
+    let right = right.as_decimal()?;
     let has_one_scale = match operator {
         Intrinsic::Multiply => digits(&left.form)?.1 + digits(&right.form)?.1 <= MAX_SCALE,
         _ => matches!(operator, Intrinsic::Add | Intrinsic::Subtract),
@@ -174,7 +175,8 @@ impl Translator<'_> {
             (BaseType::Numeric, None) if value.is_numeric() => Some(value.expr),
             (BaseType::Numeric, None) if value.is_integer() => Some(value.as_decimal()?.expr),
             (BaseType::Numeric, Some((_, scale))) if value.is_numeric() || value.is_integer() => {
-                let (name, form) = (format!("numeric of {}", to.modifier), rounded_form(&value.form, scale));
+                let name = format!("numeric of {}", to.modifier);
+                let form = rounded_form(&value.form, scale);
                 Some(number::unary(name, value.expr, form, move |number| number.apply_modifier(to.modifier).ok()))
             }
             (BaseType::Float8, _) if value.is_integer() => Some(value.converted(&DataType::Float64).expr),

@@ -47,7 +47,9 @@ fn is_bucket(expr: &Expr) -> bool {
 
 impl Translator<'_> {
     pub(super) fn by_rows(&self, expr: &Expr, outputs: &[Output], schema: &SchemaRef) -> Result<Physical> {
-        let (result, mut expr, mut arguments) = (result_form(expr.data_type())?, expr.clone(), Arguments::new());
+        let result = result_form(expr.data_type())?;
+        let mut expr = expr.clone();
+        let mut arguments = Arguments::new();
         self.over_arguments(&mut expr, false, outputs, schema, &mut arguments)?;
         let program = RowExpr::new(&expr, self.eval())?;
         Ok(Arc::new(RowFunction::new(program, arguments, result, self.computed_by_rows.clone())))
@@ -86,7 +88,8 @@ impl Translator<'_> {
             *expr = Expr::Column { index, data_type };
             return Ok(());
         }
-        let (mut outcome, has_operands) = (Ok(()), matches!(expr, Expr::Call { .. } | Expr::Cast { .. }));
+        let mut outcome = Ok(());
+        let has_operands = matches!(expr, Expr::Call { .. } | Expr::Cast { .. });
         expr.for_each_child_mut(&mut |child| {
             if outcome.is_ok() {
                 outcome = self.over_arguments(child, has_operands, outputs, schema, arguments);

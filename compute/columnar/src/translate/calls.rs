@@ -74,8 +74,8 @@ impl Calls {
         };
         let form = type_of(arguments[0], &self.input)?;
         let arguments = arguments.iter().map(guarded).collect::<Result<_>>()?;
-        let (given, call) =
-            (self.fields.len() - self.calls.len(), Call { primitive, arguments, form, filter: filter.clone() });
+        let given = self.fields.len() - self.calls.len();
+        let call = Call { primitive, arguments, form, filter: filter.clone() };
         let at = self.calls.iter().position(|known| *known == call).unwrap_or_else(|| {
             self.fields.push(Field::new(format!("a{}", self.fields.len()), primitive.result(&call.form), true));
             self.calls.push(call);
@@ -323,7 +323,8 @@ impl Translator<'_> {
             Ok((arg.data_type(), constant.map(|value| value.unwrap_or(Datum::Null))))
         };
         let arguments = call.args.iter().map(argument).collect::<Result<_>>()?;
-        let (function, result) = (call.function.clone(), result_form(call.data_type)?);
+        let function = call.function.clone();
+        let result = result_form(call.data_type)?;
         let eval = self.eval();
         // Fetches the catalog with the labels of enums on this thread, so that the others find it.
         eval.types();

@@ -31,7 +31,9 @@ const TOO_MANY: &str = "VALUES or a function has too many rows";
 fn rows_of(plan: &Plan, context: &ExecContext) -> Result<Vec<Row>> {
     let prepared = Arc::new(Prepared::new(Arc::new(plan.clone()), &context.eval)?);
     let mut execution = Execution::open(prepared, context.clone())?;
-    let (mut rows, mut row, mut bytes) = (Vec::new(), Row::new(), 0);
+    let mut rows = Vec::new();
+    let mut row = Row::new();
+    let mut bytes = 0;
     while execution.next(&mut row).map_err(|error| withheld(error.state()))? {
         bytes += row_bytes(&row);
         if rows.len() == MAX_ROWS || bytes > MAX_BYTES {
@@ -50,7 +52,9 @@ impl Translator<'_> {
             Source::Nothing => Vec::new(),
             Source::Tables { context, .. } => rows_of(plan, context)?,
         };
-        let (mut fields, mut arrays, mut outputs) = (Vec::new(), Vec::new(), vec![Output::Left; plan.columns.len()]);
+        let mut fields = Vec::new();
+        let mut arrays = Vec::new();
+        let mut outputs = vec![Output::Left; plan.columns.len()];
         for index in wanted.iter().copied() {
             let of = plan.columns[index].data_type;
             result_form(of)?;
@@ -63,8 +67,8 @@ impl Translator<'_> {
             fields.push(Field::new(format!("v{index}"), array.data_type().clone(), true));
             arrays.push(array);
         }
-        let (schema, options) =
-            (Arc::new(Schema::new(fields)), RecordBatchOptions::new().with_row_count(Some(rows.len())));
+        let schema = Arc::new(Schema::new(fields));
+        let options = RecordBatchOptions::new().with_row_count(Some(rows.len()));
         let batch = RecordBatch::try_new_with_options(schema.clone(), arrays, &options)
             .map_err(|error| untranslated(error.into()))?;
         let nothing = Arc::new(EmptyExec::new(schema.clone()));

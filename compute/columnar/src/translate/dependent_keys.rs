@@ -80,7 +80,8 @@ impl Translator<'_> {
         reduced: &ReducedGrouping,
         wanted: &BTreeSet<usize>,
     ) -> Result<Piece> {
-        let (schema, mut results) = (groups.operator.schema(), Vec::new());
+        let schema = groups.operator.schema();
+        let mut results = Vec::new();
         for (at, origin) in reduced.origins.iter().enumerate().filter(|(_, origin)| wanted.contains(*origin)) {
             results.push((*origin, column(&schema, groups.outputs[at].column()?)));
         }

@@ -128,7 +128,8 @@ impl Translator<'_> {
                 let all = self.operands(std::iter::once(&**expr).chain(list), outputs, schema)?;
                 let mut keys =
                     alike(&all, Keep::Value)?.iter().map(|operand| operand.key(schema)).collect::<Result<Vec<_>>>()?;
-                let (value, of) = (keys.remove(0), super::forms::type_of(&keys[0], schema)?);
+                let value = keys.remove(0);
+                let of = super::forms::type_of(&keys[0], schema)?;
                 if !keys.iter().all(|item| literal_as(item, &of).is_some()) {
                     return Err(refused("a list has non-constant elements"));
                 }

@@ -78,7 +78,8 @@ fn common(left: &DataType, right: &DataType, keep: Keep) -> Result<DataType> {
             time::TIMESTAMP
         }
         (.., Some((left, right))) => {
-            let (whole, scale) = (left.0.max(right.0), left.1.max(right.1));
+            let whole = left.0.max(right.0);
+            let scale = left.1.max(right.1);
             if whole + scale > 38 || keep == Keep::Scale && left.1 != right.1 { BYTES } else { decimal(whole, scale) }
         }
         _ => return Err(refused(format!("cannot compare {left} with {right}"))),
@@ -128,7 +129,8 @@ impl Operand {
 
     /// The same values in a type that [`common`] has given for theirs.
     pub(super) fn converted(&self, to: &DataType) -> Operand {
-        let (value, of) = (self.expr.clone(), self.of);
+        let value = self.expr.clone();
+        let of = self.of;
         let expr = literal_as(&value, to).unwrap_or_else(|| match &self.form {
             form if form == to => value,
             _ if *to == BYTES && self.is_numeric() => number::to_bytes(value),

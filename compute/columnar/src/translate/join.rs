@@ -120,16 +120,20 @@ impl Translator<'_> {
             JoinKind::Full => JoinType::Full,
         };
         let width = left.columns.len();
-        let (mut left, mut right) = (left_rows, right_rows);
-        let (left_schema, right_schema) = (left.operator.schema(), right.operator.schema());
-        let (mut on, merges) = (Vec::new(), self.is_frugal && !is_small);
+        let mut left = left_rows;
+        let mut right = right_rows;
+        let left_schema = left.operator.schema();
+        let right_schema = right.operator.schema();
+        let mut on = Vec::new();
+        let merges = self.is_frugal && !is_small;
         for (left_key, right_key) in left_keys.iter().zip(right_keys) {
             let both = [
                 self.operand(left_key, &left.outputs, &left_schema)?,
                 self.operand(right_key, &right.outputs, &right_schema)?,
             ];
             let [left_key, right_key] = comparable(&both)?;
-            let (left_key, right_key) = (left_key.key(&left_schema)?, right_key.key(&right_schema)?);
+            let left_key = left_key.key(&left_schema)?;
+            let right_key = right_key.key(&right_schema)?;
             let of = type_of(&left_key, &left_schema)?;
             // The sorts of a merge join copy the keys, which counts against the memory limit.
             let [left_key, right_key] =
@@ -166,7 +170,8 @@ impl Translator<'_> {
             });
         }
         let (build, probe) = if builds_left { (left, right) } else { (right, left) };
-        let (build, probe) = (gathered(build.operator), probe.operator);
+        let build = gathered(build.operator);
+        let probe = probe.operator;
         if merges {
             let order = vec![SortOptions::default(); on.len()];
             let join = SortMergeJoinExec::try_new(build, probe, on, filter, theirs, order, equality);
@@ -191,7 +196,8 @@ impl Translator<'_> {
         on.iter().for_each(|on| columns_of(on, &mut both));
         let of_left = both.range(..width).copied().collect();
         let of_right = both.range(width..).map(|index| index - width).collect();
-        let (probe, build) = (self.node(right, &of_right)?, self.node(left, &of_left)?);
+        let probe = self.node(right, &of_right)?;
+        let build = self.node(left, &of_left)?;
         let offset = build.operator.schema().fields().len();
         // The condition's columns are numbered from the left side on, as those of a hash join are from its probed one.
         let first = JoinInput { piece: &build, side: JoinSide::Left };
@@ -219,7 +225,8 @@ impl Translator<'_> {
             (JoinKind::Anti, _) => JoinType::RightAnti,
             _ => return Err(refused("a plan node requires the row engine")),
         };
-        let (width, mut both) = (left.columns.len(), wanted.clone());
+        let width = left.columns.len();
+        let mut both = wanted.clone();
         on.iter().for_each(|on| columns_of(on, &mut both));
         let probe = self.node(left, &both.range(..width).copied().collect())?;
         let build = self.node(right, &both.range(width..).map(|index| index - width).collect())?;
@@ -248,7 +255,8 @@ impl Translator<'_> {
     ) -> Result<JoinFilter> {
         let mut used = BTreeSet::new();
         columns_of(filter, &mut used);
-        let (mut indices, mut fields) = (Vec::new(), Vec::new());
+        let mut indices = Vec::new();
+        let mut fields = Vec::new();
         let mut outputs = vec![Output::Left; width + second.piece.outputs.len()];
         for index in used {
             let (piece, side, output) = match index.checked_sub(width) {

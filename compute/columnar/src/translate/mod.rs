@@ -162,7 +162,8 @@ impl Piece {
 
 /// Computes some of the `width` columns of a plan, each given with its index there.
 fn projected(input: Arc<dyn ExecutionPlan>, results: Vec<(usize, Physical)>, width: usize) -> Result<Piece> {
-    let (mut exprs, mut outputs) = (Vec::new(), vec![Output::Left; width]);
+    let mut exprs = Vec::new();
+    let mut outputs = vec![Output::Left; width];
     for (at, (index, expr)) in results.into_iter().enumerate() {
         outputs[index] = Output::Column(at);
         exprs.push(ProjectionExpr { expr, alias: format!("p{at}") });
@@ -180,7 +181,8 @@ fn extended(input: Arc<dyn ExecutionPlan>, exprs: &[Physical]) -> Result<(Arc<dy
             all.len() - 1
         })
     };
-    let (places, width): (Vec<usize>, usize) = (exprs.iter().map(place).collect(), all.len());
+    let places: Vec<usize> = exprs.iter().map(place).collect();
+    let width: usize = all.len();
     let operator = match width > schema.fields().len() {
         true => projected(input, all.into_iter().enumerate().collect(), width)?.operator,
         false => input,
@@ -263,7 +265,8 @@ impl<'s> Translator<'s> {
             return Err(refused("the plan reads no table"));
         }
         let places = piece.outputs.iter().take(plan.columns.len()).map(|output| output.column());
-        let (places, schema) = (places.collect::<Result<Vec<_>>>()?, piece.operator.schema());
+        let places = places.collect::<Result<Vec<_>>>()?;
+        let schema = piece.operator.schema();
         for (column, at) in plan.columns.iter().zip(&places) {
             if !comes_back(column.data_type) && *schema.field(*at).data_type() != BYTES {
                 return Err(refused(format!("the type of column {} requires the row engine", column.name)));
@@ -427,7 +430,8 @@ fn reads_table(plan: &Plan) -> bool {
 
 /// Whether a subquery reads a CTE of the query around it, which only that query's execution has.
 fn reads_outer_cte(plan: &Plan) -> bool {
-    let (mut own, mut found) = (Vec::new(), false);
+    let mut own = Vec::new();
+    let mut found = false;
     plan.for_each_node(&mut |plan| match &plan.node {
         Node::With { ctes, .. } => own.extend(ctes.iter().map(|cte| cte.id)),
         Node::CteScan { id } => found |= !own.contains(id),

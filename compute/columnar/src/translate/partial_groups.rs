@@ -37,7 +37,8 @@ pub(super) struct Groups {
 impl Groups {
     /// The groups of each thread: the keys, then a state for each call.
     pub(super) fn partial(&self) -> Result<Arc<dyn ExecutionPlan>> {
-        let (input, schema) = (self.input.clone(), self.input.schema());
+        let input = self.input.clone();
+        let schema = self.input.schema();
         let (functions, filters) = functions(&self.calls, &schema)?;
         let partial =
             AggregateExec::try_new(AggregateMode::Partial, self.by.clone(), functions, filters, input, schema);
@@ -58,7 +59,8 @@ pub(super) fn functions(calls: &Calls, schema: &SchemaRef) -> Result<(Functions,
 
 /// The partial groups of both, with the columns of `odd`. Fails if a state cannot be converted.
 pub(super) fn partial_groups(ordinary: &Groups, odd: &Groups, partitions: usize) -> Result<Arc<dyn ExecutionPlan>> {
-    let (ordinary, odd) = (partial_like(ordinary, odd)?, odd.partial()?);
+    let ordinary = partial_like(ordinary, odd)?;
+    let odd = odd.partial()?;
     let fields: Vec<_> = odd.schema().fields().iter().map(|field| (**field).clone().with_nullable(true)).collect();
     let properties = unordered(Arc::new(Schema::new(fields)), partitions);
     Ok(Arc::new(AppendExec { inputs: vec![ordinary, odd], properties }))
@@ -71,7 +73,9 @@ fn unlike() -> SqlError {
 /// The partial groups of `ordinary`, with the columns that those of `odd` have: the keys, then a state for each call.
 fn partial_like(ordinary: &Groups, odd: &Groups) -> Result<Arc<dyn ExecutionPlan>> {
     let partial = ordinary.partial()?;
-    let (schema, wanted, keys) = (partial.schema(), odd.partial()?.schema(), odd.values.len());
+    let schema = partial.schema();
+    let wanted = odd.partial()?.schema();
+    let keys = odd.values.len();
     let as_bytes = |at: usize, of: Option<alluvium_types::DataType>, to: &DataType| match of {
         Some(of) if *to == BYTES && comes_back(of) => Ok(Operand::new(column(&schema, at), of, &schema)?.converted(to)),
         _ => Err(unlike()),
@@ -100,7 +104,8 @@ fn partial_like(ordinary: &Groups, odd: &Groups) -> Result<Arc<dyn ExecutionPlan
             _ if own.len() != others.len() => return Err(unlike()),
             _ => {
                 for (own, other) in own.iter().zip(others) {
-                    let (call, odd_call) = (&ordinary.calls.calls[*own], &odd.calls.calls[*other]);
+                    let call = &ordinary.calls.calls[*own];
+                    let odd_call = &odd.calls.calls[*other];
                     let of = match call.primitive {
                         primitive if primitive != odd_call.primitive => return Err(unlike()),
                         Primitive::NumberKeys if call.form != odd_call.form && odd_call.form != BYTES => {

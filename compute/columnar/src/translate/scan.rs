@@ -93,7 +93,8 @@ impl Translator<'_> {
         // For each wanted column, those that are read for it.
         let mut parts = Vec::new();
         for index in wanted.iter().copied() {
-            let (position, first) = (columns.position(index)?, columns.ids.len());
+            let position = columns.position(index)?;
+            let first = columns.ids.len();
             match self.documents.paths(plan, index) {
                 None => columns.ids.push(position.into()),
                 Some(paths) => {
@@ -164,8 +165,11 @@ impl Translator<'_> {
             this.input(copy, columns, filter, divided.map(|divided| &divided.ranges[..]))
         })?;
         let summarized = if self.wants_extremes { input.read_only_bounds() } else { 0 };
-        let (segments, changed) = (copy.segments.len(), copy.changed_rows());
-        let (name, skipped, bytes) = (&columns.table.name, input.skipped, input.bytes());
+        let segments = copy.segments.len();
+        let changed = copy.changed_rows();
+        let name = &columns.table.name;
+        let skipped = input.skipped;
+        let bytes = input.bytes();
         self.seen
             .push(format!("{name}: {segments} segments, {skipped} skipped, {changed} changed rows, {bytes} bytes"));
         self.seen.extend((summarized > 0).then(|| format!("{summarized} answered by their bounds")));
@@ -199,7 +203,8 @@ impl Translator<'_> {
         ranges: Option<&[Range]>,
     ) -> Result<Input> {
         let bounds = |at: usize| {
-            let (place, live) = (copy.layout.place(&columns.ids[at]), copy.all().filter(|masked| masked.live_rows > 0));
+            let place = copy.layout.place(&columns.ids[at]);
+            let live = copy.all().filter(|masked| masked.live_rows > 0);
             live.map(move |masked| &masked.segment.bounds[place])
         };
         // Bytes have no bounds, so segments are skipped by the filters over the form that the others have.

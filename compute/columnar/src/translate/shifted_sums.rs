@@ -81,7 +81,8 @@ impl Translator<'_> {
     ) -> Result<Physical> {
         let unsupported = || refused("the argument of a sum requires the row engine");
         let operands = self.operands(sum.operands, outputs, schema)?;
-        let (value, mut constant) = (&operands[sum.side], operands[1 - sum.side].expr.clone());
+        let value = &operands[sum.side];
+        let mut constant = operands[1 - sum.side].expr.clone();
         if sum.operator != Intrinsic::Multiply {
             let factors = vec![constant, calls.count(Some(&value.expr), &None)?];
             constant = number::arithmetic(Intrinsic::Multiply, factors).ok_or_else(unsupported)?;

@@ -189,7 +189,8 @@ impl Translator<'_> {
                 count.map(|count| Some(count as usize)).ok_or_else(|| refused("a LIMIT that is negative or very large"))
             }
         };
-        let (limit, offset) = (rows(limit)?, rows(offset)?);
+        let limit = rows(limit)?;
+        let offset = rows(offset)?;
         let piece = self.node(input, wanted)?;
         Ok(Piece {
             operator: Arc::new(GlobalLimitExec::new(piece.operator, offset.unwrap_or(0), limit)),

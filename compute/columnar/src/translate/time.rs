@@ -41,7 +41,8 @@ impl Zone {
         if is_always_utc(&eval.time_zone()) {
             return Zone::utc();
         }
-        let (zone, again) = (eval.time_zone().into_owned(), eval.time_zone().into_owned());
+        let zone = eval.time_zone().into_owned();
+        let again = eval.time_zone().into_owned();
         Zone {
             name: "the session's zone".to_owned(),
             to_local: Shift::new(move |us| Some(local_from_utc(&zone, us))),
@@ -51,7 +52,8 @@ impl Zone {
 
     /// The name is looked up for each day, because the meaning of an abbreviation changes with time.
     fn named(name: &str) -> Zone {
-        let (zone, again) = (name.to_owned(), name.to_owned());
+        let zone = name.to_owned();
+        let again = name.to_owned();
         Zone {
             name: format!("zone {name}"),
             to_local: Shift::new(move |us| Some(local_from_utc(&parse_zone(&zone, When::Utc(us)).ok()?, us))),
@@ -70,8 +72,10 @@ impl Zone {
 
 /// The row engine's `extract`, `date_part` or `date_trunc` of a local time, by days. A truncated time is given as its day.
 fn by_days(function: &FunctionRef, unit: &str) -> impl Fn(i64) -> Option<i32> + Send + Sync + use<> {
-    let (function, unit, days, eval) =
-        (function.clone(), Datum::text(unit), DayCache::default(), EvalContext::detached());
+    let function = function.clone();
+    let unit = Datum::text(unit);
+    let days = DayCache::default();
+    let eval = EvalContext::detached();
     move |us| {
         days.get(us, |midnight| {
             let args = [unit.clone(), Datum::Timestamp(midnight), Datum::text("UTC")];
@@ -196,7 +200,8 @@ impl Translator<'_> {
                 else {
                     return None;
                 };
-                let (size, origin) = (length(&stride).filter(|size| *size > 0)?, in_range(origin)?);
+                let size = length(&stride).filter(|size| *size > 0)?;
+                let origin = in_range(origin)?;
                 let start = move |us: i64| us.checked_sub((us - origin).rem_euclid(size));
                 Some(time::mapped(format!("bins of {size} from {origin}"), value.expr, start))
             }
@@ -248,7 +253,8 @@ impl Translator<'_> {
             (DataType::Timestamp(..), _) => {
                 let Datum::Interval(interval) = self.known(second)? else { return None };
                 let days = length(&Interval { microseconds: 0, ..*interval })?.checked_mul(sign)?;
-                let (rest, zone) = (interval.microseconds.checked_mul(sign)?, self.zone_of(left));
+                let rest = interval.microseconds.checked_mul(sign)?;
+                let zone = self.zone_of(left);
                 // Days are added to the local time.
                 Some(time::mapped(format!("plus {days} and {rest} in {}", zone.name), left.expr.clone(), move |us| {
                     let us = match days {

@@ -147,7 +147,8 @@ impl Translator<'_> {
             if let Some((_, rank, most)) = limit {
                 self.best_ranked(&mut keyed, rank, most)?;
             }
-            let (partition_keys, order_keys) = (keyed.partition_keys(), keyed.order_keys());
+            let partition_keys = keyed.partition_keys();
+            let order_keys = keyed.order_keys();
             let Piece { operator, outputs } = keyed.piece;
             let operator = match keyed.prefix {
                 _ if input.rows <= FEW_ROWS || self.partitions == 1 => sorted(gathered(operator), &keyed.keys, None),
@@ -206,8 +207,8 @@ impl Translator<'_> {
             WindowFunction::LastValue => nth(None)?,
             WindowFunction::NthValue => nth(Some(positive(&call.args[1])? - 1))?,
             WindowFunction::Aggregate(aggregate) => {
-                let (frame, mut calls) =
-                    (self.frame(call, outputs, schema)?, Calls::new(schema.clone(), columns.fields.clone()));
+                let frame = self.frame(call, outputs, schema)?;
+                let mut calls = Calls::new(schema.clone(), columns.fields.clone());
                 let result = self.aggregate_call(aggregate, outputs, &mut calls)?;
                 for mut call in calls.calls {
                     let name = aggregate.function.name();

@@ -177,7 +177,9 @@ impl Observer {
         self.undroppable.component.observe(at, droppable * page_bytes, made * page_bytes);
         let append_bytes_per_second = self.head.drain_bytes_per_second().unwrap_or(0);
         let silent = self.pages_answered.elapsed();
-        let (mut most_ps, mut limits, mut is_behind) = (0, Vec::new(), false);
+        let mut most_ps = 0;
+        let mut limits = Vec::new();
+        let mut is_behind = false;
         for named in [&self.ingest, &self.flush, &self.archive, &self.undroppable] {
             let component = &named.component;
             let delay_ps = component.delay_ps_per_byte();

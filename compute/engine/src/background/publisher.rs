@@ -18,7 +18,8 @@ pub(crate) struct Publisher {
 impl Publisher {
     pub(crate) fn start(engine: &Arc<Engine>) -> std::io::Result<Self> {
         let tracker = engine.sequencer.serializable.clone();
-        let (for_thread, engine) = (tracker.clone(), Arc::downgrade(engine));
+        let for_thread = tracker.clone();
+        let engine = Arc::downgrade(engine);
         // UNSUPERVISED: the thread publishes snapshots for the replicas.
         let thread = Thread::spawn("safe-snapshots", move || run(&for_thread, &engine))?;
         Ok(Self { tracker, thread: Some(thread) })

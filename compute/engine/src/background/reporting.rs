@@ -36,7 +36,8 @@ impl Reporting {
             while let Some(engine) = engine.upgrade() {
                 let Some(standby) = &engine.standby else { return };
                 let asked = Instant::now();
-                let (name, applied_lsn) = (engine.config.name.clone(), engine.positions.durable());
+                let name = engine.config.name.clone();
+                let applied_lsn = engine.positions.durable();
                 let lag = standby.lag.delay(ahead.map(|(since, ..)| since));
                 let report = StatusCaller::Replica(ReplicaReport { name, applied_lsn, lag });
                 let backup_age = log.backup_age(engine.config.branch).unwrap_or_default();

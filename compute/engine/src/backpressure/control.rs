@@ -73,7 +73,8 @@ impl Component {
 
     /// The component's throughput when saturated; `None` while unknown.
     pub(crate) fn drain_bytes_per_second(&self) -> Option<u64> {
-        let (first, last) = (self.samples.front()?, self.samples.back()?);
+        let first = self.samples.front()?;
+        let last = self.samples.back()?;
         let window = last.at.checked_sub(first.at).filter(|window| *window >= LEAST_WINDOW)?;
         let is_busy = self.samples.iter().all(|sample| sample.lag_bytes >= BUSY_BYTES);
         is_busy.then(|| ((last.position.saturating_sub(first.position)) as f64 / window.as_secs_f64()) as u64)
@@ -90,7 +91,8 @@ impl Component {
 
     /// The delay per appended byte, in picoseconds.
     pub(crate) fn delay_ps_per_byte(&self) -> u64 {
-        let (high, lag) = (self.limit_bytes() as f64, self.lag_bytes() as f64);
+        let high = self.limit_bytes() as f64;
+        let lag = self.lag_bytes() as f64;
         let low = high / 4.0;
         if high == 0.0 || lag <= low {
             return 0;

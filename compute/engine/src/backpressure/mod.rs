@@ -150,7 +150,8 @@ impl Backpressure {
 
     /// Adds up debts that are too small for a pause of their own; true for the call that makes the sum large enough.
     fn completes_a_pause(&self, owed: Duration) -> bool {
-        let (owed_ns, pause_ns) = (owed.as_nanos() as u64, SHORTEST_PAUSE.as_nanos() as u64);
+        let owed_ns = owed.as_nanos() as u64;
+        let pause_ns = SHORTEST_PAUSE.as_nanos() as u64;
         let before = self.gathered_ns.fetch_add(owed_ns, Ordering::Relaxed);
         before / pause_ns != before.wrapping_add(owed_ns) / pause_ns
     }

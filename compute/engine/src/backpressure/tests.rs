@@ -51,8 +51,10 @@ fn what_a_slow_component_may_lag_is_a_time() {
 /// below the limit, and the rate settles at what the component takes.
 fn settles(writers: u64, append_bytes: u64, drain_mib: u64) {
     let mut component = Component::new(256 * MIB, true);
-    let (mut head, mut position) = (0f64, 0f64);
-    let (mut worst, mut taken_late) = (0f64, 0f64);
+    let mut head = 0f64;
+    let mut position = 0f64;
+    let mut worst = 0f64;
+    let mut taken_late = 0f64;
     let tick = Duration::from_millis(100);
     const TICKS: u32 = 1200;
     for step in 0..TICKS {

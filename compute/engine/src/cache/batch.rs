@@ -95,7 +95,8 @@ impl PageCache {
     /// Spares the pages that are in memory, and returns the others. A page that is evicted for the rest of its batch would take a
     /// round trip of its own.
     fn spare_cached(&self, pages: &[PageNo], at: Lsn) -> Vec<PageNo> {
-        let (guard, mut missing) = (reclamation::pin(), Vec::new());
+        let guard = reclamation::pin();
+        let mut missing = Vec::new();
         for page in pages {
             match self.find(*page, at, &guard) {
                 Some(frame) => self.spare(frame, 0),
@@ -184,7 +185,8 @@ impl PageCache {
             return;
         }
         let _wait = crate::blocking::waiting(alluvium_base::interrupt::Wait::PageRead);
-        let (began, mut is_read_ahead) = (Instant::now(), false);
+        let began = Instant::now();
+        let mut is_read_ahead = false;
         for (number, found) in entries.iter().enumerate() {
             // Any read may be the first that waits for the device.
             is_read_ahead = is_read_ahead || disk.read_ahead(&entries[number..]);

@@ -67,7 +67,8 @@ impl Eviction {
         *cache.eviction.lock() = thread.handle();
         let mut started = Self { stop, threads: vec![thread] };
         if cache.lower.disk.is_some() {
-            let (stopped, for_thread) = (started.stop.clone(), cache.clone());
+            let stopped = started.stop.clone();
+            let for_thread = cache.clone();
             // UNSUPERVISED: the thread writes evicted pages for all sessions.
             let writer = Thread::spawn("disk-cache", move || {
                 let Some(disk) = &for_thread.lower.disk else { return };
@@ -137,7 +138,8 @@ impl PageCache {
 
     /// Moves the limit towards the wanted size. It falls only by frames that are free, so that misses and commits always find room.
     fn resize(&self) {
-        let (limit, wanted) = (self.pool.limit(), frames_of(self.scale.of(self.configured_bytes)));
+        let limit = self.pool.limit();
+        let wanted = frames_of(self.scale.of(self.configured_bytes));
         let spare = self.pool.available().saturating_sub(self.free_target() / 2);
         let next = wanted.max(limit.saturating_sub(SHRINK_STEP.min(spare)));
         if next != limit {
@@ -284,7 +286,8 @@ impl PageCache {
         let mut chosen = Vec::new();
         let turnover = self.turnover.load(Ordering::Relaxed);
         // Twice around: the first may only find that everything was used. A third round takes spared pages, if there are no others.
-        let (two_rounds, mut has_spared) = (2 * u64::from(touched), false);
+        let two_rounds = 2 * u64::from(touched);
+        let mut has_spared = false;
         for step in 0..3 * u64::from(touched) {
             if step == two_rounds && !(has_spared && chosen.is_empty()) {
                 break;

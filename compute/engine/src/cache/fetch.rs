@@ -112,7 +112,8 @@ impl PageCache {
 
     /// Claims the pages that are not being fetched yet; `None` if all are.
     pub(super) fn claim(self: &Arc<Self>, pages: &[PageNo]) -> Option<FetchGuard> {
-        let (flight, mut claimed) = (Arc::<PendingFetch>::default(), SmallVec::new());
+        let flight = Arc::<PendingFetch>::default();
+        let mut claimed = SmallVec::new();
         let mut flights = self.flights.pages.lock();
         for page in pages {
             if let Entry::Vacant(vacant) = flights.entry(*page) {

@@ -38,7 +38,9 @@ fn fetch(cache: &PageCache) -> Frame {
 
 /// Changes the page as the sequencer does. Returns its content before, if it was in memory.
 fn commit(cache: &PageCache, lsn: u64, mut copy: Option<CopiedPage>) -> Option<u64> {
-    let (guard, _residency, mut changes) = (reclamation::pin(), cache.hold_residency(), Vec::new());
+    let guard = reclamation::pin();
+    let _residency = cache.hold_residency();
+    let mut changes = Vec::new();
     // SAFETY: one thread of a model commits.
     let before = unsafe {
         cache.newest_page(PAGE, &guard)?;

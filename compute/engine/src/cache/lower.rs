@@ -69,7 +69,8 @@ impl LowerTiers {
 
     /// The durable part of the interval for which an answer holds, if there is one.
     pub(super) fn validity_of(&self, request: &GetPage, image: &PageImage) -> Option<Validity> {
-        let (page_lsn, valid_through) = (image.page_lsn, request.at.min(self.positions.durable()));
+        let page_lsn = image.page_lsn;
+        let valid_through = request.at.min(self.positions.durable());
         (page_lsn <= valid_through).then_some(Validity { page_lsn, valid_through })
     }
 

@@ -381,7 +381,9 @@ impl PageCache {
         if frames.is_empty() {
             return;
         }
-        let (pool, retiring, count) = (self.pool.clone(), self.retiring.clone(), frames.len() as u32);
+        let pool = self.pool.clone();
+        let retiring = self.retiring.clone();
+        let count = frames.len() as u32;
         retiring.fetch_add(count, Ordering::Relaxed);
         let guard = reclamation::pin();
         guard.defer(move || {

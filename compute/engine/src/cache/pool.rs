@@ -134,7 +134,8 @@ fn with_reserve(limit: u32) -> u32 {
 impl FramePool {
     /// A pool of `limit_bytes` of pages (at least 16 of them), which can grow to `most_bytes`.
     pub(crate) fn new(limit_bytes: usize, most_bytes: usize) -> Self {
-        let (limit, most) = (frames_of(limit_bytes), frames_of(most_bytes.max(limit_bytes)));
+        let limit = frames_of(limit_bytes);
+        let most = frames_of(most_bytes.max(limit_bytes));
         let capacity = with_reserve(most);
         let frames = capacity as usize + 1;
         let pages = Region::new(frames * PAGE_SIZE_BYTES);
@@ -238,7 +239,8 @@ impl FramePool {
             let (from, to) = {
                 let mut free = self.free.lock();
                 let ahead = AHEAD_FRAMES.min(self.limit() as usize / 8);
-                let (from, to) = (free.untouched, free.untouched.saturating_add(CHUNK_FRAMES));
+                let from = free.untouched;
+                let to = free.untouched.saturating_add(CHUNK_FRAMES);
                 if free.frames.len() >= ahead || to > self.limit() || !free.released.is_empty() {
                     return;
                 }

@@ -75,7 +75,8 @@ impl PageCache {
         mut visit: impl FnMut(T, &Page),
     ) -> bool {
         debug_assert!(at <= self.positions.sealed());
-        let (guard, mut has_all) = (reclamation::pin(), true);
+        let guard = reclamation::pin();
+        let mut has_all = true;
         for (page, tag) in pages {
             match self.find(page, at, &guard) {
                 // SAFETY: it holds `at`, so it is sealed; the reference ends before the guard does.

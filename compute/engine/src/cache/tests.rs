@@ -55,7 +55,8 @@ fn fetched(cache: &PageCache, lsn: u64, at: u64) -> Result<(), CacheError> {
 /// Pretends that a batch ending at `lsn` changed the page; then that its group is durable.
 pub(super) fn changed(cache: &PageCache, lsn: u64) {
     let guard = reclamation::pin();
-    let (mut changes, mut replaced) = (Vec::new(), Vec::new());
+    let mut changes = Vec::new();
+    let mut replaced = Vec::new();
     // SAFETY: the test is alone.
     unsafe {
         cache.change(PAGE, true, |_, _| None, &mut changes, &guard).expect("room");
@@ -204,7 +205,8 @@ fn within_a_group_a_page_is_copied_once() {
     fetched(&cache, 40, 100).expect("sound");
     let batch = |lsn: u64| {
         let guard = reclamation::pin();
-        let (mut changes, mut replaced) = (Vec::new(), Vec::new());
+        let mut changes = Vec::new();
+        let mut replaced = Vec::new();
         // SAFETY: the test is alone.
         unsafe {
             cache.change(PAGE, false, |_, _| None, &mut changes, &guard).expect("room");

@@ -27,7 +27,8 @@ impl<'c> UncachedReader<'c> {
     }
 
     fn fetch(&self, page: PageNo) -> Result<PageImage, CacheError> {
-        let (mut announced, mut fetched) = (self.announced.borrow_mut(), self.fetched.borrow_mut());
+        let mut announced = self.announced.borrow_mut();
+        let mut fetched = self.fetched.borrow_mut();
         if let Some(position) = fetched.iter().position(|(number, _)| *number == page) {
             return Ok(fetched.swap_remove(position).1);
         }
@@ -65,7 +66,8 @@ impl PageReader for UncachedReader<'_> {
     }
 
     fn prefetch(&self, pages: &mut dyn Iterator<Item = PageNo>) {
-        let (guard, mut announced) = (reclamation::pin(), self.announced.borrow_mut());
+        let guard = reclamation::pin();
+        let mut announced = self.announced.borrow_mut();
         announced.extend(pages.filter(|page| self.cache.find(*page, self.at, &guard).is_none()));
         // A scan announces further leaves before it reads the next one.
         let passed = announced.len().saturating_sub(MAX_LEAVES_AHEAD + 1);

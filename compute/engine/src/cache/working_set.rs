@@ -55,7 +55,8 @@ impl WorkingSet {
     fn pages(&self, seconds: u64) -> u64 {
         let since = u64::from(self.now.load(Ordering::Relaxed)).saturating_sub(seconds).max(1);
         let is_recent = |seen: &AtomicU32| u64::from(seen.load(Ordering::Relaxed)) >= since;
-        let (mut sum, mut empty) = (0.0, 0);
+        let mut sum = 0.0;
+        let mut empty = 0;
         for (ranks, used) in self.last_seen.chunks(RANKS).zip(self.used_ranks.iter()) {
             let ranks = &ranks[..usize::from(used.load(Ordering::Relaxed))];
             let highest = ranks.iter().rposition(is_recent).map_or(0, |rank| rank + 1);
@@ -73,7 +74,8 @@ impl WorkingSet {
 impl PageCache {
     /// Advances the estimate by one second.
     pub(crate) fn sweep_working_set(&self) {
-        let (set, frames) = (&self.working_set, self.pool.touched_frames() - 1);
+        let set = &self.working_set;
+        let frames = self.pool.touched_frames() - 1;
         let mut hand = set.hand.load(Ordering::Relaxed);
         for _ in 0..frames.min(SWEPT_FRAMES).max(frames / LONGEST_SWEEP_SECONDS) {
             hand = hand % frames + 1;

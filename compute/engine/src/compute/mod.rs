@@ -192,7 +192,8 @@ impl Compute {
         pages: Arc<dyn PageClient>,
     ) -> Result<Arc<Self>, StartError> {
         let eviction = Eviction::start(engine.cache.clone())?;
-        let (branch, shipper) = (engine.config.branch, engine.shipper.clone());
+        let branch = engine.config.branch;
+        let shipper = engine.shipper.clone();
         let to = Destination { log: log.clone(), branch, epoch: grant.epoch };
         if engine.runtime.metrics().num_workers() > 1 {
             shipper.direct.get_or_init(|| to.clone());
@@ -293,7 +294,8 @@ impl Compute {
         }
         let (engine, _) = assemble(config, grant, pages, contact, Some(standby));
         let eviction = Eviction::start(engine.cache.clone())?;
-        let (follower, followed) = (engine.clone(), log.clone());
+        let follower = engine.clone();
+        let followed = log.clone();
         // UNSUPERVISED: the task follows the log for the whole compute.
         let driver = tokio::spawn(async move {
             let reason = follower::follow(follower.clone(), followed, branch, begins_at).await;

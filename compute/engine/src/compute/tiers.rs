@@ -27,11 +27,12 @@ impl Compute {
     ///
     /// `database` must have been the identity of the log both before and after this compute opened: a restore uses LSNs again.
     pub async fn use_cache_nodes(&self, database: &str) -> impl Future<Output = ()> + Send + use<> {
-        let (engine, log) = (self.engine().clone(), self.log().clone());
+        let engine = self.engine().clone();
+        let log = self.log().clone();
         let mut renewals = Renewals { ends: [engine.cache.opened_at(); 2] };
         if let Some(pool) = &engine.config.tiers.cache_nodes {
-            let (space, pages) =
-                (Keyspace::new(database, engine.config.branch), engine.cache.capacity_pages() as usize);
+            let space = Keyspace::new(database, engine.config.branch);
+            let pages = engine.cache.capacity_pages() as usize;
             let shared = engine.cache.lower.shared.get_or_init(|| SharedCache::new(pool.clone(), space, pages));
             // Without it, no entry would be valid up to this compute's start.
             renewals.round(&engine, &log, shared).await;
@@ -95,7 +96,8 @@ impl Renewals {
             let _ = timeout(LEARN_WITHIN, engine.earlier_changes.learn(log.clone(), engine.config.branch, since)).await;
             (since, earlier) = engine.earlier_changes.changed_after(since);
         }
-        let (cache, began) = (engine.cache.clone(), Instant::now());
+        let cache = engine.cache.clone();
+        let began = Instant::now();
         let find = move || {
             let mut changed = cache.changed_after(since);
             changed.append(&mut earlier);

@@ -130,8 +130,12 @@ impl Header {
     }
 
     pub(crate) fn decode(start_lsn: Lsn, input: &mut Input<'_>) -> Result<Self, DecodeError> {
-        let (offset, bytes, changes) = (input.varint()?, input.varint()?, u64::from(take_u32(input)?));
-        let (database, xid, time_us) = (take_u32(input)?, take_u32(input)?, input.varint()?.cast_signed());
+        let offset = input.varint()?;
+        let bytes = input.varint()?;
+        let changes = u64::from(take_u32(input)?);
+        let database = take_u32(input)?;
+        let xid = take_u32(input)?;
+        let time_us = input.varint()?.cast_signed();
         let flags = input.byte()?;
         if flags & !(STANDALONE | HAS_ORIGIN | HAS_GAP) != 0 {
             return Err(DecodeError("a commit in the change feed has unknown flags"));

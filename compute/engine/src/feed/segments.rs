@@ -79,7 +79,8 @@ impl Segment {
 
     /// Its tree and those of its bodies.
     pub(crate) fn trees<R: PageReader>(self, reader: &R) -> Result<Vec<TreeId>, R::Error> {
-        let (mut cursor, mut trees) = (Cursor::new(reader, self.tree), vec![self.tree]);
+        let mut cursor = Cursor::new(reader, self.tree);
+        let mut trees = vec![self.tree];
         cursor.seek_at_or_above(&[BODY])?;
         while let Some(root) = number_at(&cursor, BODY) {
             trees.push(TreeId(PageNo(root)));

@@ -67,7 +67,9 @@ impl CommitCursor {
     }
 
     fn read_batch(&mut self) -> Result<()> {
-        let (engine, position, batch) = (&*self.engine, self.position, &mut self.batch);
+        let engine = &*self.engine;
+        let position = self.position;
+        let batch = &mut self.batch;
         self.complete_at = read_from(engine, position, |reader, at| {
             let mut bytes = 0;
             let mut keep = |stored: StoredCommit| {
@@ -91,7 +93,8 @@ impl OpenCommit {
     fn read_body(&mut self, engine: &Engine) -> Result<()> {
         let StoredCommit { header, frames, .. } = &mut self.stored;
         let short = || damaged("a commit ends early");
-        let (body, next_chunk) = (header.body.ok_or_else(short)?, &mut self.next_chunk);
+        let body = header.body.ok_or_else(short)?;
+        let next_chunk = &mut self.next_chunk;
         frames.drain(..std::mem::take(&mut self.taken));
         let wanted = frames.len() + BATCH_BYTES;
         read_from(engine, header.commit.commit_lsn(), |_, at| {

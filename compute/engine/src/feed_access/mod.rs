@@ -71,7 +71,8 @@ impl ChangeFeed for Feed {
 
     fn bytes_after(&self, position: Lsn) -> Result<u64> {
         read_durable(&self.0, |reader, _| {
-            let (end, mut bytes) = (segments::end_offset(reader)?, 0);
+            let end = segments::end_offset(reader)?;
+            let mut bytes = 0;
             segments::scan(reader, reader, position, &mut |stored| {
                 bytes = end.saturating_sub(stored.header.offset);
                 false

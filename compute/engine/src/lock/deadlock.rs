@@ -73,7 +73,8 @@ impl LockTable {
     /// Whether a lock is reached from itself, by steps from a lock to one that a holder waits for. A session waits for one lock
     /// only, so every cycle has this form. One shard is locked at a time: the edges of a cycle stay until it is broken.
     fn holders_lead_back_to(&self, goal: LockName) -> bool {
-        let (mut seen, mut pending) = (HashSet::new(), vec![goal]);
+        let mut seen = HashSet::new();
+        let mut pending = vec![goal];
         while let Some(name) = pending.pop() {
             let shard = self.shard(name).lock();
             let waits = self.waits.lock();
@@ -110,8 +111,10 @@ fn cycle<'t>(
     lock_of: &impl Fn(LockName) -> Option<&'t Lock>,
     edges: Edges,
 ) -> Option<Vec<Edge>> {
-    let (mut reached_by, mut pending) = (HashMap::<OwnerId, Edge>::new(), VecDeque::from([goal]));
-    let (mut followed_holders, mut followed_places) = (HashSet::new(), HashMap::new());
+    let mut reached_by = HashMap::<OwnerId, Edge>::new();
+    let mut pending = VecDeque::from([goal]);
+    let mut followed_holders = HashSet::new();
+    let mut followed_places = HashMap::new();
     let mut places = HashMap::<*const Waiter, usize>::new();
     while let Some(from) = pending.pop_front() {
         let Some((name, waiter)) = waits.get(&from) else { continue };

@@ -94,7 +94,8 @@ impl LockName {
         match self.space {
             Self::TABLES => LockTarget::Table(self.key),
             Self::ADVISORY.. => {
-                let (database, pair) = ((self.space >> 1) as u32, self.space & 1 == 1);
+                let database = (self.space >> 1) as u32;
+                let pair = self.space & 1 == 1;
                 LockTarget::Advisory(AdvisoryKey { database, key: self.key, pair })
             }
             _ => LockTarget::Row(TreeId(PageNo(self.space))),

@@ -272,7 +272,8 @@ impl Lock {
     fn grant_waiters(&mut self, name: LockName, waits: &Mutex<Waits>) {
         let Some(mut queue) = self.queue.take() else { return };
         // The modes that earlier requests still wait for, and those of the last one that was refused.
-        let (mut awaited, mut refused) = (LockModes::NONE, LockModes::NONE);
+        let mut awaited = LockModes::NONE;
+        let mut refused = LockModes::NONE;
         let waiters_before = queue.len();
         queue.retain(|waiter| {
             let is_over = if let WaitKind::ForHolders(holders) = &waiter.kind {
@@ -289,7 +290,8 @@ impl Lock {
                 if is_granted {
                     self.hold(waiter.owner, waiter.modes);
                 } else {
-                    (awaited, refused) = (awaited.union(waiter.modes), waiter.modes);
+                    awaited = awaited.union(waiter.modes);
+                    refused = waiter.modes;
                 }
                 is_granted
             };

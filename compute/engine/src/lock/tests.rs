@@ -99,7 +99,8 @@ fn policies_on_a_held_lock() {
 #[test]
 fn waiters_for_a_table_are_served_in_order() {
     let locks = Arc::new(LockTable::new());
-    let (interrupt, table) = (|| Arc::new(Interrupt::default()), LockName::table(1));
+    let interrupt = || Arc::new(Interrupt::default());
+    let table = LockName::table(1);
     take(&locks, 1, table, SHARE, WaitPolicy::Block).expect("free");
     let exclusive = begin_waiting(&locks, 2, table, EXCLUSIVE, interrupt());
     // A share lock would be compatible with the holder, but the exclusive request came first.
@@ -151,8 +152,10 @@ fn a_weakened_lock_lets_in_those_that_it_now_admits() {
 
 #[test]
 fn a_session_never_waits_for_its_own_transaction() {
-    let (table, key) = (LockTable::new(), AdvisoryKey { database: 5, key: 7, pair: false });
-    let (name, exclusive) = (LockName::advisory(key), LockModes::of_advisory(true));
+    let table = LockTable::new();
+    let key = AdvisoryKey { database: 5, key: 7, pair: false };
+    let name = LockName::advisory(key);
+    let exclusive = LockModes::of_advisory(true);
     let take = |owner| table.acquire(owner, name, exclusive, WaitPolicy::Skip, &Interrupt::default());
     assert_eq!(take(OwnerId::of_process(3)), Ok(Acquired::New));
     assert_eq!(take(OwnerId::of_session(3)), Ok(Acquired::New));
@@ -183,7 +186,8 @@ fn a_holder_that_wants_more_goes_before_the_queue() {
 #[test]
 fn a_wait_ends_with_lock_timeout_or_cancel_and_frees_those_behind() {
     // A table's: there requests queue, while readers of a row join those that have it.
-    let (table, name) = (Arc::new(LockTable::new()), LockName::table(1));
+    let table = Arc::new(LockTable::new());
+    let name = LockName::table(1);
     take(&table, 1, name, SHARE, WaitPolicy::Block).expect("free");
 
     let interrupt = Arc::new(Interrupt::default());
@@ -214,7 +218,8 @@ fn a_cycle_costs_exactly_one_victim() {
         let victims = Arc::new(AtomicU64::new(0));
         let threads: Vec<_> = (0..owners)
             .map(|owner| {
-                let (table, victims) = (table.clone(), victims.clone());
+                let table = table.clone();
+                let victims = victims.clone();
                 thread::spawn(move || {
                     let got = take(&table, owner, name(owner + 1), EXCLUSIVE, WaitPolicy::Block);
                     if let Err(error) = got {
@@ -257,8 +262,11 @@ fn who_looks_before_the_victim_has_left_is_none() {
 
 #[test]
 fn a_cycle_through_a_queue_costs_no_victim() {
-    let (table, first, second) = (Arc::new(LockTable::new()), LockName::table(1), LockName::table(2));
-    let (read, alter) = (LockModes::of(TableLockMode::AccessShare), LockModes::of(TableLockMode::AccessExclusive));
+    let table = Arc::new(LockTable::new());
+    let first = LockName::table(1);
+    let second = LockName::table(2);
+    let read = LockModes::of(TableLockMode::AccessShare);
+    let alter = LockModes::of(TableLockMode::AccessExclusive);
     take(&table, 1, first, read, WaitPolicy::Block).expect("free");
     take(&table, 2, second, alter, WaitPolicy::Block).expect("free");
     let ddl = begin_waiting(&table, 3, first, alter, Arc::default());
@@ -299,7 +307,8 @@ fn many_threads_exclude_each_other() {
     let inside = Arc::new(AtomicU64::new(0));
     let threads: Vec<_> = (0..4_u64)
         .map(|thread| {
-            let (table, inside) = (table.clone(), inside.clone());
+            let table = table.clone();
+            let inside = inside.clone();
             thread::spawn(move || {
                 for round in 0..500_u64 {
                     let owner = OwnerId(thread * 1000 + round);
@@ -343,7 +352,8 @@ fn refused(table: &LockTable, modes: LockModes) -> Vec<usize> {
 #[test]
 fn spilled_locks_are_exact_and_take_no_entries() {
     let table = LockTable::new();
-    let (mut first, mut second) = (on_disk(&table, 1), on_disk(&table, 2));
+    let mut first = on_disk(&table, 1);
+    let mut second = on_disk(&table, 2);
     first.take_over(&table, &grants(&table, 1, 0..1000, SHARE)).expect("room");
     second.take_over(&table, &grants(&table, 2, 900..1200, SHARE)).expect("room");
     first.take_over(&table, &grants(&table, 1, 0..600, EXCLUSIVE)).expect("room");
@@ -388,7 +398,8 @@ fn locks_stay_in_memory_when_the_disk_refuses_them() {
 #[test]
 fn waits_for_spilled_locks_are_shown_and_can_deadlock() {
     let table = Arc::new(LockTable::new());
-    let (mut spilled, granted) = (on_disk(&table, 1), grants(&table, 1, 0..10, EXCLUSIVE));
+    let mut spilled = on_disk(&table, 1);
+    let granted = grants(&table, 1, 0..10, EXCLUSIVE);
     let wait = |owner, key| {
         let interrupt = Arc::new(Interrupt::default());
         interrupt.set_deadlock_timeout_ms(3_600_000);
@@ -398,7 +409,8 @@ fn waits_for_spilled_locks_are_shown_and_can_deadlock() {
     take(&table, 3, row("other"), EXCLUSIVE, WaitPolicy::Error).expect("free");
     let (earlier, _) = wait(2, "2");
     spilled.take_over(&table, &granted).expect("room");
-    let ((later, _), (cancelled, interrupt)) = (wait(3, "8"), wait(4, "4"));
+    let (later, _) = wait(3, "8");
+    let (cancelled, interrupt) = wait(4, "4");
     assert_eq!(blockers(), [1, 1, 1]);
     interrupt.raise(InterruptReason::UserCancel);
     assert!(cancelled.join().expect("no panic").is_err());
@@ -417,7 +429,8 @@ fn waits_for_spilled_locks_are_shown_and_can_deadlock() {
 
 #[test]
 fn weak_table_locks_take_no_shard() {
-    let (table, write) = (LockTable::new(), LockModes::of(TableLockMode::RowExclusive));
+    let table = LockTable::new();
+    let write = LockModes::of(TableLockMode::RowExclusive);
     let shards = table.lock_all();
     assert!((0..SLOT_LOCKS as u64).all(|oid| table.acquire_weak(OwnerId(1), oid, write)));
     assert!(!table.acquire_weak(OwnerId(1), 1000, write), "the slot is full");
@@ -429,7 +442,8 @@ fn weak_table_locks_take_no_shard() {
 
 #[test]
 fn a_strong_request_closes_the_fast_path_while_it_lasts() {
-    let (table, name) = (Arc::new(LockTable::new()), LockName::table(1));
+    let table = Arc::new(LockTable::new());
+    let name = LockName::table(1);
     let [read, _, write, .., alter] = MODES.map(LockModes::of);
     assert!(table.acquire_weak(OwnerId(1), 1, read));
     assert_eq!(take(&table, 2, name, alter, WaitPolicy::Skip), Ok(Acquired::Skipped));
@@ -464,7 +478,8 @@ fn a_queue_without_a_cycle_is_searched_without_the_other_shards() {
 #[test]
 fn a_cycle_through_an_edge_that_a_grant_has_made_is_found() {
     let table = Arc::new(LockTable::new());
-    let (hot, other) = (row("hot"), row("other"));
+    let hot = row("hot");
+    let other = row("other");
     assert!(take(&table, 0, hot, EXCLUSIVE, WaitPolicy::Block).is_ok());
     assert!(take(&table, 2, other, EXCLUSIVE, WaitPolicy::Block).is_ok());
     // Neither searches by itself, as if each had done so while there was no cycle.

@@ -97,7 +97,8 @@ impl Contact {
 
     /// `None` while the silence is within the limit.
     pub(crate) fn doubt(&self) -> Option<Doubt> {
-        let (limit, silence) = (self.limit?, self.silence());
+        let limit = self.limit?;
+        let silence = self.silence();
         (silence > limit).then(|| Doubt { silence, is_overdue: silence > limit + PATIENCE })
     }
 
@@ -163,10 +164,12 @@ impl Asking {
         let Some((limit, lease)) = contact.limit.zip(contact.lease) else { return Self(None) };
         // UNSUPERVISED: the task sends heartbeats for the whole compute.
         Self(Some(tokio::spawn(async move {
-            let (log, asker) = (&*log, &StatusCaller::Writer(epoch));
+            let log = &*log;
+            let asker = &StatusCaller::Writer(epoch);
             let mut rounds = tokio::time::interval((limit / QUESTIONS).min(lease / QUESTIONS_IN_LEASE));
             rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
-            let (mut open, mut pauses) = (FuturesUnordered::new(), Pauses::default());
+            let mut open = FuturesUnordered::new();
+            let mut pauses = Pauses::default();
             let mut used_at = Instant::now();
             let mut written = positions.durable();
             loop {
@@ -183,7 +186,8 @@ impl Asking {
                         rounds.reset_after(limit / QUESTIONS);
                     }
                     if open.len() < MAX_OPEN_QUESTIONS {
-                        let (asked, durable_lsn) = (Instant::now(), positions.durable());
+                        let asked = Instant::now();
+                        let durable_lsn = positions.durable();
                         open.push(async move { (asked, durable_lsn, ask(log, branch, asker).await) });
                     }
                     continue;

@@ -214,7 +214,8 @@ mod tests {
     #[test]
     fn who_has_not_written_lately_is_not_waited_for() {
         let writers = Writers::default();
-        let (mut idle, mut busy) = (LastWrite::default(), LastWrite::default());
+        let mut idle = LastWrite::default();
+        let mut busy = LastWrite::default();
         for period in 0..20 {
             if period == 7 {
                 writers.wrote(&mut idle);

@@ -42,7 +42,8 @@ mod tests {
 
     #[test]
     fn the_window_follows_the_speed_of_the_log() {
-        let (window, target) = (LoadWindow::new(true), Duration::from_millis(125));
+        let window = LoadWindow::new(true);
+        let target = Duration::from_millis(125);
         window.adjust(Duration::ZERO, target, 0);
         assert_eq!(window.bytes(), FIRST_BYTES, "an idle log shows nothing of its speed");
         for (mib_per_second, expected) in

@@ -522,7 +522,8 @@ impl Answers {
     /// Counts an answer. Once there are enough, whether the log is near.
     fn judge(&mut self, took: Duration) -> Option<bool> {
         let quickest = self.quickest.map_or(took, |quickest| quickest.min(took));
-        (self.count, self.quickest) = (self.count + 1, Some(quickest));
+        self.count += 1;
+        self.quickest = Some(quickest);
         (self.count == ANSWERS_JUDGED).then(|| {
             *self = Answers::default();
             quickest <= NEAR_LOG
@@ -550,7 +551,8 @@ async fn append(shipper: &Shipper, to: &Destination, group: Group) -> Appended {
 
 fn pieces(group: &Group) -> Vec<(usize, usize)> {
     let mut pieces = Vec::new();
-    let (mut from, mut until) = (0, 0);
+    let mut from = 0;
+    let mut until = 0;
     for end in group.cuts.iter().copied().skip(1).chain([group.bytes.len()]) {
         if end - from > APPEND_LIMIT_BYTES && until > from {
             // Only large commits and bulk loads make groups that exceed one append.

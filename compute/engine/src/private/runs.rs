@@ -40,7 +40,8 @@ impl SpilledRun {
         if entries.peek().is_none() {
             return Ok(None);
         }
-        let (mut run, mut trees) = (RunWriter::new(space, Some(count as u64)).map_err(spill_failed)?, BTreeMap::new());
+        let mut run = RunWriter::new(space, Some(count as u64)).map_err(spill_failed)?;
+        let mut trees = BTreeMap::new();
         while let Some((tree, key, write)) = entries.next() {
             if entries.peek().is_none_or(|(next, ..)| *next != tree) {
                 trees.insert(tree, key.to_vec());

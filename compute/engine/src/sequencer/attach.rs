@@ -42,7 +42,8 @@ pub(crate) enum Attached {
 impl Sequencer {
     /// One attempt. The caller has gathered the inner pages, and holds the pins.
     pub(crate) fn attach_rebuilt(&self, batch: &LargeBatch<'_>) -> Result<Attached> {
-        let (mut stale, mut has_rows) = (Vec::new(), false);
+        let mut stale = Vec::new();
+        let mut has_rows = false;
         let outcome = {
             let mut inner = self.enter()?;
             let outcome = self.validate(&inner, batch.commit).and_then(|()| {

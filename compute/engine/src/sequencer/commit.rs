@@ -183,7 +183,8 @@ impl Sequencer {
     /// Outside: finds the pages to be touched, brings in the missing ones, copies leaves ahead.
     fn gather(&self, commit: &Commit, supplies: &mut Supplies, attempt: u32) -> Result<()> {
         supplies.copies.clear();
-        let (mut is_loaded, mut located) = (false, SmallVec::<[PageNo; 64]>::new());
+        let mut is_loaded = false;
+        let mut located = SmallVec::<[PageNo; 64]>::new();
         for (number, tree) in commit.trees.iter().enumerate() {
             let pages = match self.locate_in_memory(tree) {
                 Ok(pages) if attempt == 0 => pages,
@@ -371,7 +372,8 @@ impl Sequencer {
         }
         // A small step back of the clock is smoothed over. A larger one must show in the log: dating commits by the clock as it was
         // before would give a restore to a time another state than that of the time.
-        let (now_us, last_us) = (self.clock.now().to_unix_us(), inner.last_commit_time_us);
+        let now_us = self.clock.now().to_unix_us();
+        let last_us = inner.last_commit_time_us;
         let commit_time_us =
             if last_us.saturating_sub(now_us) <= SMOOTHED_STEP_US { now_us.max(last_us) } else { now_us };
         let guard = reclamation::pin();

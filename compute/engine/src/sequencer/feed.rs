@@ -134,7 +134,8 @@ impl Sequencer {
         rows.push((key(SEGMENT, segment.start.0).to_vec(), None));
         rows.push((key(FLOOR, 0).to_vec(), Some(encode_numbers(&[floor.0]))));
         let (is_dropped, lsn) = self.upkeep_batch(|writer| {
-            let (mut tail, guard) = (self.feed.lock(), reclamation::pin());
+            let mut tail = self.feed.lock();
+            let guard = reclamation::pin();
             if read_at.is_some_and(|at| tail.end_lsn > at)
                 || tail.open.as_ref().is_some_and(|open| open.tree == segment.tree && open.bytes < KEPT_BYTES)
                 || Segment::around(&NewestReader::new(&self.cache, &guard), Lsn::ZERO)? != Some(segment)
@@ -157,7 +158,9 @@ impl OpenSegment {
         start_lsn: Lsn,
         commit_time_us: u64,
     ) -> (Header, Vec<(u32, &'c FeedDescription)>) {
-        let (mut descriptions, mut new, mut bytes) = (SmallVec::new(), Vec::new(), captured.bytes);
+        let mut descriptions = SmallVec::new();
+        let mut new = Vec::new();
+        let mut bytes = captured.bytes;
         for description in &captured.descriptions {
             descriptions.push(self.descriptions.get(&description.hash).copied().unwrap_or_else(|| {
                 let number = (self.descriptions.len() + new.len()) as u32;

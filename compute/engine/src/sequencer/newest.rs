@@ -181,7 +181,8 @@ fn descend<'r, R: PageReader>(
         }
         let slot = page.child_slot(key);
         passing(&page, slot);
-        let (child, level) = (page.child(slot), page.level());
+        let child = page.child(slot);
+        let level = page.level();
         path.push(child);
         page = reader.page(child)?;
         if !page.is_slotted() || page.level() + 1 != level {
@@ -256,7 +257,8 @@ enum Absent {
 }
 
 fn absent_in_leaf(sequencer: &Sequencer, tree: TreeId, keys: &[&[u8]]) -> Result<Absent, CacheError> {
-    let (cache, at) = (&sequencer.cache, sequencer.positions.sealed());
+    let cache = &sequencer.cache;
+    let at = sequencer.positions.sealed();
     let reader = GuardedReader::new(cache, at);
     let mut upper: Option<Vec<u8>> = None;
     let found = descend(&reader, tree, keys[0], |page, slot| {

@@ -78,10 +78,12 @@ impl<'c> Staged<'c> {
         while next < self.keys.len()
             && let Ok((mut path, count)) = btree::leaf_run(&reader, tree, &self.keys[next..])
         {
-            let (page, writes) = (path.pop().expect("a path ends with its leaf"), next..next + count);
+            let page = path.pop().expect("a path ends with its leaf");
+            let writes = next..next + count;
             next += count;
             let Ok(position) = copies.binary_search_by_key(&page, |copy| copy.page) else { continue };
-            let (content, first_op) = (copies[position].content(), self.ops.len());
+            let content = copies[position].content();
+            let first_op = self.ops.len();
             if content.tree() != tree || self.values[writes.clone()].contains(&None) {
                 continue;
             }
@@ -187,7 +189,8 @@ mod tests {
         let pages = Arc::new(ReplayPages::new(log.clone()));
         let config = ComputeConfig::new(BranchId(1), 16 << 20);
         let compute = runtime.block_on(Compute::start(config, log, pages.clone())).unwrap();
-        let (engine, sequencer) = (compute.engine(), &*compute.engine().sequencer);
+        let engine = compute.engine();
+        let sequencer = &*compute.engine().sequencer;
         let tree = sequencer.create_tree().unwrap();
         let first: Rows = (0..64).map(|row| (row * 100, Some(950))).collect();
         let at = sequencer.commit(&commit_of(tree, &first)).unwrap().unwrap();
@@ -233,7 +236,8 @@ mod tests {
 
     #[test]
     fn very_small_and_very_large_commits_are_not_staged() {
-        let (least, most) = (*STAGED_WRITES.start(), *STAGED_WRITES.end());
+        let least = *STAGED_WRITES.start();
+        let most = *STAGED_WRITES.end();
         for (count, staged) in [(least - 1, 0), (least, 1), (most, 1), (most + 1, 0)] {
             let own = std::iter::once((0, Some(10))).chain((10_000..).map(|key| (key, None))).take(count).collect();
             assert_eq!(check(&own, &vec![(9000, None)]), staged, "{count}");

@@ -130,7 +130,8 @@ impl Admission {
         let earned = if self.is_starving(process) { self.failures.remove(&process) } else { None };
         let length = earned.unwrap_or_default().turn().max(granted.unwrap_or_default());
         self.turn_began_at = Some(now);
-        (self.turn, self.is_requested) = (Some((id, now + length)), false);
+        self.turn = Some((id, now + length));
+        self.is_requested = false;
         self.repaid_at = Some(self.repaid_at.unwrap_or(now).max(now) + length * TIME_SHARE);
         Some(length)
     }

@@ -86,7 +86,8 @@ pub(super) struct Conflicts {
 impl Conflicts {
     /// Adds a transaction whose snapshot will not be below `snapshot`.
     pub(super) fn join(&mut self, id: MemberId, role: Role, snapshot: Lsn) {
-        let (reads, writes) = (Footprint::default(), Footprint::default());
+        let reads = Footprint::default();
+        let writes = Footprint::default();
         let member = Member { role, phase: Phase::Running, database: None, snapshot, is_doomed: false, reads, writes };
         self.members.insert(id, member);
     }
@@ -140,7 +141,8 @@ impl Conflicts {
         let limit_bytes = self.footprint_limit_bytes();
         let member = self.undoomed(id, "conflict out checking")?;
         member.reads.add(target, span, limit_bytes);
-        let (position, may_write) = (member.position(), member.may_write());
+        let position = member.position();
+        let may_write = member.may_write();
         if let Some(commits) = self.history.writes_after(target, span, at) {
             // The read has missed the write of a transaction that committed after the snapshot.
             if commits.conflict_out.is_some_and(|first| first <= position) {
@@ -177,7 +179,8 @@ impl Conflicts {
     /// Handles a duplicate key that the member's snapshot lacks. Transactions that both looked before they inserted expect 40001,
     /// not 23505. If only this one looked, it gets 23505 as in PostgreSQL, but has seen two states and must not commit.
     pub(super) fn collide(&mut self, id: MemberId, tree: TreeId, key: &[u8]) -> Result<()> {
-        let (target, span) = (Target::Rows(tree), Span::Key(key));
+        let target = Target::Rows(tree);
+        let span = Span::Key(key);
         let snapshot = self.undoomed(id, "conflict in checking")?.snapshot;
         self.check_write(id, target, span)?;
         if self.history.writes_after(target, span, snapshot).is_some() {

@@ -218,9 +218,11 @@ impl History {
 
     /// Drops the records up to the floors, and returns the bytes of those left by tree and by key.
     fn forget(&mut self) -> (usize, usize) {
-        let (trees_floor, keys_floor) = (self.trees_floor, self.keys_floor);
+        let trees_floor = self.trees_floor;
+        let keys_floor = self.keys_floor;
         self.trees.retain(|_, tree| tree.summary.writes.forget(trees_floor) || tree.summary.read > trees_floor);
-        let (mut trees_bytes, mut keys_bytes) = (0, 0);
+        let mut trees_bytes = 0;
+        let mut keys_bytes = 0;
         for tree in self.trees.values_mut() {
             tree.reads.forget(keys_floor);
             tree.whole_writes.forget(keys_floor);

@@ -60,7 +60,8 @@ impl<V: Copy + Default + Ord> KeyMap<V> {
                 self.bytes += ENTRY_BYTES + key.len();
             }
         }
-        let (mut previous, mut redundant) = (self.last_step(Excluded(lower)), Vec::new());
+        let mut previous = self.last_step(Excluded(lower));
+        let mut redundant = Vec::new();
         for (key, step) in self.steps.range_mut::<[u8], _>((Included(lower), upper.map_or(Unbounded, Included))) {
             if Some(&**key) != upper {
                 *step = value.max(*step);

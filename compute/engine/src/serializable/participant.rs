@@ -63,10 +63,13 @@ impl Participant {
         if self.joined_at.get().is_some() {
             return Ok(false);
         }
-        let (tracker, asked_at) = (&self.tracker, Instant::now());
-        let (mut drain_until, mut has_waited) = (None::<Instant>, false);
+        let tracker = &self.tracker;
+        let asked_at = Instant::now();
+        let mut drain_until = None::<Instant>;
+        let mut has_waited = false;
         let login = interrupt.login().map(|login| *self.login.get_or_init(|| login));
-        let (database, mut drains_all) = (self.database(), false);
+        let database = self.database();
+        let mut drains_all = false;
         let is_retry = tracker.wait_until(interrupt, |state| {
             let now = Instant::now();
             let admission = state.databases.admission(database);

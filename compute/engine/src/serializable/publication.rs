@@ -48,7 +48,8 @@ impl Tracker {
     /// Calls `write` with the row's value if that has changed; `None` deletes it. Called by the sequencer's holder.
     pub(crate) fn publish<E>(&self, write: impl FnOnce(Option<Lsn>) -> Result<(), E>) -> Result<(), E> {
         let State { conflicts, admission, publication, .. } = &mut *self.state.lock();
-        let (last_commit, horizon) = (conflicts.safe.last_commit(), conflicts.horizon(self.positions.durable()));
+        let last_commit = conflicts.safe.last_commit();
+        let horizon = conflicts.horizon(self.positions.durable());
         let is_busy = last_commit != publication.seen.0 || conflicts.has_committers();
         let value = conflicts.safe.newest(horizon).or_else(|| is_busy.then(|| self.positions.applied()));
         if value != publication.value || publication.is_inherited {
@@ -56,7 +57,9 @@ impl Tracker {
             if !publication.exists() {
                 self.wake_publisher.notify_one();
             }
-            (publication.value, publication.is_inherited, publication.stalled_updates) = (value, false, 0);
+            publication.value = value;
+            publication.is_inherited = false;
+            publication.stalled_updates = 0;
         } else if horizon != publication.seen.1 {
             // A horizon that stands still belongs to one long transaction, for which a turn would wait in vain.
             publication.stalled_updates += 1;

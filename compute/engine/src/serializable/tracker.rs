@@ -45,7 +45,8 @@ pub(super) struct State {
 
 impl Tracker {
     pub(crate) fn new(positions: Arc<Positions>) -> Self {
-        let (ended, wake_publisher) = (Condvar::new(), Condvar::new());
+        let ended = Condvar::new();
+        let wake_publisher = Condvar::new();
         Self { state: Mutex::default(), positions, ended, wake_publisher, next_id: AtomicU64::new(0) }
     }
 
@@ -89,7 +90,8 @@ impl Tracker {
             return Ok(result);
         }
         let _wait = waiting(Wait::Lock);
-        let (began, timeout) = (Instant::now(), Duration::from_millis(interrupt.lock_timeout_ms()));
+        let began = Instant::now();
+        let timeout = Duration::from_millis(interrupt.lock_timeout_ms());
         blocking(|| {
             loop {
                 interrupt.check()?;

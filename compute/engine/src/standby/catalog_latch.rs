@@ -121,7 +121,8 @@ mod tests {
 
     #[test]
     fn changes_wait_for_statements_that_begin_but_not_for_ever() {
-        let (latch, changed) = (CatalogLatch::default(), AtomicBool::new(false));
+        let latch = CatalogLatch::default();
+        let changed = AtomicBool::new(false);
         let hold = latch.enter();
         std::thread::scope(|scope| {
             scope.spawn(|| latch.change(|| changed.store(true, Ordering::Release)));

@@ -88,7 +88,8 @@ pub(crate) fn check<T: Ord + Send + 'static>(
     builder.preemption_bound = builder.preemption_bound.or(Some(preemptions));
     builder.max_branches = 5_000;
     let results = Arc::new(parking_lot::Mutex::new(BTreeSet::<T>::new()));
-    let (body, found) = (Arc::new(body), results.clone());
+    let body = Arc::new(body);
+    let found = results.clone();
     builder.check(move || {
         let body = body.clone();
         let result = spawn(move || (*body)()).join().expect("a panic ends the model");

@@ -201,7 +201,8 @@ impl LogClient for MemoryLog {
             return Err(LogError::Unavailable { reason: "cut off".into() });
         }
         let state = self.state.lock();
-        let (epoch, durable_lsn) = (state.epoch, state.end_lsn);
+        let epoch = state.epoch;
+        let durable_lsn = state.end_lsn;
         Ok(BranchStatus { epoch, durable_lsn, ..BranchStatus::default() })
     }
 

@@ -73,7 +73,8 @@ impl ChangeQueue {
         put_varint(frames, (self.list.len() + change.bytes.len()) as u64);
         frames.extend_from_slice(&self.list);
         frames.extend_from_slice(change.bytes);
-        (*database, *xid) = (change.database, change.xid);
+        *database = change.database;
+        *xid = change.xid;
         *changes += 1;
         *bytes += (frames.len() - before) as u64;
         if frames.len() > INLINE_BYTES { self.spill(spilling) } else { Ok(()) }
@@ -98,7 +99,8 @@ impl ChangeQueue {
         if self.file.is_none() {
             self.file = spilling.new_space().map(|space| BlockFile::new(&space)).transpose().map_err(spill_failed)?;
         }
-        let (frames, limit_bytes) = (&mut self.captured.frames, spilling.limit_bytes());
+        let frames = &mut self.captured.frames;
+        let limit_bytes = spilling.limit_bytes();
         match &self.file {
             Some(file) => {
                 self.blocks.push((file.append(frames).map_err(spill_failed)?, frames.len()));
@@ -119,7 +121,8 @@ impl ChangeQueue {
     pub(super) fn rollback_to(&mut self, mark: QueueMark) {
         let Captured { changes, bytes, frames, descriptions, .. } = &mut self.captured;
         let Some(undone) = bytes.checked_sub(mark.bytes) else { return };
-        (*bytes, *changes) = (mark.bytes, mark.changes.into());
+        *bytes = mark.bytes;
+        *changes = mark.changes.into();
         let mut on_disk = (undone as usize).saturating_sub(frames.len());
         frames.truncate(frames.len().saturating_sub(undone as usize));
         while let Some((_, length)) = self.blocks.pop_if(|(_, length)| *length <= on_disk) {

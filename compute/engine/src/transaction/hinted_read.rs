@@ -60,6 +60,7 @@ fn find_leaf<'r, R: PageReader>(reader: &'r R, key: &[u8], hint: &mut LeafHint) 
 
 /// Whether a key lies between the first and the last key of a page.
 fn encloses(page: &Page, key: &[u8]) -> bool {
-    let (first, count) = (page.first_key_slot(), page.slot_count());
+    let first = page.first_key_slot();
+    let count = page.slot_count();
     first < count && page.compare_key(count - 1, key).is_ge() && page.compare_key(first, key).is_le()
 }

@@ -65,7 +65,8 @@ const KEYS_PER_LEAF: usize = 4;
 /// Whether a commit had better go this way: it is partly on disk, touches more leaves than the memory should
 /// hold at once, writes most of them anew, or would keep the sequencer for long.
 pub(super) fn is_large(engine: &Engine, commit: &Commit) -> Result<bool> {
-    let (mut writes, mut widest): (usize, Option<(TreeId, &TreeWrites)>) = (0, None);
+    let mut writes: usize = 0;
+    let mut widest: Option<(TreeId, &TreeWrites)> = None;
     for tree in &commit.trees {
         let Some(memory) = tree.writes.in_memory() else { return Ok(true) };
         writes += memory.len();
@@ -84,7 +85,8 @@ pub(super) fn is_large(engine: &Engine, commit: &Commit) -> Result<bool> {
         }
     }
     let pages = engine.cache.capacity_pages() as usize;
-    let (mut bytes, mut out_of_line) = (0, 0);
+    let mut bytes = 0;
+    let mut out_of_line = 0;
     for (key, write) in commit.trees.iter().filter_map(|tree| tree.writes.in_memory()).flatten() {
         bytes += key.len() + write.bytes();
         if write.bytes() > MAX_INLINE_VALUE_BYTES {
@@ -247,7 +249,8 @@ impl<'a> Work<'a> {
         upper: Bound<&[u8]>,
         mut spares: &[SpareLeaf],
     ) -> Result<u64> {
-        let (tree, mut rows) = (self.rebuilt[number].tree, 0);
+        let tree = self.rebuilt[number].tree;
+        let mut rows = 0;
         let mut writes = self.sources[number].cursor(lower, upper, true)?;
         let mut leaves = LeafFinder::default();
         let mut loaded = Loaded::default();
@@ -277,14 +280,16 @@ impl<'a> Work<'a> {
                     let count = if reached == 1 { rebuilder.reusable(spares) } else { 0 };
                     if count >= MIN_REUSED_LEAVES {
                         let (reused, rest) = spares.split_at(count);
-                        let (source, next) = (self.sources[number], &*reused[count - 1].end);
+                        let source = self.sources[number];
+                        let next = &*reused[count - 1].end;
                         let before = source.cursor(lower, Bound::Excluded(next), false)?;
                         let (last_key, _) = before.peek().expect("a spare leaf has rows");
                         rebuilder.reuse(&mut self.sink, reused, last_key)?;
                         for spare in reused {
                             self.unused.remove(&spare.leaf.page);
                         }
-                        (writes, spares) = (source.cursor(Bound::Included(next), upper, true)?, rest);
+                        writes = source.cursor(Bound::Included(next), upper, true)?;
+                        spares = rest;
                         continue;
                     }
                     spares = &spares[reached..];
@@ -303,7 +308,8 @@ impl<'a> Work<'a> {
 
     /// Loads the leaves of the next writes from `first` on, as many as fit into one batch.
     fn load_ahead(&self, reader: &SnapshotReader, number: usize, first: &[u8], upper: Bound<&[u8]>) -> Result<Loaded> {
-        let (tree, most_leaves) = (self.rebuilt[number].tree, self.engine.cache.batch_pages());
+        let tree = self.rebuilt[number].tree;
+        let most_leaves = self.engine.cache.batch_pages();
         // A value out of line adds a page for its key.
         let has_overflow = reader.page(tree.0)?.flags() & FLAG_OVERFLOW != 0;
         let most_keys = if has_overflow { most_leaves } else { KEYS_PER_LEAF * most_leaves };
@@ -331,7 +337,8 @@ impl<'a> Work<'a> {
     /// Tries until no leaf has changed since it was built. `None` as for [`try_commit`].
     fn attach(&mut self, commit: &Commit) -> Result<Option<alluvium_storage::Lsn>> {
         let engine = self.engine;
-        let (mut pause, mut stale_before) = (None, usize::MAX);
+        let mut pause = None;
+        let mut stale_before = usize::MAX;
         loop {
             self.interrupt.check()?;
             if pause.is_none() {
@@ -422,7 +429,8 @@ impl<'a> Work<'a> {
             let is_stale = |position: usize| stale.binary_search(&(number, position)).is_ok();
             let empty = RebuiltLeaves::new(self.rebuilt[number].tree);
             let earlier = std::mem::replace(&mut self.rebuilt[number], empty);
-            let (mut first_key, mut spares) = (None, Vec::new());
+            let mut first_key = None;
+            let mut spares = Vec::new();
             for (position, leaf) in earlier.iter() {
                 if !is_stale(position) {
                     self.rebuilt[number].push(&leaf);

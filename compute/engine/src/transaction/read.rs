@@ -40,7 +40,8 @@ pub(super) fn estimate_pages(cache: &Arc<PageCache>, tree: TreeId, at: Lsn) -> R
 
 /// The leaves of a tree at an LSN, which the caller protects. None if it did not exist then.
 pub(super) fn leaves(engine: &Engine, tree: TreeId, at: Lsn) -> Result<Vec<Leaf>> {
-    let (cache, mut leaves) = (&engine.cache, Vec::new());
+    let cache = &engine.cache;
+    let mut leaves = Vec::new();
     let reader = SnapshotReader::new(cache.clone(), at);
     let outcome = btree::leaves(&reader, tree, &mut |page, lower| {
         let last_change = engine.earlier_changes.refine(page, cache.last_change(page));
@@ -51,7 +52,8 @@ pub(super) fn leaves(engine: &Engine, tree: TreeId, at: Lsn) -> Result<Vec<Leaf>
 
 /// See [`alluvium_base::store::Statement::sample_leaves`].
 pub(super) fn sample_leaves(cache: &Arc<PageCache>, tree: TreeId, at: Lsn, share: f64) -> Result<Option<LeafSample>> {
-    let (mut sample, mut is_chosen) = (LeafSample::default(), false);
+    let mut sample = LeafSample::default();
+    let mut is_chosen = false;
     let threshold = (share * u64::MAX as f64) as u64;
     let outcome = btree::leaves(&SnapshotReader::new(cache.clone(), at), tree, &mut |_, lower| {
         if let Some(before) = sample.ranges.last_mut().filter(|_| is_chosen) {

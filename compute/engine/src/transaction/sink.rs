@@ -110,7 +110,8 @@ impl PageSink {
         let mut numbers = Vec::new();
         let mut start = 0;
         for run in &self.runs {
-            let (first, end) = (from.max(start), to.min(start + run.pages));
+            let first = from.max(start);
+            let end = to.min(start + run.pages);
             numbers.extend((first..end.max(first)).map(|number| PageNo(run.first.0 + number - start)));
             start += run.pages;
         }

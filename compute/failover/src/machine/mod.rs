@@ -147,7 +147,8 @@ impl<'a, H: Host> RoleMachine<'a, H> {
         self.node.record.send_if_modified(|record| {
             let obeyed = obeyed.or_else(|| record.obeyed.clone());
             let is_modified = (record.state, &record.obeyed) != (state, &obeyed);
-            (record.state, record.obeyed) = (state, obeyed);
+            record.state = state;
+            record.obeyed = obeyed;
             is_modified
         });
     }
@@ -155,7 +156,8 @@ impl<'a, H: Host> RoleMachine<'a, H> {
     /// Looks up the branch of a role, and publishes it without a compute.
     async fn resolve(&self, role: &Role) -> Result<Branch, NodeError> {
         let branch = Branch::find(&role.branch, &self.node.clients).await?;
-        let (branch_name, instance) = (branch.name.clone(), role.instance.clone());
+        let branch_name = branch.name.clone();
+        let instance = role.instance.clone();
         let resolved = Served { branch_name, instance, ..Served::new(branch.id, branch.log.clone()) };
         self.node.served.send_modify(|served| *served = Served { is_suspended: served.is_suspended, ..resolved });
         Ok(branch)
@@ -210,8 +212,9 @@ impl<'a, H: Host> RoleMachine<'a, H> {
 
     /// Starts the compute of a role.
     async fn start(&self, role: &Role, branch: &Branch) -> Result<Arc<Compute>, NodeError> {
-        let (config, log, pages) =
-            (self.compute_config(role, branch), branch.log.clone(), self.node.clients.pages.clone());
+        let config = self.compute_config(role, branch);
+        let log = branch.log.clone();
+        let pages = self.node.clients.pages.clone();
         alluvium_compute::check_log(&*log, &*pages, branch.id).await?;
         if config.tiers.cache_nodes.is_some() && self.database.get().is_none() {
             let directory = Directory::new(self.node.clients.metadata.clone()).load().await;
@@ -265,7 +268,8 @@ impl<'a, H: Host> RoleMachine<'a, H> {
     /// Resolves when the branch has no primary and this node is to become it.
     async fn elected(&self, branch: &Branch) -> Cause {
         sleep_until(self.holdoff_until).await;
-        let (metadata, config) = (&*self.node.clients.metadata, &self.node.config);
+        let metadata = &*self.node.clients.metadata;
+        let config = &self.node.config;
         loop {
             WriteStop::absent(metadata).await;
             let election = Election::new(metadata, branch.id, &config.compute.name);
@@ -300,11 +304,13 @@ impl<'a, H: Host> RoleMachine<'a, H> {
         tasks.spawn(guard.run(Arc::downgrade(&compute)));
         if let Some((epoch, lease)) = compute.epoch().zip(config.compute.read_lease) {
             let primary = Primary { epoch, lease, address: self.node.record.borrow().peer_address.clone() };
-            let (log, id) = (branch.log.clone(), branch.id);
+            let log = branch.log.clone();
+            let id = branch.id;
             tasks.spawn(async move { log.attach(id, primary).await });
         }
         served.send_modify(|served| {
-            (served.compute, served.server) = (Some(compute.clone()), Some(front_end.server()));
+            served.compute = Some(compute.clone());
+            served.server = Some(front_end.server());
             served.is_suspended = false;
         });
         let state = match role.kind {

@@ -65,12 +65,14 @@ impl<H: Host> RoleMachine<'_, H> {
 
 /// Resolves after a time without client sessions. `limit` is read at every check; `None` disables it.
 pub(super) async fn wait_until_unused(front_end: &impl FrontEnd, limit: impl Fn() -> Option<Duration>) {
-    let (mut since, mut opened) = (Instant::now(), front_end.sessions().opened);
+    let mut since = Instant::now();
+    let mut opened = front_end.sessions().opened;
     loop {
         sleep(IDLE_CHECK_INTERVAL).await;
         let sessions = front_end.sessions();
         if sessions.any_open || sessions.opened != opened {
-            (since, opened) = (Instant::now(), sessions.opened);
+            since = Instant::now();
+            opened = sessions.opened;
         } else if limit().is_some_and(|limit| since.elapsed() >= limit) {
             return;
         }

@@ -10,7 +10,8 @@ use crate::election::{CLAIM_TIMEOUT, Election};
 async fn one_standby_holds_the_claim_until_it_times_out() {
     let cluster = Cluster::new().await;
     let candidate = |branch, name| Election::new(&*cluster.clients.metadata, branch, name);
-    let (mut a, mut b) = (candidate(MAIN_BRANCH, "a"), candidate(MAIN_BRANCH, "b"));
+    let mut a = candidate(MAIN_BRANCH, "a");
+    let mut b = candidate(MAIN_BRANCH, "b");
     assert_eq!(a.claim(Epoch(1)).await, Ok(true));
     assert_eq!(b.claim(Epoch(1)).await, Ok(false));
     assert_eq!(a.claim(Epoch(1)).await, Ok(true), "a claim whose answer was lost is still valid");

@@ -120,8 +120,8 @@ impl Cluster {
     pub async fn new() -> Cluster {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let log = LogStore::open(LogStoreConfig::new(directory.path())).expect("the log opens");
-        let (config, objects) =
-            (PageServerConfig::new(MAIN_BRANCH, 64 << 20), ObjectStore::memory(RetryPolicy::none()));
+        let config = PageServerConfig::new(MAIN_BRANCH, 64 << 20);
+        let objects = ObjectStore::memory(RetryPolicy::none());
         let pages = PageServer::start(config, objects, log.client()).await.expect("the page server starts");
         Cluster {
             clients: Clients { log: log.client(), metadata: log.metadata(), pages: pages.client() },
@@ -138,7 +138,8 @@ impl Cluster {
     }
 
     pub fn node(&self, name: &str, roles: RoleSource) -> ComputeNode<TestHost> {
-        let (is_initialized, has_client) = (self.is_initialized.clone(), self.has_client.subscribe());
+        let is_initialized = self.is_initialized.clone();
+        let has_client = self.has_client.subscribe();
         let config = NodeConfig {
             compute: Cluster::compute_config(name),
             roles,
@@ -157,7 +158,8 @@ impl Cluster {
     }
 
     fn start(&self, name: &str, roles: RoleSource) -> Running {
-        let (node, (stop, stopped)) = (self.node(name, roles), oneshot::channel());
+        let node = self.node(name, roles);
+        let (stop, stopped) = oneshot::channel();
         Running {
             calls: node.host.calls.clone(),
             record: node.record.subscribe(),

@@ -9,8 +9,11 @@ use crate::history_lease::{Change, LEASE_AFTER, Policy, RENEW_AFTER};
 
 #[test]
 fn only_a_long_snapshot_is_leased() {
-    let (mut policy, begin) = (Policy::default(), Instant::now());
-    let (old, new, second) = (Lsn(10), Lsn(20), Duration::from_secs(1));
+    let mut policy = Policy::default();
+    let begin = Instant::now();
+    let old = Lsn(10);
+    let new = Lsn(20);
+    let second = Duration::from_secs(1);
     let steps = [
         (Duration::ZERO, None, None),
         (second, Some(old), None),
@@ -29,7 +32,9 @@ fn only_a_long_snapshot_is_leased() {
 
 #[test]
 fn a_lease_that_failed_is_requested_again() {
-    let (mut policy, begin, lsn) = (Policy::default(), Instant::now(), Lsn(10));
+    let mut policy = Policy::default();
+    let begin = Instant::now();
+    let lsn = Lsn(10);
     policy.observe(Some(lsn), begin);
     assert_eq!(policy.observe(Some(lsn), begin + LEASE_AFTER), Some(Change::Lease(lsn)));
     policy.failed();

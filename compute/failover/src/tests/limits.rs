@@ -36,7 +36,8 @@ impl BranchHost for Bare {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn logins_beyond_the_queue_wait_and_share_one_compute() {
-    let (cluster, main) = (Cluster::new().await, BranchRecord::new(MAIN_BRANCH, MAIN_NAME, ShardLayout::SINGLE));
+    let cluster = Cluster::new().await;
+    let main = BranchRecord::new(MAIN_BRANCH, MAIN_NAME, ShardLayout::SINGLE);
     let directory = Directory::new(cluster.clients.metadata.clone());
     directory.change_branch(MAIN_BRANCH, &|_| Ok(Some(main.clone()))).await.unwrap();
     let limits = BranchLimits { max_computes: 1, idle_timeout: Duration::from_secs(60) };

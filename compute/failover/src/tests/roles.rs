@@ -36,7 +36,8 @@ async fn a_standby_is_promoted_when_the_primary_dies_and_a_replica_is_not() {
     let cluster = Cluster::new().await;
     let primary = cluster.start_fixed("a", RoleKind::Primary);
     primary.reaches(NodeState::Primary).await;
-    let (standby, replica) = (cluster.start_fixed("b", RoleKind::Standby), cluster.start_fixed("c", RoleKind::Replica));
+    let standby = cluster.start_fixed("b", RoleKind::Standby);
+    let replica = cluster.start_fixed("c", RoleKind::Replica);
     standby.reaches(NodeState::Standby).await;
     replica.reaches(NodeState::Replica).await;
     let acknowledged = commit(&primary.compute()).await;
@@ -151,7 +152,8 @@ async fn a_standby_replaces_a_first_primary_that_died_before_its_first_commit() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_standby_replaces_a_first_primary_that_died_before_it_initialized_the_branch() {
     let cluster = Cluster::new().await;
-    let (log, pages) = (cluster.clients.log.clone(), cluster.clients.pages.clone());
+    let log = cluster.clients.log.clone();
+    let pages = cluster.clients.pages.clone();
     drop(Compute::start(Cluster::compute_config("first"), log, pages).await.expect("it starts"));
     let standby = cluster.start_fixed("a", RoleKind::Standby);
     standby.reaches(NodeState::Primary).await;

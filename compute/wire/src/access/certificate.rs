@@ -34,8 +34,13 @@ pub(crate) fn names(der: &[u8]) -> Option<ClientCertificate> {
         rest = after;
         Some(contents)
     };
-    let (serial, _signature, issuer, _validity, subject) = (next()?, next()?, next()?, next()?, next()?);
-    let (subject, issuer) = (attributes(subject)?, attributes(issuer)?);
+    let serial = next()?;
+    let _signature = next()?;
+    let issuer = next()?;
+    let _validity = next()?;
+    let subject = next()?;
+    let subject = attributes(subject)?;
+    let issuer = attributes(issuer)?;
     let mut common_names = subject.iter().filter(|(kind, _)| kind == "CN");
     // With two, the authority and this server might each go by another.
     let common_name = common_names.next().filter(|_| common_names.next().is_none()).and_then(|(_, value)| *value);

@@ -51,7 +51,9 @@ fn refusal(message: impl Into<String>) -> SqlError {
 impl Front {
     /// Applies the rules. 28000 if none admits the client, or it lacks a certificate that its rule requires.
     pub(crate) fn demand(&self, stream: &Stream, origin: &Origin, startup: &Startup) -> Result<Demand, SqlError> {
-        let (user, database, address) = (&*startup.user, &*startup.database, origin.client.ip().to_canonical());
+        let user = &*startup.user;
+        let database = &*startup.database;
+        let address = origin.client.ip().to_canonical();
         let Some(file) = &self.config.rules else {
             let is_unrestricted = self.config.authentication == Authentication::TrustLoopback && origin.is_local;
             let method = if is_unrestricted { Method::Trust } else { Method::Scram };
@@ -63,7 +65,8 @@ impl Front {
                 is_unrestricted,
             });
         };
-        let (rules, is_encrypted) = (file.in_force(), stream.is_encrypted());
+        let rules = file.in_force();
+        let is_encrypted = stream.is_encrypted();
         let client = Client { address, is_encrypted, user, database };
         let found = rules::first_match(&rules, &client, &|group| self.server.is_member(user, group))?;
         let encryption = if is_encrypted { "SSL encryption" } else { "no encryption" };

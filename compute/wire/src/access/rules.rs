@@ -124,7 +124,8 @@ pub(super) fn first_match<'r>(
 
 /// Each rule of a file or its error, with the number of its first line.
 pub(super) fn parse(text: &str) -> Vec<(i32, Result<Rule, String>)> {
-    let (mut lines, mut found) = (text.lines().zip(1..), Vec::new());
+    let mut lines = text.lines().zip(1..);
+    let mut found = Vec::new();
     while let Some((line, number)) = lines.next() {
         let mut line = line.to_owned();
         while line.ends_with('\\') {
@@ -141,8 +142,10 @@ pub(super) fn parse(text: &str) -> Vec<(i32, Result<Rule, String>)> {
 
 /// The fields of a line, each a list of tokens.
 fn fields(line: &str) -> Result<Vec<Vec<Token>>, String> {
-    let (mut fields, mut token) = (Vec::<Vec<Token>>::new(), None::<Token>);
-    let (mut is_in_quotes, mut follows_comma) = (false, false);
+    let mut fields = Vec::<Vec<Token>>::new();
+    let mut token = None::<Token>;
+    let mut is_in_quotes = false;
+    let mut follows_comma = false;
     let mut characters = line.chars().chain([' ']).peekable();
     while let Some(character) = characters.next() {
         match character {
@@ -217,8 +220,10 @@ fn rule(fields: Vec<Vec<Token>>) -> Result<Rule, String> {
     if !["local", "host", "hostssl", "hostnossl"].contains(&kind.as_str()) {
         return Err(format!("invalid connection type \"{kind}\""));
     }
-    let (is_local, is_encrypted) = (kind == "local", kind == "hostssl");
-    let (databases, roles) = (names(&mut fields, "database")?, names(&mut fields, "role")?);
+    let is_local = kind == "local";
+    let is_encrypted = kind == "hostssl";
+    let databases = names(&mut fields, "database")?;
+    let roles = names(&mut fields, "role")?;
     let network = if is_local { None } else { network(&mut fields)? };
     let method_name = single(&mut fields, "authentication method")?;
     let method = match Method::ALL.into_iter().find(|method| method.name() == method_name) {

@@ -80,7 +80,8 @@ fn lines_that_cannot_be_followed_are_errors() {
 #[test]
 fn a_file_that_cannot_be_used_leaves_the_rules_in_force() {
     let directory = tempfile::tempdir().unwrap();
-    let (path, rule) = (directory.path().join("rules"), "host all all all reject\n");
+    let path = directory.path().join("rules");
+    let rule = "host all all all reject\n";
     assert!(RulesFile::open(path.clone()).is_err());
     std::fs::write(&path, rule).unwrap();
     let file = RulesFile::open(path.clone()).unwrap();
@@ -97,7 +98,8 @@ fn a_file_that_cannot_be_used_leaves_the_rules_in_force() {
 
 #[test]
 fn failures_limit_only_their_own_address() {
-    let (limit, now) = (LoginLimit::new(NonZeroU32::new(3).unwrap()), Instant::now());
+    let limit = LoginLimit::new(NonZeroU32::new(3).unwrap());
+    let now = Instant::now();
     let admits = |address: &str, user: &str, has_failed, seconds| {
         limit.is_within(address.parse().unwrap(), user, has_failed, now + Duration::from_secs(seconds))
     };
@@ -115,7 +117,8 @@ fn failures_limit_only_their_own_address() {
 #[tokio::test(start_paused = true)]
 async fn guessers_delay_a_right_password_and_gain_nothing_by_silence() {
     for guessers in [1, 5, crate::OPENING_CONNECTIONS as u32] {
-        let (limit, begun) = (&LoginLimit::new(NonZeroU32::MIN), Instant::now());
+        let limit = &LoginLimit::new(NonZeroU32::MIN);
+        let begun = Instant::now();
         let verdict = |address: &'static str, user: &'static str, has_failed| async move {
             limit.wait_for_turn(address.parse().unwrap(), user, has_failed).await;
             begun.elapsed()
@@ -143,7 +146,8 @@ async fn guessers_delay_a_right_password_and_gain_nothing_by_silence() {
 
 #[test]
 fn a_flood_of_addresses_takes_bounded_memory_and_frees_no_attacker() {
-    let (limit, now) = (LoginLimit::new(NonZeroU32::new(3).unwrap()), Instant::now());
+    let limit = LoginLimit::new(NonZeroU32::new(3).unwrap());
+    let now = Instant::now();
     let fail = |number: u32| limit.is_within(IpAddr::V4(Ipv4Addr::from_bits(number)), "app", true, now);
     assert!((0..3).all(|_| fail(0)));
     assert!((1..MAX_BUCKETS as u32 + 1000).all(fail));

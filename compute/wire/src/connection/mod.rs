@@ -106,7 +106,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         let interrupt = session.context().interrupt.clone();
         interrupt.set_idle_waker(Box::new(move || notify.notify_one()));
         let stream = BufferedResponses::new(stream, session.context().clone());
-        let (mode, script, unyielding) = (Mode::Ready, VecDeque::new(), 0);
+        let mode = Mode::Ready;
+        let script = VecDeque::new();
+        let unyielding = 0;
         let hooks = Hooks::new(interrupt, watched, stream.releaser());
         let encoding = session.context().settings().typed().client_encoding;
         Self {
@@ -387,7 +389,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                     self.begin_activity(text);
                     self.statement_timer()
                 });
-                let (class, session) = (SchedulingClass::of(Session::is_quick_to_bind(&parameters)), &mut self.session);
+                let class = SchedulingClass::of(Session::is_quick_to_bind(&parameters));
+                let session = &mut self.session;
                 let bind = || session.bind(portal, statement, &parameter_formats, &parameters, &result_formats);
                 self.hooks.run(class, bind).await?;
                 backend::bind_complete(&mut self.output);
@@ -456,7 +459,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             Err(error) => return self.after_statement(Err(error)).await,
         }
         drop(timer);
-        let (class, session) = (SchedulingClass::of(text.len() <= limits::QUICK_TEXT_BYTES), &mut self.session);
+        let class = SchedulingClass::of(text.len() <= limits::QUICK_TEXT_BYTES);
+        let session = &mut self.session;
         match self.hooks.run(class, move || session.parse_script(text)).await {
             Ok(statements) if statements.is_empty() => {
                 backend::empty_query(&mut self.output);

@@ -127,7 +127,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                 }
             };
             self.input.advance(5 + body_bytes);
-            (stream.silent_since, stream.awaits_reply) = (Instant::now(), false);
+            stream.silent_since = Instant::now();
+            stream.awaits_reply = false;
             match frame {
                 None => return Ok(true),
                 Some(ReceiverFrame::Status(status)) => {
@@ -147,7 +148,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             return Ok(());
         }
         if stream.caught_up.is_none() {
-            let (sender, output) = (&mut stream.sender, &mut self.output);
+            let sender = &mut stream.sender;
+            let output = &mut self.output;
             let is_caught_up = self
                 .hooks
                 .run(SchedulingClass::Normal, || {
@@ -170,7 +172,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     async fn next_event(&mut self, stream: &mut Stream) -> Result<Result<()>, End> {
         self.input.reserve(limits::IDLE_BUFFER_BYTES / 32);
         let (mut reader, mut writer) = tokio::io::split(&mut self.stream);
-        let (has_output, unwritten) = (!self.output.is_empty(), &self.output[stream.written_bytes..]);
+        let has_output = !self.output.is_empty();
+        let unwritten = &self.output[stream.written_bytes..];
         let write = async move {
             if unwritten.is_empty() {
                 writer.flush().await.map(|()| None)
@@ -178,7 +181,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                 writer.write(unwritten).await.map(Some)
             }
         };
-        let (caught_up, committed) = (stream.caught_up, stream.sender.wait());
+        let caught_up = stream.caught_up;
+        let committed = stream.sender.wait();
         let more = async move {
             let Some(since) = caught_up else {
                 tokio::task::yield_now().await;
@@ -200,7 +204,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                     let message = "terminating walsender process due to replication timeout";
                     return Err(End::Fatal(SqlError::new(SqlState::CONNECTION_FAILURE, message)));
                 }
-                (stream.silent_since, stream.awaits_reply, stream.announced_lsn) = (Instant::now(), true, None);
+                stream.silent_since = Instant::now();
+                stream.awaits_reply = true;
+                stream.announced_lsn = None;
             }
             written = write, if has_output => match written? {
                 Some(0) => return Err(End::Io(std::io::ErrorKind::WriteZero.into())),

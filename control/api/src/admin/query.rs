@@ -76,7 +76,8 @@ impl Query {
 
 /// Text with `%2C` and `+` replaced by what they stand for.
 pub(crate) fn decoded(text: &str) -> Option<String> {
-    let (mut bytes, mut rest) = (Vec::with_capacity(text.len()), text.as_bytes());
+    let mut bytes = Vec::with_capacity(text.len());
+    let mut rest = text.as_bytes();
     while let Some((first, after)) = rest.split_first() {
         rest = after;
         bytes.push(match first {

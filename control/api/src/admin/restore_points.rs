@@ -70,7 +70,8 @@ pub(super) async fn list_restore_points(
     headers: HeaderMap,
 ) -> Answer {
     admin.check(&headers, Scope::Read, &cluster)?;
-    let (points, (branches, _)) = (admin.storage.restore_points().await?, admin.storage.load().await?);
+    let points = admin.storage.restore_points().await?;
+    let (branches, _) = admin.storage.load().await?;
     let restore_points = points.iter().map(|found| RestorePoint::of(&cluster, found, &branches)).collect();
     Ok(json(&RestorePoints { restore_points }))
 }

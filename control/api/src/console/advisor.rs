@@ -220,7 +220,8 @@ impl Console {
         let max_bytes = MAX_WORKLOAD_BYTES / processes.len().max(1);
         let asked = question(branch, database, AdvisorQuestion::Workload { max_bytes });
         let answers: Vec<_> = processes.iter().map(|process| self.ask::<Option<String>>(process, &asked)).collect();
-        let (mut workloads, mut unreachable) = (Vec::new(), Vec::new());
+        let mut workloads = Vec::new();
+        let mut unreachable = Vec::new();
         for (process, answer) in processes.iter().zip(join_all(answers).await) {
             match answer {
                 Ok(workload) => workloads.extend(workload),
@@ -331,8 +332,8 @@ pub(super) async fn verify_indexes(
     }
     let permit = console.advisor.verifications.clone().try_acquire_owned();
     let permit = permit.map_err(|_| busy("another verification is running"))?;
-    let (database, trial) =
-        (database.as_deref().unwrap_or("postgres"), format!("{TRIAL_PREFIX}{}", console.storage.now().to_unix_us()));
+    let database = database.as_deref().unwrap_or("postgres");
+    let trial = format!("{TRIAL_PREFIX}{}", console.storage.now().to_unix_us());
     let (workloads, _) = console.workloads(&branch, database).await?;
     let asked = question(&trial, database, AdvisorQuestion::Verify { workloads, ids });
     let (mut caller, verified) = oneshot::channel();

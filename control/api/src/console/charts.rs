@@ -236,7 +236,8 @@ pub(super) async fn list_charts(
         query.as_deref(),
         &["charts", "seconds", "node", "width", "utcOffsetMinutes", "database", "statement"],
     )?;
-    let (seconds, width) = (parameters.seconds()?, parameters.number("width", 200..=4000, 0)? as u32);
+    let seconds = parameters.seconds()?;
+    let width = parameters.number("width", 200..=4000, 0)? as u32;
     let utc_offset_seconds = parameters.number("utcOffsetMinutes", -1440..=1440, 0)? * 60;
     let names: Vec<&str> = parameters.text("charts").map_or(NAMES.to_vec(), |names| names.split(',').collect());
     if names.len() > NAMES.len() {

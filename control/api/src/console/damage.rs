@@ -101,7 +101,8 @@ impl Console {
 
     /// Takes the objects that are reported now, and returns those whose tables are to be asked for.
     fn note_damage(&self, objects: Vec<DamagedObject>) -> Vec<DamagedObject> {
-        let (mut lookups, now) = (self.damage.lock(), Instant::now());
+        let mut lookups = self.damage.lock();
+        let now = Instant::now();
         let mut known = std::mem::take(&mut *lookups);
         for object in objects {
             let lookup = match known.remove(&key_of(&object)) {

@@ -114,7 +114,8 @@ fn round_up(value: f64) -> f64 {
 fn draw(chart: &Chart, frame: &Frame, text: &mut String) -> Result<(), DrawingAreaErrorKind<std::io::Error>> {
     let points = chart.series.first().map_or(0, |series| series.values.len()).max(2);
     let time = |at: usize| frame.first + frame.step * at as i64;
-    let (first, last) = (time(0), time(points - 1));
+    let first = time(0);
+    let last = time(points - 1);
     let edges = edges(chart, points);
     let least_top = if chart.unit == Unit::Percent { 100.0 } else { 1.0 };
     let top = edges.iter().flatten().flatten().map(|(_, upper)| *upper).fold(least_top, f64::max);

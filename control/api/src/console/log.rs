@@ -91,7 +91,9 @@ pub(super) async fn get_log(State(console): Shared, Path(cluster): Path<String>,
         incarnation: format!("{:x}", node.incarnation),
         zone: zones.get(&node.node_id).map(|found| found.zone.clone()).unwrap_or_default(),
     });
-    let (term, committed_index, last_index) = (members.term, members.committed_index, members.last_index);
+    let term = members.term;
+    let committed_index = members.committed_index;
+    let last_index = members.last_index;
     Ok(json(&LogService { term, committed_index, last_index, nodes: nodes.collect(), ..log }))
 }
 

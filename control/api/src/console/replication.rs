@@ -163,9 +163,11 @@ impl Flow {
 
 impl Console {
     async fn ask_for_flows(&self, branch: Option<String>) -> Result<Flows, ErrorBody> {
-        let (processes, question) = (self.processes().await?, Question::Flows { branch });
+        let processes = self.processes().await?;
+        let question = Question::Flows { branch };
         let asked: Vec<_> = processes.iter().map(|process| self.ask::<Vec<Flow>>(process, &question)).collect();
-        let (answers, mut all) = (join_all(asked).await, Flows::default());
+        let answers = join_all(asked).await;
+        let mut all = Flows::default();
         for (process, answer) in processes.into_iter().zip(answers) {
             match answer {
                 Ok(flows) => all.flows.extend(flows),
@@ -182,7 +184,8 @@ impl Console {
             self.flows.lock().get_or_insert_default();
             return;
         };
-        let (mut known, mut kept) = (self.flows.lock(), Vec::new());
+        let mut known = self.flows.lock();
+        let mut kept = Vec::new();
         for flow in flows.iter_mut().filter(|flow| flow.retained_bytes.is_some()) {
             let earlier = known.iter().flatten().find(|old| old.subject() == flow.subject());
             flow.note_reading(earlier, Instant::now());

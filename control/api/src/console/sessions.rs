@@ -119,7 +119,8 @@ impl Console {
 
     /// The answer of each compute process; `None` if it gave none.
     async fn sessions(&self, branch: &str) -> Result<Vec<(alluvium_cluster::NodeStatus, Option<Sessions>)>, ErrorBody> {
-        let (processes, question) = (self.processes().await?, Question::Sessions { branch: branch.to_owned() });
+        let processes = self.processes().await?;
+        let question = Question::Sessions { branch: branch.to_owned() };
         let asked: Vec<_> = processes.iter().map(|process| self.ask::<Sessions>(process, &question)).collect();
         let answers = join_all(asked).await;
         Ok(processes.into_iter().zip(answers.into_iter().map(Result::ok)).collect())

@@ -218,14 +218,17 @@ async fn session(
     let late = |_| failure("08001", "the database does not answer".to_owned());
     let (client, mut connection) = timeout(LOGIN_TIMEOUT, login).await.map_err(late)??;
 
-    let (notices, fatal, begun) = (Mutex::new(Vec::new()), Mutex::new(None), Instant::now());
+    let notices = Mutex::new(Vec::new());
+    let fatal = Mutex::new(None);
+    let begun = Instant::now();
     let receiving = async {
         // Dropped at the end of this block, which fails the statements that wait.
         let mut messages = pin!(futures::stream::poll_fn(move |context| connection.poll_message(context)));
         while let Some(message) = messages.next().await {
             match message {
                 Ok(AsyncMessage::Notice(notice)) => {
-                    let (mut notices, text) = (notices.lock(), notice.message());
+                    let mut notices = notices.lock();
+                    let text = notice.message();
                     if notices.len() < MAX_NOTICES {
                         notices.push(format!(
                             "{}: {}",
@@ -288,7 +291,8 @@ async fn statements(
             .map_err(|error| failure_of(&error, 0));
     };
     let prefix = if explain == Explain::Analyze { "EXPLAIN (ANALYZE, FORMAT JSON) " } else { "EXPLAIN (FORMAT JSON) " };
-    let (text, mut results) = (format!("{prefix}{}", request.sql), Vec::new());
+    let text = format!("{prefix}{}", request.sql);
+    let mut results = Vec::new();
     let explained = async {
         // Parse refuses a second statement, which a simple query would run. The transaction ends with the connection.
         client.prepare(&text).await?;
@@ -310,7 +314,8 @@ async fn read_results(
 ) -> Result<(), tokio_postgres::Error> {
     let Limits { max_rows, max_bytes } = limits;
     let mut messages = pin!(client.simple_query_raw(text).await?);
-    let (mut result, mut bytes) = (SqlResult::default(), 0);
+    let mut result = SqlResult::default();
+    let mut bytes = 0;
     while let Some(message) = messages.try_next().await? {
         match message {
             SimpleQueryMessage::RowDescription(columns) => {

@@ -35,7 +35,8 @@ impl BranchGauges {
 
     /// Appends the series in Prometheus' text format.
     pub fn render(&self, out: &mut String) {
-        let (series, mut last_name) = (self.0.lock(), "");
+        let series = self.0.lock();
+        let mut last_name = "";
         for ((name, labels), value) in series.iter().map(|(series, bits)| (series, value_of(bits))) {
             if value.is_nan() {
                 continue;
@@ -56,7 +57,8 @@ mod tests {
 
     #[test]
     fn the_series_of_deleted_branches_go() {
-        let (gauges, mut text) = (BranchGauges::default(), String::new());
+        let gauges = BranchGauges::default();
+        let mut text = String::new();
         let gauge =
             |branch: u32| gauges.register(&Key::from_parts("lsn", vec![Label::new("branch", branch.to_string())]));
         assert!(gauges.register(&Key::from_name("lsn")).is_none());

@@ -269,7 +269,8 @@ impl BackupStore {
             let (mut catalog, version) = self.require().await?;
             catalog.refuse_closed()?;
             change(&mut catalog)?;
-            (catalog.changes, catalog.writer) = (catalog.changes + 1, self.writer);
+            catalog.changes += 1;
+            catalog.writer = self.writer;
             match self.swap(&catalog, version.as_ref()).await {
                 Ok(_) => {
                     self.note_seen(&catalog);
@@ -467,7 +468,8 @@ impl BackupStore {
                 return Ok(());
             }
             if catalog.deletions != deletions {
-                (deletions, since) = (catalog.deletions, Instant::now());
+                deletions = catalog.deletions;
+                since = Instant::now();
             }
         }
         let clear = |catalog: &mut Catalog| {

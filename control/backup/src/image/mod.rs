@@ -95,7 +95,9 @@ impl Image {
         let parents: BTreeSet<BranchId> =
             snapshot.branches.values().filter_map(|record| Some(record.parent?.0)).collect();
         let scratch = ObjectStore::memory(RetryPolicy::none());
-        let (mut layouts, mut manifests, mut ahead) = (BTreeMap::new(), Vec::new(), BTreeMap::new());
+        let mut layouts = BTreeMap::new();
+        let mut manifests = Vec::new();
+        let mut ahead = BTreeMap::new();
         // Parents have lower numbers than their children.
         for (&branch, record) in snapshot.branches.iter() {
             // It has neither manifests nor log of its own. Its layers are named by its descendants.
@@ -176,7 +178,8 @@ impl Image {
 
     /// The log that the shards need. Every branch of the image has an entry.
     pub(crate) async fn consumers(&self) -> Result<Consumers, BackupError> {
-        let (snapshot, mut consumers) = (self.snapshot().await?, Consumers::new());
+        let snapshot = self.snapshot().await?;
+        let mut consumers = Consumers::new();
         for Manifest { branch, shard, durable_lsn, .. } in &self.manifests {
             let history = snapshot.branch_history(*branch);
             let history = history.ok_or_else(|| BackupError::damaged(&key_of(*branch, *shard), "it has no branch"))?;
@@ -223,7 +226,8 @@ async fn read_shards(
     timeline: u32,
     reading: Reading,
 ) -> Result<(ShardLayout, Vec<Manifest>), BackupError> {
-    let (mut found, mut read) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut read = 0;
     loop {
         // The shards that are split off get their manifests first.
         let shards = u64::from(layout.split().unwrap_or(layout).shards());
@@ -250,7 +254,8 @@ async fn read_shard(
     timeline: u32,
     reading: Reading,
 ) -> Result<Option<Manifest>, BackupError> {
-    let (key, mut stored) = (key_of(branch, shard), StoredManifest::new(store, branch, shard));
+    let key = key_of(branch, shard);
+    let mut stored = StoredManifest::new(store, branch, shard);
     for _ in 0..SWAPS {
         // A backup fails without a manifest that the point needs. A restore must not take the shard for an empty one.
         let found = if reading != Reading::Backup {
@@ -293,8 +298,8 @@ pub(crate) async fn write_manifest(
     manifest: &Manifest,
     generation: Generation,
 ) -> Result<(), BackupError> {
-    let (key, mut stored) =
-        (key_of(manifest.branch, manifest.shard), StoredManifest::new(store, manifest.branch, manifest.shard));
+    let key = key_of(manifest.branch, manifest.shard);
+    let mut stored = StoredManifest::new(store, manifest.branch, manifest.shard);
     let mut object = store.read_versioned(&key).await?;
     for _ in 0..SWAPS {
         let before = object.as_ref().and_then(|object| Head::decode(&object.bytes).ok()).map(|head| head.manifest);

@@ -144,7 +144,8 @@ fn last_batch_start(
     if survivor.read(stream, committed, end, 1)?.first().is_some_and(starts_batch) {
         return Ok(committed);
     }
-    let (mut position, mut found) = (survivor.first_lsn(stream), None);
+    let mut position = survivor.first_lsn(stream);
+    let mut found = None;
     while position < committed {
         for chunk in survivor.read(stream, position, committed, PIECE_BYTES)? {
             found = if starts_batch(&chunk) { Some(chunk.start_lsn) } else { found };
@@ -167,7 +168,9 @@ pub(crate) struct Reader<'a> {
 impl Reader<'_> {
     /// The next groups, at least one; `None` at the end.
     pub(crate) async fn next(&mut self) -> Result<Option<Vec<LogChunk>>, BackupError> {
-        let (source, stream, position) = (self.source, self.stream, self.position);
+        let source = self.source;
+        let stream = self.stream;
+        let position = self.position;
         if position >= self.end {
             return Ok(None);
         }

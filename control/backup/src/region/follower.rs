@@ -262,7 +262,8 @@ impl Follower {
         tracing::warn!("{PROMOTED}");
         {
             let mut state = self.state.lock();
-            (state.is_promoted, state.failure) = (true, Some(PROMOTED.to_owned()));
+            state.is_promoted = true;
+            state.failure = Some(PROMOTED.to_owned());
         }
         std::future::pending().await
     }
@@ -286,7 +287,8 @@ impl Follower {
         if shown.is_none_or(|shown| shown.id != record.id) {
             let (descriptor, read) = self.backups.descriptor_after(&catalog, record, &polling.chunks).await?;
             polling.chunks = read;
-            let (image, lineage) = (&descriptor.image, descriptor.image.point.lineage);
+            let image = &descriptor.image;
+            let lineage = descriptor.image.point.lineage;
             if shown.is_some_and(|shown| shown.lineage != lineage) {
                 return Err(diverged(&format!("the database was restored as timeline {}", lineage.timeline)));
             }

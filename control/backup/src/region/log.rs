@@ -189,7 +189,8 @@ impl Subscription {
             before => self.log.pieces.piece(self.stream, position, before.map(|piece| piece.end_lsn())).await?,
         };
         let chunk = piece.chunks[piece.chunks.partition_point(|chunk| end_of(chunk) <= position)].clone();
-        (self.position, self.piece) = (end_of(&chunk), Some(piece));
+        self.position = end_of(&chunk);
+        self.piece = Some(piece);
         self.wait_for_pages(self.position).await;
         Ok(chunk)
     }

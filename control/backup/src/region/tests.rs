@@ -87,7 +87,8 @@ async fn the_cache_of_pieces_is_bounded() {
 
 #[tokio::test]
 async fn only_volatile_keys_can_be_written_and_they_outlast_a_backup() {
-    let (metadata, mut point) = (BackupMetadata::default(), RecoveryPoint::default());
+    let metadata = BackupMetadata::default();
+    let mut point = RecoveryPoint::default();
     let bytes = Bytes::from_static(b"value");
     point.state.metadata.insert("pages/names".to_owned(), MetadataValue { version: 1, bytes: bytes.clone() });
     metadata.show(&point);

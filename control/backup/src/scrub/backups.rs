@@ -48,7 +48,8 @@ impl Pass<'_> {
     async fn check_markers(&mut self, backups: &BackupStore) -> Result<Vec<BackupRecord>, BackupError> {
         // Before the catalog: a restore closes that before it changes these, so the swaps fail if one has begun since.
         let store = backups.objects();
-        let (point, identity) = (RecoveryObject::read(store).await, store.read_versioned(IDENTITY_OBJECT).await?);
+        let point = RecoveryObject::read(store).await;
+        let identity = store.read_versioned(IDENTITY_OBJECT).await?;
         let Some((catalog, _)) = backups.read().await?.filter(|(catalog, _)| !catalog.is_closed) else {
             return Ok(Vec::new());
         };

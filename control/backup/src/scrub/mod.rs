@@ -222,7 +222,8 @@ impl Pass<'_> {
             return Ok(true);
         }
         request_check(&*self.scrubber.metadata).await?;
-        let (deadline, mut left) = (Instant::now() + LEADER_REPAIRS_WITHIN, damaged.clone());
+        let deadline = Instant::now() + LEADER_REPAIRS_WITHIN;
+        let mut left = damaged.clone();
         while !left.is_empty() && Instant::now() < deadline {
             sleep(POLL).await;
             left = self.faults_of_point(archive).await?;
@@ -238,7 +239,8 @@ impl Pass<'_> {
     }
 
     async fn faults_of_point(&self, archive: ArchiveId) -> Result<BTreeSet<(String, &'static str)>, BackupError> {
-        let (store, key) = (&self.scrubber.stores.archive, identity_key(archive));
+        let store = &self.scrubber.stores.archive;
+        let key = identity_key(archive);
         let of_identity = match store.read_versioned(&key).await? {
             Some(found) => (found.bytes != archive.encode()).then_some(ALTERED),
             None => Some(MISSING),

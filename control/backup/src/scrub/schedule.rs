@@ -64,8 +64,10 @@ pub(crate) async fn make_due(metadata: &dyn MetadataClient) -> Result<(), LogErr
 impl Scrubber {
     /// Scrubs whenever a pass is due, and rechecks while damage lasts or the store of backups fails, without end.
     pub(crate) async fn run(&self) {
-        let (mut rechecked, mut has_failed) = (Instant::now(), false);
-        let (mut of_backups, mut abandoned_at) = (Vec::new(), Instant::now());
+        let mut rechecked = Instant::now();
+        let mut has_failed = false;
+        let mut of_backups = Vec::new();
+        let mut abandoned_at = Instant::now();
         loop {
             sleep(TICK).await;
             if self.backups.is_none() && Instant::now() >= abandoned_at {

@@ -263,7 +263,8 @@ impl Service {
     pub fn start_backup(self: &Arc<Service>) -> Result<Job, BackupError> {
         self.require()?;
         let started = self.begin(JobKind::Backup(BackupKind::OnDemand), None)?;
-        let (service, job) = (self.clone(), started.clone());
+        let service = self.clone();
+        let job = started.clone();
         tokio::spawn(actor::carry(async move {
             let outcome = service.back_up(BackupKind::OnDemand, &job).await.map(|record| record.id);
             service.end(job.kind, outcome.clone());

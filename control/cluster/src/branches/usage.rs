@@ -35,7 +35,8 @@ pub struct ShardState {
 impl Storage {
     /// All shards of the branches that are served, in the order of their numbers.
     pub async fn shard_states(&self) -> Result<Vec<ShardState>, Refusal> {
-        let (found, mut asked) = (self.directory.load().await?, Vec::new());
+        let found = self.directory.load().await?;
+        let mut asked = Vec::new();
         for record in found.branches.values().filter(|record| record.is_served()) {
             asked.extend(record.shards().map(|(shard, placement)| self.shard_state(&found, record, shard, placement)));
         }

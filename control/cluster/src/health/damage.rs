@@ -66,7 +66,8 @@ impl DamagedObject {
 
     /// The problem of damage that lasts.
     pub fn problem(&self, affected: &Affected) -> Problem {
-        let (branch, Damage { object, fault, pages, .. }) = (&self.branch, &self.damage);
+        let branch = &self.branch;
+        let Damage { object, fault, pages, .. } = &self.damage;
         let (severity, effect) = match affected {
             _ if object.is_empty() => {
                 let message = format!("a page of branch {branch} is damaged: {fault}");
@@ -77,8 +78,8 @@ impl DamagedObject {
                 (Severity::Error, format!("parts of {} cannot be read", listed(unreadable)))
             }
             Affected { is_complete: false, .. } => {
-                let (first, last) =
-                    (pages.iter().map(|pages| pages.start()).min(), pages.iter().map(|pages| pages.end()).max());
+                let first = pages.iter().map(|pages| pages.start()).min();
+                let last = pages.iter().map(|pages| pages.end()).max();
                 let [first, last] = [first, last].map(|page| page.map_or(0, |page| page.0));
                 (
                     Severity::Error,
@@ -97,7 +98,8 @@ impl DamagedObject {
 
     /// The event of its repair; none while the damage lasts.
     pub fn repair_event(&self, affected: &Affected) -> Option<Event> {
-        let (branch, Damage { object, fault, remedy, .. }) = (&self.branch, &self.damage);
+        let branch = &self.branch;
+        let Damage { object, fault, remedy, .. } = &self.damage;
         let remedy = remedy.as_ref().filter(|_| !object.is_empty())?;
         let names = [&affected.unreadable[..], &affected.readable[..]].concat();
         let content = if names.is_empty() { String::new() } else { format!(", with pages of {},", listed(&names)) };
@@ -152,7 +154,8 @@ fn add(objects: &mut Vec<DamagedObject>, branch: &str, damage: Damage) {
 impl Storage {
     /// The damage that page servers have published: that which lasts, and that which was repaired in the last minutes.
     pub async fn damage(&self) -> Result<Vec<DamagedObject>, Refusal> {
-        let (found, mut objects) = (self.directory.load().await?, Vec::new());
+        let found = self.directory.load().await?;
+        let mut objects = Vec::new();
         // A shard with damage does not become dormant.
         for record in found.active.values().filter(|record| record.is_served()) {
             for text in record.layout.ids().filter_map(|shard| found.damage.get(&(record.branch, shard))) {

@@ -59,7 +59,8 @@ impl Event {
     /// An event of any severity, caused by [`Actor::current`]. Long texts are truncated.
     pub fn new(severity: Severity, kind: &str, subject: &str, message: impl AsRef<str>) -> Event {
         let clipped = |text: &str, bytes| text[..text.floor_char_boundary(bytes)].to_owned();
-        let (subject, message) = (clipped(subject, MAX_SUBJECT_BYTES), clipped(message.as_ref(), MAX_MESSAGE_BYTES));
+        let subject = clipped(subject, MAX_SUBJECT_BYTES);
+        let message = clipped(message.as_ref(), MAX_MESSAGE_BYTES);
         Event { time_us: 0, severity, kind: kind.to_owned(), subject, message, actor: Actor::current() }
     }
 
@@ -112,12 +113,14 @@ pub async fn record(metadata: &dyn MetadataClient, time_us: u64, event: Event) {
 /// [`record`] without a limit of time.
 pub(crate) async fn store(metadata: &dyn MetadataClient, event: &Event) -> Result<(), LogError> {
     metadata.compare_and_swap(&event.key(), None, Some(encode(event))).await?;
-    let (mut stored, mut most) = (oldest_first(metadata).await?, MAX_EVENTS);
+    let mut stored = oldest_first(metadata).await?;
+    let mut most = MAX_EVENTS;
     if event.kind.starts_with(MEMORY_KINDS) {
         let mut alike = stored.clone();
         alike.retain(|(key, value)| decode::<Event>(key, value).is_ok_and(|old| old.kind.starts_with(MEMORY_KINDS)));
         if alike.len() > MAX_MEMORY_EVENTS {
-            (stored, most) = (alike, MAX_MEMORY_EVENTS);
+            stored = alike;
+            most = MAX_MEMORY_EVENTS;
         }
     }
     for (key, value) in &stored[..stored.len().saturating_sub(most)] {

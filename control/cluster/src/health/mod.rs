@@ -121,7 +121,9 @@ impl Health {
             no_primary.push("main");
         }
         for found in instances {
-            let (id, ready, wanted) = (&found.id, found.ready(), found.instance.wanted_nodes());
+            let id = &found.id;
+            let ready = found.ready();
+            let wanted = found.instance.wanted_nodes();
             // A suspended instance that resumes has a starting node and is still marked as suspended.
             let is_resuming = found.instance.is_suspended && found.nodes.iter().any(|node| node.is_present);
             if is_primary(found) && !is_resuming && !found.nodes.iter().any(writes) {
@@ -146,7 +148,8 @@ impl Health {
             self.problems.push(Problem::new(Severity::Warning, ProblemKind::ReplicaBehind, &node.name, message));
         }
         let state = if node.is_present { format!("{:?}", node.node.state).to_uppercase() } else { MISSING.to_owned() };
-        let (id, address) = (node.name.clone(), node.node.address.clone());
+        let id = node.name.clone();
+        let address = node.node.address.clone();
         if node.node.is_transient {
             self.transient_computes.insert(id.clone());
         }
@@ -217,7 +220,8 @@ impl Health {
                 message,
             ));
             if !self.processes.iter().any(|process| (process.tier, &process.id) == (tier, &id)) {
-                let (address, detail) = (String::new(), String::new());
+                let address = String::new();
+                let detail = String::new();
                 self.processes.push(Process { tier, id, address, state: MISSING.to_owned(), detail });
             }
         }

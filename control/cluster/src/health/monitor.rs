@@ -118,7 +118,8 @@ impl Monitor {
     /// that are missing. Changes nothing. A directory that cannot be read is a problem, too.
     pub async fn inspect(&self, mut health: Health) -> Health {
         let loaded = async {
-            let (computes, storage) = (&self.computes, &self.storage);
+            let computes = &self.computes;
+            let storage = &self.storage;
             let damage = reported_problems(&*self.metadata);
             let directory = async { Ok(storage.directory.load().await?) };
             tokio::try_join!(computes.instances(), directory, storage.processes(), self.state(), damage)
@@ -193,7 +194,9 @@ impl Monitor {
     /// Brings the stored state up to date, and returns the events of the change with their times.
     async fn store(&self, health: &Health) -> Result<Vec<(u64, Event)>, Refusal> {
         let ((before, version), operations) = tokio::try_join!(self.state(), self.computes.operations())?;
-        let (mut state, mut changes, now_us) = (before.clone(), Vec::new(), self.now_us());
+        let mut state = before.clone();
+        let mut changes = Vec::new();
+        let now_us = self.now_us();
         if !self.is_one_process && state.expected.len() < MAX_EXPECTED {
             state.expected.extend(health.permanent());
         }
@@ -230,8 +233,10 @@ impl Monitor {
         let lacks = |list: &[Problem], problem: &Problem| !list.iter().any(|other| other.is_same(problem));
         let ended = open.iter().filter(|problem| lacks(observed, problem));
         let differing = observed.iter().filter(|problem| lacks(open, problem)).chain(ended);
-        let (mut observations, now) = (self.observations.lock(), Instant::now());
-        let (mut changing, mut settled) = (Vec::new(), Vec::new());
+        let mut observations = self.observations.lock();
+        let now = Instant::now();
+        let mut changing = Vec::new();
+        let mut settled = Vec::new();
         for problem in differing {
             let known = observations.changing.iter().find(|(known, _)| known.is_same(problem));
             let since = known.map_or(now, |(_, since)| *since);

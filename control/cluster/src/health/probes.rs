@@ -98,7 +98,8 @@ impl ShardProbes {
         let found = storage.directory.load().await?;
         let chosen = self.0.lock().choose(&found);
         let outcomes = join_all(chosen.into_iter().map(|record| probe_branch(storage, &found, record))).await;
-        let (mut state, now) = (self.0.lock(), Instant::now());
+        let mut state = self.0.lock();
+        let now = Instant::now();
         outcomes.into_iter().flatten().for_each(|(key, doubt)| state.note(key, doubt, now));
         let problems = state.doubts.iter().filter_map(|((branch, shard), (doubt, since))| {
             problem(&found.branches.get(branch)?.name, *shard, doubt, now.duration_since(*since))
@@ -137,7 +138,9 @@ mod tests {
 
     #[test]
     fn a_shard_that_advances_is_not_stalled() {
-        let (mut state, key, begin) = (State::default(), (BranchId(1), ShardId(0)), Instant::now());
+        let mut state = State::default();
+        let key = (BranchId(1), ShardId(0));
+        let begin = Instant::now();
         let mut kind_after = |seconds: u64, doubt: Option<Doubt>| {
             let now = begin + Duration::from_secs(seconds);
             state.note(key, doubt, now);
@@ -157,8 +160,8 @@ mod tests {
         let record = |number| BranchRecord::new(BranchId(number), &format!("b{number}"), ShardLayout::SINGLE);
         let branches =
             std::sync::Arc::new(BTreeMap::from_iter((1..=100).map(|number| (BranchId(number), record(number)))));
-        let (found, mut state) =
-            (Snapshot { active: branches.clone(), branches, ..Snapshot::default() }, State::default());
+        let found = Snapshot { active: branches.clone(), branches, ..Snapshot::default() };
+        let mut state = State::default();
         let rounds: Vec<_> = (0..13).map(|_| state.choose(&found)).collect();
         assert!(rounds.iter().all(|round| round.len() <= BRANCHES_IN_ROUND + 1));
         assert!(found.branches.values().all(|record| rounds.iter().flatten().any(|asked| *asked == record)));

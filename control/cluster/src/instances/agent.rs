@@ -45,7 +45,8 @@ impl Agent {
     /// Works until it is dropped. `node` is the record that it publishes.
     pub async fn run(self, mut node: watch::Receiver<Node>) {
         node.mark_changed();
-        let (mut presence, mut gone) = (Presence::default(), BTreeSet::new());
+        let mut presence = Presence::default();
+        let mut gone = BTreeSet::new();
         let mut seen = Snapshot::default();
         let mut show = interval(SHOW_EVERY);
         show.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -68,7 +68,8 @@ impl Computes {
 
     /// The receiver of the damage that a compute finds in the object store. To be called within a tokio runtime.
     pub fn finding_sink(&self) -> FindingSink {
-        let (metadata, runtime) = (self.metadata.clone(), tokio::runtime::Handle::current());
+        let metadata = self.metadata.clone();
+        let runtime = tokio::runtime::Handle::current();
         FindingSink(Arc::new(move |finding| {
             let metadata = metadata.clone();
             runtime.spawn(async move { alluvium_logstore::findings::report(&*metadata, &finding).await });

@@ -50,7 +50,9 @@ impl MemoryDirectory {
 
     /// All loans at the time `now`. Removes those of computes that are gone.
     pub async fn loans(&self, absences: &mut Absences, now: Instant) -> Result<Vec<Loan>, Refusal> {
-        let (stored, mut loans, mut absent) = (self.metadata.list(LOANS).await?, Vec::new(), BTreeMap::new());
+        let stored = self.metadata.list(LOANS).await?;
+        let mut loans = Vec::new();
+        let mut absent = BTreeMap::new();
         if !stored.is_empty() {
             let present = presence::present(&*self.log, &StatusCaller::Other).await?;
             for (key, value) in &stored {

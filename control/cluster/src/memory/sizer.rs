@@ -84,7 +84,9 @@ impl Decision {
             Reason::Demand(Demand::NoCompute) => "its next role begins at the greatest size".to_owned(),
             Reason::Limit => "its greatest size was changed".to_owned(),
         };
-        let (direction, before, after) = (self.direction(), describe(self.before), describe(self.after));
+        let direction = self.direction();
+        let before = describe(self.before);
+        let after = describe(self.after);
         let message = format!("the memory of {name} has {direction} from {before} to {after}, because {reason}");
         Event::info(&format!("{MEMORY_KINDS}{direction}"), name, message)
     }
@@ -132,7 +134,8 @@ impl Sizer {
 
     /// Takes a reading at `now`, the time since any fixed moment.
     pub fn observe(&mut self, now: Duration, demand: Demand) -> Option<Decision> {
-        let (before, surplus) = (self.allotment(), self.surplus.take());
+        let before = self.allotment();
+        let surplus = self.surplus.take();
         let is_shrinking = std::mem::take(&mut self.is_shrinking);
         let mut used_bytes = match demand {
             Demand::WorkingSet(bytes) => bytes,
@@ -150,7 +153,8 @@ impl Sizer {
             used_bytes = used_bytes.max(last_bytes);
             if now.saturating_sub(since) >= SHRINK_AFTER {
                 // A commit that is under way may count on a quarter of the cache, so one step takes at most half.
-                let (aimed_bytes, half_bytes) = (self.size_for(used_bytes), before.memory_bytes / 2);
+                let aimed_bytes = self.size_for(used_bytes);
+                let half_bytes = before.memory_bytes / 2;
                 self.is_shrinking = aimed_bytes < half_bytes;
                 self.wanted_bytes = self.wanted_bytes.min(aimed_bytes.max(half_bytes));
             }

@@ -31,9 +31,11 @@ impl World {
         let role = watch::Sender::new(None);
         let mut roles = role.subscribe();
         let node = watch::Sender::new(Node::new(format!("{name}:5432"), NodeState::Idle));
-        let (log, metadata) = (self.log.client(), self.log.metadata());
+        let log = self.log.client();
+        let metadata = self.log.metadata();
         let takes = vec![InstanceType::Primary, InstanceType::ReadPool];
-        let (metadata_of_agent, name_of_agent) = (metadata.clone(), name.to_owned());
+        let metadata_of_agent = metadata.clone();
+        let name_of_agent = name.to_owned();
         let agent = Agent {
             log,
             metadata: metadata_of_agent,
@@ -43,7 +45,8 @@ impl World {
             clock: WallClock::default(),
             role,
         };
-        let (agent, name) = (agent.run(node.subscribe()), name.to_owned());
+        let agent = agent.run(node.subscribe());
+        let name = name.to_owned();
         let compute = async move {
             loop {
                 let role: Option<Role> = roles.borrow_and_update().clone();

@@ -84,9 +84,11 @@ impl Rescue {
 async fn a_rescue_at_any_step_of_expiry_keeps_the_branch_or_is_refused() {
     let world = World::new().await;
     for rescue in [Rescue::RestorePoint, Rescue::NoExpiry, Rescue::Restore] {
-        let (mut kept, mut refused) = (0, 0);
+        let mut kept = 0;
+        let mut refused = 0;
         for step in 0.. {
-            let (name, rescuer) = (format!("{rescue:?} {step}"), world.late.clone());
+            let name = format!("{rescue:?} {step}");
+            let rescuer = world.late.clone();
             world.create_expiring(&name).await;
             let (tell, told) = tokio::sync::oneshot::channel();
             let target = name.clone();

@@ -29,7 +29,8 @@ impl Run {
     }
 
     fn under(&mut self, load_mib: u64, time: Duration) -> Vec<Decision> {
-        let (end, mut decisions) = (self.now + time, Vec::new());
+        let end = self.now + time;
+        let mut decisions = Vec::new();
         while self.now < end {
             self.now += READ_EVERY;
             self.loads.push((self.now, load_mib * MIB));
@@ -129,7 +130,8 @@ fn a_loan_is_divided_among_the_nodes_that_its_compute_uses() {
 async fn a_loan_ends_when_it_is_returned_or_its_compute_is_gone() {
     let data = tempfile::tempdir().expect("a temporary directory");
     let log = LogStore::open(LogStoreConfig::new(data.path())).expect("the log opens");
-    let (directory, now) = (MemoryDirectory::new(log.client(), log.metadata()), Instant::now());
+    let directory = MemoryDirectory::new(log.client(), log.metadata());
+    let now = Instant::now();
     let loan = |bytes| Loan { zone: String::new(), bytes };
     for (name, bytes) in [("gone", 5), ("returned", 7), ("returned", 0)] {
         directory.set_loan(name, &loan(bytes)).await.expect("it is stored");

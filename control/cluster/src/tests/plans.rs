@@ -90,7 +90,8 @@ fn primary_and_standby_are_placed_in_different_zones() {
         }
         found
     };
-    let (take, leave) = (Some(Step::Take("primary".to_owned())), Some(Step::Leave("primary".to_owned())));
+    let take = Some(Step::Take("primary".to_owned()));
+    let leave = Some(Step::Leave("primary".to_owned()));
     let steps = |slots: &[&str], silent: &[&str]| {
         let found = Snapshot { heard: &names(&["a1", "a2", "b1"]) - &names(silent), ..zoned(slots) };
         ["a1", "a2", "b1"].map(|node| found.step(node, ANY, &names(&[])))

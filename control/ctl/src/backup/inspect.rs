@@ -156,7 +156,8 @@ impl RowSink for Problems {
 fn check_tables(compute: Arc<Compute>, temporary: PathBuf) -> Result<Vec<String>, SqlError> {
     let server = Server::open(compute, temporary, Arc::new(shell::clock))?;
     let server = Arc::new(with_services(server, ServiceOptions::default()));
-    let (user, database) = ("postgres".to_owned(), "postgres".to_owned());
+    let user = "postgres".to_owned();
+    let database = "postgres".to_owned();
     let mut session = server.connect(ConnectionRequest { user, database, ..ConnectionRequest::default() })?;
     let mut problems = Problems(Vec::new());
     for parsed in session.parse_script(CHECK)? {

@@ -255,8 +255,10 @@ async fn back_up(
 ) -> Result<RecoveryPosition, CommandError> {
     let progress = Progress::default();
     let record = with_progress("copied", &progress, writer.run(kind, now(), &progress)).await?;
-    let (size, copied) = (ByteSize(record.size_bytes), ByteSize(record.copied_bytes));
-    let (id, until) = (record.id, time(record.recovery_time));
+    let size = ByteSize(record.size_bytes);
+    let copied = ByteSize(record.copied_bytes);
+    let id = record.id;
+    let until = time(record.recovery_time);
     output.show(&BackupResource::of("", &record), |_| {
         println!("backup {id} has the commits up to {until}: {size}, of which {copied} were copied");
     });

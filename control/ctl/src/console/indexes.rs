@@ -59,7 +59,8 @@ fn milliseconds(ms: f64) -> String {
 fn print_advice(found: &IndexAdvice) {
     for index in &found.missing {
         println!("{}  {};", index.id, printable(&index.definition));
-        let (gain, writes) = (milliseconds(index.gain_ms), milliseconds(index.write_ms));
+        let gain = milliseconds(index.gain_ms);
+        let writes = milliseconds(index.write_ms);
         let percent = 100.0 * index.gain_share;
         println!(
             "  saves {gain} ({percent:.1} % of the workload), adds {writes} to writes, size {}",

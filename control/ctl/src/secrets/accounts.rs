@@ -92,7 +92,8 @@ pub fn policy(tier: &str, store: &str, backups: Option<&str>) -> Result<Value, C
         }
     };
     let objects = |patterns: &str| patterns.split(' ').map(|pattern| format!("{prefix}{pattern}")).collect::<Vec<_>>();
-    let (mut buckets, mut read) = (vec![bucket], objects(read));
+    let mut buckets = vec![bucket];
+    let mut read = objects(read);
     // Page servers repair layers from backups.
     if let Some((bucket, prefix)) = backups.filter(|_| tier == "pages").and_then(resources) {
         buckets.push(bucket);
@@ -111,7 +112,8 @@ pub async fn create(store: &StoreArguments, directory: &Path, backups: Option<&s
     for tier in TIERS {
         let own = read_credentials(&directory.join(format!("store-{tier}")).join(STORE_CREDENTIALS))?;
         let Some(secret) = generated_secret(tier, &own) else { continue };
-        let (admin, name) = (StoreAdmin::new(store)?, account_name(tier));
+        let admin = StoreAdmin::new(store)?;
+        let name = account_name(tier);
         let user = json!({ "secretKey": secret, "status": "enabled" }).to_string();
         let policy = policy(tier, &store.store, backups)?.to_string();
         admin.put("add-canned-policy", &format!("name={name}"), policy.into_bytes()).await?;
@@ -148,10 +150,12 @@ impl StoreAdmin {
     /// Sends a request with AWS Signature Version 4. `query` must be sorted and need no escapes.
     async fn put(&self, action: &str, query: &str, body: Vec<u8>) -> Result<(), CommandError> {
         let time = jiff::Timestamp::from_microsecond(shell::clock_since_1970().cast_signed()).unwrap_or_default();
-        let (time, path) = (time.strftime("%Y%m%dT%H%M%SZ").to_string(), format!("/minio/admin/v3/{action}"));
-        let (host, hash) = (self.endpoint.authority(), hex(&Sha256::digest(&body)));
-        let (names, scope) =
-            ("host;x-amz-content-sha256;x-amz-date", format!("{}/us-east-1/s3/aws4_request", &time[..8]));
+        let time = time.strftime("%Y%m%dT%H%M%SZ").to_string();
+        let path = format!("/minio/admin/v3/{action}");
+        let host = self.endpoint.authority();
+        let hash = hex(&Sha256::digest(&body));
+        let names = "host;x-amz-content-sha256;x-amz-date";
+        let scope = format!("{}/us-east-1/s3/aws4_request", &time[..8]);
         let request = format!(
             "PUT\n{path}\n{query}\nhost:{host}\nx-amz-content-sha256:{hash}\nx-amz-date:{time}\n\n{names}\n{hash}"
         );

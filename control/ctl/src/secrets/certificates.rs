@@ -35,7 +35,8 @@ impl CertificateArguments {
         for (kind, hosts) in KINDS.into_iter().zip([&self.client_hosts, &self.cluster_hosts, &self.store_hosts]) {
             let hosts = hosts.iter().map(String::as_str).filter(|host| !host.is_empty());
             let hosts: Vec<String> = hosts.chain(["localhost", "127.0.0.1", "::1"]).map(str::to_owned).collect();
-            let (record, listed) = (format!("{kind}-hosts"), hosts.join(","));
+            let record = format!("{kind}-hosts");
+            let listed = hosts.join(",");
             if files.has(&record) && [IMPORTED, &listed].contains(&files.read(&record)?.as_str()) {
                 continue;
             }

@@ -40,7 +40,8 @@ impl KubernetesArguments {
             std::env::var(name)
                 .map_err(|_| command_error!("--kubernetes-secret works only in a pod: {name} is not set"))
         };
-        let (host, port) = (variable("KUBERNETES_SERVICE_HOST")?, variable("KUBERNETES_SERVICE_PORT")?);
+        let host = variable("KUBERNETES_SERVICE_HOST")?;
+        let port = variable("KUBERNETES_SERVICE_PORT")?;
         let host = if host.contains(':') { format!("[{host}]") } else { host };
         let account = Path::new(ACCOUNT);
         let namespace = tokens::read(&account.join("namespace"))?;
@@ -157,7 +158,8 @@ mod tests {
         let shared = objects.clone();
         let answer = move |method: Method, uri: Uri, body: String| {
             let path = if method == Method::POST { "/secrets/db" } else { uri.path() };
-            let (mut objects, mut sent) = (shared.lock().unwrap(), serde_json::from_str(&body).unwrap_or(json!({})));
+            let mut objects = shared.lock().unwrap();
+            let mut sent = serde_json::from_str(&body).unwrap_or(json!({}));
             let version = objects.get(path).and_then(|found| found["metadata"]["resourceVersion"].as_u64());
             let (status, object) = match objects.get(path) {
                 Some(found) if method == Method::GET => (StatusCode::OK, found.clone()),
@@ -176,7 +178,8 @@ mod tests {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let namespace_url = format!("http://{}", listener.local_addr().unwrap());
         tokio::spawn(axum::serve(listener, axum::Router::new().fallback(answer)).into_future());
-        let (name, claim) = ("db".to_owned(), Some("log".to_owned()));
+        let name = "db".to_owned();
+        let claim = Some("log".to_owned());
         (
             KubernetesSecret { client: http::plain().clone(), namespace_url, token: "token".to_owned(), name, claim },
             objects,

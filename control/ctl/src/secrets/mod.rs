@@ -209,7 +209,8 @@ impl Files {
             }
         }
         for tier in accounts::TIERS {
-            let (audience, own) = (format!("store-{tier}"), accounts::file_name(tier));
+            let audience = format!("store-{tier}");
+            let own = accounts::file_name(tier);
             copy(&audience, STORE_CREDENTIALS, if self.has(&own) { &own } else { STORE_CREDENTIALS })?;
             copy(&audience, "authority.pem", "store-authority.pem")?;
         }
@@ -288,7 +289,8 @@ impl Files {
 
     /// Writes the files of a step. The cluster token comes last, so a step that was interrupted can be repeated.
     fn take(&self, step: Step) -> Result<(), CommandError> {
-        let (next, mut tokens) = (self.kept(NEXT_TOKEN, random_text)?, self.cluster_tokens()?);
+        let next = self.kept(NEXT_TOKEN, random_text)?;
+        let mut tokens = self.cluster_tokens()?;
         tokens.retain(|token| *token != next);
         let mut lines: Vec<String> = self.read(API_TOKENS)?.lines().map(|line| format!("{line}\n")).collect();
         match step {
@@ -388,7 +390,8 @@ pub async fn rotate(arguments: RotateArguments, mut api: ApiArguments, output: O
     }
     for step in remaining.into_iter().filter(|step| only.is_none_or(|only| only == *step)) {
         files.take(step)?;
-        let (tokens, name) = (files.cluster_tokens()?, format!("{step:?}").to_lowercase());
+        let tokens = files.cluster_tokens()?;
+        let name = format!("{step:?}").to_lowercase();
         let shown = tokens.iter().map(|token| fingerprint(token)).collect::<Vec<_>>().join(",");
         let Some(watcher) = &mut watcher else {
             output.note(format!(

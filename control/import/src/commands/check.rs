@@ -83,7 +83,8 @@ impl<'a> Check<'a> {
         let mut registry = Registry::without_state(context)?.locked()?;
         context.say("checking the source, and trying its schema");
         let mut source = Server::connect(Side::Source, &context.source, &context.interrupt)?;
-        let (source_identity, skips_large_objects) = (source.value(SOURCE_IDENTITY)?, source.exists(LARGE_OBJECTS)?);
+        let source_identity = source.value(SOURCE_IDENTITY)?;
+        let skips_large_objects = source.exists(LARGE_OBJECTS)?;
         let plan = Plan { source_identity, skips_large_objects, follows_ddl: options.follows_ddl, ..Plan::default() };
         let mut check = Self { context, options, source, findings: Vec::new(), plan, estimated_rows: 0 };
         context.require_kind(&check.source)?;
@@ -172,7 +173,8 @@ impl<'a> Check<'a> {
         let guarded = assessment::guarded_tables(&mut self.source, &self.options.trusted_roles)?;
         let (mut reader, queries) = assessment::reader(&self.source, &self.options.trusted_roles)?;
         for row in self.source.rows(&candidates)? {
-            let (table, length) = (row.text(0)?, row.text(1)?);
+            let table = row.text(0)?;
+            let length = row.text(1)?;
             if guarded.contains(table) {
                 continue;
             }

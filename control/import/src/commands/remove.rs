@@ -58,7 +58,8 @@ pub fn abort(context: &Context) -> Result<()> {
 /// Removes the way back, and all that the import has created at the target. The source keeps refusing writes.
 pub fn finish(context: &Context) -> Result<()> {
     Registry::open(context)?.locked()?.load()?.run(&[Step::CutOver, Step::Finishing], |state| {
-        let (mut source, mut target) = (claim_source(context, state)?, claim_target(context, state)?);
+        let mut source = claim_source(context, state)?;
+        let mut target = claim_target(context, state)?;
         state.enter(Step::Finishing)?;
         context.say(format!("removing the {}", context.direction));
         remove_streams(state, &mut source, target.as_mut())?;

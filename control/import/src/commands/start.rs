@@ -155,7 +155,9 @@ impl Import<'_> {
         require_none(&schema::check_owners(&mut self.source, &mut self.target, &dumped)?)?;
         self.state.plan.definitions = dump::hashes(&dumped);
         self.state.enter(Step::Schema)?;
-        let (target, plan, name) = (&mut self.target, &self.state.plan, &self.state.name);
+        let target = &mut self.target;
+        let plan = &self.state.plan;
+        let name = &self.state.name;
         target.run("BEGIN")?;
         fence::create(target, name)?;
         for definition in &dumped {
@@ -175,7 +177,8 @@ impl Import<'_> {
     }
 
     fn subscribe(&mut self, options: &StartOptions) -> Result<()> {
-        let (mut tables, left_out) = (SourceTable::read(&mut self.source)?, &self.state.plan.left_out);
+        let mut tables = SourceTable::read(&mut self.source)?;
+        let left_out = &self.state.plan.left_out;
         tables.retain(|table| {
             table.obstacle.is_none() && table.missing_identity.is_none() && !left_out.contains(&table.name)
         });
@@ -193,7 +196,8 @@ impl Import<'_> {
 
     /// Creates all that follows the rows. The subscription is held meanwhile, or its locks could deadlock with those of DDL.
     fn complete_schema(&mut self, options: &StartOptions) -> Result<()> {
-        let (context, mut late) = (self.context, self.dump()?);
+        let context = self.context;
+        let mut late = self.dump()?;
         dump::require_unchanged(&self.state.plan.definitions, &late)?;
         late.retain(|definition| self.state.plan.late.contains(&definition.label));
         let layout = Layout::shared(&mut self.source, &mut self.target, &self.state.plan.left_out)?;

@@ -88,8 +88,8 @@ impl Status {
         if !to.is_alluvium {
             let runs =
                 to.exists(&format!("SELECT 1 FROM pg_stat_subscription WHERE subname = '{name}' AND pid IS NOT NULL"))?;
-            (self.subscription, self.retained_bytes) =
-                (Some(if runs { "streaming" } else { "failed" }.to_owned()), None);
+            self.subscription = Some(if runs { "streaming" } else { "failed" }.to_owned());
+            self.retained_bytes = None;
             self.problems
                 .extend((!runs).then(|| {
                     format!("the subscription of the {} is not running; see the log of that server", to.side)

@@ -119,7 +119,8 @@ struct Prepared {
 
 impl Import<'_> {
     fn switch(&mut self, old: Side, options: &SwitchOptions, way_back: Option<&str>) -> Result<Option<Duration>> {
-        let ([before, during, after], mut pause) = (steps(old), None);
+        let [before, during, after] = steps(old);
+        let mut pause = None;
         self.undo_interrupted(old)?;
         if self.state.step == before {
             let new = self.stream(old).to;
@@ -135,11 +136,12 @@ impl Import<'_> {
             let paused_at = self.prepare(old, way_back, options).and_then(|prepared| {
                 self.context.say(format!("pausing writes at the {old}"));
                 let begun = now();
-                (self.source.deadline, self.target.deadline) =
-                    (Some(begun + options.timeout), Some(begun + options.timeout));
+                self.source.deadline = Some(begun + options.timeout);
+                self.target.deadline = Some(begun + options.timeout);
                 self.hand_over(old, &prepared, &token, options).map(|()| begun)
             });
-            (self.source.deadline, self.target.deadline) = (None, None);
+            self.source.deadline = None;
+            self.target.deadline = None;
             let paused_at = paused_at.map_err(|error| self.undo_failed(old, &token, &error))?;
             fence::open(self.stream(old).to).map_err(|error| {
                 failure(format!("{}\nWrites may still be paused: repeat the command.", error.message()))
@@ -157,7 +159,8 @@ impl Import<'_> {
 
     /// Does all that is possible while the application is still writing.
     fn prepare(&mut self, old: Side, way_back: Option<&str>, options: &SwitchOptions) -> Result<Prepared> {
-        let (context, left_out) = (self.context, self.state.plan.left_out.clone());
+        let context = self.context;
+        let left_out = self.state.plan.left_out.clone();
         context.say("comparing the schemas");
         if old == Side::Source {
             // Replicated DDL may be waiting for a new role.
@@ -175,7 +178,8 @@ impl Import<'_> {
         if stream::slot_lag(stream.from, &stream.name)?.is_none() {
             return Err(failure(format!("slot {} at the {old} is missing or lost", stream.name)));
         }
-        let (layout, streamed) = (Layout::shared(stream.from, stream.to, &left_out)?, stream.tables()?);
+        let layout = Layout::shared(stream.from, stream.to, &left_out)?;
+        let streamed = stream.tables()?;
         // The rows of a table or partition that the old side has dropped would return.
         Layout::shared(stream.to, stream.from, &left_out)?;
         if self.state.plan.has_way_back {
@@ -284,7 +288,8 @@ impl Import<'_> {
 
     /// The work after the point of no return.
     fn complete(&mut self, old: Side, options: &SwitchOptions) -> Result<()> {
-        let (context, way_back) = (self.context, self.state.stream_name(Side::Target));
+        let context = self.context;
+        let way_back = self.state.stream_name(Side::Target);
         let trusted_roles = self.state.plan.trusted_roles.clone();
         let starts_way_back = old == Side::Source && self.state.plan.has_way_back;
         let mut stream = self.stream(old);
@@ -344,7 +349,8 @@ impl Import<'_> {
 
     /// Undoes this command's switch after an error, and returns the error to report. It needs new sessions and a new interrupt.
     fn undo_failed(&mut self, old: Side, token: &str, error: &SqlError) -> SqlError {
-        let (context, name) = (self.context, self.state.name.clone());
+        let context = self.context;
+        let name = self.state.name.clone();
         let claim = |side: Side| Server::claim(side, context.address(side), &name, &Arc::default());
         let reopened = claim(old).and_then(|mut server| match fence::closed_by(&mut server)? {
             // This command has lost its lock, and the other one may have opened the new side.

@@ -214,9 +214,11 @@ impl Comparison<'_> {
     }
 
     fn compare(&mut self, name: &str, table: &Relation) -> Result<Outcome> {
-        let (columns, key) = (table.list(|_| true), table.list(|column| column.is_key));
+        let columns = table.list(|_| true);
+        let key = table.list(|column| column.is_key);
         let key = if key.is_empty() { &columns } else { &key };
-        let (sums, key_hash) = (format!("count(*), sum({})", self.hash(&columns)), self.hash(key));
+        let sums = format!("count(*), sum({})", self.hash(&columns));
+        let key_hash = self.hash(key);
         let totals = self.groups(name, 3, &format!("SELECT 0, {sums} FROM ONLY {name}"))?;
         let count = |side: &Groups| side.get(&0).map_or(Ok(0), |row| row.parse::<u64>(1));
         let mut outcome = Outcome { rows: count(&totals[0])?, differences: Vec::new() };

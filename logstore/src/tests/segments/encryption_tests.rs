@@ -35,7 +35,8 @@ fn files(disk: &SimulatedDisk) -> Vec<u8> {
 
 #[test]
 fn a_log_opens_only_with_the_key_that_wrote_it_and_is_otherwise_unchanged() {
-    let (own, other) = (DataKeys::ephemeral(insecure_random), DataKeys::ephemeral(insecure_random));
+    let own = DataKeys::ephemeral(insecure_random);
+    let other = DataKeys::ephemeral(insecure_random);
     for (keys, wrong) in [(Some(&own), vec![None, Some(&other)]), (None, vec![Some(&own)])] {
         let disk = SimulatedDisk::new();
         let Recovered { mut log, checkpoint, .. } = open(&disk, keys).unwrap();
@@ -59,7 +60,8 @@ fn a_log_opens_only_with_the_key_that_wrote_it_and_is_otherwise_unchanged() {
 
 #[test]
 fn a_payload_is_bound_to_its_segment_kind_index_and_term() {
-    let (keys, mut record) = (DataKeys::ephemeral(insecure_random), Vec::new());
+    let keys = DataKeys::ephemeral(insecure_random);
+    let mut record = Vec::new();
     let mut series = Series::new(keys.clone(), Purpose::LogRecord);
     let position = RecordPosition { index: 7, term: 2 };
     put_encrypted_record(&mut record, 5, &mut series, RecordKind::Entry, position, 0, &[MARKER]);
@@ -67,7 +69,9 @@ fn a_payload_is_bound_to_its_segment_kind_index_and_term() {
     let payload = Bytes::from(record).slice(RECORD_HEADER_BYTES..RECORD_HEADER_BYTES + header.length_bytes);
     assert_eq!(header.decrypt(5, Some(&keys), payload.clone()).unwrap(), MARKER);
     let mut forged = [header; 4];
-    (forged[1].index, forged[2].term, forged[3].kind) = (8, 3, RecordKind::ConfChange);
+    forged[1].index = 8;
+    forged[2].term = 3;
+    forged[3].kind = RecordKind::ConfChange;
     for (sequence, header) in [6, 5, 5, 5].into_iter().zip(forged) {
         assert!(matches!(header.decrypt(sequence, Some(&keys), payload.clone()), Err(KeyMismatch::Wrong(_))));
     }

@@ -85,7 +85,8 @@ impl Writer {
             }
         };
         assert!(grant.end_lsn >= self.acknowledged, "acknowledged {}, ends at {}", self.acknowledged, grant.end_lsn);
-        (self.epoch, self.end) = (grant.epoch, grant.end_lsn);
+        self.epoch = grant.epoch;
+        self.end = grant.end_lsn;
         for _ in 0..steps {
             let outcome = self.step(&mut life, choice);
             while let Some((end, answer)) = life.waiting.front_mut() {
@@ -111,7 +112,8 @@ impl Writer {
         match choice.below(10) {
             // Up to three segments are under way.
             0..=4 if self.end.since(self.acknowledged) < 3 * SEGMENT_BYTES => {
-                let (start_lsn, length) = (self.end, 1 + choice.below(1500) as usize);
+                let start_lsn = self.end;
+                let length = 1 + choice.below(1500) as usize;
                 self.sent.insert((start_lsn, length, self.epoch.0));
                 let bytes = content(start_lsn, length, self.epoch.0);
                 let append = Command::Append { branch: BRANCH, epoch: self.epoch, start_lsn, bytes };
@@ -152,7 +154,9 @@ impl Writer {
 #[test]
 fn a_crash_at_every_operation_while_another_syncs_loses_nothing_acknowledged() {
     const STEPS: usize = 160;
-    let (mut crashes, mut forgotten, mut completed) = (0, 0, 0);
+    let mut crashes = 0;
+    let mut forgotten = 0;
+    let mut completed = 0;
     for crash_at in 0.. {
         let mut reached = false;
         for seed in 0..6 {
@@ -263,7 +267,8 @@ fn longest_pauses(groups: u64) -> (u64, u64) {
     let disk: Arc<dyn Disk> = Arc::new(SlowDisk(SimulatedDisk::new()));
     let mut config = config(1, &[1]);
     // A segment takes much longer to fill than a change takes, as in reality.
-    (config.segment_bytes, config.checkpoint_every_bytes) = (8 * SEGMENT_BYTES, 8 * SEGMENT_BYTES);
+    config.segment_bytes = 8 * SEGMENT_BYTES;
+    config.checkpoint_every_bytes = 8 * SEGMENT_BYTES;
     config.core.max_uncommitted_bytes = 1 << 20;
     let spare = Spare::new(disk.clone(), config.segment_bytes, true);
     let maker = {
@@ -277,11 +282,15 @@ fn longest_pauses(groups: u64) -> (u64, u64) {
     node.set_syncer(requests);
     node.synced_in(SLOW_US);
     SPENT_US.set(0);
-    let (mut now_us, mut free_at_us, mut end) = (0, 0, Lsn(0));
-    let (mut held_up_us, mut waited_us) = (0, 0);
+    let mut now_us = 0;
+    let mut free_at_us = 0;
+    let mut end = Lsn(0);
+    let mut held_up_us = 0;
+    let mut waited_us = 0;
     let mut syncing: Option<(u64, SyncRequest, io::Result<()>)> = None;
     let mut waiting: VecDeque<(u64, Answer)> = VecDeque::new();
-    let (mut due, mut answered) = (0, 0);
+    let mut due = 0;
+    let mut answered = 0;
     while answered < groups {
         now_us += STEP_US;
         assert!(now_us < 100 * groups * STEP_US, "{answered} of {groups} were answered");

@@ -38,7 +38,8 @@ fn check_replaced_entries(first: u64, last: u64, segments: usize) {
     let mut write = |log: &mut SegmentLog, entry: Entry, applied: u64| {
         let applied = applied.min(entry.index);
         terms.push(entry.index, entry.term);
-        let (term, terms) = (terms.term(applied).expect("applied"), terms.clone());
+        let term = terms.term(applied).expect("applied");
+        let terms = terms.clone();
         let mut conf_state = ConfState::default();
         conf_state.set_voters(vec![1]);
         let machine: Bytes = StateMachine::begin(applied, Members::default()).encode().into();

@@ -275,10 +275,12 @@ impl Agent {
     /// Takes the name, from an earlier process if need be, and sees to it that there is a branch to serve. Returns the
     /// database's identity.
     async fn enter(&self, layout: ShardLayout) -> Result<String, DirectoryError> {
-        let (server, main) = (self.identity.record(0), BranchRecord::new(MAIN_BRANCH, MAIN_NAME, layout));
+        let server = self.identity.record(0);
+        let main = BranchRecord::new(MAIN_BRANCH, MAIN_NAME, layout);
         loop {
             let entered = async {
-                let (store, log) = (self.host.store(), self.host.log());
+                let store = self.host.store();
+                let log = self.host.log();
                 // Before the identity: should a restore come between the two, the shards are refused.
                 self.host.set_first_generation(self.directory.lineage().await?.first_generation());
                 let database = self.directory.join_store(store, log, self.identity.incarnation).await?;
@@ -343,7 +345,8 @@ impl Agent {
             attached: &attached,
             secondaries,
         };
-        let (mut taken, mut other) = (Vec::new(), Vec::new());
+        let mut taken = Vec::new();
+        let mut other = Vec::new();
         for step in steps(sight) {
             if matches!(step, Step::Claim(_) | Step::Attach(_)) { taken.push(step) } else { other.push(step) }
         }

@@ -59,7 +59,8 @@ impl Agent {
         let is_due = |record: &&BranchRecord| record.hidden && !record.deleting;
         self.retirements.0.retain(|branch, _| snapshot.branches.get(branch).filter(is_due).is_some());
         for record in snapshot.active.values().filter(is_due) {
-            let (branch, now) = (record.branch, Instant::now());
+            let branch = record.branch;
+            let now = Instant::now();
             let progress = self.retirements.0.entry(branch).or_insert(Progress { since: now, collected: None });
             // The first pause is for a deletion that is taken back, the second for the owners to detach.
             if now.duration_since(progress.since) < DEAD_AFTER {
@@ -87,7 +88,8 @@ impl Agent {
         record: &BranchRecord,
         heirs: &DependentShards,
     ) -> Result<bool, DirectoryError> {
-        let (branch, store) = (record.branch, self.host.store());
+        let branch = record.branch;
+        let store = self.host.store();
         // Its deletion overlapped with a restore in place.
         if record.name == MAIN_NAME {
             return self.directory.keep_branch(branch).await.map(|()| false);
@@ -135,8 +137,10 @@ impl Agent {
     }
 
     async fn write_tombstone(&self, record: &BranchRecord, shard: ShardId) -> Result<(), DirectoryError> {
-        let (store, key) = (self.host.store(), manifest_key(&shard_prefix(record.branch, shard)));
-        let (found, first) = (store.read_versioned(&key).await?, self.host.first_generation());
+        let store = self.host.store();
+        let key = manifest_key(&shard_prefix(record.branch, shard));
+        let found = store.read_versioned(&key).await?;
+        let first = self.host.first_generation();
         let empty = Manifest { horizon: Lsn::MAX, ..Manifest::empty(record.branch, shard, record.layout) };
         let before = match found.as_ref().map(|found| Head::decode(&found.bytes).map(|head| head.manifest)) {
             Some(Ok(before)) if before.generation.timeline() > first.timeline() => {

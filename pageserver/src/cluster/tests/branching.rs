@@ -143,7 +143,8 @@ async fn a_time_is_exact_to_the_commit() {
     }
     let (child, _) = create(&cluster, "child", "main", BranchPoint::Now).await.expect("made");
     wait_until_served(&client, child).await;
-    let (admin, snapshot) = (cluster.branches(), cluster.directory.load().await.expect("it answers"));
+    let admin = cluster.branches();
+    let snapshot = cluster.directory.load().await.expect("it answers");
     for record in snapshot.branches.values() {
         for pair in commits.windows(2) {
             for time_us in [pair[0].1, pair[1].1 - 1] {
@@ -163,7 +164,8 @@ async fn of_two_restores_in_place_one_takes_the_name() {
     cluster.fixture.workload.run(&cluster.fixture.log, 5);
     let (first, _) = create(&cluster, "first", "main", BranchPoint::Now).await.expect("made");
     let (second, _) = create(&cluster, "second", "main", BranchPoint::Now).await.expect("made");
-    let (admin, before) = (cluster.branches(), cluster.directory.load().await.expect("it answers").branches);
+    let admin = cluster.branches();
+    let before = cluster.directory.load().await.expect("it answers").branches;
     admin.replace(&before[&BRANCH], &before[&first]).await.expect("the first one is in time");
     let late = admin.replace(&before[&BRANCH], &before[&second]).await.expect_err("its record is stale");
     assert!(late.to_string().contains("restored concurrently"), "{late}");
@@ -178,10 +180,12 @@ async fn of_two_restores_in_place_one_takes_the_name() {
 #[tokio::test(start_paused = true)]
 async fn a_branch_with_children_is_deleted() {
     let mut cluster = Cluster::new(503, 2).await;
-    let (client, store) = (cluster.client(), cluster.fixture.store.clone());
+    let client = cluster.client();
+    let store = cluster.fixture.store.clone();
     cluster.start("a");
     wait_until_served(&client, BRANCH).await;
-    let (admin, log) = (cluster.branches(), cluster.fixture.log.clone());
+    let admin = cluster.branches();
+    let log = cluster.fixture.log.clone();
     let load = async |cluster: &Cluster| cluster.directory.load().await.expect("it answers");
     cluster.fixture.workload.run(&log, 100);
     let point = cluster.fixture.workload.end;
@@ -246,7 +250,9 @@ async fn idle_branches_cause_no_requests() {
     // The branches stay attached, as they do while a compute serves them.
     cluster.dormant_after = Duration::from_secs(86_400);
     cluster.retention_bytes = 200 << 10;
-    let (client, log, metadata) = (cluster.client(), cluster.fixture.log.clone(), cluster.metadata.clone());
+    let client = cluster.client();
+    let log = cluster.fixture.log.clone();
+    let metadata = cluster.metadata.clone();
     cluster.start("a");
     wait_until_served(&client, BRANCH).await;
     let requests_when_idle = async || {
@@ -285,7 +291,8 @@ async fn idle_branches_cause_no_requests() {
 #[tokio::test(start_paused = true)]
 async fn a_missing_manifest_of_a_child_holds_only_the_layers_that_it_named() {
     let mut cluster = Cluster::new(506, 1).await;
-    let (client, store) = (cluster.client(), cluster.fixture.store.clone());
+    let client = cluster.client();
+    let store = cluster.fixture.store.clone();
     cluster.start("a");
     cluster.fixture.workload.run(&cluster.fixture.log, 100);
     tokio::time::sleep(Duration::from_secs(100)).await;

@@ -37,7 +37,8 @@ fn two_shards() -> ShardLayout {
 }
 
 async fn put_manifest(store: &ObjectStore, branch: u64, shard: u64, lsn: u64) {
-    let (branch, shard) = (BranchId(branch), ShardId(shard));
+    let branch = BranchId(branch);
+    let shard = ShardId(shard);
     let manifest = Manifest { durable_lsn: Lsn(lsn), ..Manifest::empty(branch, shard, two_shards()) };
     store.put(&manifest_key(&shard_prefix(branch, shard)), manifest.encode()).await.unwrap();
 }
@@ -56,7 +57,9 @@ async fn check(directory: &Directory, store: &ObjectStore, lengths: &[usize], re
 
 #[tokio::test]
 async fn an_empty_or_foreign_log_is_refused() {
-    let (ours, own, foreign) = (store(), empty_directory(), empty_directory());
+    let ours = store();
+    let own = empty_directory();
+    let foreign = empty_directory();
     check(&own, &ours, &[], None).await;
     check(&foreign, &store(), &[], None).await;
     check(&empty_directory(), &ours, &[], Some("does not belong")).await;
@@ -77,7 +80,9 @@ async fn a_used_store_without_an_identity_is_not_paired() {
 /// A server that was paused has seen nothing of what another one has flushed.
 #[tokio::test]
 async fn a_new_run_is_accepted_only_if_it_has_the_stores_positions() {
-    let (store, directory, fake) = (store(), empty_directory(), Arc::new(FakeLog::new()));
+    let store = store();
+    let directory = empty_directory();
+    let fake = Arc::new(FakeLog::new());
     let log: Arc<dyn LogClient> = fake.clone();
     let log_position = Some(alluvium_storage::LogPosition { term_id: 1, index: 20 });
     let manifest = Manifest { log_position, ..Manifest::empty(MAIN_BRANCH, ShardId(0), two_shards()) };
@@ -97,12 +102,14 @@ async fn a_new_run_is_accepted_while_the_store_hangs_or_fails() {
     use object_store::throttle::{ThrottleConfig, ThrottledStore};
     let fake = Arc::new(FakeLog::new());
     *fake.newest_index.lock() = Some(1);
-    let (log, hour): (Arc<dyn LogClient>, _) = (fake, std::time::Duration::from_secs(3600));
+    let log: Arc<dyn LogClient> = fake;
+    let hour = std::time::Duration::from_secs(3600);
     for fate in [Fate::Answered, Fate::Refused] {
         let slow = ThrottleConfig { wait_get_per_call: hour, ..ThrottleConfig::default() };
         let slow = Arc::new(ThrottledStore::new(object_store::memory::InMemory::new(), slow));
         let store = ObjectStore::new(Arc::new(FaultyStore::new(slow, move |_| fate)), "".into(), RetryPolicy::none());
-        let (directory, begun) = (empty_directory(), tokio::time::Instant::now());
+        let directory = empty_directory();
+        let begun = tokio::time::Instant::now();
         directory.accept_run(&store, &log).await.unwrap();
         assert!(begun.elapsed().as_secs() < 3 && directory.metadata.get(ACCEPTED_RUN).await.unwrap().is_some());
     }
@@ -110,7 +117,8 @@ async fn a_new_run_is_accepted_while_the_store_hangs_or_fails() {
 
 #[tokio::test]
 async fn a_log_that_lacks_a_manifests_position_is_not_joined() {
-    let (store, directory) = (store(), empty_directory());
+    let store = store();
+    let directory = empty_directory();
     check(&directory, &store, &[], None).await;
     let log_position = Some(alluvium_storage::LogPosition { term_id: 1, index: 20 });
     let manifest = Manifest { log_position, ..Manifest::empty(MAIN_BRANCH, ShardId(0), two_shards()) };
@@ -125,7 +133,8 @@ async fn a_log_that_lacks_a_manifests_position_is_not_joined() {
 
 #[tokio::test]
 async fn a_log_that_is_behind_any_shard_of_any_branch_is_refused() {
-    let (store, directory) = (store(), empty_directory());
+    let store = store();
+    let directory = empty_directory();
     check(&directory, &store, &[], None).await;
     let main = BranchRecord::new(MAIN_BRANCH, "main", two_shards());
     let child =
@@ -146,7 +155,8 @@ async fn a_log_that_is_behind_any_shard_of_any_branch_is_refused() {
 #[tokio::test]
 async fn only_the_first_servers_store_is_joined() {
     let directory = Directory::new(Arc::new(Metadata::default()));
-    let (ours, other) = (store(), store());
+    let ours = store();
+    let other = store();
     assert_eq!(directory.is_store(&ours).await, Ok(false));
     assert_eq!(directory.join_store(&ours, &log(&[]), Uuid::from_u128(1)).await.map(drop), Ok(()));
     assert_eq!(directory.join_store(&ours, &log(&[]), Uuid::from_u128(2)).await.map(drop), Ok(()));
@@ -161,7 +171,8 @@ async fn only_the_first_servers_store_is_joined() {
 
 #[tokio::test]
 async fn a_flipped_bit_in_the_identity_is_repaired() {
-    let (store, directory) = (store(), empty_directory());
+    let store = store();
+    let directory = empty_directory();
     check(&directory, &store, &[], None).await;
     let sound = store.get("identity/current").await.unwrap();
     for bit in 0..sound.len() * 8 {
@@ -175,7 +186,8 @@ async fn a_flipped_bit_in_the_identity_is_repaired() {
 
 #[tokio::test]
 async fn a_truncated_identity_is_repaired_and_reported_unless_the_store_is_another_one() {
-    let (ours, metadata) = (store(), Arc::new(Metadata::default()));
+    let ours = store();
+    let metadata = Arc::new(Metadata::default());
     let directory = Directory::new(metadata.clone());
     check(&directory, &ours, &[], None).await;
     let sound = ours.get("identity/current").await.unwrap();

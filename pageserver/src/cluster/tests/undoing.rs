@@ -108,7 +108,8 @@ async fn cluster(seed: u64) -> Cluster {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_branch_whose_history_goes_meanwhile_leaves_nothing() {
     let cluster = cluster(502).await;
-    let (served, directory) = (BranchId(BRANCH.0 + 1), cluster.directory.clone());
+    let served = BranchId(BRANCH.0 + 1);
+    let directory = cluster.directory.clone();
     let end = cluster.fixture.workload.end;
     let meanwhile = move || -> BoxFuture<'static, ()> {
         Box::pin(async move {
@@ -134,7 +135,8 @@ async fn a_branch_whose_parent_goes_meanwhile_leaves_nothing() {
     let mut cluster = cluster(503).await;
     let parent = cluster.branches().create(&wanted("parent", "main", BranchPoint::Now)).await.expect("made").branch;
     wait_until_served(&cluster.client(), parent).await;
-    let (child, directory) = (BranchId(parent.0 + 1), cluster.directory.clone());
+    let child = BranchId(parent.0 + 1);
+    let directory = cluster.directory.clone();
     let meanwhile = move || -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let mark = |found: Option<BranchRecord>| Ok(found.map(|found| BranchRecord { deleting: true, ..found }));
@@ -241,7 +243,8 @@ async fn no_branch_begins_with_history_that_a_new_owner_drops() {
         let config = PageServerConfig { descendants: Some(held.clone()), ..config() };
         Arc::new(PageHost::new(config, fixture.store.clone(), fixture.log.clone()))
     };
-    let (old, new) = (host(), host());
+    let old = host();
+    let new = host();
     old.attach(&BranchHistory::root(BRANCH), ShardId(0), layout).await.expect("free");
     fixture.workload.run(&fixture.log, 100);
     fixture.check(&*old, 20).await;

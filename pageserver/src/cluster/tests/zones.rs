@@ -25,7 +25,8 @@ impl PageClient for Reads<'_> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_secondary_answers_as_its_owner_does_and_then_replaces_it() {
     let mut cluster = Cluster::new(410, 1).await;
-    let (directory, key) = (cluster.directory.clone(), (BRANCH, ShardId(0)));
+    let directory = cluster.directory.clone();
+    let key = (BRANCH, ShardId(0));
     cluster.start("a@east");
     cluster.settles(&[1]).await;
     cluster.fixture.workload.run(&cluster.fixture.log, 100);

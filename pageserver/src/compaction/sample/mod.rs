@@ -50,7 +50,8 @@ fn inputs(job: &Job) -> Vec<&LayerDescriptor> {
 }
 
 async fn sample_pages(reader: &LayerReader, job: &Job, seed: u64) -> Result<BTreeSet<PageNo>, LayerError> {
-    let (inputs, mut random) = (inputs(job), seed);
+    let inputs = inputs(job);
+    let mut random = seed;
     let mut below = |limit: usize| {
         // Splitmix64.
         random = random.wrapping_add(0x9E37_79B9_7F4A_7C15);

@@ -91,7 +91,8 @@ impl PageGroup {
     #[inline]
     pub(super) fn push(&mut self, page: usize, distance: u64, bytes: &[u8]) -> usize {
         let state = &mut self.pages.0[page];
-        let (place, since) = (self.open.end(), distance - self.open.distance);
+        let place = self.open.end();
+        let since = distance - self.open.distance;
         let back = if state.records > 0 { place - state.last } else { 0 };
         let is_short = bytes.len() < LONG as usize && back < 1 << (DISTANCE - BACK) && since < 1 << (64 - DISTANCE);
         let needed = if is_short { WORD_BYTES } else { WORD_BYTES + LONG_BYTES } + bytes.len();
@@ -150,13 +151,18 @@ impl PageGroup {
         let (&Piece { distance: first, .. }, memory) = self.memory(place, piece);
         let (word, mut rest) = memory.split_first_chunk().expect("entries are whole");
         let word = u64::from_le_bytes(*word);
-        let (mut length, mut back) = (word >> LENGTH & LONG, (word >> BACK) as u32 & ((1 << (DISTANCE - BACK)) - 1));
-        let (mut since, mut head) = (word >> DISTANCE, WORD_BYTES);
+        let mut length = word >> LENGTH & LONG;
+        let mut back = (word >> BACK) as u32 & ((1 << (DISTANCE - BACK)) - 1);
+        let mut since = word >> DISTANCE;
+        let mut head = WORD_BYTES;
         if length == LONG {
             let (long, after) = rest.split_first_chunk::<LONG_BYTES>().expect("entries are whole");
             let long = u128::from_le_bytes(*long);
-            (back, since, length) = (long as u32, (long >> 32) as u64, (long >> 96) as u64);
-            (rest, head) = (after, head + LONG_BYTES);
+            back = long as u32;
+            since = (long >> 32) as u64;
+            length = (long >> 96) as u64;
+            rest = after;
+            head += LONG_BYTES;
         }
         let bytes = &rest[..length as usize];
         let end = place + (head + bytes.len()) as u32;
@@ -166,7 +172,8 @@ impl PageGroup {
     /// Places of a page's records within a range of distances, oldest first.
     pub(super) fn trace(&self, page: usize, above: Option<u64>, up_to: u64) -> Vec<u32> {
         let PageState { records, last: mut place } = self.pages.0[page];
-        let (mut places, mut piece) = (Vec::new(), self.full.len());
+        let mut places = Vec::new();
+        let mut piece = self.full.len();
         for _ in 0..records {
             let Entry { back, distance, .. } = self.entry(place, &mut piece);
             if above.is_some_and(|above| distance <= above) {
@@ -193,7 +200,8 @@ impl PageGroup {
         }
         places.clear();
         places.resize(all, 0);
-        let (mut place, mut piece) = (0, 0);
+        let mut place = 0;
+        let mut piece = 0;
         for _ in 0..all {
             let Entry { page, end, .. } = self.entry(place, &mut piece);
             places[next[page]] = place;

@@ -48,7 +48,8 @@ impl<'a> BufferScan<'a> {
     pub fn next_page(&mut self) -> Option<PageNo> {
         loop {
             while self.page < GROUP_PAGES {
-                let (page, count) = (self.page, self.counts[self.page] as usize);
+                let page = self.page;
+                let count = self.counts[self.page] as usize;
                 (self.page, self.next, self.end) = (page + 1, self.end, self.end + count);
                 if count > 0 {
                     return Some(PageNo(self.group * GROUP_PAGES as u64 + page as u64));
@@ -56,7 +57,9 @@ impl<'a> BufferScan<'a> {
             }
             self.group = self.groups.next()?;
             self.counts = self.buffer.contents.read().groups[&self.group].sort(&mut self.places);
-            (self.page, self.end, self.position) = (0, 0, Position::default());
+            self.page = 0;
+            self.end = 0;
+            self.position = Position::default();
         }
     }
 

@@ -43,7 +43,8 @@ fn every_record_comes_back() {
     let mut decoder = LogDecoder::new(Lsn::ZERO);
     let chunk = LogChunk { start_lsn, epoch: Epoch(1), bytes: bytes.into() };
     decoder.feed(StreamPiece::Whole(chunk)).expect("sound");
-    let (buffer, mut rounds) = (RecordBuffer::new(Lsn::ZERO), 0);
+    let buffer = RecordBuffer::new(Lsn::ZERO);
+    let mut rounds = 0;
     while buffer.insert(|take| decoder.next_batches(|page| page != PageNo(3), Some(until), take)).expect("sound") {
         rounds += 1;
     }
@@ -58,13 +59,16 @@ fn every_record_comes_back() {
         records.retain(|(lsn, _)| *lsn <= until);
         assert_eq!(scan.count(), records.len());
         assert_eq!(scan.look(<[u8]>::to_vec), records[0].1);
-        let (mut seen, mut in_pieces, mut pieces) = (Vec::new(), Vec::new(), 0);
+        let mut seen = Vec::new();
+        let mut in_pieces = Vec::new();
+        let mut pieces = 0;
         while let Some(entries) = scan.next_piece(|lsn, bytes| seen.push((lsn, bytes.to_vec()))) {
             in_pieces.extend(entries.iter().map(|(lsn, bytes)| (lsn, bytes.to_vec())));
             pieces += 1;
         }
         assert!(in_pieces == records && seen == records && pieces > 1, "page {page} in {pieces} pieces");
-        let (above, up_to) = (ends[20], ends[199]);
+        let above = ends[20];
+        let up_to = ends[199];
         let found: Vec<_> =
             buffer.records(page, Some(above), up_to).into_iter().map(|(lsn, bytes)| (lsn, bytes.to_vec())).collect();
         records.retain(|(lsn, _)| above < *lsn && *lsn <= up_to);
@@ -76,7 +80,9 @@ fn every_record_comes_back() {
 /// Values that overflow an entry's word: long records, records far from the page's last one, and large LSN gaps.
 #[test]
 fn a_group_keeps_what_is_long_and_far() {
-    let (mut group, mut distance, mut number) = (PageGroup::default(), 0_u64, 0_u64);
+    let mut group = PageGroup::default();
+    let mut distance = 0_u64;
+    let mut number = 0_u64;
     let mut expected = vec![Vec::new(); GROUP_PAGES];
     let steps = [0, 1, 100, (1 << 27) - 1, 1 << 27, 1 << 40];
     for (round, length) in [0, 10, 510, 511, 512, 5 << 20, 70_000, 20].into_iter().enumerate() {
@@ -99,7 +105,8 @@ fn a_group_keeps_what_is_long_and_far() {
     assert!(read(&places) == expected.concat(), "all, by page");
     for (page, mut records) in expected.into_iter().enumerate() {
         assert!(read(&group.trace(page, None, u64::MAX)) == records, "page {page}");
-        let (above, up_to) = (1 << 41, 1 << 42);
+        let above = 1 << 41;
+        let up_to = 1 << 42;
         records.retain(|(distance, _)| above < *distance && *distance <= up_to);
         assert!(read(&group.trace(page, Some(above), up_to)) == records, "page {page} from {above} to {up_to}");
     }

@@ -100,7 +100,8 @@ impl Configs {
             client.alpn_protocols = vec![protocol.name().to_vec()];
             Arc::new(client)
         };
-        let (grpc, frames) = (speaking(Protocol::Grpc), speaking(Protocol::Frames));
+        let grpc = speaking(Protocol::Grpc);
+        let frames = speaking(Protocol::Frames);
         Ok(Configs { grpc, frames, server: Arc::new(server), admin: Arc::new(admin) })
     }
 }

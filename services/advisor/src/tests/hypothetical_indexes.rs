@@ -26,8 +26,8 @@ fn check(session: &mut Session, cases: &[(&str, &str)]) {
 #[test]
 fn only_explain_of_one_session_sees_an_index() {
     let session = &mut prepared();
-    let (explain, scan) =
-        ("EXPLAIN (COSTS OFF) SELECT * FROM t WHERE a = 7", "Index Scan using \"<14000>btree_t_a\" on t");
+    let explain = "EXPLAIN (COSTS OFF) SELECT * FROM t WHERE a = 7";
+    let scan = "Index Scan using \"<14000>btree_t_a\" on t";
     check(
         session,
         &[

@@ -239,8 +239,8 @@ fn a_statement_that_does_not_end_is_given_up() {
         SELECT endless() FROM t WHERE b = 7; COMMIT";
     run(session, setup);
     let server = session.context().server.clone();
-    let (advisor, workload) =
-        (Advisor::new(server.clone(), "postgres").unwrap(), workload(&server, "postgres").unwrap());
+    let advisor = Advisor::new(server.clone(), "postgres").unwrap();
+    let workload = workload(&server, "postgres").unwrap();
     let ids = ["CREATE INDEX ON public.t USING btree (b)".to_owned()];
     let verified = std::thread::scope(|scope| {
         let running = scope.spawn(|| advisor.verify(&workload, &ids, &str::to_owned));

@@ -87,17 +87,21 @@ impl AutoAnalyzer {
 
     /// Analyzes tables that are due. It blocks, and needs the stack of a statement.
     pub fn run_round(&self) -> AnalyzeRound {
-        let (server, mut round) = (&self.server, AnalyzeRound::default());
+        let server = &self.server;
+        let mut round = AnalyzeRound::default();
         if !AutoAnalyzeSettings::of(server).is_enabled || server.store.is_standby() || self.is_stopped() {
             return round;
         }
-        let (mut state, began_us) = (self.state.lock(), (server.clock)());
+        let mut state = self.state.lock();
+        let began_us = (server.clock)();
         let seen = (server.store.durable_lsn(), server.catalogs.databases_in_use());
-        let (is_same, available_us) = (state.seen == seen, state.budget.available_us(began_us));
+        let is_same = state.seen == seen;
+        let available_us = state.budget.available_us(began_us);
         if is_same && state.is_idle || available_us <= 0 {
             return round;
         }
-        (state.seen, state.is_idle) = (seen, is_same);
+        state.seen = seen;
+        state.is_idle = is_same;
         let _waits = supervision::interruptible(&self.interrupt);
         supervision::supervise(&self.interrupt, || {
             let time_us = available_us.min(ROUND_US);
@@ -135,7 +139,8 @@ impl AutoAnalyzer {
     /// The tables to analyze now, with their databases. The owners that have taken the least time come first, and
     /// then the tables that have waited longest.
     fn find_due(&self, state: &mut State, deadline_us: i64, round: &mut AnalyzeRound) -> Vec<(Oid, Arc<Table>)> {
-        let (mut known, mut due) = (std::mem::take(&mut state.tables), Vec::new());
+        let mut known = std::mem::take(&mut state.tables);
+        let mut due = Vec::new();
         for &database in &state.seen.1 {
             let catalog = self.guarded(database, None, round, || self.server.catalogs.committed(database));
             let Some(catalog) = catalog else { continue };
@@ -173,7 +178,8 @@ impl AutoAnalyzer {
     }
 
     fn analyze(&self, state: &mut State, due: Vec<(Oid, Arc<Table>)>, deadline_us: i64, round: &mut AnalyzeRound) {
-        let (mut changed, mut done) = (BTreeMap::<Oid, Vec<Gathered>>::new(), Vec::new());
+        let mut changed = BTreeMap::<Oid, Vec<Gathered>>::new();
+        let mut done = Vec::new();
         for (database, table) in due {
             let now_us = (self.server.clock)();
             state.tables.entry((database, table.oid)).or_default().attempt(now_us);
@@ -251,7 +257,8 @@ impl AutoAnalyzer {
             && !self.is_stopped()
         {
             round.failed += 1;
-            let (sqlstate, reason) = (error.code(), error.message());
+            let sqlstate = error.code();
+            let reason = error.message();
             tracing::warn!(database, table, sqlstate, reason, "automatic ANALYZE failed");
         }
         outcome.ok()

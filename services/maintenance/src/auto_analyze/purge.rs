@@ -24,9 +24,11 @@ pub(super) struct PurgeState {
 impl AutoAnalyzer {
     /// Purges the indexes that are due, beginning with the one that has waited longest.
     pub(super) fn purge(&self, state: &mut State, round: &mut AnalyzeRound) {
-        let (server, began_us) = (&self.server, (self.server.clock)());
+        let server = &self.server;
+        let began_us = (self.server.clock)();
         let naptime_us = i64::from(AutoAnalyzeSettings::of(server).naptime_seconds) * SECOND_US;
-        let (mut known, mut due) = (std::mem::take(&mut state.purges), Vec::new());
+        let mut known = std::mem::take(&mut state.purges);
+        let mut due = Vec::new();
         for &database in &state.seen.1 {
             // The search for tables to analyze has reported the error.
             let Ok(catalog) = server.catalogs.committed(database) else { continue };

@@ -87,7 +87,9 @@ impl TableState {
     }
 
     pub fn succeed(&mut self) {
-        (self.changed_rows, self.backoff_us, self.uncounted_rows) = (0, 0, Some(0.0));
+        self.changed_rows = 0;
+        self.backoff_us = 0;
+        self.uncounted_rows = Some(0.0);
     }
 
     pub fn is_backing_off(&self, now_us: i64) -> bool {
@@ -107,11 +109,14 @@ pub(super) struct Survey<'a> {
 impl Survey<'_> {
     /// A table that cannot be read is due, so that ANALYZE reports the error and backs off.
     pub fn need_of(&self, table: &Table, state: &mut TableState) -> Need {
-        let (server, catalog) = (self.server, self.catalog);
+        let server = self.server;
+        let catalog = self.catalog;
         let settings = MaintenanceService::of(server).auto_analyze.under(catalog);
         let Some(threshold) = settings.threshold_of(table) else { return Need::None };
-        let (runs, now_us) = (server.catalogs.analyses().of(table, catalog, &*server.store), (server.clock)());
-        let (changed, last_us) = (runs.changed_rows as f64, runs.manual.last_us.max(runs.automatic.last_us));
+        let runs = server.catalogs.analyses().of(table, catalog, &*server.store);
+        let now_us = (server.clock)();
+        let changed = runs.changed_rows as f64;
+        let last_us = runs.manual.last_us.max(runs.automatic.last_us);
         let is_quiet = std::mem::replace(&mut state.changed_rows, runs.changed_rows) == runs.changed_rows;
         if std::mem::replace(&mut state.analyzed_us, last_us) != last_us {
             state.uncounted_rows = Some(0.0);
@@ -207,7 +212,8 @@ mod tests {
 
     #[test]
     fn endless_work_gets_its_burst_and_then_its_share() {
-        let (mut budget, mut worked_seconds) = (OwnerBudget::default(), 0);
+        let mut budget = OwnerBudget::default();
+        let mut worked_seconds = 0;
         for second in 0..2000 {
             if budget.available_us(second * SECOND_US) > 0 {
                 budget.spend(SECOND_US);

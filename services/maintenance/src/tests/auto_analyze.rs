@@ -127,7 +127,8 @@ fn parents_and_other_databases_are_analyzed_but_not_temporary_tables() {
 #[test]
 fn a_small_hot_table_is_rarely_sampled_and_leaves_the_catalog_alone() {
     let mut world = World::new(&format!("{TABLE}; ANALYZE t"));
-    let (version, mut sampled) = (world.store.catalog_version(), 0);
+    let version = world.store.catalog_version();
+    let mut sampled = 0;
     for _ in 0..70 {
         world.run("UPDATE t SET b = b + 1000 WHERE a <= 110");
         sampled += world.pass(1)[1];
@@ -191,7 +192,8 @@ fn loaded_entries_are_compressed_once_no_writer_is_open() {
     let mut world = World::new("CREATE TABLE t (a int PRIMARY KEY, b int[]); CREATE INDEX ON t USING gin (b)");
     world.run("INSERT INTO t SELECT n, ARRAY[n % 2, 7, 8, 9] FROM generate_series(1, 2100) n");
     let odd = "SET enable_seqscan = off; SELECT count(*) FROM t WHERE b @> '{1, 7}'";
-    let (mut other, loaded) = (connect(&world.server), world.index_keys());
+    let mut other = connect(&world.server);
+    let loaded = world.index_keys();
     query(&mut other, "BEGIN");
     assert_eq!(query(&mut other, "DELETE FROM t WHERE a = 1"), "DELETE 1");
     assert_eq!((world.pass(62)[2], world.index_keys()), (0, loaded));
@@ -240,7 +242,8 @@ fn no_lock_is_awaited() {
 fn a_sample_of_an_older_definition_is_discarded() {
     for ddl in ["ALTER TABLE t ALTER b TYPE int USING 0", "DROP TABLE t", "ANALYZE t"] {
         let mut world = World::new(TABLE);
-        let (oid, mut other) = (table(&world.catalog(), "t").unwrap().oid, connect(&world.server));
+        let oid = table(&world.catalog(), "t").unwrap().oid;
+        let mut other = connect(&world.server);
         let runner = other.runner().unwrap();
         let gathered = runner.with_ddl(|context| gather_statistics(context, oid)).unwrap().unwrap();
         world.run(ddl);
@@ -317,8 +320,8 @@ fn a_replica_decodes_only_what_has_changed() {
     let before = world.catalog();
     world.run("DROP TABLE gone");
     world.pass(1);
-    let (mut after, transaction) =
-        (Catalog::clone(&before), world.store.begin(Default::default(), Default::default()).unwrap());
+    let mut after = Catalog::clone(&before);
+    let transaction = world.store.begin(Default::default(), Default::default()).unwrap();
     after.catch_up(&transaction.begin_query().unwrap(), &*world.store).unwrap();
     assert!(table(&after, "t").unwrap().statistics.is_some() && table(&after, "gone").is_none());
     assert!(Arc::ptr_eq(table(&before, "kept").unwrap(), table(&after, "kept").unwrap()));

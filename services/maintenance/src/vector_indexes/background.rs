@@ -112,7 +112,8 @@ impl VectorStepper {
 
     /// Runs the steps that are due in a lane, which must have no other round. It blocks, and needs the stack of a statement.
     pub fn run_round(&self, lane: Lane) -> StepRound {
-        let (server, mut round) = (&self.server, StepRound::default());
+        let server = &self.server;
+        let mut round = StepRound::default();
         let is_empty = lane == Lane::Slow && self.indexes.lock().values().all(|state| state.lane != lane);
         if is_empty || server.store.is_standby() {
             return round;
@@ -127,7 +128,9 @@ impl VectorStepper {
             }
             if let Err(error) = self.tend(&mut due, &mut round) {
                 round.failed += 1;
-                let (index, sqlstate, reason) = (due.index.name.as_str(), error.code(), error.message());
+                let index = due.index.name.as_str();
+                let sqlstate = error.code();
+                let reason = error.message();
                 tracing::warn!(database = due.database, index, sqlstate, reason, "a step of a vector index failed");
             }
             *spent_us += (server.clock)() - due.state.served_us;
@@ -149,7 +152,8 @@ impl VectorStepper {
 
     /// The indexes to serve, those first that have waited longest. It forgets the indexes of the lane that are gone.
     fn find_due(&self, lane: Lane) -> Vec<Due> {
-        let (server, mut all) = (&self.server, Vec::new());
+        let server = &self.server;
+        let mut all = Vec::new();
         for database in server.catalogs.databases_in_use() {
             // Every statement in that database reports the error.
             let Ok(catalog) = server.catalogs.committed(database) else { continue };
@@ -180,7 +184,9 @@ impl VectorStepper {
 
     /// Runs a slice of an index's steps. An error is returned at most once in its pause.
     fn tend(&self, Due { database, index, written, state, .. }: &mut Due, round: &mut StepRound) -> Result<()> {
-        let (served_us, lane, before) = ((self.server.clock)(), state.lane, round.placed + round.reshaped);
+        let served_us = (self.server.clock)();
+        let lane = state.lane;
+        let before = round.placed + round.reshaped;
         let target = IndexAddress { database: *database, table: index.table, index: index.oid };
         let is_pausing = state.is_pausing(served_us);
         let outcome = catch_unwind(AssertUnwindSafe(|| self.run_slice(target, lane, served_us + SLICE_US, round)));
@@ -221,7 +227,8 @@ impl VectorStepper {
         let Some(mut session) = StepSession::open(&self.server, target, &self.interrupt, timeout_us)? else {
             return Ok(Step::Busy);
         };
-        let (mut steps, mut has_caught_up) = (0, false);
+        let mut steps = 0;
+        let mut has_caught_up = false;
         loop {
             let step = session.step()?;
             match step {

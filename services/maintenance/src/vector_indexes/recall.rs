@@ -37,12 +37,14 @@ pub(crate) fn measure_recall(
 
 fn recall_query(context: &SessionContext, request: &MeasureRecall, eval: &EvalContext) -> Result<String> {
     let &MeasureRecall { index: oid, samples, neighbours } = request;
-    let (catalog, search_path) = (context.catalog()?, context.search_path());
+    let catalog = context.catalog()?;
+    let search_path = context.search_path();
     let missing = || SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation with OID {oid} does not exist"));
     let relation = catalog.relation_by_oid(oid).ok_or_else(missing)?;
     let other = || SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is not a vector index", relation.name()));
     let Relation::Index(found) = &relation else { return Err(other()) };
-    let (table, index) = (&found.table, found.index.as_ref().ok_or_else(other)?);
+    let table = &found.table;
+    let index = found.index.as_ref().ok_or_else(other)?;
     let last = index.columns.len() - 1;
     let class = OperatorClass::of_column(index, table, last).ok_or_else(other)?;
     let (metric, schema) = class.metric.zip(catalog.schema_of_builtin(class.extension)).ok_or_else(other)?;
@@ -78,10 +80,12 @@ fn recall_query(context: &SessionContext, request: &MeasureRecall, eval: &EvalCo
         let schema = catalog.schema_of_builtin(data_type.extension().filter(|_| !data_type.array));
         format!(" AND {}", compare(at, schema.unwrap_or(PG_CATALOG_OID), "="))
     };
-    let (prefix, distance) = (String::from_iter((0..last).map(equality)), compare(last, schema, metric.symbol()));
+    let prefix = String::from_iter((0..last).map(equality));
+    let distance = compare(last, schema, metric.symbol());
     let nearest = |order: &str| format!("(SELECT {order} AS d {rows}{prefix} ORDER BY 1 LIMIT {})", neighbours + 1);
     // No index has the distance plus zero.
-    let (exact, searched) = (nearest(&format!("{distance} OPERATOR(pg_catalog.+) 0")), nearest(&distance));
+    let exact = nearest(&format!("{distance} OPERATOR(pg_catalog.+) 0"));
+    let searched = nearest(&distance);
     Ok(format!(
         "SELECT pg_catalog.count(*), pg_catalog.avg(GREATEST(searched.hits OPERATOR(pg_catalog.-) 1, 0)::pg_catalog.float8 \
              OPERATOR(pg_catalog./) (exact.wanted OPERATOR(pg_catalog.-) 1)) \

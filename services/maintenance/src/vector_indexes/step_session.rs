@@ -123,7 +123,8 @@ impl StepSession {
             let free =
                 (1..=MAX_SESSIONS).map(|at| LAST_CLIENT_PROCESS + at).find(|process| !open.contains_key(process));
             let Some(process) = free else { return Ok(None) };
-            let (interrupt, caller) = (Arc::new(Interrupt::of_process(process)), caller.clone());
+            let interrupt = Arc::new(Interrupt::of_process(process));
+            let caller = caller.clone();
             let registration = Registration(server.clone(), interrupt.clone());
             open.insert(
                 process,
@@ -142,7 +143,8 @@ impl StepSession {
 
     /// Runs and commits one step. It is [`Step::Busy`] if it has given way to another transaction.
     pub(super) fn step(&mut self) -> Result<Step> {
-        let (table, index) = (self.table, self.index);
+        let table = self.table;
+        let index = self.index;
         match self.transact(|context| run_vector_step(context, table, index)) {
             Err(_) if self.registration.with_entry(|watched| watched.has_yielded) => Ok(Step::Busy),
             outcome => outcome,
@@ -151,7 +153,8 @@ impl StepSession {
 
     /// Whether more than so many entries are pending.
     pub(super) fn has_more_pending_than(&mut self, entries: usize) -> Result<bool> {
-        let (table, index) = (self.table, self.index);
+        let table = self.table;
+        let index = self.index;
         Ok(self.transact(|context| count_pending(context, table, index, entries + 1))? > entries)
     }
 

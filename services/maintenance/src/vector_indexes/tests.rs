@@ -70,7 +70,8 @@ impl World {
             }
         }
         scope(|scope| {
-            let (round, _stop) = (scope.spawn(|| self.stepper.run_round(lane)), StopOnPanic(&self.stepper));
+            let round = scope.spawn(|| self.stepper.run_round(lane));
+            let _stop = StopOnPanic(&self.stepper);
             while self.run("SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'") == "0" {
                 assert!(!round.is_finished(), "no step has stalled");
                 sleep(Duration::from_millis(1));

@@ -57,7 +57,8 @@ fn repay(context: &SessionContext, table: Oid, index: Oid, steps: usize) -> Resu
     let session = StepSession::open(&context.server, target, &context.interrupt, STEP_TIMEOUT_US)?;
     let Some(mut session) = session else { return Ok(()) };
     // A split counts as one row.
-    let (mut rows_left, mut has_placed) = (steps.saturating_mul(STEP_ROWS * REPAYMENT), true);
+    let mut rows_left = steps.saturating_mul(STEP_ROWS * REPAYMENT);
+    let mut has_placed = true;
     while rows_left > 0 && context.interrupt.reason().is_none() {
         if has_placed && !session.has_more_pending_than(MAX_PENDING_ROWS)? {
             break;

@@ -36,7 +36,8 @@ pub(super) fn lock_out_readers(runner: &Runner, table: Oid) -> Result<()> {
 }
 
 fn is_empty_under(runner: &Runner, table: Oid, mode: TableLockMode) -> Result<bool> {
-    let (tables, statement) = (lock_stored(runner, table, mode)?, runner.transaction.begin_statement_at_newest()?);
+    let tables = lock_stored(runner, table, mode)?;
+    let statement = runner.transaction.begin_statement_at_newest()?;
     for stored in tables {
         if statement.scan(stored.tree, KeyRange::ALL, Direction::Forward)?.advance()? {
             return Ok(false);
@@ -47,7 +48,8 @@ fn is_empty_under(runner: &Runner, table: Oid, mode: TableLockMode) -> Result<bo
 
 /// Locks a table and then its partitions, as a query does. Returns those that store rows.
 fn lock_stored(runner: &Runner, table: Oid, mode: TableLockMode) -> Result<Vec<Arc<Table>>> {
-    let (mut waiting, mut stored) = (vec![table], Vec::new());
+    let mut waiting = vec![table];
+    let mut stored = Vec::new();
     while let Some(oid) = waiting.pop() {
         runner.transaction.lock_table(runner.context.lock_space | u64::from(oid), mode, WaitPolicy::Block)?;
         let catalog = runner.context.catalog()?;

@@ -120,7 +120,8 @@ fn run(runner: &Runner, role: Oid, row: &DdlRow) -> Result<()> {
             require_owner(runner, role, &insert.target.relation.name)?;
             return as_at_source(runner, role, row, || {
                 let _apply = runner.context.enter(FrameKind::Apply);
-                let (prepared, values) = (runner.prepare_private(text, &[])?, Row::new());
+                let prepared = runner.prepare_private(text, &[])?;
+                let values = Row::new();
                 let plan = runner.locked_plan(&prepared, &values)?;
                 runner.start(&plan, values.into(), runner.context.eval_context()).map(drop)
             });

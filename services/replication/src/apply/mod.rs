@@ -153,7 +153,9 @@ impl Applier {
                 if commit_lsn != current.commit || end_lsn <= commit_lsn {
                     return Err(violation("the positions of a commit do not match those of its transaction").into());
                 }
-                (self.origin.lsn, self.origin.last_commit, self.current) = (end_lsn, commit_lsn, None);
+                self.origin.lsn = end_lsn;
+                self.origin.last_commit = commit_lsn;
+                self.current = None;
             }
             (Message::Begin { .. } | Message::Logical { .. }, _) | (_, None) => {
                 return Err(violation("a message is out of order, or was not requested").into());
@@ -225,7 +227,9 @@ impl Applier {
             return Err(SubscriptionError { error, table, key, lsn: Some(commit) });
         }
         self.missing_rows += 1;
-        let (subscription, table, key) = (self.worker.subscription.name.as_str(), table.as_deref(), key.as_deref());
+        let subscription = self.worker.subscription.name.as_str();
+        let table = table.as_deref();
+        let key = key.as_deref();
         tracing::warn!(subscription, table, key, lsn = %commit, "skipped the change of a row that does not exist");
         Ok(())
     }

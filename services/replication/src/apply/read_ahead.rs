@@ -63,7 +63,8 @@ fn lookup_of(message: Message<'_>) -> Option<(u32, Lookup<'_>)> {
 
 fn load(runner: &Runner, target: &Target, lookups: &[Lookup<'_>]) -> Result<()> {
     let _owner = runner.context.enter(target.owner_frame(&*runner.context.catalog()?));
-    let (table, eval) = (&target.table, runner.context.eval_context());
+    let table = &target.table;
+    let eval = runner.context.eval_context();
     let indexed = table.indexes.iter().filter(|index| index.is_key()).flat_map(|index| &index.columns);
     let mut unique: Vec<usize> = indexed.map(|part| part.column).collect();
     unique.extend(table.primary_key.iter().flat_map(|key| &key.columns));
@@ -84,7 +85,8 @@ fn load(runner: &Runner, target: &Target, lookups: &[Lookup<'_>]) -> Result<()> 
             }
         }
     }
-    let (access, statement) = (TableAccess::new(table, &eval), runner.transaction.begin_statement()?);
+    let access = TableAccess::new(table, &eval);
+    let statement = runner.transaction.begin_statement()?;
     load_by_unique_keys(&statement, &access, &rows, &eval)?;
     statement.finish();
     Ok(())

@@ -184,7 +184,8 @@ impl Relations {
     pub fn write(&mut self, runner: &Runner, relation: u32, change: RowChange<'_>, commit: Lsn) -> Result<bool> {
         let catalog = runner.context.catalog()?;
         if self.catalog.as_ref().is_none_or(|known| !Arc::ptr_eq(known, &catalog)) {
-            (self.epoch, self.catalog) = (self.epoch + 1, Some(catalog.clone()));
+            self.epoch += 1;
+            self.catalog = Some(catalog.clone());
         }
         if self.statements >= MAX_STATEMENTS {
             self.described.values_mut().for_each(|table| table.writer = None);

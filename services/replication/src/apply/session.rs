@@ -155,7 +155,8 @@ impl WorkerSession {
                 }
                 _ => return Err(concurrent_rename(name)),
             };
-            let (_tables, statement) = (runner.use_tables_of(&plan), runner.transaction.begin_statement()?);
+            let _tables = runner.use_tables_of(&plan);
+            let statement = runner.transaction.begin_statement()?;
             let context = runner.exec_context(statement.handle(), Arc::from([]), runner.context.eval_context())?;
             let mut copy = CopyIn::begin(into, CopyOptions::of(&[], true)?, context)?;
             let progress = copy.progress().clone();
@@ -233,7 +234,8 @@ impl WorkerSession {
     }
 
     fn lock_subscription(&mut self) -> Result<Runner> {
-        let (runner, oid) = (self.runner()?, self.subscription.oid);
+        let runner = self.runner()?;
+        let oid = self.subscription.oid;
         let key = runner.context.catalog()?.lock_key(oid);
         runner.transaction.lock_table(key, TableLockMode::AccessShare, WaitPolicy::Block)?;
         let catalog = runner.context.catalog()?;

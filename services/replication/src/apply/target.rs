@@ -72,7 +72,8 @@ impl Target {
         };
         let positions = columns.iter().map(position).collect::<Result<Vec<_>>>()?;
         let unique = unique_key(&table, &positions, identity);
-        let (is_unique, key) = (unique.is_some(), unique.unwrap_or_else(|| identity.to_vec()));
+        let is_unique = unique.is_some();
+        let key = unique.unwrap_or_else(|| identity.to_vec());
         Ok(Self { table, name: name.clone(), positions, key, is_unique })
     }
 
@@ -104,7 +105,8 @@ impl Target {
 
     /// The text of a statement, and the types of its parameters.
     pub fn statement(&self, shape: &Shape) -> (String, Vec<DataType>) {
-        let (table, mut types) = (without_children(&self.table, &self.name), Vec::new());
+        let table = without_children(&self.table, &self.name);
+        let mut types = Vec::new();
         let mut fields: Vec<usize> = (0..self.positions.len()).collect();
         let text = match shape {
             Shape::Insert if fields.is_empty() => format!("INSERT INTO {} DEFAULT VALUES", self.name),
@@ -145,7 +147,8 @@ impl Target {
         let (names, values) = self.bind(&self.key, types);
         let mut conditions = Vec::new();
         for (at, field) in self.key.iter().enumerate().filter(|(_, field)| self.has_condition(**field)) {
-            let (name, value) = (&names[at], &values[at]);
+            let name = &names[at];
+            let value = &values[at];
             conditions.push(if nulls.contains(field) {
                 format!("{name} IS NULL")
             } else {

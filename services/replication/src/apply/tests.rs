@@ -44,7 +44,8 @@ impl World {
             let interrupt = Arc::new(Interrupt::of_process(server.activity.next_process()));
             WorkerSession::open(&server, catalog.subscription_by_name("s").unwrap(), &interrupt).unwrap()
         };
-        let (mut first, copied) = (open(), Copied { snapshot: Lsn(20), rows: 0, bytes: 0 });
+        let mut first = open();
+        let copied = Copied { snapshot: Lsn(20), rows: 0, bytes: 0 };
         first.with_progress(|rows| rows.put_table(table, Some(copied))).unwrap();
         first.start_at(OriginProgress { system: 1, lsn: Lsn(10), last_commit: Lsn::ZERO }).unwrap();
         let mut world = Self { applier: Applier::new(open()).unwrap(), client, _temporary: temporary };
@@ -168,7 +169,8 @@ fn statements_subscriptions_and_jobs_are_bounded() {
 /// The messages of a statement.
 fn ddl(row: [&str; 3]) -> [Message<'_>; 2] {
     let column = |name| Column { is_key: false, name, type_oid: 25, type_modifier: -1 };
-    let (identity, columns) = (ReplicaIdentity::Default, ["role", "settings", "statement"].map(column).into());
+    let identity = ReplicaIdentity::Default;
+    let columns = ["role", "settings", "statement"].map(column).into();
     [
         Message::Relation(Relation { oid: 9, schema: "alluvium", name: "ddl", identity, columns }),
         Message::Insert { relation: 9, new: row.map(|text| Value::Text(text.as_bytes())).into() },
@@ -179,7 +181,8 @@ fn ddl(row: [&str; 3]) -> [Message<'_>; 2] {
 fn replicated_ddl_has_no_more_rights_than_the_subscription_gives() {
     const SETUP: &str = "CREATE ROLE app; CREATE ROLE stranger; CREATE ROLE boss SUPERUSER; GRANT boss TO app; GRANT ALL ON other TO app;
         GRANT CREATE ON SCHEMA public TO app, stranger; ALTER TABLE t OWNER TO app; ALTER SUBSCRIPTION s SET (ddl_role = app)";
-    let (create, long) = ("CREATE TABLE public.n ()", format!("{{{}}}", " ".repeat(1 << 20)));
+    let create = "CREATE TABLE public.n ()";
+    let long = format!("{{{}}}", " ".repeat(1 << 20));
     let escape = "CREATE MATERIALIZED VIEW public.v AS SELECT set_config('role', 'boss', false)";
     for (row, lsn, expected) in [
         (["app", "{}", create], 30, None),

@@ -89,7 +89,8 @@ impl TableWriter {
 
     /// The locator of a row; `None` if a search has not found it.
     fn locate(&mut self, runner: &Runner, old: &[Value<'_>], eval: &Arc<EvalContext>) -> Result<Option<Row>> {
-        let (target, mut key) = (&self.target, Row::new());
+        let target = &self.target;
+        let mut key = Row::new();
         if target.key.is_empty() && !old.is_empty() {
             return Err(violation("a row of a table without a replica identity was changed"));
         }
@@ -99,7 +100,8 @@ impl TableWriter {
         }
         let nulls =
             target.key.iter().copied().filter(|field| old[*field] == Value::Null && target.has_condition(*field));
-        let (shape, mut locator) = (Shape::Search { nulls: nulls.collect() }, Row::new());
+        let shape = Shape::Search { nulls: nulls.collect() };
+        let mut locator = Row::new();
         let is_found = self.start(runner, shape, key, eval.clone())?.next(&mut locator)?;
         Ok(is_found.then_some(locator))
     }

@@ -69,7 +69,8 @@ impl ConnectionString {
             let (keyword, rest) = text.split_once('=').ok_or_else(|| invalid("missing \"=\" after a keyword"))?;
             let rest = rest.trim_ascii_start();
             let is_quoted = rest.starts_with('\'');
-            let (mut characters, mut value) = (rest[usize::from(is_quoted)..].chars(), String::new());
+            let mut characters = rest[usize::from(is_quoted)..].chars();
+            let mut value = String::new();
             loop {
                 match characters.next() {
                     None if is_quoted => return Err(invalid("unterminated quoted string")),
@@ -92,7 +93,8 @@ impl ConnectionString {
         let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
         let (address, database) = rest.split_once('/').unwrap_or((rest, ""));
         let (hosts, ports): (Vec<&str>, Vec<&str>) = address.split(',').map(host_and_port).unzip();
-        let (hosts, ports) = (hosts.join(","), ports.join(","));
+        let hosts = hosts.join(",");
+        let ports = ports.join(",");
         let parts =
             [("user", user), ("password", password), ("host", &*hosts), ("port", &*ports), ("dbname", database)];
         for (keyword, value) in parts {

@@ -63,7 +63,8 @@ impl Client {
         parameters: &[(&str, &str)],
         interrupt: &Arc<Interrupt>,
     ) -> Result<Self> {
-        let (hosts, mut errors) = (split(string)?, Vec::<SqlError>::new());
+        let hosts = split(string)?;
+        let mut errors = Vec::<SqlError>::new();
         for condition in wanted_sessions(string)? {
             errors.clear();
             for host in &hosts {

@@ -166,7 +166,8 @@ impl Client {
 
     fn send_query(&mut self, sql: &str) -> Result<()> {
         self.begin_call();
-        (self.notices, self.notice_bytes) = (Vec::new(), 0);
+        self.notices = Vec::new();
+        self.notice_bytes = 0;
         self.send(|out| frontend::query(sql, out))
     }
 
@@ -178,7 +179,8 @@ impl Client {
 
     /// Reads up to ReadyForQuery.
     fn read_result(&mut self) -> Result<Vec<Row>> {
-        let (mut rows, mut bytes) = (Vec::new(), 0);
+        let mut rows = Vec::new();
+        let mut bytes = 0;
         loop {
             match self.receive()? {
                 (b'T' | b'C' | b'I', _) => {}

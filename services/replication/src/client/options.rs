@@ -71,7 +71,8 @@ impl<'a> Options<'a> {
             TcpKeepalive::new().with_time(period("keepalives_idle")?).with_interval(period("keepalives_interval")?);
         let trusts_system = string.get("sslrootcert") == Some("system");
         let roots = if trusts_system { None } else { pem(string, "sslrootcert")? };
-        let (certificate, key) = (pem(string, "sslcert")?, pem(string, "sslkey")?);
+        let certificate = pem(string, "sslcert")?;
+        let key = pem(string, "sslkey")?;
         if certificate.is_some() != key.is_some() {
             return Err(invalid("\"sslcert\" and \"sslkey\" must be given together"));
         }

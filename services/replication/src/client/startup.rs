@@ -69,7 +69,8 @@ impl Client {
         parameters: &[(&str, &str)],
         limit: WaitLimit,
     ) -> Result<Self> {
-        let (mut client, string) = (Self::new(stream, limit, MAX_STARTUP_BYTES), options.string);
+        let mut client = Self::new(stream, limit, MAX_STARTUP_BYTES);
+        let string = options.string;
         let database = string.get("dbname").unwrap_or(options.user);
         let mut packet = vec![("user", options.user), ("database", database), ("client_encoding", "UTF8")];
         let application = string.get("application_name").or(string.get("fallback_application_name"));

@@ -119,7 +119,8 @@ fn a_look_ahead_is_bounded_and_consumes_nothing() {
 fn the_wait_for_a_silent_server_ends() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("postgres://{}?connect_timeout=1", listener.local_addr().unwrap());
-    let (string, interrupt) = (ConnectionString::parse(&url).unwrap(), Arc::new(Interrupt::default()));
+    let string = ConnectionString::parse(&url).unwrap();
+    let interrupt = Arc::new(Interrupt::default());
     std::thread::scope(|scope| {
         let waiting = scope.spawn(|| code(Client::connect(&string, &[], &interrupt)));
         let _accepted = listener.accept().unwrap();

@@ -83,7 +83,8 @@ impl WaitLimit {
 
 /// Opens a TCP connection. Neither that nor the lookup of a name can be interrupted, so they have a thread of their own.
 pub(super) fn open(options: &Options<'_>, limit: &WaitLimit) -> Result<TcpStream> {
-    let (target, (sender, receiver)) = ((options.address.to_owned(), options.port), sync_channel(1));
+    let target = (options.address.to_owned(), options.port);
+    let (sender, receiver) = sync_channel(1);
     let connect = move || -> io::Result<TcpStream> {
         let mut outcome = Err(io::Error::from(ErrorKind::AddrNotAvailable));
         for address in target.to_socket_addrs()? {
@@ -110,7 +111,8 @@ pub(super) fn open(options: &Options<'_>, limit: &WaitLimit) -> Result<TcpStream
 
 /// Asks the server for TLS, and returns whether it agrees. Exactly one byte is read, so that no plain text can pass for encrypted.
 pub(super) fn request_tls(socket: &mut TcpStream, options: &Options<'_>, limit: &WaitLimit) -> Result<bool> {
-    let (mut request, mut answer) = (BytesMut::new(), [0]);
+    let mut request = BytesMut::new();
+    let mut answer = [0];
     postgres_protocol::message::frontend::ssl_request(&mut request);
     socket.write_all(&request).map_err(failure)?;
     limit.complete(|| socket.read_exact(&mut answer))?;

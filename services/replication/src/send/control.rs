@@ -23,7 +23,8 @@ pub(super) fn control_system(context: &SessionContext) -> Result<Row> {
 
 /// There is no recovery, so the durable LSN stands for the checkpoint.
 pub(super) fn control_checkpoint(context: &SessionContext) -> Result<Row> {
-    let (timeline, durable) = (slots_of(&context.server)?.config().timeline.number, context.server.store.durable_lsn());
+    let timeline = slots_of(&context.server)?.config().timeline.number;
+    let durable = context.server.store.durable_lsn();
     let values = CHECKPOINT_COLUMNS.iter().map(|(name, _)| match *name {
         "checkpoint_lsn" | "redo_lsn" => Datum::PgLsn(durable.0),
         "timeline_id" | "prev_timeline_id" => Datum::Int4(timeline.cast_signed()),

@@ -104,7 +104,8 @@ fn advance_slot(context: &SessionContext, name: &str, upto: &Datum) -> Result<Ls
         return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "invalid target WAL LSN"));
     }
     let slot = acquire_slot(context, name)?;
-    let (confirmed, target) = (Lsn(slot.readable()?.confirmed), end_of_decoding(context, upto)?);
+    let confirmed = Lsn(slot.readable()?.confirmed);
+    let target = end_of_decoding(context, upto)?;
     if target < confirmed {
         let message = format!("cannot advance replication slot to {target}, minimum is {confirmed}");
         return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
@@ -123,7 +124,8 @@ fn changes_of_slot(
         return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "slot name must not be null"));
     }
     let max_rows = if args[2].is_null() { 0 } else { i64::from(int4(&args[2])?) };
-    let (options, slot) = (plugin_options(&args[3..])?, acquire_slot(context, string(&args[0])?)?);
+    let options = plugin_options(&args[3..])?;
+    let slot = acquire_slot(context, string(&args[0])?)?;
     let mut decoder = open_decoder(context, &slot, Lsn::ZERO..end_of_decoding(context, &args[1])?, &options, eval)?;
     if !is_binary && slot.readable()?.plugin == OutputPlugin::Pgoutput {
         let message = "logical decoding output plugin \"pgoutput\" produces binary output";

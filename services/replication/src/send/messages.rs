@@ -26,8 +26,8 @@ pub(crate) fn emit_message(
         Datum::Bytea(bytes) => &bytes[..],
         text => text.as_str().unwrap_or_default().as_bytes(),
     };
-    let (prefix, limit_bytes) =
-        (prefix.as_str().unwrap_or_default(), alluvium_base::memory::max_value_bytes() / VALUE_SHARE);
+    let prefix = prefix.as_str().unwrap_or_default();
+    let limit_bytes = alluvium_base::memory::max_value_bytes() / VALUE_SHARE;
     if prefix.len() + content.len() > limit_bytes {
         let message = format!("logical decoding message exceeds the limit of {limit_bytes} bytes");
         return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));

@@ -74,7 +74,8 @@ impl Sender {
     /// Decodes about `limit_bytes` of messages, and returns whether all durable commits have been sent. It may wait for pages.
     pub fn produce(&mut self, limit_bytes: usize, send: &mut dyn FnMut(SenderFrame<'_>)) -> Result<bool> {
         require_publications(&self.context, &mut self.decoder)?;
-        let (eval, time_us) = (self.context.eval_context(), (self.context.server.clock)());
+        let eval = self.context.eval_context();
+        let time_us = (self.context.server.clock)();
         let mut frames = Frames { context: &self.context, send, time_us, totals: Totals::default() };
         let mut step = Step::Advanced;
         for _ in 0..STEPS_PER_CALL {
@@ -115,7 +116,8 @@ impl Sender {
     /// Takes the consumer's progress. It cannot confirm a commit that has not been sent.
     pub fn receive(&mut self, status: StatusUpdate) {
         self.slot.confirm(status.flushed.min(Lsn(self.sent_lsn())));
-        let (progress, now_us) = (&mut self.progress, (self.context.server.clock)());
+        let progress = &mut self.progress;
+        let now_us = (self.context.server.clock)();
         progress.reported_lsns = [status.written.0, status.flushed.0, status.applied.0];
         progress.reply_us = Some(now_us);
         for ((probe, lag_us), reported) in self.probes.iter_mut().zip(&mut progress.lags_us).zip(progress.reported_lsns)

@@ -99,7 +99,8 @@ pub(super) fn create_slot(
         let message = "cannot create logical replication slot in transaction that has performed writes";
         return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
     }
-    let (slots, store) = (slots_of(&context.server)?, &context.server.store);
+    let slots = slots_of(&context.server)?;
+    let store = &context.server.store;
     slots.keep_databases(&known_databases(&context.server)?)?;
     let (slot, mut point) = slots.reserve(name, plugin, context.database, store.durable_lsn(), &context.interrupt)?;
     if plugin.needs_all_tables() {

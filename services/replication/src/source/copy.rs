@@ -36,7 +36,9 @@ impl Source {
 
     /// The published columns of a table, and the COPY that reads its published rows.
     fn copy_statement(&mut self, name: &RelationName) -> Result<(Vec<String>, String)> {
-        let (schema, table, relation) = (escape_literal(&name.schema), escape_literal(&name.name), qualified(name));
+        let schema = escape_literal(&name.schema);
+        let table = escape_literal(&name.name);
+        let relation = qualified(name);
         let published = format!("{} AND schemaname = {schema} AND tablename = {table}", self.published_tables());
         let filter = self.row_filter(name, &published)?;
         let oid = format!("{}::regclass", escape_literal(&relation));

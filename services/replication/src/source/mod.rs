@@ -75,7 +75,8 @@ impl Source {
         if version >= 17 {
             client.query("SET transaction_timeout = 0")?;
         }
-        let (identity, publications) = (client.query_one("IDENTIFY_SYSTEM")?, subscription.publications.clone());
+        let identity = client.query_one("IDENTIFY_SYSTEM")?;
+        let publications = subscription.publications.clone();
         Ok(Self { client, publications, version, system: identity.parse(0)?, log_end: identity.parse(2)? })
     }
 
@@ -137,8 +138,8 @@ impl Publisher for Source {
     fn positions(&mut self, sequences: &[RelationName]) -> Result<Vec<SequencePosition>> {
         /// The sequences of one round trip, each of which takes a lock at the source.
         const BATCH: usize = 500;
-        let (select, mut positions) =
-            (|name| format!("SELECT last_value, is_called FROM {}", qualified(name)), Vec::new());
+        let select = |name| format!("SELECT last_value, is_called FROM {}", qualified(name));
+        let mut positions = Vec::new();
         for batch in sequences.chunks(BATCH) {
             let rows = self.client.query(&batch.iter().map(select).collect::<Vec<_>>().join(";"))?;
             if rows.len() != batch.len() {

@@ -25,7 +25,8 @@ fn gap(detail: String) -> SqlError {
 impl Source {
     /// 55000 unless the source's log is the one that the origin lies in.
     pub(crate) fn check_system(&self, origin: OriginProgress) -> Result<()> {
-        let (system, end) = (self.system, self.log_end);
+        let system = self.system;
+        let end = self.log_end;
         if system != origin.system {
             return Err(gap(format!("Its system identifier is {system}, and was {}.", origin.system)));
         }

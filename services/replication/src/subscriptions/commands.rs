@@ -117,7 +117,8 @@ fn check_skip(runner: &Runner, subscription: &Subscription) -> Result<()> {
 }
 
 fn connect_to_publisher(runner: &Runner, subscription: &Subscription) -> Result<Box<dyn Publisher>> {
-    let (context, server) = (&runner.context, &runner.context.server);
+    let context = &runner.context;
+    let server = &runner.context.server;
     if !context.catalog()?.is_superuser(context.role()) {
         return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, "must be superuser to connect to a publisher"));
     }
@@ -138,7 +139,8 @@ fn refresh_tables(
         let message = format!("publication \"{missing}\" does not exist on the publisher");
         runner.context.notify(Severity::Warning, SqlError::new(SqlState::UNDEFINED_OBJECT, message));
     }
-    let (names, catalog) = (publisher.tables()?, runner.context.catalog()?);
+    let names = publisher.tables()?;
+    let catalog = runner.context.catalog()?;
     let wanted =
         names.iter().filter(|name| !name.is_ddl()).map(|name| local_table(&catalog, name).map(|table| table.oid));
     let wanted = wanted.collect::<Result<BTreeSet<Oid>>>()?;
@@ -156,12 +158,13 @@ fn refresh_tables(
 /// Copies the positions of the sequences that both sides have, except those that a table outside the subscription owns.
 fn refresh_sequences(runner: &Runner, subscription: &Subscription) -> Result<()> {
     let mut publisher = connect_to_publisher(runner, subscription)?;
-    let (tables, catalog) =
-        (with_progress(runner, subscription.oid, |rows| rows.read())?.tables, runner.context.catalog()?);
+    let tables = with_progress(runner, subscription.oid, |rows| rows.read())?.tables;
+    let catalog = runner.context.catalog()?;
     let is_subscribed = |table: Oid| {
         tables.contains_key(&table) || catalog.descendants(table).iter().any(|part| tables.contains_key(&part.oid))
     };
-    let (mut names, mut oids) = (Vec::new(), Vec::new());
+    let mut names = Vec::new();
+    let mut oids = Vec::new();
     for name in publisher.sequences()? {
         if let Some(Relation::Sequence(sequence)) = catalog.relation(Some(&name.schema), &name.name, &[])
             && sequence.owned_by.is_none_or(|(table, _)| is_subscribed(table))
@@ -180,7 +183,8 @@ fn drop_subscription<T>(
     is_in_block: bool,
     execute: impl FnOnce() -> Result<T>,
 ) -> Result<T> {
-    let (context, server) = (&runner.context, &runner.context.server);
+    let context = &runner.context;
+    let server = &runner.context.server;
     let own = context.has_changed_catalog().then(|| context.catalog()).transpose()?;
     let result = execute()?;
     // Another transaction may have changed it while this one waited for the lock.

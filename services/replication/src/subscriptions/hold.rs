@@ -86,7 +86,8 @@ fn subscription_for(context: &SessionContext, function: &str, argument_count: us
 }
 
 fn wait_for_hold(context: &SessionContext, oid: Oid, name: &str, until: Option<Lsn>) -> Result<Lsn> {
-    let (monitor, begun_us) = (ReplicationService::of(&context.server).monitors.of(oid), (context.server.clock)());
+    let monitor = ReplicationService::of(&context.server).monitors.of(oid);
+    let begun_us = (context.server.clock)();
     loop {
         context.interrupt.check()?;
         let subscription = context.catalog()?.subscription(oid).cloned();
@@ -107,7 +108,8 @@ fn wait_for_hold(context: &SessionContext, oid: Oid, name: &str, until: Option<L
 
 /// The origin, if it has reached `until`.
 fn held_position(context: &SessionContext, subscription: &Subscription, until: Option<Lsn>) -> Result<Option<Lsn>> {
-    let (catalog, name) = (context.catalog()?, &subscription.name);
+    let catalog = context.catalog()?;
+    let name = &subscription.name;
     let mut progress = progress_of(&context.server, subscription.oid, StatementMode::WriteAtNewest)?;
     progress.tables.retain(|table, _| catalog.table(*table).is_some());
     let origin = progress.origin.filter(|_| progress.tables.values().all(Option::is_some));

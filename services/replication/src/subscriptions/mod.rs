@@ -69,7 +69,8 @@ pub trait Publisher {
 
 /// The subscriptions that the primary of this branch must run. The statistics of dropped ones are forgotten.
 pub fn subscriptions_to_run(server: &Server) -> Result<Vec<Arc<Subscription>>> {
-    let (catalog, mut wanted) = (server.catalogs.committed(POSTGRES_DATABASE_OID)?, Vec::new());
+    let catalog = server.catalogs.committed(POSTGRES_DATABASE_OID)?;
+    let mut wanted = Vec::new();
     ReplicationService::of(server).monitors.retain(|oid| catalog.subscription(oid).is_some());
     for subscription in catalog.subscriptions() {
         if subscription_home(server)?.is_some_and(|here| subscription.runs_at(&here)) {

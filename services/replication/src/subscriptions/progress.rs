@@ -66,7 +66,8 @@ fn damaged() -> SqlError {
 
 impl ProgressRows<'_> {
     pub fn read(&self) -> Result<Progress> {
-        let (prefix, mut progress) = (self.key(&[]), Progress::default());
+        let prefix = self.key(&[]);
+        let mut progress = Progress::default();
         let mut cursor = self.statement.scan(self.tree, KeyRange::prefix(prefix.clone()), Direction::Forward)?;
         while cursor.advance()? {
             let table = Oid::from_be_bytes(cursor.key()[prefix.len()..].try_into().map_err(|_| damaged())?);
@@ -146,7 +147,8 @@ pub(crate) fn with_progress<T>(
     subscription: Oid,
     work: impl FnOnce(&ProgressRows<'_>) -> Result<T>,
 ) -> Result<T> {
-    let (tree, statement) = (runner.context.catalog()?.counters(), runner.transaction.begin_statement_at_newest()?);
+    let tree = runner.context.catalog()?.counters();
+    let statement = runner.transaction.begin_statement_at_newest()?;
     let result = work(&ProgressRows { statement: &statement, tree, subscription })?;
     statement.finish();
     Ok(result)

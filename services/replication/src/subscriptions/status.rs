@@ -102,14 +102,17 @@ pub fn record_subscription_error(server: &Server, subscription: Oid, error: Subs
 }
 
 fn subscription_status(server: &Server, subscription: &Subscription) -> Result<SubscriptionStatus> {
-    let (oid, database) = (subscription.oid, subscription.database);
-    let (catalog, progress) = (server.catalogs.committed(database)?, progress_of(server, oid, StatementMode::Query)?);
+    let oid = subscription.oid;
+    let database = subscription.database;
+    let catalog = server.catalogs.committed(database)?;
+    let progress = progress_of(server, oid, StatementMode::Query)?;
     let is_detached = is_detached(server, subscription)?;
     let monitor = ReplicationService::of(server).monitors.0.lock().get(&oid).cloned().unwrap_or_default();
     let monitor = monitor.lock();
     let describe = |(oid, copied): (Oid, Option<Copied>)| {
         let table = catalog.table(oid)?;
-        let (schema, name) = (catalog.schema_name(table.schema)?.to_owned(), table.name.clone());
+        let schema = catalog.schema_name(table.schema)?.to_owned();
+        let name = table.name.clone();
         let (state, copied_rows, copied_bytes) = monitor.table_progress(oid, copied);
         Some(SubscribedTable { oid, schema, name, state, copied_rows, copied_bytes })
     };

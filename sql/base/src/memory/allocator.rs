@@ -113,7 +113,8 @@ mod tests {
     #[test]
     fn every_granule_is_sampled_whatever_the_padding() {
         for (step, steps) in (4..=12).flat_map(|bits| (5..=8).map(move |steps| (1usize << bits, steps))) {
-            let (slot, least_request) = (step * steps, step * (steps - 1) + 1);
+            let slot = step * steps;
+            let least_request = step * (steps - 1) + 1;
             let addresses = (GRANULE_BYTES..(1 + 2 * steps) * GRANULE_BYTES).step_by(slot);
             let samples = addresses.filter(|at| is_sample(std::ptr::without_provenance_mut(*at), least_request));
             assert_eq!(samples.count(), 2 * steps, "{least_request} bytes in slots of {slot}");

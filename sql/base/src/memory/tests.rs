@@ -13,7 +13,8 @@ const MIB: usize = 1 << 20;
 
 #[test]
 fn memory_counts_for_its_session_until_any_thread_frees_it() {
-    let (interrupt, other) = (Interrupt::default(), Interrupt::default());
+    let interrupt = Interrupt::default();
+    let other = Interrupt::default();
     let held_mib = || (interrupt.account.held_bytes() + MIB / 2) / MIB;
     let mut large = supervise(&interrupt, || black_box(vec![1u8; 8 * MIB]));
     assert_eq!(held_mib(), 8);

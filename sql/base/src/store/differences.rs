@@ -35,7 +35,8 @@ pub fn changed_ranges(before: &[Leaf], now: &[Leaf], since: Lsn) -> Vec<KeyRange
         if is_same {
             continue;
         }
-        let (lower, upper) = (Bytes::copy_from_slice(&leaf.lower), upper(now, at).map(Bytes::copy_from_slice));
+        let lower = Bytes::copy_from_slice(&leaf.lower);
+        let upper = upper(now, at).map(Bytes::copy_from_slice);
         match ranges.last_mut() {
             Some((_, end)) if end.as_ref() == Some(&lower) => *end = upper,
             _ => ranges.push((lower, upper)),

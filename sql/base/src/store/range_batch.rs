@@ -50,7 +50,8 @@ impl RangeBatch {
     /// The first key of the range at a position, and its last unless it is a single key.
     #[inline]
     pub fn get(&self, at: usize) -> (&[u8], Option<&[u8]>) {
-        let (start, [middle, end]) = (at.checked_sub(1).map_or(0, |before| self.ends[before][1]), self.ends[at]);
+        let start = at.checked_sub(1).map_or(0, |before| self.ends[before][1]);
+        let [middle, end] = self.ends[at];
         (&self.bytes[start..middle], (middle < end).then(|| &self.bytes[middle..end]))
     }
 
@@ -127,7 +128,8 @@ impl Cursor for RangeByRange {
     fn advance(&mut self) -> Result<bool> {
         let outcome = self.try_advance();
         if !matches!(outcome, Ok(true)) {
-            (self.begun, self.scan) = (self.ranges.len(), None);
+            self.begun = self.ranges.len();
+            self.scan = None;
         }
         outcome
     }

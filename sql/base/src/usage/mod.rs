@@ -133,7 +133,8 @@ impl Usage {
 
     /// Visits the counts of the running transaction by relation. One may come several times.
     pub fn visit_transaction(&self, mut visit: impl FnMut(u32, Counters)) {
-        let (pending, transaction) = (self.pending.lock(), self.transaction.get());
+        let pending = self.pending.lock();
+        let transaction = self.transaction.get();
         let running = pending.paths.iter().filter(|(_, entry)| entry.transaction == transaction);
         running.flat_map(|(path, entry)| entry.last.by_relation(*path)).for_each(|(oid, more)| visit(oid, more));
     }

@@ -11,7 +11,8 @@ fn taken(usage: &Usage, relation: u32) -> Counters {
 
 #[test]
 fn counts_are_taken_once_and_only_after_their_transaction() {
-    let (usage, path) = (Usage::default(), AccessPath { table: 1, index: 2 });
+    let usage = Usage::default();
+    let path = AccessPath { table: 1, index: 2 };
     let scans = |count| Counters::of([(Counter::Scans, count)]);
     usage.add(path, &scans(1));
     usage.end_transaction();
@@ -26,7 +27,8 @@ fn counts_are_taken_once_and_only_after_their_transaction() {
 
 #[test]
 fn a_session_keeps_few_paths() {
-    let (usage, one) = (Usage::default(), Counters::of([(Counter::Scans, 1)]));
+    let usage = Usage::default();
+    let one = Counters::of([(Counter::Scans, 1)]);
     (1..100_000).for_each(|table| usage.add(AccessPath::of_table(table), &one));
     for table in 1..10_000 {
         if usage.end_transaction() {

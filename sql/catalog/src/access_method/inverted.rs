@@ -82,7 +82,8 @@ impl AccessMethod for Inverted {
 
     fn search(&self, index: IndexReader<'_>, conditions: &[IndexCondition<Datum>]) -> Result<Option<RowKeys>> {
         let is_spatial = |column: &usize| class(&index.keys[*column]) == TermClass::Extent;
-        let (mut parts, mut memory_bytes) = (Vec::new(), index.memory_bytes);
+        let mut parts = Vec::new();
+        let mut memory_bytes = index.memory_bytes;
         for column in (0..index.keys.len()).filter(is_spatial) {
             let own = conditions.iter().filter(|condition| condition.column == column);
             parts.push(spatial::window::search(index, column, own, &mut memory_bytes)?);
@@ -175,7 +176,8 @@ fn open(index: IndexReader<'_>, column: usize, search: &TermSearch, free_bytes: 
         TermSearch::Term(term) => Some(RowKeys::postings(tree, prefix(column, term), has_lists)),
         TermSearch::Range(from, to) => {
             let mut cursor = posting_lists::scan(statement, tree, terms::entries_between(column, from, to), has_lists)?;
-            let (mut keys, mut left) = (Vec::new(), *free_bytes);
+            let mut keys = Vec::new();
+            let mut left = *free_bytes;
             while cursor.advance()? {
                 statement.interrupt().check()?;
                 let key = terms::row_key(cursor.key())?;
@@ -203,7 +205,8 @@ struct SimilarTexts {
 impl SimilarTexts {
     fn collect(index: IndexReader<'_>, mut keys: RowKeys, trigrams: usize) -> Result<Self> {
         let mut by_shared: Vec<Vec<Vec<u8>>> = vec![Vec::new(); trigrams + 1];
-        let (mut unlisted, mut bytes) = (0, 0);
+        let mut unlisted = 0;
+        let mut bytes = 0;
         while keys.next_key(index.statement)?.is_some() {
             let (key, shared) = keys.counted();
             if shared > unlisted {

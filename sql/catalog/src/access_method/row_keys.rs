@@ -44,7 +44,8 @@ impl RowKeys {
 
     /// The keys that follow a prefix in the entries of an index. `has_lists` is [`crate::Index::has_posting_lists`].
     pub fn postings(tree: TreeId, prefix: Bytes, has_lists: bool) -> Self {
-        let (sought, prefix_len) = (prefix.to_vec(), prefix.len());
+        let sought = prefix.to_vec();
+        let prefix_len = prefix.len();
         let entries = Entries::new(tree, KeyRange::prefix(prefix).upper, has_lists);
         Self::new(Source::Postings { entries, sought, prefix_len })
     }
@@ -121,7 +122,8 @@ impl RowKeys {
             }
             Source::All(parts) => {
                 target.clone_into(key);
-                let (mut agreeing, count) = (0, parts.len());
+                let mut agreeing = 0;
+                let count = parts.len();
                 for at in (0..count).cycle() {
                     statement.interrupt().check()?;
                     if !parts[at].seek(key, statement)? {

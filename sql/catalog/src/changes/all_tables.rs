@@ -58,7 +58,8 @@ impl CatalogManager {
         }
         let transaction = store.begin(TransactionOptions::default(), Arc::clone(interrupt))?;
         transaction.lock_table(u64::from(database), TableLockMode::Exclusive, WaitPolicy::Block)?;
-        let (captures_all, catalog) = (decide()?, self.committed(database)?);
+        let captures_all = decide()?;
+        let catalog = self.committed(database)?;
         let Some(old) = catalog.database(database).filter(|old| old.captures_all != captures_all) else {
             return Ok(());
         };

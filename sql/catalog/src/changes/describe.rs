@@ -45,7 +45,8 @@ fn describe_table(
     catalog: &Catalog,
     eval: &EvalContext,
 ) -> Result<TableDescription> {
-    let (identity, path) = (table.published_identity(published), ["public".to_owned()]);
+    let identity = table.published_identity(published);
+    let path = ["public".to_owned()];
     let key = table.replica_identity_index().map(|(_, columns)| columns).unwrap_or_default();
     let deparser = Deparser { catalog, search_path: &path, eval };
     let mut columns = Vec::new();

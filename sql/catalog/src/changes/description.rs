@@ -104,7 +104,9 @@ impl Enums {
         let catalog = self.catalog.get_or_init(|| {
             let mut catalog = Catalog::default();
             for (oid, labels) in &self.labels {
-                let (name, kind, privileges) = (oid.to_string(), CustomTypeKind::Enum(labels.clone()), Vec::new());
+                let name = oid.to_string();
+                let kind = CustomTypeKind::Enum(labels.clone());
+                let privileges = Vec::new();
                 catalog.insert(Object::Type(CustomType { oid: *oid, schema: 0, name, owner: 0, kind, privileges }));
             }
             Arc::new(catalog)

@@ -32,7 +32,8 @@ impl RowAction {
 impl Route {
     /// The route for the publications of these names; `None` if none of them covers the table. 0A000 if their column lists differ.
     pub fn new(description: &Description, publications: &[String]) -> Result<Option<Self>> {
-        let (mut chosen, mut results) = (Vec::new(), 0usize);
+        let mut chosen = Vec::new();
+        let mut results = 0usize;
         for by in &description.publications {
             if publications.contains(&by.name) {
                 chosen.push((by, by.has_filter.then_some(results)));

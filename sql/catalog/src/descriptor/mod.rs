@@ -479,8 +479,8 @@ impl Index {
             return alluvium_types::text::quote_identifier(&table.columns[column.column].name);
         };
         let empty = super::Catalog::default();
-        let (catalog, search_path) =
-            (super::Catalog::of_types(eval).unwrap_or(&empty), eval.session.system_information().search_path());
+        let catalog = super::Catalog::of_types(eval).unwrap_or(&empty);
+        let search_path = eval.session.system_information().search_path();
         let shown = Deparser { catalog, search_path: &search_path, eval }.index_key(
             &self.expressions[number].definition,
             table,

@@ -130,7 +130,8 @@ impl Deparser<'_> {
 
     /// A column of an index, counted from 0.
     fn index_column(&self, index: &TableIndex, at: usize, pretty: bool) -> Result<String> {
-        let (table, column) = (&index.table, index.columns()[at]);
+        let table = &index.table;
+        let column = index.columns()[at];
         match index.index.as_ref().zip(column.expression()) {
             Some((index, number)) => self.index_key(&index.expressions[number].definition, table, pretty),
             None => Ok(quote_identifier(&table.columns[column.column].name)),
@@ -380,7 +381,9 @@ fn validity(not_valid: bool, not_enforced: bool) -> &'static str {
 
 /// The collation, operator class and order that follow a column of an index.
 fn index_column_options(shown: &Deparser<'_>, index: &TableIndex, at: usize, class: Option<String>) -> String {
-    let (column, definition, mut text) = (index.columns()[at], index.index.as_ref(), String::new());
+    let column = index.columns()[at];
+    let definition = index.index.as_ref();
+    let mut text = String::new();
     let collation = definition.and_then(|index| index.collations.iter().find(|(of, _)| *of == at));
     if let Some(name) = collation.and_then(|(_, collation)| shown.catalog.collation_name(*collation, shown.search_path))
     {

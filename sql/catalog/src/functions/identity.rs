@@ -102,14 +102,15 @@ impl Address<'_> {
             }
             class::OPERATOR if let Some(operator) = catalog.operator(oid) => {
                 let named = ObjectIdentity::named("operator", self.schema(operator.schema), &operator.name);
-                let (arguments, left) =
-                    (types(&operator.operands()), if operator.left.is_none() { "NONE," } else { "" });
+                let arguments = types(&operator.operands());
+                let left = if operator.left.is_none() { "NONE," } else { "" };
                 let text =
                     format!("{}.{}({left}{})", dotted(named.schema.as_slice()), operator.name, arguments.join(","));
                 Some(ObjectIdentity { name: None, text, arguments, ..named })
             }
             class::CAST if oid >= crate::FIRST_USER_OID => catalog.cast(oid).map(|cast| {
-                let (names, arguments) = (types(&[cast.source]), types(&[cast.target]));
+                let names = types(&[cast.source]);
+                let arguments = types(&[cast.target]);
                 let text = format!("({} AS {})", names[0], arguments[0]);
                 ObjectIdentity { kind: "cast".to_owned(), schema: None, name: None, text, names, arguments }
             }),
@@ -137,7 +138,8 @@ impl Address<'_> {
     }
 
     fn of_type(&self, of: DataType) -> ObjectIdentity {
-        let (element, custom) = (DataType::new(of.base), self.catalog.type_address(of.custom));
+        let element = DataType::new(of.base);
+        let custom = self.catalog.type_address(of.custom);
         let built_in =
             || (self.catalog.schema_of_builtin(of.extension()).unwrap_or(PG_CATALOG_OID), of.base.info().name);
         let (schema, name) = custom.unwrap_or_else(built_in);
@@ -170,8 +172,8 @@ impl Address<'_> {
             let custom = self.catalog.custom_type(owner)?;
             let check = custom.domain()?.checks.iter().find(|check| check.oid == self.oid)?;
             let domain = self.of_type(custom.data_type());
-            let (kind, text) =
-                ("domain constraint".to_owned(), format!("{} on {}", quote_identifier(&check.name), domain.text));
+            let kind = "domain constraint".to_owned();
+            let text = format!("{} on {}", quote_identifier(&check.name), domain.text);
             Some(ObjectIdentity { kind, name: None, text, arguments: vec![check.name.clone()], ..domain })
         })
     }

@@ -27,8 +27,10 @@ impl Catalog {
         found: Option<&Metadata>,
         privileges: &str,
     ) -> Result<Option<bool>> {
-        let (kind, call) = (Securable::LargeObject, Call { catalog: self, search_path: &[], caller: 0 });
-        let (role, asked) = (call.role(role)?, asked(kind, privileges)?);
+        let kind = Securable::LargeObject;
+        let call = Call { catalog: self, search_path: &[], caller: 0 };
+        let role = call.role(role)?;
+        let asked = asked(kind, privileges)?;
         Ok(found.map(|found| {
             asked.iter().any(|asked| match asked.with_option {
                 true => self.has_option(role, kind, found.owner, &found.privileges, asked),
@@ -104,12 +106,14 @@ impl Call<'_> {
         // The object's owner and list; `None` if there is no such object.
         let (kind, found) = match function {
             F::HasFunctionPrivilege => {
-                let (kind, oid) = (Securable::Function, oid_as(DataType::REGPROCEDURE)?);
+                let kind = Securable::Function;
+                let oid = oid_as(DataType::REGPROCEDURE)?;
                 let defined = catalog.function(oid).map(|found| (found.owner, found.privileges.as_slice()));
                 (kind, defined.or_else(|| function_noun_and_name(oid).map(|_| built_in(kind, oid))))
             }
             F::HasTypePrivilege => {
-                let (kind, oid) = (Securable::Type, oid_as(DataType::REGTYPE)?);
+                let kind = Securable::Type;
+                let oid = oid_as(DataType::REGTYPE)?;
                 let data_type = text::type_of_oid(oid, context);
                 let defined = data_type.and_then(|found| catalog.custom_type(found.custom));
                 let defined = defined.map(|found| (found.owner, found.privileges.as_slice()));

@@ -138,7 +138,8 @@ impl Census<'_> {
             return self.states.preserved.get(&at).cloned().ok_or_else(too_old);
         }
         // `xmax` follows the last transaction that has ended. So the own one is not visible until a later one has.
-        let (mut xmax, mut unseen) = (self.next, self.unseen(at).collect::<BTreeSet<u64>>());
+        let mut xmax = self.next;
+        let mut unseen = self.unseen(at).collect::<BTreeSet<u64>>();
         while unseen.remove(&(xmax - 1)) {
             xmax -= 1;
         }
@@ -219,7 +220,8 @@ impl TransactionNumbers {
     fn census(&self, source: NumberSource<'_>) -> Result<Census<'_>> {
         self.fill(source)?;
         let mut stripes: Vec<_> = self.stripes.lock_each().collect();
-        let (mut states, mut running) = (self.states.lock(), Vec::new());
+        let mut states = self.states.lock();
+        let mut running = Vec::new();
         for stripe in &mut stripes {
             states.record(stripe);
             running.extend_from_slice(&stripe.running);
@@ -305,7 +307,8 @@ mod tests {
         let counters = setup.create_tree()?;
         let before = setup.commit()?.expect("it made a tree");
 
-        let (numbers, writer) = (TransactionNumbers::default(), store.begin(options, Arc::default())?);
+        let numbers = TransactionNumbers::default();
+        let writer = store.begin(options, Arc::default())?;
         let source = NumberSource { transaction: &*writer, store: &*store, counters: &|| Ok(counters) };
         let number = numbers.allocate(1, source)?;
         writer.create_tree()?;
@@ -323,7 +326,8 @@ mod tests {
         let source = NumberSource { transaction: &*transaction, store: &*store, counters: &|| Ok(counters) };
         let numbers = TransactionNumbers::default();
         let running = numbers.allocate(3, source)?;
-        let (late, early) = (numbers.allocate(1, source)?, numbers.allocate(2, source)?);
+        let late = numbers.allocate(1, source)?;
+        let early = numbers.allocate(2, source)?;
         numbers.end(2, early, Some(Lsn(10)));
         numbers.end(1, late, Some(Lsn(20)));
         assert_eq!(numbers.snapshot(Lsn(15), None, source)?, [running, early + 1, running, late]);
@@ -333,7 +337,8 @@ mod tests {
     #[test]
     fn a_snapshot_outlives_the_outcomes_while_it_is_in_use() -> Result<()> {
         let states = Mutex::new(States::default());
-        let (mut census, at) = (Census { next: FIRST, running: Vec::new(), states: states.lock() }, Lsn(10));
+        let mut census = Census { next: FIRST, running: Vec::new(), states: states.lock() };
+        let at = Lsn(10);
         for _ in 0..2 * OUTCOMES as u64 / BLOCK {
             let outcome = |number: u64| (number, (number != 50).then_some(Lsn(if number == 7 { 20 } else { number })));
             let ended = (census.next..census.next + BLOCK).map(outcome).collect();
@@ -353,7 +358,8 @@ mod tests {
         let transaction = store.begin(TransactionOptions::default(), Arc::default())?;
         let counters = transaction.create_tree()?;
         let source = NumberSource { transaction: &*transaction, store: &*store, counters: &|| Ok(counters) };
-        let (numbers, lsn) = (TransactionNumbers::default(), store.durable_lsn());
+        let numbers = TransactionNumbers::default();
+        let lsn = store.durable_lsn();
         for (commit, status) in [(Some(lsn), Some("committed")), (None, None)] {
             let first = numbers.allocate(1, source)?;
             numbers.end(1, first, commit);
@@ -366,7 +372,8 @@ mod tests {
         }
         assert_eq!(numbers.snapshot(Lsn(1), None, source).unwrap_err().code(), "72000");
 
-        let (last, successor) = (numbers.allocate(1, source)?, TransactionNumbers::default());
+        let last = numbers.allocate(1, source)?;
+        let successor = TransactionNumbers::default();
         assert_eq!(numbers.status(last - 1, source)?, Some("aborted"));
         assert!(successor.allocate(1, source)? > last);
         assert_eq!(successor.status(last, source)?, None);

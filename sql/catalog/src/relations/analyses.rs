@@ -60,7 +60,8 @@ impl Analyses {
 
     /// Records that the committed rows of a locked table have been copied to the tree `to`. They do not count as changed.
     pub fn record_copy(&self, catalog: &Catalog, table: &Table, to: TreeId, rows: u64, store: &dyn TreeStatus) {
-        let (written, to) = (store.written_rows(table.tree), (to, table.truncations, table.rewrites));
+        let written = store.written_rows(table.tree);
+        let to = (to, table.truncations, table.rewrites);
         self.update(catalog, table.oid, |entry| entry.copy = Some(RowCopy { from: table.tree, written, to, rows }));
     }
 
@@ -93,7 +94,8 @@ impl Analyses {
 
     /// The state of a table.
     pub fn of(&self, table: &Table, catalog: &Catalog, store: &dyn TreeStatus) -> TableAnalyses {
-        let (databases, none) = (self.0.lock(), Entry::default());
+        let databases = self.0.lock();
+        let none = Entry::default();
         let tables = databases.get(&catalog.database_oid());
         let entry = tables.and_then(|tables| tables.get(&table.oid)).unwrap_or(&none);
         let changed = |sampled: &Table| {
@@ -119,7 +121,8 @@ mod tests {
 
     #[test]
     fn dropped_tables_are_forgotten() {
-        let (analyses, mut catalog) = (Analyses::default(), Catalog::default());
+        let analyses = Analyses::default();
+        let mut catalog = Catalog::default();
         catalog.insert(Object::Database(Database::new(0, "only", 10)));
         (0..1000).for_each(|table| analyses.record(&catalog, table, WrittenRows::default(), false, 0));
         assert!(analyses.0.lock().values().map(HashMap::len).sum::<usize>() < 100);

@@ -96,8 +96,10 @@ static CLASSES: LazyLock<Vec<OperatorClass>> = LazyLock::new(|| {
             let method = IndexMethod::ALL.into_iter().find(|method| method.name() == class.method);
             let method = method.expect("an operator class of an extension names its access method");
             let input = if class.input.array { ArrayOf(class.input.base) } else { Base(class.input.base) };
-            let (oid, is_default) = (FIRST_EXTENSION_OID + 2 * all.len() as Oid, class.is_default);
-            let (name, extension) = (class.name.to_owned(), Some(extension.name));
+            let oid = FIRST_EXTENSION_OID + 2 * all.len() as Oid;
+            let is_default = class.is_default;
+            let name = class.name.to_owned();
+            let extension = Some(extension.name);
             all.push(OperatorClass { oid, family: oid + 1, name, method, input, is_default, extension, terms, metric });
         }
     }

@@ -263,7 +263,8 @@ impl State {
         {
             return Ok((value, Arc::clone(run)));
         }
-        let (base, definition) = (self.advance(store, counters, sequence)?, Definition::of(sequence));
+        let base = self.advance(store, counters, sequence)?;
+        let definition = Definition::of(sequence);
         let until_limit = (i128::from(definition.limit) - i128::from(base)) / i128::from(definition.increment);
         let values = until_limit.clamp(0, i128::from(self.reserved)) as u64;
         let run = Arc::new(Run { definition, base, values, taken: AtomicU64::new(0) });
@@ -314,7 +315,8 @@ impl State {
             }
             let lsn = store.put_immediate(counters, &key(sequence), encode(end))?;
             store.block_until_durable(lsn)?;
-            (self.block, self.reserved) = (block, taken);
+            self.block = block;
+            self.reserved = taken;
         }
         self.reserved -= 1;
         self.position = Some(SequencePosition { last_value: value, is_called: true });
@@ -366,7 +368,9 @@ impl TemporarySequences {
 /// 22003 for a value that `setval` must not set.
 fn check_bounds(sequence: &Sequence, value: i64) -> Result<()> {
     if value < sequence.min || value > sequence.max {
-        let (name, min, max) = (&sequence.name, sequence.min, sequence.max);
+        let name = &sequence.name;
+        let min = sequence.min;
+        let max = sequence.max;
         let message = format!("setval: value {value} is out of bounds for sequence \"{name}\" ({min}..{max})");
         return Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message));
     }

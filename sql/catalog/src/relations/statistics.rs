@@ -84,7 +84,9 @@ impl ColumnStatistics {
 
     /// Removes all sampled values, and keeps the counts.
     pub fn forget_values(&mut self) {
-        (self.common, self.histogram, self.elements) = (Vec::new(), Vec::new(), None);
+        self.common = Vec::new();
+        self.histogram = Vec::new();
+        self.elements = None;
     }
 }
 

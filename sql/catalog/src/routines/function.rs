@@ -263,7 +263,8 @@ impl Function {
 
     /// The dependencies of its signature, its defaults, a bound body, and the parts of an aggregate.
     pub fn edges(&self) -> Vec<Edge> {
-        let (own, mut edges) = (Dependent::Function(self.oid), Vec::new());
+        let own = Dependent::Function(self.oid);
+        let mut edges = Vec::new();
         let modes =
             self.aggregate.iter().flat_map(|aggregate| std::iter::once(&aggregate.steps).chain(&aggregate.moving));
         let types = self.parameters.iter().map(|parameter| parameter.data_type).chain([self.result]);

@@ -96,14 +96,16 @@ impl Deparser<'_> {
             let message = format!("\"{}\" is an aggregate function", function.name);
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
         }
-        let (kind, name) = (function.kind.noun(), self.catalog.qualified_name(function.schema, &function.name));
+        let kind = function.kind.noun();
+        let name = self.catalog.qualified_name(function.schema, &function.name);
         let arguments = self.function_arguments(function, true)?;
         let mut out = format!("CREATE OR REPLACE {} {name}({arguments})\n", kind.to_uppercase());
         if let Some(result) = self.function_result(function) {
             _ = writeln!(out, " RETURNS {result}");
         }
         _ = writeln!(out, " LANGUAGE {}", function.language.name());
-        let (cost, rows) = (format!(" COST {}", function.cost), format!(" ROWS {}", function.rows));
+        let cost = format!(" COST {}", function.cost);
+        let rows = format!(" ROWS {}", function.rows);
         let options = [
             (function.volatility == Volatility::Immutable, " IMMUTABLE"),
             (function.volatility == Volatility::Stable, " STABLE"),

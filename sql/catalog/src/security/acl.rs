@@ -28,7 +28,8 @@ impl Privileges {
 
     /// The set of these.
     pub const fn of(privileges: &[Privilege]) -> Self {
-        let (mut bits, mut at) = (0, 0);
+        let mut bits = 0;
+        let mut at = 0;
         while at < privileges.len() {
             bits |= 1 << privileges[at] as u16;
             at += 1;
@@ -257,7 +258,8 @@ impl Acl {
 
     /// A role's privileges and grant options: its own, PUBLIC's and inherited ones.
     pub fn rights_of(&self, role: Oid, acts_as: ActsAs<'_>) -> (Privileges, Privileges) {
-        let (mut held, mut options) = (Privileges::NONE, Privileges::NONE);
+        let mut held = Privileges::NONE;
+        let mut options = Privileges::NONE;
         for entry in &self.entries {
             if entry.grantee == PUBLIC_ROLE || entry.grantee == role || acts_as(role, entry.grantee) {
                 held = held.union(entry.held);

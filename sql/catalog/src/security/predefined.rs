@@ -67,6 +67,7 @@ pub fn roles() -> impl Iterator<Item = Role> {
 
 /// The extension `plpgsql`. Its OID is below those of users' objects, so pg_dump leaves it out.
 pub fn plpgsql() -> Extension {
-    let (name, version) = (plpgsql::EXTENSION.name.to_owned(), plpgsql::EXTENSION.version.to_owned());
+    let name = plpgsql::EXTENSION.name.to_owned();
+    let version = plpgsql::EXTENSION.version.to_owned();
     Extension { oid: 13_990, name, owner: BOOTSTRAP_ROLE_OID, schema: PG_CATALOG_OID, version, members: Vec::new() }
 }

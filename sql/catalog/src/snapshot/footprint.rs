@@ -80,7 +80,9 @@ impl Drop for Charge {
 /// The memory of a row, which is stored as JSON. An element or a field takes more than its text, and a structure has fields that are
 /// not stored.
 fn estimate(object: &Object, row: &[u8]) -> usize {
-    let (mut structure_bytes, mut in_string, mut is_escaped) = (0, false, false);
+    let mut structure_bytes = 0;
+    let mut in_string = false;
+    let mut is_escaped = false;
     for byte in row {
         match byte {
             _ if is_escaped => is_escaped = false,
@@ -146,7 +148,8 @@ impl Catalog {
 
     /// [`Catalog::insert`] for an object that is stored as `row`, which counts against the limit.
     pub fn insert_row(&mut self, object: Object, row: &[u8]) {
-        let (owner, bytes) = (self.owner_to_charge(&object), estimate(&object, row));
+        let owner = self.owner_to_charge(&object);
+        let bytes = estimate(&object, row);
         let charge = LEDGER.lock().charge(owner, bytes);
         self.insert_admitted(object, charge);
     }
@@ -173,14 +176,17 @@ impl Catalog {
     /// Charges an object that is about to be stored as `row`. 53200 if the catalogs would take too much memory, unless the role is a
     /// superuser.
     pub fn admit(&self, role: Oid, key: ObjectKey, object: &Object, row: &[u8]) -> Result<Arc<Charge>> {
-        let (owner, bytes) = (self.owner_to_charge(object), estimate(object, row));
-        let (old_bytes, is_superuser) = (self.charges.get(&key).map_or(0, |old| old.bytes), self.is_superuser(role));
+        let owner = self.owner_to_charge(object);
+        let bytes = estimate(object, row);
+        let old_bytes = self.charges.get(&key).map_or(0, |old| old.bytes);
+        let is_superuser = self.is_superuser(role);
         let mut ledger = LEDGER.lock();
         if is_superuser || !ledger.refuses(owner, old_bytes, bytes, limit_bytes()) {
             return Ok(ledger.charge(owner, bytes));
         }
         drop(ledger);
-        let (used, limit) = (catalog_bytes() >> 20, limit_bytes() >> 20);
+        let used = catalog_bytes() >> 20;
+        let limit = limit_bytes() >> 20;
         Err(SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory for the catalog")
             .with_detail(format!("Definitions take {used} MiB of the server's {limit} MiB."))
             .with_hint("Drop objects that are not needed, or start the server with more --memory."))

@@ -32,7 +32,8 @@ impl Namesakes {
         } else {
             self.counts.insert(key, new);
         }
-        let (old, new) = (u64::from(old), u64::from(new));
+        let old = u64::from(old);
+        let new = u64::from(new);
         self.sum = self.sum + new - old;
         self.sum_of_squares = self.sum_of_squares + new * new - old * old;
     }

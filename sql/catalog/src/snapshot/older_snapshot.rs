@@ -109,7 +109,8 @@ impl CatalogManager {
         let snapshot = transaction.transaction_snapshot()?.filter(|_| !transaction.is_own_tree(view.tree));
         let Some(snapshot) = snapshot else { return Ok(()) };
         let store = &**self.store();
-        let (past, present) = (snapshot_reader(store, snapshot)?, snapshot_reader(store, store.durable_lsn())?);
+        let past = snapshot_reader(store, snapshot)?;
+        let present = snapshot_reader(store, store.durable_lsn())?;
         let mut then = past.scan(view.tree, KeyRange::ALL, Direction::Forward)?;
         let mut now = present.scan(view.tree, KeyRange::ALL, Direction::Forward)?;
         loop {

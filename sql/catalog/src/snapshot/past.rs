@@ -40,7 +40,8 @@ impl PastCatalog {
         if let Some((_, catalog)) = known.as_ref().filter(|(version, _)| *version >= today.version()) {
             return Ok(catalog.clone());
         }
-        let (then, mut catalog) = (&*self.then, Catalog::clone(&self.then));
+        let then = &*self.then;
+        let mut catalog = Catalog::clone(&self.then);
         update_cluster(&mut catalog, then, today);
         update_privileges(&mut catalog, then, today);
         restrict_relations(&mut catalog, then, today);

@@ -54,11 +54,13 @@ pub(crate) fn update_privileges(catalog: &mut Catalog, old: &Catalog, newest: &C
         catalog.insert(Object::Schema(Schema { name: old.name.clone(), ..Schema::clone(new) }));
     }
     for (old, new) in old.sequences().filter_map(|old| Some((old, newest.sequence(old.oid)?))) {
-        let (owner, privileges) = (new.owner, new.privileges.clone());
+        let owner = new.owner;
+        let privileges = new.privileges.clone();
         catalog.insert(Object::Sequence(Sequence { owner, privileges, ..Sequence::clone(old) }));
     }
     for (old, new) in old.tables().filter_map(|old| Some((old, newest.table(old.oid)?))) {
-        let (owner, privileges) = (new.owner, on_first_columns(&new.privileges, old.columns.len()));
+        let owner = new.owner;
+        let privileges = on_first_columns(&new.privileges, old.columns.len());
         if (owner, &privileges) != (old.owner, &old.privileges) {
             catalog.insert(Object::Table(Table { owner, privileges, ..Table::clone(old) }));
         }

@@ -171,7 +171,8 @@ mod tests {
     /// Against `BTreeMap`, through growth and shrinking; copies taken on the way keep what they had.
     #[test]
     fn behaves_as_an_ordered_map_and_copies_stay_as_they_were() {
-        let (mut map, mut model) = (SharedMap::default(), BTreeMap::new());
+        let mut map = SharedMap::default();
+        let mut model = BTreeMap::new();
         let mut copies = Vec::new();
         let mut state = 1u64;
         for step in 0..20_000u64 {

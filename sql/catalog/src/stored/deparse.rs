@@ -186,7 +186,8 @@ impl VisitorMut for ParameterNames<'_> {
 
 /// Makes a query give its columns the names that the view has now.
 fn name_outputs(query: &mut Query, columns: &[&str]) {
-    let (mut open, mut is_named) = (vec![&mut *query], None);
+    let mut open = vec![&mut *query];
+    let mut is_named = None;
     // The sides of set operations from left to right. The first one names the result.
     while let Some(side) = open.pop() {
         let names_columns = match &mut side.body {

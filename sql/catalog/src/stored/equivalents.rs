@@ -111,7 +111,8 @@ fn uniform_type(list: &[Expr]) -> Option<String> {
 
 /// IN is a comparison with an array of constants, or one comparison for each column.
 fn in_list(operand: &Expr, list: &[Expr], negated: bool) -> Result<Option<Expr>> {
-    let (symbol, mut columns) = (if negated { "<>" } else { "=" }, 0);
+    let symbol = if negated { "<>" } else { "=" };
+    let mut columns = 0;
     for item in list {
         columns += usize::from(Parts::of(item)?.reads_column);
     }
@@ -135,7 +136,8 @@ fn in_list(operand: &Expr, list: &[Expr], negated: bool) -> Result<Option<Expr>>
     if element == "character varying" && evident_type(operand).is_some_and(|name| name == "text") {
         array = cast(array, DataType::TEXT.to_array());
     }
-    let (left, array) = (Box::new(operand.clone()), Box::new(array));
+    let left = Box::new(operand.clone());
+    let array = Box::new(array);
     Ok(Some(ExprKind::QuantifiedArray { left, op: operator_beside(symbol, &list[0]), all: negated, array }.into()))
 }
 

@@ -54,7 +54,8 @@ impl UniqueNames {
 
 /// The entries of a FROM list other than joins, from left to right.
 pub fn entries(from: &[FromItem]) -> Vec<&FromItem> {
-    let (mut open, mut found): (Vec<&FromItem>, _) = (from.iter().rev().collect(), Vec::new());
+    let mut open: Vec<&FromItem> = from.iter().rev().collect();
+    let mut found = Vec::new();
     while let Some(item) = open.pop() {
         match item {
             FromItem::Join(join) => open.extend([&join.right, &join.left]),

@@ -69,7 +69,8 @@ impl ShowUsing<'_> {
     fn restore(&self, item: &mut FromItem, merged: &mut Merged) -> Result<bool> {
         alluvium_base::stack::check()?;
         let FromItem::Join(join) = item else { return Ok(true) };
-        let (left, right) = (self.restore(&mut join.left, merged)?, self.restore(&mut join.right, merged)?);
+        let left = self.restore(&mut join.left, merged)?;
+        let right = self.restore(&mut join.right, merged)?;
         let JoinCondition::On(condition) = &join.condition else { return Ok(left && right) };
         let Some((names, equalities)) = annotations::using_columns(condition) else { return Ok(left && right) };
         if names.is_empty() || !left || !right {

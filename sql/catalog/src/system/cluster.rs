@@ -361,7 +361,8 @@ fn pg_stat_ssl(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 fn pg_stat_statements(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     let reader = context.information().current_role();
     let sees_all = context.catalog.acts_as(reader, READ_ALL_STATS_OID);
-    let (none, no_time) = (0i64, 0.0f64);
+    let none = 0i64;
+    let no_time = 0.0f64;
     for totals in context.information().statements() {
         let visible = sees_all || context.catalog.acts_as(reader, totals.role);
         let query = if visible { &*totals.text } else { "<insufficient privilege>" };

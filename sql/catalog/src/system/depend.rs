@@ -103,7 +103,8 @@ fn referenced(catalog: &Catalog, dependent: Dependent, dependency: &Dependency) 
 }
 
 fn pg_depend(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    let (catalog, mut seen) = (context.catalog, hashbrown::HashSet::new());
+    let catalog = context.catalog;
+    let mut seen = hashbrown::HashSet::new();
     let mut add = |from: Address, to: Address, deptype: &'static str| {
         if seen.insert((from, to, deptype)) {
             row!(rows, classid: from.0, objid: from.1, objsubid: from.2, refclassid: to.0, refobjid: to.1, refobjsubid: to.2,

@@ -56,7 +56,8 @@ fn distinct(object: &StatisticsObject, found: &ExtendedStatistics) -> Option<Str
 
 fn dependencies(object: &StatisticsObject, found: &ExtendedStatistics) -> Option<String> {
     let entries = found.dependencies.iter().map(|own| {
-        let (determinant, dependent) = (numbers(object, own.determinant), numbers(object, 1 << own.dependent));
+        let determinant = numbers(object, own.determinant);
+        let dependent = numbers(object, 1 << own.dependent);
         format!("\"{determinant} => {dependent}\": {:.6}", own.degree)
     });
     braced(entries.collect())
@@ -82,7 +83,8 @@ fn common_values(context: &SystemContext<'_>, found: &ExtendedStatistics) -> Res
 
 /// The objects whose results the role may see: those of its own tables, unless policies hide rows from it.
 fn readable<'c>(context: &SystemContext<'c>) -> impl Iterator<Item = TableStatisticsObject<'c>> + use<'c> {
-    let (catalog, reader) = (context.catalog, context.information().current_role());
+    let catalog = context.catalog;
+    let reader = context.information().current_role();
     let objects = catalog.statistics_objects();
     objects.filter(move |(table, _)| {
         catalog.acts_as(reader, table.owner) && !catalog.is_subject_to_policies(reader, table)

@@ -44,9 +44,12 @@ impl SystemView {
         wanted: Option<&Wanted>,
     ) -> Option<RowStream> {
         let tree = catalog.large_objects().filter(|_| matches!(self.oid, class::LARGE_OBJECT | METADATA))?;
-        let (is_metadata, catalog, statement) = (self.oid == METADATA, catalog.clone(), statement.clone());
+        let is_metadata = self.oid == METADATA;
+        let catalog = catalog.clone();
+        let statement = statement.clone();
         let open = move |only: Option<Oid>| -> Result<RowStream> {
-            let (objects, catalog) = (LargeObjects { statement: &statement, tree }, catalog.clone());
+            let objects = LargeObjects { statement: &statement, tree };
+            let catalog = catalog.clone();
             if !is_metadata {
                 return Ok(Box::new(objects.pages(only)?.map(|page| {
                     let (oid, number, bytes) = page?;

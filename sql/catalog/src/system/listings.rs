@@ -164,7 +164,8 @@ pub(super) fn amend_statistics(rows: &mut Rows, found: &crate::ColumnStatistics)
 
 /// The common elements and their shares. As in PostgreSQL, the least and the greatest share follow, and for arrays that of NULL.
 fn common_elements(found: &crate::ColumnStatistics) -> Option<(Datum, Datum)> {
-    let (elements, class) = (found.elements.as_ref()?, ElementStatistics::class_of(found.data_type)?);
+    let elements = found.elements.as_ref()?;
+    let class = ElementStatistics::class_of(found.data_type)?;
     let is_array = found.data_type.array;
     let element = if is_array { found.data_type.element()? } else { DataType::TEXT };
     let mut common: Vec<_> = elements.common.iter().collect();

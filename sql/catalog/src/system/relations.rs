@@ -166,7 +166,8 @@ fn pg_class(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         let pages = statistics.map_or(0.0, |found| (found.rows * found.row_bytes / PAGE_BYTES).ceil());
         let acl = catalog.acl(&Relation::Table(table.clone()));
         let materialized = table.materialized.as_ref();
-        let (partitioned, has_children) = (table.is_partitioned(), catalog.has_children(table.oid));
+        let partitioned = table.is_partitioned();
+        let has_children = catalog.has_children(table.oid);
         let bound = table.inheritance.bound.as_ref().map(|bound| context.deparse(|shown| shown.partition_bound(bound)));
         row!(rows,
             oid: table.oid, relname: &table.name, relnamespace: table.schema, reltype: row_type_oid(table.oid),

@@ -78,7 +78,8 @@ fn pg_trigger(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 /// The relations with triggers on which the reader has a privilege other than SELECT.
 fn visible<'a>(context: &SystemContext<'a>) -> impl Iterator<Item = Relation> + use<'a> {
     use Privilege::*;
-    let (catalog, reader) = (context.catalog, context.information().current_role());
+    let catalog = context.catalog;
+    let reader = context.information().current_role();
     context.triggered_relations().filter(move |relation| {
         let has = |privilege| catalog.has_any_column_privilege(reader, relation.oid(), privilege);
         catalog.acts_as(reader, relation.owner())
@@ -89,7 +90,8 @@ fn visible<'a>(context: &SystemContext<'a>) -> impl Iterator<Item = Relation> + 
 /// `information_schema.triggers`: a row for each event that the standard has.
 pub(super) fn standard_triggers(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for relation in visible(context) {
-        let (database, schema) = (context.database_name(), schema(context, relation.schema()));
+        let database = context.database_name();
+        let schema = schema(context, relation.schema());
         let is_owner = context.catalog.acts_as(context.information().current_role(), relation.owner());
         for (at, trigger) in relation.triggers().iter().enumerate() {
             for event in trigger.events.iter().filter(|event| **event != TriggerEvent::Truncate) {
@@ -116,7 +118,8 @@ pub(super) fn standard_triggers(context: &SystemContext<'_>, rows: &mut Rows) ->
 /// `information_schema.triggered_update_columns`
 pub(super) fn update_columns(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for relation in visible(context) {
-        let (database, schema) = (context.database_name(), schema(context, relation.schema()));
+        let database = context.database_name();
+        let schema = schema(context, relation.schema());
         for trigger in relation.triggers() {
             for at in &trigger.columns {
                 let column = match &relation {

@@ -119,8 +119,12 @@ fn pg_type(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         }
     }
     for (oid, name, length) in PSEUDO_TYPES.iter().copied().filter(|(oid, name, _)| context.wants(*oid, name)) {
-        let (schema, owner, array) = (PG_CATALOG_OID, 10, 0);
-        let (kind, category, element) = ("p", 'P', 0);
+        let schema = PG_CATALOG_OID;
+        let owner = 10;
+        let array = 0;
+        let kind = "p";
+        let category = 'P';
+        let element = 0;
         let found = TypeRow { oid, name, schema, owner, kind, category, length, relation: 0, element, array };
         add_row(rows, &found, type_functions(name));
     }
@@ -129,8 +133,11 @@ fn pg_type(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     let views = context.views().map(|view| (view.oid, view.name.as_str(), view.schema, view.owner));
     let system = context.system_views().map(|view| (view.oid, view.name, view.schema_oid(), 10));
     for (relation, name, schema, owner) in tables.chain(views).chain(system) {
-        let (oid, array) = (row_type_oid(relation), row_array_oid(relation));
-        let (kind, category, length) = ("c", 'C', -1);
+        let oid = row_type_oid(relation);
+        let array = row_array_oid(relation);
+        let kind = "c";
+        let category = 'C';
+        let length = -1;
         let found = TypeRow { oid, name, schema, owner, kind, category, length, relation, element: 0, array };
         add_row(rows, &found, type_functions("record"));
         let name = format!("_{name}");
@@ -162,8 +169,10 @@ fn add_custom_types(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
                 _ => type_functions(&data_type.builtin_internal_name()),
             };
             if kind == "d" {
-                (functions.input, functions.receive) = (DOMAIN_INPUT, DOMAIN_RECEIVE);
-                (functions.modifier_input, functions.modifier_output) = (0, 0);
+                functions.input = DOMAIN_INPUT;
+                functions.receive = DOMAIN_RECEIVE;
+                functions.modifier_input = 0;
+                functions.modifier_output = 0;
             }
             let element = if is_array { found.oid } else { 0 };
             row!(rows,
@@ -223,7 +232,8 @@ fn add_type(rows: &mut Rows, data_type: DataType, schema: Oid, array: u32) {
         (false, _, Some(_)) => "m",
         (false, None, None) => "b",
     };
-    let (name, functions) = (data_type.builtin_internal_name(), type_functions(&data_type.builtin_internal_name()));
+    let name = data_type.builtin_internal_name();
+    let functions = type_functions(&data_type.builtin_internal_name());
     let element = data_type.subscripted().map_or(0, DataType::oid);
     let subscript = match (element, data_type.element()) {
         (0, _) => 0,
@@ -277,7 +287,8 @@ fn pg_collation(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             Provider::Icu => ("i", -1),
             Provider::Libc => ("c", if matches!(found.name.as_str(), "C" | "POSIX") { -1 } else { 6 }),
         };
-        let (is_libc, is_icu) = (found.provider == Provider::Libc, found.provider == Provider::Icu);
+        let is_libc = found.provider == Provider::Libc;
+        let is_icu = found.provider == Provider::Icu;
         row!(rows,
             oid: found.oid, collname: &found.name, collnamespace: found.schema, collowner: found.owner,
             collprovider: provider, collisdeterministic: found.deterministic, collencoding: encoding,

@@ -130,10 +130,12 @@ mod tests {
         use crate::persistence::object::Object;
         use crate::{Catalog, CatalogChanges, Schema};
 
-        let (registry, catalog) = (crate::temporary::TemporaryRegistry::default(), Catalog::default());
+        let registry = crate::temporary::TemporaryRegistry::default();
+        let catalog = Catalog::default();
         let mut changes = CatalogChanges::default();
         let schema = Object::Schema(Schema::temporary(changes.temporary().allocate_oid(&registry, 1).unwrap(), "own"));
-        let (key, value) = (schema.key(0), schema.encode().unwrap());
+        let key = schema.key(0);
+        let value = schema.encode().unwrap();
         let charge = catalog.admit(0, key, &schema, &value).unwrap();
         changes.put_temporary(crate::temporary::AdmittedRow { key, value, charge }, &catalog, "own", &registry);
         for _ in 0..30 * BLOCK {

@@ -50,7 +50,8 @@ impl Row {
 impl CatalogChanges {
     /// The rows of other sessions that a role owns, as this transaction sees it.
     fn rows_of_role(&mut self, role: Oid, own_schema: &str, registry: &TemporaryRegistry) -> Vec<Arc<Row>> {
-        let (transfers, mut rows) = (&self.temporary().transfers, registry.rows_outside(own_schema));
+        let transfers = &self.temporary().transfers;
+        let mut rows = registry.rows_outside(own_schema);
         rows.retain(|row| {
             let own = transfers.iter().rfind(|transfer| Arc::ptr_eq(&transfer.ownership, &row.ownership));
             own.map_or_else(|| *row.ownership.owner.lock(), |transfer| transfer.heir) == Some(role)

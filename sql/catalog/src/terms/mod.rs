@@ -259,13 +259,15 @@ mod tests {
             (long.as_str(), long.as_str()),
         ];
         for (document, part) in cases {
-            let (document, part) = (jsonb(document), jsonb(part));
+            let document = jsonb(document);
+            let part = jsonb(part);
             for class in [TermClass::Jsonb, TermClass::JsonbPath] {
                 assert!(finds(class, Intrinsic::Contains, &document, &part), "{class:?} {document:?} {part:?}");
             }
         }
         // Only the paths tell these apart.
-        let (document, part) = (jsonb(r#"{"a": 1, "b": 2}"#), jsonb(r#"{"a": 2}"#));
+        let document = jsonb(r#"{"a": 1, "b": 2}"#);
+        let part = jsonb(r#"{"a": 2}"#);
         assert!(finds(TermClass::Jsonb, Intrinsic::Contains, &document, &part));
         assert!(!finds(TermClass::JsonbPath, Intrinsic::Contains, &document, &part));
     }

@@ -94,7 +94,8 @@ impl TermSearch {
             Node::Operand(operand) => return Ok(Self::Term(limited(operand.lexeme.to_vec()))),
             Node::Binary(operator, ..) => operator == Operator::Or,
         };
-        let (mut parts, mut open) = (Vec::new(), vec![query]);
+        let mut parts = Vec::new();
+        let mut open = vec![query];
         while let Some(next) = open.pop() {
             match next.node() {
                 Node::Binary(operator, left, right) if (operator == Operator::Or) == is_union => {
@@ -193,7 +194,8 @@ impl TermClass {
             (Self::Extent, ..) => TermSearch::range(&[], &[]),
             (Self::Path, I::Contains, _) => {
                 // Those of a long path would take quadratic space.
-                let (path, mut found) = (stored_bytes(value), Vec::new());
+                let path = stored_bytes(value);
+                let mut found = Vec::new();
                 let short = ltree::ancestors(path).take_while(|ancestor| ancestor.len() < KEPT_BYTES);
                 found.extend(short.map(|ancestor| TermSearch::Term(ancestor.to_vec())));
                 found.extend((path.len() >= KEPT_BYTES).then(|| TermSearch::prefix(path)));

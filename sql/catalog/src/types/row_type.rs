@@ -98,8 +98,8 @@ impl Catalog {
 
     /// The user-defined types and the relations that some types are made of, at any depth, their own included.
     pub fn objects_in(&self, types: impl IntoIterator<Item = DataType>) -> Vec<Oid> {
-        let (mut open, mut found): (Vec<Oid>, _) =
-            (types.into_iter().filter_map(DataType::defining_object).collect(), Vec::new());
+        let mut open: Vec<Oid> = types.into_iter().filter_map(DataType::defining_object).collect();
+        let mut found = Vec::new();
         let mut seen = std::collections::BTreeSet::new();
         while let Some(object) = open.pop() {
             if !seen.insert(object) {

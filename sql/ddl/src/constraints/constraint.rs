@@ -99,7 +99,8 @@ impl NewConstraint {
                 let options = options::checked(OptionTarget::Index(method), options::written(&key.index.options))?;
                 require_default_tablespace(key.index.tablespace.as_ref())?;
                 let columns = column.map_or_else(|| names(&key.columns), |column| vec![column.to_owned()]);
-                let (include, nulls_not_distinct) = (names(&key.index.include), key.nulls_not_distinct);
+                let include = names(&key.index.include);
+                let nulls_not_distinct = key.nulls_not_distinct;
                 let new = NewKey { columns, include, deferral, nulls_not_distinct, without_overlaps, options };
                 if key.primary { ConstraintKind::PrimaryKey(new) } else { ConstraintKind::Unique(new) }
             }
@@ -114,7 +115,8 @@ impl NewConstraint {
             ast::ConstraintKind::NotNull(written)
                 if let Some(column) = written.as_ref().map(|own| own.name.as_str()).or(column) =>
             {
-                let (operand, test) = (Box::new(Expr::column(Ident::new(column))), ast::Test::Null);
+                let operand = Box::new(Expr::column(Ident::new(column)));
+                let test = ast::Test::Null;
                 let condition = Box::new(ast::ExprKind::Is { operand, test, negated: true }.into());
                 // Only a check can hold for one table of a hierarchy, or for new rows alone.
                 match (is_private, constraint.attributes.not_valid) {
@@ -211,7 +213,8 @@ impl DdlTransaction<'_> {
                 table.checks[checks..].iter_mut().for_each(|own| own.is_not_null = true);
             }
             ConstraintKind::Unenforced(kind) => {
-                let (checks, keys) = (table.checks.len(), table.foreign_keys.len());
+                let checks = table.checks.len();
+                let keys = table.foreign_keys.len();
                 self.attach_constraint(table, NewConstraint { name: constraint.name, kind: *kind })?;
                 table.checks[checks..].iter_mut().for_each(|own| (own.not_enforced, own.not_valid) = (true, true));
                 table.foreign_keys[keys..].iter_mut().for_each(|own| (own.not_enforced, own.not_valid) = (true, true));
@@ -235,11 +238,13 @@ impl DdlTransaction<'_> {
                 let options = key.options;
                 // Rows are stored only by a key that always holds, and that no new version of a collator changes.
                 if deferral.is_deferrable() || columns.iter().any(|at| self.is_nondeterministic(&table.columns[*at])) {
-                    let (index, unique) = (self.constraint_index(table, name, &columns)?, !deferral.is_deferrable());
+                    let index = self.constraint_index(table, name, &columns)?;
+                    let unique = !deferral.is_deferrable();
                     table.indexes.push(Arc::new(Index { primary: true, unique, deferral, include, options, ..index }));
                     return Ok(());
                 }
-                let (oid, constraint_oid) = (self.allocate_oid_in(table.oid)?, self.allocate_oid_in(table.oid)?);
+                let oid = self.allocate_oid_in(table.oid)?;
+                let constraint_oid = self.allocate_oid_in(table.oid)?;
                 table.primary_key = Some(PrimaryKey { oid, constraint_oid, name, columns, include, options });
             }
             ConstraintKind::Unique(key) => {

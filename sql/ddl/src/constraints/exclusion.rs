@@ -75,7 +75,8 @@ impl DdlTransaction<'_> {
         if nulls_not_distinct {
             return Err(SqlError::unsupported("NULLS NOT DISTINCT in a key WITHOUT OVERLAPS"));
         }
-        let (method, without_overlaps) = (IndexMethod::Gist, true);
+        let method = IndexMethod::Gist;
+        let without_overlaps = true;
         let mut index = Index {
             table: table.oid,
             constraint: true,

@@ -156,7 +156,8 @@ fn require_comparable(
     eval: &EvalContext,
 ) -> Result<()> {
     for (child_at, parent_at) in child_columns.iter().zip(parent_columns) {
-        let (child, parent) = (&child.columns[*child_at], &parent.columns[*parent_at]);
+        let child = &child.columns[*child_at];
+        let parent = &parent.columns[*parent_at];
         if comparable(child.data_type, parent.data_type) {
             continue;
         }
@@ -306,8 +307,10 @@ impl DdlTransaction<'_> {
         let access = ForeignKeyAccess::new(constraint, table, parent, self.context.eval)?;
         // Both tables are read at one snapshot, which shows the keys that this statement has built.
         self.next_step_at_newest()?;
-        let (mut seen, statement) = (SeenKeys::new(self.context.work_mem_bytes), self.statement());
-        let (eval, store) = (self.context.eval, &**self.context.manager.store());
+        let mut seen = SeenKeys::new(self.context.work_mem_bytes);
+        let statement = self.statement();
+        let eval = self.context.eval;
+        let store = &**self.context.manager.store();
         let check = |references: &mut Vec<(Wanted, Row)>| {
             let mut places = Vec::with_capacity(references.len());
             for (wanted, row) in references.iter() {
@@ -330,7 +333,9 @@ impl DdlTransaction<'_> {
             references.clear();
             Ok(())
         };
-        let (mut window, mut batch, mut references) = (Window::new(false), 1, Vec::new());
+        let mut window = Window::new(false);
+        let mut batch = 1;
+        let mut references = Vec::new();
         self.for_each_row(table, &constraint.columns, |_, row| {
             let wanted = access.wanted(row, eval)?;
             if wanted == Wanted::Nothing || matches!(&wanted, Wanted::Key(key) if !seen.insert(key)) {

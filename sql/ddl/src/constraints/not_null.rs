@@ -47,7 +47,8 @@ impl DdlTransaction<'_> {
         });
         let Some(found) = found.filter(|_| !table.columns[at].not_null) else { return Ok(()) };
         let check = table.checks.remove(found);
-        (table.columns[at].not_null, table.columns[at].tuning.not_null_name) = (true, Some(check.name));
+        table.columns[at].not_null = true;
+        table.columns[at].tuning.not_null_name = Some(check.name);
         self.delete_comments(class::CONSTRAINT, check.oid)
     }
 

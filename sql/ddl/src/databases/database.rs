@@ -210,7 +210,8 @@ fn require_template_locale(work: &DdlTransaction<'_>, template: &Database, new: 
         return Ok(());
     }
     let name = |locale: &Locale| locale.icu.clone().unwrap_or_else(|| locale.collate.clone());
-    let (new, old) = (name(new), name(&template.locale));
+    let new = name(new);
+    let old = name(&template.locale);
     let message = format!("new collation ({new}) is incompatible with the collation of the template database ({old})");
     Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
         .with_hint("Use the same collation as in the template database, or use template0 as template."))

@@ -79,7 +79,9 @@ fn install(work: &mut DdlTransaction<'_>, available: &AvailableExtension, statem
         None => work.creation_schema(&QualifiedName { schema: None, name: name.clone() })?,
     };
     claim_type_names(work, available, schema, "")?;
-    let (oid, owner, version) = (work.allocate_oid()?, work.context.role, available.version.to_owned());
+    let oid = work.allocate_oid()?;
+    let owner = work.context.role;
+    let version = available.version.to_owned();
     let mut extension = Extension { oid, name, owner, schema, version, members: Vec::new() };
     match available.script {
         Some(Script::Jobs) => extension.members = super::pg_cron::install(work)?,

@@ -18,7 +18,8 @@ pub(super) fn install(work: &mut DdlTransaction<'_>, extension: &Extension) -> R
     let before = work.catalog.clone();
     let schema =
         before.schema_name(extension.schema).ok_or_else(|| SqlError::internal("an extension has no schema"))?;
-    let (search_path, spill_space) = (["pg_catalog".to_owned()], work.context.spill_space.clone());
+    let search_path = ["pg_catalog".to_owned()];
+    let spill_space = work.context.spill_space.clone();
     let context = DdlContext { search_path: &search_path, spill_space, ..*work.context };
     for parsed in &alluvium_syntax::parse(&format!(include_str!("hypopg.sql"), own = quote_identifier(schema)))? {
         let Statement::Ddl(statement) = &parsed.ast else { return Err(SqlError::internal("the script has only DDL")) };

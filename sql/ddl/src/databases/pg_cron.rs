@@ -21,7 +21,8 @@ const DUMPED: &[&str] = &["job", "job_run_details", "jobid_seq", "runid_seq"];
 
 /// Runs the script, and returns the objects that it has created.
 pub(super) fn install(work: &mut DdlTransaction<'_>) -> Result<Vec<ExtensionMember>> {
-    let (search_path, spill_space) = (["pg_catalog".to_owned()], work.context.spill_space.clone());
+    let search_path = ["pg_catalog".to_owned()];
+    let spill_space = work.context.spill_space.clone();
     // As in PostgreSQL, the notices of a script are not shown.
     let notices = Mutex::default();
     let context = DdlContext {
@@ -31,7 +32,8 @@ pub(super) fn install(work: &mut DdlTransaction<'_>) -> Result<Vec<ExtensionMemb
         spill_space,
         ..*work.context
     };
-    let (script, mut grants) = (alluvium_syntax::parse(SCRIPT)?, Vec::new());
+    let script = alluvium_syntax::parse(SCRIPT)?;
+    let mut grants = Vec::new();
     for parsed in &script {
         let Statement::Ddl(statement) = &parsed.ast else { return Err(SqlError::internal("the script has only DDL")) };
         if let Ddl::Grant(grant) = &**statement {

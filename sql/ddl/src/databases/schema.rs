@@ -12,7 +12,8 @@ use crate::transaction::DdlTransaction;
 /// CREATE SCHEMA.
 pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateSchema) -> Result<()> {
     let role = statement.owner.as_ref().map_or_else(|| work.creator(), |owner| work.role(owner))?;
-    let (name, owner) = (statement.name.as_ref().map_or(&role.name, |name| &name.name).clone(), role.oid);
+    let name = statement.name.as_ref().map_or(&role.name, |name| &name.name).clone();
+    let owner = role.oid;
     work.require_create_in_database(work.context.role)?;
     work.require_new_owner(owner, 0)?;
     refuse_reserved(&name)?;

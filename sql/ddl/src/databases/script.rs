@@ -18,7 +18,8 @@ fn quoted(work: &DdlTransaction<'_>, schema: Oid) -> Result<String> {
 }
 
 pub(super) fn install_earthdistance(work: &mut DdlTransaction<'_>, schema: Oid) -> Result<Vec<ExtensionMember>> {
-    let (own, cube) = (quoted(work, schema)?, quoted(work, find(work, cube::EXTENSION.name)?.schema)?);
+    let own = quoted(work, schema)?;
+    let cube = quoted(work, find(work, cube::EXTENSION.name)?.schema)?;
     install(work, schema, &format!(include_str!("earthdistance.sql"), own = own, cube = cube))
 }
 
@@ -31,7 +32,8 @@ pub(super) fn install_lo(work: &mut DdlTransaction<'_>, schema: Oid) -> Result<V
 fn install(work: &mut DdlTransaction<'_>, schema: Oid, script: &str) -> Result<Vec<ExtensionMember>> {
     let before = work.catalog.clone();
     // No object of a schema that others can write is found without its name.
-    let (search_path, notices) = (["pg_catalog".to_owned()], Mutex::default());
+    let search_path = ["pg_catalog".to_owned()];
+    let notices = Mutex::default();
     let spill_space = work.context.spill_space.clone();
     let context = DdlContext { notices: &notices, search_path: &search_path, spill_space, ..*work.context };
     for parsed in &alluvium_syntax::parse(script)? {

@@ -14,7 +14,8 @@ use crate::transaction::DdlTransaction;
 
 /// The catalog rows of a database at the current step.
 pub(crate) fn catalog_rows(work: &DdlTransaction<'_>, database: Oid) -> Result<Vec<(ObjectKey, Vec<u8>)>> {
-    let (statement, mut rows) = (work.statement(), Vec::new());
+    let statement = work.statement();
+    let mut rows = Vec::new();
     // A key begins with the kind of its row, and then the database.
     for kind in 0..=u8::MAX {
         let range = KeyRange::prefix([&[kind][..], &database.to_be_bytes()].concat().into());
@@ -70,7 +71,8 @@ fn copy_trees(work: &DdlTransaction<'_>, table: &mut Table) -> Result<()> {
 
 /// A new tree with the same entries. `is_numbered`: its keys are row ids, which go on after the last.
 fn copy_tree(work: &DdlTransaction<'_>, from: TreeId, is_numbered: bool) -> Result<TreeId> {
-    let (statement, tree) = (work.statement(), work.context.transaction.create_tree()?);
+    let statement = work.statement();
+    let tree = work.context.transaction.create_tree()?;
     let mut cursor = statement.scan(from, KeyRange::ALL, Direction::Forward)?;
     if !cursor.advance()? {
         return Ok(tree);
@@ -94,8 +96,9 @@ fn copy_tree(work: &DdlTransaction<'_>, from: TreeId, is_numbered: bool) -> Resu
 }
 
 fn copy_position(work: &DdlTransaction<'_>, sequence: &mut Sequence) -> Result<()> {
-    let (store, sequences, counters) =
-        (&**work.context.manager.store(), work.context.manager.sequences(), work.catalog.counters());
+    let store = &**work.context.manager.store();
+    let sequences = work.context.manager.sequences();
+    let counters = work.catalog.counters();
     let position = sequences.position(store, counters, sequence)?;
     sequence.state = work.new_sequence_state(None)?;
     sequences.prepare(store, counters, sequence, position)

@@ -166,7 +166,8 @@ fn find_root(
                 && let Some((table, column)) = sequence.owned_by
                 && let Some(table) = work.catalog.table(table)
             {
-                let (column, table) = (&table.columns[column].name, &table.name);
+                let column = &table.columns[column].name;
+                let table = &table.name;
                 let message = format!(
                     "cannot drop sequence {} because column {column} of table {table} requires it",
                     sequence.name
@@ -209,7 +210,8 @@ fn drop_index(work: &mut DdlTransaction<'_>, name: &QualifiedName, statement: &D
         Some(Relation::Index(index)) => index,
         Some(other) => return Err(wrong_kind(&other, "index")),
     };
-    let (index, table) = (found.name().to_owned(), &found.table);
+    let index = found.name().to_owned();
+    let table = &found.table;
     work.refuse_dropping_part(table, found.oid(), |_, index| format!("index {}", work.shown_name(index)))?;
     if concurrently && table.is_partitioned() {
         return Err(SqlError::new(

@@ -33,7 +33,8 @@ pub fn repair_temporary_objects(context: &DdlContext<'_>) -> Result<()> {
             let (Repair::Disinherit { table, .. } | Repair::Reshape(table)) = repair else { continue };
             let Some(table) = work.catalog.table(table).cloned() else { continue };
             if let Repair::Disinherit { parent, .. } = repair {
-                let (child, altered) = (work.shown_name(table.oid), work.shown_name(parent));
+                let child = work.shown_name(table.oid);
+                let altered = work.shown_name(parent);
                 work.warning(format!("table {child} no longer inherits from {altered}, whose columns have changed"));
                 work.disinherit(table.oid, parent)?;
             } else {

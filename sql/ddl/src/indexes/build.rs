@@ -143,7 +143,8 @@ impl DdlTransaction<'_> {
     }
 
     fn find_violation(&self, table: &Table, index: &Arc<Index>) -> Result<Option<SqlError>> {
-        let (statement, eval) = (self.statement(), self.context.eval);
+        let statement = self.statement();
+        let eval = self.context.eval;
         let context = self.run_context(&statement, table);
         if index.is_exclusion() {
             return alluvium_executor::table::Exclusion::new(table, index, eval)?.first_violation(&context, eval);
@@ -163,7 +164,9 @@ impl DdlTransaction<'_> {
         let sorted = old.primary_key.is_none() && new.primary_key.is_none();
         let mut sorter = self.sorter();
         let mut loader = if sorted { Some(self.context.transaction.bulk_load(new.tree)?) } else { None };
-        let (mut encoder, mut key, mut value) = (RowEncoder::new(), Vec::new(), Vec::new());
+        let mut encoder = RowEncoder::new();
+        let mut key = Vec::new();
+        let mut value = Vec::new();
         // The greatest row id used.
         let mut last_id = 0u64;
         let mut out_of_line = OutOfLineLoader::default();
@@ -293,7 +296,8 @@ impl IndexBuilder {
 
     /// Of a table whose rows are where the snapshot has them.
     fn finish(self, work: &DdlTransaction<'_>, table: &Arc<Table>) -> Result<()> {
-        let (access, codec) = (self.access, RowCodec::new(table));
+        let access = self.access;
+        let codec = RowCodec::new(table);
         let loader = access.bulk_load(&work.statement())?;
         if let Some(vectors) = self.vectors {
             return work.load_vectors(loader, vectors);

@@ -47,7 +47,8 @@ impl DdlTransaction<'_> {
         mode: TableLockMode,
     ) -> Result<(Arc<Index>, bool)> {
         let build = self.autonomous(|work| Build::load(work, table, index))?;
-        let (index, mut is_adopted) = (Arc::clone(&build.index), false);
+        let index = Arc::clone(&build.index);
+        let mut is_adopted = false;
         let outcome = self.complete_online(table, build, mode, &mut is_adopted);
         // Also after an error: the rollback then frees the tree.
         if !is_adopted {
@@ -64,8 +65,9 @@ impl DdlTransaction<'_> {
         mode: TableLockMode,
         is_adopted: &mut bool,
     ) -> Result<()> {
-        let (transaction, store, index) =
-            (self.context.transaction, &**self.context.manager.store(), Arc::clone(&build.index));
+        let transaction = self.context.transaction;
+        let store = &**self.context.manager.store();
+        let index = Arc::clone(&build.index);
         let mut catch_up = CatchUp::new(store, table, vec![build])?;
         self.wait_for_users(table, mode)?;
         catch_up.approach(self)?;
@@ -121,9 +123,12 @@ impl DdlTransaction<'_> {
     fn require_all_entries(&self, table: &Arc<Table>, index: &Arc<Index>) -> Result<()> {
         self.report_phase(Phase::CatchingUp);
         self.next_step_at_newest()?;
-        let (eval, statement) = (self.context.eval, self.statement());
+        let eval = self.context.eval;
+        let statement = self.statement();
         let columns: Vec<usize> = (0..table.columns.len()).filter(|at| index_reads(index, table, *at, eval)).collect();
-        let (access, mut entry, mut missing) = (IndexAccess::new(table, index, eval), Vec::new(), 0_i64);
+        let access = IndexAccess::new(table, index, eval);
+        let mut entry = Vec::new();
+        let mut missing = 0_i64;
         self.for_index(table, index, &mut || {
             self.for_each_row(table, &columns, |key, row| {
                 access.for_each_entry(eval, row, key, &mut entry, &mut |_, _| {

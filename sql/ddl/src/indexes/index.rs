@@ -36,7 +36,8 @@ fn require_default_class(method: IndexMethod, data_type: DataType, eval: &EvalCo
     {
         return Ok(());
     }
-    let (name, method) = (data_type.name(eval), method.name());
+    let name = data_type.name(eval);
+    let method = method.name();
     let message = format!("data type {name} has no default operator class for access method \"{method}\"");
     Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).with_hint(NO_CLASS_HINT))
 }
@@ -77,7 +78,8 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateIndex) -> 
     };
     index.name = name;
     index.oid = work.allocate_oid_in(table.oid)?;
-    let (oid, warning) = (index.oid, exact_search_warning(&table, &index));
+    let oid = index.oid;
+    let warning = exact_search_warning(&table, &index);
     let command = if statement.concurrently { "CREATE INDEX CONCURRENTLY" } else { "CREATE INDEX" };
     let _progress = work.report_build(command, &table, index.oid)?;
     let mut changed = Table::clone(&table);
@@ -291,7 +293,8 @@ impl DdlTransaction<'_> {
     fn inverted_class(&self, method: IndexMethod, name: Option<&str>, data_type: DataType) -> Result<Option<String>> {
         let exists =
             |class: &&OperatorClass| class.extension.is_none_or(|name| self.catalog.extension_schema(name).is_some());
-        let (default, eval) = (OperatorClass::default_for(method, data_type).filter(exists), self.context.eval);
+        let default = OperatorClass::default_for(method, data_type).filter(exists);
+        let eval = self.context.eval;
         let Some(name) = name else {
             let message = format!(
                 "data type {} has no default operator class for access method \"{}\"",

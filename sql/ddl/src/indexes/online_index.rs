@@ -80,10 +80,12 @@ type Items = Vec<(Vec<u8>, Vec<u8>)>;
 impl DdlTransaction<'_> {
     /// Runs DDL in a transaction of its own, which is committed. It shares the session's locks, and does not see this one's changes.
     pub fn autonomous<T>(&self, run: impl FnOnce(&mut DdlTransaction<'_>) -> Result<T>) -> Result<T> {
-        let (outer, store) = (self.context, self.context.manager.store());
+        let outer = self.context;
+        let store = self.context.manager.store();
         outer.manager.keep_oids(&self.catalog, &mut outer.changes.lock())?;
         let transaction = store.begin(TransactionOptions::default(), outer.transaction.interrupt().clone())?;
-        let (changes, spill_space) = (Mutex::new(CatalogChanges::default()), outer.spill_space.clone());
+        let changes = Mutex::new(CatalogChanges::default());
+        let spill_space = outer.spill_space.clone();
         let context = DdlContext { transaction: &transaction, changes: &changes, spill_space, ..*outer };
         let result = crate::in_statement(&context, run)?;
         transaction.commit()?;
@@ -98,7 +100,8 @@ impl DdlTransaction<'_> {
         mode: TableLockMode,
         mut prepare: impl FnMut() -> Result<()>,
     ) -> Result<()> {
-        let (transaction, key) = (self.context.transaction, self.catalog.lock_key(table));
+        let transaction = self.context.transaction;
+        let key = self.catalog.lock_key(table);
         for attempt in 0..MAX_ATTEMPTS {
             self.report_phase(Phase::WaitingForWriters);
             transaction.wait_for_lockers(key, mode)?;
@@ -161,7 +164,8 @@ impl<'a> CatchUp<'a> {
     }
 
     fn round(&mut self, outer: &DdlTransaction<'_>, is_last: bool) -> Result<u64> {
-        let (table, written) = (self.table, self.written.as_ref().filter(|_| is_last));
+        let table = self.table;
+        let written = self.written.as_ref().filter(|_| is_last);
         outer.report_phase(Phase::CatchingUp);
         outer.autonomous(|work| {
             let mut rows = 0;
@@ -176,7 +180,8 @@ impl<'a> CatchUp<'a> {
 
 impl Build {
     pub(super) fn load(work: &DdlTransaction<'_>, table: &Arc<Table>, index: &Index) -> Result<Self> {
-        let (transaction, eval) = (work.context.transaction, work.context.eval);
+        let transaction = work.context.transaction;
+        let eval = work.context.eval;
         let index = Arc::new(Index { tree: transaction.create_tree()?.0.0, ..index.clone() });
         transaction.make_provisional(index.tree());
         work.next_step_at_newest()?;
@@ -184,7 +189,8 @@ impl Build {
         let leaves = snapshot.leaves(table.tree)?;
         work.build_index(table, &index)?;
         let columns: Vec<usize> = (0..table.columns.len()).filter(|at| index_reads(&index, table, *at, eval)).collect();
-        let (access, codec) = (IndexAccess::new(table, &index, eval), RowCodec::new(table));
+        let access = IndexAccess::new(table, &index, eval);
+        let codec = RowCodec::new(table);
         Ok(Self {
             eval: Arc::clone(eval),
             index,
@@ -201,7 +207,8 @@ impl Build {
     fn catch_up(&mut self, work: &DdlTransaction<'_>, table: &Table, written: Option<&WrittenKeys<'_>>) -> Result<u64> {
         work.next_step_at_newest()?;
         let snapshot = work.lasting_snapshot()?;
-        let (since, now) = (self.snapshot.snapshot_lsn()?, snapshot.snapshot_lsn()?);
+        let since = self.snapshot.snapshot_lsn()?;
+        let now = snapshot.snapshot_lsn()?;
         let ranges = match written.and_then(|written| written.between(since, now)) {
             Some(ranges) => ranges,
             None => {
@@ -209,7 +216,8 @@ impl Build {
                 changed_ranges(&before, &self.leaves, since)
             }
         };
-        let (statement, tree) = (work.statement(), self.index.tree());
+        let statement = work.statement();
+        let tree = self.index.tree();
         // A unique key may pass from one row to another, so all old entries are removed before the first new one is added.
         let mut added = work.sorter();
         let mut rows = 0;
@@ -221,8 +229,8 @@ impl Build {
                 if self.access.cells().is_some() {
                     let old = old.map(|stored| self.decode(table, &self.snapshot, stored)).transpose()?;
                     let new = new.map(|stored| self.decode(table, &snapshot, stored)).transpose()?;
-                    let (old, new) =
-                        (old.as_deref().map(|row| (key, row)), new.as_deref().map(|row| (key, row, &[][..])));
+                    let old = old.as_deref().map(|row| (key, row));
+                    let new = new.as_deref().map(|row| (key, row, &[][..]));
                     return self.access.change_vector(work.write_context(&statement), table, old, new);
                 }
                 let new = self.items(table, &snapshot, key, new)?;
@@ -255,7 +263,8 @@ impl Build {
     }
 
     fn decode(&self, table: &Table, snapshot: &Statement, stored: &[u8]) -> Result<Row> {
-        let (reader, mut row) = (self.codec.reader(stored)?, vec![Datum::Null; table.columns.len()]);
+        let reader = self.codec.reader(stored)?;
+        let mut row = vec![Datum::Null; table.columns.len()];
         for decoder in &self.decoders {
             row[decoder.column] = decoder.read(&reader, snapshot)?;
         }
@@ -284,12 +293,14 @@ fn for_each_difference(
     mut after: Box<dyn Cursor>,
     mut differs: impl FnMut(&[u8], Option<&[u8]>, Option<&[u8]>) -> Result<()>,
 ) -> Result<()> {
-    let (mut has_old, mut has_new) = (before.advance()?, after.advance()?);
+    let mut has_old = before.advance()?;
+    let mut has_new = after.advance()?;
     while has_old || has_new {
         statement.interrupt().check()?;
         let takes_old = has_old && (!has_new || before.key() <= after.key());
         let takes_new = has_new && (!has_old || after.key() <= before.key());
-        let (old, new) = (takes_old.then(|| before.value()), takes_new.then(|| after.value()));
+        let old = takes_old.then(|| before.value());
+        let new = takes_new.then(|| after.value());
         if old != new {
             differs(if takes_old { before.key() } else { after.key() }, old, new)?;
         }

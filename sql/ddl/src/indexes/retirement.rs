@@ -46,7 +46,8 @@ impl DdlTransaction<'_> {
         let gone = || SqlError::internal("an index of a locked table no longer exists");
         let table = self.catalog.table(index.table).cloned().ok_or_else(gone)?;
         let name = self.free_name(table.schema, &index.name, "", "ccnew", &[]);
-        let (name, oid) = (self.index_name(&table, Some(name), &[], "")?, self.allocate_oid()?);
+        let name = self.index_name(&table, Some(name), &[], "")?;
+        let oid = self.allocate_oid()?;
         let twin = |of: &Index| Index {
             oid,
             name: name.clone(),

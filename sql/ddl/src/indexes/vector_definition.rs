@@ -15,7 +15,8 @@ fn invalid(message: &str) -> SqlError {
 /// Checks the type of the vector, if the index is a vector index. Its operator class has accepted that type.
 pub(super) fn check_vector_index(table: &Table, index: &Index) -> Result<()> {
     let Some(column) = index.columns.last().filter(|_| index.method.is_vector()) else { return Ok(()) };
-    let (data_type, method) = (index.data_type(table, column), index.method.name());
+    let data_type = index.data_type(table, column);
+    let method = index.method.name();
     let most = match data_type.base {
         BaseType::Vector => MAX_DIMENSIONS,
         BaseType::Halfvec => 2 * MAX_DIMENSIONS,

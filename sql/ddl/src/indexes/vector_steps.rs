@@ -106,7 +106,8 @@ impl DdlTransaction<'_> {
             return Ok(Step::Busy);
         }
         let Some((table, access)) = self.stepped_index(table, index) else { return Ok(Step::Idle) };
-        let (context, mut step) = (self.context, Step::Idle);
+        let context = self.context;
+        let mut step = Step::Idle;
         self.for_index(&table, access.index(), &mut || {
             step = access.step(&table, &**context.manager.store(), context.transaction, context.eval, wait)?;
             Ok(())

@@ -134,7 +134,9 @@ fn evaluate(
     let expr = SimpleExpr::new(&expr, eval)?
         .ok_or_else(|| SqlError::internal("an index expression requires a statement context"))?;
     let read: Vec<usize> = (0..table.columns.len()).filter(|at| definition.reads(*at)).collect();
-    let (evaluator, statement, mut rows) = (Evaluator::new(eval), work.statement(), Vec::new());
+    let evaluator = Evaluator::new(eval);
+    let statement = work.statement();
+    let mut rows = Vec::new();
     for (leaf, row) in &sample.rows {
         statement.interrupt().check()?;
         if !read.iter().any(|at| is_unread(&table.columns[*at], &row[*at])) {
@@ -171,7 +173,8 @@ fn column_statistics(column: &Column, unique: bool, at: usize, sampled: &Sample,
         return found;
     }
     // Long values are taken to differ from all others.
-    let (mut values, mut long) = (Vec::with_capacity(sample.len()), 0_usize);
+    let mut values = Vec::with_capacity(sample.len());
+    let mut long = 0_usize;
     for (number, (_, row)) in (0..).zip(sample) {
         match &row[at] {
             Datum::Null => {}
@@ -179,7 +182,8 @@ fn column_statistics(column: &Column, unique: bool, at: usize, sampled: &Sample,
             value => values.push(SampledValue::new(number, value)),
         }
     }
-    let (total, read) = (sample.len() as f64, values.len() + long);
+    let total = sample.len() as f64;
+    let read = values.len() + long;
     found.null_fraction = (sample.len() - read) as f64 / total;
     let long_bytes = sampled.long_value_bytes.get(at).copied().unwrap_or(0.0);
     found.width_bytes = Some(mean_width_bytes(column.data_type, &values, long, long_bytes));

@@ -15,7 +15,9 @@ const STRIDE: usize = 61;
 /// The elements of sampled values that are not NULL. `None` for a type without elements, or whose elements have no key form.
 pub(super) fn element_statistics(data_type: DataType, values: &[&Datum]) -> Option<ElementStatistics> {
     let class = ElementStatistics::class_of(data_type).filter(|_| !values.is_empty())?;
-    let (mut counts, mut counted, mut taken) = (HashMap::<Term, usize>::new(), 0, 0.0);
+    let mut counts = HashMap::<Term, usize>::new();
+    let mut counted = 0;
+    let mut taken = 0.0;
     for value in (0..STRIDE).flat_map(|first| values.iter().skip(first).step_by(STRIDE)) {
         let terms = class.terms(value, data_type).ok()?;
         counted += terms.len();
@@ -48,7 +50,8 @@ mod tests {
             let elements = (0..count.cast_signed()).map(Datum::Int4).collect();
             alluvium_types::Parts::of(elements).unwrap().into_list(DataType::INT4)
         };
-        let (long, short) = (array(MAX_COUNTED as u32 / 2), array(1));
+        let long = array(MAX_COUNTED as u32 / 2);
+        let short = array(1);
         let data_type = DataType { array: true, ..DataType::INT4 };
         let found = element_statistics(data_type, &[&long, &long, &short]).unwrap();
         assert_eq!((found.common.len(), found.rare_share), (MAX_COMMON, 1.0));

@@ -85,7 +85,9 @@ fn key_values(
             .push(simple.ok_or_else(|| SqlError::unsupported("reading the snapshot in a statistics expression"))?);
     }
     let read: Vec<usize> = (0..table.columns.len()).filter(|at| object.reads(*at)).collect();
-    let (evaluator, statement, mut rows) = (Evaluator::new(eval), work.statement(), Vec::new());
+    let evaluator = Evaluator::new(eval);
+    let statement = work.statement();
+    let mut rows = Vec::new();
     for (leaf, row) in &sample.rows {
         statement.interrupt().check()?;
         if !read.iter().any(|at| is_unread(&table.columns[*at], &row[*at])) {
@@ -150,7 +152,8 @@ fn common_combinations(
     most: usize,
     rows: f64,
 ) -> Vec<Combination> {
-    let (total, values_of) = (groups.len() as f64, |row: usize| &sample.rows[row].1);
+    let total = groups.len() as f64;
+    let values_of = |row: usize| &sample.rows[row].1;
     let is_kept = |(first, count): &(usize, usize)| {
         (*count > 1 || total >= rows)
             && values_of(*first).iter().map(Datum::heap_bytes).sum::<usize>() <= MAX_KEPT_BYTES

@@ -61,7 +61,8 @@ pub fn gather_statistics(context: &DdlContext<'_>, oid: Oid) -> Result<Option<Ga
 /// Stores statistics. False if another transaction has changed the table's definition or statistics, or is about to.
 pub fn store_statistics(context: &DdlContext<'_>, gathered: &Gathered) -> Result<bool> {
     in_statement(context, |work| {
-        let (database, table) = (u64::from(context.database), gathered.table);
+        let database = u64::from(context.database);
+        let table = gathered.table;
         if !context.transaction.lock_table(database, TableLockMode::AccessShare, WaitPolicy::Skip)?
             || !work.lock_statistics(table, WaitPolicy::Skip)?
         {

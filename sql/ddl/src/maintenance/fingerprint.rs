@@ -51,7 +51,9 @@ pub fn estimate_rows(table: &Table, catalog: &Catalog, transaction: &dyn TreeSiz
 /// The share of the rows in a table's fingerprint that have been updated or deleted.
 pub fn estimate_changed_share(table: &Table, statement: &Statement) -> Result<f64> {
     let Some(statistics) = &table.statistics else { return Ok(0.0) };
-    let (rows, mut keys, mut changed) = (&statistics.fingerprint.rows, KeyBatch::default(), 0.0);
+    let rows = &statistics.fingerprint.rows;
+    let mut keys = KeyBatch::default();
+    let mut changed = 0.0;
     rows.iter().for_each(|(key, _)| keys.push(table.tree, key));
     statement.load(&keys)?;
     for (key, hash) in rows {

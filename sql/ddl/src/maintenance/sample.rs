@@ -52,7 +52,9 @@ impl Sample {
     /// have. A value that repeats within one leaf only stands for `1 / share` such values, each of whose rows would be chosen with
     /// the probability `share`. `clustered` has the number of rows of each such value.
     pub fn correction(&self, clustered: impl Iterator<Item = usize>) -> (f64, f64) {
-        let (mut distinct, mut once, passed_over) = (0.0, 0.0, 1.0 - self.share);
+        let mut distinct = 0.0;
+        let mut once = 0.0;
+        let passed_over = 1.0 - self.share;
         for rows in clustered.map(|rows| rows as f64) {
             distinct += (1.0 - passed_over.powf(rows)) / self.share - 1.0;
             once += rows * passed_over.powf(rows - 1.0);
@@ -62,7 +64,9 @@ impl Sample {
 
     /// [`Sample::correction`] from the counts of all values. `value_of` takes the number of a row.
     pub fn clustering<K: Hash + Eq>(&self, value_of: impl Fn(usize) -> K, counts: &HashMap<K, usize>) -> (f64, f64) {
-        let (mut numbers, mut within, mut clustered) = (0.., HashMap::<K, usize>::new(), Vec::new());
+        let mut numbers = 0..;
+        let mut within = HashMap::<K, usize>::new();
+        let mut clustered = Vec::new();
         for leaf in self.rows.chunk_by(|a, b| a.0 == b.0) {
             numbers.by_ref().take(leaf.len()).for_each(|row| *within.entry(value_of(row)).or_default() += 1);
             let only_here = within.drain().filter(|(value, rows)| *rows > 1 && counts.get(value) == Some(rows));
@@ -78,18 +82,26 @@ pub(super) fn sample_table(
     table: &Table,
     limits: SampleLimits,
 ) -> Result<(Sample, TableStatistics)> {
-    let (statement, sources) = (work.statement(), work.catalog.sampled_tables(table));
+    let statement = work.statement();
+    let sources = work.catalog.sampled_tables(table);
     let share = share_of_leaves(work, table, &sources, limits)?;
     let estimated_rows = estimate_rows(table, &work.catalog, &**work.context.transaction)?;
-    let (mut seen, mut bytes, mut leaf, mut rows) = (0u64, 0u64, 0u64, 0.0);
-    let (mut kept, mut fingerprint) = (KeptRows::new(limits), FingerprintBuilder::default());
+    let mut seen = 0u64;
+    let mut bytes = 0u64;
+    let mut leaf = 0u64;
+    let mut rows = 0.0;
+    let mut kept = KeptRows::new(limits);
+    let mut fingerprint = FingerprintBuilder::default();
     // For each column, the number of its long values and their bytes in the rows.
     let mut long_values = vec![(0u64, 0u64); table.columns.len()];
     for source in sources {
-        let (codec, positions) = (RowCodec::new(source), table.positions_in(source));
+        let codec = RowCodec::new(source);
+        let positions = table.positions_in(source);
         let long: Vec<usize> = (0..source.columns.len()).filter(|at| source.columns[*at].may_be_long()).collect();
-        let (decoders, mut row) = (codec.all_decoders(&long), Row::new());
-        let (chosen, seen_before) = (choose_leaves(&statement, source.tree, share)?, seen);
+        let decoders = codec.all_decoders(&long);
+        let mut row = Row::new();
+        let chosen = choose_leaves(&statement, source.tree, share)?;
+        let seen_before = seen;
         for ranges in chosen.ranges.chunks(work.context.manager.store().batch_pages()) {
             let mut leaves = KeyBatch::default();
             for range in ranges {
@@ -135,7 +147,8 @@ pub(super) fn sample_table(
     let long_value_bytes = long_values.iter().map(|(count, bytes)| *bytes as f64 / (*count).max(1) as f64).collect();
     let sample =
         Sample { rows: kept.rows.into_iter().map(|(_, leaf, row)| (leaf, row)).collect(), share, long_value_bytes };
-    let (row_bytes, fingerprint) = (bytes as f64 / seen.max(1) as f64, fingerprint.finish(estimated_rows));
+    let row_bytes = bytes as f64 / seen.max(1) as f64;
+    let fingerprint = fingerprint.finish(estimated_rows);
     Ok((sample, TableStatistics { rows, row_bytes, fingerprint, ..TableStatistics::default() }))
 }
 

@@ -59,7 +59,8 @@ fn float_rank(number: f64) -> i64 {
 
 /// The first 15 bytes, and the length up to 16.
 fn abbreviate_bytes(bytes: &[u8]) -> (u128, bool) {
-    let (mut key, length) = ([0; 16], bytes.len().min(16));
+    let mut key = [0; 16];
+    let length = bytes.len().min(16);
     key[..length].copy_from_slice(&bytes[..length]);
     key[15] = length as u8;
     (u128::from_be_bytes(key), length < 16)

@@ -208,7 +208,8 @@ impl DdlTransaction<'_> {
         self.require_usage(name)?;
         let mut locked = None;
         loop {
-            let (catalog, path) = (&self.catalog, self.context.search_path);
+            let catalog = &self.catalog;
+            let path = self.context.search_path;
             let Some((table, object)) = catalog.statistics_object_named(name.schema.as_deref(), &name.name, path)
             else {
                 return missing(self, if_exists, SqlState::UNDEFINED_OBJECT, NOUN, &name.to_string()).map(|()| None);
@@ -283,7 +284,8 @@ impl DdlTransaction<'_> {
             expressions.push(self.define_over(&definition.expression(Some(source))?, table, None)?);
             parts.push("expr");
         }
-        let (oid, name) = (self.allocate_oid_in(table.oid)?, self.free_statistics_name(table, &parts)?);
+        let oid = self.allocate_oid_in(table.oid)?;
+        let name = self.free_statistics_name(table, &parts)?;
         let schema = table.schema;
         let owner = self.context.creator;
         Ok(StatisticsObject { oid, schema, name, owner, columns, expressions, target: None, ..object.clone() })

@@ -66,7 +66,8 @@ impl DdlTransaction<'_> {
             _ => return Ok(()),
         }
         self.lock_out_all(|work| {
-            let (catalog, mut keys) = (&work.catalog, BTreeSet::new());
+            let catalog = &work.catalog;
+            let mut keys = BTreeSet::new();
             for table in catalog.tables().filter(|table| table.is_publishable()) {
                 let types = catalog.objects_in(table.live_columns().map(|(_, column)| column.data_type));
                 if written.contains(&table.schema) || types.iter().any(|oid| written.contains(oid)) {
@@ -92,7 +93,8 @@ impl DdlTransaction<'_> {
     }
 
     fn lock_keys(&self, objects: &BTreeSet<Option<Oid>>) -> BTreeSet<u64> {
-        let (catalog, mut keys) = (&self.catalog, BTreeSet::new());
+        let catalog = &self.catalog;
+        let mut keys = BTreeSet::new();
         if objects.iter().any(|object| object.is_none_or(|oid| catalog.schema(oid).is_some())) {
             keys.insert(new_tables_lock(self.context.database));
         }
@@ -107,7 +109,8 @@ impl DdlTransaction<'_> {
 
     /// Takes SHARE locks by ascending keys, without holding up writers behind a long transaction or causing them a deadlock.
     fn lock_out_writers(&self, keys: &[u64]) -> Result<()> {
-        let (transaction, mode) = (self.context.transaction, TableLockMode::Share);
+        let transaction = self.context.transaction;
+        let mode = TableLockMode::Share;
         let mut lock_all = || -> Result<bool> {
             keys.iter().try_fold(true, |all, key| Ok(all && transaction.lock_table_within(*key, mode, PATIENCE_MS)?))
         };
@@ -133,7 +136,8 @@ impl DdlTransaction<'_> {
         if !table.is_publishable() || self.is_on_replica() || known.is_some_and(|known| known.schema == table.schema) {
             return Ok(());
         }
-        let (transaction, database) = (self.context.transaction, self.context.database);
+        let transaction = self.context.transaction;
+        let database = self.context.database;
         transaction.lock_table(new_tables_lock(database), TableLockMode::RowExclusive, WaitPolicy::Block)?;
         if known.is_none() || !table.is_partitioned() {
             return Ok(());
@@ -160,7 +164,8 @@ impl DdlTransaction<'_> {
 
     /// Captures a TRUNCATE of locked tables.
     pub fn capture_truncate(&self, tables: &[Oid], statement: &Truncate) -> Result<()> {
-        let (eval, mut captures) = (self.context.eval, Vec::new());
+        let eval = self.context.eval;
+        let mut captures = Vec::new();
         for table in tables.iter().filter_map(|oid| self.catalog.table(*oid)) {
             captures.extend(TableCapture::of(table, &self.catalog, eval)?);
         }

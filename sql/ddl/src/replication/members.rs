@@ -130,7 +130,8 @@ impl<'s> Listed<'s> {
             ListChange::Add | ListChange::Set => work.require_owner(found.owner(), found.kind_name(), found.name()),
         };
         work.require_named_schema(&clause.relation.name)?;
-        let (name, mode) = (qualified(&clause.relation.name, work)?, TableLockMode::ShareUpdateExclusive);
+        let name = qualified(&clause.relation.name, work)?;
+        let mode = TableLockMode::ShareUpdateExclusive;
         let mut waiting = vec![work.lock_relation_if(&name, mode, check)?.ok_or_else(|| undefined_relation(&name))?];
         let mut seen = BTreeSet::new();
         while let Some(next) = waiting.pop() {

@@ -132,7 +132,8 @@ fn require_whole_partitioned_tables(work: &DdlTransaction<'_>, publication: &Pub
             && (member.filter.is_some() || member.columns.is_some())
         {
             let clause = if member.filter.is_some() { "WHERE clause" } else { "column list" };
-            let (option, name) = ("publish_via_partition_root", &publication.name);
+            let option = "publish_via_partition_root";
+            let name = &publication.name;
             let detail = format!(
                 "The publication contains a {clause} for partitioned table \"{}\", which is not allowed when \"{option}\" is false.",
                 table.name

@@ -114,7 +114,8 @@ fn create_options(statement: &CreateSubscription) -> Result<Options> {
 
 /// CREATE SUBSCRIPTION.
 pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateSubscription) -> Result<()> {
-    let (name, options) = (&statement.name.name, create_options(statement)?);
+    let name = &statement.name.name;
+    let options = create_options(statement)?;
     let connects = SubscriptionSteps::of_create(&options)?.refresh;
     let mut subscription = Subscription {
         oid: 0,

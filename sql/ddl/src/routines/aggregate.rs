@@ -67,7 +67,9 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateAggregate)
     let combine = combine.transpose()?.map(|found| found.oid);
     let sort_operator = sort_operator(work, &attributes, &inputs)?;
     function.parallel = attributes.text("parallel")?.map_or(Ok('u'), |word| parallel_mode(&word))?;
-    (function.result, function.volatility, function.cost) = (result, Volatility::Immutable, 1.0);
+    function.result = result;
+    function.volatility = Volatility::Immutable;
+    function.cost = 1.0;
     function.source = "aggregate_dummy".to_owned();
     function.aggregate = Some(Aggregate { steps, moving, inverse, combine, sort_operator });
     work.put_function(function, statement.or_replace).map(drop)
@@ -128,7 +130,8 @@ fn mode(
     let name = attributes.name(&named("sfunc"))?.ok_or_else(missing)?;
     let transition = work.support_function(&name, &types)?;
     if transition.result.declared_oid() != state_type.declared_oid() {
-        let (name, wanted) = (name.dotted(), state_type.name(work.context.eval));
+        let name = name.dotted();
+        let wanted = state_type.name(work.context.eval);
         let message = format!("return type of transition function {name} is not {wanted}");
         return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
     }
@@ -206,7 +209,8 @@ fn moving_mode(
         ));
     }
     if moving_result != result {
-        let (moving, plain) = (shown(moving_result), shown(result));
+        let moving = shown(moving_result);
+        let plain = shown(result);
         let message = format!(
             "moving-aggregate implementation returns type {moving}, but plain implementation returns type {plain}"
         );

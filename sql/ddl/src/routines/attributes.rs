@@ -89,7 +89,8 @@ pub(crate) struct SupportFunction {
 
 /// The type of a function's result if it takes these types, which may themselves be polymorphic.
 fn result_for(function: &FunctionRef, given: &[DataType], catalog: &alluvium_catalog::Catalog) -> Option<DataType> {
-    let (declared, result) = (function.args(), function.signature().result);
+    let declared = function.args();
+    let result = function.signature().result;
     if declared.len() != given.len() {
         return None;
     }

@@ -20,7 +20,8 @@ fn invalid(message: &str) -> SqlError {
 
 /// The two types of a cast, of which the current role must own one.
 fn own_types(work: &mut DdlTransaction<'_>, from: &TypeName, to: &TypeName) -> Result<(DataType, DataType)> {
-    let (source, target) = (work.address_type(from, false)?, work.address_type(to, false)?);
+    let source = work.address_type(from, false)?;
+    let target = work.address_type(to, false)?;
     let catalog = &work.catalog;
     let owner = |object: Oid| {
         catalog.custom_type(object).map(|it| it.owner).or_else(|| Some(catalog.relation_by_oid(object)?.owner()))

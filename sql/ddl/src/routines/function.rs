@@ -290,7 +290,9 @@ impl DdlTransaction<'_> {
         match existing(self) {
             Some(old) => {
                 check_replacement(self, &old, &function)?;
-                (function.oid, function.owner, function.privileges) = (old.oid, old.owner, old.privileges.clone());
+                function.oid = old.oid;
+                function.owner = old.owner;
+                function.privileges = old.privileges.clone();
             }
             None => function.oid = self.allocate_oid_in(function.schema)?,
         }

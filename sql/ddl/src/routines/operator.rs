@@ -21,7 +21,8 @@ const ATTRIBUTES: &[&str] =
     &["leftarg", "rightarg", "function", "procedure", "commutator", "negator", "restrict", "join", "hashes", "merges"];
 
 pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateOperator) -> Result<()> {
-    let (name, attributes) = (qualified(&statement.name.0, work)?, Attributes(&statement.attributes));
+    let name = qualified(&statement.name.0, work)?;
+    let attributes = Attributes(&statement.attributes);
     let schema = work.relation_schema(&name, false)?;
     attributes.warn_of_unknown(work, "operator", ATTRIBUTES);
     let function = attributes.name("function")?.or(attributes.name("procedure")?);
@@ -39,7 +40,8 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateOperator) 
     let operands: Vec<DataType> = left.into_iter().chain([right]).collect();
     let function = work.support_function(&function, &operands)?;
     work.require_type_usage(function.result)?;
-    let (result, hints) = (function.result, OperatorHints::default());
+    let result = function.result;
+    let hints = OperatorHints::default();
     let oid = work.allocate_oid_in(schema)?;
     let owner = work.context.creator;
     let mut operator =
@@ -182,7 +184,8 @@ fn follow_move(operator: &mut Operator, moved: &Operator, schema: Oid) -> bool {
         if let Some((home, symbol)) = link
             && (*home, &*symbol, operands) == (moved.schema, &moved.name, moved.operands())
         {
-            (*home, names_it) = (schema, true);
+            *home = schema;
+            names_it = true;
         }
     }
     names_it
@@ -195,7 +198,8 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, object: &ObjectAddress, actio
         ObjectAction::SetSchema(schema) if work.catalog.schema_oid(&schema.name) == Some(operator.schema) => {}
         ObjectAction::SetSchema(schema) => {
             let name = QualifiedName { schema: Some(schema.name.clone()), name: operator.name.clone() };
-            let (old, schema) = (operator.clone(), work.creation_schema(&name)?);
+            let old = operator.clone();
+            let schema = work.creation_schema(&name)?;
             operator.schema = schema;
             require_free_name(work, &operator)?;
             follow_move(&mut operator, &old, schema);
@@ -221,7 +225,8 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, object: &ObjectAddress, actio
 pub(crate) fn set_estimators(work: &mut DdlTransaction<'_>, statement: &AlterOperator) -> Result<()> {
     let mut operator = Operator::clone(&*lock(work, &statement.operator, require_owner)?);
     for attribute in &statement.attributes {
-        let (name, alone) = (attribute.name.name.as_str(), Attributes(std::slice::from_ref(attribute)));
+        let name = attribute.name.name.as_str();
+        let alone = Attributes(std::slice::from_ref(attribute));
         if !matches!(name, "restrict" | "join" | "commutator" | "negator" | "hashes" | "merges") {
             let fault = if ATTRIBUTES.contains(&name) { "cannot be changed" } else { "not recognized" };
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("operator attribute \"{name}\" {fault}")));

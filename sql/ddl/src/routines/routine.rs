@@ -47,13 +47,16 @@ impl DdlTransaction<'_> {
         self.require_usage(&name)?;
         let noun = if kind == ObjectKind::Routine { "function".to_owned() } else { kind.noun() };
         let Some(written) = &signature.parameters else { return self.only_routine(kind, &name, &noun) };
-        let (mut inputs, mut all) = (Vec::new(), Vec::new());
+        let mut inputs = Vec::new();
+        let mut all = Vec::new();
         for parameter in written.iter().chain(&signature.ordered) {
             let data_type = self.address_type(&parameter.data_type, parameter.of_column)?;
             inputs.extend(mode_of(parameter).is_input().then_some(data_type));
             all.push(data_type);
         }
-        let (catalog, schema, path) = (&self.catalog, name.schema.as_deref(), self.context.search_path);
+        let catalog = &self.catalog;
+        let schema = name.schema.as_deref();
+        let path = self.context.search_path;
         let visible = catalog.visible_functions(schema, &name.name, path);
         // The output parameters of a procedure may be listed without their mode.
         let by_all_parameters = || {

@@ -102,7 +102,8 @@ impl DdlTransaction<'_> {
                     return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
                 }
                 for (name, of) in columns {
-                    let (mode, data_type) = (ParameterMode::Table, self.signature_type(&of.name, of.of_column)?);
+                    let mode = ParameterMode::Table;
+                    let data_type = self.signature_type(&of.name, of.of_column)?;
                     add_parameter(function, Parameter { name: name.name.clone(), mode, data_type, default: None })?;
                 }
                 function.returns_set = true;
@@ -159,7 +160,8 @@ impl DdlTransaction<'_> {
 
 /// Appends a parameter, if it may follow the others.
 pub(crate) fn add_parameter(function: &mut Function, parameter: Parameter) -> Result<()> {
-    let (earlier, mode) = (&function.parameters, parameter.mode);
+    let earlier = &function.parameters;
+    let mode = parameter.mode;
     let is_passed = mode.is_input() || function.kind == RoutineKind::Procedure;
     let is_array = parameter.data_type.element().is_some()
         || matches!(parameter.data_type.base, BaseType::AnyArray | BaseType::AnyCompatibleArray | BaseType::Any);

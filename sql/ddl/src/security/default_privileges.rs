@@ -97,7 +97,8 @@ impl DdlTransaction<'_> {
                 |known: &&DefaultPrivileges| known.database == database && known.schema == schema && known.kind == kind;
             role.default_privileges.iter().find(known)
         };
-        let (everywhere, here) = (find(0), if schema == 0 { None } else { find(schema) });
+        let everywhere = find(0);
+        let here = if schema == 0 { None } else { find(schema) };
         if everywhere.is_none() && here.is_none() {
             return Ok(Vec::new());
         }

@@ -44,7 +44,8 @@ pub(crate) fn oid_of(work: &DdlTransaction<'_>, address: &ObjectAddress) -> Resu
 
 /// ALTER LARGE OBJECT … OWNER TO.
 pub(crate) fn change_owner(work: &mut DdlTransaction<'_>, address: &ObjectAddress, to: &RoleSpec) -> Result<()> {
-    let (oid, to) = (oid_of(work, address)?, work.role(to)?.oid);
+    let oid = oid_of(work, address)?;
+    let to = work.role(to)?.oid;
     // A role without rights must not be left with the lock.
     if work.foreign_large_object(oid)?.is_some_and(|found| found.owner == to) {
         return Ok(());
@@ -65,7 +66,8 @@ fn given_to(found: &Metadata, owner: Oid) -> Metadata {
 
 /// COMMENT ON LARGE OBJECT.
 pub(crate) fn comment(work: &DdlTransaction<'_>, address: &ObjectAddress, text: Option<&str>) -> Result<()> {
-    let (oid, eval) = (oid_of(work, address)?, work.context.eval);
+    let oid = oid_of(work, address)?;
+    let eval = work.context.eval;
     let (tree, found) = work.lock_large_object(oid)?;
     let setting = eval.session.call(SessionFunction::CurrentSetting, &[Datum::text("lo_compat_privileges")], eval)?;
     if setting.as_str() != Some("on") {

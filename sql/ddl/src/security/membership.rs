@@ -55,7 +55,8 @@ impl MembershipOptions {
 /// `GRANT role TO role` and `REVOKE role FROM role`. As in PostgreSQL 15, no membership depends on another, so CASCADE and
 /// RESTRICT mean the same.
 pub(crate) fn execute(work: &mut DdlTransaction<'_>, statement: &GrantRole) -> Result<()> {
-    let (grant, options) = (!statement.revoke, MembershipOptions::of(statement)?);
+    let grant = !statement.revoke;
+    let options = MembershipOptions::of(statement)?;
     let grantor =
         statement.grantor.as_ref().map_or(Ok(work.context.role), |role| work.role(role).map(|role| role.oid))?;
     if grant && grantor != work.context.role {

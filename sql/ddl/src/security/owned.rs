@@ -216,7 +216,8 @@ impl DdlTransaction<'_> {
     /// Gives a role's temporary objects in other sessions to `heir`, or else drops them.
     fn disown_elsewhere(&self, role: Oid, heir: Option<Oid>) {
         let context = self.context;
-        let (schema, registry) = (context.temporary.schema(), context.manager.temporary());
+        let schema = context.temporary.schema();
+        let registry = context.manager.temporary();
         context.changes.lock().disown_elsewhere(role, context.database, heir, schema, registry);
     }
 
@@ -346,7 +347,8 @@ impl DdlTransaction<'_> {
                     .extend(policies.map(|policy| format!("target of policy {} on table {}", policy.name, table.name)));
             }
             for relation in relations(catalog) {
-                let (kind, name) = (relation.kind_name(), relation.name());
+                let kind = relation.kind_name();
+                let name = relation.name();
                 if relation.owner() == role {
                     found.push(format!("owner of {kind} {name}"));
                 } else if granted(relation.privileges(), false) || granted(relation.privileges(), true) {

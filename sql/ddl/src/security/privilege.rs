@@ -79,7 +79,8 @@ fn target(work: &mut DdlTransaction<'_>, kind: ObjectKind, object: &ObjectAddres
             let name = name_of(object)?;
             let written = ast::TypeName::new(name.clone());
             let built_in = existing_built_in_type(&written, work.context.search_path, || Some(&*work.catalog)).ok();
-            let (found, name) = (built_in.or_else(|| work.custom_type_of(&written)), qualified(name, work)?);
+            let found = built_in.or_else(|| work.custom_type_of(&written));
+            let name = qualified(name, work)?;
             work.require_usage(&name)?;
             let custom = work.find_type(&name);
             if kind == ObjectKind::Domain && found.is_some() && custom.as_ref().is_none_or(|it| it.domain().is_none()) {
@@ -223,7 +224,8 @@ impl Change {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "grantor must be current user"));
         }
         let grant = !statement.revoke;
-        let (with_option, option_only) = (grant && statement.grant_option, !grant && statement.grant_option);
+        let with_option = grant && statement.grant_option;
+        let option_only = !grant && statement.grant_option;
         if with_option && grantees.contains(&PUBLIC_ROLE) {
             return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, "grant options can only be granted to roles"));
         }
@@ -241,7 +243,8 @@ impl Change {
 
     /// The requested object privileges, and whether they were written as ALL.
     fn wanted(&self, kind: Securable) -> Result<(Privileges, bool)> {
-        let (mut wanted, mut all) = (Privileges::NONE, false);
+        let mut wanted = Privileges::NONE;
+        let mut all = false;
         for (word, columns) in &self.items {
             if !columns.is_empty() {
                 if kind != Securable::Relation {
@@ -299,7 +302,8 @@ impl Change {
                 work.put(Object::StoreAcl(acl))
             }
             Target::LargeObject(oid) => {
-                let (kind, name) = (Securable::LargeObject, format!("large object {oid}"));
+                let kind = Securable::LargeObject;
+                let name = format!("large object {oid}");
                 let subject = |owner| Subject { oid: 0, kind, owner, word: kind.word(), name: &name };
                 let (wanted, all) = self.wanted(kind)?;
                 let may_pass_on = |grant: &Grant| {
@@ -332,7 +336,8 @@ impl Change {
                 work.lock(oid, TableLockMode::ShareUpdateExclusive)?;
                 work.refresh()?;
                 let Some(function) = work.catalog.function(oid).cloned() else { return Ok(()) };
-                let (kind, owner) = (Securable::Function, function.owner);
+                let kind = Securable::Function;
+                let owner = function.owner;
                 let subject = Subject { oid, kind, owner, word: function.kind.noun(), name: &function.name };
                 let (wanted, all) = self.wanted(kind)?;
                 let mut stored = function.privileges.clone();

@@ -74,7 +74,8 @@ struct Memberships {
 
 /// Applies role options.
 fn options(work: &DdlTransaction<'_>, options: &[RoleOption], mut role: Role) -> Result<(Role, Memberships)> {
-    let (mut memberships, mut given) = (Memberships::default(), Vec::new());
+    let mut memberships = Memberships::default();
+    let mut given = Vec::new();
     let oids = |roles: &[RoleSpec]| roles.iter().map(|role| Ok(work.role(role)?.oid)).collect::<Result<Vec<_>>>();
     for option in options {
         match &option.kind {
@@ -289,7 +290,8 @@ pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropRole) -> Resul
         }
         let mut owned = work.dependents_of_role(role.oid)?;
         owned.extend(work.large_objects_of_role(role.oid)?);
-        let (schema, registry) = (work.context.temporary.schema(), work.context.manager.temporary());
+        let schema = work.context.temporary.schema();
+        let registry = work.context.manager.temporary();
         let elsewhere = work.context.changes.lock().owned_elsewhere(role.oid, schema, registry);
         owned.extend(elsewhere.iter().map(|object| format!("owner of {object}")));
         if !owned.is_empty() {

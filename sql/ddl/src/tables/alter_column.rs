@@ -23,7 +23,8 @@ impl DdlTransaction<'_> {
     /// Changes a column of a locked table. Statistics targets, storage modes and compression are recorded and have no effect:
     /// every column is sampled alike, and all long values are stored alike.
     pub(crate) fn alter_column(&mut self, old: &Arc<Table>, at: usize, action: &ColumnAction) -> Result<()> {
-        let (mut table, column) = (Table::clone(old), &old.columns[at]);
+        let mut table = Table::clone(old);
+        let column = &old.columns[at];
         match action {
             ColumnAction::SetNotNull(true) => {
                 self.next_step_at_newest()?;
@@ -137,7 +138,8 @@ impl DdlTransaction<'_> {
 
     /// ADD GENERATED … AS IDENTITY.
     fn add_identity(&mut self, old: &Arc<Table>, at: usize, always: bool, spec: &SequenceSpec) -> Result<()> {
-        let (mut table, column) = (Table::clone(old), &old.columns[at]);
+        let mut table = Table::clone(old);
+        let column = &old.columns[at];
         let refuse = |what: &str| {
             let message = format!("column \"{}\" of relation \"{}\" {what}", column.name, old.name);
             Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
@@ -188,7 +190,8 @@ impl DdlTransaction<'_> {
         }
         if let Some(generated) = generated_from(old, at).first() {
             let message = "cannot alter type of a column used by a generated column";
-            let (used, by) = (&column.name, &old.columns[*generated].name);
+            let used = &column.name;
+            let by = &old.columns[*generated].name;
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
                 .with_detail(format!("Column \"{used}\" is used by generated column \"{by}\".")));
         }
@@ -203,8 +206,10 @@ impl DdlTransaction<'_> {
             self.redefine_sequence(&sequence, &spec, None)?;
         }
         let mut table = Table::clone(old);
-        (table.columns[at].data_type, table.columns[at].collation) = (target, collation);
-        (table.columns[at].tuning.storage, table.columns[at].tuning.compression) = (None, None);
+        table.columns[at].data_type = target;
+        table.columns[at].collation = collation;
+        table.columns[at].tuning.storage = None;
+        table.columns[at].tuning.compression = None;
         for position in 0..table.indexes.len() {
             if reads_column(&table.indexes[position], at) {
                 table.indexes[position] = Arc::new(self.retyped_index(&table, &table.indexes[position])?);

@@ -231,7 +231,8 @@ pub(crate) fn set_persistence(work: &mut DdlTransaction<'_>, name: &QualifiedNam
     if !matches!(found, Relation::Sequence(_)) {
         require_kind(&found, "table")?;
     }
-    let (kind, name) = (found.kind_name(), found.name());
+    let kind = found.kind_name();
+    let name = found.name();
     if work.is_temporary(found.schema()) {
         let message = format!("cannot change logged status of table \"{name}\" because it is temporary");
         return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
@@ -267,7 +268,8 @@ fn require_logged_parents(work: &DdlTransaction<'_>, table: &Table) -> Result<()
     let conflict =
         others.iter().find(|other| other.oid != table.oid && other.marks.is_unlogged != table.marks.is_unlogged);
     let Some(other) = conflict else { return Ok(()) };
-    let (name, other) = (&table.name, &other.name);
+    let name = &table.name;
+    let other = &other.name;
     let message =
         format!("could not change table \"{name}\" to {own} because it references {opposite} table \"{other}\"");
     Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message))

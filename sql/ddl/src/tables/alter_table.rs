@@ -260,7 +260,8 @@ impl DdlTransaction<'_> {
     /// Adds a column to a locked table, and gives it its values.
     pub(crate) fn append_column(&mut self, old: &Arc<Table>, new: NewColumn) -> Result<()> {
         let name = new.column.name.clone();
-        let (mut column, at) = (new.column, old.columns.len());
+        let mut column = new.column;
+        let at = old.columns.len();
         let default = match (&column.default, column.identity) {
             (Some(default), _) => Some(self.check_default(default, &name, column.data_type)?),
             (None, Some(identity)) => {
@@ -447,7 +448,8 @@ impl DdlTransaction<'_> {
         let mut table = Table::clone(old);
         let key = &mut table.foreign_keys[at];
         if let Some(enforced) = attributes.enforced.filter(|enforced| *enforced == key.not_enforced) {
-            (key.not_enforced, key.not_valid) = (!enforced, !enforced);
+            key.not_enforced = !enforced;
+            key.not_valid = !enforced;
             self.lock(key.parent, TableLockMode::ShareRowExclusive)?;
             self.refresh()?;
             self.lock_descendants(key.parent, TableLockMode::ShareRowExclusive)?;
@@ -594,7 +596,10 @@ impl DdlTransaction<'_> {
             .collect();
         let mut table = Table::clone(old);
         let column = &mut table.columns[at];
-        (column.dropped, column.not_null, column.default, column.identity) = (true, false, None, None);
+        column.dropped = true;
+        column.not_null = false;
+        column.default = None;
+        column.identity = None;
         column.generated = None;
         let (gone, kept): (Vec<_>, Vec<Check>) = table.checks.into_iter().partition(|check| check.expression.reads(at));
         table.checks = kept;

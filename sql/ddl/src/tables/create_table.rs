@@ -157,7 +157,8 @@ impl DdlTransaction<'_> {
         if_not_exists: bool,
     ) -> Result<Option<(Oid, String)>> {
         let name = qualified(name, self)?;
-        let (schema, name) = (self.relation_schema(&name, persistence == Persistence::Temporary)?, name.name);
+        let schema = self.relation_schema(&name, persistence == Persistence::Temporary)?;
+        let name = name.name;
         self.lock_name(schema, &name)?;
         if self.catalog.relation_in(schema, &name).is_some() {
             if !if_not_exists {
@@ -197,10 +198,12 @@ impl DdlTransaction<'_> {
             super::tuning::set_compression(&mut column, &method.name, self.context.eval)?;
         }
         column.collation = self.declared_collation(definition.qualifiers.collation.as_ref(), data_type)?;
-        let (mut constraints, mut nullable, mut identity) = (Vec::new(), None, None);
+        let mut constraints = Vec::new();
+        let mut nullable = None;
+        let mut identity = None;
         for constraint in &definition.qualifiers.constraints {
-            let (given, is_private) =
-                (constraint.name.as_ref().map(|given| given.name.clone()), constraint.attributes.no_inherit);
+            let given = constraint.name.as_ref().map(|given| given.name.clone());
+            let is_private = constraint.attributes.no_inherit;
             if !matches!(
                 constraint.kind,
                 ast::ConstraintKind::Check(_) | ast::ConstraintKind::NotNull(_) | ast::ConstraintKind::ForeignKey(_)

@@ -109,9 +109,11 @@ impl DdlTransaction<'_> {
 
     /// Writes a plan's rows into a table whose trees this transaction has made; answers their number.
     pub fn fill(&self, table: &Arc<Table>, plan: Arc<Plan>) -> Result<u64> {
-        let (capture, mut rows) = (self.capture_of_new(table)?, 0u64);
+        let capture = self.capture_of_new(table)?;
+        let mut rows = 0u64;
         self.rewrite(table, table, |visit| {
-            let (mut execution, mut row) = (self.execute(plan)?, Row::new());
+            let mut execution = self.execute(plan)?;
+            let mut row = Row::new();
             while execution.next(&mut row)? {
                 rows += 1;
                 visit(&rows.to_be_bytes(), &row, None)?;

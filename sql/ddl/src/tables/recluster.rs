@@ -19,7 +19,8 @@ impl DdlTransaction<'_> {
     /// tables differ in their primary key only. Writers are locked out, and the step is at the newest
     /// snapshot. The columns of the new key have been checked for NULLs.
     pub fn recluster_rows(&self, old: &Table, new: &Arc<Table>) -> Result<()> {
-        let (transaction, manager) = (self.context.transaction, self.context.manager);
+        let transaction = self.context.transaction;
+        let manager = self.context.manager;
         let access = TableAccess::new(new, self.context.eval);
         let rows = match new.indexes.is_empty() && self.is_in_order(old, &access)? {
             true => self.copy_in_order(old, &access)?,
@@ -34,7 +35,8 @@ impl DdlTransaction<'_> {
 
     /// Copies rows that have the new order, and returns their number.
     fn copy_in_order(&self, old: &Table, access: &TableAccess) -> Result<u64> {
-        let (mut loader, mut rows) = (self.context.transaction.bulk_load(access.tree())?, 0);
+        let mut loader = self.context.transaction.bulk_load(access.tree())?;
+        let mut rows = 0;
         self.for_each_key(old, access, |key, value| {
             rows += 1;
             match loader.push(key, value)? {
@@ -47,7 +49,8 @@ impl DdlTransaction<'_> {
 
     /// Sorts the rows, builds their indexes, and returns their number. Only the columns of keys and indexes are decoded.
     fn copy_sorted(&self, old: &Table, access: &TableAccess) -> Result<u64> {
-        let (new, mut rows) = (access.table(), 0);
+        let new = access.table();
+        let mut rows = 0;
         let is_read = |at: &usize| {
             access.key_columns().iter().any(|key| key.column == *at)
                 || new.indexes.iter().any(|index| index_reads(index, new, *at, self.context.eval))

@@ -49,7 +49,8 @@ pub(crate) fn may_be_temporary(statement: &Ddl) -> bool {
 /// Before a commit: empties tables ON COMMIT DELETE ROWS and drops those ON COMMIT DROP.
 pub fn run_on_commit(context: &DdlContext<'_>) -> Result<()> {
     in_statement(context, |work| {
-        let (mut dropped, mut gone) = (Vec::new(), Vec::new());
+        let mut dropped = Vec::new();
+        let mut gone = Vec::new();
         for (oid, action) in context.temporary.on_commit() {
             let Some(table) = work.catalog.table(oid).cloned() else {
                 gone.push(oid);
@@ -186,7 +187,8 @@ impl DdlTransaction<'_> {
 
     /// Whether the search path names `pg_temp` before any schema that exists.
     fn creates_in_temporary_schema(&self) -> bool {
-        let (own, mut path) = (self.context.temporary.schema(), self.context.search_path.iter().map(String::as_str));
+        let own = self.context.temporary.schema();
+        let mut path = self.context.search_path.iter().map(String::as_str);
         self.context.path_names_temporary
             && path.find(|name| *name == own || self.catalog.schema_oid(name).is_some()) == Some(own)
     }

@@ -99,7 +99,9 @@ impl DdlTransaction<'_> {
         let Some(Relation::Index(found)) = self.lock_own_relation(name, mode)? else {
             return Err(not_supported("cannot refer to non-index column by number".to_owned()));
         };
-        let (target, keys, index) = (self.statistics_target(target)?, found.columns(), found.name());
+        let target = self.statistics_target(target)?;
+        let keys = found.columns();
+        let index = found.name();
         let included = found.included().iter().map(|at| found.table.columns[*at].name.clone());
         let names: Vec<String> = keys.iter().map(|key| found.attribute(key).0).chain(included).collect();
         let (at, shown) = match column {
@@ -155,7 +157,8 @@ impl DdlTransaction<'_> {
 
     /// REPLICA IDENTITY USING INDEX.
     pub(crate) fn set_replica_index(&mut self, table: &Table, name: &Ident) -> Result<()> {
-        let (found, name) = (self.index_of(table, name)?, &name.name);
+        let found = self.index_of(table, name)?;
+        let name = &name.name;
         let refused = |state, kind: &str| {
             Err(SqlError::new(state, format!("cannot use {kind} index \"{name}\" as replica identity")))
         };

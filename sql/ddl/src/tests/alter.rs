@@ -52,7 +52,8 @@ impl Data {
             }
             found
         };
-        let (mut shown, mut entries) = (Vec::new(), vec![Vec::new(); table.indexes.len()]);
+        let mut shown = Vec::new();
+        let mut entries = vec![Vec::new(); table.indexes.len()];
         for (key, value) in scan(table.tree) {
             let mut row = Row::new();
             access.codec().decode_all(&value, &statement, &mut row).unwrap();

@@ -38,7 +38,8 @@ impl Session {
 
     pub fn over(store: Arc<dyn Store>, manager: Arc<CatalogManager>) -> Self {
         let search_path = vec!["public".to_owned()];
-        let (notices, row_ids) = (Vec::new(), Arc::default());
+        let notices = Vec::new();
+        let row_ids = Arc::default();
         Self { store, manager, role: BOOTSTRAP_ROLE_OID, search_path, transaction: None, notices, row_ids }
     }
 

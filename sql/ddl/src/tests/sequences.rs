@@ -22,15 +22,18 @@ impl Sequences {
     }
 
     fn next(&mut self) -> String {
-        let (sequence, catalog) = (self.sequence(), self.session.catalog());
+        let sequence = self.sequence();
+        let catalog = self.session.catalog();
         let manager = &self.session.manager;
         let result = manager.sequences().nextval(&*self.session.store, catalog.counters(), &sequence, &mut self.values);
         result.map_or_else(|error| format!("{} {}", error.code(), error.message()), |value| value.to_string())
     }
 
     fn set(&mut self, last_value: i64, is_called: bool) {
-        let (sequence, catalog) = (self.sequence(), self.session.catalog());
-        let (sequences, position) = (self.session.manager.sequences(), SequencePosition { last_value, is_called });
+        let sequence = self.sequence();
+        let catalog = self.session.catalog();
+        let sequences = self.session.manager.sequences();
+        let position = SequencePosition { last_value, is_called };
         sequences.setval(&*self.session.store, catalog.counters(), &sequence, position, &mut self.values).unwrap();
     }
 }
@@ -108,7 +111,8 @@ fn dropped_sequences_are_forgotten_and_others_go_on_without_a_gap() {
     let first = kept.sequence();
     for round in 1..=700 {
         run(&mut kept.session, &["create sequence brief"]);
-        let (catalog, sequences) = (kept.session.catalog(), kept.session.manager.sequences());
+        let catalog = kept.session.catalog();
+        let sequences = kept.session.manager.sequences();
         let values = catalog.sequences().map(|sequence| {
             (
                 sequence.oid == first.oid,
@@ -124,11 +128,14 @@ fn dropped_sequences_are_forgotten_and_others_go_on_without_a_gap() {
 #[test]
 fn concurrent_sessions_get_each_value_once_and_see_setval() {
     let mut own = Sequences::new("");
-    let (sequence, counters) = (own.sequence(), own.session.catalog().counters());
+    let sequence = own.sequence();
+    let counters = own.session.catalog().counters();
     let manager = own.session.manager.clone();
-    let (store, shared) = (&**manager.store(), manager.sequences());
+    let store = &**manager.store();
+    let shared = manager.sequences();
     let take = || {
-        let (mut session, mut values) = (SequenceSession::default(), Vec::new());
+        let mut session = SequenceSession::default();
+        let mut values = Vec::new();
         for _ in 0..50 {
             values.extend((0..50).map(|_| shared.nextval(store, counters, &sequence, &mut session).unwrap()));
             assert!(shared.position(store, counters, &sequence).unwrap().last_value >= *values.last().unwrap());

@@ -23,7 +23,9 @@ fn rows(session: &Session, schema: &str, name: &str) -> Vec<Row> {
 
 /// The rows that a search computes; `None` if it needs all.
 fn search(session: &Session, view: &alluvium_catalog::SystemView, kind: KeyKind, key: &Datum) -> Option<Vec<Row>> {
-    let (catalog, eval, mut wanted) = (session.catalog(), EvalContext::detached(), Wanted::default());
+    let catalog = session.catalog();
+    let eval = EvalContext::detached();
+    let mut wanted = Wanted::default();
     let is_search = wanted.add(&catalog, kind, key);
     let context = SystemContext {
         catalog: &catalog,

@@ -117,7 +117,8 @@ impl DdlTransaction<'_> {
 
     /// [`DdlTransaction::put_trigger`], and the same in the partitions for a row trigger.
     fn put_with_parts(&mut self, relation: &Relation, trigger: Trigger, replaces: bool) -> Result<()> {
-        let (oid, for_each_row) = (trigger.oid, trigger.for_each_row);
+        let oid = trigger.oid;
+        let for_each_row = trigger.for_each_row;
         self.put_trigger(relation, trigger)?;
         match relation {
             Relation::Table(table) if for_each_row => self.pass_down(table.oid, oid, replaces),
@@ -209,7 +210,8 @@ impl DdlTransaction<'_> {
                 }
                 let runner =
                     self.context.runner.cloned().ok_or_else(|| SqlError::internal("triggers need a session"))?;
-                let (row_type, eval) = (&table.row_type(), self.context.eval);
+                let row_type = &table.row_type();
+                let eval = self.context.eval;
                 runner.call_trigger(&TriggerCall {
                     table: &table,
                     row_type,

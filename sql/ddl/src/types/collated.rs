@@ -163,7 +163,9 @@ impl DdlTransaction<'_> {
         let key = table.primary_key.take_if(|key| key.columns.iter().any(|at| self.is_nondeterministic(&columns[*at])));
         let Some(key) = key else { return Ok(false) };
         let index = self.constraint_index(table, key.name, &key.columns)?;
-        let (oid, constraint_oid, include) = (key.oid, key.constraint_oid, key.include);
+        let oid = key.oid;
+        let constraint_oid = key.constraint_oid;
+        let include = key.include;
         table.indexes.push(Arc::new(Index { oid, constraint_oid, include, primary: true, unique: true, ..index }));
         Ok(true)
     }

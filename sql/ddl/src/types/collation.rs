@@ -182,7 +182,8 @@ pub(crate) fn find_root(
             false => Err(collation::undefined(&name.to_string())),
         };
     };
-    let (oid, schema_owner) = (found.oid, work.catalog.schema(found.schema).map(|schema| schema.owner));
+    let oid = found.oid;
+    let schema_owner = work.catalog.schema(found.schema).map(|schema| schema.owner);
     if schema_owner.is_none_or(|owner| !work.catalog.acts_as(work.context.role, owner)) {
         work.require_owner(found.owner, "collation", &found.name)?;
     }

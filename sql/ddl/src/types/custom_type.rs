@@ -198,7 +198,8 @@ pub(crate) fn find_root(
     match work.find(name)? {
         Some(Relation::Table(_) | Relation::View(_)) if domains => Err(not_domain()),
         Some(found @ (Relation::Table(_) | Relation::View(_))) => {
-            let (kind, name) = (found.kind_name(), work.shown_name(found.oid()));
+            let kind = found.kind_name();
+            let name = work.shown_name(found.oid());
             Err(required(format!("cannot drop type {name} because {kind} {name} requires it"))
                 .with_hint(format!("You can drop {kind} {name} instead.")))
         }

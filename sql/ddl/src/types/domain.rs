@@ -86,8 +86,8 @@ fn add_constraints(
                     let message = format!("constraint \"{given}\" for domain \"{name}\" already exists");
                     return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
                 }
-                let (name, not_valid) =
-                    (given.unwrap_or_else(|| free_name(domain, name)), constraint.attributes.not_valid);
+                let name = given.unwrap_or_else(|| free_name(domain, name));
+                let not_valid = constraint.attributes.not_valid;
                 domain.checks.push(Check {
                     oid: work.allocate_oid_in(schema)?,
                     name,

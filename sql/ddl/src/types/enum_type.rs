@@ -13,7 +13,8 @@ use crate::transaction::{DdlTransaction, QualifiedName, qualified};
 /// `CREATE TYPE name AS ENUM ('label', …)`
 pub(crate) fn create(work: &mut DdlTransaction<'_>, name: QualifiedName, written: &[String]) -> Result<()> {
     let schema = work.claim_type_name(&name)?;
-    let (mut labels, mut seen) = (Vec::new(), std::collections::BTreeSet::new());
+    let mut labels = Vec::new();
+    let mut seen = std::collections::BTreeSet::new();
     for (number, written) in written.iter().enumerate() {
         alluvium_base::supervision::poll()?;
         let name = checked_label(written)?;

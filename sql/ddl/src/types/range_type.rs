@@ -66,11 +66,13 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, name: QualifiedName, written
             name: derived_name(&range.name),
         },
     };
-    let (schema, kind) = (work.claim_type_name(&name)?, CustomTypeKind::Multirange(oid));
+    let schema = work.claim_type_name(&name)?;
+    let kind = CustomTypeKind::Multirange(oid);
     let multirange = CustomType { oid: multirange, schema, name: name.name, owner, kind, privileges: Vec::new() };
     work.put(Object::Type(multirange.clone()))?;
 
-    let (bound, member) = ((ParameterMode::In, subtype), range.data_type());
+    let bound = (ParameterMode::In, subtype);
+    let member = range.data_type();
     add_constructor(work, &range, "range_constructor2", &[bound, bound])?;
     add_constructor(work, &range, "range_constructor3", &[bound, bound, (ParameterMode::In, DataType::TEXT)])?;
     add_constructor(work, &multirange, "multirange_constructor0", &[])?;

@@ -40,7 +40,8 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTableAs) -
     let populated = statement.with_data;
     let plan = if populated { Some(work.snapshot_plan(&query, work.context.creator)?) } else { None };
     let mut table = Table::new(work.allocate_oid_in(schema)?, schema, name, Vec::new(), work.create_tree_in(schema)?);
-    (table.owner, table.options) = (work.context.creator, options);
+    table.owner = work.context.creator;
+    table.options = options;
     table.materialized = Some(Materialized { query: definition, populated });
     for (name, data_type) in columns {
         add_column(&mut table, Column::new(name, data_type))?;
@@ -50,7 +51,9 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTableAs) -
     work.prepare_storage(&mut table)?;
     let table = Arc::new(table);
     // Restricted as REFRESH is, so that a view which can be created can also be refreshed.
-    let (session, mut plan, mut rows) = (work.context.eval.session.clone(), plan, None);
+    let session = work.context.eval.session.clone();
+    let mut plan = plan;
+    let mut rows = None;
     session.as_owner(table.owner, &mut || {
         rows = plan.take().map(|plan| work.fill(&table, plan)).transpose()?;
         Ok(())
@@ -62,7 +65,8 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTableAs) -
 /// `REFRESH MATERIALIZED VIEW [CONCURRENTLY] name [WITH [NO] DATA]`
 pub(crate) fn refresh(work: &mut DdlTransaction<'_>, statement: &Refresh) -> Result<()> {
     let name = qualified(&statement.name, work)?;
-    let (concurrently, no_data) = (statement.concurrently, !statement.with_data);
+    let concurrently = statement.concurrently;
+    let no_data = !statement.with_data;
     // Readers of the old rows go on while others are put in their place one by one.
     let mode = if concurrently { TableLockMode::Exclusive } else { TableLockMode::AccessExclusive };
     let table = match work.lock_maintained(&name, mode)? {

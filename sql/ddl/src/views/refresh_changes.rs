@@ -73,10 +73,13 @@ impl DdlTransaction<'_> {
         let decoders = RowCodec::new(table).all_decoders(&[]);
 
         // Old rows are named by their keys, and new ones by their numbers.
-        let (mut old, mut new) = (sorter(), sorter());
+        let mut old = sorter();
+        let mut new = sorter();
         self.for_each_decoded(table, &decoders, &mut |key, row, _| old.push(&digest(row), key))?;
         let mut new_rows = Spool::within(memory(), &self.context.spill_space);
-        let (mut execution, mut row, mut count) = (self.execute(plan)?, Row::new(), 0u64);
+        let mut execution = self.execute(plan)?;
+        let mut row = Row::new();
+        let mut count = 0u64;
         while execution.next(&mut row)? {
             new.push(&digest(&row), &count.to_be_bytes())?;
             new_rows.push(std::mem::take(&mut row))?;
@@ -86,8 +89,10 @@ impl DdlTransaction<'_> {
 
         let statement = self.statement();
         let interrupt = statement.interrupt();
-        let (mut old, mut new) = (Lookahead::new(old, interrupt)?, Lookahead::new(new, interrupt)?);
-        let (mut deleted, mut added) = (sorter(), sorter());
+        let mut old = Lookahead::new(old, interrupt)?;
+        let mut new = Lookahead::new(new, interrupt)?;
+        let mut deleted = sorter();
+        let mut added = sorter();
         while old.key.is_some() || new.key.is_some() {
             interrupt.check()?;
             if old.key == new.key {
@@ -103,7 +108,8 @@ impl DdlTransaction<'_> {
         }
         drop((old, new));
 
-        let (access, context) = (TableAccess::new(table, self.context.eval), self.write_context(&statement));
+        let access = TableAccess::new(table, self.context.eval);
+        let context = self.write_context(&statement);
         let mut deleted = Lookahead::new(deleted, interrupt)?;
         self.for_each_decoded(table, &decoders, &mut |key, row, stored| {
             if !deleted.take(key)? {

@@ -122,7 +122,8 @@ pub(crate) fn name_columns(outputs: &[OutputColumn], given: &[Ident]) -> Result<
 
 /// Whether a query reads a relation, directly or through views.
 fn reads(work: &DdlTransaction<'_>, query: &Definition, wanted: Oid) -> bool {
-    let (mut open, mut seen) = (query.relations().collect::<Vec<_>>(), HashSet::new());
+    let mut open = query.relations().collect::<Vec<_>>();
+    let mut seen = HashSet::new();
     while let Some(oid) = open.pop() {
         if oid == wanted {
             return true;
@@ -165,7 +166,8 @@ fn require_same_columns(old: &View, new: &[(String, DataType)], eval: &EvalConte
             return invalid(format!("cannot change name of view column \"{old_name}\" to \"{new_name}\""));
         }
         if old_type != new_type {
-            let (from, to) = (old_type.full_name(eval), new_type.full_name(eval));
+            let from = old_type.full_name(eval);
+            let to = new_type.full_name(eval);
             return invalid(format!("cannot change data type of view column \"{old_name}\" from {from} to {to}"));
         }
     }

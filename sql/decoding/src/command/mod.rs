@@ -84,7 +84,8 @@ fn timeline_history(input: &mut Scanner<'_>) -> Result<Command> {
 }
 
 fn create_slot(input: &mut Scanner<'_>) -> Result<Command> {
-    let (slot, is_temporary) = (name(input)?, input.keyword("TEMPORARY"));
+    let slot = name(input)?;
+    let is_temporary = input.keyword("TEMPORARY");
     if !input.keyword("LOGICAL") {
         return Err(if input.keyword("PHYSICAL") { physical() } else { syntax_error() });
     }

@@ -40,7 +40,8 @@ impl<'a> Scanner<'a> {
 
     /// Text between two quotes, within which a quote is doubled.
     pub fn quoted(&mut self, quote: char) -> Option<String> {
-        let (mut rest, mut text) = (self.0.trim_ascii_start().strip_prefix(quote)?, String::new());
+        let mut rest = self.0.trim_ascii_start().strip_prefix(quote)?;
+        let mut text = String::new();
         loop {
             let (piece, after) = rest.split_once(quote)?;
             text.push_str(piece);
@@ -65,7 +66,8 @@ impl<'a> Scanner<'a> {
 
 /// The names in a list with commas; `None` if it is malformed.
 pub(crate) fn identifier_list(text: &str) -> Option<Vec<String>> {
-    let (mut scanner, mut names) = (Scanner(text), Vec::new());
+    let mut scanner = Scanner(text);
+    let mut names = Vec::new();
     while !scanner.is_at_end() {
         if !names.is_empty() && !scanner.symbol(',') {
             return None;

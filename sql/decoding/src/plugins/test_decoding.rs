@@ -79,7 +79,8 @@ impl TestDecoding {
                     (Literal::Bytes | Literal::String, text) => ("'", text, "'"),
                 },
             };
-            let (name, schema) = (quote_identifier(&column.name), self.type_names.qualifier(column));
+            let name = quote_identifier(&column.name);
+            let schema = self.type_names.qualifier(column);
             line.extend([" ", name.as_str(), "[", schema, column.type_name.as_str(), "]:", opening]);
             let _reserved = memory::grow_escaped(line, text.as_bytes(), |byte| 1 + usize::from(byte == b'\''))?;
             for piece in text.split_inclusive('\'') {
@@ -115,7 +116,8 @@ impl Plugin for TestDecoding {
                 format!("table {}: TRUNCATE: {flags}", names.join(", ")).into_bytes()
             }
             Change::Message { prefix, content } => {
-                let (transactional, size) = (u8::from(context.commit.is_transactional), content.len());
+                let transactional = u8::from(context.commit.is_transactional);
+                let size = content.len();
                 let head = format!("message: transactional: {transactional} prefix: {prefix}, sz: {size} content:");
                 [head.as_bytes(), &content[..]].concat()
             }

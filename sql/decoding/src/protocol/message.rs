@@ -128,7 +128,8 @@ impl<'a> Message<'a> {
             },
             b'D' => Self::Delete { relation: input.u32()?, old: read_old(&mut input)? },
             b'T' => {
-                let (count, flags) = (input.u32()?, input.flags(3)?);
+                let count = input.u32()?;
+                let flags = input.flags(3)?;
                 let relations = input.list(count as usize, Reader::u32)?;
                 Self::Truncate { relations, cascade: flags & 1 != 0, restart_identity: flags & 2 != 0 }
             }
@@ -206,7 +207,9 @@ impl<'a> Message<'a> {
 }
 
 fn read_relation<'a>(input: &mut Reader<'a>) -> Result<Relation<'a>> {
-    let (oid, schema, name) = (input.u32()?, input.string()?, input.string()?);
+    let oid = input.u32()?;
+    let schema = input.string()?;
+    let name = input.string()?;
     let identity = match input.u8()? {
         b'd' => ReplicaIdentity::Default,
         b'n' => ReplicaIdentity::Nothing,

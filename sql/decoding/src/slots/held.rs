@@ -84,7 +84,8 @@ impl Slots {
                     .with_hint("Free one or increase --max-replication-slots."));
             }
             table.last_id += 1;
-            let (id, created) = (table.last_id, durable.0.max(table.floor));
+            let id = table.last_id;
+            let created = durable.0.max(table.floor);
             let slot =
                 Slot { id, plugin, database, is_temporary: true, created, confirmed: created, lost: None, holder };
             table.slots.insert(name.to_owned(), slot);

@@ -94,10 +94,12 @@ impl SlotTable {
     /// Loses all slots if the table was written in another history.
     pub fn join(&mut self, timeline: Timeline) {
         if self.timeline != timeline {
-            (self.timeline, self.floor) = (timeline, 0);
+            self.timeline = timeline;
+            self.floor = 0;
             self.release_where(|_, _| true);
             for slot in self.slots.values_mut() {
-                (slot.lost, slot.created) = (Some(Loss::Restored), 0);
+                slot.lost = Some(Loss::Restored);
+                slot.created = 0;
             }
         }
     }

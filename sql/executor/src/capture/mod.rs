@@ -123,7 +123,8 @@ impl TableCapture {
         let wanted = tables.iter().filter(|table| table.wants(|actions| actions.truncate));
         let descriptions: Vec<&FeedDescription> = wanted.map(|table| &table.stored).collect();
         let Some(first) = tables.first().filter(|_| !descriptions.is_empty()) else { return Ok(()) };
-        let (xid, bytes) = (eval.session.new_row_version()?.writer, encode_truncate(cascade, restart_identity));
+        let xid = eval.session.new_row_version()?.writer;
+        let bytes = encode_truncate(cascade, restart_identity);
         let message_bytes = tables.iter().map(|table| table.sizes.of_truncate()).sum();
         statement.capture(NewChange {
             database: first.database,

@@ -71,7 +71,9 @@ fn unique_keys(access: &TableAccess, row: &[Datum], cx: &Context) -> Result<Vec<
 
 /// The pairs of an update that gives up a key and the one that takes it, sorted.
 fn handovers(keys: EntrySorter, cx: &Context) -> Result<Vec<(u32, u32)>> {
-    let (mut pairs, mut last_key, mut last_number) = (Vec::new(), Vec::<u8>::new(), 0);
+    let mut pairs = Vec::new();
+    let mut last_key = Vec::<u8>::new();
+    let mut last_number = 0;
     keys.finish(|key, value| {
         let (takes, number) = value.split_first().ok_or_else(malformed)?;
         let number = u32::from_le_bytes(number.try_into().map_err(|_| malformed())?);
@@ -105,7 +107,8 @@ fn in_order(count: usize, handovers: &[(u32, u32)], mut emit: impl FnMut(usize) 
 impl HeldChanges {
     #[cold]
     pub(super) fn new(cx: &Context) -> Box<Self> {
-        let (updates, insertions) = (RowBuffer::of(cx), RowBuffer::of(cx));
+        let updates = RowBuffer::of(cx);
+        let insertions = RowBuffer::of(cx);
         let keys = EntrySorter::within(cx.work_memory(), cx.spill_space());
         Box::new(Self { tables: Vec::new(), updates, insertions, keys, changed_keys: 0 })
     }
@@ -136,7 +139,8 @@ impl HeldChanges {
         cx: &Context,
     ) -> Result<()> {
         let HeldUpdate { old, new, key, whole, first_half } = update;
-        let (old, new) = (unique_keys(access, old, cx)?, unique_keys(access, new, cx)?);
+        let old = unique_keys(access, old, cx)?;
+        let new = unique_keys(access, new, cx)?;
         if old == new {
             return capture.queue(&whole, cx.statement(), cx.eval());
         }
@@ -163,7 +167,9 @@ impl HeldChanges {
             let (table, change) = read(row, column)?;
             tables[table].1.queue(&change, cx.statement(), cx.eval())
         };
-        let (mut cursor, mut memory, mut awaited) = (RowCursor::default(), cx.work_memory(), Vec::new());
+        let mut cursor = RowCursor::default();
+        let mut memory = cx.work_memory();
+        let mut awaited = Vec::new();
         // An empty reservation grants any size at once.
         if (0..changed_keys).all(|_| memory.try_grow(BYTES_PER_KEY)) {
             let emit = |number| queue(updates.row(number, &mut cursor)?, 1);

@@ -30,7 +30,8 @@ pub(crate) struct PendingUpdate<'a> {
 /// All columns of a locked row.
 fn whole_row(access: &TableAccess, key: &[u8], cx: &Context) -> Result<Row> {
     let stored = cx.statement().get_latest(access.tree(), key)?;
-    let (stored, mut row) = (stored.ok_or_else(|| SqlError::internal("a locked row no longer exists"))?, Row::new());
+    let stored = stored.ok_or_else(|| SqlError::internal("a locked row no longer exists"))?;
+    let mut row = Row::new();
     access.codec().decode_all(&stored, cx.statement(), &mut row)?;
     Ok(row)
 }
@@ -49,7 +50,8 @@ impl TableCapture {
     /// Captures a row that has been inserted.
     pub fn insert(&self, row: &[Datum], statement: &Statement, eval: &EvalContext) -> Result<()> {
         self.require_limits(NewRow::inserted(row), eval)?;
-        let (action, new) = (RowAction::Insert, Some(row));
+        let action = RowAction::Insert;
+        let new = Some(row);
         let filters = self.filter(action, None, new, eval)?;
         self.emit(&RowChangeEncoder { action, old: None, new, unchanged: &[], filters: &filters }, statement, eval)
     }
@@ -64,7 +66,8 @@ impl TableCapture {
         match &mut *cx.change_order.borrow_mut() {
             ChangeOrder::Held(held) => {
                 self.require_limits(NewRow::inserted(row), cx.eval())?;
-                let (action, new) = (RowAction::Insert, Some(row));
+                let action = RowAction::Insert;
+                let new = Some(row);
                 let filters = self.filter(action, None, new, cx.eval())?;
                 let change = RowChangeEncoder { action, old: None, new, unchanged: &[], filters: &filters };
                 held.insert(access, self, self.encoded(&change, cx.eval())?)
@@ -101,7 +104,8 @@ impl TableCapture {
     /// The stored form of a half of a split update, which has one of the two rows.
     fn half(&self, old: Option<&[Datum]>, new: Option<&[Datum]>, cx: &Context) -> Result<Vec<u8>> {
         let action = if old.is_some() { RowAction::Delete } else { RowAction::Insert };
-        let (filters, mut bytes) = (self.filter(RowAction::Update, old, new, cx.eval())?, Vec::new());
+        let filters = self.filter(RowAction::Update, old, new, cx.eval())?;
+        let mut bytes = Vec::new();
         let half = RowChangeEncoder { action, old, new, unchanged: &[], filters: &filters };
         half.require_decodable(&self.description, cx.eval())?;
         half.encode_half(&self.description, &mut bytes);
@@ -125,8 +129,11 @@ impl TableCapture {
         cx: &Context,
     ) -> Result<PendingUpdate<'a>> {
         self.require_identity(RowAction::Update)?;
-        let (long, is_full) = (&target.out_of_line, self.has_full_identity());
-        let (mut old, mut new, mut unchanged) = (Cow::Borrowed(old), Cow::Borrowed(new), Vec::new());
+        let long = &target.out_of_line;
+        let is_full = self.has_full_identity();
+        let mut old = Cow::Borrowed(old);
+        let mut new = Cow::Borrowed(new);
+        let mut unchanged = Vec::new();
         if is_full && !long.is_empty() {
             old = Cow::Owned(whole_row(access, &target.key, cx)?);
         }
@@ -160,7 +167,9 @@ impl PendingUpdate<'_> {
     /// Captures the update, which has been written.
     pub(crate) fn finish(self, access: &Arc<TableAccess>, written: &Written, cx: &Context) -> Result<()> {
         let Self { capture, old, new, unchanged, filters } = self;
-        let (old, new, is_postponed) = (&old[..], &new[..], written.unplaced.is_some());
+        let old = &old[..];
+        let new = &new[..];
+        let is_postponed = written.unplaced.is_some();
         if is_postponed && capture.splits_at_once(cx) {
             return capture.queue(&capture.half(Some(old), None, cx)?, cx.statement(), cx.eval());
         }

@@ -321,7 +321,8 @@ fn is_ordered_alike(left: DataType, right: DataType) -> bool {
     let float = |base| matches!(base, Float4 | Float8);
     let single =
         |base| matches!(base, Bool | Bpchar | Bytea | Date | Numeric | Oid | Time | Timestamp | Timestamptz | Uuid);
-    let (left, right) = (left.base, right.base);
+    let left = left.base;
+    let right = right.base;
     integer(left) && integer(right)
         || string(left) && string(right)
         || float(left) && float(right)

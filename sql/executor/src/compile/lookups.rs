@@ -81,7 +81,8 @@ impl Compiler {
         let (mut factory, mut is_pure) = self.pure(|inner| inner.with_condition(plan, early))?;
         for (start, end) in starts.iter().zip(starts[1..].iter().chain([&terms.len()])) {
             let (codes, is_stage_pure) = self.pure(|inner| inner.exprs(&terms[*start..*end]))?;
-            let (mut input, predicate) = (Node::hidden(factory), CompiledExpr::And(codes.into()));
+            let mut input = Node::hidden(factory);
+            let predicate = CompiledExpr::And(codes.into());
             if is_pure {
                 input = self.look_ahead_for_values(input, plan, terms[*start..*end].iter())?;
             }
@@ -94,7 +95,8 @@ impl Compiler {
     /// Compiles a scan or a filter with another condition.
     fn with_condition(&mut self, plan: &Plan, condition: Option<Expr>) -> Result<Arc<dyn Factory>> {
         if let plan::Node::Filter { input, .. } = &plan.node {
-            let (input, predicate) = (self.boxed(input)?, self.expr(&condition.unwrap_or(Expr::And(Vec::new())))?);
+            let input = self.boxed(input)?;
+            let predicate = self.expr(&condition.unwrap_or(Expr::And(Vec::new())))?;
             return Ok(Arc::new(FilterCode { input, predicate }));
         }
         // EXPLAIN ANALYZE knows nodes by their addresses. A scan has no inputs, and its copy shares the plans of its subqueries.
@@ -207,7 +209,8 @@ fn row_count(expr: &Expr) -> usize {
 
 /// A range as the enclosing query would compute it. `None` if it cannot, or if the range is the same for all its rows.
 fn over_outer_row(range: &IndexRange) -> Option<IndexRange> {
-    let (mut is_lifted, mut reads_row) = (true, false);
+    let mut is_lifted = true;
+    let mut reads_row = false;
     let lifted = range.try_map(&mut |_, key| {
         let mut key = key.clone();
         is_lifted &= lift(&mut key, &mut reads_row);

@@ -38,7 +38,8 @@ impl Compiler {
             if runs.peek().is_none() {
                 return Ok(code);
             }
-            (input, width) = (Node::hidden(code), width + calls.len());
+            input = Node::hidden(code);
+            width += calls.len();
         }
         Err(SqlError::internal("a window has no function"))
     }

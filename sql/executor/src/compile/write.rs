@@ -145,7 +145,8 @@ impl Compiler {
         main: bool,
     ) -> Result<Arc<dyn Factory>> {
         let returning = returning.map(|exprs| self.exprs(exprs)).transpose()?;
-        let (writer, returned_locator) = (self.writer(target)?, target.returned_locator);
+        let writer = self.writer(target)?;
+        let returned_locator = target.returned_locator;
         self.shape.returns_locators |= returned_locator.is_some();
         let (mut code, is_pure) = self.pure(|inner| inner.boxed(input))?;
         if is_pure {
@@ -167,7 +168,8 @@ impl Compiler {
     fn forecast(&mut self, rows: NewRows<'_>) -> Result<WriteForecast> {
         let mut assigned =
             |list: &[(usize, Expr)]| self.early_values(list.iter().map(|(column, value)| (*column, value)));
-        let (update, on_conflict) = (rows.update.map(&mut assigned), rows.on_conflict.map(&mut assigned));
+        let update = rows.update.map(&mut assigned);
+        let on_conflict = rows.on_conflict.map(&mut assigned);
         let insert = rows.insert.map(|values| self.early_values(values.iter().enumerate()));
         Ok(WriteForecast {
             update: update.transpose()?,

@@ -224,7 +224,9 @@ impl CopyIn {
     pub fn begin_file(&mut self, name: &str) {
         let sink = &mut self.sink;
         sink.files.push((name.to_owned(), sink.progress.rows_processed.get()));
-        (sink.header, sink.ended, sink.line_number) = (sink.parser.options.header, false, 0);
+        sink.header = sink.parser.options.header;
+        sink.ended = false;
+        sink.line_number = 0;
         self.source = Source::new(&sink.parser.options);
     }
 
@@ -372,7 +374,8 @@ impl Sink {
 
     /// Makes a row of the fields. Defaults come last, so that a skipped row uses up no value of a sequence.
     fn make_row_fields_first(&mut self, is_default: &[bool]) -> Result<(), Rejection> {
-        let (mut row, mut defaults) = (Row::with_capacity(self.values.len()), Vec::new());
+        let mut row = Row::with_capacity(self.values.len());
+        let mut defaults = Vec::new();
         for (column, value) in self.values.iter().enumerate() {
             let given = match value {
                 Value::Field(field) | Value::Computed(_, Some(field)) if is_default.get(*field) == Some(&true) => {

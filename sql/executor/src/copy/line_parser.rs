@@ -150,7 +150,8 @@ impl LineParser {
             ..column.clone()
         };
         let columns: Vec<_> = self.columns.iter().map(as_text).collect();
-        let (mut row, mut was_quoted) = (Row::new(), Vec::new());
+        let mut row = Row::new();
+        let mut was_quoted = Vec::new();
         // A good line has a byte for each field but one.
         let fields = (block.lines.len() * columns.len()).min(block.lines.len() + block.bytes.len());
         block.values.reserve(fields.min(AHEAD_BYTES / size_of::<Datum>()));
@@ -191,7 +192,8 @@ impl LineParser {
 
     /// An error in the value of a field of a line that has been parsed. No line for NULL.
     pub(super) fn bad_value(&self, error: SqlError, position: usize, line: Option<&[u8]>) -> BadRow {
-        let (column, mut fields) = (&self.columns[position], Vec::new());
+        let column = &self.columns[position];
+        let mut fields = Vec::new();
         let split = line.and_then(|line| self.split(line, &mut fields, &mut Vec::new()).ok());
         match split.and_then(|()| fields.get(position)?.as_deref()) {
             Some(bytes) => bad_field(error, column, bytes),
@@ -201,16 +203,20 @@ impl LineParser {
 
     /// HEADER match: the line names the columns, in order.
     pub(super) fn match_header(&self, line: &[u8]) -> Result<()> {
-        let (mut fields, mut was_quoted) = (Vec::new(), Vec::new());
+        let mut fields = Vec::new();
+        let mut was_quoted = Vec::new();
         self.split(line, &mut fields, &mut was_quoted)?;
-        let (found, expected) = (fields.len(), self.columns.len());
+        let found = fields.len();
+        let expected = self.columns.len();
         if found != expected {
             return Err(bad_format(format!(
                 "wrong number of fields in header line: field count is {found}, expected {expected}"
             )));
         }
         for (position, (field, column)) in fields.iter().zip(&self.columns).enumerate() {
-            let (name, null, number) = (&column.name, &self.options.null, position + 1);
+            let name = &column.name;
+            let null = &self.options.null;
+            let number = position + 1;
             // In csv, NULL is told from a string by its quotes.
             let is_null = |field: &&[u8]| was_quoted.get(position) == Some(&false) && *field == null.as_bytes();
             let got = match field.as_deref().filter(|field| !is_null(field)) {
@@ -227,7 +233,8 @@ impl LineParser {
 
     /// For each field of a line, whether it is the DEFAULT marker. `marker` are the options with that marker as their NULL.
     pub(super) fn find_markers(&self, line: &[u8], marker: &CopyOptions) -> Result<Vec<bool>> {
-        let (mut fields, mut was_quoted) = (Vec::new(), Vec::new());
+        let mut fields = Vec::new();
+        let mut was_quoted = Vec::new();
         if marker.format != CopyFormat::Csv {
             split_text(line, marker, &mut fields)?;
             return Ok(fields.iter().map(Option::is_none).collect());

@@ -22,7 +22,8 @@ impl CompiledExpr {
                 {
                     return Ok(tree.width.datum(value));
                 }
-                let (mut left_value, mut right_value) = (Datum::Null, Datum::Null);
+                let mut left_value = Datum::Null;
+                let mut right_value = Datum::Null;
                 let left = left.operand(row, cx, &mut left_value)?;
                 let right = right.operand(row, cx, &mut right_value)?;
                 if left.is_null() || right.is_null() {
@@ -135,7 +136,8 @@ impl CompiledExpr {
     pub(crate) fn logic(&self, row: &[Datum], cx: &Context) -> Result<Option<bool>> {
         match self {
             CompiledExpr::Compare { comparison, left, right } => {
-                let (mut left_value, mut right_value) = (Datum::Null, Datum::Null);
+                let mut left_value = Datum::Null;
+                let mut right_value = Datum::Null;
                 let left = left.operand(row, cx, &mut left_value)?;
                 let right = right.operand(row, cx, &mut right_value)?;
                 if left.is_null() || right.is_null() {

@@ -19,7 +19,8 @@ pub(super) struct InSet {
 
 impl InSet {
     pub(super) fn new(cx: &Context) -> Self {
-        let (spilled, with_null) = (RowBuffer::of(cx), RowBuffer::of(cx));
+        let spilled = RowBuffer::of(cx);
+        let with_null = RowBuffer::of(cx);
         Self { rows: SpillingSet::new(cx), spilled, with_null, has_null_row: false, is_empty: true }
     }
 

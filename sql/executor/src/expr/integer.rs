@@ -83,7 +83,8 @@ impl CompiledExpr {
     /// The value of a tree of integer operators. `None` for any other expression, and where the computation is abandoned.
     pub(crate) fn integer(&self, row: &[Datum], cx: &Context) -> Option<i64> {
         let CompiledExpr::Arithmetic { operation, integers: Some(tree), left, right, .. } = self else { return None };
-        let (left, right) = (left.integer_operand(row, cx)?, right.integer_operand(row, cx)?);
+        let left = left.integer_operand(row, cx)?;
+        let right = right.integer_operand(row, cx)?;
         operation.on_integers(left, right).filter(|value| tree.width.holds(*value))
     }
 

@@ -185,7 +185,9 @@ impl SubqueryCode {
                 Ok(Datum::Bool(exists != *negated))
             }
             CompiledSubqueryKind::Array { element } => {
-                let (mut values, mut memory, mut total_bytes) = (Vec::new(), cx.hash_table_memory(), 0);
+                let mut values = Vec::new();
+                let mut memory = cx.hash_table_memory();
+                let mut total_bytes = 0;
                 self.run(row, cx, |found| {
                     let bytes = size_of::<Datum>() + found[0].heap_bytes();
                     if !memory.try_grow(bytes) {
@@ -275,7 +277,8 @@ impl SubqueryCode {
             cx.subquery(self.slot).borrow_mut().rows = Some(values);
         }
         let state = cx.subquery(self.slot).borrow();
-        let (values, mut cursor) = (state.rows.as_ref().expect("the rows have been read"), RowCursor::default());
+        let values = state.rows.as_ref().expect("the rows have been read");
+        let mut cursor = RowCursor::default();
         for number in 0..values.len() {
             cx.poll()?;
             if !check(&values.row(number, &mut cursor)?[0])? {

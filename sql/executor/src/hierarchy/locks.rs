@@ -42,7 +42,9 @@ fn over_parameters(expr: &mut Expr, parameters: &mut usize) -> bool {
 impl PartitionLocks {
     /// Compiles the operands that will have the same values when the scan starts.
     pub fn new(pruning: &Arc<Pruning>, mode: TableLockMode, eval: &EvalContext) -> Result<Self> {
-        let (mut exprs, mut known, mut parameters) = (Vec::new(), Vec::new(), 0);
+        let mut exprs = Vec::new();
+        let mut known = Vec::new();
+        let mut parameters = 0;
         for (number, operand) in pruning.operands.iter().enumerate().filter(|(_, operand)| !operand.is_zoned) {
             let mut expr = operand.expr.clone();
             if over_parameters(&mut expr, &mut parameters) && crate::table::require_immutable(&expr, "").is_ok() {

@@ -91,7 +91,8 @@ impl Members {
         }
         let mut catalog = cx.lock_and_read_catalog(oid, self.mode)?;
         let member = loop {
-            let (member, before) = (self.member(oid, &catalog, cx)?, catalog.clone());
+            let member = self.member(oid, &catalog, cx)?;
+            let before = catalog.clone();
             for table in member.referenced.iter().filter(|_| self.mode == TableLockMode::RowExclusive) {
                 catalog = cx.lock_and_read_catalog(*table, TableLockMode::RowShare)?;
             }
@@ -105,7 +106,8 @@ impl Members {
 
     /// The member that stores a new row of the root. 23514 if there is none.
     pub(crate) fn route(&self, row: &[Datum], cx: &Context) -> Result<Arc<Member>> {
-        let (mut member, mut values) = (self.open(self.root.oid, cx)?, Row::new());
+        let mut member = self.open(self.root.oid, cx)?;
+        let mut values = Row::new();
         while let Some((key, partitions)) = &member.partitioning {
             eval_into(key, row, cx, &mut values)?;
             let partition = partitions.route(&values)?.map(|oid| self.open(oid, cx)).transpose()?;

@@ -63,7 +63,8 @@ impl Operator for Append {
             self.heads.insert(at, (std::mem::take(out), input));
         }
         let (Some(order), Some((least, input))) = (&code.order, self.heads.pop()) else { return Ok(false) };
-        (*out, self.current) = (least, Some(input));
+        *out = least;
+        self.current = Some(input);
         order.strip(out);
         Ok(true)
     }

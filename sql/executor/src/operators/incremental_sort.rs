@@ -52,7 +52,8 @@ impl Factory for IncrementalSortCode {
 impl IncrementalSort {
     /// Sorts the next group, and replaces `out` by its first row; false if there is none.
     fn next_group(&mut self, limit: u64, cx: &Context, out: &mut Row) -> Result<bool> {
-        let (code, reader) = (&*self.code, &mut self.reader);
+        let code = &*self.code;
+        let reader = &mut self.reader;
         // Its memory serves the next one.
         self.group = None;
         if !reader.has_row {
@@ -62,7 +63,8 @@ impl IncrementalSort {
             code.sort.order.strip(out);
             return Ok(true);
         }
-        let (mut first, mut has_more) = (Some(std::mem::take(out)), true);
+        let mut first = Some(std::mem::take(out));
+        let mut has_more = true;
         let read = |row: &mut Row, _: Option<&Row>| -> Result<bool> {
             match first.take() {
                 Some(first) => *row = first,
@@ -81,7 +83,8 @@ impl Operator for IncrementalSort {
         let rows_left = match self.rows_left {
             Some(rows) => rows,
             None => {
-                let (sort, reader) = (&self.code.sort, &mut self.reader);
+                let sort = &self.code.sort;
+                let reader = &mut self.reader;
                 let rows = sort.wanted_rows(cx)?;
                 reader.has_row = rows > 0 && sort.order.read(&mut *reader.input, &mut reader.ahead, cx)?;
                 rows

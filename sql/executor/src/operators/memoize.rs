@@ -61,7 +61,8 @@ impl MemoizeCache {
         self.misses += 1;
         if self.misses == TRIAL_MISSES {
             self.is_disabled = self.hits < LEAST_HITS;
-            (self.hits, self.misses) = (0, 0);
+            self.hits = 0;
+            self.misses = 0;
         }
         if self.is_disabled || !self.memory.try_grow(hashed_bytes(key) + 2 * size_of::<Entry>()) {
             self.clear();
@@ -88,7 +89,8 @@ impl MemoizeCache {
     }
 
     fn clear(&mut self) {
-        (self.keys, self.entries) = (RowSet::default(), Vec::new());
+        self.keys = RowSet::default();
+        self.entries = Vec::new();
         self.memory.release();
     }
 }

@@ -276,8 +276,10 @@ fn first_rows(
     cx: &Context,
 ) -> Result<SortedRows> {
     let mut heap: BinaryHeap<Entry> = BinaryHeap::new();
-    let (mut row, mut memory) = (Row::new(), cx.work_memory());
-    let (mut number, mut fits) = (0, true);
+    let mut row = Row::new();
+    let mut memory = cx.work_memory();
+    let mut number = 0;
+    let mut fits = true;
     while limit > 0 && fits && read(&mut row, heap.peek().filter(|_| heap.len() == limit).map(|last| &last.row))? {
         number += 1;
         if heap.len() == limit {

@@ -25,7 +25,9 @@ pub(super) fn in_cascade_order(
     cx: &Context,
 ) -> Result<()> {
     let sorter = || EntrySorter::within(cx.work_memory(), cx.spill_space());
-    let (mut by_old, mut by_new, mut left) = (sorter(), sorter(), 0_usize);
+    let mut by_old = sorter();
+    let mut by_new = sorter();
+    let mut left = 0_usize;
     for number in 0..count {
         cx.poll()?;
         let Some((old, new)) = change(number)? else {
@@ -36,7 +38,8 @@ pub(super) fn in_cascade_order(
         new.map_or(Ok(()), |new| by_new.push(&new, &number.to_le_bytes()))?;
         left += 1;
     }
-    let (mut by_old, mut by_new) = (KeyMap::new(by_old, cx)?, KeyMap::new(by_new, cx)?);
+    let mut by_old = KeyMap::new(by_old, cx)?;
+    let mut by_new = KeyMap::new(by_new, cx)?;
     for first in 0..count {
         cx.poll()?;
         let Some((_, new)) = change(first)? else { continue };
@@ -70,7 +73,8 @@ impl KeyMap {
     }
 
     fn get(&mut self, wanted: &[u8]) -> Result<Option<usize>> {
-        let (mut low, mut high) = (0_usize, self.rows.len());
+        let mut low = 0_usize;
+        let mut high = self.rows.len();
         while low < high {
             let middle = low.midpoint(high);
             let [Datum::Bytea(key), Datum::Int8(number)] = self.rows.row(middle, &mut self.cursor)? else {

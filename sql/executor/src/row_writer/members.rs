@@ -174,7 +174,8 @@ impl RowWriter {
         policies: PolicyCheck,
         cx: &Context,
     ) -> Result<Option<RoutedRow>> {
-        let (writer, mut values) = (&member.writer, member.import(row));
+        let writer = &member.writer;
+        let mut values = member.import(row);
         if let Some(triggers) = writer.triggers_before(TriggerEvent::Insert) {
             if !triggers.before_row(TriggerEvent::Insert, None, Some(&mut values), &Default::default(), cx)? {
                 return Ok(None);
@@ -364,7 +365,8 @@ impl RowWriter {
         new: &mut Row,
         cx: &Context,
     ) -> Result<bool> {
-        let (writer, tree) = (&from.writer, from.writer.access.tree());
+        let writer = &from.writer;
+        let tree = from.writer.access.tree();
         if !writer.before_delete(&target, old, cx)? {
             return Ok(false);
         }
@@ -404,7 +406,8 @@ impl RowWriter {
 
     /// 0A000 if a foreign key refers to a table between the named one and the partition that a row leaves.
     fn require_movable(&self, partition: &RowWriter, cx: &Context) -> Result<()> {
-        let (root, catalog) = (self.access.table(), &cx.exec().catalog);
+        let root = self.access.table();
+        let catalog = &cx.exec().catalog;
         let is_between = |table: &&Arc<Table>| {
             table.is_partitioned() && catalog.ancestors(table.oid).iter().any(|above| above.oid == root.oid)
         };

@@ -176,7 +176,8 @@ impl RowWriter {
         let (check_options, constraints) = checks.into_iter().partition(|(kind, _)| matches!(kind, RowCheck::View(_)));
         let references = ForeignKeyAccess::of_links(&relation.references, eval)?;
         let referenced = ForeignKeyAccess::of_links(&relation.referenced, eval)?;
-        let (table, planned) = (&relation.table, &relation.triggers);
+        let table = &relation.table;
+        let planned = &relation.triggers;
         let triggers = (!planned.is_empty()).then(|| Arc::new(Triggers::new(table, planned, conditions)));
         Ok(Self {
             access,
@@ -245,7 +246,8 @@ impl RowWriter {
 
     /// `has_siblings`: the statement has buffers for other partitions, too.
     fn buffer_or_load(&self, may_load: bool, has_siblings: bool, cx: &Context) -> InsertBuffer {
-        let (memory, work_mem_bytes) = (&cx.exec().operator_memory, cx.exec().work_mem_bytes);
+        let memory = &cx.exec().operator_memory;
+        let work_mem_bytes = cx.exec().work_mem_bytes;
         let load = || TableLoader::begin(&self.access, cx.statement(), memory, work_mem_bytes, cx.spill_space());
         match may_load.then(load).flatten() {
             Some(loader) => InsertBuffer::Load(Box::new(loader)),
@@ -417,7 +419,8 @@ impl RowWriter {
         new: &[Datum],
         cx: &Context,
     ) -> Result<bool> {
-        let (access, triggers) = (&*self.access, self.triggers_before(TriggerEvent::Update));
+        let access = &*self.access;
+        let triggers = self.triggers_before(TriggerEvent::Update);
         let long_values = || Ok(&target.out_of_line);
         if !target.is_checked {
             access.require_calls(Some(old), new, cx.eval())?;

@@ -29,7 +29,8 @@ pub(crate) struct PostponedRows {
 impl PostponedRows {
     #[cold]
     fn place(self, cx: &Context) -> Result<()> {
-        let (mut position, mut row) = (RowPosition::default(), Row::new());
+        let mut position = RowPosition::default();
+        let mut row = Row::new();
         while position.next(&self.rows, &mut row)? {
             cx.poll()?;
             let [

@@ -46,7 +46,8 @@ impl RowWriter {
 
     /// Loads the pages that the checks of the rows for `inputs` will read. An error in a row is left to its write.
     pub(crate) fn load_keys(&self, forecast: &WriteForecast, inputs: &[Row], cx: &Context) -> Result<()> {
-        let (mut keys, mut new) = (KeyBatch::default(), Row::new());
+        let mut keys = KeyBatch::default();
+        let mut new = Row::new();
         let width = self.access.table().columns.len();
         let exclusions = forecast.exclusions.as_deref().unwrap_or_default();
         let mut proposed = Vec::new();
@@ -95,13 +96,16 @@ impl RowWriter {
 
     /// Loads the rows that ON CONFLICT DO UPDATE will find for the proposed ones, and the keys that their updates will claim.
     fn load_conflicts(&self, forecast: &WriteForecast, proposed: &[Row], cx: &Context) -> Result<()> {
-        let (statement, tree, codec) = (cx.statement(), self.access.tree(), self.access.codec());
+        let statement = cx.statement();
+        let tree = self.access.tree();
+        let codec = self.access.codec();
         let peek = |tree, key: &[u8]| {
             let mut found = None;
             let mut keep = |_: &[u8], value: &[u8]| found.replace(value.to_vec()).is_some();
             statement.peek(tree, &KeyRange::point(key), &mut keep).map(|()| found)
         };
-        let (mut rows, mut conflicting) = (KeyBatch::default(), Vec::new());
+        let mut rows = KeyBatch::default();
+        let mut conflicting = Vec::new();
         for row in proposed {
             for arbiter in &forecast.arbiters {
                 let Ok(Some(key)) = self.unique_key_of(*arbiter, row, cx) else { continue };
@@ -133,7 +137,8 @@ impl RowWriter {
                 continue;
             }
             // The locator is not known yet.
-            let (both, mut new) = ([&old[..], proposed, &[Datum::Null]].concat(), old.clone());
+            let both = [&old[..], proposed, &[Datum::Null]].concat();
+            let mut new = old.clone();
             assign_early(values, &both, &mut new, cx);
             if self.add_keys(Some(&old), &new, &mut keys, cx).is_err() {
                 break;

@@ -36,7 +36,8 @@ impl Context {
             if !index.index().nulls_not_distinct && index.values(self.eval(), row)?.is_none_or(has_null) {
                 continue;
             }
-            let (mut key, mut before) = (Vec::new(), Vec::new());
+            let mut key = Vec::new();
+            let mut before = Vec::new();
             // Without the row's own key: what rows with the same values have in common.
             index.full_key(self.eval(), row, &[], &mut key)?;
             if let Some(old) = old {

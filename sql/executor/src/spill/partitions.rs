@@ -124,7 +124,8 @@ impl Deduplicator {
     /// When all rows have been offered: rows to be offered again, none of which equals one admitted so far.
     pub(crate) fn next_part(&mut self, cx: &Context) -> Result<Option<Source>> {
         self.parts.extend(self.spilled.finish()?.into_iter().flatten());
-        (self.seen, self.memory) = (RowSet::default(), cx.hash_table_memory());
+        self.seen = RowSet::default();
+        self.memory = cx.hash_table_memory();
         let Some(part) = self.parts.pop() else { return Ok(None) };
         self.spilled = Partitions::new(part.level);
         Ok(Some(part.read()))

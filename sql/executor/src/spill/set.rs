@@ -71,7 +71,8 @@ impl SpillingSet {
             return Ok(true);
         }
         let overflow = self.overflow.get_or_insert_with(|| {
-            let (memory, runs_memory) = (cx.work_memory(), cx.work_memory());
+            let memory = cx.work_memory();
+            let runs_memory = cx.work_memory();
             let space = Arc::clone(cx.spill_space());
             Box::new(Overflow { recent: BTreeSet::new(), memory, runs: Vec::new(), runs_memory, space })
         });
@@ -108,7 +109,8 @@ impl Overflow {
 
     /// Writes the recent keys to a run, together with those of the runs that are not much longer.
     fn write_run(&mut self, cx: &Context) -> Result<()> {
-        let (mut keys, mut merged) = (self.recent.len() as u64, Vec::new());
+        let mut keys = self.recent.len() as u64;
+        let mut merged = Vec::new();
         while let Some(run) = self.runs.pop_if(|run| run.entries() <= 2 * keys) {
             keys += run.entries();
             merged.push(run);

@@ -49,7 +49,8 @@ pub fn check_table(
     let access = TableAccess::new(table, eval);
     let mut expected = vec![Tally::default(); access.indexes().len()];
     let mut expected_references = expected.clone();
-    let (mut entry, mut numbers) = (Vec::new(), Tally::default());
+    let mut entry = Vec::new();
+    let mut numbers = Tally::default();
     each_row(&access, statement, found, &mut |row, key, stored| {
         access.codec().out_of_line(stored)?.numbers().for_each(|number| numbers.add(&number.to_be_bytes(), &[]));
         for (position, index) in access.indexes().iter().enumerate() {
@@ -130,7 +131,8 @@ fn each_row(
 ) -> Result<()> {
     let table = access.table();
     let mut cursor = statement.scan(access.tree(), KeyRange::ALL, Direction::Forward)?;
-    let (mut row, mut key) = (Row::new(), Vec::new());
+    let mut row = Row::new();
+    let mut key = Vec::new();
     while cursor.advance()? {
         row.clear();
         if let Err(error) = access.codec().decode_all(cursor.value(), statement, &mut row) {

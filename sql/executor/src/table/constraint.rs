@@ -75,7 +75,8 @@ pub fn row_check_violation(check: &RowCheck, table: &Table, row: &[Datum], conte
                 PolicyCheck::Conflicting => ("new", " (USING expression)"),
                 PolicyCheck::MergeUpdate | PolicyCheck::MergeDelete => ("target", " (USING expression)"),
             };
-            let (name, table) = (name.as_ref().map_or(String::new(), |name| format!(" \"{name}\"")), &table.name);
+            let name = name.as_ref().map_or(String::new(), |name| format!(" \"{name}\""));
+            let table = &table.name;
             let message = format!("{row} row violates row-level security policy{name}{clause} for table \"{table}\"");
             SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
         }

@@ -43,7 +43,8 @@ struct KeyOrderCursor {
 impl Cursor for KeyOrderCursor {
     fn advance(&mut self) -> Result<bool> {
         let Self { runs, access, statement, eval, work_mem_bytes, spill_space } = self;
-        let (table, work_mem_bytes) = (&**access.table(), *work_mem_bytes);
+        let table = &**access.table();
+        let work_mem_bytes = *work_mem_bytes;
         let context = RunContext { statement, table, eval, work_mem_bytes, spill_space, on_entry: &|| Ok(()) };
         let found = runs.advance(&context, &|_, row| full_primary_key(table, row, statement))?;
         if let Some(Run { key, .. }) = runs.run.as_deref_mut() {

@@ -215,7 +215,8 @@ impl TableLoader {
             while let Some((key, stored)) = sorted.next_entry()? {
                 context.statement.interrupt().check()?;
                 if loader.push(key, split_number(stored).0)? == BulkPush::OutOfOrder {
-                    let (key, stored) = (key.to_vec(), stored.to_vec());
+                    let key = key.to_vec();
+                    let stored = stored.to_vec();
                     let (value, number) = first_duplicate(sorted, key, stored)?;
                     let error = self.duplicate_row(&value, context)?;
                     return Err(LoadFailure { error, row: Some(number) });
@@ -299,7 +300,8 @@ fn first_duplicate(mut sorted: SortedEntries, mut key: Vec<u8>, stored: Vec<u8>)
     while let Some((next, stored)) = sorted.next_entry()? {
         let (later, later_number) = split_number(stored);
         if next == key && later_number < number {
-            (value, number) = (later.to_vec(), later_number);
+            value = later.to_vec();
+            number = later_number;
         }
         key.clear();
         key.extend_from_slice(next);

@@ -88,7 +88,8 @@ pub(super) struct Run {
 
 impl Runs {
     pub fn open(statement: &Statement, tree: TreeId, mut range: KeyRange, direction: Direction) -> Result<Self> {
-        let (first, last) = (run_around(&range.lower), run_around(&range.upper));
+        let first = run_around(&range.lower);
+        let last = run_around(&range.upper);
         let exact = (first.is_some() || last.is_some()).then(|| Box::new(range.clone()));
         if let Some(run) = first {
             range.lower = run.lower;
@@ -156,7 +157,8 @@ impl Runs {
         while has_successor && self.stored.key().starts_with(&prefix) {
             context.statement.interrupt().check()?;
             (context.on_entry)()?;
-            let (key, value) = (self.stored.key(), self.stored.value());
+            let key = self.stored.key();
+            let value = self.stored.value();
             let key = Bytes::from(if is_abbreviated(key) { expand(key, value)? } else { key.to_vec() });
             if self.exact.as_ref().is_none_or(|range| (range.lower.clone(), range.upper.clone()).contains(&key)) {
                 sorter.push(&directed(&key, self.backward), value)?;
@@ -191,7 +193,8 @@ pub(crate) fn full_row_key<'k>(table: &Table, key: &'k [u8], statement: &Stateme
 
 /// The primary key of a stored row, not abbreviated.
 pub(super) fn full_primary_key(table: &Table, stored: &[u8], statement: &Statement) -> Result<Vec<u8>> {
-    let (columns, mut key) = (table.key_columns(None), Vec::new());
+    let columns = table.key_columns(None);
+    let mut key = Vec::new();
     let row = some_columns(table, stored, statement, |at| columns.iter().any(|column| column.column == at))?;
     columns.iter().try_for_each(|column| column.encode(&row[column.column], &mut key))?;
     Ok(key)

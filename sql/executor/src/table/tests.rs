@@ -136,7 +136,8 @@ fn long_values_leave_their_rows() {
     let values = [noise(3000), [noise(3000), vec![0; 3000]].concat(), vec![7; 3000], noise(1900)];
     let datum = |value: &Vec<u8>| Datum::Bytea(value.clone().into());
     let row: Vec<Datum> = std::iter::once(Datum::Bytea(Bytes::new())).chain(values.iter().map(datum)).collect();
-    let (mut sink, mut bytes) = (Numbered(Vec::new()), Vec::new());
+    let mut sink = Numbered(Vec::new());
+    let mut bytes = Vec::new();
     let codec = access.codec();
     codec
         .encode(&row, RowVersion::FROZEN, &OutOfLineValues::default(), &mut sink, &mut RowEncoder::new(), &mut bytes)
@@ -156,7 +157,8 @@ fn long_values_leave_their_rows() {
     // The lengths of the pieces of each value that leaves the row, which then fits a leaf.
     let mut pieces = |values: [Vec<u8>; 4]| -> Vec<Vec<usize>> {
         let row: Vec<Datum> = std::iter::once(Datum::Bytea(Bytes::new())).chain(values.iter().map(datum)).collect();
-        (sink.0, bytes) = (Vec::new(), Vec::new());
+        sink.0 = Vec::new();
+        bytes = Vec::new();
         let kept = OutOfLineValues::default();
         codec.encode(&row, RowVersion::FROZEN, &kept, &mut sink, &mut RowEncoder::new(), &mut bytes).expect("encodes");
         assert!(bytes.len() <= alluvium_storage::page::MAX_INLINE_VALUE_BYTES, "{}", bytes.len());

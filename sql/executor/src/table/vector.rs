@@ -148,7 +148,8 @@ impl<'a> IndexedRows<'a> {
     fn new(index: &'a IndexAccess, table: &Arc<Table>, eval: &'a EvalContext, batch_pages: usize) -> Self {
         let access = TableAccess::new(table, eval);
         let columns: Vec<usize> = (0..table.columns.len()).filter(|column| index.reads(*column)).collect();
-        let (decoders, row) = (access.codec().decoders(&columns, &[]), vec![Datum::Null; table.columns.len()]);
+        let decoders = access.codec().decoders(&columns, &[]);
+        let row = vec![Datum::Null; table.columns.len()];
         Self { index, access, eval, columns, decoders, batch_pages, row }
     }
 }

@@ -159,7 +159,8 @@ impl Bed {
             let prepared =
                 Arc::new(Prepared::new(Arc::new(plan), &Arc::new(alluvium_types::functions::EvalContext::detached()))?);
             let mut execution = Execution::open(prepared, self.context(statement.handle(), params))?;
-            let (mut rows, mut row) = (Vec::new(), Row::new());
+            let mut rows = Vec::new();
+            let mut row = Row::new();
             while execution.next(&mut row)? {
                 rows.push(std::mem::take(&mut row));
             }
@@ -430,7 +431,8 @@ pub(crate) fn update(
 pub(crate) fn delete(table: &Arc<Table>, filter: Option<Expr>, returning: Option<Vec<Expr>>) -> Plan {
     let width = returning.as_ref().map_or(0, Vec::len);
     let input = target_scan(table, filter.clone());
-    let (target, columns) = (result_relation(table), (0..table.columns.len()).collect());
+    let target = result_relation(table);
+    let columns = (0..table.columns.len()).collect();
     plan(
         Node::Delete(Box::new(alluvium_planner::plan::Delete {
             target,

@@ -67,7 +67,8 @@ fn hash_and_nested_loop_joins_give_what_the_definition_gives() {
         bed.work_mem_bytes = if round % 2 == 0 { 512 } else { 1 << 20 };
         // In some rounds most hash tables are set aside, once or more often.
         bed.operator_memory = Arc::new(OperatorMemory::new(if round % 4 == 0 { 3000 } else { 1 << 30 }));
-        let (left, right) = (rows(round * 2 % 23, &mut seed), rows(round * 3 % 19, &mut seed));
+        let left = rows(round * 2 % 23, &mut seed);
+        let right = rows(round * 3 % 19, &mut seed);
         let left_plan = || Box::new(plan(values(&left).node, 3));
         let right_plan = || Box::new(plan(values(&right).node, 3));
         for kind in KINDS {
@@ -102,7 +103,8 @@ fn hash_and_nested_loop_joins_give_what_the_definition_gives() {
 fn index_joins_and_lateral_joins_give_what_the_definition_gives() {
     let bed = Bed::new();
     let mut seed = 3;
-    let (left, right) = (rows(30, &mut seed), rows(40, &mut seed));
+    let left = rows(30, &mut seed);
+    let right = rows(40, &mut seed);
     let table = bed.table("r", 3, &[2], &[(&[0, 1], false)]);
     bed.fill(&table, &right);
     for kind in [JoinKind::Inner, JoinKind::Left, JoinKind::Semi, JoinKind::Anti] {

@@ -138,7 +138,8 @@ fn distinct_and_set_operations() {
         (SetOperation::Except, true, "1; 2"),
     ];
     for (operation, all, expected) in cases {
-        let (left, right) = (Box::new(one(&[1, 1, 1, 2, 3])), Box::new(one(&[1, 1, 3, 4])));
+        let left = Box::new(one(&[1, 1, 1, 2, 3]));
+        let right = Box::new(one(&[1, 1, 3, 4]));
         assert_eq!(show(&bed.rows(plan(Node::SetOp { operation, all, left, right }, 1))), expected);
     }
 }
@@ -257,7 +258,9 @@ fn expressions() {
         value: value.map_or(Datum::Null, Datum::Bool),
         data_type: DataType::BOOL,
     };
-    let (yes, no, unknown) = (|| boolean(Some(true)), || boolean(Some(false)), || boolean(None));
+    let yes = || boolean(Some(true));
+    let no = || boolean(Some(false));
+    let unknown = || boolean(None);
     let fails = || eq(call(&DIVIDE, int(1), int(0)), int(1));
     let in_list = |list: Vec<Expr>, negated| Expr::InList { expr: Box::new(int(1)), list, negated };
     let many = |first: Expr| [vec![first], (2..20).map(int).collect()].concat();

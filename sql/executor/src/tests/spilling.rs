@@ -16,7 +16,8 @@ fn rows(count: usize, keys: usize) -> Vec<Row> {
 }
 
 fn plans(left: &[Row], right: &[Row]) -> Vec<(String, Plan)> {
-    let (left, right) = (|| Box::new(values(left)), || Box::new(values(right)));
+    let left = || Box::new(values(left));
+    let right = || Box::new(values(right));
     let kinds = [JoinKind::Inner, JoinKind::Left, JoinKind::Right, JoinKind::Full, JoinKind::Semi, JoinKind::Anti];
     let join = |kind: &JoinKind| {
         let width = if matches!(kind, JoinKind::Semi | JoinKind::Anti) { 2 } else { 4 };
@@ -56,7 +57,8 @@ fn plans(left: &[Row], right: &[Row]) -> Vec<(String, Plan)> {
 #[test]
 fn hash_tables_that_spill_give_the_same_rows() {
     for (left, right, keys) in [(900, 700, 300), (900, 700, 40), (50, 2000, 1000), (2000, 3, 1000), (60, 200, 2)] {
-        let (left, right) = (rows(left, keys), rows(right, keys));
+        let left = rows(left, keys);
+        let right = rows(right, keys);
         for number in 0..plans(&left, &right).len() {
             let run = |work_mem_bytes: usize, limit_bytes: usize| {
                 let mut bed = Bed::new();
@@ -97,7 +99,8 @@ fn a_reservation_gets_its_share_whatever_another_has_taken() {
 #[test]
 fn a_buffer_is_read_while_it_grows_and_after_it_is_cut() {
     let mut buffer = RowBuffer::new(1 << 10, &alluvium_storage::spill::SpillSpace::unlimited(std::env::temp_dir()));
-    let (mut model, mut cursor) = (Vec::new(), RowCursor::default());
+    let mut model = Vec::new();
+    let mut cursor = RowCursor::default();
     for (round, kept) in [9000, 8990, 4000, 5, 0, 7000].into_iter().enumerate() {
         for number in model.len()..9000 {
             model.push(ints(&[round as i32, number as i32]));
@@ -115,7 +118,8 @@ fn a_buffer_is_read_while_it_grows_and_after_it_is_cut() {
 #[test]
 fn a_set_knows_the_rows_that_it_has_spilled() {
     let mut bed = Bed::new();
-    (bed.work_mem_bytes, bed.operator_memory) = (1 << 10, Arc::new(OperatorMemory::new(0)));
+    bed.work_mem_bytes = 1 << 10;
+    bed.operator_memory = Arc::new(OperatorMemory::new(0));
     // Each round finds the rows of the round before it again, and one new row for each.
     let scan = || Box::new(plan(Node::CteScan { id: 0 }, 1));
     let step = |by| plan(Node::Project { input: scan(), exprs: vec![add(col(0), int(by))] }, 1);

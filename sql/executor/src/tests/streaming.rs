@@ -50,7 +50,8 @@ fn nested_loop(kind: JoinKind, left: Plan, right: Plan, on: Option<Expr>, latera
 }
 
 fn merge_join(kind: JoinKind, left: Plan, right: Plan, left_keys: Vec<SortKey>, filter: Option<Expr>) -> Plan {
-    let (width, right_keys) = (join_width(kind, &left, &right), (0..left_keys.len()).map(col).collect());
+    let width = join_width(kind, &left, &right);
+    let right_keys = (0..left_keys.len()).map(col).collect();
     plan(Node::MergeJoin { kind, left: Box::new(left), right: Box::new(right), left_keys, right_keys, filter }, width)
 }
 
@@ -60,7 +61,8 @@ fn memoize(input: Plan) -> Plan {
 }
 
 fn window(function: WindowFunction, args: Vec<Expr>, frame: WindowFrame<Expr>) -> WindowCall {
-    let (partition_by, order_by) = (vec![col(0)], vec![sort_key(col(1))]);
+    let partition_by = vec![col(0)];
+    let order_by = vec![sort_key(col(1))];
     WindowCall { function, args, partition_by, order_by, frame, data_type: DataType::INT8 }
 }
 
@@ -71,7 +73,8 @@ fn frame(units: FrameUnits, start: i32, end: i32) -> WindowFrame<Expr> {
 
 fn without_memory() -> Bed {
     let mut bed = Bed::new();
-    (bed.work_mem_bytes, bed.operator_memory) = (1 << 10, Arc::new(OperatorMemory::new(0)));
+    bed.work_mem_bytes = 1 << 10;
+    bed.operator_memory = Arc::new(OperatorMemory::new(0));
     bed
 }
 
@@ -114,7 +117,8 @@ fn a_merge_join_equals_a_nested_loop() {
         let order = |nulls_first: bool| -> Vec<SortKey> {
             (0..keys).map(|at| SortKey { expr: col(at), descending: descending && at == 0, nulls_first }).collect()
         };
-        let (left, right) = (sort(mixed(left, 5), order(descending)), sort(mixed(right, 3), order(!descending)));
+        let left = sort(mixed(left, 5), order(descending));
+        let right = sort(mixed(right, 3), order(!descending));
         for kind in KINDS {
             for filter in [None, Some(less(col(5), col(2)))] {
                 let on = Expr::And((0..keys).map(|at| eq(col(at), col(3 + at))).chain(filter.clone()).collect());
@@ -140,7 +144,8 @@ fn a_sorted_aggregate_equals_a_hashed_one() {
     distinct.distinct = true;
     for aggregates in [Vec::new(), vec![aggregate(&SUM, col(2)), aggregate(&LIST, col(2)), distinct]] {
         for (count, groups, presorted) in [(200, 3, 1), (200, 3, 2), (60, 50, 1), (0, 1, 1)] {
-            let (input, keys) = (Box::new(sort(mixed(count, groups), ascending(presorted))), vec![col(0), col(1)]);
+            let input = Box::new(sort(mixed(count, groups), ascending(presorted)));
+            let keys = vec![col(0), col(1)];
             let width = 2 + aggregates.len();
             let hashed = Node::Aggregate {
                 input: input.clone(),
@@ -260,7 +265,8 @@ fn three_rows_are_found_without_reading_further() {
 #[test]
 fn a_join_with_an_empty_side_does_not_read_the_other() {
     for (left, right, expected) in [(0, 100, [0, 0]), (100, 0, [1, 0])] {
-        let (left, right) = (keyed(left, |n| n), keyed(right, |n| n));
+        let left = keyed(left, |n| n);
+        let right = keyed(right, |n| n);
         let hash = Node::HashJoin {
             kind: JoinKind::Inner,
             left: Box::new(left.clone()),

@@ -14,7 +14,8 @@ use crate::table::TableAccess;
 fn table_without_row(bed: &Bed, missing: i32) -> Arc<Table> {
     let table = bed.table("t", 2, &[0], &[(&[1], false)]);
     bed.fill(&table, &(1..=100).map(|a| ints(&[a, a])).collect::<Vec<_>>());
-    let (transaction, mut key) = (bed.begin(IsolationLevel::ReadCommitted), Vec::new());
+    let transaction = bed.begin(IsolationLevel::ReadCommitted);
+    let mut key = Vec::new();
     TableAccess::new(&table, &eval_context()).primary_key(&ints(&[missing]), &mut key).unwrap();
     let statement = transaction.begin_statement().unwrap();
     statement.delete(table.tree, &key).unwrap();

@@ -126,7 +126,8 @@ impl Triggers {
     ) -> Result<Option<Row>> {
         let narrowed =
             |row: Option<&[Datum]>| row.filter(|_| self.has_dropped_columns).map(|row| self.live(row).collect::<Row>());
-        let (live_old, live_new) = (narrowed(old), narrowed(new));
+        let live_old = narrowed(old);
+        let live_new = narrowed(new);
         let call = TriggerCall {
             table: &self.table,
             row_type: &self.row_type,

@@ -141,7 +141,9 @@ impl Accesses {
     pub fn lock(&mut self, first: ColumnId) {
         let privileges = Privileges::of(&[Privilege::Update]);
         for &(_, relation, role) in self.paths.iter().filter(|(table, ..)| *table == first) {
-            let (read, inserted, updated) = (Vec::new(), Vec::new(), Vec::new());
+            let read = Vec::new();
+            let inserted = Vec::new();
+            let updated = Vec::new();
             self.done.push(Access::Relation { relation, role, privileges, read, inserted, updated });
         }
     }

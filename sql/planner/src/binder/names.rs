@@ -293,7 +293,8 @@ impl Namespace {
 
     /// An unqualified column.
     pub fn column(&self, name: &str) -> Result<Option<Scalar>> {
-        let (mut found, mut count) = (None, 0);
+        let mut found = None;
+        let mut count = 0;
         match &self.merged {
             Some(columns) => {
                 for (column, scalar) in columns {

@@ -252,7 +252,8 @@ impl Binder<'_> {
         schema: Option<String>,
     ) -> Result<Scalar> {
         let item = Item::new(alias, schema, ItemColumns::Table(row.clone()), Some(row.table.oid));
-        let (namespace, level) = (Namespace { items: vec![item], merged: None }, Level::default());
+        let namespace = Namespace { items: vec![item], merged: None };
+        let level = Level::default();
         let scope = Scope { namespace: &namespace, parent: None, level: &level, clause: Clause::Policy };
         self.condition(expr, &scope, "POLICY")
     }

@@ -54,7 +54,8 @@ impl ExplainFormat {
 
 /// An element with its lines; names have hyphens for blanks.
 fn xml(name: &str, value: &Value, depth: usize, text: &mut String) {
-    let (tag, indent) = (name.replace(' ', "-"), "  ".repeat(depth));
+    let tag = name.replace(' ', "-");
+    let indent = "  ".repeat(depth);
     let children: Vec<(&str, &Value)> = match value {
         Value::Object(fields) => fields.iter().map(|(name, field)| (name.as_str(), field)).collect(),
         Value::Array(items) => {

@@ -48,7 +48,9 @@ impl ExplainOptions {
         let format = ExplainFormat::Text;
         let mut found =
             Self { analyze: false, verbose: false, costs: true, timing: true, buffers: false, summary: false, format };
-        let (mut summary, mut timing, mut wal) = (None, None, false);
+        let mut summary = None;
+        let mut timing = None;
+        let mut wal = false;
         for option in options {
             match option.name.name.as_str() {
                 "analyze" => found.analyze = option.boolean()?,

@@ -36,7 +36,8 @@ fn fingerprint_at(plan: &Plan, seed: u64, depth: usize) -> u64 {
         if let (Node::Project { input, .. } | Node::Filter { input, .. }, 0) = (&plan.node, subplans) {
             return fingerprint_at(input, seed, depth + 1);
         }
-        let (mut previous, mut kinds) = (None, 0);
+        let mut previous = None;
+        let mut kinds = 0;
         plan.for_each_input(&mut |input| {
             let own = fingerprint_at(input, seed, depth + 1);
             if previous.replace(own) != Some(own) {

@@ -49,7 +49,8 @@ pub(super) fn show(node: &Node, names: &Names<'_>) -> Shown {
 }
 
 fn titled(title: String) -> Shown {
-    let (properties, children) = (Vec::new(), Vec::new());
+    let properties = Vec::new();
+    let children = Vec::new();
     Shown { title, properties, children, estimate: None, actual: None, reads: None, never_run: false }
 }
 

@@ -178,13 +178,15 @@ impl Renaming {
         if !self.columns(&output(left), &output(right)) {
             return false;
         }
-        let (mut a, mut b) = (Vec::new(), Vec::new());
+        let mut a = Vec::new();
+        let mut b = Vec::new();
         left.for_each_scalar(&mut |scalar| a.push(scalar));
         right.for_each_scalar(&mut |scalar| b.push(scalar));
         if a.len() != b.len() || !a.iter().zip(&b).all(|(a, b)| self.scalar(a, b)) {
             return false;
         }
-        let (mut a, mut b) = (Vec::new(), Vec::new());
+        let mut a = Vec::new();
+        let mut b = Vec::new();
         left.for_each_input(&mut |input| a.push(input));
         right.for_each_input(&mut |input| b.push(input));
         a.len() == b.len() && a.iter().zip(&b).all(|(a, b)| self.rel(a, b))

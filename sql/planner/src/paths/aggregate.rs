@@ -23,7 +23,8 @@ struct SortedGrouping<'r> {
 
 impl<'r> SortedGrouping<'r> {
     fn new(mut rest: Vec<(ColumnId, Scalar)>, aggregates: &[&'r (ColumnId, Aggregate)], demand: &Demand<'_>) -> Self {
-        let (mut keys, mut order) = (Vec::new(), Vec::new());
+        let mut keys = Vec::new();
+        let mut order = Vec::new();
         for wanted in demand.order {
             let (Scalar::Column { id, .. }, collator) = wanted.expr.ordered_by() else { break };
             // A nondeterministic collation interleaves texts that belong to different groups.
@@ -128,7 +129,9 @@ impl Planner<'_> {
         sorted: &SortedGrouping<'r>,
         groups: f64,
     ) -> Option<Path<'r>> {
-        let (presorted, rows, grouping) = (input.sorted_keys, input.estimate.rows, sorted.grouping.clone());
+        let presorted = input.sorted_keys;
+        let rows = input.estimate.rows;
+        let grouping = sorted.grouping.clone();
         let (runs, hashing) = match presorted {
             0 => return None,
             _ if presorted == grouping.keys.len() => (groups, 0.0),

@@ -42,7 +42,8 @@ impl Planner<'_> {
         }
         let left = self.cheapest_path(left, &Demand::all(left_columns))?;
         let right = self.cheapest_path(right, &Demand::all(right_columns))?;
-        let (l, r) = (left.estimate, right.estimate);
+        let l = left.estimate;
+        let r = right.estimate;
         let (rows, startup) = match operation {
             SetOperation::Union => (l.rows + r.rows, l.startup),
             SetOperation::Intersect => (l.rows.min(r.rows), l.startup + r.total),
@@ -67,7 +68,8 @@ impl Planner<'_> {
         let demand = Demand { order: if self.is_approximate { demand.order } else { demand.plain_order() }, ..demand };
         let mut inputs = Vec::new();
         for (branch, own) in branches(rel, columns) {
-            let (own, mut order) = (select(own), demand.order.to_vec());
+            let own = select(own);
+            let mut order = demand.order.to_vec();
             let renamed: Vec<_> = output.iter().zip(&own).map(|(id, own)| (*id, self.columns.scalar(*own))).collect();
             order.iter_mut().for_each(|key| substitute(&mut key.expr, &renamed));
             let paths = self.paths(branch, &Demand { columns: &own, order: &order, ..demand })?;
@@ -84,7 +86,8 @@ impl Planner<'_> {
         }
         let presorted =
             append.inputs.iter().map(|input| input.paths.iter().map(|path| path.sorted_keys).max().unwrap_or(0));
-        let (shared, all) = (presorted.clone().min().unwrap_or(0), demand.order.len());
+        let shared = presorted.clone().min().unwrap_or(0);
+        let all = demand.order.len();
         let has_order = all > 0 && (append.are_consecutive || presorted.max() > Some(0));
         // The whole order, and the part of it that no input has to sort for.
         let orders = [has_order.then_some(all), (0 < shared && shared < all).then_some(shared)];
@@ -128,7 +131,8 @@ impl<'r> Append<'r> {
         let sum = |of: fn(Estimate) -> f64| {
             chosen.iter().map(|path| of(path.estimate)).sum::<f64>() * count / chosen.len() as f64
         };
-        let (rows, total) = (sum(|input| input.rows).max(1.0), sum(|input| input.total));
+        let rows = sum(|input| input.rows).max(1.0);
+        let total = sum(|input| input.total);
         let merged_by = if self.are_consecutive { Vec::new() } else { order.to_vec() };
         let estimate = if merged_by.is_empty() {
             Estimate::new(rows, chosen[0].estimate.startup, total)

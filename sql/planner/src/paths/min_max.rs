@@ -40,7 +40,8 @@ impl Planner<'_> {
                 None => right,
                 Some(left) => {
                     let total = left.estimate.total + right.estimate.total;
-                    let (kind, method) = (JoinKind::Inner, JoinMethod::Materialized);
+                    let kind = JoinKind::Inner;
+                    let method = JoinMethod::Materialized;
                     let step =
                         Step::Join { kind, left: left.clone(), right: right.clone(), method, filter: Vec::new() };
                     Rc::new(Path::new(step, Estimate::new(1.0, total, total), [&left, &right]))
@@ -53,7 +54,8 @@ impl Planner<'_> {
 
     /// `None` if the input would have to be sorted.
     fn first_row_path(&mut self, input: &Rel, key: Order) -> Result<Option<PathRef<'static>>> {
-        let (value, mut is_nullable) = (key.expr.ordered_by().0, true);
+        let value = key.expr.ordered_by().0;
+        let mut is_nullable = true;
         if let Scalar::Column { id, .. } = value {
             // All rows of a range of another column may lie at the far end of the index: its bounds must be known.
             let mut has_unknown_range = false;
@@ -67,7 +69,8 @@ impl Planner<'_> {
             true => self.push(input.clone(), vec![Scalar::IsNull { expr: Box::new(value.clone()), negated: true }]),
             false => input.clone(),
         };
-        let (columns, keys) = (input_columns(input, &[], [&key.expr]), vec![key]);
+        let columns = input_columns(input, &[], [&key.expr]);
+        let keys = vec![key];
         let (cost, required_outer) = {
             let mut paths =
                 self.paths(&rel, &Demand { columns: &columns, order: &keys, limit: Some(1.0), top: None })?;

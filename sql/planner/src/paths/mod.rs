@@ -147,7 +147,8 @@ impl Planner<'_> {
         // Rows that are skipped are not counted: the input is told about how many are fetched, not how many at most.
         let inputs = self.paths(input, &Demand { limit: demand.limit, ..Demand::all(&output) })?;
         let locked = inputs.iter().map(|input| {
-            let (step, rows) = (Step::Lock { rel, input: input.clone(), read: read.clone() }, input.estimate.rows);
+            let step = Step::Lock { rel, input: input.clone(), read: read.clone() };
+            let rows = input.estimate.rows;
             Path::new(step, input.estimate.streamed(rows, rows * cost::ROW), [input])
         });
         Ok(prune(locked, demand.limit))

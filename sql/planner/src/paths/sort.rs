@@ -25,7 +25,8 @@ impl Planner<'_> {
         let columns = input_columns(input, demand.columns, keys.iter().map(|key| &key.expr));
         let sorting = Demand { columns: &columns, order: keys, ..*demand };
         let inputs = self.paths(input, &Demand { top: None, ..sorting })?;
-        let (constants, shared) = (self.constant_columns(input), shared_keys(keys, demand.order));
+        let constants = self.constant_columns(input);
+        let shared = shared_keys(keys, demand.order);
         let sorted = inputs.iter().map(|input| self.sort_path(input, &constants, &sorting).sorted_by(shared));
         let exact: Vec<_> = sorted.collect();
         let nearest = self.nearest_path(input, &sorting)?.map(|path| path.sorted_by(shared));
@@ -41,8 +42,10 @@ impl Planner<'_> {
 
     /// Completes the demanded order of a path, whose rows all agree in the columns `constants`.
     pub(super) fn sort_path<'r>(&self, input: &PathRef<'r>, constants: &ColumnSet, demand: &Demand<'_>) -> Path<'r> {
-        let (keys, Estimate { rows, total, .. }) = (demand.order, input.estimate);
-        let (presorted, bound) = (input.sorted_keys.min(keys.len()), demand.top.and(demand.limit));
+        let keys = demand.order;
+        let Estimate { rows, total, .. } = input.estimate;
+        let presorted = input.sorted_keys.min(keys.len());
+        let bound = demand.top.and(demand.limit);
         let estimate = if presorted == keys.len() {
             input.estimate
         } else if self.context.operators.incremental_sort
@@ -60,7 +63,9 @@ impl Planner<'_> {
 
     /// Sorts a path into the demanded order, whatever order it has.
     pub(super) fn full_sort_path<'r>(&self, input: &PathRef<'r>, demand: &Demand<'_>) -> Path<'r> {
-        let (keys, rows, bound) = (demand.order, input.estimate.rows, demand.top.and(demand.limit));
+        let keys = demand.order;
+        let rows = input.estimate.rows;
+        let bound = demand.top.and(demand.limit);
         let startup = input.estimate.total + cost::sort(rows, bound);
         let rows = if bound.is_some() { demand.fetched(rows) } else { rows };
         let estimate = Estimate::new(rows, startup, startup + rows * cost::OPERATOR);

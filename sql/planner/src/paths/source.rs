@@ -110,7 +110,8 @@ impl Planner<'_> {
         if predicates.is_empty() {
             return inputs;
         }
-        let (selectivity, predicates) = (self.selectivity_of_all(predicates), Rc::<[Scalar]>::from(predicates));
+        let selectivity = self.selectivity_of_all(predicates);
+        let predicates = Rc::<[Scalar]>::from(predicates);
         let filter = |input: PathRef<'r>| {
             let rows = (input.estimate.rows * selectivity).max(1.0);
             filter_path(input, predicates.clone(), rows)

@@ -43,7 +43,8 @@ impl Planner<'_> {
         let (Some(size), Some(keys)) = (size, SystemKey::of_predicates(view, columns, predicates)) else {
             return SystemEstimate { rows, cost: owners * owner_cost, is_search: false, searched_by };
         };
-        let (mut found, mut total) = (0.0, size.built_in * BUILT_IN_TEST);
+        let mut found = 0.0;
+        let mut total = size.built_in * BUILT_IN_TEST;
         for SystemKey { column, kind, value } in keys {
             let values = if value.data_type().element().is_some() { self.array_length(value) } else { 1.0 };
             let mean = view.namesakes(column, None, catalog);

@@ -21,7 +21,8 @@ impl Planner<'_> {
         input: &'r Rel,
         demand: &Demand<'_>,
     ) -> Result<Vec<PathRef<'r>>> {
-        let (mut planned, mut readers) = (Vec::with_capacity(ctes.len()), Vec::new());
+        let mut planned = Vec::with_capacity(ctes.len());
+        let mut readers = Vec::new();
         count_readers(input, &mut readers);
         for cte in ctes {
             let query = self.cheapest_path(&cte.query, &Demand::all(&cte.output))?;
@@ -47,7 +48,8 @@ impl Planner<'_> {
                 Some(1) if !has_effects(&cte.query) => query.estimate.cost_of(share_read(input, cte.id)),
                 _ => query.estimate.total,
             });
-            let (added, Estimate { rows, startup, total }) = (costs.sum::<f64>(), input.estimate);
+            let added = costs.sum::<f64>();
+            let Estimate { rows, startup, total } = input.estimate;
             let step = Step::With { ctes: planned.clone(), input: input.clone() };
             // Its CTEs would be computed again with each repetition.
             Rc::new(Path {

@@ -108,7 +108,8 @@ impl<'c> Planner<'c> {
 
     fn within<T>(&mut self, choice: EngineChoice<'c>, scans: ScanMethods, plan: impl FnOnce(&mut Self) -> T) -> T {
         let around = (self.choice, self.scans);
-        (self.choice, self.scans) = (choice, scans);
+        self.choice = choice;
+        self.scans = scans;
         let planned = plan(self);
         (self.choice, self.scans) = around;
         planned
@@ -175,7 +176,8 @@ impl<'c> Planner<'c> {
             }
         }
         let keys = self.lower_order(order, &layout)?;
-        let (columns, rows) = (self.arrange(columns, &layout)?, self.arrange(rows, &layout)?);
+        let columns = self.arrange(columns, &layout)?;
+        let rows = self.arrange(rows, &layout)?;
         let reads_all = matches!(rel, Rel::Aggregate { .. } | Rel::Sort { .. } | Rel::Window { .. });
         let subquery_cost = if joined.is_some() { subquery_cost } else { 0.0 };
         let part = self.part(columns, rows, keys, if reads_all { Consumer::ALL } else { consumer }, subquery_cost);
@@ -189,7 +191,8 @@ impl<'c> Planner<'c> {
     /// Makes one part of a join and its inputs, if possible. This serves join trees that cannot be a part as a whole.
     pub(super) fn join_as_part(&mut self, mut joined: Physical, consumer: Consumer) -> Physical {
         if self.choice.is_open && !consumer.needs_order {
-            let (mut columns, mut rows) = (joined.plan.clone(), joined.plan.clone());
+            let mut columns = joined.plan.clone();
+            let mut rows = joined.plan.clone();
             dissolve_parts(&mut columns, true);
             dissolve_parts(&mut rows, false);
             if let Some(node) = self.part(columns, rows, Vec::new(), consumer, 0.0) {
@@ -209,7 +212,8 @@ impl<'c> Planner<'c> {
         consumer: Consumer,
         subquery_cost: f64,
     ) -> Option<Node> {
-        let (engine, is_forced) = (self.choice.other?.engine, self.choice.is_forced());
+        let engine = self.choice.other?.engine;
+        let is_forced = self.choice.is_forced();
         let by_rows = self.choice.budget.min(rows.total_cost) + subquery_cost;
         let saving = by_rows - cost::columnar(columns.total_cost, columns.rows);
         if !reduces(&columns) || !is_forced && saving <= 0.0 {

@@ -158,7 +158,8 @@ impl Planner<'_> {
         consumer: Consumer,
     ) -> Result<Operator> {
         let (input, layout) = self.create_input(input, consumer)?;
-        let (mut output, mut lowered) = (Vec::with_capacity(columns.len()), Vec::with_capacity(columns.len()));
+        let mut output = Vec::with_capacity(columns.len());
+        let mut lowered = Vec::with_capacity(columns.len());
         for id in columns {
             lowered.push(match exprs.iter().find(|(column, _)| column == id) {
                 Some((_, expr)) => self.lower(expr, &layout)?,
@@ -208,7 +209,8 @@ impl Planner<'_> {
         consumer: Consumer,
     ) -> Result<Operator> {
         let (input, layout) = self.create_input(input, consumer.if_sorted(presorted > 0))?;
-        let (keys, limit) = (self.lower_order(keys, &layout)?, top.map(|top| self.lower(top, &[])).transpose()?);
+        let keys = self.lower_order(keys, &layout)?;
+        let limit = top.map(|top| self.lower(top, &[])).transpose()?;
         match presorted {
             0 => Ok((Node::Sort { input, keys, limit }, layout)),
             _ => Ok((Node::IncrementalSort { input, keys, presorted, limit }, layout)),
@@ -335,9 +337,11 @@ impl Planner<'_> {
 
     fn create_lock(&mut self, rel: &Rel, path: &Path<'_>, read: &[ColumnId], consumer: Consumer) -> Result<Operator> {
         let Rel::Lock { input, targets, recheck, wait } = rel else { return Err(SqlError::internal("not a lock")) };
-        let (mut locked, mut columns_at) = (Vec::with_capacity(targets.len()), 0);
+        let mut locked = Vec::with_capacity(targets.len());
+        let mut columns_at = 0;
         for target in targets {
-            let (table, mode) = (target.scan.table.clone(), target.mode);
+            let table = target.scan.table.clone();
+            let mode = target.mode;
             let key_at = columns_at + table.live_columns().count();
             let unread = self.mark_unread(&target.scan, input, read);
             let members = self.members(&table, target.scan.inherit, &[], &[]);

@@ -46,7 +46,8 @@ impl Planner<'_> {
             }
             _ => self.create_input(right, Consumer::ALL.with_order(is_merged))?,
         };
-        let (left, left_layout) = (Box::new(left.plan), left.layout);
+        let left_layout = left.layout;
+        let left = Box::new(left.plan);
         let both = [&left_layout[..], &right_layout[..]].concat();
         let filter = self.lower_conjunction(filter, &both)?;
         let node = match method {

@@ -87,7 +87,9 @@ impl Planner<'_> {
         }
         let exprs: Vec<Scalar> = output.iter().map(|id| self.columns.scalar(*id)).collect();
         let exprs = self.lower_all(&exprs, &input.layout)?;
-        let (rows, startup, total) = (input.plan.rows, input.plan.startup_cost, input.plan.total_cost);
+        let rows = input.plan.rows;
+        let startup = input.plan.startup_cost;
+        let total = input.plan.total_cost;
         let node = Node::Project { input: Box::new(input.plan), exprs };
         Ok(self.physical(node, output.to_vec(), rows, startup, total + rows * cost::OPERATOR).plan)
     }

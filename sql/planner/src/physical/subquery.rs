@@ -86,7 +86,9 @@ impl Planner<'_> {
         if operators.iter().all(|operator| same_type_operator(operator).is_none()) {
             return None;
         }
-        let (mut left, mut operators, mut output) = (left.clone(), operators.clone(), subquery.output.clone());
+        let mut left = left.clone();
+        let mut operators = operators.clone();
+        let mut output = subquery.output.clone();
         let mut converted = Vec::new();
         for ((value, operator), column) in left.iter_mut().zip(&mut operators).zip(&mut output) {
             let Some(wider) = same_type_operator(operator) else { continue };
@@ -109,7 +111,9 @@ impl Planner<'_> {
             return Ok(None);
         }
         let output = ColumnSet::output(&rel);
-        let (mut outside, mut computed, mut columns) = (Vec::new(), Vec::new(), Vec::new());
+        let mut outside = Vec::new();
+        let mut computed = Vec::new();
+        let mut columns = Vec::new();
         for tie in &ties {
             let Some((left, right)) = strict_equi_sides(tie) else {
                 return Ok(None);

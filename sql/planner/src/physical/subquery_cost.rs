@@ -157,7 +157,8 @@ impl Sum<'_, '_> {
 
 /// Whether each condition on the outer row equates a value of that row with one of the query.
 fn is_tied_by_equalities(query: &Rel) -> bool {
-    let (defined, mut ties) = (ColumnSet::defined(query), Vec::new());
+    let defined = ColumnSet::defined(query);
+    let mut ties = Vec::new();
     pull_up(query.clone(), &defined, &mut ties);
     let is_key = |own: &Scalar, outer: &Scalar| {
         ColumnSet::of(own).is_subset(&defined) && !ColumnSet::of(outer).intersects(&defined)

@@ -220,7 +220,8 @@ impl Planner<'_> {
         let (events, assigned) = writes.events();
         let triggers = plan_triggers(table, events, assigned, self.context)?;
         let (written, removed) = if changes_updated_rows(table, &triggers) { (None, None) } else { (written, removed) };
-        let (mut references, mut referenced) = (self.references(table, written)?, self.referenced(table, removed)?);
+        let mut references = self.references(table, written)?;
+        let mut referenced = self.referenced(table, removed)?;
         for links in [&mut references, &mut referenced] {
             let session = self.context.eval.session.system_information();
             links.retain(|link| table.enforces_key(&link.constraint, session.is_replica_session()));
@@ -321,7 +322,8 @@ fn old_row(first: Option<ColumnId>, table: &Table) -> std::ops::Range<ColumnId> 
 
 /// The kinds of changes that a MERGE may make, and the columns that its updates assign.
 fn merge_events(merge: &Merge) -> (Vec<TriggerEvent>, Vec<usize>) {
-    let (mut found, mut assigned) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut assigned = Vec::new();
     for clause in &merge.clauses {
         match &clause.action {
             MergeAction::Nothing => {}

@@ -76,7 +76,8 @@ impl<E> WindowFrame<E> {
 
     /// From the partition's first row to the current row's last peer: the default.
     pub fn to_current() -> Self {
-        let (start, end) = (FrameBound::Unbounded, FrameBound::CurrentRow);
+        let start = FrameBound::Unbounded;
+        let end = FrameBound::CurrentRow;
         Self { units: FrameUnits::Range, start, end, exclude: FrameExclusion::None, key: None }
     }
 

@@ -25,7 +25,8 @@ impl Plan {
 
     /// Whether it touches a handful of rows and calls nothing that waits, apart from its triggers.
     pub fn is_point(&self) -> bool {
-        let (mut point, cheap) = (true, self.total_cost <= MAX_COST);
+        let mut point = true;
+        let cheap = self.total_cost <= MAX_COST;
         self.for_each_node(&mut |plan| {
             point &= plan.node_is_point() || cheap && plan.searches();
             plan.for_each_expr(&mut |expr| point &= !waits(expr));

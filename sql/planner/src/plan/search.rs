@@ -134,7 +134,8 @@ impl<V> IndexRange<V> {
     /// The same with its values in another form. `map` also gets the position of a value's column.
     pub fn try_map<W>(&self, map: &mut Map<'_, V, W>) -> Result<IndexRange<W>> {
         let leading = self.leading.iter().enumerate().map(|(at, values)| values.try_map(at, map));
-        let (leading, next) = (leading.collect::<Result<_>>()?, self.leading.len());
+        let leading = leading.collect::<Result<_>>()?;
+        let next = self.leading.len();
         Ok(IndexRange { leading, lower: map_end(&self.lower, next, map)?, upper: map_end(&self.upper, next, map)? })
     }
 

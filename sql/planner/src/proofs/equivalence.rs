@@ -33,7 +33,8 @@ impl EquivalenceClasses {
         }
         let mut found = Self::default();
         for (first, _) in pairs {
-            let (mut members, mut open) = (Vec::new(), vec![first]);
+            let mut members = Vec::new();
+            let mut open = vec![first];
             while let Some(id) = open.pop() {
                 if let Some(equal) = neighbours.remove(&id) {
                     found.positions.insert(id, found.classes.len());
@@ -69,13 +70,15 @@ impl EquivalenceClasses {
 /// that keeps its value.
 pub(crate) fn equated_columns(condition: &Scalar) -> Option<(ColumnId, ColumnId)> {
     let mut sides = equated(condition);
-    let (a, b) = (sides.next()?.0, sides.next()?.0);
+    let a = sides.next()?.0;
+    let b = sides.next()?.0;
     (a != b).then_some((a, b))
 }
 
 /// `left = right`, if a built-in operator takes both as they are.
 pub(super) fn equality_of(left: Scalar, right: Scalar) -> Option<Scalar> {
-    let (a, b) = (left.data_type().bare(), right.data_type().bare());
+    let a = left.data_type().bare();
+    let b = right.data_type().bare();
     let resolved = builtin_operator("=", Some(a), b).ok()?;
     let fits = is_one_family(a, b) && is_relabelling(a, resolved.args[0]) && is_relabelling(b, resolved.args[1]);
     fits.then(|| Scalar::Call { function: resolved.function, args: vec![left, right], data_type: DataType::BOOL })
@@ -99,7 +102,8 @@ impl<'a> Constants<'a> {
             add_conditions(input, &mut conditions);
         }
         let classes = EquivalenceClasses::of(conditions.iter().copied());
-        let (mut values, mut restricted) = (HashMap::new(), ColumnSet::default());
+        let mut values = HashMap::new();
+        let mut restricted = ColumnSet::default();
         for (id, value) in conditions.into_iter().flat_map(equated) {
             let varies = |part: &Scalar| match part {
                 Scalar::Column { id, .. } => own.contains(*id),
@@ -162,7 +166,8 @@ impl Planner<'_> {
     /// The output columns that have equal values in all rows of one run: each is equated with an expression of literals, parameters
     /// and outer columns, or with another such column.
     pub(crate) fn constant_columns(&self, rel: &Rel) -> ColumnSet {
-        let (constants, mut found) = (Constants::of(&[rel], Vec::new()), ColumnSet::default());
+        let constants = Constants::of(&[rel], Vec::new());
+        let mut found = ColumnSet::default();
         rel.for_each_output(&mut |id| {
             if constants.value(id).is_some() {
                 found.insert(id);

@@ -50,8 +50,10 @@ fn one_implies(known: &Scalar, wanted: &Scalar) -> bool {
     if alluvium_base::supervision::poll().is_err() {
         return false;
     }
-    let (known_list, wanted_list) = (as_list(known), as_list(wanted));
-    let (known, wanted) = (known_list.as_ref().unwrap_or(known), wanted_list.as_ref().unwrap_or(wanted));
+    let known_list = as_list(known);
+    let wanted_list = as_list(wanted);
+    let known = known_list.as_ref().unwrap_or(known);
+    let wanted = wanted_list.as_ref().unwrap_or(wanted);
     if known.same(wanted) {
         return true;
     }

@@ -213,7 +213,8 @@ impl<'a> Builder<'a> {
 
     /// Adds a nullable side of an outer join, and the conditions that `join` adds to it. Returns the test whether it has a row.
     fn nullable(&mut self, rel: &mut Rel, above: Above, join: impl FnOnce(&mut Self)) -> Scalar {
-        let (around, first_definition) = (take(&mut self.schedule), self.definitions.len());
+        let around = take(&mut self.schedule);
+        let first_definition = self.definitions.len();
         self.tree(rel, Above { has_outer_join: true, ..above });
         join(self);
         let matched = self.columns.add(DataType::BOOL, "matched");

@@ -30,7 +30,8 @@ impl Builder<'_> {
         let Rel::SetOp { left, left_columns, right, right_columns, columns, .. } = rel else {
             unreachable!("a union is a set operation");
         };
-        let (first, second) = (self.branch(left, left_columns, above), self.branch(right, right_columns, above));
+        let first = self.branch(left, left_columns, above);
+        let second = self.branch(right, right_columns, above);
         self.filter(Scalar::Or(vec![first.has_row.clone(), second.has_row.clone()]));
         for (at, id) in columns.iter().enumerate() {
             let data_type = self.columns.scalar(*id).data_type();
@@ -46,7 +47,8 @@ impl Builder<'_> {
 
     /// Adds a branch as a nullable side, which has no row if the other branch gave it.
     fn branch(&mut self, rel: &mut Rel, output: &[ColumnId], above: Above) -> Branch {
-        let (around, old_values) = (take(&mut self.schedule), take(&mut self.old_values));
+        let around = take(&mut self.schedule);
+        let old_values = take(&mut self.old_values);
         let first_definition = self.definitions.len();
         let present = self.columns.add(DataType::BOOL, "present");
         self.schedule.filter_now(self.columns.scalar(present));

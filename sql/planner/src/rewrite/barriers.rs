@@ -44,7 +44,8 @@ pub(crate) enum Operands {
 impl Planner<'_> {
     /// Pushes the predicates that need no probe through a barrier.
     pub(super) fn push_barrier(&mut self, input: Rel, mut precheck: Precheck, predicates: Vec<Scalar>) -> Rel {
-        let (leaky, is_ordered) = (leaky_columns(&input), is_single_scan(&input));
+        let leaky = leaky_columns(&input);
+        let is_ordered = is_single_scan(&input);
         let (mut go, stay): (Vec<_>, Vec<_>) = predicates.into_iter().partition(|predicate| {
             is_leakproof(predicate, &leaky)
                 && (is_ordered || !predicate.has_subquery() && has_precheckable_operands(predicate))
@@ -71,7 +72,9 @@ impl Planner<'_> {
 
     /// A filtered barrier, with a precheck around it for each predicate that passes.
     fn prechecked(&mut self, mut barrier: Rel, mut predicates: Vec<Scalar>, operands: Operands) -> Rel {
-        let (own, leaky, mut prechecks) = (ColumnSet::output(&barrier), leaky_columns(&barrier), Vec::new());
+        let own = ColumnSet::output(&barrier);
+        let leaky = leaky_columns(&barrier);
+        let mut prechecks = Vec::new();
         let unindexed = unindexed_columns(&barrier);
         let may_pass = |predicate: &Scalar| match operands {
             Operands::Subqueries => {
@@ -131,7 +134,8 @@ impl Planner<'_> {
             let data_type = operand.data_type();
             let id = self.columns.add(data_type, "operand");
             let column = Scalar::Literal { value: Datum::Int8(id as i64), data_type: DataType::INT8 };
-            let (function, args) = (FunctionRef::builtin(&PRECHECKED_OPERAND), vec![column, operand.clone()]);
+            let function = FunctionRef::builtin(&PRECHECKED_OPERAND);
+            let args = vec![column, operand.clone()];
             precheck.columns.push(id);
             precheck.operands.push(std::mem::replace(operand, Scalar::Call { function, args, data_type }));
         });

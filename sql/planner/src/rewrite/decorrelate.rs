@@ -335,7 +335,8 @@ impl Planner<'_> {
 fn prepare_join(rel: &mut Rel) {
     let Rel::Join { kind, left, right, on } = rel else { return };
     if let Some(pulled) = pull_up_lateral(*kind, left, right, on) {
-        (**right, *on) = (pulled.right, pulled.on);
+        **right = pulled.right;
+        *on = pulled.on;
         *rel = rel.take().mapped(pulled.exprs);
         return;
     }

@@ -11,7 +11,8 @@ use crate::logical::scalar::{ColumnId, Scalar};
 /// Moves the computed columns that only the readers of a limit need above its sort. Any other operator is left as it is.
 pub(super) fn postpone(rel: &mut Rel) {
     let Rel::Limit { input, limit: Some(_), offset, ties } = rel else { return };
-    let (mut read, mut postponed) = (ColumnSet::default(), Vec::new());
+    let mut read = ColumnSet::default();
+    let mut postponed = Vec::new();
     ties.iter().for_each(|key| read.add(&key.expr));
     extract(input, false, &mut read, &mut postponed);
     let below = if offset.is_some() { input.as_mut() } else { rel };

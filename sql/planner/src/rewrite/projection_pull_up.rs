@@ -29,7 +29,8 @@ type Definitions = Vec<(ColumnId, Scalar)>;
 impl Planner<'_> {
     /// Pulls up the projections of a statement. Returns whether an expression or a join has changed.
     pub(super) fn pull_up_projections(&mut self, rel: &mut Rel) -> bool {
-        let (columns, eval) = (&mut self.columns, &*self.context.eval);
+        let columns = &mut self.columns;
+        let eval = &*self.context.eval;
         let mut pull_up = PullUp { columns, eval, has_changed: false };
         rel.for_each_query_mut(&mut |query| pull_up.within(query));
         pull_up.has_changed
@@ -80,7 +81,8 @@ impl PullUp<'_> {
 
     /// Lifts the columns of an operator's only input above the operator.
     fn lift_input(&mut self, rel: &mut Rel, is_joined: bool) -> Definitions {
-        let (mut definitions, mut pinned) = (Vec::new(), ColumnSet::default());
+        let mut definitions = Vec::new();
+        let mut pinned = ColumnSet::default();
         rel.for_each_input_mut(&mut |input| definitions = self.lift(input, is_joined));
         rel.for_each_scalar_mut(&mut |reader| self.inline(reader, &definitions, &mut pinned));
         rel.for_each_input_mut(&mut |input| put_back(input, &mut definitions, &pinned));
@@ -173,7 +175,8 @@ impl PullUp<'_> {
         guarded: &ColumnSet,
         right: &Rel,
     ) -> Option<Scalar> {
-        let (own, mut found) = (ColumnSet::output(right), None);
+        let own = ColumnSet::output(right);
+        let mut found = None;
         for condition in on {
             condition.for_each_column(&mut |id| {
                 if found.is_none() && !guarded.contains(id) && rejects_null(condition, &ColumnSet::from_iter([id])) {
@@ -205,7 +208,8 @@ impl PullUp<'_> {
         if definitions.is_empty() {
             return;
         }
-        let (mut copied, mut growth) = (Vec::new(), 0);
+        let mut copied = Vec::new();
+        let mut growth = 0;
         reader.for_each_column(&mut |id| {
             if growth <= Scalar::MAX_COPIED_SIZE
                 && !pinned.contains(id)

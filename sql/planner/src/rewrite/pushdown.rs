@@ -145,7 +145,8 @@ impl Planner<'_> {
                     moved.extend(self.one_time_conditions(branch, &own, &stay));
                     moved
                 };
-                let (for_left, for_right) = (renamed(&left, &left_columns), renamed(&right, &right_columns));
+                let for_left = renamed(&left, &left_columns);
+                let for_right = renamed(&right, &right_columns);
                 let left = Box::new(self.push(*left, for_left));
                 let right = Box::new(self.push(*right, for_right));
                 let rel = Rel::SetOp { operation, all, left, left_columns, right, right_columns, columns };
@@ -193,7 +194,8 @@ impl Planner<'_> {
     }
 
     fn push_join(&mut self, kind: JoinKind, left: Rel, right: Rel, on: Vec<Scalar>, predicates: Vec<Scalar>) -> Rel {
-        let (left_columns, right_columns) = (ColumnSet::output(&left), ColumnSet::output(&right));
+        let left_columns = ColumnSet::output(&left);
+        let right_columns = ColumnSet::output(&right);
         let rejects = |columns: &ColumnSet| predicates.iter().any(|p| rejects_null(p, columns));
         let keeps_left = matches!(kind, JoinKind::Left | JoinKind::Full) && !rejects(&right_columns);
         let keeps_right = matches!(kind, JoinKind::Right | JoinKind::Full) && !rejects(&left_columns);

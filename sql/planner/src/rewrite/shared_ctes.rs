@@ -107,10 +107,12 @@ fn add_readers(rel: &mut Rel, readers: &mut Readers) {
 
 /// Conditions that follow from a predicate, each on one column where that is possible: those pass aggregations and joins.
 fn by_column(predicate: Scalar) -> Vec<Scalar> {
-    let (mut terms, mut conditions) = (Vec::new(), Vec::new());
+    let mut terms = Vec::new();
+    let mut conditions = Vec::new();
     conjuncts(predicate, &mut terms);
     for term in terms {
-        let (read, before) = (ColumnSet::of(&term), conditions.len());
+        let read = ColumnSet::of(&term);
+        let before = conditions.len();
         conditions.extend(read.iter().filter_map(|id| implied_by_or(&term, &ColumnSet::from_iter([id]))));
         if conditions.len() == before {
             conditions.push(term);
@@ -121,7 +123,8 @@ fn by_column(predicate: Scalar) -> Vec<Scalar> {
 
 /// The ids of the CTEs that may be changed. Copies of a CTE share its id and must stay alike, so they are left out.
 fn open_ctes(rel: &mut Rel) -> HashSet<usize> {
-    let (mut seen, mut open) = (HashSet::new(), HashSet::new());
+    let mut seen = HashSet::new();
+    let mut open = HashSet::new();
     rel.for_each_rel_mut(&mut |rel| {
         let Rel::With { ctes, .. } = &*rel else { return };
         for cte in ctes {

@@ -36,7 +36,8 @@ pub(crate) fn with_type(scalar: Scalar, data_type: DataType) -> Scalar {
 
 /// Whether [`substitute`] keeps an expression small: repeated uses of definitions may add [`Scalar::MAX_COPIED_SIZE`] nodes.
 pub(crate) fn may_substitute(scalar: &Scalar, definitions: &[(ColumnId, Scalar)]) -> bool {
-    let (mut used, mut repeated_size) = (Vec::new(), 0);
+    let mut used = Vec::new();
+    let mut repeated_size = 0;
     scalar.for_each_column(&mut |id| {
         if repeated_size <= Scalar::MAX_COPIED_SIZE
             && let Some((_, definition)) = definitions.iter().find(|(column, _)| *column == id)

@@ -62,7 +62,8 @@ pub(super) fn limit_ranked_neighbours(rel: &mut Rel, eval: &EvalContext) {
     if !ties.is_empty() || !offset.iter().chain([&*limit]).all(is_fixed) {
         return;
     }
-    let (mut below, mut keys) = (input.as_mut(), keys.clone());
+    let mut below = input.as_mut();
+    let mut keys = keys.clone();
     while let Rel::Map { input, exprs } = below {
         if exprs.iter().any(|(_, expr)| expr.is_volatile()) || !keys.iter().all(|key| may_substitute(&key.expr, exprs))
         {

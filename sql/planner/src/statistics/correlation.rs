@@ -28,7 +28,8 @@ struct Analyzed<'a> {
 impl Analyzed<'_> {
     /// The number of the key that a scalar is.
     fn key_of(&self, scalar: &Scalar) -> Option<usize> {
-        let (scalar, columns) = (scalar.ordered_by().0, &self.object.columns);
+        let scalar = scalar.ordered_by().0;
+        let columns = &self.object.columns;
         let plain = estimated_column(scalar).and_then(|(id, _)| columns.iter().position(|at| self.first + at == id));
         plain.or_else(|| Some(columns.len() + self.expressions.iter().position(|own| own.same(scalar))?))
     }
@@ -78,7 +79,8 @@ impl Analyzed<'_> {
     /// The selectivity of restrictions of a set of keys, from that of each. Dependent keys are taken out one by one, by the strongest
     /// dependency. In the share `degree` of the rows, such a key then restricts no further than its determinant.
     fn dependent_selectivity(&self, keys: KeySet, mut shares: [f64; MAX_STATISTICS_KEYS]) -> f64 {
-        let (mut left, mut chosen) = (keys, Vec::new());
+        let mut left = keys;
+        let mut chosen = Vec::new();
         while let Some(strongest) =
             (self.found.dependencies.iter()).filter(|own| (own.determinant | 1 << own.dependent) & !left == 0).max_by(
                 |a, b| a.degree.total_cmp(&b.degree).then(a.determinant.count_ones().cmp(&b.determinant.count_ones())),
@@ -150,7 +152,8 @@ impl Planner<'_> {
         if objects.is_empty() {
             return 1.0;
         }
-        let (mut open, mut factor): (Vec<&Scalar>, f64) = (predicates.collect(), 1.0);
+        let mut open: Vec<&Scalar> = predicates.collect();
+        let mut factor: f64 = 1.0;
         loop {
             let candidates = objects.iter().map(|object| (object, Self::restrictions(object, &open)));
             let useful = candidates.filter(|(object, own)| object.helps_filter(key_set(own.iter().map(|own| own.key))));
@@ -184,11 +187,14 @@ impl Planner<'_> {
             };
             shares[own.key] = share.clamp(LEAST, 1.0);
         }
-        let (keys, common) = (key_set(restrictions.iter().map(|own| own.key)), &object.found.common);
+        let keys = key_set(restrictions.iter().map(|own| own.key));
+        let common = &object.found.common;
         let dependent = object.dependent_selectivity(keys, shares);
         let known: Option<Vec<Vec<Datum>>> = known.into_iter().collect();
         let Some(known) = known.filter(|_| !common.is_empty() && restrictions.len() > 1) else { return dependent };
-        let (mut listed, mut matched, mut base) = (0.0, 0.0, 0.0);
+        let mut listed = 0.0;
+        let mut matched = 0.0;
+        let mut base = 0.0;
         for combination in common {
             listed += combination.frequency;
             let has_one = |(own, values): (&Restriction<'_>, &Vec<Datum>)| {
@@ -214,7 +220,8 @@ impl Planner<'_> {
         if restriction.values.is_empty() {
             return Some(vec![Datum::Null]);
         }
-        let (data_type, mut values) = (*object.found.types.get(restriction.key)?, Vec::new());
+        let data_type = *object.found.types.get(restriction.key)?;
+        let mut values = Vec::new();
         for scalar in restriction.values {
             search_fit(data_type, scalar.data_type())?;
             let value = self.known_value(scalar)?;
@@ -229,7 +236,9 @@ impl Planner<'_> {
 
     /// The number of groups of those keys that extended statistics cover, and the other keys.
     pub(crate) fn correlated_groups<'s>(&self, keys: &'s [Scalar]) -> (f64, Vec<&'s Scalar>) {
-        let (objects, mut open, mut groups) = (self.analyzed(keys.iter()), Vec::from_iter(keys), 1.0);
+        let objects = self.analyzed(keys.iter());
+        let mut open = Vec::from_iter(keys);
+        let mut groups = 1.0;
         loop {
             let covered = objects.iter().flat_map(|object| {
                 let set = key_set(open.iter().filter_map(|key| object.key_of(key)));

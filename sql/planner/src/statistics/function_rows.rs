@@ -30,7 +30,8 @@ impl KnownValues<'_> {
         if values.iter().any(Datum::is_null) {
             return Some(0.0);
         }
-        let (start, stop) = (position(values.first()?)?, position(values.get(1)?)?);
+        let start = position(values.first()?)?;
+        let stop = position(values.get(1)?)?;
         let steps = (stop - start) / values.get(2).map_or(Some(1.0), position)?;
         steps.is_finite().then(|| steps.floor() + 1.0)
     }

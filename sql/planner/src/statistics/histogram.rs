@@ -20,7 +20,9 @@ pub(super) fn part_below(histogram: &[Datum], value: &Datum) -> f64 {
 /// The share by which a histogram would have to grow, at the density of its last bucket, to reach a value.
 pub(super) fn part_beyond(histogram: &[Datum], value: &Datum) -> Option<f64> {
     let [.., low, high] = histogram else { return None };
-    let (low, high, value) = (number(low)?, number(high)?, number(value).filter(|_| may_rise(value))?);
+    let low = number(low)?;
+    let high = number(high)?;
+    let value = number(value).filter(|_| may_rise(value))?;
     (value > high && high > low).then(|| (value - high) / (high - low) / (histogram.len() - 1) as f64)
 }
 

@@ -61,7 +61,8 @@ impl Variable {
     /// The share of the rows in which this array has an element, as for `@>`.
     pub fn with_element(&self, value: &Scalar, known: KnownValues<'_>) -> Option<f64> {
         let statistics = self.statistics().filter(|found| found.data_type.same_type(self.data_type))?;
-        let (elements, element) = (statistics.elements.as_ref()?, self.data_type.element()?);
+        let elements = statistics.elements.as_ref()?;
+        let element = self.data_type.element()?;
         let value = match known.of(value) {
             None => return Some(CONTAINS),
             Some(Datum::Null) => return Some(NEVER),
@@ -83,7 +84,8 @@ impl Variable {
         let operator = function.intrinsic().filter(|_| is_callable(function))?;
         let default = default_share(operator)?;
         let statistics = self.statistics().filter(|found| found.data_type.same_type(self.data_type))?;
-        let (value, types) = (known.of(&args[1 - side])?, [args[0].data_type(), args[1].data_type()]);
+        let value = known.of(&args[1 - side])?;
+        let types = [args[0].data_type(), args[1].data_type()];
         if value.is_null() {
             return Some(NEVER);
         }
@@ -111,7 +113,8 @@ impl Variable {
             let result = function.call(known.eval, &operands, &types).ok()?;
             Some(matches!(result, Datum::Bool(holds) if holds != is_negated))
         };
-        let (mut share, mut hits): (f64, usize) = (0.0, 0);
+        let mut share: f64 = 0.0;
+        let mut hits: usize = 0;
         for (common, frequency) in &statistics.common {
             share += if is_match(common)? { *frequency } else { 0.0 };
         }

@@ -56,7 +56,8 @@ impl<'s> RangeEnd<'s> {
 impl Planner<'_> {
     /// Divides a conjunction into ranges, whose two ends are not independent, and all other predicates.
     pub(super) fn pair_ranges<'s>(&self, predicates: &'s [Scalar]) -> (Vec<[RangeEnd<'s>; 2]>, Vec<&'s Scalar>) {
-        let (mut ranges, mut open) = (Vec::new(), Vec::<RangeEnd<'s>>::new());
+        let mut ranges = Vec::new();
+        let mut open = Vec::<RangeEnd<'s>>::new();
         let mut others: Vec<&Scalar> = Vec::new();
         for predicate in predicates {
             let ends = [0, 1].map(|side| RangeEnd::of(predicate, side).filter(|end| self.is_bound_from_outside(end)));
@@ -77,7 +78,8 @@ impl Planner<'_> {
     /// Whether the operand reads a row, and the value does not read the same table.
     fn is_bound_from_outside(&self, end: &RangeEnd<'_>) -> bool {
         let table_of = |id: ColumnId| id.wrapping_sub(self.columns.table_column(id).map_or(0, |(_, at)| at));
-        let (mut own, mut is_shared) = (None, false);
+        let mut own = None;
+        let mut is_shared = false;
         end.operand.for_each_column(&mut |id| own = Some(table_of(id)));
         end.value.for_each_column(&mut |id| is_shared |= own == Some(table_of(id)));
         own.is_some() && !is_shared
@@ -102,9 +104,10 @@ impl Variable {
     /// The share of the rows within one end of a range, or both. `None` without statistics, or if a value is unknown.
     pub fn within(&self, ends: &[RangeEnd<'_>], known: KnownValues<'_>) -> Option<f64> {
         let statistics = self.statistics().filter(|own| !own.histogram.is_empty() || !own.common.is_empty())?;
-        let (first, last) =
-            (Position { sampled: 0.0, added: 0.0 }, Position { sampled: self.not_null(), added: NEW_ROWS });
-        let (mut low, mut high) = (first, last);
+        let first = Position { sampled: 0.0, added: 0.0 };
+        let last = Position { sampled: self.not_null(), added: NEW_ROWS };
+        let mut low = first;
+        let mut high = last;
         for end in ends {
             let value = known.of(end.value)?;
             if value.is_null() {
@@ -131,7 +134,8 @@ impl Variable {
 
 fn position_of(statistics: &ColumnStatistics, value: &Datum, is_after_equal: bool) -> Position {
     let before = statistics.common.iter().filter(|(common, _)| common < value || is_after_equal && common == value);
-    let (histogram, others) = (&statistics.histogram, statistics.other_share());
+    let histogram = &statistics.histogram;
+    let others = statistics.other_share();
     Position {
         sampled: before.map(|(_, share)| share).sum::<f64>() + others * part_below(histogram, value),
         added: part_beyond(histogram, value).map_or(0.0, |part| (others * part).min(NEW_ROWS)),

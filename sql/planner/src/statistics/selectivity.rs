@@ -85,7 +85,8 @@ impl Planner<'_> {
     /// The share of `value operator ANY (array)` for patterns, containment and the like. The elements are taken to be independent.
     fn any_match_share(&self, predicate: &Scalar) -> Option<f64> {
         let Scalar::Quantified { expr, operator, array, all: false } = predicate else { return None };
-        let (default, data_type) = (default_share(operator.intrinsic()?)?, array.data_type().element()?);
+        let default = default_share(operator.intrinsic()?)?;
+        let data_type = array.data_type().element()?;
         let share = |value: &Datum| {
             let args = vec![Scalar::clone(expr), Scalar::Literal { value: value.clone(), data_type }];
             self.selectivity(&Scalar::Call { function: operator.clone(), args, data_type: DataType::BOOL })

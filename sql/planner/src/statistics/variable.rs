@@ -61,7 +61,8 @@ impl Planner<'_> {
     }
 
     fn column_variable(&self, id: ColumnId) -> Variable {
-        let (data_type, distinct) = (self.columns.infos[id].data_type, self.distinct(id).max(1.0));
+        let data_type = self.columns.infos[id].data_type;
+        let distinct = self.distinct(id).max(1.0);
         let is_derived = self.columns.table_column(id).is_none();
         let mut variable = Variable {
             source: None,
@@ -90,7 +91,8 @@ impl Planner<'_> {
         let id = ColumnSet::of(scalar).first()?;
         let (table, position) = self.columns.table_column(id)?;
         let statistics = table.statistics.as_ref().filter(|found| !found.indexes.is_empty())?;
-        let (first, mut over_row) = (id.checked_sub(position)?, scalar.clone());
+        let first = id.checked_sub(position)?;
+        let mut over_row = scalar.clone();
         over_row.rewrite(&mut |part| {
             if let Scalar::Column { id, .. } = part {
                 *id -= first;
@@ -100,9 +102,10 @@ impl Planner<'_> {
             let bound = BoundIndex::of(table.index(*oid)?, table, &self.context.eval).ok()?;
             let at = bound.expressions.iter().position(|expression| expression.same(&over_row))?;
             let found = expressions.get(at).filter(|found| found.distinct > 0.0 || found.null_fraction > 0.0)?;
-            let (rows, data_type) = (self.table_rows(table), scalar.data_type());
-            let (distinct, source) =
-                (found.distinct.clamp(1.0, rows), Some((statistics.clone(), Slot::Expression(index, at))));
+            let rows = self.table_rows(table);
+            let data_type = scalar.data_type();
+            let distinct = found.distinct.clamp(1.0, rows);
+            let source = Some((statistics.clone(), Slot::Expression(index, at)));
             let is_protected = self.derived.protected_tables.contains(&table.oid);
             Some(Variable {
                 source,
@@ -229,7 +232,10 @@ impl Variable {
             return uniform;
         }
         let shares: HashMap<&Datum, f64> = right.common.iter().map(|(value, share)| (value, *share)).collect();
-        let (mut pairs, mut values, mut left_rest, mut right_rest) = (0.0, 0.0, self.not_null(), other.not_null());
+        let mut pairs = 0.0;
+        let mut values = 0.0;
+        let mut left_rest = self.not_null();
+        let mut right_rest = other.not_null();
         for (value, left_share) in &left.common {
             if let Some(right_share) = shares.get(&value) {
                 pairs += left_share * right_share;

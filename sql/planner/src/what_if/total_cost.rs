@@ -30,7 +30,9 @@ impl Walk {
     fn correction(&mut self, plan: &Plan, share: f64) -> Result<f64> {
         descend()?;
         let share = if reads_all_first(&plan.node) { 1.0 } else { share };
-        let (mut subqueries, mut inputs, mut sum) = (Vec::new(), Vec::new(), 0.0);
+        let mut subqueries = Vec::new();
+        let mut inputs = Vec::new();
+        let mut sum = 0.0;
         plan.for_each_expr(&mut |expr| add_subqueries(expr, &mut subqueries));
         for subquery in subqueries {
             sum += self.subquery_cost(subquery, (plan.rows * share).max(1.0))?;

@@ -216,7 +216,8 @@ impl SessionFunctions for SessionContext {
             _ => match call_advisory_function(self, function, args)? {
                 Some(answer) => Ok(answer),
                 None => {
-                    let (catalog, path) = (self.catalog()?, self.search_path());
+                    let catalog = self.catalog()?;
+                    let path = self.search_path();
                     let answer = alluvium_catalog::functions::information_functions::call(
                         function, args, &catalog, &path, context,
                     )?;
@@ -291,8 +292,8 @@ impl SessionFunctions for SessionContext {
             return Some(alluvium_types::text::quote_identifier(relation.name()));
         }
         let schema = catalog.schema_name(relation.schema())?;
-        let (schema, name) =
-            (alluvium_types::text::quote_identifier(schema), alluvium_types::text::quote_identifier(relation.name()));
+        let schema = alluvium_types::text::quote_identifier(schema);
+        let name = alluvium_types::text::quote_identifier(relation.name());
         Some(format!("{schema}.{name}"))
     }
 

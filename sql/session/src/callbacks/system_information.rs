@@ -58,7 +58,8 @@ impl SystemInformation for SessionContext {
     }
 
     fn publication_tables(&self, name: &str, eval: &EvalContext) -> Result<Vec<alluvium_types::Row>> {
-        let (catalog, search_path) = (self.catalog()?, SystemInformation::search_path(self));
+        let catalog = self.catalog()?;
+        let search_path = SystemInformation::search_path(self);
         alluvium_catalog::stored::Deparser { catalog: &catalog, search_path: &search_path, eval }
             .publication_tables(name)
     }
@@ -229,7 +230,8 @@ impl SystemInformation for SessionContext {
     }
 
     fn table_analyses(&self, table: u32) -> Result<TableAnalyses> {
-        let (server, catalog) = (&self.server, self.catalog()?);
+        let server = &self.server;
+        let catalog = self.catalog()?;
         let mut changes = self.connection.changes.lock();
         let analyses = if is_temporary_oid(table) { &changes.temporary().analyses } else { server.catalogs.analyses() };
         let found = catalog.table(table).map(|table| analyses.of(table, &catalog, &*server.store));

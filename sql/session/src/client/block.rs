@@ -253,7 +253,8 @@ impl Session {
         }
         // Nothing has run yet: a new transaction with the wanted options is the same one.
         open.runner.transaction.rollback();
-        let (isolation, read_only) = (Some(wanted.isolation), Some(wanted.read_only));
+        let isolation = Some(wanted.isolation);
+        let read_only = Some(wanted.read_only);
         let modes = TransactionModes { isolation, read_only, deferrable: self.deferrable };
         let fresh = self.start_transaction(modes)?;
         *self.block.open().expect("checked above") = fresh;
@@ -522,7 +523,8 @@ impl Session {
             return self.context.require_same_time(&*transaction(self));
         };
         let past = self.context.usable_past(&text)?;
-        let (isolation, read_only) = (Some(IsolationLevel::RepeatableRead), Some(true));
+        let isolation = Some(IsolationLevel::RepeatableRead);
+        let read_only = Some(true);
         self.set_transaction_modes(TransactionModes { isolation, read_only, deferrable: None })?;
         self.context.enter_past(&*transaction(self), &past)
     }
@@ -543,7 +545,8 @@ fn defer_snapshot(context: &SessionContext, transaction: &dyn Transaction, defer
     if !transaction.options().read_only {
         return Ok(());
     }
-    let (store, settings) = (&context.server.store, context.settings());
+    let store = &context.server.store;
+    let settings = context.settings();
     let is_deferrable = deferrable.unwrap_or_else(|| settings.raw("default_transaction_deferrable") == "on");
     let read_after = if store.is_standby() { settings.typed().read_after } else { Lsn::ZERO };
     drop(settings);

@@ -148,8 +148,8 @@ impl Server {
     ) -> Result<Option<Session>> {
         let catalog = self.catalogs.committed(database)?;
         let (Some(database), Some(role)) = (catalog.database(database), catalog.role(role)) else { return Ok(None) };
-        let (mut settings, login_role) =
-            (Settings::default(), SettingRole { oid: role.oid, superuser: role.superuser });
+        let mut settings = Settings::default();
+        let login_role = SettingRole { oid: role.oid, superuser: role.superuser };
         set_role(&mut settings, &catalog, login_role, "session_authorization", &role.name, Scope::Startup)?;
         // As in PostgreSQL: objects that other roles have put into `public` must not capture the names in a function.
         settings.set("search_path", "pg_catalog", Scope::Startup)?;

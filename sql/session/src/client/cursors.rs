@@ -65,7 +65,8 @@ impl Session {
             return Err(cannot_run(name));
         }
         if matches!(portal.state, State::New) {
-            let (prepared, parameters) = (portal.prepared.clone(), portal.parameters.clone());
+            let prepared = portal.prepared.clone();
+            let parameters = portal.parameters.clone();
             let keep = Keep::UpTo(self.context.settings().typed().work_mem_bytes);
             let state = self.start_cursor(&prepared, parameters, keep)?;
             self.set_started(name, state);

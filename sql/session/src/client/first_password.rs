@@ -30,7 +30,8 @@ impl Server {
         if self.verifier(SUPERUSER)?.is_some() {
             return Ok(false);
         }
-        let (user, database) = (SUPERUSER.to_owned(), SUPERUSER.to_owned());
+        let user = SUPERUSER.to_owned();
+        let database = SUPERUSER.to_owned();
         let mut session = self.connect(ConnectionRequest { user, database, ..ConnectionRequest::default() })?;
         let statement = format!(
             "SET password_encryption = 'scram-sha-256'; ALTER ROLE {SUPERUSER} PASSWORD '{}'",

@@ -24,7 +24,8 @@ impl Session {
     ) -> Result<()> {
         self.check_not_failed()?;
         let call = DirectCall::new(&*self.context.catalog()?, oid)?;
-        let (given, wanted) = (arguments.len(), call.parameters.len());
+        let given = arguments.len();
+        let wanted = call.parameters.len();
         if given != wanted {
             let message = format!("function call message contains {given} arguments but function requires {wanted}");
             return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, message));

@@ -208,7 +208,8 @@ impl Session {
         {
             return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, format!("portal \"{portal}\" already exists")));
         }
-        let (given, wanted) = (parameters.len(), prepared.parameters.len());
+        let given = parameters.len();
+        let wanted = prepared.parameters.len();
         if parameter_formats.len() > 1 && parameter_formats.len() != given {
             return Err(SqlError::new(
                 SqlState::PROTOCOL_VIOLATION,
@@ -263,7 +264,8 @@ impl Session {
         // An empty list means text, and needs no allocation here or in Describe.
         let formats = if result_formats.contains(&Format::Binary) { result_formats.to_vec() } else { Vec::new() };
         let mut bound = self.new_portal(prepared, values, formats);
-        (bound.runs, bound.earlier_eval) = (Some(runs), earlier_eval);
+        bound.runs = Some(runs);
+        bound.earlier_eval = earlier_eval;
         self.portals.insert(portal.to_owned(), bound);
         Ok(())
     }
@@ -281,7 +283,8 @@ impl Session {
     fn portal_of_cursor(&self, name: &str) -> Result<Portal> {
         let cursor = self.context.connection.cursors.get(name).ok_or_else(|| missing_portal(name))?;
         let formats = if cursor.binary { vec![Format::Binary] } else { Vec::new() };
-        let (state, columns) = (State::Cursor(cursor.rows.clone()), Some(cursor.columns.clone()));
+        let state = State::Cursor(cursor.rows.clone());
+        let columns = Some(cursor.columns.clone());
         Ok(Portal { state, columns, of_cursor: true, ..Portal::new(cursor.prepared.clone(), Arc::from([]), formats) })
     }
 
@@ -392,7 +395,8 @@ impl Session {
                 return Ok(Fetched::Complete(format!("{command} {}", rows.saturating_sub(suspended_rows))));
             }
         } else if let Some(portal) = self.portals.get_mut(name) {
-            (portal.spent_us, portal.reads) = (spent_us, Some(Box::new(reads)));
+            portal.spent_us = spent_us;
+            portal.reads = Some(Box::new(reads));
             if matches!(fetched, Fetched::Suspended) {
                 portal.suspended_rows = portal.rows;
             }
@@ -427,7 +431,8 @@ impl Session {
         }
         let Some(parsed) = &portal.prepared.parsed else { return Ok(Fetched::Empty) };
         if matches!(portal.state, State::New) {
-            let (prepared, parameters) = (portal.prepared.clone(), portal.parameters.clone());
+            let prepared = portal.prepared.clone();
+            let parameters = portal.parameters.clone();
             if is_plannable(&parsed_statement(&prepared).ast) {
                 return self.first_fetch(name, &prepared, parameters, limit, sink);
             } else {
@@ -544,7 +549,8 @@ impl Session {
     /// Gives a portal the state that it has started with. Its statement ends with a rollback to any savepoint that there is now.
     pub(crate) fn set_started(&mut self, name: &str, state: State) -> &mut Portal {
         let portal = self.portals.get_mut(name).expect("still there");
-        (portal.state, portal.savepoints) = (state, self.block.savepoints());
+        portal.state = state;
+        portal.savepoints = self.block.savepoints();
         portal
     }
 
@@ -577,7 +583,8 @@ impl Session {
     }
 
     fn run_opened(&self, plan: &CachedPlan, execution: Execution) -> Result<State> {
-        let (runner, eval) = (self.block.runner().expect("an execution has a transaction"), execution.eval());
+        let runner = self.block.runner().expect("an execution has a transaction");
+        let eval = execution.eval();
         let source = runner.run_opened(plan, execution)?;
         let tables = (!plan.point && matches!(source, Source::Execution(_))).then(|| runner.use_tables_of(plan));
         Ok(State::Running(Box::new(Running { source, eval, planned: plan.planned.clone(), tables })))
@@ -658,7 +665,8 @@ impl Session {
             }
             State::Fetch(fetching) => {
                 let Fetching { cursor, walk, moves, .. } = &mut **fetching;
-                let (cursor, moves) = (cursor.clone(), *moves);
+                let cursor = cursor.clone();
+                let moves = *moves;
                 let mut rows = cursor.lock();
                 let walked = rows.walk(walk, &mut |row, eval| {
                     portal.rows += 1;

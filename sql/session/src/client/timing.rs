@@ -114,14 +114,17 @@ pub(crate) fn record_plan(context: &Arc<SessionContext>, sent: &Prepared, planne
     if planned.unchecked || context.settings().typed().tracked_statements == TrackedStatements::None {
         return;
     }
-    let (history, tree, sent) = (&context.server.statements.plans, &*plan.planned.plan, sent.shaped());
+    let history = &context.server.statements.plans;
+    let tree = &*plan.planned.plan;
+    let sent = sent.shaped();
     let key = (context.role(), context.database, sent.id);
     let id = alluvium_planner::fingerprint(tree, planned.shaped().id.cast_unsigned()).cast_signed();
     let text = history.text_of(key, id).unwrap_or_else(|| {
         let text = alluvium_planner::outline(tree, &context.eval_context());
         Arc::new(text.map_or_else(|| TOO_LARGE.to_owned(), clipped))
     });
-    let (catalog_version, now_us) = (context.server.store.catalog_version(), (context.server.clock)());
+    let catalog_version = context.server.store.catalog_version();
+    let now_us = (context.server.clock)();
     let uses = Uses { first_us: now_us, last_us: now_us, ..Uses::default() };
     history.add(key, &sent.text, id, catalog_version, Some(text.clone()), uses);
     plan.recorded.get_or_init(|| RecordedPlan { id, catalog_version, text });

@@ -181,7 +181,8 @@ impl Session {
             let variables = Variables::of_arguments("", &vec![None; prepared.parameters.len()]);
             Box::new(NestedStatement::new(parsed.clone(), prepared.parameters.clone(), Arc::new(variables)))
         });
-        let (mut rows, mut row) = (Nested::in_session(self, parsed)?.call(statement, values)?.1, Row::new());
+        let mut rows = Nested::in_session(self, parsed)?.call(statement, values)?.1;
+        let mut row = Row::new();
         let types = |columns: &Columns| {
             columns.iter().flat_map(|all| all.iter().map(|column| column.data_type)).collect::<Vec<_>>()
         };

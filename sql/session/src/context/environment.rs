@@ -71,8 +71,9 @@ impl SessionContext {
             if *known.now != now {
                 known.now = Arc::new(now);
             }
-            (known.changes, known.has_temporary, known.rights) =
-                (changes, has_temporary, rights.as_ref().map(Arc::downgrade));
+            known.changes = changes;
+            known.has_temporary = has_temporary;
+            known.rights = rights.as_ref().map(Arc::downgrade);
         }
         known.now.clone()
     }

@@ -216,7 +216,8 @@ impl FrameGuard<'_> {
 
 impl Drop for FrameGuard<'_> {
     fn drop(&mut self) {
-        let (context, frames) = (self.context, &self.context.statement.frames);
+        let context = self.context;
+        let frames = &self.context.statement.frames;
         let ended = {
             let mut stack = frames.stack.lock();
             let ended = stack.drain(self.position..).next();
@@ -250,9 +251,12 @@ impl SessionContext {
     /// Begins a frame, which lasts until the guard is dropped.
     pub fn enter(&self, kind: FrameKind) -> FrameGuard<'_> {
         let mut stack = self.statement.frames.stack.lock();
-        let (position, caller) = (stack.len(), stack.last());
+        let position = stack.len();
+        let caller = stack.last();
         let mut state = caller.map(|frame| frame.state.clone()).unwrap_or_default();
-        let (outer_transition, mut trigger, mut hides_cursors) = (state.transition, None, false);
+        let outer_transition = state.transition;
+        let mut trigger = None;
+        let mut hides_cursors = false;
         state.is_apply = matches!(kind, FrameKind::Apply);
         state.is_restoring &= matches!(kind, FrameKind::Delegated | FrameKind::Restricted { .. });
         let role = match kind {
@@ -291,7 +295,8 @@ impl SessionContext {
                 Some(owner)
             }
         };
-        let (changes_role, changes_transition) = (role.is_some(), state.transition != outer_transition);
+        let changes_role = role.is_some();
+        let changes_transition = state.transition != outer_transition;
         state.role = role.or(state.role);
         self.statement.frames.has_role.store(state.role.is_some(), Ordering::Relaxed);
         stack.push(Frame { state, trigger, settings_before: None });

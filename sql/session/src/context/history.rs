@@ -82,7 +82,8 @@ impl SessionContext {
         if let Some(known) = self.connection.past.known.lock().clone().filter(|known| known.text == *text) {
             return Ok(known);
         }
-        let (store, lsn) = (&*self.server.store, self.server.history(AS_OF)?.lsn_at(self.parse_as_of(text)?)?);
+        let store = &*self.server.store;
+        let lsn = self.server.history(AS_OF)?.lsn_at(self.parse_as_of(text)?)?;
         // A replica may not have come so far.
         store.block_until_durable(lsn)?;
         let reader = snapshot_reader(store, lsn)?;

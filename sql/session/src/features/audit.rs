@@ -143,9 +143,11 @@ impl SessionAudit {
     #[inline]
     pub(crate) fn record_end(&self, mark: u64, is_committed: bool) {
         let Self { last, ended, live, .. } = self;
-        let (kept, newest) = (mark.max(ended.load(Ordering::Relaxed)), live.load(Ordering::Relaxed));
+        let kept = mark.max(ended.load(Ordering::Relaxed));
+        let newest = live.load(Ordering::Relaxed);
         if newest > kept {
-            let (first, last) = (kept + 1, newest);
+            let first = kept + 1;
+            let last = newest;
             // The transaction has ended either way. The log reports its own failure.
             let _ = self.record(match is_committed {
                 true => AuditEvent::Commit { first, last },

@@ -33,7 +33,8 @@ pub(crate) fn reload_configuration(context: &SessionContext) -> Result<Datum> {
 
 /// `pg_conf_load_time()`: the last ALTER SYSTEM, or the server's start if that is later.
 pub(crate) fn configuration_time(context: &SessionContext) -> Result<Datum> {
-    let (changed_us, started_us) = (context.catalog()?.system_settings().changed_us, context.server.started_us);
+    let changed_us = context.catalog()?.system_settings().changed_us;
+    let started_us = context.server.started_us;
     Ok(Datum::Timestamptz(changed_us.map_or(started_us, |changed_us| changed_us.max(started_us))))
 }
 

@@ -88,7 +88,8 @@ fn check_all(
         return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, text)
             .with_hint("Name a relation, or call it in a transaction of its own."));
     }
-    let (mut trees, mut tables) = (Vec::new(), Vec::new());
+    let mut trees = Vec::new();
+    let mut tables = Vec::new();
     for database in own.databases() {
         let catalog = Catalog::load(statement, &*context.server.store, database.oid)?;
         trees.extend(names(&database.name, &catalog, catalog.tables()));

@@ -138,7 +138,8 @@ impl Call<'_> {
     /// 42501 unless the role has all these privileges. A transaction that reads the past needs them today.
     fn require(&self, tree: TreeId, oid: Oid, found: &Metadata, privileges: &[Privilege]) -> Result<()> {
         let context = &self.runner.context;
-        let (catalog, role) = (context.catalog()?, context.role());
+        let catalog = context.catalog()?;
+        let role = context.role();
         if catalog.is_superuser(role) || self.is_unchecked() {
             return Ok(());
         }
@@ -152,7 +153,8 @@ impl Call<'_> {
 
     /// `has_largeobject_privilege`: NULL for an object that does not exist.
     fn has_privilege(&self, role: &Datum, oid: Oid, privileges: &str) -> Result<Datum> {
-        let (statement, catalog) = (self.callers_view()?, self.runner.context.catalog()?);
+        let statement = self.callers_view()?;
+        let catalog = self.runner.context.catalog()?;
         let found = match catalog.large_objects() {
             None => None,
             Some(tree) if statement.reads_history() => Metadata::newest(&*self.runner.context.server.store, tree, oid)?,
@@ -202,7 +204,8 @@ impl Call<'_> {
     /// Creates an object with these contents. With the OID 0 it gets a free one.
     fn create(&self, wanted: Oid, contents: &[u8]) -> Result<Oid> {
         self.require_writable()?;
-        let (context, owner) = (&self.runner.context, self.runner.context.role());
+        let context = &self.runner.context;
+        let owner = self.runner.context.role();
         if context.catalog()?.large_objects().is_none() {
             self.runner.with_unrepaired_ddl(alluvium_ddl::provide_large_objects)?;
         }
@@ -255,7 +258,8 @@ impl Call<'_> {
     }
 
     fn get(&self, oid: Oid, offset: i64, most: u64) -> Result<Bytes> {
-        let (statement, tree) = (self.callers_view()?, self.tree(oid)?);
+        let statement = self.callers_view()?;
+        let tree = self.tree(oid)?;
         let objects = LargeObjects { statement: &statement, tree };
         self.require(tree, oid, &objects.metadata(oid)?, &[Privilege::Select])?;
         objects.read(oid, checked_offset(offset, "seek")?, most)
@@ -265,7 +269,8 @@ impl Call<'_> {
         if mode & (INV_READ | INV_WRITE) == 0 {
             return Err(invalid(format!("invalid flags for opening a large object: {mode}")));
         }
-        let (writes, tree) = (mode & INV_WRITE != 0, self.tree(oid)?);
+        let writes = mode & INV_WRITE != 0;
+        let tree = self.tree(oid)?;
         let statement = if writes { self.begin_newest()? } else { self.callers_view()? };
         let found = LargeObjects { statement: &statement, tree }.metadata(oid)?;
         self.require(tree, oid, &found, if writes { READ_WRITE } else { &[Privilege::Select] })?;
@@ -279,8 +284,10 @@ impl Call<'_> {
     fn read<T>(&self, number: i32, work: impl FnOnce(LargeObjects<'_>, Oid, u64) -> Result<T>) -> Result<T> {
         let mut descriptors = self.runner.context.descriptors();
         let open = descriptors.get(number)?;
-        let (tree, oid, offset, view) =
-            (open.tree, open.oid, open.offset, open.view.as_ref().map(OpenStatement::handle));
+        let tree = open.tree;
+        let oid = open.oid;
+        let offset = open.offset;
+        let view = open.view.as_ref().map(OpenStatement::handle);
         drop(descriptors);
         match view {
             Some(statement) => work(LargeObjects { statement: &statement, tree }, oid, offset),

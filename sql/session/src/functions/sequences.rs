@@ -25,7 +25,8 @@ pub(crate) fn position_of(context: &SessionContext, sequence: &Sequence) -> Resu
     if is_temporary_oid(sequence.oid) {
         return Ok(context.connection.changes.lock().temporary().sequences.position(sequence));
     }
-    let (store, counters) = (&*context.server.store, context.catalog()?.counters());
+    let store = &*context.server.store;
+    let counters = context.catalog()?.counters();
     match context.transaction().filter(|transaction| store.is_standby() || transaction.reads_history()) {
         Some(transaction) => sequence.logged_position(store, &*transaction.begin_query()?, counters),
         None => context.server.catalogs.sequences().position(store, counters, sequence),
@@ -43,7 +44,8 @@ fn locked_sequence(context: &SessionContext, oid: u32) -> Result<Arc<Sequence>> 
 }
 
 pub(crate) fn nextval(context: &SessionContext, oid: u32) -> Result<i64> {
-    let (sequence, catalog) = (locked_sequence(context, oid)?, context.catalog()?);
+    let sequence = locked_sequence(context, oid)?;
+    let catalog = context.catalog()?;
     if is_temporary_oid(oid) {
         return context
             .connection
@@ -61,7 +63,8 @@ pub(crate) fn nextval(context: &SessionContext, oid: u32) -> Result<i64> {
 
 /// Moves a sequence to a position, and returns its value. The caller must have checked the privilege.
 pub fn setval(context: &SessionContext, oid: u32, position: SequencePosition) -> Result<i64> {
-    let (sequence, catalog) = (locked_sequence(context, oid)?, context.catalog()?);
+    let sequence = locked_sequence(context, oid)?;
+    let catalog = context.catalog()?;
     if is_temporary_oid(oid) {
         return context.connection.changes.lock().temporary().sequences.setval(
             &sequence,

@@ -37,7 +37,8 @@ pub(crate) fn signal(context: &SessionContext, process: i32, reason: InterruptRe
 
 /// 42501 unless the role has the rights of the session's role or of `pg_signal_backend`.
 fn require_may_signal(context: &SessionContext, session: &SessionActivity, reason: InterruptReason) -> Result<()> {
-    let (catalog, role) = (context.catalog()?, context.role());
+    let catalog = context.catalog()?;
+    let role = context.role();
     let (superuser, other) = match reason {
         InterruptReason::UserCancel => ("cancel superuser query", "query is being canceled"),
         _ => ("terminate superuser process", "process is being terminated"),

@@ -36,7 +36,8 @@ pub(crate) fn transaction_information(
                 .statement
                 .as_ref()
                 .ok_or_else(|| SqlError::unsupported(format!("{function}() outside a query")))?;
-            let (at, own) = (statement.snapshot_lsn()?, context.transaction_number());
+            let at = statement.snapshot_lsn()?;
+            let own = context.transaction_number();
             let snapshot = context.with_numbers(|numbers, source| numbers.snapshot(at, own, source))?;
             let bytes = stored(snapshot)
                 .ok_or_else(|| SqlError::internal("the transaction IDs of a snapshot are out of order"))?;

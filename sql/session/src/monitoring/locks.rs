@@ -46,7 +46,8 @@ pub fn lock_entry(lock: &LockStatus, catalogs: &[std::sync::Arc<Catalog>]) -> Lo
                     && catalog.relation_by_oid(oid).is_some_and(|found| !matches!(found, Relation::System(_)))
             };
             if let Some(catalog) = catalogs.iter().find(relation) {
-                let (database, relation) = (Some(catalog.database_oid()), Some(oid));
+                let database = Some(catalog.database_oid());
+                let relation = Some(oid);
                 return LockEntry { kind: "relation".to_owned(), database, relation, ..entry };
             }
             let catalog = &catalogs[0];

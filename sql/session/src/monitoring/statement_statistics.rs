@@ -93,7 +93,8 @@ impl StatementStatistics {
         let (totals, used) =
             pending.totals.entry(((role, database, shaped.id, is_nested), number)).or_insert_with(|| {
                 pending.bytes += size_of::<((Key, i64), (StatementTotals, PendingPlan))>() + shaped.text.len();
-                let (id, text) = (shaped.id, shaped.text.clone());
+                let id = shaped.id;
+                let text = shaped.text.clone();
                 let totals = StatementTotals {
                     role,
                     database,
@@ -152,7 +153,8 @@ impl StatementStatistics {
             return;
         };
         // Chan's formula for the union of two samples.
-        let (distance, share) = (more.mean_ms - totals.mean_ms, more.calls as f64 / (totals.calls + more.calls) as f64);
+        let distance = more.mean_ms - totals.mean_ms;
+        let share = more.calls as f64 / (totals.calls + more.calls) as f64;
         totals.squares += more.squares + distance * distance * totals.calls as f64 * share;
         totals.mean_ms += distance * share;
         totals.calls += more.calls;
@@ -229,7 +231,8 @@ mod tests {
 
     #[test]
     fn the_totals_of_sessions_are_merged() {
-        let (statistics, shaped) = (StatementStatistics::default(), Shaped::new("SELECT"));
+        let statistics = StatementStatistics::default();
+        let shaped = Shaped::new("SELECT");
         for (process, ms) in [(1, 1.0), (1, 3.0), (2, 5.0), (2, 7.0)] {
             statistics.add(process, &shaped, None, &call(1, ms, 1));
         }

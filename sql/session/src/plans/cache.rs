@@ -188,7 +188,8 @@ mod tests {
 
     /// Inserts one text for so many tenants while the first one uses it. Returns the number of entries that are kept.
     fn kept(text: &str, tenants: usize, environment: fn(u32) -> PlanEnvironment) -> usize {
-        let (cache, prepared) = (PlanCache::default(), Arc::new(Prepared::new(None)));
+        let cache = PlanCache::default();
+        let prepared = Arc::new(Prepared::new(None));
         let environments: Vec<_> = (0..tenants as u32).map(environment).map(Arc::new).collect();
         let key = |tenant: usize| KeyRef { text, types: &[], internal: false, environment: &environments[tenant] };
         for tenant in 0..tenants {

@@ -44,7 +44,8 @@ impl TableSizes {
 /// Whether tables have grown or shrunk so much that a plan for the rows they had may not suit them.
 pub(crate) fn have_changed(guesses: &[(TreeId, f64)], transaction: &dyn Transaction) -> bool {
     guesses.iter().any(|(tree, then)| {
-        let (now, then) = (transaction.estimated_rows(*tree).ok().flatten(), then.max(UNKNOWN_ROWS));
+        let now = transaction.estimated_rows(*tree).ok().flatten();
+        let then = then.max(UNKNOWN_ROWS);
         now.is_some_and(|now| !(then / CHANGED_BY..=then * CHANGED_BY).contains(&now.max(UNKNOWN_ROWS)))
     })
 }

@@ -57,7 +57,8 @@ impl ValidatedPlans {
         let plan = plans.iter().find(|plan| plan.holds(&environment, catalog))?.clone();
         let version = prepared.plans_version.load(Ordering::Relaxed);
         drop(plans);
-        let (environment, catalog) = (Arc::downgrade(&environment), Arc::downgrade(catalog));
+        let environment = Arc::downgrade(&environment);
+        let catalog = Arc::downgrade(catalog);
         self.insert(version, Validated { plan: Arc::downgrade(&plan), environment, catalog });
         Some(plan)
     }
@@ -75,7 +76,8 @@ mod tests {
             for number in 0..=most {
                 let name = if is_named { number.to_string() } else { String::new() };
                 session.prepare(&name, &format!("SELECT {number}, {is_named}"), &[]).unwrap();
-                let (prepared, context) = (session.statement(&name).unwrap(), session.context());
+                let prepared = session.statement(&name).unwrap();
+                let context = session.context();
                 assert!(context.generic_plan(&prepared, &context.catalog().unwrap()).is_some());
                 assert!((1..=most).contains(&context.caches.validated_plans.lock().0.len()));
             }

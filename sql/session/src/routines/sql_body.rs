@@ -31,7 +31,8 @@ struct Variant {
 
 /// The statements of a body, each with its plans.
 fn statements(nested: &Nested<'_>, function: &Function, call: &Routine) -> Result<Arc<[NestedStatement]>> {
-    let (types, collation) = (call.args.as_slice(), call.collation);
+    let types = call.args.as_slice();
+    let collation = call.collation;
     let variants: Arc<Mutex<Vec<Variant>>> = function.compiled.get_or_compute(|| Ok(Mutex::default()))?;
     let catalog = function.body.as_ref().map(|_| nested.runner.context.catalog()).transpose()?;
     let is_current = |known: &Variant| known.catalog.as_ref().map(Weak::as_ptr) == catalog.as_ref().map(Arc::as_ptr);

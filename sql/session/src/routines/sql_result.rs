@@ -76,7 +76,8 @@ impl ResultForm {
         if let Some(wanted) = &call.row_type {
             for (at, (column, (_, to))) in columns.iter().zip(&wanted.columns).enumerate() {
                 if !is_assignable(column.data_type, *to, eval) {
-                    let (from, to) = (name(column.data_type), name(*to));
+                    let from = name(column.data_type);
+                    let to = name(*to);
                     return mismatch(&format!("Final statement returns {from} instead of {to} at column {}.", at + 1));
                 }
             }
@@ -117,7 +118,8 @@ fn convert_row(given: &Arc<RowType>, values: Row, call: &Routine, eval: &EvalCon
         let message = "function return row and query-specified return row do not match";
         Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_detail(detail))
     };
-    let (count, expected) = (values.len(), wanted.columns.len());
+    let count = values.len();
+    let expected = wanted.columns.len();
     if count != expected {
         let plural = if count == 1 { "" } else { "s" };
         return mismatch(format!("Returned row contains {count} attribute{plural}, but query expects {expected}."));
@@ -125,7 +127,9 @@ fn convert_row(given: &Arc<RowType>, values: Row, call: &Routine, eval: &EvalCon
     let mut fields = Parts::with_capacity(count)?;
     for ((value, (_, from)), (_, to)) in values.into_iter().zip(&given.columns).zip(&wanted.columns) {
         if !is_assignable(*from, *to, eval) {
-            let (from, to, at) = (from.name(eval), to.name(eval), fields.len() + 1);
+            let from = from.name(eval);
+            let to = to.name(eval);
+            let at = fields.len() + 1;
             return mismatch(format!("Returned type {from} at ordinal position {at}, but query expects {to}."));
         }
         fields.push(assign(value, *from, *to, eval)?)?;

@@ -20,14 +20,17 @@ use crate::plans::prepared::{NamedStatement, Prepared, duplicate_statement, hint
 impl Runner {
     /// PREPARE.
     pub(crate) fn prepare_by_sql(&self, prepare: &Prepare, parsed: &ParsedStatement) -> Result<()> {
-        let (context, name, body) = (&self.context, &prepare.name.name, parsed.part(prepare.body.clone()));
+        let context = &self.context;
+        let name = &prepare.name.name;
+        let body = parsed.part(prepare.body.clone());
         if current_of(&prepare.body).is_some() {
             return Err(SqlError::unsupported("PREPARE of a statement with WHERE CURRENT OF"));
         }
         if !is_plannable(&body.ast) {
             return Err(SqlError::unsupported("PREPARE of a change to a system catalog"));
         }
-        let (eval, path) = (context.eval_context(), context.search_path());
+        let eval = context.eval_context();
+        let path = context.search_path();
         let declared = prepare.types.iter().map(|name| data_type_of(name, &eval, &path).map(DataType::declared_oid));
         let hints = hinted_types(&declared.collect::<Result<Vec<_>>>()?, &eval)?;
         if context.connection.sql_statements.lock().contains_key(name) {
@@ -63,7 +66,8 @@ impl Runner {
         execute: &Execute,
         parsed: &ParsedStatement,
     ) -> Result<Arc<[Datum]>> {
-        let (given, wanted) = (execute.arguments.len(), prepared.parameters.len());
+        let given = execute.arguments.len();
+        let wanted = prepared.parameters.len();
         if given != wanted {
             let message = format!("wrong number of parameters for prepared statement \"{}\"", execute.name.name);
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message)
@@ -96,20 +100,23 @@ impl Runner {
         if !prepared.parameters.is_empty() {
             return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1"));
         }
-        let (eval, plan) = (self.context.eval_context(), self.locked_plan(&prepared, &[])?);
+        let eval = self.context.eval_context();
+        let plan = self.locked_plan(&prepared, &[])?;
         let mut row = Row::new();
         self.start(&plan, Arc::from([]), eval.clone())?.next(&mut row)?;
         let columns = &plan.planned.plan.columns;
         let coerce = |(position, to): (usize, &DataType)| {
-            let (value, column, argument) = (&row[position], &columns[position], &arguments[position]);
+            let value = &row[position];
+            let column = &columns[position];
+            let argument = &arguments[position];
             match unknown(argument) {
                 Some(Datum::Text(text)) => return alluvium_types::text::parse(&text, *to, &eval),
                 Some(_) => return Ok(Datum::Null),
                 None => {}
             }
             if !can_cast(column.data_type, *to, CastContext::Assignment) {
-                let (to, from) =
-                    (to.name(&self.context.eval_context()), column.data_type.name(&self.context.eval_context()));
+                let to = to.name(&self.context.eval_context());
+                let from = column.data_type.name(&self.context.eval_context());
                 let message =
                     format!("parameter ${} of type {from} cannot be coerced to the expected type {to}", position + 1);
                 return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message)

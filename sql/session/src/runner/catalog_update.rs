@@ -15,7 +15,8 @@ use crate::plans::nested_statement::Parameters;
 impl CatalogUpdate<'_> {
     /// The query for the keys of its rows, and their new values.
     fn query(&self) -> Dml {
-        let (qualifiers, name) = (vec!["pg_catalog".to_owned()], self.target.data_type.to_owned());
+        let qualifiers = vec!["pg_catalog".to_owned()];
+        let name = self.target.data_type.to_owned();
         let data_type = TypeName::new(QualifiedName::at(qualifiers, name, Pos::NONE));
         let value =
             Expr::new(ExprKind::Cast { operand: Box::new(self.value.clone()), to: Box::new(data_type) }, Pos::NONE);
@@ -49,7 +50,8 @@ impl Runner {
         parsed: &ParsedStatement,
         parameters: Parameters<'_>,
     ) -> Result<u64> {
-        let (catalog, name) = (self.context.catalog()?, &update.statement.target.relation.name);
+        let catalog = self.context.catalog()?;
+        let name = &update.statement.target.relation.name;
         if !matches!(catalog.relation_by_text(&name.dotted(), &self.context.search_path()), Some(Relation::System(_))) {
             return Err(SqlError::unsupported(format!("this UPDATE of a table that hides {}", name.name)));
         }
@@ -62,7 +64,8 @@ impl Runner {
         }
         let plan = self.locked_plan(&self.prepare_with(parsed.part(update.query()), parameters)?, parameters.values)?;
         let mut source = self.start(&plan, parameters.values.clone(), self.context.eval_context())?;
-        let (mut row, mut rows) = (Row::new(), Vec::new());
+        let mut row = Row::new();
+        let mut rows = Vec::new();
         while source.next(&mut row)? {
             rows.push(std::mem::take(&mut row));
         }

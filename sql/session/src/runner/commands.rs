@@ -105,7 +105,8 @@ impl Runner {
             if table.name.database().is_some() {
                 return Err(SqlError::unsupported("LOCK TABLE of another database"));
             }
-            let (schema, name) = (table.name.schema(), &table.name.name);
+            let schema = table.name.schema();
+            let name = &table.name.name;
             if let Some(schema) = schema.and_then(|schema| catalog.schema_oid(schema)) {
                 catalog.require_schema_privilege(self.context.role(), schema, Privilege::Usage)?;
             }

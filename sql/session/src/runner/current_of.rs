@@ -48,7 +48,8 @@ impl Runner {
             return None;
         }
         let table = self.table_named(&relation.name).ok()?;
-        let (catalog, role) = (self.context.catalog().ok()?, self.context.role());
+        let catalog = self.context.catalog().ok()?;
+        let role = self.context.role();
         let key = cursor_key(&catalog, &table).to_vec();
         if !key.iter().all(|column| catalog.has_column_privilege(role, table.oid, *column, Privilege::Select)) {
             return None;
@@ -117,7 +118,8 @@ impl Runner {
         values: Vec<Datum>,
         mode: RowLockMode,
     ) -> Result<Option<Expr>> {
-        let (mut row, mut key) = (vec![Datum::Null; table.columns.len()], Vec::new());
+        let mut row = vec![Datum::Null; table.columns.len()];
+        let mut key = Vec::new();
         for (column, value) in scanned.key.iter().zip(values) {
             row[*column] = value;
         }
@@ -166,7 +168,8 @@ impl Runner {
 
     /// The values of the primary key of the row at a stored key; none without a row.
     fn key_values(&self, table: &Arc<Table>, key: Option<&[u8]>) -> Result<Row> {
-        let (mut values, statement) = (Row::new(), self.transaction.begin_query()?);
+        let mut values = Row::new();
+        let statement = self.transaction.begin_query()?;
         if let Some(key) = key
             && let Some(stored) = statement.get(table.tree, key)?
         {

@@ -67,7 +67,8 @@ impl Runner {
             self.context.require_unrestricted("create a cursor WITH HOLD")?;
         }
         let DeclareCursor { scroll, hold, binary, .. } = *declare;
-        let (name, statement) = (declare.name.name.clone(), parsed.source.to_string());
+        let name = declare.name.name.clone();
+        let statement = parsed.source.to_string();
         let options = CursorOptions { name, scroll, hold, binary, statement };
         let query = parsed.part(Dml::Query(declare.query.clone()));
         let planned = self.prepare_cursor(&query, parameters)?;
@@ -101,7 +102,9 @@ impl Runner {
         eval: Arc<EvalContext>,
     ) -> Result<Arc<Cursor>> {
         let CursorOptions { name, scroll, hold, binary, statement } = options;
-        let (context, prepared, mut table) = (&self.context, query.prepared.clone(), query.table.clone());
+        let context = &self.context;
+        let prepared = query.prepared.clone();
+        let mut table = query.table.clone();
         if context.connection.cursors.get(&name).is_some() {
             return Err(duplicate_cursor(&name));
         }

@@ -46,8 +46,9 @@ impl Runner {
         unchecked: bool,
     ) -> Result<Prepared> {
         let plan = self.make_plan_as(&parsed, hints, variables.as_deref(), unchecked)?;
-        let (parameters, columns, dependencies) =
-            (plan.planned.parameters.clone(), plan.columns(), Some(plan.dependencies.clone()));
+        let parameters = plan.planned.parameters.clone();
+        let columns = plan.columns();
+        let dependencies = Some(plan.dependencies.clone());
         let prepared =
             Prepared { parameters, columns, dependencies, variables, unchecked, ..Prepared::new(Some(parsed)) };
         prepared.keep_plan(Arc::new(plan));
@@ -56,7 +57,8 @@ impl Runner {
 
     /// A statement of the system's own, which needs no privileges. The plan cache keeps it.
     pub(crate) fn prepare_unchecked(&self, text: &str, types: &[DataType]) -> Result<Arc<Prepared>> {
-        let (types, environment) = (oids(types), self.context.environment());
+        let types = oids(types);
+        let environment = self.context.environment();
         let key = KeyRef { text, types: &types, internal: true, environment: &environment };
         if let Some(prepared) = self.context.server.plans.get(key)
             && prepared.still_means(&environment, &self.context.catalog()?)
@@ -115,7 +117,8 @@ impl Runner {
         variables: Option<&Variables>,
         unchecked: bool,
     ) -> Result<CachedPlan> {
-        let (catalog, environment) = (self.repaired_catalog()?, self.context.environment());
+        let catalog = self.repaired_catalog()?;
+        let environment = self.context.environment();
         let sizes = TableSizes::new(self.transaction.clone());
         let engine = self.context.server.engine.clone();
         let eval = self.context.eval_context();
@@ -174,7 +177,8 @@ impl Runner {
         };
         let held_bytes = alluvium_base::memory::held_bytes();
         let mut variant = CachedPlan::new(plan(&context)?, generic.dependencies.clone(), &eval)?;
-        (variant.custom, variant.bytes) = (true, alluvium_base::memory::held_bytes().saturating_sub(held_bytes));
+        variant.custom = true;
+        variant.bytes = alluvium_base::memory::held_bytes().saturating_sub(held_bytes);
         Ok(variant)
     }
 

@@ -124,7 +124,8 @@ impl Planning<'_> {
 
     /// Decides how a class runs from now on. Also returns the custom plan that the decision needed.
     fn add_class(&self, class: ValueClass) -> Result<(Choice, Arc<CachedPlan>)> {
-        let (Variants { bound, classifier, classes, .. }, custom) = (self.variants, self.custom_plan()?);
+        let Variants { bound, classifier, classes, .. } = self.variants;
+        let custom = self.custom_plan()?;
         let planning_cost = PLANNING_COST * (custom.planned.tables.len() + 1) as f64;
         let suffices = |plan: &CachedPlan| plan.cost() <= custom.cost() * COST_TOLERANCE + planning_cost;
         let choice = if classifier.is_trivial() {

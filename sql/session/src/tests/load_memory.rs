@@ -5,7 +5,8 @@ use super::{connect, query, server};
 #[test]
 fn loads_and_builds_spill_when_others_have_taken_the_memory() {
     let server = server();
-    let (mut session, memory) = (connect(&server), &server.operator_memory);
+    let mut session = connect(&server);
+    let memory = &server.operator_memory;
     let fill = "INSERT INTO t SELECT -n, repeat('x', 400) FROM generate_series(1, 2000) n";
     for load in [
         format!("CREATE TABLE t (a int PRIMARY KEY, b text); {fill}"),

@@ -13,7 +13,8 @@ fn cursor(number: usize) -> String {
 #[test]
 fn batches_take_only_spare_operator_memory() {
     let server = server();
-    let (mut session, memory) = (connect(&server), &server.operator_memory);
+    let mut session = connect(&server);
+    let memory = &server.operator_memory;
     assert_eq!(query(&mut session, TABLE), "SET");
     memory.set_limit(128 << 10);
     query(&mut session, "BEGIN");
@@ -30,7 +31,8 @@ fn batches_take_only_spare_operator_memory() {
 fn only_fetched_rows_conflict_under_serializable() {
     for (changed, outcome) in [(70, "40001"), (75, "COMMIT")] {
         let server = server();
-        let (mut reader, mut writer) = (connect(&server), connect(&server));
+        let mut reader = connect(&server);
+        let mut writer = connect(&server);
         let begin = "BEGIN ISOLATION LEVEL SERIALIZABLE";
         let update = |id: i32| format!("UPDATE t SET body = '' WHERE id = {id}; COMMIT");
         assert_eq!(query(&mut reader, TABLE), "SET");

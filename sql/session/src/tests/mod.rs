@@ -302,9 +302,11 @@ fn unnamed(session: &mut Session, text: &str, hints: &[u32], parameters: &[Optio
 fn unnamed_statements_that_come_again_follow_the_catalog_and_the_settings() {
     const INT8: u32 = 20;
     let server = server();
-    let (mut session, mut other) = (connect(&server), connect(&server));
+    let mut session = connect(&server);
+    let mut other = connect(&server);
     query(&mut session, "CREATE TABLE t (a int PRIMARY KEY); INSERT INTO t VALUES (1), (2)");
-    let (select, any) = ("SELECT * FROM t WHERE a = $1", &[Some(&b"2"[..])]);
+    let select = "SELECT * FROM t WHERE a = $1";
+    let any = &[Some(&b"2"[..])];
     for _ in 0..4 {
         assert_eq!(unnamed(&mut session, select, &[], any), "a:23 2 SELECT 1");
         assert_eq!(unnamed(&mut session, select, &[INT8], any), "a:23 2 SELECT 1");
@@ -383,7 +385,8 @@ fn the_check_names_rows_and_entries_that_do_not_fit() {
     // A row that is there and has no entries, and stands under a foreign key.
     let access = alluvium_executor::table::TableAccess::new(&table, &EvalContext::detached());
     let row = [Datum::Int4(1000), Datum::text("new"), Datum::Null];
-    let (mut bytes, mut encoder) = (Vec::new(), alluvium_storage::row::RowEncoder::new());
+    let mut bytes = Vec::new();
+    let mut encoder = alluvium_storage::row::RowEncoder::new();
     let version = alluvium_storage::row::RowVersion::FROZEN;
     access
         .codec()
@@ -402,7 +405,8 @@ fn the_check_names_rows_and_entries_that_do_not_fit() {
 #[test]
 fn maintenance_respects_the_locks_of_other_sessions() {
     let server = server();
-    let (mut holder, mut session) = (connect(&server), connect(&server));
+    let mut holder = connect(&server);
+    let mut session = connect(&server);
     query(&mut holder, "CREATE TABLE t (a int UNIQUE)");
     assert_eq!(query(&mut holder, "BEGIN; LOCK t IN SHARE UPDATE EXCLUSIVE MODE"), "LOCK TABLE");
     query(&mut session, "SET lock_timeout = 10");
@@ -643,7 +647,8 @@ fn small_windows_are_point_work() {
 /// Runs the statement `range`. Returns whether it began as point work, whether it ended so, and its rows.
 fn run_range(session: &mut Session, value: &[u8]) -> (bool, bool, usize) {
     session.bind("", "range", &[], &[Some(value)], &[]).expect("a valid value");
-    let (mut lines, mut limit) = (Lines::default(), u64::MAX);
+    let mut lines = Lines::default();
+    let mut limit = u64::MAX;
     let began = session.scheduling_class("") == SchedulingClass::Point;
     session.fetch("", &mut limit, &mut lines).expect("it runs");
     let has_run_long = session.context().interrupt.has_run_long();

@@ -9,7 +9,8 @@ use crate::Session;
 #[test]
 fn notifications_follow_the_commit() {
     let server = server();
-    let (mut sender, mut listener) = (connect(&server), connect(&server));
+    let mut sender = connect(&server);
+    let mut listener = connect(&server);
     let told = |session: &Session| {
         let told = session.take_notifications();
         told.iter().map(|told| format!("{}:{}", told.channel, told.payload)).collect::<Vec<_>>().join(" ")
@@ -38,7 +39,9 @@ fn notifications_spill_and_only_a_listener_pays_for_its_backlog() {
     let now_us = Arc::new(AtomicI64::new(0));
     let clock = now_us.clone();
     let server = server_with_clock(Arc::new(move || clock.load(Ordering::Relaxed)));
-    let (mut sender, mut reader, mut idle) = (connect(&server), connect(&server), connect(&server));
+    let mut sender = connect(&server);
+    let mut reader = connect(&server);
+    let mut idle = connect(&server);
     query(&mut reader, "LISTEN a");
     query(&mut idle, "LISTEN a; LISTEN b");
     query(&mut idle, "BEGIN");

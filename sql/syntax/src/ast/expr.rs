@@ -378,7 +378,8 @@ impl Expr {
 
     /// Position of the leftmost token, where an error about the whole expression points.
     pub fn start(&self) -> Pos {
-        let (mut expr, mut start) = (self, self.pos);
+        let mut expr = self;
+        let mut start = self.pos;
         loop {
             expr = match &expr.kind {
                 ExprKind::Indirection { base: first, .. }

@@ -28,7 +28,8 @@ pub struct Query {
 impl Query {
     /// A query without clauses.
     pub fn new(body: QueryBody, pos: Pos) -> Self {
-        let (order_by, locking) = (Vec::new(), Vec::new());
+        let order_by = Vec::new();
+        let locking = Vec::new();
         Self {
             with: None,
             body,

@@ -25,7 +25,8 @@ pub struct ParsedStatement {
 impl ParsedStatement {
     /// A statement that is a part of this one, such as the query of a cursor. It keeps the text of the whole.
     pub fn part(&self, dml: Dml) -> Self {
-        let (text, source) = (self.text.clone(), self.source.clone());
+        let text = self.text.clone();
+        let source = self.source.clone();
         Self { ast: Statement::Dml(dml), text, source, in_implicit_block: self.in_implicit_block }
     }
 }

@@ -47,7 +47,8 @@ impl Parser<'_> {
     }
 
     fn copy_endpoint(&mut self) -> Result<CopyEndpoint> {
-        let (is_program, pos) = (self.eat(Kw::Program), self.pos());
+        let is_program = self.eat(Kw::Program);
+        let pos = self.pos();
         match (is_program, self.eat(Kw::Stdin) || self.eat(Kw::Stdout)) {
             (false, true) => Ok(CopyEndpoint::Client),
             (false, false) => self.string().map(CopyEndpoint::File),

@@ -11,7 +11,9 @@ impl Parser<'_> {
     pub(crate) fn declare_statement(&mut self) -> Result<Statement> {
         self.expect(Kw::Declare)?;
         let name = self.ident()?;
-        let (mut binary, mut insensitive, mut scroll) = (false, None, None);
+        let mut binary = false;
+        let mut insensitive = None;
+        let mut scroll = None;
         while !self.eat(Kw::Cursor) {
             if self.eat(Kw::Binary) {
                 binary = true;
@@ -28,7 +30,9 @@ impl Parser<'_> {
             self.expect(Kw::Hold)?;
         }
         self.expect(Kw::For)?;
-        let (insensitive, hold, query) = (insensitive == Some(true), hold == Some(true), self.query()?);
+        let insensitive = insensitive == Some(true);
+        let hold = hold == Some(true);
+        let query = self.query()?;
         Ok(Statement::Declare(Box::new(DeclareCursor { name, binary, insensitive, scroll, hold, query })))
     }
 

@@ -133,7 +133,8 @@ impl Parser<'_> {
         if !self.eat(Kw::Returning) {
             return Ok(Returning::default());
         }
-        let (mut old, mut new) = (None, None);
+        let mut old = None;
+        let mut new = None;
         if self.eat(Kw::With) {
             self.parenthesized_list(|parser| {
                 let pos = parser.pos();
@@ -168,7 +169,9 @@ impl Parser<'_> {
 
     fn update(&mut self, with: Option<With>) -> Result<Box<Update>> {
         self.expect(Kw::Update)?;
-        let (target, assignments, from) = (self.write_target()?, self.assignments()?, self.table_list(Kw::From)?);
+        let target = self.write_target()?;
+        let assignments = self.assignments()?;
+        let from = self.table_list(Kw::From)?;
         Ok(Box::new(Update {
             with,
             target,
@@ -181,7 +184,8 @@ impl Parser<'_> {
 
     fn delete(&mut self, with: Option<With>) -> Result<Box<Delete>> {
         self.expect([Kw::Delete, Kw::From])?;
-        let (target, using) = (self.write_target()?, self.table_list(Kw::Using)?);
+        let target = self.write_target()?;
+        let using = self.table_list(Kw::Using)?;
         Ok(Box::new(Delete { with, target, using, filter: self.write_filter()?, returning: self.returning()? }))
     }
 

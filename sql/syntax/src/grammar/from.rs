@@ -84,19 +84,22 @@ impl Parser<'_> {
                 self.xml_call(Kw::Xmltable, pos)?
             };
             let functions = vec![(call, Vec::new())];
-            let (alias, definitions) = (self.alias()?, Vec::new());
+            let alias = self.alias()?;
+            let definitions = Vec::new();
             let item = FromFunctions { lateral, rows_from: false, functions, ordinality: false, alias, definitions };
             return Ok(FromItem::Functions(Box::new(item)));
         }
         if lateral || self.at([Kw::Rows, Kw::From]) || self.at_call() {
             return self.table_functions(lateral);
         }
-        let (relation, alias) = (self.relation_ref()?, self.alias()?);
+        let relation = self.relation_ref()?;
+        let alias = self.alias()?;
         Ok(FromItem::Relation { relation, alias, sample: self.after(Kw::Tablesample, Self::table_sample)? })
     }
 
     fn table_sample(&mut self) -> Result<Box<TableSample>> {
-        let (method, args) = (self.function_name()?, self.parenthesized_list(Self::expr)?);
+        let method = self.function_name()?;
+        let args = self.parenthesized_list(Self::expr)?;
         let seed = self.after(Kw::Repeatable, |parser| parser.parenthesized(Self::expr))?;
         Ok(Box::new(TableSample { method, args, seed }))
     }
@@ -108,7 +111,8 @@ impl Parser<'_> {
             false => vec![(self.windowless_call()?, Vec::new())],
         };
         let ordinality = self.eat([Kw::With, Kw::Ordinality]);
-        let (mut alias, mut definitions) = (None, Vec::new());
+        let mut alias = None;
+        let mut definitions = Vec::new();
         let has_as = self.eat(Kw::As);
         if has_as && !self.at(Tk::LParen) || self.at_ident() {
             alias = Some(Alias { name: self.ident()?, columns: Vec::new() });

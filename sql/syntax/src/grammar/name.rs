@@ -117,7 +117,8 @@ impl Parser<'_> {
 
     /// `[schema.]symbol`.
     pub(crate) fn bare_operator_name(&mut self) -> Result<OperatorName> {
-        let (pos, mut qualifiers) = (self.pos(), Vec::new());
+        let pos = self.pos();
+        let mut qualifiers = Vec::new();
         while self.at_ident() {
             qualifiers.push(self.ident()?.name);
             self.expect(Tk::Dot)?;

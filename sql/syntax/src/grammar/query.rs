@@ -40,7 +40,8 @@ impl Parser<'_> {
     }
 
     fn cte(&mut self) -> Result<Cte> {
-        let (name, columns) = (self.ident()?, self.optional_ident_list()?);
+        let name = self.ident()?;
+        let columns = self.optional_ident_list()?;
         self.expect(Kw::As)?;
         let materialized = if self.eat([Kw::Not, Kw::Materialized]) {
             Some(false)
@@ -48,8 +49,8 @@ impl Parser<'_> {
             self.eat(Kw::Materialized).then_some(true)
         };
         let body = self.parenthesized(Self::dml)?;
-        let (search, cycle) =
-            (self.after(Kw::Search, Self::search_clause)?, self.after(Kw::Cycle, Self::cycle_clause)?);
+        let search = self.after(Kw::Search, Self::search_clause)?;
+        let cycle = self.after(Kw::Cycle, Self::cycle_clause)?;
         Ok(Cte { name, columns, materialized, body, search, cycle })
     }
 

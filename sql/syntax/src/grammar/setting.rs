@@ -144,7 +144,8 @@ impl Parser<'_> {
         if self.at(Tk::LParen) {
             self.parenthesized(Self::unsigned_integer)?;
         }
-        let (mut offset, pos) = (self.string()?, self.pos());
+        let mut offset = self.string()?;
+        let pos = self.pos();
         match self.interval_fields()? {
             None | Some((IntervalField::Hour, IntervalField::Minute)) => {}
             Some((IntervalField::Hour, IntervalField::Hour)) => {

@@ -166,7 +166,8 @@ impl Parser<'_> {
 
     /// `name type [COLLATE collation]`.
     pub(crate) fn typed_column(&mut self) -> Result<TypedColumn> {
-        let (name, type_name) = (self.ident()?, self.type_name()?);
+        let name = self.ident()?;
+        let type_name = self.type_name()?;
         Ok(TypedColumn { name, type_name, collation: self.after(Kw::Collate, Self::collation_name)? })
     }
 }

@@ -60,7 +60,8 @@ impl Parser<'_> {
         if !self.at_dml() && !matches!(self.keyword(), Some(Kw::Create | Kw::Declare | Kw::Execute | Kw::Refresh)) {
             return self.unexpected();
         }
-        let (is_create, second) = (self.at(Kw::Create), self.token_at(1));
+        let is_create = self.at(Kw::Create);
+        let second = self.token_at(1);
         let statement = self.statement()?;
         if is_create && !matches!(&statement, Statement::Ddl(ddl) if matches!(**ddl, Ddl::CreateTableAs(_))) {
             let message = format!("syntax error at or near \"{}\"", second.text(self.source()));

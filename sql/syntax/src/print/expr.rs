@@ -145,7 +145,8 @@ impl Printer {
 impl Print for Expr {
     fn print(&self, out: &mut Printer) {
         use ExprKind::*;
-        let (own, is_enclosed) = (level(self), out.always_encloses(self));
+        let own = level(self);
+        let is_enclosed = out.always_encloses(self);
         out.text_if(is_enclosed, "(");
         match &self.kind {
             Literal(literal) => out.node(literal),

@@ -12,7 +12,8 @@ fn check(name: &str, script: &str) {
     for part in script.split("\n> ") {
         let part = part.strip_prefix("> ").unwrap_or(part);
         let (statement, expected) = part.split_once('\n').unwrap_or((part, ""));
-        let (expected, found) = (expected.trim_end(), engine.show(statement));
+        let expected = expected.trim_end();
+        let found = engine.show(statement);
         let found: Vec<&str> = found.trim_end().lines().map(str::trim_end).collect();
         let mut sorted = [expected.lines().collect::<Vec<_>>(), found.clone()];
         let same = sorted[0] == sorted[1]

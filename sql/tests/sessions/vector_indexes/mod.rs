@@ -76,7 +76,8 @@ impl Bed {
     /// Checks that a query has a vector scan, as many rows as the exact answer, and nine tenths of those in their order.
     /// Returns its plan.
     fn search(&mut self, query: &str) -> String {
-        let (plan, found) = (self.plan(query), self.rows(query));
+        let plan = self.plan(query);
+        let found = self.rows(query);
         assert!(plan.contains("Vector Scan"), "{query}\n{plan}");
         self.run("set enable_indexscan = off");
         let exact = self.rows(query);

@@ -98,7 +98,8 @@ fn a_query_that_needs_more_than_the_first_rows_is_exact() {
 
 #[test]
 fn the_settings_widen_a_search() {
-    let (mut bed, query) = (indexed(5000), nearest("t"));
+    let mut bed = indexed(5000);
+    let query = nearest("t");
     let mut cells = |setting: &str| {
         bed.run(setting);
         bed.counter(&query, "Cells Probed")

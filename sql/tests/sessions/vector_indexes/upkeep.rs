@@ -26,7 +26,8 @@ fn settle(stepper: &VectorStepper) -> StepRound {
 fn an_index_grows_from_an_empty_table_and_follows_every_write() {
     let mut bed = Bed::new(0);
     bed.run(&format!("{INDEX}; set enable_seqscan = off"));
-    let (stepper, other) = (VectorStepper::new(bed.server.clone()), vector_of("t.id + 9000"));
+    let stepper = VectorStepper::new(bed.server.clone());
+    let other = vector_of("t.id + 9000");
     for write in [
         insertion("t", 1, 2000),
         format!("update t set v = {other} where id % 5 = 0"),
@@ -57,7 +58,8 @@ fn a_search_sees_its_snapshot_and_its_own_writes() {
     let mut bed = Bed::new(1000);
     bed.run(INDEX);
     let first = format!("select id from t order by v <-> {NEAR} limit 1");
-    let (before, mut other) = (bed.rows(&nearest("t")), connect(&bed.server));
+    let before = bed.rows(&nearest("t"));
+    let mut other = connect(&bed.server);
     bed.run(&format!("begin isolation level repeatable read; savepoint s; insert into t values (0, 0, 0, {NEAR})"));
     assert_eq!(bed.rows(&first), ["0"]);
     bed.run("rollback to s");
@@ -153,7 +155,8 @@ fn steps_and_writers_do_not_wait_for_each_other() {
     let mut bed = Bed::new(0);
     bed.run(INDEX);
     bed.run(&insertion("t", 1, 500));
-    let (stepper, mut other) = (VectorStepper::new(bed.server.clone()), connect(&bed.server));
+    let stepper = VectorStepper::new(bed.server.clone());
+    let mut other = connect(&bed.server);
     run(&mut other, "begin; lock table t");
     assert_eq!(stepper.run_round(Lane::Quick), StepRound::default());
     run(&mut other, "rollback");

@@ -29,7 +29,8 @@ pub(super) fn decode(bytes: &[u8], data_type: DataType, context: &EvalContext) -
     let mut dimensions = Vec::new();
     let mut total = u64::from(count > 0);
     for _ in 0..count {
-        let (length, lower) = (next()?, next()?);
+        let length = next()?;
+        let lower = next()?;
         let length = u32::try_from(length).map_err(|_| malformed(data_type))?;
         if i64::from(lower) + i64::from(length) - 1 > i64::from(i32::MAX) {
             let message = format!("array lower bound is too large: {lower}");
@@ -113,7 +114,8 @@ pub(super) fn decode_record(mut rest: &[u8], data_type: DataType, context: &Eval
     };
     alluvium_base::stack::check()?;
     let row_type = context.row_type(data_type)?;
-    let (count, expected) = (next(&mut rest)?, row_type.columns.len());
+    let count = next(&mut rest)?;
+    let expected = row_type.columns.len();
     if usize::try_from(count) != Ok(expected) {
         let message = format!("wrong number of columns: {count}, expected {expected}");
         return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));

@@ -75,6 +75,7 @@ pub(super) fn require_ascii(value: &Datum, data_type: DataType, context: &EvalCo
     if text::to_string(value, data_type, context)?.is_ascii() {
         return Ok(());
     }
-    let (name, encoding) = (data_type.builtin_name(), context.encoding.name());
+    let name = data_type.builtin_name();
+    let encoding = context.encoding.name();
     Err(SqlError::unsupported(format!("non-ASCII text in a binary {name} for the client encoding {encoding}")))
 }

@@ -71,7 +71,9 @@ fn decode_bare(bytes: &[u8], data_type: DataType, context: &EvalContext) -> Resu
         Timestamptz => Datum::Timestamptz(timestamp(bytes, data_type)?),
         Interval => {
             let wide = u128::from_be_bytes(fixed(bytes, data_type)?);
-            let (microseconds, days, months) = ((wide >> 64) as i64, (wide >> 32) as i32, wide as i32);
+            let microseconds = (wide >> 64) as i64;
+            let days = (wide >> 32) as i32;
+            let months = wide as i32;
             Datum::Interval(Arc::new(self::Interval { months, days, microseconds }))
         }
         Uuid => Datum::Uuid(Arc::new(fixed(bytes, data_type)?)),

@@ -66,7 +66,10 @@ fn put_head(count: usize, weight: i32, sign: u16, scale: u16, out: &mut Vec<u8>)
 pub(super) fn decode(bytes: &[u8]) -> Result<Numeric> {
     let (head, rest) = bytes.split_first_chunk::<8>().ok_or_else(|| malformed(DataType::NUMERIC))?;
     let field = |at: usize| u16::from_be_bytes([head[at], head[at + 1]]);
-    let (count, weight, sign, scale) = (usize::from(field(0)), i64::from(field(2) as i16), field(4), field(6));
+    let count = usize::from(field(0));
+    let weight = i64::from(field(2) as i16);
+    let sign = field(4);
+    let scale = field(6);
     let invalid = |what: &str| {
         SqlError::new(SqlState::INVALID_BINARY_REPRESENTATION, format!("invalid {what} in external \"numeric\" value"))
     };

@@ -35,7 +35,8 @@ fn convert(value: &Datum, from: DataType, to: DataType, explicit: bool, context:
     use BaseType as B;
     if (from.array || from.is_vector()) && to.array {
         let Datum::Array(array) = value else { return Err(cannot_cast(from, to)) };
-        let (source, target) = (from.element().unwrap_or(from), to.element().unwrap_or(to));
+        let source = from.element().unwrap_or(from);
+        let target = to.element().unwrap_or(to);
         let elements = array.elements.iter().map(|item| cast(item, source, target.bare(), explicit, context));
         return Ok(Parts::collect(elements)?.into_array(target, array.dimensions.clone()));
     }

@@ -33,7 +33,8 @@ pub fn cannot_cast_record(to: DataType, mismatch: FieldMismatch, context: &EvalC
 pub(super) fn convert(record: &Record, to: DataType, explicit: bool, context: &EvalContext) -> Result<Datum> {
     alluvium_base::stack::check()?;
     let row_type = context.row_type(to)?;
-    let (given, wanted) = (record.values.len(), row_type.columns.len());
+    let given = record.values.len();
+    let wanted = row_type.columns.len();
     if given != wanted {
         return Err(cannot_cast_record(to, FieldMismatch::Count(given, wanted), context));
     }

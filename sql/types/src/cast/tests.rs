@@ -7,7 +7,8 @@ use crate::{golden, text};
 fn values_convert_as_in_postgres() {
     let context = golden::context();
     golden::check(include_str!("../golden/cast.tsv"), |fields| {
-        let (from, to) = (DataType::from_name(fields[0])?, DataType::from_name(fields[2])?);
+        let from = DataType::from_name(fields[0])?;
+        let to = DataType::from_name(fields[2])?;
         let value = text::parse(fields[1], from.bare(), &context)?;
         let value = apply_modifier(value, from, true)?;
         if !can_cast(from, to, CastContext::Explicit) {

@@ -143,7 +143,8 @@ fn put_numeric(value: &Numeric, out: &mut Vec<u8>) {
     if let Some((mantissa, scale)) = value.small() {
         let factor = if scale % 2 == 1 { 10 } else { 1 };
         if let Some(mut rest) = mantissa.unsigned_abs().checked_mul(factor) {
-            let (mut digits, mut start) = ([0u8; 20], 20);
+            let mut digits = [0u8; 20];
+            let mut start = 20;
             while rest > 0 {
                 start -= 1;
                 digits[start] = (rest % 100) as u8;
@@ -256,7 +257,8 @@ fn take(reader: &mut KeyReader<'_>, data_type: DataType) -> Result<Datum> {
         B::Range | B::Multirange => return super::record_key::take_ranges(reader),
         B::Enum => Datum::Enum(reader.take_u64().map_err(malformed)?),
         B::Timetz => {
-            let (utc_us, west) = (reader.take_i64().map_err(malformed)?, reader.take_i32().map_err(malformed)?);
+            let utc_us = reader.take_i64().map_err(malformed)?;
+            let west = reader.take_i32().map_err(malformed)?;
             Datum::Timetz(utc_us - i64::from(west) * 1_000_000, west)
         }
         B::Inet | B::Cidr => {
@@ -318,7 +320,8 @@ fn take_numeric(reader: &mut KeyReader<'_>) -> Result<Numeric> {
     if scale < 0 {
         mantissa *= BigInt::from(10).pow(scale.unsigned_abs() as u32);
     } else if shown > 0 && digits.last().is_some_and(|digit| digit % 10 == 0) {
-        (mantissa, shown) = (mantissa / 10, shown.saturating_sub(1));
+        mantissa /= 10;
+        shown = shown.saturating_sub(1);
     }
     Numeric::from_big(mantissa, shown).map(|value| value.trim_scale())
 }
@@ -332,7 +335,8 @@ fn interval_of_span(span_us: i128) -> Result<Interval> {
         rest_us -= count * unit_us;
         count as i32
     };
-    let (months, days) = (take(30 * DAY_US), take(DAY_US));
+    let months = take(30 * DAY_US);
+    let days = take(DAY_US);
     let microseconds = i64::try_from(rest_us).map_err(|_| corrupted("interval out of range"))?;
     Ok(Interval { months, days, microseconds })
 }

@@ -69,7 +69,8 @@ pub(super) fn put_record(record: &Record, out: &mut Vec<u8>) -> Result<()> {
 
 /// An anonymous row that ends with its last field that is not NULL.
 pub(super) fn take_record(reader: &mut KeyReader<'_>) -> Result<Datum> {
-    let (mut types, mut values) = (Vec::new(), Vec::new());
+    let mut types = Vec::new();
+    let mut values = Vec::new();
     loop {
         let position = take_u16(reader)?;
         if position == END {

@@ -68,9 +68,12 @@ pub fn initcap(text: &str, rules: &str) -> String {
         };
         return text.chars().map(change).collect();
     }
-    let (mapper, language, mut options) = (CaseMapper::new(), language(rules), TitlecaseOptions::default());
+    let mapper = CaseMapper::new();
+    let language = language(rules);
+    let mut options = TitlecaseOptions::default();
     options.leading_adjustment = Some(LeadingAdjustment::None);
-    let (mut out, mut rest) = (String::with_capacity(text.len()), text);
+    let mut out = String::with_capacity(text.len());
+    let mut rest = text;
     while let Some(start) = rest.find(char::is_alphanumeric) {
         let (word, after) = rest[start..].split_at(word_length(&rest[start..]));
         out.push_str(&rest[..start]);
@@ -84,7 +87,8 @@ pub fn initcap(text: &str, rules: &str) -> String {
 fn word_length(text: &str) -> usize {
     let ends = |(at, c): &(usize, char)| match *c {
         '\'' | '’' | '.' | '·' => {
-            let (before, after) = (&text[..*at], &text[at + c.len_utf8()..]);
+            let before = &text[..*at];
+            let after = &text[at + c.len_utf8()..];
             !(before.ends_with(char::is_alphabetic) && after.starts_with(char::is_alphabetic))
         }
         '_' | '\u{300}'..='\u{36f}' => false,

@@ -42,7 +42,8 @@ pub enum Rule {
 impl Rule {
     /// The rule as an argument of a call. `name` is the collation that EXPLAIN shows.
     pub fn constant(self, name: Option<&str>) -> Datum {
-        let (key, value) = (format!("{self:?}").into(), name.map(Datum::text).unwrap_or_default());
+        let key = format!("{self:?}").into();
+        let value = name.map(Datum::text).unwrap_or_default();
         Datum::Collated(Arc::new(Collated { key, value, rule: Some(self) }))
     }
 

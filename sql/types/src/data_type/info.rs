@@ -452,10 +452,12 @@ impl DataType {
             let open = rest.rfind('[')?;
             rest[open + 1..].trim().bytes().all(|byte| byte.is_ascii_digit()).then(|| rest[..open].trim_end())
         }) {
-            (text, array) = (rest, true);
+            text = rest;
+            array = true;
         }
         if let Some(rest) = text.strip_suffix(" array") {
-            (text, array) = (rest.trim_end(), true);
+            text = rest.trim_end();
+            array = true;
         }
         let (word, arguments) = match (text.find('('), text.find(')')) {
             (Some(open), Some(close)) if open < close => {

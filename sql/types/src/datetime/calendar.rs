@@ -47,7 +47,8 @@ pub struct CivilDate {
 pub fn days_from_civil(year: i32, month: u32, day: u32) -> i64 {
     // Years begin in March, so that the leap day is the last.
     let year = i64::from(year) - i64::from(month <= 2);
-    let (era, year_of_era) = (year.div_euclid(400), year.rem_euclid(400));
+    let era = year.div_euclid(400);
+    let year_of_era = year.rem_euclid(400);
     let month_from_march = i64::from((month + 9) % 12);
     let day_of_year = (153 * month_from_march + 2) / 5 + i64::from(day) - 1;
     let day_of_era = year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year;
@@ -57,7 +58,8 @@ pub fn days_from_civil(year: i32, month: u32, day: u32) -> i64 {
 /// The date so many days after 2000-01-01.
 pub fn civil_from_days(days: i64) -> CivilDate {
     let days = days + EPOCH_SHIFT_DAYS;
-    let (era, day_of_era) = (days.div_euclid(DAYS_PER_ERA), days.rem_euclid(DAYS_PER_ERA));
+    let era = days.div_euclid(DAYS_PER_ERA);
+    let day_of_era = days.rem_euclid(DAYS_PER_ERA);
     let year_of_era = (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
     let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
     let month_from_march = (5 * day_of_year + 2) / 153;

@@ -69,7 +69,8 @@ fn put_era(year: i32, out: &mut String) {
 
 /// Appends `04:05:06.789`.
 pub fn format_time(time_us: i64, out: &mut String) {
-    let (hours, minutes) = (time_us / HOUR_US, time_us % HOUR_US / MINUTE_US);
+    let hours = time_us / HOUR_US;
+    let minutes = time_us % HOUR_US / MINUTE_US;
     let _ = write!(out, "{hours:02}:{minutes:02}:");
     put_seconds(time_us % MINUTE_US, out);
 }
@@ -116,7 +117,8 @@ fn put_timestamp(timestamp_us: i64, style: DateStyle, out: &mut String) -> i32 {
         return date.year;
     }
     let days = timestamp_us.div_euclid(super::DAY_US);
-    let (weekday, month) = (DAYS[day_of_week(days) as usize], MONTHS[date.month as usize - 1]);
+    let weekday = DAYS[day_of_week(days) as usize];
+    let month = MONTHS[date.month as usize - 1];
     let _ = match style.order {
         DateOrder::Dmy => write!(out, "{weekday} {:02} {month} ", date.day),
         _ => write!(out, "{weekday} {month} {:02} ", date.day),

@@ -201,7 +201,8 @@ fn parse_verbose(text: &str, style: IntervalStyle, fields: IntervalFields) -> Re
 
 /// The items, and how many of them have a sign.
 fn items_of(text: &str, fields: IntervalFields) -> Result<(Vec<Item<'_>>, usize), Problem> {
-    let (mut items, mut signs) = (Vec::new(), 0);
+    let mut items = Vec::new();
+    let mut signs = 0;
     let mut rest = text;
     loop {
         rest = rest.trim_start_matches([' ', '\t', '\n', '\r', ',', '@']);
@@ -317,14 +318,16 @@ fn parse_iso(text: &str) -> Result<Sums, Problem> {
     let mut sums = Sums::default();
     let (date, time) = text.split_once('T').unwrap_or((text, ""));
     let mut any = add_plain(date, '-', [4, 2, 2], DATE, &mut sums)?;
-    let (mut rest, mut in_time) = (if any { &text[date.len()..] } else { text }, false);
+    let mut rest = if any { &text[date.len()..] } else { text };
+    let mut in_time = false;
     if add_plain(time, ':', [2, 2, 2], CLOCK, &mut sums)? {
         any = true;
         rest = &rest[..rest.len() - time.len()];
     }
     while !rest.is_empty() {
         if let Some(after) = rest.strip_prefix('T') {
-            (rest, in_time) = (after, true);
+            rest = after;
+            in_time = true;
             continue;
         }
         let (negative, unsigned) = match rest.as_bytes()[0] {

@@ -43,7 +43,8 @@ impl IntervalFields {
 
     /// Decodes a type modifier.
     pub fn of_modifier(modifier: i32) -> Self {
-        let (mask, digits) = (modifier >> 16 & ALL, modifier & ANY_DIGITS);
+        let mask = modifier >> 16 & ALL;
+        let digits = modifier & ANY_DIGITS;
         Self { mask: if mask == 0 { ALL } else { mask }, digits: (digits != ANY_DIGITS).then_some(digits) }
     }
 

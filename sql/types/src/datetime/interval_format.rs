@@ -71,7 +71,8 @@ fn postgres(interval: &Interval, out: &mut String) {
         _ => {}
     }
     let magnitude = time.unsigned_abs();
-    let (hours, rest) = (magnitude / HOUR_US as u64, (magnitude % HOUR_US as u64) as i64);
+    let hours = magnitude / HOUR_US as u64;
+    let rest = (magnitude % HOUR_US as u64) as i64;
     let _ = write!(out, "{hours:02}:{:02}:", rest / MINUTE_US);
     put_seconds(rest % MINUTE_US, 2, out);
 }
@@ -109,18 +110,24 @@ fn verbose(interval: &Interval, out: &mut String) {
 fn standard(interval: &Interval, out: &mut String) {
     let time = interval.microseconds;
     let signs = [i64::from(interval.months).signum(), i64::from(interval.days).signum(), time.signum()];
-    let (negative, positive) = (signs.contains(&-1), signs.contains(&1));
+    let negative = signs.contains(&-1);
+    let positive = signs.contains(&1);
     let year_month = interval.months != 0;
     let day_time = interval.days != 0 || time != 0;
     if !negative && !positive {
         return out.push('0');
     }
-    let (years, months) = ((interval.months / 12).unsigned_abs(), (interval.months % 12).unsigned_abs());
+    let years = (interval.months / 12).unsigned_abs();
+    let months = (interval.months % 12).unsigned_abs();
     let (hours, minutes, rest) = clock(time);
-    let (days, hours, minutes) = (interval.days.unsigned_abs(), hours.unsigned_abs(), minutes.unsigned_abs());
+    let days = interval.days.unsigned_abs();
+    let hours = hours.unsigned_abs();
+    let minutes = minutes.unsigned_abs();
     if negative && positive || year_month && day_time {
         let sign = |negative: bool| if negative { '-' } else { '+' };
-        let (first, second, third) = (sign(interval.months < 0), sign(interval.days < 0), sign(time < 0));
+        let first = sign(interval.months < 0);
+        let second = sign(interval.days < 0);
+        let third = sign(time < 0);
         let _ = write!(out, "{first}{years}-{months} {second}{days} {third}{hours}:{minutes:02}:");
         return put_seconds(rest, 2, out);
     }

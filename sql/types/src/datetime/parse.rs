@@ -234,7 +234,9 @@ impl Fields {
         if self.day.is_some() {
             return Err(Problem::Syntax);
         }
-        (self.year, self.month, self.day) = (Some(year), Some(month), Some(day));
+        self.year = Some(year);
+        self.month = Some(month);
+        self.day = Some(day);
         Ok(())
     }
 
@@ -274,7 +276,8 @@ impl Fields {
             && day.len() == 3
         {
             // Day of the year: 1999-008.
-            let (year, day) = (parse_i32(year)?, parse_i32(day)?);
+            let year = parse_i32(year)?;
+            let day = parse_i32(day)?;
             self.set_date(year, 1, 1)?;
             self.julian = Some(days_from_civil(year, 1, 1) + i64::from(day) - 1);
             return Ok(());
@@ -467,7 +470,8 @@ fn parse_moment(text: &str, context: &EvalContext) -> Result<Moment, Problem> {
             Ok(Moment::Local { days: local.div_euclid(DAY_US) + shift, time_us, zone: fields.zone })
         }
         None => {
-            let (days, time_us) = (fields.days()?, fields.time()?);
+            let days = fields.days()?;
+            let time_us = fields.time()?;
             Ok(Moment::Local { days, time_us, zone: fields.zone })
         }
     }
@@ -536,7 +540,9 @@ fn plain_date(text: &str) -> Option<i32> {
     let number = |range: std::ops::Range<usize>| {
         bytes[range].iter().try_fold(0u32, |sum, byte| byte.is_ascii_digit().then(|| sum * 10 + u32::from(byte - b'0')))
     };
-    let (year, month, day) = (number(0..4)? as i32, number(5..7)?, number(8..10)?);
+    let year = number(0..4)? as i32;
+    let month = number(5..7)?;
+    let day = number(8..10)?;
     let valid = year > 0 && (1..=12).contains(&month) && day > 0 && day <= days_in_month(year, month);
     valid.then(|| days_from_civil(year, month, day) as i32)
 }

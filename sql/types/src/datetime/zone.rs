@@ -111,7 +111,8 @@ pub fn setting_zone(value: &str) -> Option<(String, TimeZone)> {
     let value = value.trim().trim_matches('\'');
     let fixed = |seconds: i32| Some(TimeZone::fixed(Offset::from_seconds(seconds).ok()?));
     let named_by_offset = |seconds: i32| {
-        let (mut east, mut west) = (String::new(), String::new());
+        let mut east = String::new();
+        let mut west = String::new();
         format_offset(seconds, &mut east);
         format_offset(-seconds, &mut west);
         if seconds == 0 {
@@ -152,7 +153,9 @@ pub(super) fn unknown_zone(name: &str) -> SqlError {
 pub(super) fn format_offset(seconds: i32, out: &mut String) {
     use std::fmt::Write;
     let magnitude = i64::from(seconds.unsigned_abs());
-    let (hours, minutes, rest) = (magnitude / 3_600, magnitude / 60 % 60, magnitude % 60);
+    let hours = magnitude / 3_600;
+    let minutes = magnitude / 60 % 60;
+    let rest = magnitude % 60;
     let sign = if seconds < 0 { '-' } else { '+' };
     let _ = write!(out, "{sign}{hours:02}");
     if minutes != 0 || rest != 0 {

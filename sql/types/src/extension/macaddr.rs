@@ -140,7 +140,9 @@ fn parse_macaddr(text: &str) -> Result<[u8; 6]> {
 fn parse_macaddr8(text: &str) -> Result<[u8; 8]> {
     let refuse = || invalid_input("macaddr8", text);
     let digit = |byte: u8| char::from(byte).to_digit(16).map(|digit| digit as u8).ok_or_else(refuse);
-    let (mut bytes, mut separator, mut rest) = (Vec::with_capacity(8), None, text.trim().as_bytes());
+    let mut bytes = Vec::with_capacity(8);
+    let mut separator = None;
+    let mut rest = text.trim().as_bytes();
     while let [high, low, after @ ..] = rest {
         bytes.push(digit(*high)? << 4 | digit(*low)?);
         rest = match after {

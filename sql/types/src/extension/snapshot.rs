@@ -160,7 +160,8 @@ fn parts(snapshot: &Datum) -> Result<Vec<u64>> {
 }
 
 fn is_visible(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
-    let (number, snapshot) = (number_of(&args[0])?, parts(&args[1])?);
+    let number = number_of(&args[0])?;
+    let snapshot = parts(&args[1])?;
     Ok(Datum::Bool(number < snapshot[1] && !snapshot[2..].contains(&number)))
 }
 

@@ -27,7 +27,9 @@ fn addresses_keep_their_formats() {
     for (name, literal, bytes) in cases {
         let (value, data_type) = parse(name, literal);
         assert_eq!(text::to_string(&value, data_type, &context).unwrap(), literal);
-        let (mut row, mut key, mut message) = (Vec::new(), Vec::new(), Vec::new());
+        let mut row = Vec::new();
+        let mut key = Vec::new();
+        let mut message = Vec::new();
         encode_value(&value, &mut row);
         encode_key(&value, data_type, KeyOrder::ASCENDING, &mut key).unwrap();
         binary::encode(&value, data_type, &context, &mut message).unwrap();

@@ -87,7 +87,8 @@ fn look_up(context: &EvalContext, name: &Datum, kind: T) -> Result<Datum> {
 }
 
 fn parse_ident(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
-    let (whole, strict) = (string(&args[0])?, args.get(1).map_or(Ok(true), boolean)?);
+    let whole = string(&args[0])?;
+    let strict = args.get(1).map_or(Ok(true), boolean)?;
     let invalid =
         || SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("string is not a valid identifier: \"{whole}\""));
     let begins_word = |first: char| first.is_ascii_alphabetic() || first == '_' || !first.is_ascii();

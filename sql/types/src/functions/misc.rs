@@ -35,7 +35,8 @@ static DEFINED_FIELD: ScalarFunction =
         let detail = match record.fields().nth(*at as usize).filter(|_| given == *count as usize) {
             Some((value, of)) if of.same_type(types[3]) => return Ok(value.clone()),
             Some((_, of)) => {
-                let (of, wanted) = (of.name(context), types[3].name(context));
+                let of = of.name(context);
+                let wanted = types[3].name(context);
                 format!("Returned type {of} at ordinal position {}, but query expects {wanted}.", at + 1)
             }
             None => format!(

@@ -32,13 +32,15 @@ fn show(value: &Inet, always: bool) -> Datum {
 
 /// Whether one network lies in another; `strictly`: and is smaller.
 fn within(inner: &Datum, outer: &Datum, strictly: bool) -> Result<Datum> {
-    let (inner, outer) = (inet(inner)?, inet(outer)?);
+    let inner = inet(inner)?;
+    let outer = inet(outer)?;
     let smaller = if strictly { inner.bits > outer.bits } else { inner.bits >= outer.bits };
     Ok(Datum::Bool(smaller && inner.shares_prefix(outer, outer.bits)))
 }
 
 fn combine(args: &[Datum], with: fn(u128, u128) -> u128) -> Result<Datum> {
-    let (left, right) = (inet(&args[0])?, inet(&args[1])?);
+    let left = inet(&args[0])?;
+    let right = inet(&args[1])?;
     if left.width() != right.width() {
         let message = "cannot AND inet values of different sizes";
         return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
@@ -78,7 +80,8 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar(">>", &[T::INET, T::INET], T::BOOL, |_, args| within(&args[1], &args[0], true)).infix(),
     scalar(">>=", &[T::INET, T::INET], T::BOOL, |_, args| within(&args[1], &args[0], false)).infix(),
     scalar("&&", &[T::INET, T::INET], T::BOOL, |_, args| {
-        let (left, right) = (inet(&args[0])?, inet(&args[1])?);
+        let left = inet(&args[0])?;
+        let right = inet(&args[1])?;
         Ok(Datum::Bool(left.shares_prefix(right, left.bits.min(right.bits))))
     })
     .infix(),
@@ -93,7 +96,8 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("+", &[T::INT8, T::INET], T::INET, |_, args| add(inet(&args[1])?, int8(&args[0])?.into())).infix(),
     scalar("-", &[T::INET, T::INT8], T::INET, |_, args| add(inet(&args[0])?, -i128::from(int8(&args[1])?))).infix(),
     scalar("-", &[T::INET, T::INET], T::INT8, |_, args| {
-        let (left, right) = (inet(&args[0])?, inet(&args[1])?);
+        let left = inet(&args[0])?;
+        let right = inet(&args[1])?;
         if left.width() != right.width() {
             let message = "cannot subtract inet values of different sizes";
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));

@@ -57,7 +57,9 @@ impl Extent {
                 return None;
             }
             if axis < Self::MAX_AXES {
-                (extent.axes, extent.low[axis], extent.high[axis]) = (axis + 1, low, high);
+                extent.axes = axis + 1;
+                extent.low[axis] = low;
+                extent.high[axis] = high;
             }
         }
         (extent.axes > 0).then_some(extent)

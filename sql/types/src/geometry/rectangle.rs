@@ -17,7 +17,8 @@ pub(super) struct Rectangle {
 impl Rectangle {
     /// The rectangle with two opposite corners.
     pub fn spanning(a: Point, b: Point) -> Self {
-        let ([left, right], [bottom, top]) = (ascending(a.x, b.x), ascending(a.y, b.y));
+        let [left, right] = ascending(a.x, b.x);
+        let [bottom, top] = ascending(a.y, b.y);
         Self { high: Point { x: right, y: top }, low: Point { x: left, y: bottom } }
     }
 

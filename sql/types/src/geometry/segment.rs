@@ -88,7 +88,8 @@ impl Segment {
             return Ok(Approach::touching(point));
         }
         let of_end = |point| line.approach(point).map(|foot| Approach { point, ..foot });
-        let (first, second) = (of_end(self.0)?, of_end(self.1)?);
+        let first = of_end(self.0)?;
+        let second = of_end(self.1)?;
         Ok(if first.distance < second.distance { first } else { second })
     }
 

@@ -147,7 +147,8 @@ const FUNCTIONS: &[&[ScalarFunction]] = &[
 ];
 
 const fn table<S: Stored + Text + Output>(length: i16, array_oid: u32) -> ExtensionType {
-    let (base, name) = (S::TYPE.base, S::NAME);
+    let base = S::TYPE.base;
+    let name = S::NAME;
     ExtensionType {
         info: TypeInfo {
             base,

@@ -30,7 +30,8 @@ fn shapes_keep_their_formats() {
         let data_type = DataType::from_name(name).unwrap();
         let value = text::parse(literal, data_type, &context).unwrap();
         assert_eq!(text::to_string(&value, data_type, &context).unwrap(), literal);
-        let (mut row, mut message) = (Vec::new(), Vec::new());
+        let mut row = Vec::new();
+        let mut message = Vec::new();
         encode_value(&value, &mut row);
         binary::encode(&value, data_type, &context, &mut message).unwrap();
         assert_eq!((&row, &message), (&bytes, &bytes), "{literal}");

@@ -120,7 +120,9 @@ impl Writer {
 
     fn array(&mut self, items: Vec<Draft<'_>>) -> Result<usize> {
         descend()?;
-        let (start, first_end, mut height) = (self.out.len(), self.ends.len(), 0);
+        let start = self.out.len();
+        let first_end = self.ends.len();
+        let mut height = 0;
         for item in items {
             height = usize::max(height, self.value(item)? + 1);
             self.end_part(start);
@@ -131,7 +133,9 @@ impl Writer {
     fn object(&mut self, mut members: Vec<(Cow<'_, str>, Draft<'_>)>) -> Result<usize> {
         descend()?;
         sort(&mut members)?;
-        let (start, first_end, mut height) = (self.out.len(), self.ends.len(), 0);
+        let start = self.out.len();
+        let first_end = self.ends.len();
+        let mut height = 0;
         let mut members = members.into_iter().peekable();
         while let Some((key, value)) = members.next() {
             if members.peek().is_some_and(|(next, _)| *next == key) {

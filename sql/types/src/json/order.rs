@@ -29,12 +29,14 @@ fn compare_nested(a: JsonRef<'_>, b: JsonRef<'_>) -> Ordering {
             number(a).cmp(&number(b))
         }
         (ARRAY, ARRAY) => {
-            let (a, b) = (a.as_array().unwrap_or_default(), b.as_array().unwrap_or_default());
+            let a = a.as_array().unwrap_or_default();
+            let b = b.as_array().unwrap_or_default();
             let mut orders = a.iter().zip(b.iter()).map(|(a, b)| compare_nested(a, b));
             a.len().cmp(&b.len()).then_with(|| orders.find(|order| order.is_ne()).unwrap_or(Ordering::Equal))
         }
         (OBJECT, OBJECT) => {
-            let (a, b) = (a.as_object().unwrap_or_default(), b.as_object().unwrap_or_default());
+            let a = a.as_object().unwrap_or_default();
+            let b = b.as_object().unwrap_or_default();
             let pairs = a.entries().zip(b.entries());
             let mut orders = pairs.map(|((x, a), (y, b))| x.cmp(y).then_with(|| compare_nested(a, b)));
             a.len().cmp(&b.len()).then_with(|| orders.find(|order| order.is_ne()).unwrap_or(Ordering::Equal))
@@ -86,12 +88,14 @@ pub fn contains(a: JsonRef<'_>, b: JsonRef<'_>) -> Result<bool> {
 fn contains_nested(a: JsonRef<'_>, b: JsonRef<'_>) -> Result<bool> {
     match (a.kind(), b.kind()) {
         (OBJECT, OBJECT) => {
-            let (a, b) = (a.as_object().unwrap_or_default(), b.as_object().unwrap_or_default());
+            let a = a.as_object().unwrap_or_default();
+            let b = b.as_object().unwrap_or_default();
             b.entries()
                 .all_polled(|(key, wanted)| a.search(key).map_or(Ok(false), |found| contains_nested(found, wanted)))
         }
         (ARRAY, ARRAY) => {
-            let (a, b) = (a.as_array().unwrap_or_default(), b.as_array().unwrap_or_default());
+            let a = a.as_array().unwrap_or_default();
+            let b = b.as_array().unwrap_or_default();
             b.iter().all_polled(|wanted| a.iter().any_polled(|found| contains_nested(found, wanted)))
         }
         (x, y) => Ok(x == y && significant(a) == significant(b)),

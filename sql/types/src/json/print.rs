@@ -95,7 +95,8 @@ pub fn quote(text: &str, out: &mut String) -> Result<()> {
     let width = |byte| if is_plain(byte) { 1 } else { short(byte).map_or(6, |_| 2) };
     let _reserved = grow_escaped(out, text.as_bytes(), width)?;
     out.push('"');
-    let (mut written, mut read) = (0, 0);
+    let mut written = 0;
+    let mut read = 0;
     for piece in pieces(text.as_bytes()) {
         let piece = piece?;
         for (at, &byte) in (read..).zip(piece).filter(|(_, byte)| !is_plain(**byte)) {

@@ -253,7 +253,8 @@ impl<'a> JsonObject<'a> {
     }
 
     pub(super) fn search(self, key: &[u8]) -> Option<JsonRef<'a>> {
-        let (mut low, mut high) = (0, self.len());
+        let mut low = 0;
+        let mut high = self.len();
         while low < high {
             let middle = usize::midpoint(low, high);
             match compare_keys(self.0.part(2 * middle), key) {
@@ -286,7 +287,8 @@ impl<'a> Container<'a> {
     #[inline]
     fn new(bytes: &'a [u8]) -> Option<Self> {
         let (rest, &[low, high, tag]) = bytes.split_last_chunk::<3>()?;
-        let (width, height) = (tag >> WIDTH_SHIFT, u16::from_le_bytes([low, high]));
+        let width = tag >> WIDTH_SHIFT;
+        let height = u16::from_le_bytes([low, high]);
         if !matches!(width, 1 | 2 | 4) || usize::from(height) > MAX_DEPTH {
             return None;
         }

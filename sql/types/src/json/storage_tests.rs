@@ -155,8 +155,12 @@ fn edits_give_the_bytes_of_the_edited_tree() {
     let wrapped = |inner: &Value| serde_json::json!({"a": [1.5, inner], "b": null});
     for seed in 0..400 {
         let random = &mut StdRng::seed_from_u64(seed);
-        let (tree, new, key) = (random_tree(random, 3), random_tree(random, 2), pick(random, &KEYS));
-        let (mut set, mut deleted, mut joined) = (tree.clone(), tree.clone(), tree.clone());
+        let tree = random_tree(random, 3);
+        let new = random_tree(random, 2);
+        let key = pick(random, &KEYS);
+        let mut set = tree.clone();
+        let mut deleted = tree.clone();
+        let mut joined = tree.clone();
         let (step, addition) = match &mut deleted {
             Value::Object(members) => {
                 members.shift_remove(key);
@@ -190,7 +194,9 @@ fn the_format_is_as_documented() {
 
 #[test]
 fn flipped_bits_give_an_error_or_an_answer() {
-    let (context, mut refused, mut answered) = (EvalContext::detached(), 0, 0);
+    let context = EvalContext::detached();
+    let mut refused = 0;
+    let mut answered = 0;
     for seed in 0..1000 {
         let random = &mut StdRng::seed_from_u64(seed);
         let intact = stored(&random_tree(random, 3));

@@ -56,7 +56,8 @@ fn is_word(character: char) -> bool {
 }
 
 fn tokens(text: &str) -> Result<Vec<Token>> {
-    let (mut tokens, mut rest) = (Vec::new(), text);
+    let mut tokens = Vec::new();
+    let mut rest = text;
     loop {
         alluvium_base::supervision::poll()?;
         rest = rest.trim_start();
@@ -119,7 +120,8 @@ fn number_length(text: &str) -> usize {
 
 /// A string in double quotes, and what follows it.
 fn quoted(text: &str) -> Result<(String, &str)> {
-    let (mut out, mut characters) = (String::new(), text[1..].char_indices());
+    let mut out = String::new();
+    let mut characters = text[1..].char_indices();
     while let Some((at, character)) = characters.next() {
         match character {
             '"' => return Ok((out, &text[at + 2..])),

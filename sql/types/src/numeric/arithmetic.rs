@@ -62,8 +62,10 @@ impl Numeric {
             }
             _ => {}
         }
-        let ((a, x), (b, y)) = (self.finite_parts(), other.finite_parts());
-        let (product, scale) = (a * b, x + y);
+        let (a, x) = self.finite_parts();
+        let (b, y) = other.finite_parts();
+        let product = a * b;
+        let scale = x + y;
         if scale > MAX_SCALE {
             let divisor = big_power_of_ten(u32::from(scale - MAX_SCALE));
             return Self::from_big(divide_rounding_big(&product, &divisor), MAX_SCALE);
@@ -92,7 +94,8 @@ impl Numeric {
                 return Ok(Self::new(divide_rounding(dividend, b), scale));
             }
         }
-        let ((a, x), (b, y)) = (self.finite_parts(), other.finite_parts());
+        let (a, x) = self.finite_parts();
+        let (b, y) = other.finite_parts();
         let shift = i32::from(scale) + i32::from(y) - i32::from(x);
         let quotient = if shift >= 0 {
             divide_rounding_big(&(a * big_power_of_ten(shift as u32)), &b)
@@ -166,7 +169,8 @@ impl Numeric {
         if !self.is_finite() || !other.is_finite() || other.is_zero() {
             return Ok(self.div(other)?.trunc(0));
         }
-        let ((a, x), (b, y)) = (self.finite_parts(), other.finite_parts());
+        let (a, x) = self.finite_parts();
+        let (b, y) = other.finite_parts();
         Self::from_big((a * big_power_of_ten(u32::from(y))) / (b * big_power_of_ten(u32::from(x))), 0)
     }
 
@@ -205,7 +209,8 @@ impl Numeric {
     }
 
     fn combine_big(&self, other: &Self, operation: fn(BigInt, BigInt) -> BigInt) -> Result<Self> {
-        let ((a, x), (b, y)) = (self.finite_parts(), other.finite_parts());
+        let (a, x) = self.finite_parts();
+        let (b, y) = other.finite_parts();
         let scale = x.max(y);
         let a = if x < scale { a * big_power_of_ten(u32::from(scale - x)) } else { a };
         let b = if y < scale { b * big_power_of_ten(u32::from(scale - y)) } else { b };

@@ -116,7 +116,8 @@ impl Numeric {
 
     /// The value to the power of another.
     pub fn power(&self, exponent: &Self) -> Result<Self> {
-        let (zero, one) = (self.is_zero(), *self == Self::ONE);
+        let zero = self.is_zero();
+        let one = *self == Self::ONE;
         if !self.is_finite() || !exponent.is_finite() {
             return self.power_special(exponent);
         }
@@ -134,13 +135,15 @@ impl Numeric {
         if zero {
             return Ok(Self::new(0, MIN_SIGNIFICANT_DIGITS as u16));
         }
-        let (base, odd) = (self.abs(), self.signum() < 0 && exponent.finite_parts().0.is_odd_number());
+        let base = self.abs();
+        let odd = self.signum() < 0 && exponent.finite_parts().0.is_odd_number();
         if one || base == Self::ONE {
             let scale = base.result_scale(MIN_SIGNIFICANT_DIGITS, exponent);
             let result = Self::ONE.rescale_up(scale);
             return Ok(if odd { result.neg() } else { result });
         }
-        let (logarithm, factor) = (ln_f64(&base), exponent.to_f64());
+        let logarithm = ln_f64(&base);
+        let factor = exponent.to_f64();
         // Next to 1 the digits of a float are too few for a logarithm, and a long exponent is none.
         let estimate = if logarithm.abs() < 1e-6 || !factor.is_finite() {
             base.ln()?.mul(exponent)?.to_f64()
@@ -211,8 +214,10 @@ impl Numeric {
         }
         let exponent_digits = exponent.unsigned_abs().ilog10();
         let kept = (weight.abs() as u32 + u32::from(scale) + exponent_digits).saturating_add(2 * GUARD_DIGITS);
-        let (mut base, mut base_scale) = (self.finite_parts().0, i64::from(self.scale().unwrap_or(0)));
-        let (mut result, mut result_scale) = (BigInt::one(), 0i64);
+        let mut base = self.finite_parts().0;
+        let mut base_scale = i64::from(self.scale().unwrap_or(0));
+        let mut result = BigInt::one();
+        let mut result_scale = 0i64;
         let mut bits = exponent.unsigned_abs();
         loop {
             poll()?;
@@ -239,7 +244,8 @@ impl Numeric {
 
     /// Decimal weight of the logarithm, estimated as PostgreSQL does.
     fn ln_weight(&self) -> i32 {
-        let (low, high) = (Self::new(9, 1), Self::new(11, 1));
+        let low = Self::new(9, 1);
+        let high = Self::new(11, 1);
         if *self >= low && *self <= high {
             let distance = self.sub(&Self::ONE).unwrap_or_default();
             let (weight, first) = distance.leading_group();
@@ -327,7 +333,9 @@ fn ln_near_one(value: &BigInt, places: u32) -> Result<BigInt> {
     }
     let ratio = (&value - &one) * &one / (&value + &one);
     let square = &ratio * &ratio / &one;
-    let (mut sum, mut term, mut divisor) = (ratio.clone(), ratio, 1u32);
+    let mut sum = ratio.clone();
+    let mut term = ratio;
+    let mut divisor = 1u32;
     loop {
         poll()?;
         term = term * &square / &one;
@@ -349,7 +357,9 @@ fn exp_fixed(value: &BigInt, places: u32) -> Result<BigInt> {
     let places_inside = places + extra;
     let one = big_power_of_ten(places_inside);
     let reduced = (value * big_power_of_ten(extra)) >> halvings;
-    let (mut sum, mut term, mut index) = (&one + &reduced, reduced.clone(), 1u32);
+    let mut sum = &one + &reduced;
+    let mut term = reduced.clone();
+    let mut index = 1u32;
     loop {
         poll()?;
         index += 1;

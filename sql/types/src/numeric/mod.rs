@@ -100,7 +100,8 @@ fn digit_count(mantissa: &BigInt) -> u32 {
 
 /// Quotient rounded half away from zero.
 fn divide_rounding(dividend: i128, divisor: i128) -> i128 {
-    let (quotient, remainder) = (dividend / divisor, dividend % divisor);
+    let quotient = dividend / divisor;
+    let remainder = dividend % divisor;
     let twice_exceeds = remainder.unsigned_abs() >= divisor.unsigned_abs() - remainder.unsigned_abs();
     match twice_exceeds && remainder != 0 {
         true if (dividend < 0) == (divisor < 0) => quotient + 1,
@@ -358,7 +359,8 @@ impl Numeric {
                 Some((mantissa.into(), scale))
             }
             Parts::Big(mantissa, scale) => {
-                let (mut mantissa, mut scale) = (mantissa.clone(), scale);
+                let mut mantissa = mantissa.clone();
+                let mut scale = scale;
                 // A multiple of a power of ten is one of the same power of two.
                 let most = mantissa.trailing_zeros().unwrap_or(0);
                 for zeros in (0..u16::BITS).rev().map(|bit| 1_u16 << bit).filter(|zeros| u64::from(*zeros) <= most) {
@@ -366,7 +368,8 @@ impl Numeric {
                         let power = big_power_of_ten(zeros.into());
                         let (quotient, remainder) = num_integer::Integer::div_rem(&mantissa, &power);
                         if remainder.is_zero() {
-                            (mantissa, scale) = (quotient, scale - zeros);
+                            mantissa = quotient;
+                            scale -= zeros;
                         }
                     }
                 }
@@ -385,7 +388,8 @@ impl Numeric {
 
 fn strip_small(mut mantissa: i128, mut scale: u16) -> (i128, u16) {
     while scale > 0 && mantissa % 10 == 0 {
-        (mantissa, scale) = (mantissa / 10, scale - 1);
+        mantissa /= 10;
+        scale -= 1;
     }
     (mantissa, scale)
 }

@@ -36,10 +36,12 @@ fn limits_are_those_of_the_type() {
 proptest! {
     #[test]
     fn fast_and_big_paths_agree(a: i64, x in 0u16..12, b: i64, y in 0u16..12) {
-        let (left, right) = (Numeric::new(a.into(), x), Numeric::new(b.into(), y));
+        let left = Numeric::new(a.into(), x);
+        let right = Numeric::new(b.into(), y);
         // The same values with mantissas far beyond 128 bits.
         let widen = |value: &Numeric| value.rescale_up(value.scale().unwrap() + 40);
-        let (wide_left, wide_right) = (widen(&left), widen(&right));
+        let wide_left = widen(&left);
+        let wide_right = widen(&right);
         prop_assert_eq!(left.cmp(&right), wide_left.cmp(&wide_right));
         prop_assert_eq!(left.add(&right).unwrap(), wide_left.add(&wide_right).unwrap());
         prop_assert_eq!(left.sub(&right).unwrap(), wide_left.sub(&wide_right).unwrap());
@@ -48,7 +50,8 @@ proptest! {
         prop_assert_eq!(left.floor(), wide_left.floor());
         if b != 0 {
             prop_assert_eq!(left.rem(&right).unwrap(), wide_left.rem(&wide_right).unwrap());
-            let (quotient, wide) = (left.div(&right).unwrap(), wide_left.div(&wide_right).unwrap());
+            let quotient = left.div(&right).unwrap();
+            let wide = wide_left.div(&wide_right).unwrap();
             prop_assert_eq!(&quotient, &wide.round(quotient.scale().unwrap().into()));
         }
         prop_assert_eq!(left.to_f64(), wide_left.to_f64());

@@ -28,7 +28,8 @@ impl BitString {
 
     /// From one bit after another.
     pub fn from_bits(bits: impl Iterator<Item = bool>) -> Self {
-        let (mut length, mut bytes) = (0u32, Vec::new());
+        let mut length = 0u32;
+        let mut bytes = Vec::new();
         for bit in bits {
             if length.is_multiple_of(8) {
                 bytes.push(0);
@@ -101,7 +102,8 @@ impl BitString {
         let mut bytes = vec![0; length.div_ceil(8) as usize];
         for (at, digit) in digits.char_indices() {
             alluvium_base::supervision::poll()?;
-            let (value, bit) = (digit.to_digit(1 << width).ok_or_else(|| invalid(digit, what))?, at * width);
+            let value = digit.to_digit(1 << width).ok_or_else(|| invalid(digit, what))?;
+            let bit = at * width;
             bytes[bit / 8] |= (value as u8) << (8 - width - bit % 8);
         }
         Ok(Self { length, bytes })
@@ -109,7 +111,8 @@ impl BitString {
 
     /// Appends `1010`. Errors: see [`alluvium_base::memory::grow`].
     pub fn format(&self, out: &mut String) -> Result<()> {
-        let (_reserved, mut bits) = (alluvium_base::memory::grow(out, self.length as usize)?, self.bits());
+        let _reserved = alluvium_base::memory::grow(out, self.length as usize)?;
+        let mut bits = self.bits();
         for piece in alluvium_base::memory::pieces(&self.bytes) {
             out.extend(bits.by_ref().take(8 * piece?.len()).map(|bit| if bit { '1' } else { '0' }));
         }

@@ -28,7 +28,8 @@ pub fn parse_array(text: &str, data_type: DataType, context: &EvalContext) -> Re
         let (inside, after) = after.split_once(']').ok_or_else(missing)?;
         let (lower, upper) = inside.split_once(':').unwrap_or(("1", inside));
         let number = |part: &str| part.trim_matches(is_blank).parse::<i32>().map_err(|_| missing());
-        let (lower, upper) = (number(lower)?, number(upper)?);
+        let lower = number(lower)?;
+        let upper = number(upper)?;
         if upper < lower {
             let message = "upper bound cannot be less than lower bound";
             return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message));
@@ -175,7 +176,9 @@ impl<'a> Parser<'a> {
                 }
             }
         } else {
-            let (mut characters, mut kept, mut escaped) = (self.rest.char_indices(), 0, false);
+            let mut characters = self.rest.char_indices();
+            let mut kept = 0;
+            let mut escaped = false;
             let end = loop {
                 match characters.next() {
                     Some((at, found)) if found == '}' || found == self.element.delimiter() => break at,
@@ -183,7 +186,8 @@ impl<'a> Parser<'a> {
                     Some((_, '\\')) => match characters.next() {
                         Some((_, character)) => {
                             value.push(character);
-                            (kept, escaped) = (value.len(), true);
+                            kept = value.len();
+                            escaped = true;
                         }
                         None => return Err(self.malformed("Unexpected end of input.")),
                     },

@@ -173,7 +173,9 @@ fn parse_uuid(text: &str) -> Result<[u8; 16]> {
         Some(rest) => rest.strip_suffix('}').ok_or_else(invalid)?,
         None => text,
     };
-    let (mut uuid, mut digits, mut after_hyphen) = ([0u8; 16], 0usize, false);
+    let mut uuid = [0u8; 16];
+    let mut digits = 0usize;
+    let mut after_hyphen = false;
     for byte in bare.bytes() {
         if byte == b'-' && digits > 0 && digits < 32 && digits.is_multiple_of(4) && !after_hyphen {
             after_hyphen = true;
@@ -266,7 +268,8 @@ pub fn to_string(value: &Datum, data_type: DataType, context: &EvalContext) -> R
 
 /// Appends an integer in decimal, faster than `write!` does.
 pub fn put_integer(value: i64, out: &mut String) {
-    let (mut buffer, mut start) = ([0u8; 20], 20);
+    let mut buffer = [0u8; 20];
+    let mut start = 20;
     let mut rest = value.unsigned_abs();
     loop {
         start -= 1;

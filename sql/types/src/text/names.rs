@@ -94,7 +94,8 @@ fn signature<'t>(text: &'t str, context: &EvalContext) -> Result<(&'t str, Vec<D
 
 fn function_with_arguments(text: &str, context: &EvalContext) -> Result<u32> {
     let (name, args) = signature(text, context)?;
-    let (catalog, path) = (catalog(context)?, search_path(context));
+    let catalog = catalog(context)?;
+    let path = search_path(context);
     let found = match split_qualified_name(name)?.as_slice() {
         [name] => catalog.function_by_signature(None, name, &args, &path),
         [schema, name] => catalog.function_by_signature(Some(schema), name, &args, &path),
@@ -184,7 +185,8 @@ pub fn split_qualified_name(text: &str) -> Result<Vec<String>> {
 }
 
 fn split_identifier(text: &str) -> Option<Vec<String>> {
-    let (mut parts, mut chars) = (Vec::new(), text.trim().chars().peekable());
+    let mut parts = Vec::new();
+    let mut chars = text.trim().chars().peekable();
     loop {
         let mut part = String::new();
         if chars.peek() == Some(&'"') {

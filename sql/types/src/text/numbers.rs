@@ -139,7 +139,8 @@ fn shortest(ryu: &str, value: f64, neighbours: [f64; 2]) -> String {
         }
     }
     let (first, rest) = digits.split_at(1);
-    let (sign, point) = (if value.is_sign_negative() { "-" } else { "" }, if rest.is_empty() { "" } else { "." });
+    let sign = if value.is_sign_negative() { "-" } else { "" };
+    let point = if rest.is_empty() { "" } else { "." };
     format!("{sign}{first}{point}{rest}e{exponent}")
 }
 

@@ -107,7 +107,9 @@ impl Reader<'_> {
 
     /// The text of a bound up to the comma or bracket behind it; `None` if there is nothing.
     fn bound(&mut self) -> Result<Option<String>> {
-        let (mut value, mut quoted, mut any) = (String::new(), false, false);
+        let mut value = String::new();
+        let mut quoted = false;
+        let mut any = false;
         let mut characters = self.rest.char_indices().peekable();
         loop {
             match characters.next() {

@@ -44,7 +44,8 @@ pub(super) fn parse_record(text: &str, data_type: DataType, context: &EvalContex
 
 /// The text of a field, up to the comma or parenthesis behind it; `None` if there is neither.
 fn field(rest: &mut Peekable<Chars<'_>>) -> Option<String> {
-    let (mut value, mut quoted) = (String::new(), false);
+    let mut value = String::new();
+    let mut quoted = false;
     while quoted || !matches!(rest.peek()?, ',' | ')') {
         match rest.next()? {
             '\\' => value.push(rest.next()?),

@@ -82,7 +82,9 @@ impl<'a> Analyzer<'a> {
 
     /// The lexemes of a text joined by an operator, with the weights and the prefix mark given.
     pub fn query(&mut self, text: &str, operator: Operator, weights: u8, prefix: bool) -> Result<Part> {
-        let (mut words, mut joined, mut last) = (Vec::new(), None::<Part>, 0);
+        let mut words = Vec::new();
+        let mut joined = None::<Part>;
+        let mut last = 0;
         self.add_words(text, &mut 0, &mut words)?;
         for (lexeme, position) in words {
             let operand = Part::operand(Operand { lexeme: lexeme.as_bytes(), weights, prefix });
@@ -107,7 +109,9 @@ pub(super) fn vector_of(words: Vec<(String, Position)>) -> Result<Datum> {
 
 /// The `tsvector` of a document that consists of these texts, by the configuration of an OID.
 pub fn document_vector(configuration: u32, texts: &[&str], context: &EvalContext) -> Result<Datum> {
-    let (mut analyzer, mut count, mut words) = (Analyzer::new(configuration, context)?, 0, Vec::new());
+    let mut analyzer = Analyzer::new(configuration, context)?;
+    let mut count = 0;
+    let mut words = Vec::new();
     texts.iter().try_for_each(|text| analyzer.add_words(text, &mut count, &mut words))?;
     vector_of(words)
 }

@@ -41,7 +41,8 @@ type StopWords = HashSet<&'static str>;
 /// The stop words of a language, if it has any.
 pub(super) fn stop_words(language: &str) -> Option<&'static StopWords> {
     static LISTS: LazyLock<HashMap<&str, StopWords>> = LazyLock::new(|| {
-        let (mut lists, mut language) = (HashMap::<_, StopWords>::new(), "");
+        let mut lists = HashMap::<_, StopWords>::new();
+        let mut language = "";
         for line in include_str!("stop_words.txt").lines() {
             let mut words = line.split_ascii_whitespace();
             if !line.starts_with(' ') {

@@ -115,7 +115,8 @@ pub(crate) const OF_QUERIES: &[ScalarFunction] = &[
     scalar("tsquery_phrase", &[Q, Q, T::INT4], Q, |_, args| join(query_parser::phrase(int4(&args[2])?.into())?, args)),
     scalar("numnode", &[Q], T::INT4, |_, args| Ok(Datum::Int4(query(&args[0])?.nodes().count() as i32))),
     scalar("querytree", &[Q], T::TEXT, |_, args| {
-        let (whole, mut out) = (query(&args[0])?, String::new());
+        let whole = query(&args[0])?;
+        let mut out = String::new();
         query::format(&whole.indexable()?, &mut out);
         Ok(Datum::text(if out.is_empty() && !whole.0.is_empty() { "T" } else { &out }))
     }),
@@ -233,7 +234,8 @@ fn phrase_query(configuration: u32, args: &[Datum], context: &EvalContext) -> Re
 
 fn to_headline(configuration: u32, args: &[Datum], context: &EvalContext) -> Result<Datum> {
     let options = Options::parse(args.get(2).map_or(Ok(""), string)?, context)?;
-    let (mut analyzer, query) = (Analyzer::new(configuration, context)?, query(&args[1])?);
+    let mut analyzer = Analyzer::new(configuration, context)?;
+    let query = query(&args[1])?;
     let mut of_text = |text: &str| headline(&mut analyzer, text, query, &options);
     match &args[0] {
         document @ (Datum::Json(_) | Datum::Jsonb(_)) => json::map_strings(document, of_text),
@@ -247,7 +249,8 @@ fn test(document: &Datum, condition: &Datum) -> Result<Datum> {
 
 /// The positions of the second vector follow those of the first.
 fn concatenate(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
-    let (first, second) = (vector(&args[0])?, vector(&args[1])?);
+    let first = vector(&args[0])?;
+    let second = vector(&args[1])?;
     let last = first.words().map(|(_, at)| at.number()).max().unwrap_or(0);
     let moved = |at: Position| if at == Position::NONE { at } else { Position::new(at.number() + last, at.weight()) };
     of_words(first.words().chain(second.words().map(|(lexeme, at)| (lexeme, moved(at)))))
@@ -413,10 +416,12 @@ fn tokens(_: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
 
 /// Each token with its dictionaries, and the first of them that knows it.
 fn debug(configuration: u32, document: &str, context: &EvalContext) -> Result<Vec<Row>> {
-    let (mut analyzer, mut rows) = (Analyzer::new(configuration, context)?, Vec::new());
+    let mut analyzer = Analyzer::new(configuration, context)?;
+    let mut rows = Vec::new();
     for (kind, token) in Tokens::new(document) {
         poll()?;
-        let (dictionaries, mut found) = (analyzer.dictionaries(kind), [Datum::Null, Datum::Null]);
+        let dictionaries = analyzer.dictionaries(kind);
+        let mut found = [Datum::Null, Datum::Null];
         for dictionary in dictionaries {
             let result = lexemes(analyzer.lexizer(*dictionary)?.lexize(token))?;
             if !result.is_null() {

@@ -57,9 +57,15 @@ fn option(rest: &mut &str) -> Option<(String, String)> {
 
 impl Options {
     pub fn parse(list: &str, context: &EvalContext) -> Result<Self> {
-        let (mut max_words, mut min_words, mut short_word, mut max_fragments) = (35, 15, 3, 0);
-        let (mut start, mut stop, mut delimiter) = ("<b>".to_owned(), "</b>".to_owned(), " ... ".to_owned());
-        let (mut highlights_all, mut rest) = (false, list);
+        let mut max_words = 35;
+        let mut min_words = 15;
+        let mut short_word = 3;
+        let mut max_fragments = 0;
+        let mut start = "<b>".to_owned();
+        let mut stop = "</b>".to_owned();
+        let mut delimiter = " ... ".to_owned();
+        let mut highlights_all = false;
+        let mut rest = list;
         loop {
             rest = rest.trim_start_matches(|next: char| next == ',' || next.is_whitespace());
             if rest.is_empty() {
@@ -176,7 +182,8 @@ impl Headline<'_> {
 
     /// The end of the first `count` words of a range, or else of the range.
     fn end_of_words(&self, range: Range<usize>, count: usize) -> usize {
-        let (mut end, mut words) = (range.start, 0);
+        let mut end = range.start;
+        let mut words = 0;
         while end < range.end && words < count {
             words += self.tokens[end].words();
             end += 1;
@@ -204,14 +211,16 @@ impl Headline<'_> {
     /// A cover that is cut to the most words allowed, or widened to the fewest: forwards first.
     fn excerpt(&self, cover: &Range<usize>) -> Range<usize> {
         let Options { min_words, max_words, .. } = *self.options;
-        let (mut start, mut end) = (cover.start, self.end_of_words(cover.clone(), max_words));
+        let mut start = cover.start;
+        let mut end = self.end_of_words(cover.clone(), max_words);
         let mut words = self.words(start..end);
         let is_done = |words: usize, at: usize| words >= max_words || words >= min_words && !self.is_bad_end(at);
         if words >= max_words {
             let mut at = end.min(cover.end - 1);
             while words > min_words && at > start && self.is_bad_end(at) {
                 words -= self.tokens[at].words();
-                (end, at) = (at, at - 1);
+                end = at;
+                at -= 1;
             }
             return start..end;
         }
@@ -263,7 +272,8 @@ impl Headline<'_> {
 
     /// A fragment with as much context on either side as fits, up to the fragments that are already shown.
     fn widened(&self, fragment: Range<usize>, mut words: usize) -> Range<usize> {
-        let (max_words, Range { mut start, mut end }) = (self.options.max_words, fragment.clone());
+        let max_words = self.options.max_words;
+        let Range { mut start, mut end } = fragment.clone();
         let half_way = words + max_words.saturating_sub(words) / 2;
         while start > 0 && words < half_way && !self.tokens[start - 1].is_shown {
             start -= 1;
@@ -308,12 +318,15 @@ impl Headline<'_> {
 
     fn print(&self) -> String {
         let Options { highlights_all, start, stop, delimiter, .. } = self.options;
-        let (mut out, mut has_begun, mut in_fragment) = (String::new(), false, false);
+        let mut out = String::new();
+        let mut has_begun = false;
+        let mut in_fragment = false;
         for token in self.tokens.iter().filter(|token| !token.is_repeated) {
             if token.is_shown && has_begun && !in_fragment {
                 out.push_str(delimiter);
             }
-            (has_begun, in_fragment) = (has_begun || token.is_shown, token.is_shown);
+            has_begun = has_begun || token.is_shown;
+            in_fragment = token.is_shown;
             match token.kind {
                 _ if !token.is_shown || token.has_parts() => {}
                 T::Tag if !highlights_all => out.push(' '),
@@ -327,19 +340,23 @@ impl Headline<'_> {
 
 /// The headline of a text. If the query does not match, it is the text's beginning.
 pub(super) fn headline(analyzer: &mut Analyzer<'_>, text: &str, query: Query<'_>, options: &Options) -> Result<String> {
-    let (operands, mut tokens, mut count) = (query.operands().collect::<Vec<_>>(), Vec::new(), 0);
+    let operands = query.operands().collect::<Vec<_>>();
+    let mut tokens = Vec::new();
+    let mut count = 0;
     for (kind, text) in analyzer.tokens(text) {
         let outcome = analyzer.lexize(kind, text)?;
         count += usize::from(!matches!(outcome, Outcome::Unknown));
         let matches =
             |operand: &&Operand<'_>| matches!(&outcome, Outcome::Lexeme(own) if operand.matches(own.as_bytes()));
         let mut matching = operands.iter().filter(matches).map(|operand| operand.lexeme);
-        let (position, operand) = (count.min(Position::MAX), matching.next());
+        let position = count.min(Position::MAX);
+        let operand = matching.next();
         let token = Token { kind, text, position, operand, is_repeated: false, is_shown: false };
         tokens.push(token);
         tokens.extend(matching.map(|operand| Token { operand: Some(operand), is_repeated: true, ..token }));
     }
-    let (all, mut headline) = (0..tokens.len(), Headline { tokens, options, context: analyzer.context });
+    let all = 0..tokens.len();
+    let mut headline = Headline { tokens, options, context: analyzer.context };
     if options.highlights_all && options.max_fragments == 0 {
         headline.show(all);
         return Ok(headline.print());

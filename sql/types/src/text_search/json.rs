@@ -81,7 +81,9 @@ pub(super) fn selected(filter: JsonRef<'_>) -> Result<Vec<Scalar>> {
 
 /// The vector of the scalars of some kinds. A position is left free after each, so that no phrase spans two.
 pub(super) fn vector(analyzer: &mut Analyzer<'_>, document: &Datum, kinds: &[Scalar]) -> Result<Datum> {
-    let (text, mut count, mut words) = (text_of(document)?, 0, Vec::new());
+    let text = text_of(document)?;
+    let mut count = 0;
+    let mut words = Vec::new();
     for (_, token) in tokens(&text).filter(|(kind, _)| kind.is_some_and(|kind| kinds.contains(&kind))) {
         let before = words.len();
         analyzer.add_words(&unquote(token)?, &mut count, &mut words)?;
@@ -92,7 +94,8 @@ pub(super) fn vector(analyzer: &mut Analyzer<'_>, document: &Datum, kinds: &[Sca
 
 /// The document with each string value replaced.
 pub(super) fn map_strings(document: &Datum, mut replace: impl FnMut(&str) -> Result<String>) -> Result<Datum> {
-    let (text, mut out) = (text_of(document)?, String::new());
+    let text = text_of(document)?;
+    let mut out = String::new();
     for (kind, token) in tokens(&text) {
         match kind {
             Some(Scalar::String) => json::quote(&replace(&unquote(token)?)?, &mut out)?,

@@ -104,7 +104,8 @@ impl TextSearchObject {
 pub fn built_in() -> &'static [TextSearchObject] {
     static ALL: LazyLock<Vec<TextSearchObject>> = LazyLock::new(|| {
         let object = |oid, name: &str, definition| {
-            let (schema, owner) = (PG_CATALOG_OID, BOOTSTRAP_ROLE_OID);
+            let schema = PG_CATALOG_OID;
+            let owner = BOOTSTRAP_ROLE_OID;
             TextSearchObject { oid, schema, name: name.to_owned(), owner, definition, extension: None }
         };
         let dictionary = |template, options| TextSearchDefinition::Dictionary(Dictionary { template, options });

@@ -81,7 +81,8 @@ impl<'a> Iterator for Tokens<'a> {
         if let Some(part) = self.parts.pop_front() {
             return Some(part);
         }
-        let (start, first) = (self.at, self.text[self.at..].chars().next()?);
+        let start = self.at;
+        let first = self.text[self.at..].chars().next()?;
         let found = match first {
             '<' => self.tag(start + 1).map(|end| (T::Tag, end)),
             _ if self.in_script => None,
@@ -210,7 +211,8 @@ impl<'a> Tokens<'a> {
 
     /// A hyphenated word whose first part ends at `first_end`. A number is not a part.
     fn compound(&mut self, start: usize, first_end: usize) -> Option<Found> {
-        let (text, mut end) = (self.text, first_end);
+        let text = self.text;
+        let mut end = first_end;
         let continues =
             |tokens: &Self, at: usize| tokens.byte(at) == b'-' && text[at + 1..].starts_with(is_alphanumeric);
         while continues(self, end) {
@@ -238,7 +240,8 @@ impl<'a> Tokens<'a> {
     /// Scans ASCII labels that are joined by `.`, `-` or `_`. Returns their end, and that of the longest host name among
     /// them with its port. A host name ends with a dot and two letters or more.
     fn labels(&self, start: usize) -> (usize, Option<usize>) {
-        let (mut at, mut host) = (start, None);
+        let mut at = start;
+        let mut host = None;
         loop {
             let end = self.end_of(at, |next| next.is_ascii_alphanumeric());
             let is_domain = at > start && self.byte(at - 1) == b'.' && end - at >= 2;

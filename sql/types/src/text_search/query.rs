@@ -285,7 +285,8 @@ pub(crate) fn send(stored: &[u8], out: &mut Vec<u8>) {
 
 /// Bytes that sort as PostgreSQL sorts queries, except that weights and prefixes tell queries apart.
 pub(crate) fn sort_key(stored: &[u8]) -> Vec<u8> {
-    let (query, mut key) = (Query(stored), Vec::new());
+    let query = Query(stored);
+    let mut key = Vec::new();
     let sizes = [query.nodes().count(), query.operands().map(|operand| operand.lexeme.len() + 1).sum()];
     key.extend(sizes.into_iter().flat_map(|size| (size as u32).to_be_bytes()));
     for node in query.nodes() {

@@ -69,7 +69,8 @@ impl<'a> Scanner<'a> {
     /// A lexeme, with or without quotes.
     pub fn lexeme(&mut self) -> Result<String> {
         let notation = self.notation;
-        let (quoted, mut lexeme) = (notation != Notation::Web && self.eat("'"), String::new());
+        let quoted = notation != Notation::Web && self.eat("'");
+        let mut lexeme = String::new();
         loop {
             alluvium_base::supervision::poll()?;
             let is_first = lexeme.is_empty();
@@ -94,7 +95,8 @@ impl<'a> Scanner<'a> {
 
     /// The weights and the prefix mark after a colon.
     fn modifiers(&mut self) -> (u8, bool) {
-        let (mut weights, mut prefix) = (0, false);
+        let mut weights = 0;
+        let mut prefix = false;
         if self.eat(":") {
             while let Some(next) = self.next_if(|next| next == '*' || weight_of(next).is_some()) {
                 weights |= weight_of(next).map_or(0, |weight| 1 << weight);
@@ -153,7 +155,9 @@ impl Part {
     }
 
     pub fn join(self, operator: Operator, right: Self) -> Result<Self> {
-        let (mut operator, mut before, mut after) = (operator, self.before, right.after);
+        let mut operator = operator;
+        let mut before = self.before;
+        let mut after = right.after;
         match (&mut operator, self.stored.is_empty(), right.stored.is_empty()) {
             (Operator::Phrase(distance), no_left, no_right) => {
                 *distance = distance.saturating_add(self.after).saturating_add(right.before).min(i16::MAX as u16);
@@ -213,7 +217,8 @@ pub(super) type Normalize<'a> = dyn FnMut(&str, u8, bool) -> Result<Part> + 'a;
 
 /// Reads the notation of `tsquery`.
 pub(super) fn standard(text: &str, normalize: &mut Normalize<'_>) -> Result<Part> {
-    let (mut scanner, mut pending) = (Scanner::new(text, Notation::Query), Vec::new());
+    let mut scanner = Scanner::new(text, Notation::Query);
+    let mut pending = Vec::new();
     loop {
         alluvium_base::supervision::poll()?;
         if !scanner.skip_spaces() {
@@ -229,7 +234,8 @@ pub(super) fn standard(text: &str, normalize: &mut Normalize<'_>) -> Result<Part
         if scanner.eat(":") {
             return Err(scanner.syntax_error());
         }
-        let (word, (weights, prefix)) = (scanner.lexeme()?, scanner.modifiers());
+        let word = scanner.lexeme()?;
+        let (weights, prefix) = scanner.modifiers();
         let mut part = normalize(&word, weights, prefix)?;
         while scanner.skip_spaces() && scanner.eat(")") {
             part = reduce(&mut pending, part, 0)?;
@@ -247,7 +253,8 @@ pub(super) fn standard(text: &str, normalize: &mut Normalize<'_>) -> Result<Part
 
 /// Reads words, phrases in double quotes, `or` and `-`. No text is a syntax error.
 pub(super) fn web(text: &str, normalize: &mut Normalize<'_>) -> Result<Part> {
-    let (mut scanner, mut pending) = (Scanner::new(text, Notation::Web), Vec::new());
+    let mut scanner = Scanner::new(text, Notation::Web);
+    let mut pending = Vec::new();
     let skip = |scanner: &mut Scanner<'_>| {
         while scanner.skip_spaces() && scanner.next_if(is_operator).is_some() {}
         !scanner.rest.is_empty()

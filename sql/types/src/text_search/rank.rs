@@ -62,13 +62,16 @@ pub(super) fn by_frequency(weights: &Weights, vector: Vector<'_>, query: Query<'
 
 /// The n-th occurrence of a lexeme counts 1/n² of its weight, but the heaviest counts in full.
 fn frequency(weights: &Weights, entry: Entry<'_>) -> f32 {
-    let (mut sum, mut heaviest, mut its_share) = (0.0, -1.0, 0.0);
+    let mut sum = 0.0;
+    let mut heaviest = -1.0;
+    let mut its_share = 0.0;
     for (n, position) in (1u32..).zip(entry.positions_or(Position::NONE)) {
         let weight = weights[position.weight()];
         let share = weight / (n * n) as f32;
         sum += share;
         if weight > heaviest {
-            (heaviest, its_share) = (weight, share);
+            heaviest = weight;
+            its_share = share;
         }
     }
     heaviest + sum - its_share
@@ -81,7 +84,8 @@ fn proximity(weights: &Weights, vector: Vector<'_>, operands: &[Operand<'_>]) ->
         _ => 1e-30,
     };
     let far = Position::new(Position::MAX, 0);
-    let (mut rank, mut earlier) = (None, SmallVec::<[Entry<'_>; 8]>::new());
+    let mut rank = None;
+    let mut earlier = SmallVec::<[Entry<'_>; 8]>::new();
     for operand in operands {
         let mut last = None;
         for entry in vector.find(*operand) {
@@ -152,11 +156,16 @@ pub(super) fn by_covers(weights: &Weights, vector: Vector<'_>, query: Query<'_>,
     }
     words.sort_by_key(|(at, lexeme)| (at.number(), at.weight(), *lexeme));
     words.dedup();
-    let (mut rank, mut covers, mut closeness, mut last_middle) = (0.0, 0.0, 0.0, f64::INFINITY);
+    let mut rank = 0.0;
+    let mut covers = 0.0;
+    let mut closeness = 0.0;
+    let mut last_middle = f64::INFINITY;
     let mut rest = words.as_slice();
     while let Some(range) = first_cover(rest, query)? {
         let cover = &rest[range.clone()];
-        let (first, last, steps) = (cover[0].0.number(), cover[cover.len() - 1].0.number(), cover.len() - 1);
+        let first = cover[0].0.number();
+        let last = cover[cover.len() - 1].0.number();
+        let steps = cover.len() - 1;
         let inverses: f64 = cover.iter().map(|(at, _)| 1.0 / f64::from(weights[at.weight()])).sum();
         let other_words = (last - first).checked_sub(steps).unwrap_or(steps / 2);
         rank += cover.len() as f64 / inverses / (1 + other_words) as f64;
@@ -164,7 +173,9 @@ pub(super) fn by_covers(weights: &Weights, vector: Vector<'_>, query: Query<'_>,
         if middle > last_middle {
             closeness += 1.0 / (middle - last_middle);
         }
-        (covers, last_middle, rest) = (covers + 1.0, middle, &rest[range.start + 1..]);
+        covers += 1.0;
+        last_middle = middle;
+        rest = &rest[range.start + 1..];
     }
     let lexemes = vector.entries().len() as f64;
     let mut divide = |flag: i32, divisor: &dyn Fn(f64) -> f64| {

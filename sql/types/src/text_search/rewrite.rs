@@ -60,7 +60,8 @@ impl<'a> Tree<'a> {
             let head = Reverse((code, tree.children.len(), operand.map(Operand::checksum)));
             ((head, operand.map(|operand| operand.lexeme)), Reverse(distance))
         };
-        let (own, others) = (key(self), key(other));
+        let own = key(self);
+        let others = key(other);
         let mut children = self.children.iter().zip(&other.children).map(|(a, b)| a.compare(b));
         (own.0.cmp(&others.0))
             .then_with(|| children.find(|order| order.is_ne()).unwrap_or(Ordering::Equal))

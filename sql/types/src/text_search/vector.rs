@@ -78,7 +78,8 @@ impl<'a> Vector<'a> {
 
     /// The entries whose lexemes an operand matches, whatever their weights.
     pub(super) fn find(self, operand: Operand<'_>) -> impl Iterator<Item = Entry<'a>> {
-        let (mut low, mut high) = (0, self.ends.len());
+        let mut low = 0;
+        let mut high = self.ends.len();
         while low < high {
             let middle = low.midpoint(high);
             if self.entry(middle).lexeme < operand.lexeme {
@@ -133,7 +134,8 @@ pub(super) fn build<L: AsRef<[u8]>>(mut words: Vec<(L, Position)>, max_positions
 
 /// Text input.
 pub(crate) fn parse(text: &str) -> Result<Vec<u8>> {
-    let (mut scanner, mut words) = (Scanner::new(text, Notation::Vector), Vec::new());
+    let mut scanner = Scanner::new(text, Notation::Vector);
+    let mut words = Vec::new();
     while scanner.skip_spaces() {
         let lexeme: std::rc::Rc<[u8]> = scanner.lexeme()?.as_bytes().into();
         if !scanner.eat(":") {
@@ -198,7 +200,8 @@ pub(crate) fn send(stored: &[u8], out: &mut Vec<u8>) {
 
 /// Bytes that sort as PostgreSQL sorts vectors: by size first.
 pub(crate) fn sort_key(stored: &[u8]) -> Vec<u8> {
-    let (vector, mut key) = (Vector::new(stored), Vec::with_capacity(stored.len() + 8));
+    let vector = Vector::new(stored);
+    let mut key = Vec::with_capacity(stored.len() + 8);
     let count = vector.ends.len();
     key.extend([vector.nominal_bytes() + 4 * count, count].into_iter().flat_map(|size| (size as u32).to_be_bytes()));
     for entry in vector.entries() {

@@ -55,7 +55,8 @@ impl Datum {
         // A shared value is not new. Measuring it again would make reading a field as slow as copying it.
         let bytes = match self {
             Datum::Array(array) if array.dimensions.len() > Array::MAX_DIMENSIONS => {
-                let (found, most) = (array.dimensions.len(), Array::MAX_DIMENSIONS);
+                let found = array.dimensions.len();
+                let most = Array::MAX_DIMENSIONS;
                 let message = format!("number of array dimensions ({found}) exceeds the maximum allowed ({most})");
                 return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
             }

@@ -92,7 +92,8 @@ pub(super) fn concatenate(values: &[Datum]) -> Result<Datum> {
 }
 
 fn element(context: &EvalContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
-    let (name, content) = (string(&args[0])?, 2 + 2 * int4(&args[1])? as usize);
+    let name = string(&args[0])?;
+    let content = 2 + 2 * int4(&args[1])? as usize;
     let mut out = format!("<{name}");
     for at in (3..content).step_by(2).filter(|at| !args[*at].is_null()) {
         let mut value = String::new();

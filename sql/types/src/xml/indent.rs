@@ -33,7 +33,9 @@ impl Part {
 
 /// The indented text of a value. 2200M if it is malformed.
 pub(super) fn indent(text: &str, shape: Shape) -> Result<String> {
-    let (mut current, mut ancestors, mut has_doctype) = (Element::default(), Vec::new(), false);
+    let mut current = Element::default();
+    let mut ancestors = Vec::new();
+    let mut has_doctype = false;
     reader::read(text, shape, &mut |event| {
         has_doctype |= matches!(event, Event::Doctype(_));
         add(event, &mut current, &mut ancestors)

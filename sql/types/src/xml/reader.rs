@@ -155,8 +155,11 @@ impl Reader<'_> {
 
     /// Reads balanced markup. Returns the number of its elements.
     fn tokens(&mut self, tokens: Tokenizer<'_>) -> Result<usize> {
-        let (mut open, mut attributes) = (Vec::<Name<'_>>::new(), Vec::new());
-        let (whole, mut elements, mut dtd_start) = (tokens.stream().span().as_str(), 0, None::<usize>);
+        let mut open = Vec::<Name<'_>>::new();
+        let mut attributes = Vec::new();
+        let whole = tokens.stream().span().as_str();
+        let mut elements = 0;
+        let mut dtd_start = None::<usize>;
         for token in tokens {
             supervision::poll()?;
             match token.map_err(malformed)? {
@@ -170,7 +173,8 @@ impl Reader<'_> {
                 }
                 Token::Comment { text, .. } => (self.sink)(Event::Comment(&text))?,
                 Token::DtdStart { external_id, span, .. } => {
-                    (dtd_start, self.has_external_dtd) = (Some(span.start()), external_id.is_some());
+                    dtd_start = Some(span.start());
+                    self.has_external_dtd = external_id.is_some();
                 }
                 Token::EmptyDtd { external_id, span, .. } => {
                     self.has_external_dtd = external_id.is_some();

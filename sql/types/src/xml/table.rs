@@ -74,7 +74,8 @@ fn path(text: &Datum, of: &str) -> Result<Path> {
 
 /// The text of a column; NULL for an empty node-set.
 fn cell(tree: &Tree, value: Value, kind: i32) -> Result<Datum> {
-    let (is_xml, mut out) = (kind == ColumnKind::Xml as i32, String::new());
+    let is_xml = kind == ColumnKind::Xml as i32;
+    let mut out = String::new();
     match value {
         Value::NodeSet(nodes) => match nodes[..] {
             [] => return Ok(Datum::Null),

@@ -119,9 +119,11 @@ fn functions_and_comparisons_take_no_quadratic_time() {
 
 #[test]
 fn the_stored_form_is_the_text_and_messages_are_checked() {
-    let (context, given) = (EvalContext::detached(), "<?xml version='1.0' encoding='UTF-8'?>\n<a>é</a>");
+    let context = EvalContext::detached();
+    let given = "<?xml version='1.0' encoding='UTF-8'?>\n<a>é</a>";
     let value = crate::binary::decode(given.as_bytes(), TYPE, &context).unwrap();
-    let (mut row, mut message) = (Vec::new(), Vec::new());
+    let mut row = Vec::new();
+    let mut message = Vec::new();
     crate::codec::encode_value(&value, &mut row);
     crate::binary::encode(&value, TYPE, &context, &mut message).unwrap();
     assert_eq!((&row[..], &message[..]), (given.as_bytes(), "<a>é</a>".as_bytes()));

@@ -184,7 +184,8 @@ impl Builder {
         let growth = if at == self.entries.capacity() { 2 * at * size_of::<Entry>() } else { 0 };
         let _reserved = memory::reserve(growth + value.len())?;
         let name = self.names.get_or_insert_with(name, |name| name.into()).clone();
-        let (parent, value) = (self.current, value.to_owned());
+        let parent = self.current;
+        let value = value.to_owned();
         self.entries.push(Entry { kind, parent, end: at + 1, name, namespace: None, value, is_cdata: false });
         Ok(at)
     }

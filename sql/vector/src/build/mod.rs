@@ -73,7 +73,8 @@ impl Builder {
     /// Calls `put` with all entries, in ascending order. They belong in a tree that has no others, except pending ones.
     pub fn finish(self, put: &mut dyn FnMut(&[u8], &[u8]) -> Result<()>) -> Result<()> {
         let Self { mut output, plain, prefixed } = self;
-        let (mut records, mut current) = (sorted(prefixed)?, (Prefix::of(&[]), plain));
+        let mut records = sorted(prefixed)?;
+        let mut current = (Prefix::of(&[]), plain);
         while let Some((prefix, record)) = records.next().map_err(SqlError::of_spill)? {
             supervision::poll()?;
             if prefix != current.0.as_bytes() {
@@ -109,7 +110,8 @@ impl Output {
         if rows.len() == 0 {
             return Ok(());
         }
-        let (index, mut cache) = (self.index.clone(), self.train(prefix, &rows)?);
+        let index = self.index.clone();
+        let mut cache = self.train(prefix, &rows)?;
         let mut cells = Cells { index: &index, statement: None, cache: &mut cache };
         rows.for_each(&mut |key, point| {
             let mut slots = Vec::new();
@@ -137,11 +139,13 @@ impl Output {
     fn finish(mut self, put: &mut dyn FnMut(&[u8], &[u8]) -> Result<()>) -> Result<()> {
         let mut header = Header::default();
         if let Some((leaves, centre)) = self.anchor.take() {
-            (header.anchor, header.anchor_leaves) = (1, leaves);
+            header.anchor = 1;
+            header.anchor_leaves = leaves;
             self.put(&keys::anchor(header.anchor), &centre)?;
         }
         self.put(&keys::pending(header.mark), &[])?;
-        let (mut key, mut value) = (keys::HEADER.to_vec(), header.encode(&self.index));
+        let mut key = keys::HEADER.to_vec();
+        let mut value = header.encode(&self.index);
         let mut entries = sorted(self.entries)?;
         while let Some((next_key, next_value)) = entries.next().map_err(SqlError::of_spill)? {
             supervision::poll()?;

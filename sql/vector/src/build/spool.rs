@@ -36,7 +36,8 @@ pub(super) struct Spool {
 
 impl Spool {
     pub(super) fn new(width: usize, memory_bytes: usize, space: &Arc<SpillSpace>) -> Self {
-        let (room, space) = (memory_bytes / BLOCK_BYTES, Arc::clone(space));
+        let room = memory_bytes / BLOCK_BYTES;
+        let space = Arc::clone(space);
         Self { width, rows: 0, room, kept: Vec::new(), spilled: Vec::new(), open: Vec::new(), space }
     }
 
@@ -92,7 +93,8 @@ impl Spool {
 
     /// The points of at most `count` rows.
     pub(super) fn sample(&self, count: usize, random: &mut Random) -> Result<Points> {
-        let (mut points, mut left) = (Points::with_capacity(self.width, count.min(self.rows)), self.rows);
+        let mut points = Points::with_capacity(self.width, count.min(self.rows));
+        let mut left = self.rows;
         self.for_each(&mut |_, point| {
             if random.takes(count - points.len(), left) {
                 points.push(point);

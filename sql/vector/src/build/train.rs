@@ -30,7 +30,9 @@ const REFINEMENT_CELLS: usize = 6;
 impl Output {
     /// The cells of a prefix, without postings of rows.
     pub(super) fn train(&self, prefix: &Prefix, rows: &Spool) -> Result<Cache> {
-        let (sizes, width, mut random) = (self.index.sizes, self.index.width(), Random::new(0));
+        let sizes = self.index.sizes;
+        let width = self.index.width();
+        let mut random = Random::new(0);
         let capacity = (self.memory_bytes / 2 / (size_of::<f32>() * width)).max(MIN_SAMPLE_ROWS);
         let sample = rows.sample(capacity, &mut random)?;
         if rows.len() <= sizes.most_postings {
@@ -64,7 +66,8 @@ impl Output {
         capacity: usize,
         random: &mut Random,
     ) -> Result<Vec<Centre>> {
-        let (width, mut members) = (self.index.width(), vec![0; groups.len()]);
+        let width = self.index.width();
+        let mut members = vec![0; groups.len()];
         let mut sorter = Sorter::new(self.memory_bytes / 4, self.space.clone());
         rows.for_each(&mut |_, point| {
             let (group, _) = groups.nearest(point);
@@ -72,7 +75,8 @@ impl Output {
             let residual = Centre::rounded(&kernels::minus(point, 1.0, groups.get(group)));
             sorter.push(&group.to_be_bytes(), residual.stored()).map_err(SqlError::of_spill)
         })?;
-        let (mut residuals, mut centres) = (sorted(sorter)?, Vec::new());
+        let mut residuals = sorted(sorter)?;
+        let mut centres = Vec::new();
         for (group, members) in members.into_iter().enumerate() {
             let mut points = Points::with_capacity(width, capacity.min(members));
             for left in (1..=members).rev() {
@@ -92,7 +96,8 @@ impl Output {
 
     /// One pass of k-means over all rows and centres.
     fn refine(&self, prefix: &Prefix, rows: &Spool, centres: &[Centre]) -> Result<Vec<Centre>> {
-        let (mut cache, mut means) = (self.tree_of(prefix, centres)?, Means::new(self.index.width(), centres.len()));
+        let mut cache = self.tree_of(prefix, centres)?;
+        let mut means = Means::new(self.index.width(), centres.len());
         let mut cells = Cells { index: &self.index, statement: None, cache: &mut cache };
         rows.for_each(&mut |_, point| {
             let (distance, leaf) = cells.nearest(Target::near(point), 0, REFINEMENT_CELLS, Breadth::Placement)?[0];

@@ -171,7 +171,8 @@ impl Cells<'_> {
 
     /// The keys of a cell's postings, ascending.
     pub(crate) fn members(&mut self, cell: u32) -> Result<Vec<Bytes>> {
-        let (mut members, width) = (Vec::new(), self.index.width());
+        let mut members = Vec::new();
+        let width = self.index.width();
         self.for_each_block(cell, |block| {
             members.extend(posting::list(block, width)?.into_iter().map(|(key, _)| block.slice_ref(key)));
             Some(())

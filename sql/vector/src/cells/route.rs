@@ -47,7 +47,8 @@ fn least_ranks(candidates: &[Candidate], count: usize) -> Vec<u64> {
         ranks.truncate(count);
         greatest
     };
-    let (room, mut greatest) = (count.saturating_mul(2), u64::MAX);
+    let room = count.saturating_mul(2);
+    let mut greatest = u64::MAX;
     let mut ranks = Vec::with_capacity(room.min(candidates.len()));
     for candidate in candidates {
         if candidate.rank <= greatest {
@@ -128,7 +129,9 @@ impl Cells<'_> {
         count: usize,
         breadth: Breadth,
     ) -> Result<Vec<(f32, u32)>> {
-        let (mut examined, mut batch, mut centre) = (Vec::new(), count.max(1), vec![0.0; self.index.width()]);
+        let mut examined = Vec::new();
+        let mut batch = count.max(1);
+        let mut centre = vec![0.0; self.index.width()];
         while !candidates.is_empty() {
             supervision::poll()?;
             let ranks = least_ranks(&candidates, batch);

@@ -38,7 +38,8 @@ impl Cells<'_> {
 
     /// Creates an empty cell without a parent.
     pub(crate) fn create(&mut self, centre: &Centre, level: u8) -> Result<u32> {
-        let (mut totals, sizes) = (self.totals()?, self.index.sizes);
+        let mut totals = self.totals()?;
+        let sizes = self.index.sizes;
         totals.last_cell = totals.last_cell.checked_add(1).ok_or_else(|| self.index.out_of_numbers())?;
         totals.leaves += u32::from(level == 0);
         self.set_part(TOTALS, 0, Some(totals.encode().into()));
@@ -127,7 +128,8 @@ impl Cells<'_> {
     pub(crate) fn group(&mut self, children: &[u32], level: u8) -> Result<Option<Vec<u32>>> {
         let count = (children.len() / self.index.sizes.inner_children).max(2);
         let centres = cluster(&self.sample_centres(children)?, count, &mut self.random()?)?;
-        let (points, mut groups) = (Points::of_centres(self.index.width(), &centres), vec![Vec::new(); centres.len()]);
+        let points = Points::of_centres(self.index.width(), &centres);
+        let mut groups = vec![Vec::new(); centres.len()];
         for child in children {
             supervision::poll()?;
             groups[points.nearest(&self.centre(*child)?.to_vec()).0].push(*child);
@@ -153,12 +155,14 @@ impl Cells<'_> {
         while children.len() > most
             && let Some(parents) = self.group(&children, level)?
         {
-            (children, level) = (parents, level + 1);
+            children = parents;
+            level += 1;
         }
         if self.find_state(ROOT)?.is_some() {
             self.erase(ROOT)?;
         }
-        let (centre, doubled) = (self.sample_centres(&children)?.mean(), 2 * children.len());
+        let centre = self.sample_centres(&children)?.mean();
+        let doubled = 2 * children.len();
         self.put_cell(ROOT, &centre, level + 1, if children.len() > most { doubled } else { doubled.min(most) });
         children.into_iter().try_for_each(|child| supervision::poll().and_then(|()| self.attach(child, ROOT)))
     }

@@ -60,7 +60,8 @@ pub(crate) fn at(block: &[u8], start: usize, width: usize) -> Option<Posting<'_>
 
 /// The key and the place of each posting of a block.
 pub(crate) fn list(block: &[u8], width: usize) -> Option<Vec<(&[u8], Range<usize>)>> {
-    let (mut postings, mut start) = (Vec::new(), 0);
+    let mut postings = Vec::new();
+    let mut start = 0;
     while start < block.len() {
         let Posting { key, end, .. } = at(block, start, width)?;
         postings.push((&block[key], start..end));

@@ -28,7 +28,8 @@ impl<'a> Reader<'a> {
 
     #[inline(always)]
     pub(super) fn number<T: TryFrom<u64>>(&mut self) -> Option<T> {
-        let (mut number, mut shift) = (0, 0);
+        let mut number = 0;
+        let mut shift = 0;
         loop {
             let byte = self.byte()?;
             if shift == 63 && byte > 1 {

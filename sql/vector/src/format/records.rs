@@ -115,8 +115,10 @@ impl State {
 
     pub(crate) fn decode(stored: &[u8]) -> Option<Self> {
         let mut reader = Reader(stored);
-        let (level, parent) = (reader.byte().filter(|level| *level <= Self::MAX_LEVEL)?, Slot::take(&mut reader)?);
-        let (postings, limit) = (reader.number::<u32>()? as usize, reader.number()?);
+        let level = reader.byte().filter(|level| *level <= Self::MAX_LEVEL)?;
+        let parent = Slot::take(&mut reader)?;
+        let postings = reader.number::<u32>()? as usize;
+        let limit = reader.number()?;
         let fills = (0..reader.number::<u32>()?).map(|_| reader.number()).collect::<Option<_>>()?;
         reader.end(Self { level, parent, postings, limit, fills })
     }
@@ -256,7 +258,9 @@ impl<'a> Pending<'a> {
         Some(match reader.byte()? {
             GONE => Self::Gone { key: reader.0 },
             CODED => {
-                let (prefix, anchor, posting) = (reader.prefix()?, reader.ordered()?, reader.0);
+                let prefix = reader.prefix()?;
+                let anchor = reader.ordered()?;
+                let posting = reader.0;
                 let key = posting::at(posting, 0, width).filter(|only| only.end == posting.len())?.key;
                 Self::Coded { prefix, anchor, key: &posting[key], posting }
             }

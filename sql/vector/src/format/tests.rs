@@ -23,7 +23,8 @@ fn check<T: Debug + PartialEq>(value: T, stored: &[u8], decode: impl Fn(&[u8]) -
 
 #[test]
 fn records_come_back_only_from_their_own_bytes() {
-    let (header, own) = (Header { mark: 1 << 50, anchor: 3, anchor_leaves: 999 }, index(Metric::Cosine, 300));
+    let header = Header { mark: 1 << 50, anchor: 3, anchor_leaves: 999 };
+    let own = index(Metric::Cosine, 300);
     check(header, &header.encode(&own), |stored| Header::decode(stored, &own));
     assert_eq!(Header::decode(&header.encode(&own), &index(Metric::L2, 300)), None);
     assert_eq!(Header::decode(&header.encode(&own), &index(Metric::Cosine, 301)), None);
@@ -39,7 +40,8 @@ fn records_come_back_only_from_their_own_bytes() {
 
     for spot in [Spot::Loose(Loose::Last), Spot::Cells(vec![slot]), Spot::Cells(vec![slot, Slot::default()])] {
         for (prefix, row) in [(0, 8), (64, 256), (65, 257), (9000, 2500)] {
-            let (place, row) = (Place { prefix: Prefix::of(&vec![7; prefix]), spot: spot.clone() }, vec![9; row]);
+            let place = Place { prefix: Prefix::of(&vec![7; prefix]), spot: spot.clone() };
+            let row = vec![9; row];
             let key = keys::place(&row);
             let decode = |stored: &[u8]| Place::decode(&key, stored).map(|(place, row)| (place, row.to_vec()));
             check((place.clone(), row.clone()), &place.encode(&row), decode);
@@ -49,7 +51,9 @@ fn records_come_back_only_from_their_own_bytes() {
 
 #[test]
 fn pending_entries_and_keys_come_back() {
-    let (prefix, key, posting) = (Prefix::of(b"tenant"), &b"row"[..], &posting::encode(b"row", &[1.0; 64], &[0.5; 64]));
+    let prefix = Prefix::of(b"tenant");
+    let key = &b"row"[..];
+    let posting = &posting::encode(b"row", &[1.0; 64], &[0.5; 64]);
     let coded = Pending::Coded { prefix: prefix.as_bytes(), anchor: 2, key, posting };
     for entry in [Pending::Gone { key }, Pending::Loose { prefix: prefix.as_bytes(), loose: Loose::First, key }, coded]
     {

@@ -28,9 +28,11 @@ impl Centre {
 
     /// A point in 256 levels.
     pub(crate) fn rounded(point: &[f32]) -> Self {
-        let (mut low, mut high) = (point[0], point[0]);
+        let mut low = point[0];
+        let mut high = point[0];
         for number in point {
-            (low, high) = (if *number < low { *number } else { low }, if *number > high { *number } else { high });
+            low = if *number < low { *number } else { low };
+            high = if *number > high { *number } else { high };
         }
         let step = (high - low) / 255.0;
         let mut stored = Vec::with_capacity(RANGE_BYTES + point.len());
@@ -60,7 +62,8 @@ impl Centre {
         if floats.len() == self.width {
             out.iter_mut().zip(floats).for_each(|(number, bytes)| *number = f32::from_le_bytes(*bytes));
         } else {
-            let (low, step) = (f32::from_le_bytes(floats[0]), f32::from_le_bytes(floats[1]));
+            let low = f32::from_le_bytes(floats[0]);
+            let step = f32::from_le_bytes(floats[1]);
             kernels::expand(low, step, &self.stored[RANGE_BYTES..], out);
         }
     }

@@ -32,8 +32,10 @@ pub(crate) struct Factors {
 impl Factors {
     /// Appends the signs of `point − centre`, and returns their factors.
     pub(crate) fn encode(point: &[f32], centre: &[f32], signs: &mut Vec<u8>) -> Self {
-        let (residual, width) = (kernels::minus(point, 1.0, centre), point.len() as f32);
-        let (square, magnitudes) = (kernels::dot(&residual, &residual), kernels::put_signs(&residual, signs));
+        let residual = kernels::minus(point, 1.0, centre);
+        let width = point.len() as f32;
+        let square = kernels::dot(&residual, &residual);
+        let magnitudes = kernels::put_signs(&residual, signs);
         let scale = if magnitudes > 0.0 { square / magnitudes } else { 0.0 };
         let deviation = ((width * scale * scale - square).max(0.0) / (width - 1.0)).sqrt();
         Self { scale, deviation, product: kernels::dot(centre, &residual) }
@@ -115,14 +117,16 @@ impl Estimator {
     /// The level matters for the instruction that counts bits.
     #[inline(always)]
     fn estimate_with<S: Simd>(&self, _: S, block: &[u8], each: &mut impl FnMut(Estimate) -> Option<()>) -> Option<()> {
-        let (width, mut at) = (self.planes.len() * WORD_BITS, 0);
+        let width = self.planes.len() * WORD_BITS;
+        let mut at = 0;
         while at < block.len() {
             let posting = posting::at(block, at, width)?;
             let mut differing = 0;
             for (signs, word) in posting.signs.as_chunks().0.iter().zip(&self.planes) {
                 differing += weigh(u64::from_le_bytes(*signs) ^ word[0], word);
             }
-            let (factors, [of_square, of_product, of_rest]) = (posting.factors, self.weights);
+            let factors = posting.factors;
+            let [of_square, of_product, of_rest] = self.weights;
             let own = of_square * factors.square(width as f32) + of_product * factors.product;
             let score = self.base + own + of_rest * factors.scale * (self.total - 2 * differing) as f32;
             let error = self.spread * factors.deviation + ROUNDING * (self.base.abs() + own.abs());

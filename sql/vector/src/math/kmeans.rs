@@ -49,7 +49,8 @@ impl Points {
 
     /// Their mean. There must be a point.
     pub(crate) fn mean(&self) -> Centre {
-        let (mut mean, count) = (vec![0.0; self.width], self.len() as f32);
+        let mut mean = vec![0.0; self.width];
+        let count = self.len() as f32;
         self.numbers.chunks_exact(self.width).for_each(|point| add(&mut mean, point));
         mean.iter_mut().for_each(|number| *number /= count);
         let distances = self.numbers.chunks_exact(self.width).map(|point| kernels::distance(point, &mean) / count);
@@ -147,9 +148,11 @@ fn divide(points: &Points, members: &[usize], count: usize, random: &mut Random,
 
 fn lloyd(points: &Points, members: &[usize], count: usize, random: &mut Random) -> Result<Means> {
     let mut centres = seeds(points, members, count, random)?;
-    let (mut assigned, mut passes) = (vec![usize::MAX; members.len()], 0);
+    let mut assigned = vec![usize::MAX; members.len()];
+    let mut passes = 0;
     loop {
-        let (mut means, mut has_moved) = (Means::new(points.width, centres.len()), false);
+        let mut means = Means::new(points.width, centres.len());
+        let mut has_moved = false;
         for (member, assigned) in members.iter().zip(&mut assigned) {
             supervision::poll()?;
             let nearest = centres.nearest(points.get(*member));

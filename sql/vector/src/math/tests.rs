@@ -15,7 +15,8 @@ fn rotated(mut point: Vec<f32>) -> Vec<f32> {
 fn sums_have_the_same_bits_with_any_instructions() {
     let mut random = Random::new(1);
     for width in [64, 384, 16_000] {
-        let (a, b) = (normal(&mut random, width), normal(&mut random, width));
+        let a = normal(&mut random, width);
+        let b = normal(&mut random, width);
         let plain = dispatch!(Level::baseline(), simd => [kernels::dot_with(simd, &a, &b), kernels::distance_with(simd, &a, &b)]);
         assert_eq!(plain.map(f32::to_bits), [kernels::dot(&a, &b), kernels::distance(&a, &b)].map(f32::to_bits));
         let exact: f64 = a.iter().zip(&b).map(|(a, b)| f64::from(a - b).powi(2)).sum();
@@ -27,7 +28,8 @@ fn sums_have_the_same_bits_with_any_instructions() {
 fn the_rotation_keeps_products_and_spreads_a_single_number() {
     let mut random = Random::new(2);
     for width in [64, 384, 16_000] {
-        let (a, b) = (normal(&mut random, width), normal(&mut random, width));
+        let a = normal(&mut random, width);
+        let b = normal(&mut random, width);
         let error = kernels::dot(&a, &b) - kernels::dot(&rotated(a), &rotated(b));
         assert!(error.abs() < 1e-5 * width as f32, "{error}");
         let single = rotated((0..width).map(|at| f32::from(at == 5)).collect());
@@ -43,7 +45,9 @@ fn estimates_have_no_bias_and_the_stated_deviation() {
         let mut near = || kernels::minus(&centre, 1.0, &normal(&mut random, width));
         let errors: Vec<f32> = (0..2000)
             .map(|_| {
-                let (query, point, mut estimates) = (near(), near(), Vec::new());
+                let query = near();
+                let point = near();
+                let mut estimates = Vec::new();
                 let target = Target { point: &query, is_product };
                 Estimator::new(target, &centre)
                     .estimate(&posting::encode(b"k", &point, &centre), |estimate| {
@@ -55,7 +59,8 @@ fn estimates_have_no_bias_and_the_stated_deviation() {
                 (estimates[0].score - target.score(&point)) / (estimates[0].error - rounding)
             })
             .collect();
-        let (mean, square) = (errors.iter().sum::<f32>() / 2000.0, errors.iter().map(|e| e * e).sum::<f32>() / 2000.0);
+        let mean = errors.iter().sum::<f32>() / 2000.0;
+        let square = errors.iter().map(|e| e * e).sum::<f32>() / 2000.0;
         assert!(mean.abs() < 0.1 && (0.85..1.2).contains(&square), "{width} {is_product}: {mean} {square}");
     }
 }
@@ -73,7 +78,8 @@ fn a_centre_takes_floats_only_where_bytes_are_too_coarse() {
 fn k_means_finds_separate_clusters_and_no_more_centres_than_values() {
     let mut random = Random::new(5);
     let means: Vec<Vec<f32>> = (0..5).map(|_| normal(&mut random, 64)).collect();
-    let (mut spread, mut equal) = (Points::with_capacity(64, 0), Points::with_capacity(64, 0));
+    let mut spread = Points::with_capacity(64, 0);
+    let mut equal = Points::with_capacity(64, 0);
     for mean in means.iter().cycle().take(500) {
         spread.push(&kernels::minus(mean, 0.01, &normal(&mut random, 64)));
         equal.push(mean);

@@ -117,7 +117,8 @@ impl Search {
             },
             (None, _) => None,
         };
-        let (rows, memory_bytes) = (query.rows.max(1), query.memory_bytes.max(MIN_MEMORY_BYTES));
+        let rows = query.rows.max(1);
+        let memory_bytes = query.memory_bytes.max(MIN_MEMORY_BYTES);
         let round_rows = rows.saturating_mul(FIRST_ROUND).min(MAX_ROUND_ROWS);
         let prober = Prober::new(index, point.unwrap_or_default(), Query { memory_bytes, ..query });
         Self { prober, norm, rows, round_rows, is_full: false, phase: Phase::New }
@@ -189,7 +190,8 @@ impl Search {
     fn next_of_cells(&mut self, statement: &Statement) -> Result<Vec<Vec<u8>>> {
         let Self { prober, rows, .. } = self;
         let Pool { bound, accepted, returned, filter, .. } = &prober.pool;
-        let (is_bounded, reach) = (*bound < f32::INFINITY, if filter.is_some() { REACH_WITH_KEYS } else { REACH });
+        let is_bounded = *bound < f32::INFINITY;
+        let reach = if filter.is_some() { REACH_WITH_KEYS } else { REACH };
         let has_few = *accepted < (POSTINGS_PER_ROW * returned.len()).max(rows.saturating_mul(FIRST_ROUND));
         if is_bounded || !has_few || prober.is_exhausted() {
             let keys = prober.pool.take(self.round_rows);

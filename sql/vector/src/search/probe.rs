@@ -59,7 +59,9 @@ impl Prober {
         let branches = prefixes.into_iter().map(branch).collect();
         let mut pool = Pool::default();
         pool.filter = keys;
-        let (index, figures, radius) = (index.clone(), Figures::default(), f32::INFINITY);
+        let index = index.clone();
+        let figures = Figures::default();
+        let radius = f32::INFINITY;
         Self { index, pool, figures, radius, point, branches, least_cells, least_share, memory_bytes, cached_bytes: 0 }
     }
 
@@ -105,7 +107,8 @@ impl Prober {
     }
 
     fn load_beginning(&self, statement: &Statement) -> Result<()> {
-        let (mut batch, tree) = (KeyBatch::default(), self.index.tree);
+        let mut batch = KeyBatch::default();
+        let tree = self.index.tree;
         for key in [keys::HEADER, &keys::anchor(u32::MAX), &keys::pending(0), &keys::pending(u64::MAX)] {
             batch.push(tree, key);
         }
@@ -183,7 +186,8 @@ impl Prober {
     pub(super) fn widened(&mut self, rows: usize, reach: f64) -> Vec<(usize, usize)> {
         let ranks = self.pool.deepest_ranks(self.branches.len(), rows);
         let widen = |(at, (branch, rank)): (usize, (&Branch, usize))| {
-            let (wanted, probed) = ((reach * rank as f64) as usize, branch.probed.len());
+            let wanted = (reach * rank as f64) as usize;
+            let probed = branch.probed.len();
             (wanted > probed && !branch.is_exhausted).then_some((at, wanted.max(probed + probed / 2)))
         };
         self.branches.iter().zip(ranks).enumerate().filter_map(widen).collect()
@@ -218,13 +222,17 @@ impl Prober {
         let mut ranges = RangeBatch::default();
         new.iter().for_each(|(leaf, _)| cells.cache.push_parts(*leaf, FIRST_BLOCK, &mut ranges));
         let mut blocks = statement.scan_ranges(self.index.tree, &Arc::new(ranges))?;
-        let (mut centre, mut has_block) = (vec![0.0; self.index.width()], blocks.advance()?);
-        let (index, pool, figures, radius) = (&self.index, &mut self.pool, &mut self.figures, self.radius);
+        let mut centre = vec![0.0; self.index.width()];
+        let mut has_block = blocks.advance()?;
+        let index = &self.index;
+        let pool = &mut self.pool;
+        let figures = &mut self.figures;
+        let radius = self.radius;
         for (leaf, rank) in new {
             supervision::poll()?;
             cells.centre(leaf)?.expand(&mut centre);
-            let (estimator, origin) =
-                (Estimator::new(target, &centre), Origin { prefix: at as u32, rank: rank as u32 });
+            let estimator = Estimator::new(target, &centre);
+            let origin = Origin { prefix: at as u32, rank: rank as u32 };
             let mut is_reached = false;
             while has_block && keys::name_of_part(blocks.key()).is_some_and(|(cell, _)| cell == leaf) {
                 let block = blocks.value();

@@ -62,7 +62,8 @@ impl VectorIndex {
         }
         let statement = transaction.begin(StatementMode::at_newest_of(self.tree))?;
         let header = self.header(&statement)?;
-        let (caches, writes) = (BTreeMap::new(), BTreeMap::new());
+        let caches = BTreeMap::new();
+        let writes = BTreeMap::new();
         let mut stepper = Stepper { index: self, statement: &statement, rows, header, caches, writes };
         let step = if stepper.reshape()? { Step::Reshaped } else { stepper.drain()? };
         if step.has_worked() {

@@ -28,7 +28,8 @@ impl Stepper<'_> {
                 return Ok(failure.map_or(Step::Idle, Step::Stuck));
             }
             let keys: Vec<&[u8]> = batch.keys().map(Vec::as_slice).collect();
-            let (mut rows, mut drained) = (Vec::new(), Vec::new());
+            let mut rows = Vec::new();
+            let mut drained = Vec::new();
             for ((key, numbers), row) in batch.iter().zip(self.read_rows(&keys)?) {
                 match row {
                     Ok(located) => {
@@ -49,7 +50,8 @@ impl Stepper<'_> {
 
     /// The numbers of the next pending entries, by the keys of their rows.
     fn next_batch(&self, entries: &mut dyn Cursor) -> Result<BTreeMap<Vec<u8>, Vec<u64>>> {
-        let (mut batch, mut count) = (BTreeMap::<Vec<u8>, Vec<u64>>::new(), 0);
+        let mut batch = BTreeMap::<Vec<u8>, Vec<u64>>::new();
+        let mut count = 0;
         while count < STEP_ROWS && entries.advance()? {
             if !entries.value().is_empty() {
                 let entry =
@@ -146,7 +148,8 @@ impl Stepper<'_> {
 
     /// Gives each prefix that has no cells a root, at the mean of its first rows.
     fn create_roots(&mut self, rows: &[(&[u8], Located)]) -> Result<()> {
-        let (mut first_rows, width) = (BTreeMap::new(), self.index.width());
+        let mut first_rows = BTreeMap::new();
+        let width = self.index.width();
         for (_, located) in rows {
             if let Some((prefix, Point::Coded(point))) = located
                 && self.cells(prefix).find_state(ROOT)?.is_none()

@@ -65,11 +65,13 @@ impl Stepper<'_> {
 
     /// The centres of the pieces of a leaf. They come from the rows whose nearest cell it is, if those are enough.
     fn train(&mut self, prefix: &Prefix, cell: u32, members: &[&[u8]]) -> Result<Vec<Centre>> {
-        let (sizes, width) = (self.index.sizes, self.index.width());
+        let sizes = self.index.sizes;
+        let width = self.index.width();
         let pieces = (members.len() / (2 * sizes.leaf_rows)).clamp(2, MAX_PIECES);
         let mut random = self.cells(prefix).random()?;
         let sample = random.sample(members, self.cells(prefix).sample_size().min(MAX_PIECES * sizes.most_postings));
-        let (mut all, mut own) = (Points::with_capacity(width, sample.len()), Points::with_capacity(width, 0));
+        let mut all = Points::with_capacity(width, sample.len());
+        let mut own = Points::with_capacity(width, 0);
         for (key, row) in sample.iter().zip(self.read_rows(&sample)?) {
             if let Ok(Some((row_prefix, Point::Coded(point)))) = row
                 && row_prefix == *prefix
@@ -87,7 +89,8 @@ impl Stepper<'_> {
     /// Splits an inner cell, or renews the root. False if its children cannot be told apart.
     fn split_inner(&mut self, prefix: &Prefix, cell: u32) -> Result<bool> {
         let mut cells = self.cells(prefix);
-        let (children, level) = (cells.children(cell)?, cells.state(cell)?.level - 1);
+        let children = cells.children(cell)?;
+        let level = cells.state(cell)?.level - 1;
         if cell == ROOT {
             return cells.set_root(children, level).map(|()| true);
         }
@@ -106,7 +109,8 @@ impl Stepper<'_> {
         let leaves = self.cells(prefix).totals()?.leaves;
         if leaves > self.header.anchor_leaves.saturating_mul(ANCHOR_GROWTH) {
             let centre = self.cells(prefix).centre(ROOT)?;
-            (self.header.anchor, self.header.anchor_leaves) = (self.header.anchor.saturating_add(1), leaves);
+            self.header.anchor = self.header.anchor.saturating_add(1);
+            self.header.anchor_leaves = leaves;
             self.writes.insert(keys::anchor(self.header.anchor), Some(centre.stored().clone()));
         }
         Ok(())

@@ -3,7 +3,8 @@
 use super::*;
 
 fn fixture() -> Fixture {
-    let (fixture, mut random) = (Fixture::small(Metric::L2, 4), Random::new(1));
+    let fixture = Fixture::small(Metric::L2, 4);
+    let mut random = Random::new(1);
     let rows =
         numbered((0..90).map(|row| Value { prefix: Vec::new(), vector: (row > 1).then(|| normal(&mut random, 4)) }));
     fixture.grow(&rows[..85], 10);
@@ -44,7 +45,8 @@ fn every_missing_or_cut_entry_is_found() {
 
 #[test]
 fn changed_bits_of_postings_and_places_are_found() {
-    let (fixture, mut random) = (fixture(), Random::new(2));
+    let fixture = fixture();
+    let mut random = Random::new(2);
     for (key, mut value) in fixture.entries(KeyRange::ALL).into_iter().filter(|(_, value)| !value.is_empty()) {
         let at = random.below(value.len());
         value[at] ^= 1 << random.below(8);
@@ -58,7 +60,8 @@ fn changed_bits_of_postings_and_places_are_found() {
 #[test]
 fn rows_that_changed_without_an_entry_are_found() {
     let fixture = fixture();
-    let (table, other) = (&fixture.table, plain(vec![9.0; 4]));
+    let table = &fixture.table;
+    let other = plain(vec![9.0; 4]);
     for row in [0, 40, 88, 500] {
         assert!(is_found(&fixture, |statement| table.put_row(statement, &key(row), Some(&other)).unwrap()), "{row}");
     }

@@ -52,7 +52,8 @@ fn an_empty_tree_is_an_empty_index() {
 
 #[test]
 fn the_tree_gets_levels_and_keeps_its_cells_small() {
-    let (fixture, rows) = (Fixture::small(Metric::L2, 8), random_rows(1, 1500, 8));
+    let fixture = Fixture::small(Metric::L2, 8);
+    let rows = random_rows(1, 1500, 8);
     fixture.grow(&rows, 20);
     let cells = fixture.cells();
     assert!(cells.iter().any(|cell| cell.level >= 3));
@@ -118,7 +119,8 @@ fn many_tiny_prefixes_beside_a_large_one() {
 
 #[test]
 fn rows_that_fail_stay_and_hold_up_no_other() {
-    let (mut fixture, rows) = (Fixture::small(Metric::L2, 4), random_rows(9, 900, 4));
+    let mut fixture = Fixture::small(Metric::L2, 4);
+    let rows = random_rows(9, 900, 4);
     fixture.grow(&rows[..100], 50);
     // Some are in cells that will split, and more than a step takes come first among the pending ones.
     fixture.table.failing = (95..100 + STEP_ROWS + 4).map(key).collect();
@@ -163,8 +165,9 @@ fn a_search_beyond_its_memory_goes_on_with_the_table() {
     rows.iter_mut().for_each(|(key, _)| key.resize(1500, 0));
     let mut fixture = Fixture::new(Metric::L2, 2);
     fixture.build(&rows, 0);
-    let (mut search, statement, mut keys) =
-        (Search::new(&fixture.table.index, query(&[0.0; 2], 10)), fixture.read(), Vec::new());
+    let mut search = Search::new(&fixture.table.index, query(&[0.0; 2], 10));
+    let statement = fixture.read();
+    let mut keys = Vec::new();
     while let Some(round) = search.next_round(&statement, f64::INFINITY).unwrap() {
         assert!(round.len() <= MAX_ROUND_ROWS);
         keys.extend(round);

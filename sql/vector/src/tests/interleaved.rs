@@ -32,7 +32,8 @@ impl Run {
         let transaction = self.writers[writer].get_or_insert_with(|| (self.fixture.begin(isolation), None)).0.clone();
         let statement = transaction.begin_statement().unwrap();
         for _ in 0..=self.random.below(6) {
-            let (key, vector) = (key(writer * ROWS + self.random.below(ROWS)), self.vector());
+            let key = key(writer * ROWS + self.random.below(ROWS));
+            let vector = self.vector();
             let value = Value {
                 prefix: vec![self.random.below(5) as u8 / 4],
                 vector: (self.random.below(20) > 0).then_some(vector),
@@ -64,7 +65,8 @@ impl Run {
 
     fn verify(&mut self, statement: &Statement) {
         assert_eq!(self.fixture.table.problems(statement).unwrap(), Vec::<String>::new());
-        let (rows, modulus) = ([1, 10, 1000][self.random.below(3)], [1, 3, 40][self.random.below(3)]);
+        let rows = [1, 10, 1000][self.random.below(3)];
+        let modulus = [1, 3, 40][self.random.below(3)];
         let prefixes = [vec![vec![0]], vec![vec![1]], vec![vec![0], vec![1]]][self.random.below(3)].clone();
         let query = Query { prefixes, least_cells: 1, ..query(&self.vector(), rows) };
         self.fixture.recall(statement, query, &|key| key[7] % modulus == 0);

@@ -80,7 +80,8 @@ fn in_a_plane() {
 
 #[test]
 fn under_filters_and_with_pending_rows() {
-    let ((rows, queries), mut fixture) = (clusters(Metric::L2, 24, 1.0, 0.0), Fixture::new(Metric::L2, 24));
+    let (rows, queries) = clusters(Metric::L2, 24, 1.0, 0.0);
+    let mut fixture = Fixture::new(Metric::L2, 24);
     fixture.build(&rows[..7000], 1 << 30);
     fixture.insert(&rows[7000..]);
     for modulus in [1, 10, 100, 1000] {

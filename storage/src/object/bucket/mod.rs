@@ -112,7 +112,8 @@ impl Bucket {
     fn amazon(&self, name: &str) -> Result<Client, String> {
         let credentials = self.credentials.as_ref().map(|text| S3Credentials::parse(text, "default")).transpose()?;
         let base = if credentials.is_some() { AmazonS3Builder::new() } else { AmazonS3Builder::from_env() };
-        let (endpoint, region) = (self.endpoint.clone(), self.region.clone());
+        let endpoint = self.endpoint.clone();
+        let region = self.region.clone();
         let options = S3Options { endpoint, region, credentials, request_timeout: None };
         Ok(Arc::new(s3::open(base, &self.url, name, &options).map_err(|error| error.to_string())?))
     }

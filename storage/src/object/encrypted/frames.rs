@@ -101,7 +101,9 @@ struct Opened {
 
 fn open_frames(keys: &DataKeys, name: &str, first_frame: u64, stored: &[u8]) -> Opened {
     let frames = stored.chunks(STORED_FRAME_BYTES);
-    let (mut content, mut extent, mut damaged) = (Vec::with_capacity(frames.len() * FRAME_BYTES), None, 0);
+    let mut content = Vec::with_capacity(frames.len() * FRAME_BYTES);
+    let mut extent = None;
+    let mut damaged = 0;
     // That of the first sound frame: all others must be of the same write.
     let mut pinned: Option<Cipher> = None;
     for (position, frame) in (first_frame..).zip(frames) {
@@ -109,7 +111,8 @@ fn open_frames(keys: &DataKeys, name: &str, first_frame: u64, stored: &[u8]) -> 
         let mut open = || {
             let (head, rest) = frame.split_first_chunk::<HEAD_BYTES>()?;
             let (body, tag) = rest.split_last_chunk().filter(|(body, _)| body.len() == FRAME_BYTES)?;
-            let (number, salt) = (u32::from_le_bytes(*head.first_chunk()?), head[4..].first_chunk()?);
+            let number = u32::from_le_bytes(*head.first_chunk()?);
+            let salt = head[4..].first_chunk()?;
             let derived = match pinned {
                 Some(_) => None,
                 None => keys.cipher(number, Purpose::Object, salt, name.as_bytes()),
@@ -144,7 +147,8 @@ pub(super) fn open_whole(keys: &DataKeys, name: &str, stored: &[u8]) -> Bytes {
         content.resize(content.len() + FRAME_BYTES, FILLER);
         return content.into();
     };
-    let (length, has_spare) = ((extent & !HAS_SPARE) as usize, extent & HAS_SPARE != 0);
+    let length = (extent & !HAS_SPARE) as usize;
+    let has_spare = extent & HAS_SPARE != 0;
     let spare = length.div_ceil(FRAME_BYTES).max(1) * FRAME_BYTES;
     let expected_bytes = spare + if has_spare { FRAME_BYTES } else { 0 };
     let has_surplus = content.len() > expected_bytes;

@@ -57,7 +57,8 @@ pub(super) async fn read(store: &ObjectStore) -> Result<Found, ObjectError> {
 impl KeyRing {
     /// The ring of `store`, whose `url` errors name. It sends no request.
     pub fn new(store: &ObjectStore, url: &str, masters: MasterKeys) -> KeyRing {
-        let (store, keys) = (store.unprotected(), DataKeys::new(Vec::new(), masters.random()));
+        let store = store.unprotected();
+        let keys = DataKeys::new(Vec::new(), masters.random());
         KeyRing {
             store,
             url: url.to_owned(),

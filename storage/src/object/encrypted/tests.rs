@@ -45,7 +45,8 @@ async fn puts_and_uploads_of_any_length_read_back_whole_and_by_range() {
     for part_bytes in [100, FRAME_BYTES, 3 * FRAME_BYTES + 1, 1 << 20] {
         let store = with(&raw, &[1]).with_part_bytes(part_bytes);
         for length in [0, 1, 2, 398, FRAME_BYTES - 1, FRAME_BYTES, FRAME_BYTES + 1, 4 * FRAME_BYTES, 30_011] {
-            let (content, mut upload) = (content(length), store.upload("a"));
+            let content = content(length);
+            let mut upload = store.upload("a");
             for piece in content.chunks(1024) {
                 upload.write(piece).await.unwrap();
             }
@@ -66,13 +67,16 @@ async fn puts_and_uploads_of_any_length_read_back_whole_and_by_range() {
 
 #[tokio::test]
 async fn frames_that_were_changed_moved_replayed_or_cut_off_are_never_returned() {
-    let (raw, sound) = (raw(), content(3 * FRAME_BYTES - 5));
+    let raw = raw();
+    let sound = content(3 * FRAME_BYTES - 5);
     let store = with(&raw, &[1]);
     let stored = async |key: &str| {
         store.put(key, sound.clone()).await.unwrap();
         raw.get(key).await.unwrap().chunks(STORED_FRAME_BYTES).map(<[u8]>::to_vec).collect::<Vec<_>>()
     };
-    let (other, older, frames) = (stored("b").await, stored("a").await, stored("a").await);
+    let other = stored("b").await;
+    let older = stored("a").await;
+    let frames = stored("a").await;
     let mut replacements = vec![other[1].clone(), older[1].clone(), frames[0].clone(), frames[2].clone()];
     for at in [0, 3, 4, 20, 27, 28, 2000, STORED_FRAME_BYTES - 1] {
         replacements.push(frames[1].clone());
@@ -130,7 +134,8 @@ async fn a_duplicated_object_survives_the_loss_of_any_frame_and_shows_it() {
 #[tokio::test]
 async fn swaps_compare_versions_and_return_content() {
     let raw = raw();
-    let (one, other) = (with(&raw, &[1]), with(&raw, &[1]));
+    let one = with(&raw, &[1]);
+    let other = with(&raw, &[1]);
     one.probe("probe").await.unwrap();
     assert!(raw.list("").await.unwrap().is_empty());
     let first = one.swap("a", None, content(1)).await.unwrap();
@@ -144,7 +149,8 @@ async fn swaps_compare_versions_and_return_content() {
 
 #[tokio::test]
 async fn a_wrong_missing_or_unexpected_key_changes_nothing_and_is_no_damage() {
-    let (encrypted, plain) = (raw(), raw());
+    let encrypted = raw();
+    let plain = raw();
     with(&encrypted, &[1]).put("branches/a", content(9)).await.unwrap();
     with(&plain, &[]).put("branches/a", content(9)).await.unwrap();
     for (raw, keys, reason) in [
@@ -152,7 +158,8 @@ async fn a_wrong_missing_or_unexpected_key_changes_nothing_and_is_no_damage() {
         (&encrypted, &[], "it is encrypted"),
         (&plain, &[1], "not encrypted"),
     ] {
-        let (store, before) = (with(raw, keys).with_part_bytes(1), raw.list("").await.unwrap());
+        let store = with(raw, keys).with_part_bytes(1);
+        let before = raw.list("").await.unwrap();
         assert_refused(store.check_key().await, reason);
         assert_refused(store.get("branches/a").await, reason);
         assert_refused(store.get_range("branches/a", 0..1).await, reason);
@@ -170,7 +177,8 @@ async fn a_wrong_missing_or_unexpected_key_changes_nothing_and_is_no_damage() {
 
 #[tokio::test]
 async fn a_running_process_follows_rotations_and_old_objects_stay_readable() {
-    let (raw, text) = (raw(), Arc::new(Mutex::new(master_key_text(&[1]))));
+    let raw = raw();
+    let text = Arc::new(Mutex::new(master_key_text(&[1])));
     let source = text.clone();
     let masters = MasterKeys::load(move || Ok(source.lock().clone()), insecure_random).unwrap();
     let running = raw.clone().with_master_keys("memory://", Some(masters));
@@ -228,14 +236,17 @@ async fn one_copy_of_the_ring_repairs_the_other() {
 
 #[tokio::test]
 async fn a_full_ring_is_not_rotated() {
-    let (raw, keys) = (raw(), vec![Key::generate(insecure_random); MAX_DATA_KEYS]);
+    let raw = raw();
+    let keys = vec![Key::generate(insecure_random); MAX_DATA_KEYS];
     raw.put(RING_OBJECTS[0], SealedRing::seal(&keys, &master_keys(&[1])).bytes).await.unwrap();
     assert_refused(with(&raw, &[1]).key_ring().unwrap().rotate().await, "is full");
 }
 
 #[tokio::test]
 async fn the_disk_cache_of_layers_is_encrypted_and_outlives_its_process() {
-    let (raw, directory, layer) = (raw(), tempfile::tempdir().unwrap(), content(5000));
+    let raw = raw();
+    let directory = tempfile::tempdir().unwrap();
+    let layer = content(5000);
     let open = |store: &ObjectStore| DiskCache::open(directory.path(), 1 << 20).unwrap().for_store(store);
     let store = with(&raw, &[1]);
     store.put("layer", layer.clone()).await.unwrap();

@@ -15,7 +15,9 @@ use crate::{Answer, History, Isolation, Operation, Outcome, Transaction};
 /// `A x?1,2` is the check of a constraint, `A x#1,2` reads under the list's advisory lock, and `A lock` takes another lock.
 /// `A result` and `A error` are answers to the client.
 fn parse(text: &str) -> History {
-    let (mut history, mut names, mut now) = (History::default(), BTreeMap::<&str, usize>::new(), 0);
+    let mut history = History::default();
+    let mut names = BTreeMap::<&str, usize>::new();
+    let mut now = 0;
     for event in text.lines().flat_map(|line| line.split('|')).map(str::trim).filter(|event| !event.is_empty()) {
         now += 10;
         let (who, what) = event.split_once(' ').expect("who does what");
@@ -58,7 +60,8 @@ fn parse(text: &str) -> History {
             _ if what.starts_with("undo ") => transaction.undo_from(what[5..].parse().expect("a number")),
             _ => {
                 let mark = what.find(['+', '=', '!', '?', '#']).expect("an operation");
-                let (keys, rest) = (what[..mark].chars().map(|key| key as u64), &what[mark + 1..]);
+                let keys = what[..mark].chars().map(|key| key as u64);
+                let rest = &what[mark + 1..];
                 let operations = keys.zip(rest.split(';')).map(|(key, rest)| match &what[mark..=mark] {
                     "+" => Operation::Append { key, value: rest.parse().expect("a number") },
                     "=" => Operation::Read { key, list: list(rest) },

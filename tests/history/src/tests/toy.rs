@@ -111,7 +111,8 @@ impl Toy {
             _ => fresh,
         };
         running.snapshot = Some(snapshot);
-        let (begun, ended) = (self.now + 1, self.now + 2);
+        let begun = self.now + 1;
+        let ended = self.now + 2;
         self.now += 2;
         if self.random.below(2) == 0 {
             let keys: Vec<u64> = (0..KEYS).filter(|_| self.random.below(2) == 0).collect();
@@ -149,7 +150,8 @@ impl Toy {
     }
 
     fn end(&mut self, mut running: Running) {
-        let (asked, told) = (self.now + 1, self.now + 2);
+        let asked = self.now + 1;
+        let told = self.now + 2;
         self.now += 2;
         let fate = self.random.below(10);
         // With one session, everything that is changed afterwards can be told from what was.

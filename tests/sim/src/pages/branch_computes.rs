@@ -87,7 +87,8 @@ struct Primary {
 impl Primary {
     fn start(plane: &Arc<Plane>, id: u64) -> Primary {
         plane.sim.with(|world| world.others.push(id));
-        let (process, counts) = (plane.start_compute_process(id), Arc::<Counts>::default());
+        let process = plane.start_compute_process(id);
+        let counts = Arc::<Counts>::default();
         let log = SimLog::new(process.clone());
         let clients = Clients { log: log.clone(), metadata: log.clone(), pages: plane.pages_of(&process, &log) };
         let host = SimHost { config: plane.compute_config(&process), counts: counts.clone() };
@@ -108,7 +109,9 @@ impl Primary {
 
     /// Appends to a list that no session of `main` writes. Returns the item's position once the commit is acknowledged.
     async fn append(&self, server: &Server) -> Result<u32> {
-        let (compute, sim, (reply, outcome)) = (server.compute.clone(), self.process.sim.clone(), oneshot::channel());
+        let compute = server.compute.clone();
+        let sim = self.process.sim.clone();
+        let (reply, outcome) = oneshot::channel();
         let append = move || {
             let transaction = Sequential::new(compute.begin(TransactionOptions::default(), Arc::default())?);
             transaction.begin_statement()?;
@@ -158,7 +161,8 @@ async fn use_branches(plane: &Arc<Plane>) {
     for name in ["a", "b", "c"] {
         ids.push(create(plane, &admin, name).await);
     }
-    let (old, new) = (Primary::start(plane, OLD_PRIMARY), Primary::start(plane, OLD_PRIMARY + 1));
+    let old = Primary::start(plane, OLD_PRIMARY);
+    let new = Primary::start(plane, OLD_PRIMARY + 1);
     assert_eq!(old.computes.connect("missing").await.err(), Some(OpenError::NotFound));
 
     // Concurrent logins share one compute, and another process leaves its epoch alone.
@@ -215,7 +219,8 @@ async fn use_branches(plane: &Arc<Plane>) {
 /// Runs one seed on this thread. Panics when a check fails.
 pub fn host_branches(seed: u64) -> Report {
     simulation::block_on(async {
-        let (mut random, base) = (Random::new(seed), crate::scenarios::zones::options());
+        let mut random = Random::new(seed);
+        let base = crate::scenarios::zones::options();
         let pages = base.pages.map(|pages| PageOptions { computes: 1, writer_every_ms: 200, ..pages });
         let options = Options { delay_ms: (0, random.between(1, 20)), pages, failover: None, tiers: None, ..base };
         let sim = Sim::new(World::with(options, random));

@@ -45,7 +45,8 @@ impl Plane {
     /// Starts a compactor's process.
     fn start_compactor(self: &Arc<Plane>, id: u64) -> Arc<Process> {
         let process = Process::new(&self.sim, id);
-        let (plane, from) = (Arc::downgrade(self), process.clone());
+        let plane = Arc::downgrade(self);
+        let from = process.clone();
         let connect = move |address: &str| {
             let server = address.parse().expect("addresses here are numbers");
             Ok(Arc::new(Jobs(Reached::new(plane.clone(), from.clone(), server))) as Arc<dyn JobSource>)

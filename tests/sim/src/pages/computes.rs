@@ -163,7 +163,8 @@ impl Plane {
 
     /// A client of all page servers in a process.
     pub fn pages_of(self: &Arc<Plane>, process: &Arc<Process>, log: &Arc<SimLog>) -> Arc<RoutedPages> {
-        let (plane, from) = (Arc::downgrade(self), process.clone());
+        let plane = Arc::downgrade(self);
+        let from = process.clone();
         let to_server = move |address: &str| connect(plane.clone(), from.clone(), address);
         Arc::new(RoutedPages::new(Directory::new(log.clone()), to_server).in_zone(&self.zone_of(process.id)))
     }
@@ -174,7 +175,8 @@ impl Plane {
             let options = world.options.pages.as_ref().expect("there are page servers");
             (options.compute_pages, options.lag_bytes)
         });
-        let (memory_bytes, limit_bytes) = (pages as usize * alluvium_storage::page::PAGE_SIZE_BYTES, 1 << 20);
+        let memory_bytes = pages as usize * alluvium_storage::page::PAGE_SIZE_BYTES;
+        let limit_bytes = 1 << 20;
         ComputeConfig {
             memory_bytes,
             transaction_limit_bytes: limit_bytes,
@@ -257,9 +259,11 @@ async fn supervise(plane: Arc<Plane>, id: u64) {
 
 /// From its start until another has taken over, and a little longer.
 fn live(life: &Arc<Life>, is_replica: bool) {
-    let (sim, process) = (&life.plane.sim, &life.process);
+    let sim = &life.plane.sim;
+    let process = &life.process;
     let log = SimLog::new(process.clone());
-    let (pages, config) = (life.plane.pages_of(process, &log), life.plane.compute_config(process));
+    let pages = life.plane.pages_of(process, &log);
+    let config = life.plane.compute_config(process);
     let started = match is_replica {
         true => block_on(Compute::follow(config, log, pages)),
         false => block_on(Compute::start(config, log, pages)),
@@ -339,10 +343,12 @@ impl Life {
         sim.note("compute started", &[self.process.id, compute.durable_lsn().0]);
         let sessions = sim.with(|world| world.options.pages.as_ref().expect("there are page servers").sessions);
         for _ in 0..if compute.is_replica() { 0 } else { sessions } {
-            let (life, compute) = (self.clone(), compute.clone());
+            let life = self.clone();
+            let compute = compute.clone();
             self.sessions.spawn(&self.process, "session", move || session(&life, &compute));
         }
-        let (life, compute) = (self.clone(), compute.clone());
+        let life = self.clone();
+        let compute = compute.clone();
         self.sessions.spawn(&self.process, "reader", move || reader(&life, &compute));
     }
 
@@ -496,7 +502,8 @@ impl Running<'_> {
     }
 
     fn transfer(&self) -> Result<()> {
-        let ((from, has), (to, had)) = (self.account()?, self.account()?);
+        let (from, has) = self.account()?;
+        let (to, had) = self.account()?;
         let (Some(has), Some(had)) = (has, had) else { return Ok(()) };
         if from != to {
             let amount = i64::from(self.below(50));
@@ -521,13 +528,15 @@ impl Running<'_> {
 
     /// As [`tables::Tables`] does. What a node names is locked before it is relied on.
     fn move_node(&self) -> Result<()> {
-        let (a, d) = (self.below(NODES), self.below(NODES));
+        let a = self.below(NODES);
+        let d = self.below(NODES);
         let next = |node: u32| -> Result<u32> { Ok(self.locked(&key(NODE, node, 0))?.expect("nodes stay") as u32) };
         let b = next(a)?;
         if a == d || b == d {
             return Ok(());
         }
-        let (c, e) = (next(b)?, next(d)?);
+        let c = next(b)?;
+        let e = next(d)?;
         for (node, follower) in [(a, c), (d, b), (b, e)] {
             self.put(&key(NODE, node, 0), i64::from(follower), 0)?;
         }

@@ -167,7 +167,8 @@ impl LogClient for SimLog {
         sim.sleep(delay).await;
         // Any node serves a stream.
         let opened = sim.with(|world| {
-            let (mut nodes, (avoided, until)) = (world.running(), *self.avoided.lock());
+            let mut nodes = world.running();
+            let (avoided, until) = *self.avoided.lock();
             if nodes.len() > 1 && world.now < until {
                 nodes.retain(|node| *node != avoided);
             }

@@ -216,7 +216,8 @@ impl Plane {
 
     /// The wall clock of the machine that a process runs on.
     pub fn clock(&self, id: u64) -> WallClock {
-        let (sim, clocks) = (self.sim.clone(), self.clocks.clone());
+        let sim = self.sim.clone();
+        let clocks = self.clocks.clone();
         WallClock::new(move || sim.now() * 1_000 + clocks.lock().get(&id).copied().unwrap_or(0))
     }
 

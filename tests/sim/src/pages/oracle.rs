@@ -31,7 +31,8 @@ impl Oracle {
     /// Of a branch that begins empty.
     pub fn new(branch: BranchId) -> Oracle {
         let decoder = BatchDecoder::new(Lsn::ZERO);
-        let (begin, begins) = (Lsn::ZERO, Vec::new());
+        let begin = Lsn::ZERO;
+        let begins = Vec::new();
         Oracle { branch, begin, begins, decoder, versions: BTreeMap::new(), ends: Vec::new(), times_us: Vec::new() }
     }
 

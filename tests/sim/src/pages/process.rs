@@ -119,7 +119,8 @@ impl Process {
             if !self.is_alive() {
                 std::future::pending::<()>().await;
             }
-            let (now, until) = (self.sim.now(), self.paused_until.load(Ordering::Relaxed));
+            let now = self.sim.now();
+            let until = self.paused_until.load(Ordering::Relaxed);
             if now >= until {
                 return;
             }

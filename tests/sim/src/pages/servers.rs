@@ -114,7 +114,8 @@ impl Plane {
             (Uuid::from_u64_pair(world.random.next_u64(), world.random.next_u64()), layout)
         });
         let identity = Identity { id: format!("server-{id}"), address: id.to_string(), incarnation };
-        let (mut agent, zone) = (Agent::new(identity, directory, host.clone()), self.zone_of(id));
+        let mut agent = Agent::new(identity, directory, host.clone());
+        let zone = self.zone_of(id);
         if !zone.is_empty() {
             agent = agent.in_zone(&zone, true);
         }

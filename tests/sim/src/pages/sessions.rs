@@ -39,7 +39,8 @@ impl SessionThreads {
 
     /// The interrupt of a new transaction.
     pub fn interrupt(&self) -> Arc<Interrupt> {
-        let (interrupt, mut interrupts) = (Arc::default(), self.interrupts.lock());
+        let interrupt = Arc::default();
+        let mut interrupts = self.interrupts.lock();
         interrupts.retain(|other| other.strong_count() > 0);
         interrupts.push(Arc::downgrade(&interrupt));
         interrupt

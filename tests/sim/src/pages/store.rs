@@ -60,7 +60,9 @@ impl SimStore {
             Some((world.options.pages.as_ref().map_or(1, |pages| pages.shards), part_bytes))
         })?;
         let watch = Mutex::new(StoreWatch::new(shards));
-        let (inner, uploads, away_until) = (InMemory::new(), Mutex::default(), AtomicU64::new(0));
+        let inner = InMemory::new();
+        let uploads = Mutex::default();
+        let away_until = AtomicU64::new(0);
         Some(Arc::new(SimStore { sim: sim.clone(), inner, watch, uploads, part_bytes, away_until }))
     }
 
@@ -157,7 +159,9 @@ impl StoreHandle {
             let reachable = world.links.carry(self.process.id, STORE) && world.links.carry(STORE, self.process.id);
             let options = world.options.store.as_ref().expect("there is an object store");
             let (low, high) = options.ms;
-            let (refused, lost, late) = (options.refused, options.lost_answers, options.late);
+            let refused = options.refused;
+            let lost = options.lost_answers;
+            let late = options.late;
             let faulty = world.faulty;
             let random = &mut world.random;
             let mut there_ms = random.between(low, high);
@@ -250,7 +254,8 @@ impl ObjectStore for StoreHandle {
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
-        let (handle, prefix) = (self.again(), prefix.cloned());
+        let handle = self.again();
+        let prefix = prefix.cloned();
         let listing = async move {
             let lag_ms = handle.store.sim.with(|world| {
                 let stale = world.faulty && world.options.store.as_ref().is_some_and(|store| store.stale_list);

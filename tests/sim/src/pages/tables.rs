@@ -146,7 +146,8 @@ impl Tables {
     }
 
     fn transfer(&self, random: &mut Random, writes: &mut Writes) {
-        let ((from, has), (to, had)) = (self.account(random), self.account(random));
+        let (from, has) = self.account(random);
+        let (to, had) = self.account(random);
         if from != to {
             let amount = random.below(50) as i64;
             writes.insert(from, Some(value(has - amount, 0, random)));
@@ -178,7 +179,8 @@ impl Tables {
         if a == d || b == d {
             return;
         }
-        let (c, e) = (next(b), next(d));
+        let c = next(b);
+        let e = next(d);
         for (node, follower) in [(a, c), (d, b), (b, e)] {
             writes.insert(key(NODE, node, 0), Some(value(i64::from(follower), 0, random)));
         }
@@ -308,7 +310,8 @@ impl Rows {
             return;
         }
         assert_eq!(self.sum, SUM, "{at}: the sum of all accounts");
-        let (mut node, mut passed) = (0, BTreeSet::new());
+        let mut node = 0;
+        let mut passed = BTreeSet::new();
         while passed.insert(node) {
             node = self.ring[&node];
         }

@@ -107,7 +107,8 @@ impl Plane {
             capacity_bytes: options.disk_pages * PAGE_SIZE_BYTES as u64,
         });
         let cache_nodes = (options.cache_nodes > 0).then(|| {
-            let (plane, from) = (Arc::downgrade(self), process.clone());
+            let plane = Arc::downgrade(self);
+            let from = process.clone();
             let connect = move |address: &str| -> Result<Arc<dyn CacheClient>, _> {
                 let id = address.parse().expect("addresses here are numbers");
                 let node = Arc::new(Reached { plane: plane.clone(), from: from.clone(), id });
@@ -163,18 +164,21 @@ impl Plane {
             }
             (TierFault::DiskFailure, Some(disk), ..) => {
                 let mut state = disk.0.lock();
-                (state.loses_writes, state.fails_reads) = (below(3) == 0, below(4) == 0);
+                state.loses_writes = below(3) == 0;
+                state.fails_reads = below(4) == 0;
             }
             (TierFault::Resize, _, Some(scale), _) => scale.set([0.1, 0.1, 1.0, 4.0][below(4) as usize]),
             (TierFault::CacheCrash, .., Some(node)) => node.end(),
             (TierFault::CachePause, .., Some(node)) => node.pause_until(sim.now() + below(3_000)),
             (TierFault::CacheResize, .., Some(node)) => {
-                let (directory, pages) = (directory(&self.client), [0, 8, 64, MAX_NODE_PAGES][below(4) as usize]);
+                let directory = directory(&self.client);
+                let pages = [0, 8, 64, MAX_NODE_PAGES][below(4) as usize];
                 let name = format!("cache-{}", node.id);
                 tokio::spawn(async move { directory.resize_cache_node(&name, pages * ENTRY_BYTES).await });
             }
             (TierFault::ZoneLoss, ..) => {
-                let (zone, spared) = (below(ZONES), sim.with(|world| world.spared));
+                let zone = below(ZONES);
+                let spared = sim.with(|world| world.spared);
                 let lost = self.processes_in(zone).into_iter().filter(|process| spared != Some(process.id));
                 lost.for_each(|process| process.end());
                 sim.with(|world| {
@@ -207,9 +211,11 @@ async fn supervise(plane: Arc<Plane>, id: u64) {
     let sim = plane.sim.clone();
     loop {
         sim.sleep(sim.random(|random| random.between(20, 1_500))).await;
-        let (process, memory_bytes) = (Process::new(&sim, id), MAX_NODE_PAGES * ENTRY_BYTES);
+        let process = Process::new(&sim, id);
+        let memory_bytes = MAX_NODE_PAGES * ENTRY_BYTES;
         let node = Arc::new(CacheNode::new(memory_bytes));
-        let (address, zone) = (id.to_string(), plane.zone_of(id));
+        let address = id.to_string();
+        let zone = plane.zone_of(id);
         let record = CacheRecord { address, zone, memory_bytes, max_memory_bytes: memory_bytes, used_bytes: 0 };
         let agent =
             CacheAgent { directory: directory(&process), name: format!("cache-{id}"), record, node: node.clone() };

@@ -79,13 +79,17 @@ impl fmt::Debug for InParts {
 #[async_trait]
 impl MultipartUpload for InParts {
     fn put_part(&mut self, data: PutPayload) -> UploadPart {
-        let (handle, id, number) = (self.handle.again(), self.id, self.parts);
+        let handle = self.handle.again();
+        let id = self.id;
+        let number = self.parts;
         self.parts += 1;
         async move { handle.change(move |store| store.uploads.lock().part(id, number, data.into())).await }.boxed()
     }
 
     async fn complete(&mut self) -> Result<PutResult> {
-        let (location, id, count) = (self.location.clone(), self.id, self.parts);
+        let location = self.location.clone();
+        let id = self.id;
+        let count = self.parts;
         self.handle.change(move |store| store.complete(&location, id, count)).await
     }
 

@@ -187,7 +187,8 @@ impl StoreWatch {
     /// Keys that came since a time, and keys that went.
     pub fn changed_since(&self, time: u64) -> (BTreeSet<String>, BTreeSet<String>) {
         let from = self.changes.partition_point(|(at, ..)| *at <= time);
-        let (mut came, mut went) = (BTreeSet::new(), BTreeSet::new());
+        let mut came = BTreeSet::new();
+        let mut went = BTreeSet::new();
         for (_, key, is_new) in &self.changes[from..] {
             if *is_new {
                 came.insert(key.clone())

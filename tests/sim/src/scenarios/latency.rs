@@ -81,7 +81,8 @@ impl Cluster {
     }
 
     fn give(&mut self, id: u64, input: Input) {
-        let (now, machine) = (self.now, self.machines.get_mut(&id).expect("it exists"));
+        let now = self.now;
+        let machine = self.machines.get_mut(&id).expect("it exists");
         if machine.receive(now, input) {
             self.work(id);
         }
@@ -101,7 +102,8 @@ impl Cluster {
             self.at(time + NETWORK_MS, Event::Reply(reply));
         }
         let machine = &self.machines[&id];
-        let (now, wakes) = (self.now, [Some(machine.busy_until), machine.sync_ends()]);
+        let now = self.now;
+        let wakes = [Some(machine.busy_until), machine.sync_ends()];
         for wake in wakes.into_iter().flatten().filter(|wake| *wake > now) {
             self.at(wake, Event::Wake(id));
         }
@@ -137,7 +139,8 @@ impl Cluster {
         }
         match reply.outcome {
             Ok(Asked::Outcome(Outcome::Granted(grant))) => {
-                (self.epoch, self.end) = (Some(grant.epoch), grant.end_lsn);
+                self.epoch = Some(grant.epoch);
+                self.end = grant.end_lsn;
                 self.next();
             }
             // A repetition of what is in is answered by where the stream ends.

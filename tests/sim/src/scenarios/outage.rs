@@ -99,13 +99,15 @@ async fn simulate(seed: u64) -> Outage {
     store.away_until(left + HOUR_MS);
     let full_after_ms = until_full(&sim, &plane).await;
     sim.sleep(left + HOUR_MS - sim.now()).await;
-    let (meanwhile, end) = (plane.told(), sim.with(|world| world.look_at(MAIN)));
+    let meanwhile = plane.told();
+    let end = sim.with(|world| world.look_at(MAIN));
     let refused = meanwhile.refused_as_full;
     assert!(refused > 1, "{refused} refusals in {} ms with a full log", HOUR_MS - full_after_ms);
     let log_bytes = log_bytes(&sim);
     assert!(log_bytes < BUDGET_BYTES + BEYOND_BYTES, "the log has {log_bytes} bytes");
     // Memory holds but a part of it.
-    let (read, durable) = (plane.read_up_to().await, store.watch.lock().durable(MAIN));
+    let read = plane.read_up_to().await;
+    let durable = store.watch.lock().durable(MAIN);
     assert!(read == end, "page servers have read up to {read}, the log ends at {end}");
 
     let caught_up_after_ms = catch_up(&sim, &plane, &store, end).await;
@@ -131,7 +133,8 @@ async fn until_full(sim: &Sim, plane: &Plane) -> u64 {
     loop {
         sim.sleep(LOOK_MS).await;
         let told = plane.told();
-        let (log_bytes, after_ms) = (log_bytes(sim), sim.now() - began);
+        let log_bytes = log_bytes(sim);
+        let after_ms = sim.now() - began;
         if told.refused_as_full > 0 {
             assert!(log_bytes > BUDGET_BYTES, "refused after {after_ms} ms, with a log of {log_bytes} bytes");
             return after_ms;
@@ -152,10 +155,12 @@ fn log_bytes(sim: &Sim) -> u64 {
 
 /// Waits until everything before `end` is in layers, the log has room, and commits go on. Returns how long that took.
 async fn catch_up(sim: &Sim, plane: &Plane, store: &SimStore, end: Lsn) -> u64 {
-    let (began, before) = (sim.now(), plane.told().commits);
+    let began = sim.now();
+    let before = plane.told().commits;
     loop {
         let durable = store.watch.lock().durable(MAIN);
-        let (log_bytes, commits) = (log_bytes(sim), plane.told().commits - before);
+        let log_bytes = log_bytes(sim);
+        let commits = plane.told().commits - before;
         if durable >= end && log_bytes < BUDGET_BYTES && commits > 0 {
             return sim.now() - began;
         }

@@ -112,7 +112,8 @@ async fn simulate(seed: u64) -> ZonePauses {
     assert!(cache_faults_ms <= PAUSE_LIMIT_MS, "faults of the caches paused commits for {cache_faults_ms} ms");
 
     plane.pages.refresh_routes().await;
-    let (at, mut reads) = (plane.read_up_to().await, 0);
+    let at = plane.read_up_to().await;
+    let mut reads = 0;
     let request = |page| GetPage { page: PageNo(page), at, not_modified_since: at, priority: Priority::Foreground };
     let requests: Vec<GetPage> = (0..16).map(request).collect();
     let read = async || {
@@ -155,14 +156,17 @@ fn cut_off(sim: &Sim, lost: &[u64]) {
 
 /// The longest time within [`WATCH_MS`] in which a count did not rise.
 async fn longest_pause(sim: &Sim, mut count: impl AsyncFnMut() -> u64) -> u64 {
-    let (began, mut longest_ms) = (sim.now(), 0);
-    let (mut last, mut rose_at) = (count().await, began);
+    let began = sim.now();
+    let mut longest_ms = 0;
+    let mut last = count().await;
+    let mut rose_at = began;
     while sim.now() < began + WATCH_MS {
         sim.sleep(10).await;
         let now = count().await;
         longest_ms = longest_ms.max(sim.now() - rose_at);
         if now > last {
-            (last, rose_at) = (now, sim.now());
+            last = now;
+            rose_at = sim.now();
         }
     }
     longest_ms

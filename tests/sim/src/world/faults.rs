@@ -101,14 +101,16 @@ impl World {
         if let Some(hosted) = &machine.hosted {
             hosted.process.pause_until(until);
         }
-        let (busy_until, life) = (machine.busy_until, machine.life);
+        let busy_until = machine.busy_until;
+        let life = machine.life;
         self.at(busy_until, Event::Wake { machine: id, life });
     }
 
     /// Half of the nodes with an archiver end at one of its steps instead of the disk's.
     fn ends_at_archivers_step(&mut self, id: u64) -> bool {
         let Some(archive) = &self.options.archive else { return false };
-        let (points, wanted) = (self.random.between(1, 20), archive.crash_points && self.random.percent(50));
+        let points = self.random.between(1, 20);
+        let wanted = archive.crash_points && self.random.percent(50);
         let hosted = self.machines[&id].hosted.as_ref().filter(|_| wanted);
         hosted.map(|hosted| hosted.process.crash_in(points)).is_some()
     }
@@ -198,7 +200,8 @@ impl World {
     pub fn heal(&mut self) -> Vec<u64> {
         self.faulty = false;
         self.links.heal();
-        (self.options.loss, self.options.duplicates) = (0, 0);
+        self.options.loss = 0;
+        self.options.duplicates = 0;
         let sync_ms = self.options.sync_ms;
         for machine in self.machines.values_mut() {
             machine.sync_ms = sync_ms;
@@ -231,7 +234,8 @@ impl World {
             false => self.all_hold(committed_index),
         };
         (!moved || !whole).then(|| {
-            let (progress, leader) = (self.progress(), self.leader());
+            let progress = self.progress();
+            let leader = self.leader();
             let nodes = self.describe();
             format!("progress {progress:?} since {before:?}, whole {whole}, leader {leader:#?}\n{nodes}")
         })
@@ -244,7 +248,9 @@ impl World {
                 Some(node) => format!("{:?}", node.view()),
                 None => format!("does not run: {:?}", machine.last_failure),
             };
-            let (id, life, busy_until) = (machine.id, machine.life, machine.busy_until);
+            let id = machine.id;
+            let life = machine.life;
+            let busy_until = machine.busy_until;
             format!("machine {id}: life {life}, busy until {busy_until} of {}, {state}", self.now)
         };
         self.machines.values().filter(|machine| !machine.is_retired).map(describe).collect::<Vec<_>>().join("\n")

@@ -264,7 +264,8 @@ impl World {
     /// Starts the tasks that run in a log node's process.
     fn host(&mut self, id: u64) {
         let (Some(hosting), Some(archive)) = (self.hosting.clone(), self.options.archive.clone()) else { return };
-        let (new_id, points) = (self.random.next_u64(), self.random.between(1, 12));
+        let new_id = self.random.next_u64();
+        let points = self.random.between(1, 12);
         // Also while it starts: a second crash before the first is repaired.
         let again = self.faulty && archive.crash_points && self.random.percent(25);
         let machine = self.machines.get_mut(&id).expect("it has started");
@@ -447,7 +448,8 @@ impl World {
     }
 
     fn start(&mut self, id: u64, life: u64) {
-        let (incarnation, election_seed) = (self.random.next_u64(), self.random.next_u64());
+        let incarnation = self.random.next_u64();
+        let election_seed = self.random.next_u64();
         let now = self.now;
         let Some(machine) = self.machines.get_mut(&id) else { return };
         if machine.is_retired || machine.node.is_some() || machine.life != life {
@@ -516,7 +518,9 @@ impl World {
         if self.options.archive.is_some() {
             self.trimming.node_worked(machine);
         }
-        let (busy_until, sync_ends, life) = (machine.busy_until, machine.sync_ends(), machine.life);
+        let busy_until = machine.busy_until;
+        let sync_ends = machine.sync_ends();
+        let life = machine.life;
         if busy_until > self.now || machine.is_behind() {
             self.at(busy_until.max(self.now), Event::Wake { machine: id, life });
         }
@@ -557,7 +561,9 @@ impl World {
         let (target, requests) = match client {
             ClientId::Writer(number) => {
                 self.prepare_pages(number);
-                let (now, random, writer) = (self.now, &mut self.random, &mut self.writers[number]);
+                let now = self.now;
+                let random = &mut self.random;
+                let writer = &mut self.writers[number];
                 let requests = writer.step(now, random, &nodes, &mut self.next_request, &mut self.history);
                 if writer.is_retired {
                     return;
@@ -565,7 +571,9 @@ impl World {
                 (writer.target, requests)
             }
             ClientId::Swapper(number) => {
-                let (now, random, swapper) = (self.now, &mut self.random, &mut self.swappers[number]);
+                let now = self.now;
+                let random = &mut self.random;
+                let swapper = &mut self.swappers[number];
                 let request = swapper.step(now, random, &nodes, &mut self.next_request, &mut self.register);
                 (swapper.target, request.into_iter().collect())
             }
@@ -617,7 +625,8 @@ impl World {
         };
         self.note("reply", &[reply.request, u64::from(reply.outcome.is_ok())]);
         let nodes = self.all();
-        let (now, random) = (self.now, &mut self.random);
+        let now = self.now;
+        let random = &mut self.random;
         match client {
             ClientId::Writer(number) => {
                 self.writers[number].answered(now, reply, random, &nodes, &mut self.history);

@@ -87,7 +87,8 @@ pub(crate) fn narrowed(array: ArrayRef, of: alluvium_types::DataType) -> ArrayRe
 
 /// None unless all numbers are short and show the same number of fractional digits.
 fn decimals(array: &ArrayRef) -> Option<ArrayRef> {
-    let (numbers, mut common) = (array.as_binary_view(), None);
+    let numbers = array.as_binary_view();
+    let mut common = None;
     let mantissas = (0..numbers.len()).map(|row| {
         if numbers.is_null(row) {
             return Some(0);

@@ -8,7 +8,8 @@ use crate::columns::values::datum;
 
 #[test]
 fn a_column_has_the_narrowest_form_that_gives_its_values_back() {
-    let (money, huge) = (Sql::NUMERIC.with_modifier(Numeric::modifier(12, 2)), "9".repeat(60));
+    let money = Sql::NUMERIC.with_modifier(Numeric::modifier(12, 2));
+    let huge = "9".repeat(60);
     let time = usual_form(Sql::TIMESTAMP);
     for (of, texts, form) in [
         (Sql::NUMERIC, &["1.50", "-0.25", "0.00"][..], DataType::Decimal128(18, 2)),

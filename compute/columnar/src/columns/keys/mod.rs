@@ -89,7 +89,8 @@ impl Key {
     }
 
     fn index_keys(&self, values: &ArrayRef) -> Result<ArrayRef> {
-        let (mut keys, mut key) = (BinaryViewBuilder::with_capacity(values.len()), Vec::new());
+        let mut keys = BinaryViewBuilder::with_capacity(values.len());
+        let mut key = Vec::new();
         let failed = || exec_datafusion_err!("cannot encode a value as a key");
         for row in 0..values.len() {
             match datum(values, row, self.of).ok_or_else(failed)? {

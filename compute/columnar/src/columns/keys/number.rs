@@ -12,7 +12,8 @@ use crate::expressions::function::number::Numbers;
 
 const GROUP_DIGITS: u32 = 19;
 const POWERS_OF_TEN: [u64; GROUP_DIGITS as usize + 1] = {
-    let (mut powers, mut at) = ([1; GROUP_DIGITS as usize + 1], 1);
+    let mut powers = [1; GROUP_DIGITS as usize + 1];
+    let mut at = 1;
     while at < powers.len() {
         powers[at] = 10 * powers[at - 1];
         at += 1;
@@ -28,7 +29,9 @@ const NAN: u32 = 0xF0_0000;
 
 /// The keys of numerics in any form.
 pub(crate) fn number_keys(array: &dyn Array) -> Result<ArrayRef> {
-    let (numbers, nulls, mut keys) = (Numbers::of(array)?, array.nulls(), ViewBuilder::with_capacity(array.len()));
+    let numbers = Numbers::of(array)?;
+    let nulls = array.nulls();
+    let mut keys = ViewBuilder::with_capacity(array.len());
     for row in 0..array.len() {
         match nulls.is_some_and(|nulls| nulls.is_null(row)) {
             true => keys.push_null(),
@@ -67,7 +70,8 @@ fn push_other_key(number: &Numeric, keys: &mut ViewBuilder) {
     else {
         return keys.push_view(view(if number.is_nan() { NAN } else { INFINITE }, 0, is_negative));
     };
-    let (digits, sign) = (text.trim_start_matches('-'), if is_negative { u8::MAX } else { 0 });
+    let digits = text.trim_start_matches('-');
+    let sign = if is_negative { u8::MAX } else { 0 };
     let head = FINITE + digits.len() as u32 - u32::from(scale);
     keys.push_with(|key| {
         key.extend(head.to_be_bytes()[1..].iter().map(|byte| byte ^ sign));
@@ -93,7 +97,8 @@ mod tests {
             ["0", "0.000", "1e-300", "1e-16383", "1e131071", "Infinity"].map(Into::into).into();
         // On both sides of each length at which a key or a number changes its representation.
         for length in [0, 1, 17, 18, 19, 20, 25, 26, 36, 37, 38, 39, 57] {
-            let (zeros, nines) = ("0".repeat(length), "9".repeat(length));
+            let zeros = "0".repeat(length);
+            let nines = "9".repeat(length);
             texts.extend([format!("1.{zeros}0"), format!("1.{zeros}1"), format!("1{zeros}"), format!("9{nines}")]);
             texts.extend([format!("0.{nines}9"), format!("0.{zeros}1")]);
         }

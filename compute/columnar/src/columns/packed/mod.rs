@@ -335,7 +335,8 @@ mod tests {
     use super::*;
 
     fn check(array: ArrayRef, is_packed: bool) {
-        let (column, length) = (Column::new(array.clone()), array.len());
+        let column = Column::new(array.clone());
+        let length = array.len();
         assert_eq!(!matches!(column, Column::Plain(_)), is_packed, "{array:?}");
         let all = column.read(Rows { from: 0, length, passing: None }).expect("rows");
         assert_eq!(&all, &array);

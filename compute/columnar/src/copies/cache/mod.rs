@@ -128,7 +128,8 @@ impl ColumnCache {
     }
 
     fn spill(&self, bytes: &[u8]) -> io::Result<Extent> {
-        let (blocks, mut extent) = (self.blocks()?, Extent::new());
+        let blocks = self.blocks()?;
+        let mut extent = Extent::new();
         for block in bytes.chunks(BLOCK_BYTES) {
             let key = self.next_block.fetch_add(1, Ordering::Relaxed);
             let at = blocks.write(key, (), block, false).transpose();

@@ -28,7 +28,8 @@ fn contents(copy: &TableCopy) -> Model {
     assert!(copy.segments.is_sorted_by(|one, next| one.segment.last_key < next.segment.first_key));
     let mut found = Model::new();
     for masked in copy.all() {
-        let (keys, length) = (masked.segment.keys().unwrap(), masked.segment.rows);
+        let keys = masked.segment.keys().unwrap();
+        let length = masked.segment.rows;
         assert!(keys.iter().is_sorted() && length <= SEGMENT_ROWS);
         let texts = masked.segment.columns[0].get().unwrap().read(Rows { from: 0, length, passing: None }).unwrap();
         for (row, text) in texts.as_string_view().iter().enumerate().filter(|(row, _)| masked.is_live(*row)) {
@@ -44,16 +45,21 @@ fn patches_and_compactions_keep_every_row_once() {
     let cache = ColumnCache::new(100 << 10, std::env::temp_dir(), 16 << 20);
     let layout =
         Layout { columns: vec![0.into()], types: vec![alluvium_types::DataType::TEXT.into()], cache: cache.clone() };
-    let (mut copy, mut model, mut state) = (TableCopy::new(layout, Vec::new()), Model::new(), 7u64);
+    let mut copy = TableCopy::new(layout, Vec::new());
+    let mut model = Model::new();
+    let mut state = 7u64;
     let mut below = |bound: u32| {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         (state >> 33) as u32 % bound
     };
     for round in 0..80 {
-        let (mut ranges, mut rows, mut from) = (Vec::new(), Model::new(), below(3000));
+        let mut ranges = Vec::new();
+        let mut rows = Model::new();
+        let mut from = below(3000);
         let longest = [1, 1, 1, 30, 30, 9000][below(6) as usize];
         while from < 14_000 {
-            let (last, deletes) = (from + below(longest), below(4) == 0);
+            let last = from + below(longest);
+            let deletes = below(4) == 0;
             let upper = if round % 2 == 0 { Bound::Included(key(last)) } else { Bound::Excluded(key(last + 1)) };
             ranges.push((Bound::Included(key(from)), upper));
             for number in from..=last {

@@ -196,7 +196,8 @@ pub(super) fn write_changes<'k>(
 
 /// The leaves as of `at`, and the keys.
 pub(super) fn read_changes(reader: &mut Reader, at: Lsn) -> Result<(Vec<Leaf>, Vec<Bytes>), FormatError> {
-    let (leaves, keys) = (reader.batch()?, reader.batch()?);
+    let leaves = reader.batch()?;
+    let keys = reader.batch()?;
     let [pages, lower] = leaves.columns() else { return Err(FormatError::Damaged) };
     let pages = pages.as_primitive_opt::<UInt64Type>().ok_or(FormatError::Damaged)?;
     let lower = lower.as_binary_opt::<i32>().ok_or(FormatError::Damaged)?;

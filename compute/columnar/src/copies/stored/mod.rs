@@ -279,7 +279,8 @@ impl StoredCopies {
         before: Option<&StoredAs>,
     ) -> Result<(StoredAs, Option<TableCopy>)> {
         let (_, manifest) = self.manifest().await?;
-        let (entry, columns) = (manifest.tables.get(&tree.0.0), copy.layout.columns.clone());
+        let entry = manifest.tables.get(&tree.0.0);
+        let columns = copy.layout.columns.clone();
         let own = before.filter(|before| entry.is_some_and(|entry| entry.name == before.name));
         if let Some(entry) = entry.filter(|_| own.is_none()) {
             let is_kept = at.0 < entry.at + ABANDONED_BYTES && self.known.lock().usable(tree).is_some();
@@ -385,7 +386,8 @@ impl StoredCopies {
     }
 
     async fn load_state(&self, entry: &Entry, layout: Layout, pool: &Pool, supervisor: &Supervisor) -> Result<Loaded> {
-        let (at, (state, mut reader, state_bytes)) = (Lsn(entry.at), self.state(entry).await?);
+        let at = Lsn(entry.at);
+        let (state, mut reader, state_bytes) = self.state(entry).await?;
         if state.types != layout.types {
             return Err(StoredError::OtherTypes);
         }
@@ -394,7 +396,9 @@ impl StoredCopies {
         let layout = Arc::new(layout);
         let segments: Vec<(Arc<Segment>, String, usize)> = stream::iter(state.segments)
             .map(|name| {
-                let (objects, key, layout) = (self.objects.clone(), self.key(&name), layout.clone());
+                let objects = self.objects.clone();
+                let key = self.key(&name);
+                let layout = layout.clone();
                 // A task of its own: unpacking takes longer than reading.
                 let task = pool.hand_off(supervisor, async move {
                     let bytes = get(&objects, &key).await?;

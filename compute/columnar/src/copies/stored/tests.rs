@@ -62,9 +62,11 @@ fn leaves() -> Vec<Leaf> {
 
 #[tokio::test]
 async fn what_is_stored_comes_back_and_what_is_replaced_is_deleted() {
-    let (objects, at) = (store(), LSN);
+    let objects = store();
+    let at = LSN;
     let copies = copies(&objects, 1 << 20);
-    let (first, second) = (segment(0), segment(100));
+    let first = segment(0);
+    let second = segment(100);
     let before = copies.save(tree(1), &copy(vec![first.clone(), second]), at, &leaves(), None).await;
     let (before, _) = before.expect("stored");
     assert_eq!(count(&objects).await, 4, "the manifest, a state and two segments");
@@ -83,7 +85,8 @@ async fn what_is_stored_comes_back_and_what_is_replaced_is_deleted() {
         .expect("there is one");
     assert_eq!((loaded.at, loaded.leaves, loaded.changed.len()), (LSN, leaves(), 0));
     for (found, expected) in loaded.copy.segments.iter().zip(&renewed.segments) {
-        let (found, expected) = (&found.segment, &expected.segment);
+        let found = &found.segment;
+        let expected = &expected.segment;
         assert_eq!(found.keys().unwrap(), expected.keys().unwrap());
         let all = Rows { from: 0, length: 10, passing: None };
         for (found, expected) in found.columns.iter().zip(&expected.columns) {
@@ -107,8 +110,10 @@ async fn what_is_stored_comes_back_and_what_is_replaced_is_deleted() {
 
 #[tokio::test]
 async fn damaged_copies_are_stored_anew() {
-    let (objects, at) = (store(), LSN);
-    let (one, all) = (copies(&objects, 1 << 20), copy(vec![segment(0)]));
+    let objects = store();
+    let at = LSN;
+    let one = copies(&objects, 1 << 20);
+    let all = copy(vec![segment(0)]);
     one.save(tree(1), &all, at, &leaves(), None).await.expect("stored");
     for key in objects.list("branches/7/columns").await.expect("a list") {
         if !key.ends_with("manifest") {
@@ -126,7 +131,8 @@ async fn damaged_copies_are_stored_anew() {
 
 #[tokio::test]
 async fn the_oldest_copies_make_room() {
-    let (objects, all) = (store(), copy(vec![segment(0)]));
+    let objects = store();
+    let all = copy(vec![segment(0)]);
     let copies = copies(&objects, all.bytes() * 2);
     for number in 1..=3 {
         let at = Lsn(LSN.0 + number);
@@ -175,11 +181,13 @@ async fn flip(objects: &ObjectStore, key: &str) {
 #[tokio::test]
 async fn a_flipped_bit_in_any_object_is_reported_by_the_scrubber_or_its_reader() {
     for (name, scrubs) in ["manifest", "1-1", "1-2"].into_iter().flat_map(|name| [(name, false), (name, true)]) {
-        let (found, key) = (Arc::new(Mutex::new(Vec::new())), format!("branches/7/columns/{name}"));
+        let found = Arc::new(Mutex::new(Vec::new()));
+        let key = format!("branches/7/columns/{name}");
         let sink = found.clone();
         let objects = store()
             .with_sink(alluvium_storage::object::FindingSink(Arc::new(move |finding| sink.lock().push(finding))));
-        let (first, all) = (StoredCopies { base_number: 0, ..copies(&objects, 1 << 20) }, copy(vec![segment(0)]));
+        let first = StoredCopies { base_number: 0, ..copies(&objects, 1 << 20) };
+        let all = copy(vec![segment(0)]);
         for number in [1, 2] {
             first.save(tree(number), &all, LSN, &leaves(), None).await.expect("stored");
         }
@@ -210,7 +218,8 @@ async fn a_flipped_bit_in_any_object_is_reported_by_the_scrubber_or_its_reader()
 async fn the_loss_of_the_manifest_gives_no_name_out_twice() {
     for (expires, loses_all) in [(false, false), (true, false), (false, true)] {
         let objects = store();
-        let (old, new) = (copies(&objects, 1 << 20), copies(&objects, 1 << 20));
+        let old = copies(&objects, 1 << 20);
+        let new = copies(&objects, 1 << 20);
         old.save(tree(1), &copy(vec![segment(0)]), LSN, &leaves(), None).await.expect("stored");
         flip(&objects, "branches/7/columns/manifest").await;
         if expires {

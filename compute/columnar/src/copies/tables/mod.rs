@@ -217,7 +217,9 @@ impl Tables {
         known.uses += 1;
         let used = known.uses;
         let known = known.tables.entry(source.table.tree).or_default();
-        (known.used, known.pause_rounds, known.source) = (used, 0, Some(source.clone()));
+        known.used = used;
+        known.pause_rounds = 0;
+        known.source = Some(source.clone());
         let found = known.newest.clone().filter(|newest| newest.copy.layout.has(&source.table, columns));
         known.failures.retain(|failure| failure.at.elapsed() < RETRY_AFTER);
         if found.is_none()
@@ -316,7 +318,8 @@ impl Tables {
     /// Reads the columns that are `needed` or wanted, of the newest rows, and those that take little: the next queries will ask for some of
     /// them, and each time the rows would have to be read again.
     fn read(&self, source: &TableSource, needed: &[ColumnId], interrupt: Arc<Interrupt>) -> Result<Version> {
-        let (table, began) = (&source.table, Instant::now());
+        let table = &source.table;
+        let began = Instant::now();
         let (wanted, lacks_room) = {
             let mut known = self.known.lock();
             let known = known.tables.entry(table.tree).or_default();
@@ -347,7 +350,9 @@ impl Tables {
         }
         match &outcome {
             Ok(version) => {
-                let (rows, bytes, ms) = (version.copy.rows(), version.copy.bytes(), began.elapsed().as_millis() as u64);
+                let rows = version.copy.rows();
+                let bytes = version.copy.bytes();
+                let ms = began.elapsed().as_millis() as u64;
                 tracing::info!(table = table.name, rows, bytes, ms, "built a columnar copy of a table");
                 self.install(source, version.clone(), None);
             }
@@ -367,7 +372,8 @@ impl Tables {
         match (derived_from, &place.newest) {
             (None, _) => {
                 place.failures.retain(|failure| !failure.is_within(&version.copy.layout.columns));
-                (place.older, place.source) = (None, Some(source.clone()));
+                place.older = None;
+                place.source = Some(source.clone());
             }
             (Some(from), Some(newest)) if Arc::ptr_eq(&from.copy.layout, &newest.copy.layout) => {}
             (Some(_), _) => return,
@@ -432,7 +438,8 @@ impl KnownTable {
         let mut columns = &tried - &present;
         // The copy's own columns cannot be read any more.
         if columns.is_empty() {
-            (columns, self.newest) = (tried, None);
+            columns = tried;
+            self.newest = None;
         }
         self.wanted = &self.wanted - &columns;
         if self.failures.len() == MAX_FAILURES {
@@ -448,7 +455,8 @@ impl TableSource {
         if context.catalog.has_uncommitted_definition(table.oid) || context.statement.is_own_tree(table.tree) {
             return Err(refused(format!("this transaction has created or altered table {}", table.name)));
         }
-        let (database, catalog_version) = (context.catalog.database_oid(), context.catalog.version());
+        let database = context.catalog.database_oid();
+        let catalog_version = context.catalog.version();
         Ok(TableSource {
             store: Arc::downgrade(&context.store),
             table: table.clone(),

@@ -108,7 +108,8 @@ impl Tables {
     }
 
     fn load_now(&self, storing: &Storing, source: &TableSource, interrupt: &Arc<Interrupt>) -> Result<Option<Version>> {
-        let (table, began) = (&source.table, Instant::now());
+        let table = &source.table;
+        let began = Instant::now();
         let layout = |columns| Layout::new(table, columns, &self.cache);
         let delegation = Delegation::apart_from(interrupt);
         let loading = storing.copies.load(table.tree, layout, &storing.pool, delegation.supervisor());
@@ -135,7 +136,8 @@ impl Tables {
         );
         self.install(source, found.clone(), None);
         if let Some(known) = self.known.lock().tables.get_mut(&table.tree) {
-            (known.stored, known.loaded_bytes) = (Some(stored), read_bytes);
+            known.stored = Some(stored);
+            known.loaded_bytes = read_bytes;
         }
         Ok(Some(found))
     }
@@ -143,7 +145,8 @@ impl Tables {
     /// Stores a copy if what is stored of it is old. By the upkeep.
     pub(super) fn store(&self, source: &TableSource) -> Result<()> {
         let (Some(storing), Some(store)) = (&self.storing, source.store.upgrade()) else { return Ok(()) };
-        let (tree, durable) = (source.table.tree, store.durable_lsn());
+        let tree = source.table.tree;
+        let durable = store.durable_lsn();
         let known =
             self.known.lock().tables.get(&tree).and_then(|known| Some((known.newest.clone()?, known.stored.clone())));
         let Some((newest, before)) = known.filter(|(newest, _)| newest.copy.layout.has(&source.table, &[])) else {

@@ -96,7 +96,8 @@ impl Tables {
         };
         let mut pause = None;
         for (source, before) in followed {
-            let (table, began) = (&source.table, Instant::now());
+            let table = &source.table;
+            let began = Instant::now();
             let is_replica = source.store.upgrade().is_some_and(|store| store.changed_keys().is_none());
             if !is_replica || !before.copy.layout.has(table, &[]) {
                 continue;

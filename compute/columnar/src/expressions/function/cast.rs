@@ -50,7 +50,8 @@ fn rescaled<T: ArrowPrimitiveType<Native: Into<i128>>>(
     zeros: u8,
 ) -> Result<ArrayRef> {
     let power = |digits: u8| 10i128.checked_pow(digits.into()).ok_or_else(no_result);
-    let (factor, limit) = (power(zeros)?, power(precision.saturating_sub(zeros))?.unsigned_abs());
+    let factor = power(zeros)?;
+    let limit = power(precision.saturating_sub(zeros))?.unsigned_abs();
     checked::<T, Decimal128Type>(values, to, |value| {
         let value: i128 = value.into();
         (value.unsigned_abs() < limit).then(|| value * factor)

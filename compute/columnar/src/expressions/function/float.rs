@@ -16,7 +16,8 @@ fn checked(
     operation: impl Fn(f64, f64) -> f64,
     may_be_zero: impl Fn(f64, f64) -> bool,
 ) -> Result<ArrayRef> {
-    let (left, right) = (arrays[0].as_primitive::<Float64Type>(), arrays[1].as_primitive::<Float64Type>());
+    let left = arrays[0].as_primitive::<Float64Type>();
+    let right = arrays[1].as_primitive::<Float64Type>();
     let results = try_binary::<_, _, _, Float64Type>(left, right, |left, right| {
         let result = operation(left, right);
         let overflows = !result.is_finite() && left.is_finite() && right.is_finite();

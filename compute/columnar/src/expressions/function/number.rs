@@ -61,7 +61,8 @@ fn nulls_of(arrays: &[ArrayRef]) -> Option<NullBuffer> {
 
 /// An array of `result` for each row in which no operand is NULL.
 fn each_number(arrays: &[ArrayRef], result: impl Fn(usize) -> Option<Numeric>) -> Result<ArrayRef> {
-    let (rows, nulls) = (arrays[0].len(), nulls_of(arrays));
+    let rows = arrays[0].len();
+    let nulls = nulls_of(arrays);
     let mut results = ViewBuilder::with_capacity(rows);
     for row in 0..rows {
         match nulls.as_ref().is_some_and(|nulls| nulls.is_null(row)) {
@@ -143,7 +144,8 @@ pub(crate) fn arithmetic(operator: Intrinsic, operands: Vec<Physical>) -> Option
         _ => return None,
     };
     Some(Function::total(format!("numeric {operator:?}"), operands, BYTES, move |arrays| {
-        let (left, right) = (Numbers::of(&arrays[0])?, Numbers::of(&arrays[1])?);
+        let left = Numbers::of(&arrays[0])?;
+        let right = Numbers::of(&arrays[1])?;
         each_number(arrays, |row| operation(&left.at(row), &right.at(row)).ok())
     }))
 }
@@ -151,7 +153,9 @@ pub(crate) fn arithmetic(operator: Intrinsic, operands: Vec<Physical>) -> Option
 /// A comparison.
 pub(crate) fn compare(comparison: Comparison, operands: Vec<Physical>) -> Physical {
     Function::total(format!("numeric {comparison:?}"), operands, DataType::Boolean, move |arrays| {
-        let (left, right, nulls) = (Numbers::of(&arrays[0])?, Numbers::of(&arrays[1])?, nulls_of(arrays));
+        let left = Numbers::of(&arrays[0])?;
+        let right = Numbers::of(&arrays[1])?;
+        let nulls = nulls_of(arrays);
         let holds = BooleanBuffer::collect_bool(arrays[0].len(), |row| {
             nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row)) && comparison.holds(left.at(row).cmp(&right.at(row)))
         });
@@ -162,7 +166,8 @@ pub(crate) fn compare(comparison: Comparison, operands: Vec<Physical>) -> Physic
 /// `floor(a / b)` of two decimal arrays, the usual way to make buckets. It needs no digits of the quotient.
 pub(crate) fn floor_of_quotient(operands: Vec<Physical>, result: DataType) -> Physical {
     Function::total("floor of a quotient", operands, result.clone(), move |arrays| {
-        let (left, right) = (Numbers::of(&arrays[0])?, Numbers::of(&arrays[1])?);
+        let left = Numbers::of(&arrays[0])?;
+        let right = Numbers::of(&arrays[1])?;
         let (Numbers::Decimal(dividends, left_scale), Numbers::Decimal(divisors, right_scale)) = (&left, &right) else {
             return internal_err!("the operands of a division are not decimals");
         };

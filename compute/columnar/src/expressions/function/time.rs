@@ -35,7 +35,8 @@ impl DayCache {
         let entries = self.0.get_or_init(|| (0..CACHED_DAYS).map(|_| AtomicU64::new(0)).collect());
         let day = us.div_euclid(DAY_US);
         // No day has the tag 0 of an empty entry.
-        let (tag, entry) = (day as u32 ^ (1 << 31), &entries[day as usize % CACHED_DAYS]);
+        let tag = day as u32 ^ (1 << 31);
+        let entry = &entries[day as usize % CACHED_DAYS];
         let known = entry.load(Ordering::Relaxed);
         if (known >> 32) as u32 == tag {
             return Some(known as i32);
@@ -71,7 +72,8 @@ impl Shift {
         let Some(convert) = &self.convert else { return Some(us) };
         let seconds = self.offsets.get(us, |first| {
             let offset = |us: i64| i32::try_from((convert(us)? - us) / SECOND_US).ok();
-            let (early, late) = (offset(first)?, offset(first + DAY_US - 1)?);
+            let early = offset(first)?;
+            let late = offset(first + DAY_US - 1)?;
             Some(if early == late { early } else { Shift::CHANGES })
         })?;
         if seconds == Shift::CHANGES { convert(us) } else { Some(us + i64::from(seconds) * SECOND_US) }
@@ -196,7 +198,8 @@ pub(crate) fn midnight(date: Physical) -> Physical {
 /// A date plus `sign` times an `integer` of days.
 pub(crate) fn add_days(operands: Vec<Physical>, sign: i64) -> Physical {
     Function::total(format!("date + {sign} * days"), operands, DataType::Date32, move |arrays| {
-        let (dates, days) = (arrays[0].as_primitive::<Date32Type>(), arrays[1].as_primitive::<Int32Type>());
+        let dates = arrays[0].as_primitive::<Date32Type>();
+        let days = arrays[1].as_primitive::<Int32Type>();
         Ok(Arc::new(try_binary::<_, _, _, Date32Type>(dates, days, |date, days| {
             let sum = i64::from(date) + sign * i64::from(days);
             match date {

@@ -60,11 +60,13 @@ fn counterpart(leaf: Leaf, to: DataType) -> DataType {
 
 /// The element type of `to`, and the part of a list that becomes an element, with the number of dimensions above it.
 fn elements_of(mut shape: &Shape, to: DataType) -> Option<(DataType, &Shape, usize)> {
-    let (element, mut dimensions) = (to.element().filter(|_| to.array)?, 0);
+    let element = to.element().filter(|_| to.array)?;
+    let mut dimensions = 0;
     while let Shape::List(item) = shape
         && (dimensions == 0 || !element.array)
     {
-        (shape, dimensions) = (item, dimensions + 1);
+        shape = item;
+        dimensions += 1;
     }
     (1..=alluvium_types::Array::MAX_DIMENSIONS).contains(&dimensions).then_some((element, shape, dimensions))
 }

@@ -112,7 +112,8 @@ pub(super) struct Download {
 impl Download {
     /// Requests the first window. `range` lies within the object.
     pub(super) fn start(object: &Arc<Object>, range: Range<u64>, window_bytes: u64) -> Download {
-        let (object, start) = (object.clone(), range.start);
+        let object = object.clone();
+        let start = range.start;
         let mut download = Download { object, range, window_bytes, start, window: Bytes::new(), next: None };
         download.next = Some(download.request(start));
         download

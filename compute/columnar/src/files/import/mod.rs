@@ -100,9 +100,11 @@ fn feed(
     let pool = &workers.pool;
     let delegation = Delegation::of(interrupt);
     let supervisor = delegation.supervisor();
-    let (progress, requests) = (copy.progress().clone(), Arc::new(Semaphore::new(MAX_REQUESTS)));
+    let progress = copy.progress().clone();
+    let requests = Arc::new(Semaphore::new(MAX_REQUESTS));
     progress.bytes_total.add(found.iter().map(ForeignObject::bytes).sum());
-    let (mut found, mut open) = (found.into_iter(), VecDeque::new());
+    let mut found = found.into_iter();
+    let mut open = VecDeque::new();
     loop {
         for object in found.by_ref().take(OPEN_FILES - open.len()) {
             let (sender, pieces) = mpsc::channel((2 * workers.partitions).clamp(4, 16));
@@ -136,7 +138,8 @@ fn feed(
 
 /// Starts the thread that reads a file. It ends with the file, or when the queue's receiver is dropped.
 fn start_reader(object: Arc<Object>, copy: &CopyIn, queue: Queue) -> Result<()> {
-    let (parser, has_column_list) = (copy.parser().clone(), copy.has_column_list());
+    let parser = copy.parser().clone();
+    let has_column_list = copy.has_column_list();
     let supervisor = queue.supervisor.clone();
     let read = move || {
         let outcome = match parser.format() {
@@ -151,7 +154,8 @@ fn start_reader(object: Arc<Object>, copy: &CopyIn, queue: Queue) -> Result<()> 
 
 /// Reads a file in the text, csv or binary format.
 fn read_stream(object: &Arc<Object>, parser: &Arc<LineParser>, queue: &Queue) -> Result<()> {
-    let (mut download, mut splitter) = (Download::start(object, 0..object.bytes(), WINDOW_BYTES), parser.splitter());
+    let mut download = Download::start(object, 0..object.bytes(), WINDOW_BYTES);
+    let mut splitter = parser.splitter();
     let mut at = 0;
     while at < object.bytes() {
         supervision::poll()?;
@@ -162,7 +166,8 @@ fn read_stream(object: &Arc<Object>, parser: &Arc<LineParser>, queue: &Queue) ->
             queue.push(length, 0, || Piece::Binary(bytes))?;
             continue;
         }
-        let (mut block, parser) = (splitter.split(&bytes, at == object.bytes()), parser.clone());
+        let mut block = splitter.split(&bytes, at == object.bytes());
+        let parser = parser.clone();
         queue.push(length, block.held_bytes(), move || {
             parser.parse_ahead(&mut block);
             Piece::Lines(block)

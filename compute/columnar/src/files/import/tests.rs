@@ -274,7 +274,8 @@ fn an_object_that_is_replaced_is_not_read_further() {
 
 #[test]
 fn reads_cross_windows_and_stay_within_their_range() {
-    let (bed, runtime) = (Bed::new("SELECT"), tokio::runtime::Runtime::new().unwrap());
+    let bed = Bed::new("SELECT");
+    let runtime = tokio::runtime::Runtime::new().unwrap();
     let content: Vec<u8> = (0..100).collect();
     bed.put("a", &content);
     let found = block_on(bed.objects.find("exports/a")).unwrap();

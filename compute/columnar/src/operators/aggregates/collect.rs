@@ -92,7 +92,8 @@ impl States for Collect {
         let lists = states.as_list::<i32>();
         let owners = lists.offsets().lengths().zip(groups);
         let owners: Vec<u32> = owners.flat_map(|(length, group)| std::iter::repeat_n(*group as u32, length)).collect();
-        let (owners, first) = (UInt32Array::from(owners), lists.offsets()[0] as usize);
+        let owners = UInt32Array::from(owners);
+        let first = lists.offsets()[0] as usize;
         (0..owners.len()).step_by(PIECE).try_for_each(|from| {
             let length = PIECE.min(owners.len() - from);
             self.add(owners.slice(from, length), &lists.values().slice(first + from, length))
@@ -109,13 +110,15 @@ impl States for Collect {
         let mut lengths = vec![0; count + 1];
         groups.values().iter().for_each(|group| lengths[place(*group)] += 1);
         let offsets = OffsetBuffer::<i32>::from_lengths(lengths[..count].iter().copied());
-        let (mut next, mut rows) = (offsets.to_vec(), vec![0; groups.len()]);
+        let mut next = offsets.to_vec();
+        let mut rows = vec![0; groups.len()];
         for (row, group) in groups.values().iter().enumerate() {
             let next = &mut next[place(*group)];
             rows[*next as usize] = row as u32;
             *next += 1;
         }
-        let (rows, listed) = (UInt32Array::from(rows), offsets[count] as usize);
+        let rows = UInt32Array::from(rows);
+        let listed = offsets[count] as usize;
         let rest = rows.slice(listed, rows.len() - listed);
         let renumbered = rest.unary::<_, UInt32Type>(|row| groups.value(row as usize) - count as u32);
         self.add(renumbered, &take(&values, &rest, None)?)?;
@@ -155,7 +158,8 @@ impl States for First {
     }
 
     fn update(&mut self, arguments: &[ArrayRef], groups: &[usize]) -> Result<()> {
-        let (nulls, mut rows) = (arguments[0].nulls(), Vec::new());
+        let nulls = arguments[0].nulls();
+        let mut rows = Vec::new();
         for (row, group) in groups.iter().enumerate() {
             if self.places[*group].0 == 0 && nulls.is_none_or(|nulls| nulls.is_valid(row)) {
                 self.places[*group] = (self.arrays.len(), rows.len());
@@ -170,7 +174,8 @@ impl States for First {
 
     fn emit(&mut self, groups: EmitTo) -> Result<ArrayRef> {
         let places = groups.take_needed(&mut self.places);
-        let (emitted, rest) = (self.values(&places)?, self.values(&self.places)?);
+        let emitted = self.values(&places)?;
+        let rest = self.values(&self.places)?;
         self.arrays.truncate(1);
         self.places.fill((0, 0));
         self.merge(&rest, &(0..rest.len()).collect::<Vec<_>>())?;

@@ -93,8 +93,10 @@ pub(crate) fn continuous_percentile(list: Physical, fraction: f64, descending: b
 /// `percentile_disc` of lists without NULLs: the values, which are of type `of`, and their sort keys.
 pub(crate) fn discrete_percentile(both: [Physical; 2], of: DataType, fraction: f64, order: SortOptions) -> Physical {
     Function::nullable(format!("percentile_disc {fraction} {order}"), both.into(), of, move |arrays| {
-        let (values, keys) = (&arrays[0], &arrays[1]);
-        let (compare, mut rows) = (make_comparator(elements(keys), elements(keys), order)?, Vec::new());
+        let values = &arrays[0];
+        let keys = &arrays[1];
+        let compare = make_comparator(elements(keys), elements(keys), order)?;
+        let mut rows = Vec::new();
         let found = lists(keys).map(|list| {
             let rank =
                 ((fraction * list.len() as f64).ceil() as usize).saturating_sub(1).min(list.len().checked_sub(1)?);
@@ -112,7 +114,8 @@ pub(crate) fn discrete_percentile(both: [Physical; 2], of: DataType, fraction: f
 pub(crate) fn statistic(function: AggregateRef, sums: Vec<Physical>, result: DataType) -> Physical {
     Function::nullable(function.name().to_owned(), sums, result.clone(), move |arrays| {
         use alluvium_types::DataType as Sql;
-        let (eval, mut results) = (EvalContext::detached(), Builder::new(&result));
+        let eval = EvalContext::detached();
+        let mut results = Builder::new(&result);
         for row in 0..arrays[0].len() {
             poll()?;
             let mut state = function.state();
@@ -163,7 +166,9 @@ impl Replay {
             comparators.iter().map(|compare| compare(*a, *b)).find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
         };
         let types: Vec<_> = self.arguments.iter().map(|(of, _)| *of).collect();
-        let (mut results, mut rows, mut values) = (Builder::new(&self.result), Vec::new(), Vec::new());
+        let mut results = Builder::new(&self.result);
+        let mut rows = Vec::new();
+        let mut values = Vec::new();
         for list in lists(&arrays[0]) {
             poll()?;
             rows.clear();

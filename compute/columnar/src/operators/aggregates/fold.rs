@@ -66,7 +66,10 @@ impl<S: Semigroup> Fold for S {
             Ok(())
         })?;
         // `suffixes[n]` is the fold of the `n + 1` rows before `middle`, and `back` that of `middle..end`.
-        let (mut suffixes, mut middle, mut end, mut back) = (Vec::<Option<S::Value>>::new(), 0, 0, None);
+        let mut suffixes = Vec::<Option<S::Value>>::new();
+        let mut middle = 0;
+        let mut end = 0;
+        let mut back = None;
         let mut results = Vec::with_capacity(frames.len());
         for frame in frames {
             if frame.start > middle || frame.start < middle - suffixes.len() || frame.end < end {
@@ -77,7 +80,8 @@ impl<S: Semigroup> Fold for S {
                     append(self, &mut suffix, suffixes.last().and_then(Option::as_ref))?;
                     suffixes.push(suffix);
                 }
-                (end, back) = (middle, None);
+                end = middle;
+                back = None;
             }
             values[end..frame.end].iter().try_for_each(|value| append(self, &mut back, value.as_ref()))?;
             end = frame.end;

@@ -289,8 +289,8 @@ mod tests {
     fn groups_count_and_compare_what_is_there_and_wanted() {
         let texts: [ArrayRef; 1] =
             [Arc::new(StringViewArray::from(vec![Some("b"), None, Some("a"), Some("é"), Some("zz")]))];
-        let (groups, filter) =
-            ([0, 0, 0, 2, 2], BooleanArray::from(vec![Some(true), None, Some(true), Some(true), None]));
+        let groups = [0, 0, 0, 2, 2];
+        let filter = BooleanArray::from(vec![Some(true), None, Some(true), Some(true), None]);
         let mut counts = Counts::default();
         counts.update_batch(&texts, &groups, Some(&filter), 3).expect("counted");
         let states = counts.convert_to_state(&texts, Some(&filter)).expect("states");

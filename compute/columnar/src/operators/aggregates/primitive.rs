@@ -71,7 +71,8 @@ impl Primitive {
 
     /// Its form for groups.
     pub(crate) fn function(self, form: &DataType) -> Arc<AggregateUDF> {
-        let (result, of) = (self.result(form), form.clone());
+        let result = self.result(form);
+        let of = form.clone();
         let is_own_key = crate::columns::keys::is_own_key(form);
         match (self, self.fold(form)) {
             (Primitive::Count | Primitive::CountDistinct, _) => super::count(),

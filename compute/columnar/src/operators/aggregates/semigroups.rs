@@ -207,15 +207,18 @@ impl Semigroup for Moments {
         let [ys, xs] = [0, arrays.len() - 1].map(|at| arrays[at].as_primitive::<Float64Type>());
         let spread = |is_finite: bool| if is_finite { 0.0 } else { f64::NAN };
         valid_rows(ys, |row| {
-            let (y, x) = (ys.value(row), xs.value(row));
-            let (of_y, of_x) = (spread(y.is_finite()), spread(x.is_finite()));
+            let y = ys.value(row);
+            let x = xs.value(row);
+            let of_y = spread(y.is_finite());
+            let of_x = spread(x.is_finite());
             if xs.is_valid(row) { each(row, [1.0, y, of_y, x, of_x, of_y + of_x]) } else { Ok(()) }
         })
     }
 
     #[inline]
     fn combine(&self, earlier: &mut Sums, later: &Sums) -> Result<()> {
-        let ([n, y, _, x, ..], [m, other_y, _, other_x, ..]) = (*earlier, *later);
+        let [n, y, _, x, ..] = *earlier;
+        let [m, other_y, _, other_x, ..] = *later;
         let count = n + m;
         let (from_y, from_x, scale) = match m == 1.0 {
             true => (other_y * count - (y + other_y), other_x * count - (x + other_x), 1.0 / (count * n)),

@@ -224,7 +224,9 @@ impl Input {
     ) -> Result<Input> {
         let Projection { columns, kept } = projection;
         let places: Vec<usize> = columns.iter().map(|column| copy.layout.place(column)).collect();
-        let (tests, mut pieces, mut skipped) = (bounds::tests(&filters), Vec::new(), 0);
+        let tests = bounds::tests(&filters);
+        let mut pieces = Vec::new();
+        let mut skipped = 0;
         for (at, masked) in copy.all().enumerate().filter(|(_, masked)| masked.live_rows > 0) {
             let here = ranges.map_or_else(|| Ok(Some(masked.clone())), |ranges| masked.within(ranges));
             let Some(Masked { segment, live, .. }) = here.map_err(external)? else { continue };
@@ -232,7 +234,8 @@ impl Input {
             // What cannot be told from the bounds, the filters tell.
             if bounds::may_pass(&tests, schema, &bounds).unwrap_or(true) {
                 let columns = places.iter().map(|place| (segment.columns[*place].clone(), OnceLock::new())).collect();
-                let (rows, widened) = (segment.rows, widened.clone());
+                let rows = segment.rows;
+                let widened = widened.clone();
                 pieces.push(Piece {
                     columns,
                     bounds,

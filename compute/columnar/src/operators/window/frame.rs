@@ -31,7 +31,8 @@ pub(crate) struct Frame {
 impl Frame {
     /// The frame of each row.
     pub(super) fn ranges(&self, batch: &RecordBatch, layout: &Layout) -> Result<Vec<Range<usize>>> {
-        let (starts, ends) = (self.start.rows(batch, layout, false)?, self.end.rows(batch, layout, true)?);
+        let starts = self.start.rows(batch, layout, false)?;
+        let ends = self.end.rows(batch, layout, true)?;
         Ok(starts.into_iter().zip(ends).map(|(start, end)| start..end.max(start)).collect())
     }
 }

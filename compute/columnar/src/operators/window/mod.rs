@@ -88,7 +88,8 @@ pub(crate) struct Place {
 impl Layout {
     /// A result for each row.
     fn map<T>(&self, mut result: impl FnMut(&Place) -> T) -> Vec<T> {
-        let (mut results, mut first) = (Vec::with_capacity(self.peers[self.peers.len() - 1]), 0);
+        let mut results = Vec::with_capacity(self.peers[self.peers.len() - 1]);
+        let mut first = 0;
         for ends in self.partitions.windows(2) {
             let groups = first..first + self.peers[first..].iter().take_while(|start| **start < ends[1]).count();
             for group in groups.clone() {
@@ -118,8 +119,10 @@ impl Call {
             }
             Call::Ntile(buckets) => Arc::new(Int32Array::from(layout.map(|at| {
                 // The first buckets have one row more.
-                let (size, larger) = (at.partition.len() / buckets, at.partition.len() % buckets);
-                let (row, in_larger) = (at.row - at.partition.start, larger * (size + 1));
+                let size = at.partition.len() / buckets;
+                let larger = at.partition.len() % buckets;
+                let row = at.row - at.partition.start;
+                let in_larger = larger * (size + 1);
                 (if row < in_larger { row / (size + 1) } else { larger + (row - in_larger) / size }) as i32 + 1
             }))),
             Call::Lead(arguments, offset) => {
@@ -204,7 +207,8 @@ impl Partitions {
 impl Window {
     /// The operator. No partition of the window may be in two partitions of `input`.
     pub(crate) fn operator(self, input: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
-        let (schema, window) = (self.schema.clone(), Arc::new(self));
+        let schema = self.schema.clone();
+        let window = Arc::new(self);
         if window.calls.iter().all(|call| matches!(call, Call::Rank(_))) {
             return StreamingExec::over("RankExec", input, schema, move |input, _, _| {
                 ranks::ranked(window.clone(), input)

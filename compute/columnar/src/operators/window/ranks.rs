@@ -48,7 +48,8 @@ impl Counters {
 
 /// For each row, whether it differs in a key from the one before. `last` is the row before the batch.
 fn begins(keys: &[Physical], last: Option<&RecordBatch>, batch: &RecordBatch) -> Result<Vec<bool>> {
-    let (arrays, mut first) = (arrays_of(keys, batch)?, last.is_none());
+    let arrays = arrays_of(keys, batch)?;
+    let mut first = last.is_none();
     if let Some(last) = last {
         for (before, key) in arrays_of(keys, last)?.iter().zip(&arrays) {
             first |= distinct(before, &key.slice(0, 1))?.value(0);
@@ -59,7 +60,8 @@ fn begins(keys: &[Physical], last: Option<&RecordBatch>, batch: &RecordBatch) ->
 
 /// The input with the results of a window that has only ranking functions.
 pub(super) fn ranked(window: Arc<Window>, input: BatchStream) -> BatchStream {
-    let (mut counters, mut last) = (vec![Counters::default(); window.calls.len()], None);
+    let mut counters = vec![Counters::default(); window.calls.len()];
+    let mut last = None;
     let ranked = input.map(move |batch| {
         let batch = batch?;
         let Some(last_row) = batch.num_rows().checked_sub(1) else {

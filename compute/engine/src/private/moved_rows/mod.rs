@@ -123,7 +123,8 @@ impl Moves {
         if self.unrecorded > mark.unrecorded_moves && self.incomplete.contains(&tree) {
             return Location::Unknown;
         }
-        let (mut reached, mut from) = (key.clone(), mark.recorded_moves);
+        let mut reached = key.clone();
+        let mut from = mark.recorded_moves;
         for run in &self.spilled {
             loop {
                 match run.next_event(tree, &reached, (Lsn::ZERO, from)) {
@@ -134,7 +135,8 @@ impl Moves {
                 }
             }
         }
-        let (mut present, skipped) = (&reached, from.saturating_sub(self.spilled_count()));
+        let mut present = &reached;
+        let skipped = from.saturating_sub(self.spilled_count());
         for moved in self.list.iter().skip(skipped).filter(|moved| moved.tree == tree) {
             if moved.from == *present {
                 present = &moved.to;
@@ -342,7 +344,8 @@ impl History {
         if self.incomplete.get(&tree).is_some_and(|commit| *commit > snapshot) {
             return Ok(Location::Unknown);
         }
-        let (mut present, mut from) = (Bytes::copy_from_slice(key), (snapshot, usize::MAX));
+        let mut present = Bytes::copy_from_slice(key);
+        let mut from = (snapshot, usize::MAX);
         loop {
             match self.next_event(tree, &present, from)? {
                 Some((_, Some(to))) if to.is_empty() => return Ok(Location::OtherTree),

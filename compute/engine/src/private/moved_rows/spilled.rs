@@ -54,7 +54,9 @@ impl SpilledMoves {
         space: &Arc<SpillSpace>,
     ) -> Result<Self, SpillError> {
         let mut writer = RunWriter::new(space, None)?;
-        let (mut events, mut trees, mut commit) = (Vec::new(), BTreeSet::new(), Lsn::ZERO);
+        let mut events = Vec::new();
+        let mut trees = BTreeSet::new();
+        let mut commit = Lsn::ZERO;
         for (position, moved) in moves {
             events.push((encode(moved.tree, &moved.from, position), Some(&moved.to[..])));
             events.push((encode(moved.tree, &moved.to, position), None));
@@ -69,7 +71,8 @@ impl SpilledMoves {
     /// Joins two consecutive runs of a transaction. No move of `newer` may have been rolled back.
     pub(super) fn merge(&self, newer: &Self, space: &Arc<SpillSpace>) -> Result<Self, SpillError> {
         let mut writer = RunWriter::new(space, None)?;
-        let (mut old, mut new) = (Merge::of_runs([&self.run])?, Merge::of_runs([&newer.run])?);
+        let mut old = Merge::of_runs([&self.run])?;
+        let mut new = Merge::of_runs([&newer.run])?;
         loop {
             let is_old = old.entry().is_some_and(|(key, _)| new.entry().is_none_or(|(other, _)| key < other));
             let source = if is_old { &mut old } else { &mut new };

@@ -20,7 +20,8 @@ fn locate(rows: &MovedRows, number: u64, snapshot: Lsn) -> Location {
 fn spilled_moves_are_followed_unless_rolled_back() {
     let directory = tempfile::tempdir().expect("a directory");
     let space = || Some(SpillSpace::new(directory.path().to_owned(), 1 << 30));
-    let (mut moves, rows) = (Moves::default(), MovedRows::default());
+    let mut moves = Moves::default();
+    let rows = MovedRows::default();
     (0..300).for_each(|row| moves.push(TREE, &key(row), &key(row + 1000), space));
     moves.rollback_to(100);
     assert_eq!(moves.locate(TREE, &key(100), CursorMark::default()), Location::Same);
@@ -55,7 +56,8 @@ fn moves_beyond_the_bounds_are_unknown() {
     assert_eq!(moves.locate(TREE, &key(0), CursorMark::default()), Location::Unknown);
 
     let directory = tempfile::tempdir().expect("a directory");
-    let (space, rows) = (SpillSpace::new(directory.path().to_owned(), 1 << 30), MovedRows::default());
+    let space = SpillSpace::new(directory.path().to_owned(), 1 << 30);
+    let rows = MovedRows::default();
     for step in 0..=RUN_LIMIT as u64 {
         let mut moves = Moves::default();
         moves.push(TREE, &key(step), &key(step + 1000), || None);

@@ -93,7 +93,8 @@ impl Layer {
             }
             let target = Arc::make_mut(self.trees.entry(tree).or_default());
             for (key, write) in Arc::unwrap_or_clone(writes) {
-                let (key_bytes, undo_key) = (entry_bytes(&key, None), undoable.then(|| key.clone()));
+                let key_bytes = entry_bytes(&key, None);
+                let undo_key = undoable.then(|| key.clone());
                 match (target.insert(key, write), undo_key) {
                     (before, Some(key)) => {
                         // A replaced entry's memory passes to the undo log.
@@ -137,7 +138,8 @@ impl Layer {
     pub(super) fn write_runs(&self, savepoints: &[Sequence], space: &Arc<SpillSpace>) -> Result<Vec<SpilledRun>> {
         // Entries as of the savepoint reached, where they differ from the present ones.
         let mut earlier: HashMap<(TreeId, &[u8]), Option<&Write>> = HashMap::new();
-        let (mut undo, mut runs) = (&self.undo[..], Vec::new());
+        let mut undo = &self.undo[..];
+        let mut runs = Vec::new();
         for &savepoint in savepoints.iter().rev().take_while(|savepoint| **savepoint > self.start) {
             let (older, since) = undo.split_at(undo.partition_point(|undo| undo.sequence < savepoint));
             undo = older;

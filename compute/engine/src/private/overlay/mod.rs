@@ -146,7 +146,8 @@ impl Overlay {
     /// Merges the neighbouring layers that no open statement separates.
     fn merge_layers(&mut self) {
         for upper in (1..self.layers.len()).rev() {
-            let (older, newer) = (self.layers[upper - 1].start(), self.layers[upper].start());
+            let older = self.layers[upper - 1].start();
+            let newer = self.layers[upper].start();
             if !separates(&self.statements, older, newer) {
                 let layer = self.layers.remove(upper);
                 self.spare = self.layers[upper - 1].absorb(layer, separates(&self.savepoints, older, newer));
@@ -379,7 +380,8 @@ impl Overlay {
 
     /// Turns all layers into runs.
     fn spill(&mut self, space: &Arc<SpillSpace>) -> Result<()> {
-        let (statements, savepoints) = (&self.statements, &self.savepoints);
+        let statements = &self.statements;
+        let savepoints = &self.savepoints;
         let separated = |older, newer| separates(statements, older, newer) || separates(savepoints, older, newer);
         self.runs.compact(separated, space)?;
         // After a failure the layers are still complete.

@@ -97,7 +97,8 @@ impl Reservations {
             self.trees.push(request.tree);
             holders.push((request.tree, self.holder.clone()));
         }
-        let (mut values, value) = (self.holder.values.lock(), Bytes::copy_from_slice(request.value));
+        let mut values = self.holder.values.lock();
+        let value = Bytes::copy_from_slice(request.value);
         let written =
             values.write_all(request.tree, request.keys.iter().map(|key| (&key[..], Write::Put(value.clone()))));
         // Each savepoint begins a layer.

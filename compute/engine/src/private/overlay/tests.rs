@@ -27,7 +27,8 @@ fn a_load_in_key_order_extends_a_run_of_its_own_statement() {
     let directory = tempfile::tempdir().expect("a directory");
     let spill_directory = Some(directory.path().to_owned());
     let config = ComputeConfig { spill_directory, ..ComputeConfig::new(BranchId(1), 1 << 30) };
-    let (mut overlay, batches) = (Overlay::new(Spilling::new(&config)), LOAD_BYTES / LOAD_BATCH_BYTES + 4);
+    let mut overlay = Overlay::new(Spilling::new(&config));
+    let batches = LOAD_BYTES / LOAD_BATCH_BYTES + 4;
     let load = overlay.begin_statement();
     for batch in 0..batches {
         assert!(batch > batches / 2 || overlay.runs.is_empty(), "a small load stays in memory");
@@ -44,7 +45,8 @@ fn a_load_in_key_order_extends_a_run_of_its_own_statement() {
     (1..3).for_each(|further| put_batch(&mut overlay, batches + further, 3));
     overlay.put_all(TREE, vec![(&b"z"[..], Bytes::from(vec![0; LOAD_BATCH_BYTES]))], || true).expect("put");
     assert!(overlay.bytes > 0, "the tree is watched");
-    let (index, batch) = (TreeId(PageNo(101)), Bytes::from(b"abcdef".to_vec()));
+    let index = TreeId(PageNo(101));
+    let batch = Bytes::from(b"abcdef".to_vec());
     overlay.put_all(index, vec![(&b"1"[..], batch.slice(..1)), (&b"2"[..], batch.slice(3..5))], || false).expect("put");
     assert!(batch.is_unique(), "index entries keep the rows of their batch in memory");
     assert_eq!(overlay.latest(index, b"2").expect("read"), Some(Write::Put(Bytes::from_static(b"de"))));

@@ -25,7 +25,8 @@ impl StackCursor {
         direction: Direction,
         interrupt: Arc<Interrupt>,
     ) -> Result<Self> {
-        let (lower, upper) = (range.lower.as_ref().map(|key| &key[..]), range.upper.as_ref().map(|key| &key[..]));
+        let lower = range.lower.as_ref().map(|key| &key[..]);
+        let upper = range.upper.as_ref().map(|key| &key[..]);
         let is_forward = direction == Direction::Forward;
         let open = |writes: Option<&Writes>| writes.map(|writes| writes.cursor(lower, upper, is_forward)).transpose();
         Ok(Self { newer: open(newer)?, older: open(older)?, is_forward, interrupt, current: None })
@@ -66,7 +67,9 @@ impl Cursor for StackCursor {
                     return Ok(true);
                 }
                 end => {
-                    (self.newer, self.older, self.current) = (None, None, None);
+                    self.newer = None;
+                    self.older = None;
+                    self.current = None;
                     return end.map(|_| false);
                 }
             }

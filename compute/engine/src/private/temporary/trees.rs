@@ -75,7 +75,8 @@ pub(super) struct Flush {
 
 impl SessionTrees {
     pub(super) fn new(spilling: &Arc<Spilling>) -> Self {
-        let (charge, space) = (Charge::new(spilling), spilling.new_space());
+        let charge = Charge::new(spilling);
+        let space = spilling.new_space();
         Self { trees: BTreeMap::new(), segments: Vec::new(), memory_bytes: 0, charge, space }
     }
 

@@ -25,13 +25,16 @@ use crate::serializable::{MemberId, Participant, Role, Span, Tracker};
 
 #[test]
 fn a_key_map_agrees_with_an_array() {
-    let (mut random, mut map, mut values) = (Random(1), KeyMap::<u64>::default(), [0u64; 16]);
+    let mut random = Random(1);
+    let mut map = KeyMap::<u64>::default();
+    let mut values = [0u64; 16];
     let has = |span: Span<'_>, key: usize| RangeBounds::<[u8]>::contains(&span.bounds(), &[key as u8][..]);
     for _ in 0..5000 {
         let lower = [random.below(12) as u8];
         let upper = [lower[0] + 1 + random.below(3) as u8];
         let spans = [Span::Key(&lower), Span::Range(&lower, Some(&upper)), Span::Range(&lower, None)];
-        let (span, value) = (spans[random.below(3) as usize], 1 + random.below(4));
+        let span = spans[random.below(3) as usize];
+        let value = 1 + random.below(4);
         assert_eq!(map.reaches(span, value), (0..16).any(|key| has(span, key) && values[key] >= value));
         if random.below(3) == 0 {
             map.forget(value);
@@ -46,7 +49,8 @@ fn a_key_map_agrees_with_an_array() {
 
 #[test]
 fn the_largest_tree_of_a_footprint_counts_whole_beyond_the_limit() {
-    let (mut reads, other) = (Footprint::default(), Span::Key(b"never read"));
+    let mut reads = Footprint::default();
+    let other = Span::Key(b"never read");
     reads.add(rows(2), Span::Key(b"a"), 1000);
     (0..100u8).for_each(|key| reads.add(rows(1), Span::Key(&[key]), 1000));
     assert_eq!(reads.spans().count(), 2);
@@ -57,7 +61,9 @@ fn the_largest_tree_of_a_footprint_counts_whole_beyond_the_limit() {
 fn the_limit_of_a_footprint_stays_within_its_bounds() {
     // Whether a reader of so many bytes of keys conflicts with the writer of another key.
     let is_coarse = |members: usize, bytes: usize| {
-        let (mut conflicts, reader, writer) = (Conflicts::default(), MemberId(0), MemberId(1));
+        let mut conflicts = Conflicts::default();
+        let reader = MemberId(0);
+        let writer = MemberId(1);
         (0..members as u64).for_each(|id| conflicts.join(MemberId(id), Role::Writer, Lsn(1)));
         for key in 0..bytes as u64 / 1024 {
             conflicts.read(reader, rows(1), Span::Key(&key.to_be_bytes().repeat(128)), Lsn(1)).unwrap();
@@ -77,7 +83,8 @@ fn the_limit_of_a_footprint_stays_within_its_bounds() {
 fn history_of(count: usize, place: impl Fn(u64) -> (u64, Vec<u8>)) -> History {
     let mut history = History::default();
     for lsn in 1..=count as u64 {
-        let ((tree, key), mut keys) = (place(lsn), Footprint::default());
+        let (tree, key) = place(lsn);
+        let mut keys = Footprint::default();
         keys.add(rows(tree), Span::Key(&key), LIMIT_BYTES);
         history.add_writes(&keys, Commits::one(Lsn(lsn), None));
         history.add_reads(&keys, Lsn(lsn));
@@ -91,7 +98,8 @@ fn history_of(count: usize, place: impl Fn(u64) -> (u64, Vec<u8>)) -> History {
 #[test]
 fn forgotten_commits_still_conflict_with_older_snapshots() {
     let conflicts = |history: &History, tree: u64, snapshot: usize| {
-        let (key, snapshot) = (Span::Key(b"untouched"), Lsn(snapshot as u64));
+        let key = Span::Key(b"untouched");
+        let snapshot = Lsn(snapshot as u64);
         let is_written = history.writes_after(rows(tree), key, snapshot).is_some();
         assert_eq!(is_written, history.has_reader(rows(tree), key, snapshot.advance(1)));
         is_written
@@ -119,7 +127,8 @@ fn long_lists_and_ranges_are_summarized() {
 
 #[test]
 fn candidates_beyond_the_limit_replace_the_newest() {
-    let (mut safe, limit) = (SafeSnapshots::default(), CANDIDATE_LIMIT as u64);
+    let mut safe = SafeSnapshots::default();
+    let limit = CANDIDATE_LIMIT as u64;
     (0..limit + 10).for_each(|start| safe.add_commit(Lsn(start), Lsn(start + 1), None));
     assert_eq!(safe.newest(Lsn(limit + 5)), Some(Lsn(limit - 2)));
     assert_eq!(safe.newest(Lsn(limit + 9)), Some(Lsn(limit + 9)));
@@ -128,7 +137,9 @@ fn candidates_beyond_the_limit_replace_the_newest() {
 
 #[test]
 fn turns_are_earned_and_end() {
-    let (mut admission, id, now) = (Admission::default(), MemberId(1), Instant::now());
+    let mut admission = Admission::default();
+    let id = MemberId(1);
+    let now = Instant::now();
     for (attempt, turn) in [(Duration::ZERO, SHORTEST_TURN), (LONG_TURN / 2, LONG_TURN)] {
         for _ in 0..FAILURES_BEFORE_TURN {
             assert_eq!(admission.begin_turn(id, 1, None, now), None);
@@ -144,7 +155,9 @@ fn turns_are_earned_and_end() {
 
 #[test]
 fn turns_get_a_share_of_the_time() {
-    let (mut admission, holder, start) = (Admission::default(), MemberId(1), Instant::now());
+    let mut admission = Admission::default();
+    let holder = MemberId(1);
+    let start = Instant::now();
     let earn = |admission: &mut Admission, now: Instant| {
         (0..FAILURES_BEFORE_TURN).for_each(|_| _ = admission.end(MemberId(2), 1, Some(LONG_TURN / 2)));
         admission.begin_turn(holder, 1, None, now).is_some()
@@ -163,7 +176,8 @@ fn turns_get_a_share_of_the_time() {
 
 #[test]
 fn a_chain_of_conflicts_without_a_safe_snapshot_is_ended_by_a_turn() {
-    let (tracker, id) = (Tracker::new(Arc::new(Positions::new(Lsn(1000)))), MemberId(0));
+    let tracker = Tracker::new(Arc::new(Positions::new(Lsn(1000))));
+    let id = MemberId(0);
     let updates = u64::from(STALLED_UPDATES);
     for lsn in 0..=updates {
         {
@@ -179,7 +193,9 @@ fn a_chain_of_conflicts_without_a_safe_snapshot_is_ended_by_a_turn() {
 #[test]
 fn long_attempts_earn_a_long_turn() {
     for (attempt, turn) in [(LONG_TURN * 3, LONG_TURN * 5), (LONGEST_TURN, LONGEST_TURN)] {
-        let (mut admission, id, now) = (Admission::default(), MemberId(1), Instant::now());
+        let mut admission = Admission::default();
+        let id = MemberId(1);
+        let now = Instant::now();
         (0..FAILURES_BEFORE_TURN).for_each(|_| _ = admission.end(id, 1, Some(attempt)));
         assert_eq!(admission.begin_turn(id, 1, None, now), Some(turn));
         assert!(!admission.is_overdue(now, now + turn / 2) && admission.is_overdue(now, now + turn));
@@ -209,7 +225,8 @@ fn only_a_superuser_holds_up_other_roles_for_long() {
     for is_superuser in [false, true] {
         let tracker = Arc::new(Tracker::new(Arc::new(Positions::new(Lsn(1000)))));
         let join = |role: u32, process: u32| {
-            let (interrupt, participant) = (Interrupt::default(), Participant::new(tracker.clone(), process));
+            let interrupt = Interrupt::default();
+            let participant = Participant::new(tracker.clone(), process);
             interrupt.set_login(Login { role, is_superuser, ..Login::default() });
             interrupt.set_lock_timeout_ms(1);
             participant.join(Role::Writer, &interrupt).ok().map(|_| participant)
@@ -231,7 +248,8 @@ fn only_a_superuser_holds_up_other_roles_for_long() {
 
 #[test]
 fn databases_beyond_the_limit_are_forgotten_unless_they_had_a_turn() {
-    let (mut databases, now) = (Scopes::<u32>::default(), Instant::now());
+    let mut databases = Scopes::<u32>::default();
+    let now = Instant::now();
     databases.admission(0).begin_turn(MemberId(0), 1, Some(LONGEST_TURN), now);
     for database in 1..=SCOPE_LIMIT as u32 {
         databases.admission(database).end(MemberId(1), 2, Some(LONG_TURN));

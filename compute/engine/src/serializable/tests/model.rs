@@ -62,7 +62,8 @@ struct Model {
 
 impl Model {
     fn begin(&mut self, role: Role) -> usize {
-        let (number, snapshot) = (self.records.len(), self.durable);
+        let number = self.records.len();
+        let snapshot = self.durable;
         self.conflicts.join(MemberId(number as u64), role, snapshot);
         let role = self.conflicts.set_snapshot(MemberId(number as u64), snapshot, snapshot);
         self.records.push(Record { role, snapshot, reads: 0, writes: 0, commit: None });
@@ -79,7 +80,8 @@ impl Model {
 
     /// One step of a transaction. False: it has ended.
     fn step(&mut self, number: usize, random: &mut Random) -> Result<bool> {
-        let (id, key) = (MemberId(number as u64), random.below(KEYS.into()) as u8);
+        let id = MemberId(number as u64);
+        let key = random.below(KEYS.into()) as u8;
         let is_taken = self.is_taken(number, key);
         let record = &mut self.records[number];
         match random.below(20) {
@@ -87,11 +89,13 @@ impl Model {
             _ if self.prepared == Some(number) => {
                 self.applied = self.applied.advance(10);
                 self.conflicts.commit(id, self.applied);
-                (record.commit, self.prepared) = (Some(self.applied), None);
+                record.commit = Some(self.applied);
+                self.prepared = None;
             }
             0 => return Ok(false),
             1..=8 => {
-                let (lower, upper) = ([key], [key + 1 + random.below(2) as u8]);
+                let lower = [key];
+                let upper = [key + 1 + random.below(2) as u8];
                 record.reads |= (1u16 << upper[0]) - (1u16 << key);
                 let span = if upper[0] == key + 1 { Span::Key(&lower) } else { Span::Range(&lower, Some(&upper)) };
                 if record.role != Role::SafeReader {
@@ -135,9 +139,12 @@ impl Model {
 
 #[test]
 fn random_interleavings_are_serializable() {
-    let (mut failures, mut unsafe_seeds) = (0, 0);
+    let mut failures = 0;
+    let mut unsafe_seeds = 0;
     for seed in 0..1000 {
-        let (mut model, mut random, mut safe) = (Model::default(), Random(seed), BTreeSet::new());
+        let mut model = Model::default();
+        let mut random = Random(seed);
+        let mut safe = BTreeSet::new();
         for _ in 0..200 {
             if random.below(3) == 0 {
                 model.durable = model.applied;

@@ -101,7 +101,8 @@ impl RangesCursor {
     }
 
     fn start(&mut self) -> Result<(), CacheError> {
-        let (root, all) = (self.read(self.tree.0, None)?, 0..self.ranges.len());
+        let root = self.read(self.tree.0, None)?;
+        let all = 0..self.ranges.len();
         self.levels.resize_with(root.level().into(), Level::default);
         match self.levels.last_mut() {
             Some(children) => queue_children(&root, &self.ranges, all, &mut children.visits),
@@ -116,7 +117,8 @@ impl RangesCursor {
         if *loaded > 0 {
             return Ok(true);
         }
-        let (batch, is_empty) = (self.cache.batch_pages(), visits.is_empty());
+        let batch = self.cache.batch_pages();
+        let is_empty = visits.is_empty();
         while is_empty && self.levels[level].visits.len() < batch && self.fill(level + 1)? {
             let Visit { page, ranges, .. } = self.pop(level + 1);
             let parent = self.read(page, Some(level + 1))?;
@@ -151,7 +153,8 @@ impl RangesCursor {
             }
             self.leaf = Some(self.read(page, Some(0))?);
             if let Some(slots) = slots.filter(|_| self.later_ranges == ranges) {
-                (self.later_slots, self.later_ranges.start) = (slots, ranges.start + 1);
+                self.later_slots = slots;
+                self.later_ranges.start = ranges.start + 1;
             }
             return Ok(true);
         }
@@ -191,7 +194,8 @@ impl RangesCursor {
     /// Loads the overflow pages of the current value together with those of the next ones.
     #[cold]
     fn load_values(&self, leaf: &Page) -> Result<(), CacheError> {
-        let (mut keys, batch) = (vec![self.key.clone()], self.cache.batch_pages());
+        let mut keys = vec![self.key.clone()];
+        let batch = self.cache.batch_pages();
         let mut add = |leaf: &Page, slots: Range<usize>| {
             for slot in slots.filter(|slot| leaf.raw_value(*slot).1).take(batch.saturating_sub(keys.len())) {
                 let mut key = Vec::new();
@@ -234,7 +238,8 @@ impl RangesCursor {
             }
         }
         let leaf = self.leaf.as_ref().expect("slots belong to a leaf");
-        (self.slot, self.assembled) = (self.later_slots.start, None);
+        self.slot = self.later_slots.start;
+        self.assembled = None;
         self.later_slots.start += 1;
         leaf.read_key(self.slot, &mut self.key);
         if let EntryValue::Overflow(reference) = leaf.value(self.slot) {
@@ -283,7 +288,9 @@ impl Cursor for RangesCursor {
         if matches!(outcome, Ok(true)) {
             return Ok(true);
         }
-        (self.levels, self.leaf, self.later_slots) = (Vec::new(), None, 0..0);
+        self.levels = Vec::new();
+        self.leaf = None;
+        self.later_slots = 0..0;
         existing(&self.cache, self.tree, self.at, outcome).map(|_| false)
     }
 
@@ -301,7 +308,8 @@ impl Cursor for RangesCursor {
     fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<()> {
         let last = self.leaf.as_ref().and_then(|_| self.ranges.get(self.later_ranges.start - 1).1);
         let Some(last) = last.filter(|_| !self.ranges.only_firsts) else { return Ok(()) };
-        let (lower, upper) = (Excluded(Bytes::copy_from_slice(&self.key)), Included(Bytes::copy_from_slice(last)));
+        let lower = Excluded(Bytes::copy_from_slice(&self.key));
+        let upper = Included(Bytes::copy_from_slice(last));
         super::peek(&self.cache, self.tree, self.at, &KeyRange { lower, upper }, Direction::Forward, visit)
     }
 }

@@ -153,7 +153,8 @@ impl EngineTransaction {
             if let Err(error) = self.engine.sequencer.reset_tree(own.tree) {
                 tracing::error!(%error, tree = %own.tree, "cannot remove the rows of an aborted bulk load");
             }
-            (own.load, own.loaded) = (None, None);
+            own.load = None;
+            own.loaded = None;
             let runs = own.runs.split_off(1);
             self.engine.reclaim_later(runs.into_iter().map(PageRun::pending_free));
         }
@@ -225,7 +226,9 @@ impl EngineTransaction {
         let mut trees: Vec<CommitTree> = state.overlay.take().into_iter().map(CommitTree::new).collect();
         let dropped = std::mem::take(&mut state.trees.dropped);
         trees.retain(|writes| !dropped.contains(&writes.tree) && !omitted.contains(&writes.tree));
-        let (mut rows, mut reclaim, mut gone) = (TreeWrites::new(), Vec::new(), Vec::new());
+        let mut rows = TreeWrites::new();
+        let mut reclaim = Vec::new();
+        let mut gone = Vec::new();
         let mut attached = Vec::new();
         for mut own in std::mem::take(&mut state.trees.created) {
             if dropped.contains(&own.tree) {
@@ -268,7 +271,8 @@ impl EngineTransaction {
             trees.push(CommitTree::new(Writes::of_memory(tree, rows)));
             trees.sort_unstable_by_key(|writes| writes.tree);
         }
-        let (validation, lsn) = (self.validation(), self.commit_lsn.get().cloned());
+        let validation = self.validation();
+        let lsn = self.commit_lsn.get().cloned();
         let catalog = trees.iter().find(|writes| writes.tree == alluvium_storage::page::meta::CATALOG_TREE);
         let keeps_schema =
             catalog.is_none_or(|tree| tree.writes.all_begin_with(alluvium_base::store::STATISTICS_KEY_PREFIX));

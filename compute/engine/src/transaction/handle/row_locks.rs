@@ -192,7 +192,8 @@ impl EngineTransaction {
         wait: RowWait<'_>,
         is_wanted: impl FnOnce() -> bool,
     ) -> Result<Option<bool>> {
-        let (name, modes) = (LockName::row(tree, key), LockModes::of_row(mode));
+        let name = LockName::row(tree, key);
+        let modes = LockModes::of_row(mode);
         let under_earlier_locks = self.dependencies.under_locks();
         let acquired = match wait.recheck() {
             Some(recheck) => self.request_rechecking(name, modes, recheck)?,

@@ -209,8 +209,10 @@ impl Statements for EngineTransaction {
         {
             participant.set_snapshot(snapshot);
         }
-        let (id, mark) = (state.overlay.begin_statement(), state.mark());
-        let (writes, is_nested) = (mode != StatementMode::Query, state.statements.writer().is_some());
+        let id = state.overlay.begin_statement();
+        let mark = state.mark();
+        let writes = mode != StatementMode::Query;
+        let is_nested = state.statements.writer().is_some();
         state.statements.push(Open {
             id,
             snapshot,
@@ -284,7 +286,8 @@ impl StatementReads for EngineTransaction {
             return self.scan_temporary(tree, overlay, &range, direction);
         }
         let overlay = overlay.map(|writes| {
-            let (lower, upper) = (range.lower.as_ref().map(|key| &key[..]), range.upper.as_ref().map(|key| &key[..]));
+            let lower = range.lower.as_ref().map(|key| &key[..]);
+            let upper = range.upper.as_ref().map(|key| &key[..]);
             writes.cursor(lower, upper, direction == Direction::Forward)
         });
         let overlay = overlay.transpose()?;

@@ -529,7 +529,8 @@ fn a_commit_records_its_lsn_where_other_sessions_can_read_it() {
 fn statistics_fail_no_statement_on_a_replica_even_if_spilled() {
     let world = World::spilling(1024, 64 << 10);
     let following = crate::Compute::follow(config(1024), world.log.clone(), world.pages.clone());
-    let (replica, value) = (world.runtime.block_on(following).expect("follow"), "x".repeat(100));
+    let replica = world.runtime.block_on(following).expect("follow");
+    let value = "x".repeat(100);
     for (count, last, keeps_schema) in [(1, "\x05last", true), (3000, "\x05last", true), (1, "\x06table", false)] {
         let reader = super::begin(&replica, IsolationLevel::ReadCommitted);
         reader.lock_table(1, TableLockMode::AccessShare, WaitPolicy::Block).expect("lock");

@@ -117,7 +117,8 @@ fn damage_is_told_by_tree_and_page_and_does_not_end_the_check() {
     let engine = world.compute.engine();
     let root = world.pages.page_at(trees[0].0, engine.positions.durable()).expect("it exists");
     assert!(root.slot_count() > 3 && root.level() == 1, "the tree has leaves below its root");
-    let (second, third) = (root.child(1), root.child(2));
+    let second = root.child(1);
+    let third = root.child(2);
     for (fault, wanted) in [
         (Fault::Flipped(second), "corrupt page"),
         (Fault::Swapped(second, third), "outside the parent's bounds"),

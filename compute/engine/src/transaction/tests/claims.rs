@@ -84,7 +84,8 @@ fn of_overlapping_batches_one_wins() {
     for round in 0..20 {
         let barrier = Arc::new(Barrier::new(4));
         let threads = (0..4).map(|number| {
-            let (compute, barrier) = (world.compute.clone(), barrier.clone());
+            let compute = world.compute.clone();
+            let barrier = barrier.clone();
             thread::spawn(move || {
                 let transaction = begin(&compute, IsolationLevel::ReadCommitted);
                 transaction.begin_statement().expect("statement");

@@ -44,7 +44,8 @@ fn bank(world: &World) -> TreeId {
 
 fn sum(transaction: &Sequential, tree: TreeId) -> (i64, u64) {
     let mut cursor = transaction.scan(tree, KeyRange::ALL, Direction::Forward).expect("scan");
-    let (mut total, mut count) = (0, 0);
+    let mut total = 0;
+    let mut count = 0;
     while cursor.advance().expect("advance") {
         total += amount(cursor.value());
         count += 1;
@@ -89,13 +90,15 @@ fn transfers(world: &World, isolation: IsolationLevel, each: u64) {
     let retries = Arc::new(AtomicU64::new(0));
     let writers: Vec<_> = (0..4)
         .map(|number| {
-            let (compute, retries) = (world.compute.clone(), retries.clone());
+            let compute = world.compute.clone();
+            let retries = retries.clone();
             thread::spawn(move || {
                 let mut random = Random(number + 1);
                 for _ in 0..each {
                     let hot = random.next(2) == 0;
                     let pick = |random: &mut Random| random.next(if hot { 4 } else { ACCOUNTS });
-                    let (from, to) = (pick(&mut random), pick(&mut random));
+                    let from = pick(&mut random);
+                    let to = pick(&mut random);
                     let delta = random.next(50) as i64;
                     loop {
                         let transaction = begin(&compute, isolation);
@@ -112,7 +115,8 @@ fn transfers(world: &World, isolation: IsolationLevel, each: u64) {
         .collect();
     let readers: Vec<_> = (0..2)
         .map(|_| {
-            let (compute, stop) = (world.compute.clone(), stop.clone());
+            let compute = world.compute.clone();
+            let stop = stop.clone();
             thread::spawn(move || {
                 let mut checked = 0_u64;
                 while !stop.load(Ordering::Relaxed) || checked == 0 {
@@ -165,7 +169,9 @@ fn one_of_many_inserts_of_a_key_wins() {
         let barrier = Arc::new(Barrier::new(4));
         let threads: Vec<_> = (0..4)
             .map(|number| {
-                let (compute, barrier, key) = (world.compute.clone(), barrier.clone(), key.clone());
+                let compute = world.compute.clone();
+                let barrier = barrier.clone();
+                let key = key.clone();
                 thread::spawn(move || {
                     let transaction = begin(&compute, IsolationLevel::ReadCommitted);
                     transaction.begin_statement().expect("statement");
@@ -240,7 +246,8 @@ fn savepoints_and_locks_deadlock_to_one_victim() {
     let barrier = Arc::new(Barrier::new(2));
     let threads: Vec<_> = [("a", "b"), ("b", "a")]
         .map(|(first, second)| {
-            let (compute, barrier) = (world.compute.clone(), barrier.clone());
+            let compute = world.compute.clone();
+            let barrier = barrier.clone();
             thread::spawn(move || {
                 let transaction = begin(&compute, IsolationLevel::ReadCommitted);
                 let lock =

@@ -60,7 +60,8 @@ fn feed(world: &World) -> Arc<dyn ChangeFeed> {
 }
 
 fn read(feed: &dyn ChangeFeed, from: Lsn) -> Vec<(FeedCommit, Changes)> {
-    let (mut cursor, mut commits) = (feed.read(from), Vec::new());
+    let mut cursor = feed.read(from);
+    let mut commits = Vec::new();
     let mut tables = std::collections::HashMap::new();
     while let Some(commit) = cursor.next_commit().unwrap() {
         let mut changes = Changes::new();
@@ -80,7 +81,8 @@ fn read(feed: &dyn ChangeFeed, from: Lsn) -> Vec<(FeedCommit, Changes)> {
 #[test]
 fn every_commit_path_appends_at_positions_within_its_batch() {
     let mut world = World::spilling(4096, 256 << 10);
-    let (tree, mut expected) = (world.tree(), Vec::new());
+    let tree = world.tree();
+    let mut expected = Vec::new();
     let cases = [
         changes(3, 10, 2),
         changes(1, INLINE_BYTES - 5, 1),
@@ -92,7 +94,8 @@ fn every_commit_path_appends_at_positions_within_its_batch() {
     // No writes, a plain commit, a staged one, and one that has spilled.
     for rows in [0u32, 1, 20, 3000] {
         for case in &cases {
-            let (before, transaction) = (world.compute.durable_lsn(), begin(&world));
+            let before = world.compute.durable_lsn();
+            let transaction = begin(&world);
             let statement = transaction.begin_statement().unwrap();
             (0..rows).for_each(|row| statement.put(tree, &row.to_be_bytes(), vec![1; 100].into()).unwrap());
             capture(&*transaction, case).unwrap();
@@ -118,8 +121,10 @@ fn every_commit_path_appends_at_positions_within_its_batch() {
 fn changes_are_undone_with_their_savepoint_or_statement() {
     let world = World::spilling(4096, 1 << 20);
     for (kept, undone) in [(0, 1), (0, 700), (2, 2), (2, 700), (400, 2), (400, 700)] {
-        let (before, transaction) = (world.compute.durable_lsn(), begin(&world));
-        let (kept, undone) = (changes(kept, 1000, 1), changes(undone, 999, 5));
+        let before = world.compute.durable_lsn();
+        let transaction = begin(&world);
+        let kept = changes(kept, 1000, 1);
+        let undone = changes(undone, 999, 5);
         capture(&*transaction, &kept).unwrap();
         let savepoint = transaction.savepoint();
         capture(&*transaction, &undone).unwrap();
@@ -143,8 +148,10 @@ fn changes_are_undone_with_their_savepoint_or_statement() {
 #[test]
 fn a_commit_is_read_only_when_it_is_durable() {
     let world = World::new(1024);
-    let (feed, start) = (feed(&world), world.compute.durable_lsn());
-    let (mut cursor, mut wait) = (feed.read(start), feed.wait(start));
+    let feed = feed(&world);
+    let start = world.compute.durable_lsn();
+    let mut cursor = feed.read(start);
+    let mut wait = feed.wait(start);
     world.log.hold(true);
     let position = feed
         .append(NewChange { database: 5, xid: 0, descriptions: &[], bytes: b"message", message_bytes: 30 })
@@ -171,7 +178,8 @@ fn trimming_drops_whole_segments_and_frees_their_pages() {
         ends.push(commit(&world, &changes(if number % 2 == 0 { 300 } else { 100 }, 1000, 2)));
     }
     let feed = feed(&world);
-    let (all, mut overtaken) = (read(&*feed, Lsn::ZERO), feed.read(Lsn::ZERO));
+    let all = read(&*feed, Lsn::ZERO);
+    let mut overtaken = feed.read(Lsn::ZERO);
     overtaken.next_commit().unwrap();
     assert_eq!(feed.trim(ends[1]).unwrap(), Lsn::ZERO);
     let floor = feed.trim(ends[7]).unwrap();
@@ -198,7 +206,8 @@ fn trimming_drops_whole_segments_and_frees_their_pages() {
 fn only_the_end_of_the_feed_stays_in_the_cache() {
     // About 400 pages, in segments and in bodies. The cache keeps 128 of them.
     for (commits, count) in [(60, 50), (10, 300)] {
-        let (world, case) = (World::spilling(1024, 1 << 20), changes(count, 1000, 1));
+        let world = World::spilling(1024, 1 << 20);
+        let case = changes(count, 1000, 1);
         for _ in 0..commits {
             commit(&world, &case);
         }
@@ -223,7 +232,8 @@ fn a_transaction_has_bounded_changes() {
     assert_eq!(capture(&*transaction, &changes(1, 0, 1)).unwrap_err().code(), "54000");
     // This compute has no disk to spill to.
     assert_eq!(capture(&*begin(&world), &changes(1, 64 << 20, 1)).unwrap_err().code(), "54000");
-    let (transaction, bytes) = (begin(&world), Bytes::from(vec![0; MAX_DESCRIPTION_BYTES / 128]));
+    let transaction = begin(&world);
+    let bytes = Bytes::from(vec![0; MAX_DESCRIPTION_BYTES / 128]);
     for hash in 0..=128 {
         let description = FeedDescription { hash, bytes: bytes.clone() };
         let outcome = transaction.capture(NewChange {
@@ -240,13 +250,15 @@ fn a_transaction_has_bounded_changes() {
 #[test]
 fn a_header_keeps_its_origin_and_is_refused_when_cut() {
     let world = World::new(1024);
-    let (transaction, origin) = (begin(&world), |bytes: usize| Origin { name: "o".repeat(bytes), lsn: Lsn(9) });
+    let transaction = begin(&world);
+    let origin = |bytes: usize| Origin { name: "o".repeat(bytes), lsn: Lsn(9) };
     transaction.set_origin(origin(MAX_ORIGIN_BYTES + 1));
     capture(&*transaction, &changes(1, 1, 1)).unwrap();
     finish(&world, &*transaction);
     let (commit, _) = read(&*feed(&world), Lsn::ZERO).remove(0);
     assert_eq!((commit.database, commit.xid, commit.origin.clone()), (5, 7, Some(origin(MAX_ORIGIN_BYTES))));
-    let (start, mut bytes) = (commit.start_lsn, Vec::new());
+    let start = commit.start_lsn;
+    let mut bytes = Vec::new();
     let header = Header { commit, offset: 1 << 40, bytes: 300, body: None, descriptions: (126..130).collect() };
     header.encode(&mut bytes);
     assert_eq!(Header::decode(start, &mut Input::new(&bytes)), Ok(header));
@@ -255,10 +267,11 @@ fn a_header_keeps_its_origin_and_is_refused_when_cut() {
 
 #[test]
 fn stored_descriptions_count_as_retained() {
-    let (world, mut from) = (World::spilling(4096, 1 << 20), Lsn::ZERO);
+    let world = World::spilling(4096, 1 << 20);
+    let mut from = Lsn::ZERO;
     for (size, stored) in [(10_000, 10_000), (10_000, 0), (600_000, 600_000), (600_000, 600_000)] {
-        let (transaction, description) =
-            (begin(&world), FeedDescription { hash: size as u128, bytes: vec![0_u8; size].into() });
+        let transaction = begin(&world);
+        let description = FeedDescription { hash: size as u128, bytes: vec![0_u8; size].into() };
         transaction
             .capture(NewChange { database: 5, xid: 7, descriptions: &[&description], bytes: b"x", message_bytes: 0 })
             .unwrap();

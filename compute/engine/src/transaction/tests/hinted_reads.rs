@@ -28,7 +28,9 @@ fn check(transaction: &Sequential, tree: TreeId, stride: usize, hint: &mut LeafH
     let statement = transaction.statement().expect("statement");
     let pages = || thread_reads().pages.iter().sum::<u64>() as usize;
     let read = |number: usize| {
-        let (key, before, mut value) = (key(number * stride % KEYS), pages(), Vec::new());
+        let key = key(number * stride % KEYS);
+        let before = pages();
+        let mut value = Vec::new();
         let is_found = statement.get_near(tree, key.as_bytes(), hint, &mut value).expect("get");
         let used = pages() - before;
         assert_eq!(is_found.then_some(&value[..]), statement.get(tree, key.as_bytes()).expect("get").as_deref());
@@ -39,8 +41,10 @@ fn check(transaction: &Sequential, tree: TreeId, stride: usize, hint: &mut LeafH
 
 #[test]
 fn a_hint_saves_descents_and_changes_no_answer() {
-    let (mut world, hint) = (World::new(1024), &mut LeafHint::default());
-    let (tree, empty) = (world.tree(), world.tree());
+    let mut world = World::new(1024);
+    let hint = &mut LeafHint::default();
+    let tree = world.tree();
+    let empty = world.tree();
     world.commit(&write(&world, tree, 2, 200)).expect("commit");
     for stride in [1, KEYS - 1] {
         let pages = check(&world.begin(), tree, stride, hint);

@@ -139,7 +139,8 @@ fn commits_that_wait_for_the_log_end_when_the_statement_is_interrupted() {
     world.log.hold(true);
     let commits = Arc::new(AtomicUsize::new(0));
     for reason in [InterruptReason::UserCancel, InterruptReason::StatementTimeout] {
-        let (compute, commits) = (world.compute.clone(), commits.clone());
+        let compute = world.compute.clone();
+        let commits = commits.clone();
         ends_soon(&world.compute, reason, "57014", move |_| {
             loop {
                 let transaction = super::begin(&compute, alluvium_base::store::IsolationLevel::ReadCommitted);
@@ -169,7 +170,8 @@ fn the_log_that_may_gather_is_bounded_whatever_the_cache() {
     cancelled.raise(InterruptReason::UserCancel);
     for (cache_pages, limit_mib) in [(2048, 4), (36_000, 32)] {
         let world = World::new(cache_pages);
-        let (tree, engine) = (world.tree(), world.compute.engine());
+        let tree = world.tree();
+        let engine = world.compute.engine();
         world.log.hold(true);
         let gathered = (0..=u8::MAX).find_map(|fill| {
             let transaction = world.begin();

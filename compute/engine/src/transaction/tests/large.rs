@@ -80,7 +80,8 @@ fn a_transaction_many_times_the_cache_commits_whole() {
     let world = World::spilling(120, 20_000);
     let tree = world.tree();
     let other = world.tree();
-    let (mut model, mut small) = (Rows::new(), Rows::new());
+    let mut model = Rows::new();
+    let mut small = Rows::new();
     let transaction = world.begin();
     for part in 0..4_u32 {
         statement(&transaction, StatementOutcome::Keep, || {
@@ -170,7 +171,8 @@ fn leaves_that_others_change_meanwhile_are_done_again() {
     // Small commits all over the tree, on rows of their own: odd ones, and new ones.
     let writers: Vec<_> = (0..2_u32)
         .map(|number| {
-            let (compute, stop) = (world.compute.clone(), stop.clone());
+            let compute = world.compute.clone();
+            let stop = stop.clone();
             thread::spawn(move || {
                 let mut written = Rows::new();
                 let mut round = 0_u32;
@@ -290,7 +292,8 @@ fn a_large_commit_that_is_cancelled_gives_its_pages_back() {
 #[test]
 fn committed_rows_are_counted_however_they_were_written() {
     let world = World::spilling(1024, 64 << 10);
-    let (tree, transaction) = (world.tree(), world.begin());
+    let tree = world.tree();
+    let transaction = world.begin();
     world.put(tree, &[("a", "1"), ("b", "2")]);
     let loaded = transaction.create_tree().expect("create");
     let mut loader = transaction.bulk_load(loaded).expect("load");
@@ -312,7 +315,9 @@ fn committed_rows_are_counted_however_they_were_written() {
 #[test]
 fn row_locks_beyond_the_bound_leave_memory() {
     let world = World::spilling(300, 1 << 20);
-    let (tree, large, small) = (world.tree(), world.begin(), world.begin());
+    let tree = world.tree();
+    let large = world.begin();
+    let small = world.begin();
     let lock = |rows: std::ops::Range<u32>| rows.for_each(|row| large.lock_key(tree, &key(row)).expect("free"));
     let is_free = |row| small.lock_row(tree, &key(row), RowLockMode::KeyShare, WaitPolicy::Error).is_ok();
     let bound = ROW_LOCKS as u32;
@@ -370,7 +375,8 @@ fn commit_during(world: &World, large: &Sequential, small: &Sequential) {
 #[test]
 fn a_load_is_not_written_again_for_rows_that_others_insert_into_its_range() {
     let world = World::spilling(1000, 200_000);
-    let (tree, mut model) = (world.tree(), Rows::new());
+    let tree = world.tree();
+    let mut model = Rows::new();
     let large = write_numbers(&world, tree, &mut model, (2..20_000).step_by(2), &[1; 400]);
     let small = write_numbers(&world, tree, &mut model, [1, 7001, 7003, 30_001].into_iter(), &[2; 400]);
     commit_during(&world, &large, &small);
@@ -381,8 +387,10 @@ fn a_load_is_not_written_again_for_rows_that_others_insert_into_its_range() {
 #[test]
 fn a_load_into_an_empty_tree_may_have_more_separators_than_the_cache_holds() {
     let world = World::spilling(256, 1 << 20);
-    let (tree, mut model) = (world.tree(), Rows::new());
-    let (load, reader) = (world.begin(), world.begin_at(IsolationLevel::RepeatableRead));
+    let tree = world.tree();
+    let mut model = Rows::new();
+    let load = world.begin();
+    let reader = world.begin_at(IsolationLevel::RepeatableRead);
     statement(&load, StatementOutcome::Keep, || {
         for row in 0..8000_u32 {
             // Pairs differ early, which defeats prefix compression; the keys of a pair differ only at their end.
@@ -401,7 +409,8 @@ fn a_load_into_an_empty_tree_may_have_more_separators_than_the_cache_holds() {
 #[test]
 fn a_load_into_an_empty_tree_keeps_the_rows_that_arrive_during_its_commit() {
     let world = World::spilling(400, 200_000);
-    let (tree, mut model) = (world.tree(), Rows::new());
+    let tree = world.tree();
+    let mut model = Rows::new();
     let large = write_numbers(&world, tree, &mut model, (2..20_000).step_by(2), &[1; 400]);
     let small = write_numbers(&world, tree, &mut model, [1, 7001].into_iter(), &[2; 400]);
     commit_during(&world, &large, &small);
@@ -411,7 +420,8 @@ fn a_load_into_an_empty_tree_keeps_the_rows_that_arrive_during_its_commit() {
 #[test]
 fn leaves_that_merge_meanwhile_are_replaced_once() {
     let world = World::spilling(1000, 200_000);
-    let (tree, mut model) = (world.tree(), Rows::new());
+    let tree = world.tree();
+    let mut model = Rows::new();
     let others = || (1..20_000).step_by(100);
     world.commit(&write_numbers(&world, tree, &mut model, others(), &[1; 400])).expect("commit");
     let large = write_numbers(&world, tree, &mut model, (0..20_000).step_by(2), &[2; 400]);
@@ -423,7 +433,9 @@ fn leaves_that_merge_meanwhile_are_replaced_once() {
 #[test]
 fn a_pause_holds_up_only_the_commits_to_its_trees() {
     let world = World::new(300);
-    let (tree, other, compute) = (world.tree(), world.tree(), world.compute.clone());
+    let tree = world.tree();
+    let other = world.tree();
+    let compute = world.compute.clone();
     let pause = world.compute.engine().commit_pauses.begin(&Default::default(), vec![tree]).expect("open");
     let paused = thread::spawn(move || {
         let transaction = begin(&compute, IsolationLevel::ReadCommitted);

@@ -156,7 +156,8 @@ impl Model<'_> {
 
     fn run(&mut self, step: Step) {
         self.time += 1;
-        let (tree, writer) = (self.tree, self.open.iter().rposition(|open| open.writes));
+        let tree = self.tree;
+        let writer = self.open.iter().rposition(|open| open.writes);
         match step {
             Step::Write(writes) => {
                 let writer = writer.unwrap_or_else(|| {
@@ -233,7 +234,8 @@ impl Model<'_> {
 
     /// Compares all that each open statement sees, and one key in every way.
     fn compare(&self) {
-        let (tree, key) = (self.tree, key((self.time * 7 % u64::from(KEYS)) as u8));
+        let tree = self.tree;
+        let key = key((self.time * 7 % u64::from(KEYS)) as u8);
         assert_eq!(self.transaction.get_latest(tree, &key).expect("get").as_ref(), self.latest().get(&key));
         for Open { statement, sees, time, .. } in &self.open {
             let forward = read_all(statement.scan(tree, KeyRange::ALL, Direction::Forward).expect("scan"));
@@ -268,7 +270,9 @@ fn check(store: &dyn Store, steps: Vec<Step>) {
     let creator = begin(store);
     let tree = creator.create_tree().expect("create");
     commit(store, &*creator);
-    let (open, written, savepoints) = (Vec::new(), Vec::new(), Vec::new());
+    let open = Vec::new();
+    let written = Vec::new();
+    let savepoints = Vec::new();
     let mut model =
         Model { store, tree, committed: Rows::new(), time: 0, open, transaction: begin(store), written, savepoints };
     for step in steps.into_iter().chain([Step::End { commits: true }]) {

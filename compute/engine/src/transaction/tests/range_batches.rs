@@ -48,7 +48,8 @@ fn rows(mut cursor: Box<dyn Cursor>) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)>
 
 /// Compares the rows of a batch with those of scans, and returns the reads of the batch.
 fn check(transaction: &Sequential, tree: TreeId, batch: &Arc<RangeBatch>) -> PageReads {
-    let (statement, before) = (transaction.statement().expect("statement"), thread_reads());
+    let statement = transaction.statement().expect("statement");
+    let before = thread_reads();
     let found: Vec<_> = rows(statement.scan_ranges(tree, batch).expect("scan")).collect();
     let reads = thread_reads() - before;
     let expected = batch.iter().flat_map(|(first, last)| {
@@ -75,7 +76,9 @@ fn check_shapes(transaction: &Sequential, tree: TreeId) {
 #[test]
 fn a_batch_gives_the_rows_of_its_ranges() {
     let mut world = World::new(1024);
-    let (tree, single_leaf, empty) = (world.tree(), world.tree(), world.tree());
+    let tree = world.tree();
+    let single_leaf = world.tree();
+    let empty = world.tree();
     world.commit(&write(world.begin(), tree, 2, 200)).expect("commit");
     world.commit(&write(world.begin(), tree, 501, 20_000)).expect("commit");
     world.commit(&write(world.begin(), single_leaf, 1003, 20)).expect("commit");
@@ -95,7 +98,8 @@ fn a_batch_gives_the_rows_of_its_ranges() {
 #[test]
 fn ascending_ranges_share_pages_and_round_trips() {
     let mut world = World::new(2048);
-    let (tree, long) = (world.tree(), world.tree());
+    let tree = world.tree();
+    let long = world.tree();
     world.commit(&write(world.begin(), tree, 1, 200)).expect("commit");
     world.commit(&write(world.begin(), long, 100, 20_000)).expect("commit");
     world.restart(2048);

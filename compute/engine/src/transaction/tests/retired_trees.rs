@@ -33,7 +33,9 @@ fn is_reclaimed(world: &World, tree: TreeId) -> bool {
 fn an_abandoned_tree_is_freed_after_its_last_writer() {
     let world = World::new(256);
     let tree = retired_tree(&world);
-    let (earlier, cancelled, later) = (world.begin(), world.begin(), world.begin());
+    let earlier = world.begin();
+    let cancelled = world.begin();
+    let later = world.begin();
     earlier.lock_table(TABLE, TableLockMode::RowExclusive, WaitPolicy::Error).expect("free");
     cancelled.abandon_tree(tree, TABLE);
     cancelled.rollback();
@@ -48,7 +50,8 @@ fn an_abandoned_tree_is_freed_after_its_last_writer() {
 fn a_tree_that_is_adopted_to_be_dropped_stays_in_older_snapshots() {
     let world = World::new(256);
     let tree = retired_tree(&world);
-    let (reader, dropper) = (world.begin_at(IsolationLevel::RepeatableRead), world.begin());
+    let reader = world.begin_at(IsolationLevel::RepeatableRead);
+    let dropper = world.begin();
     assert_eq!(rows(&reader, tree).len(), 1);
     dropper.adopt_tree(tree).expect("adopt");
     dropper.drop_tree(tree).expect("drop");

@@ -25,7 +25,8 @@ fn write(world: &World, trees: &[(TreeId, Vec<u32>, usize)], fill: u8) -> (u64, 
 #[test]
 fn a_large_commit_fetches_only_its_own_leaves_and_in_batches() {
     let mut world = World::new(2048);
-    let (table, index) = (world.tree(), world.tree());
+    let table = world.tree();
+    let index = world.tree();
     let every = |step: usize| (0..3500).step_by(step).collect::<Vec<u32>>();
     write(&world, &[(table, every(1), 1500), (index, every(1), 50)], 1);
     // A commit of more than 128 leaves is large, and a batch has 64 pages.

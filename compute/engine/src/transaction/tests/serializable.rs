@@ -22,7 +22,8 @@ use crate::Compute;
 fn commits(world: &World, read: impl Fn(&Sequential, TreeId), level: IsolationLevel, key: &str, rows: usize) -> bool {
     let tree = world.tree();
     world.put(tree, &[("b", "0"), ("d", "0"), ("f", "0")]);
-    let (reader, writer) = (world.begin_at(IsolationLevel::Serializable), world.begin_at(level));
+    let reader = world.begin_at(IsolationLevel::Serializable);
+    let writer = world.begin_at(level);
     reader.begin_statement().expect("statement");
     read(&reader, tree);
     (0..rows).for_each(|row| put(&reader, tree, &format!("own {row:06}"), &"x".repeat(100)));
@@ -51,7 +52,8 @@ fn scan(direction: Direction, rows: usize) -> impl Fn(&Sequential, TreeId) {
 
 #[test]
 fn pivots_are_refused_when_what_they_read_has_changed() {
-    let (world, level) = (World::new(256), IsolationLevel::Serializable);
+    let world = World::new(256);
+    let level = IsolationLevel::Serializable;
     let get = |key: &'static str| move |reader: &Sequential, tree| _ = reader.get(tree, key.as_bytes()).expect("get");
     assert!(!commits(&world, get("b"), level, "b", 1), "write skew");
     assert!(!commits(&world, get("c"), level, "c", 1), "a key that was absent");
@@ -79,14 +81,16 @@ fn pivots_are_refused_when_what_they_read_has_changed() {
 
 #[test]
 fn large_commits_are_validated_too() {
-    let (world, level) = (World::spilling(256, 64 << 10), IsolationLevel::Serializable);
+    let world = World::spilling(256, 64 << 10);
+    let level = IsolationLevel::Serializable;
     assert!(!commits(&world, scan(Direction::Forward, 4), level, "c", 3000));
     assert!(commits(&world, scan(Direction::Forward, 4), level, "g", 3000));
 }
 
 #[test]
 fn a_scan_that_is_open_at_the_commit_counts_whole() {
-    let (world, cursor) = (World::new(256), RefCell::new(None));
+    let world = World::new(256);
+    let cursor = RefCell::new(None);
     let open = |reader: &Sequential, tree| {
         *cursor.borrow_mut() = Some(reader.scan(tree, KeyRange::ALL, Direction::Forward).expect("scan"));
     };
@@ -109,7 +113,8 @@ fn derive(transaction: &Sequential, tree: TreeId, from: &[u8], to: &[u8]) -> Res
 /// A new tree with an open writer of `y`, which must precede the committed writer of `x`.
 fn open_pivot(world: &World, process: u32, first_reads: &[u8]) -> (TreeId, Sequential) {
     let tree = world.tree();
-    let (pivot, first) = (begin_as(&world.compute, process, false), begin_as(&world.compute, 0, false));
+    let pivot = begin_as(&world.compute, process, false);
+    let first = begin_as(&world.compute, 0, false);
     derive(&pivot, tree, b"x", b"y").expect("no conflict");
     derive(&first, tree, first_reads, b"x").expect("no commit");
     world.commit(&first).expect("the first to commit");
@@ -145,7 +150,8 @@ fn a_new_replica_reads_before_a_pivot_until_that_ends() {
     for end in ["commit", "rollback", "failover"] {
         let mut world = World::new(256);
         let (tree, pivot) = open_pivot(&world, 0, b"x");
-        let (replica, lsn) = (follow(&world), world.compute.durable_lsn());
+        let replica = follow(&world);
+        let lsn = world.compute.durable_lsn();
         assert_eq!(rows(&begin(&replica, IsolationLevel::RepeatableRead), tree).len(), 1);
         assert_eq!(rows(&begin_as(&replica, 0, true), tree).len(), 0);
         match end {
@@ -167,8 +173,9 @@ fn a_session_that_keeps_failing_runs_alone() {
         std::thread::sleep(Duration::from_millis(if attempt == 0 { 1000 } else { 0 }));
         assert_eq!(world.commit(&pivot).expect_err("write skew").state(), SqlState::SERIALIZATION_FAILURE);
     }
-    let (tree, starving, rival) =
-        (world.tree(), begin_as(&world.compute, 7, false), begin_as(&world.compute, 8, false));
+    let tree = world.tree();
+    let starving = begin_as(&world.compute, 7, false);
+    let rival = begin_as(&world.compute, 8, false);
     derive(&starving, tree, b"x", b"y").expect("no conflict");
     let impatient = begin_as(&world.compute, 9, false);
     impatient.interrupt().set_lock_timeout_ms(1);

@@ -24,7 +24,8 @@ fn rows_follow_commits_and_rollbacks_beyond_memory_without_log() {
     let trees = [create(&world), create(&world)];
     let mut models = [BTreeMap::new(), BTreeMap::new()];
     for round in 0..80_usize {
-        let (transaction, tree) = (world.begin(), trees[round % 2]);
+        let transaction = world.begin();
+        let tree = trees[round % 2];
         let mut model = models[round % 2].clone();
         for step in 0..if round % 25 == 0 { 900 } else { 30 } {
             let key = ((round * 131 + step * 7) % 1000).to_string();
@@ -70,7 +71,10 @@ fn a_full_disk_fails_the_whole_commit_and_a_drop_makes_room() {
         ..config(64)
     };
     let world = World::with(MemoryLog::default(), config, Some(directory));
-    let (permanent, small, first, second) = (world.tree(), create(&world), create(&world), create(&world));
+    let permanent = world.tree();
+    let small = create(&world);
+    let first = create(&world);
+    let second = create(&world);
     let fill = |tree: TreeId| -> Result<()> {
         let transaction = world.begin();
         for key in 0..100 {

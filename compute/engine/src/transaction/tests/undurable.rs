@@ -117,7 +117,8 @@ fn a_read_outside_a_transaction_waits_for_the_commit_that_it_finds() {
 #[test]
 fn a_plain_query_reads_nothing_undurable() {
     let (world, tree) = counter(256);
-    let (writer, query) = (world.begin(), world.begin());
+    let writer = world.begin();
+    let query = world.begin();
     writer.lock_table(7, TableLockMode::AccessExclusive, WaitPolicy::Block).expect("free");
     increment(&writer, tree);
     query.lock_table(7, TableLockMode::AccessShare, WaitPolicy::Block).expect("free");

@@ -161,7 +161,8 @@ pub fn message(kind: u8, parts: &[&[u8]]) -> Vec<u8> {
 }
 
 async fn read_answer(pipe: &mut DuplexStream) -> String {
-    let (mut rows, mut end) = (String::new(), String::new());
+    let mut rows = String::new();
+    let mut end = String::new();
     loop {
         match next_message(pipe).await.expect("a message") {
             ('D', body) => rows.extend([&body[6..], " "]),

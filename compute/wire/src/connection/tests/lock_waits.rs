@@ -10,7 +10,8 @@ async fn waiters_for_a_row_are_served_in_order() {
     holder.check("BEGIN; UPDATE t SET n = 0 WHERE id = 1", "UPDATE 1").await;
     let mut waiters = Vec::new();
     for _ in 0..50 {
-        let (mut simple, mut extended) = (Client::connect(&server).await, Client::connect(&server).await);
+        let mut simple = Client::connect(&server).await;
+        let mut extended = Client::connect(&server).await;
         simple.check_waits("UPDATE t SET n = n + 1 WHERE id = 1 RETURNING n").await;
         extended.prepare("UPDATE t SET n = n + 1 WHERE id = $1 RETURNING n").await;
         extended.check_execution_waits("1").await;
@@ -57,7 +58,8 @@ async fn a_statement_that_has_waited_keeps_its_snapshot_and_repeats_nothing() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn cancels_timeouts_and_deadlocks_end_a_wait() {
     let (server, mut holder, _temporary) = start().await;
-    let (first, second) = ("UPDATE t SET n = 1 WHERE id = 1", "UPDATE t SET n = 1 WHERE id = 2");
+    let first = "UPDATE t SET n = 1 WHERE id = 1";
+    let second = "UPDATE t SET n = 1 WHERE id = 2";
     holder.check(&format!("BEGIN; {first}"), "UPDATE 1").await;
     for (timeout, expected) in [("lock_timeout", "55P03"), ("statement_timeout", "57014")] {
         let mut waiter = Client::connect(&server).await;

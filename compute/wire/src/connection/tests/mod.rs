@@ -29,7 +29,8 @@ use super::Connection;
 async fn connect() -> (DuplexStream, Arc<SessionContext>, tempfile::TempDir) {
     let temporary = tempfile::tempdir().expect("a temporary directory");
     let context = Arc::new(OnceLock::<Weak<SessionContext>>::new());
-    let (known, panics) = (Arc::clone(&context), AtomicBool::new(true));
+    let known = Arc::clone(&context);
+    let panics = AtomicBool::new(true);
     let clock = Arc::new(move || {
         let context = known.get().and_then(|context| context.upgrade());
         let is_asked = context

@@ -32,7 +32,9 @@ fn locked_address(code: impl Fn(usize) -> u8, registers: &[i64]) -> Option<i64> 
         registers[number as usize]
     };
     let long = |at: usize| i64::from(i32::from_le_bytes(std::array::from_fn(|byte| code(at + byte))));
-    let (mode, operand, at) = (code(at + 2) >> 6, code(at + 2) & 7, at + 3);
+    let mode = code(at + 2) >> 6;
+    let operand = code(at + 2) & 7;
+    let at = at + 3;
     let (base, scaled, at) = match operand {
         5 if mode == 0 => return Some(registers[REG_RIP as usize] + at as i64 + 4 + long(at)),
         4 => {
@@ -69,7 +71,8 @@ fn locked_by(work: impl FnOnce()) -> BTreeSet<usize> {
     // SAFETY: the handler only reads memory and writes atomics. The trap flag does nothing but call it.
     unsafe {
         let mut action: libc::sigaction = std::mem::zeroed();
-        (action.sa_sigaction, action.sa_flags) = (on_step as *const () as usize, libc::SA_SIGINFO);
+        action.sa_sigaction = on_step as *const () as usize;
+        action.sa_flags = libc::SA_SIGINFO;
         assert_eq!(libc::sigaction(libc::SIGTRAP, &action, std::ptr::null_mut()), 0);
         asm!("pushfq", "bts qword ptr [rsp], 8", "popfq");
     }

@@ -91,7 +91,8 @@ fn compare(base: &Schema, branch: &Schema) -> SchemaDiff {
     let mut diff = SchemaDiff { difference_count: differing.len() as u64, ..SchemaDiff::default() };
     let mut room = MAX_ANSWER_BYTES;
     for key @ (object, _, kind, part) in differing {
-        let (before, after) = (base.get(key), branch.get(key));
+        let before = base.get(key);
+        let after = branch.get(key);
         let bytes = before.into_iter().chain(after).chain([object, part]).map(String::len).sum();
         let Some(left) = room.checked_sub(bytes).filter(|_| diff.differences.len() < MAX_DIFFERENCES) else { continue };
         room = left;
@@ -100,7 +101,9 @@ fn compare(base: &Schema, branch: &Schema) -> SchemaDiff {
             (_, None) => "REMOVED",
             _ => "CHANGED",
         };
-        let (kind, object, part) = (kind.clone(), object.clone(), part.clone());
+        let kind = kind.clone();
+        let object = object.clone();
+        let part = part.clone();
         diff.differences.push(Difference {
             change: change.to_owned(),
             kind,

@@ -139,7 +139,8 @@ impl Console {
     /// Adds the scans of all computes of a branch to its tables.
     async fn with_scans(&self, mut tables: Tables, branch: &str, database: &str) -> Result<Tables, ErrorBody> {
         let relations: Vec<u32> = tables.counters().map(|(oid, ..)| oid).collect();
-        let (processes, mut since_us) = (self.processes().await?, None);
+        let processes = self.processes().await?;
+        let mut since_us = None;
         for (number, part) in relations.chunks(MAX_ASKED_RELATIONS).enumerate() {
             let question =
                 Question::Scans { branch: branch.to_owned(), database: database.to_owned(), relations: part.to_vec() };

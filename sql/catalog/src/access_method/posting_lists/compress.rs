@@ -26,7 +26,8 @@ impl Compression {
     /// Merges the first single entries with up to `limit` lists, in memory and beside writers. `None` if they are too few.
     pub fn prepare(statement: &Statement, tree: TreeId, limit: usize) -> Result<Option<Self>> {
         let range = KeyRange { lower: Bound::Unbounded, upper: below(LISTS) };
-        let (mut cursor, mut singles) = (statement.scan(tree, range, Direction::Forward)?, Vec::new());
+        let mut cursor = statement.scan(tree, range, Direction::Forward)?;
+        let mut singles = Vec::new();
         while singles.len() < STEP_ENTRIES {
             if !cursor.advance()? {
                 return Ok(None);
@@ -38,13 +39,17 @@ impl Compression {
             places.push(tree, &key_in(LISTS, entry));
         }
         statement.load(&places)?;
-        let (mut stored, mut lists, mut merged) = (SkipScan::new(tree, below(TOMBSTONES)), Vec::new(), 0);
+        let mut stored = SkipScan::new(tree, below(TOMBSTONES));
+        let mut lists = Vec::new();
+        let mut merged = 0;
         for _ in 0..limit {
             statement.interrupt().check()?;
-            let (mut added, mut entries) = (&singles[merged..], Vec::new());
+            let mut added = &singles[merged..];
+            let mut entries = Vec::new();
             let Some(first) = added.first() else { break };
             if let Some((key, value)) = stored.seek(&key_in(LISTS, first), statement)? {
-                let (last, mut old) = (key_in(SINGLES, key), ListReader::new(value));
+                let last = key_in(SINGLES, key);
+                let mut old = ListReader::new(value);
                 added = &added[..added.partition_point(|entry| *entry <= last)];
                 while old.advance()? {
                     entries.push(old.entry.clone());
@@ -71,7 +76,8 @@ impl Compression {
             }
         }
         let summary = statement.get(tree, &[LATER_SUMMARY])?.unwrap_or_default();
-        let (mut greatest, mut tombstones) = (&summary[..], SkipScan::new(tree, below(SUMMARY)));
+        let mut greatest = &summary[..];
+        let mut tombstones = SkipScan::new(tree, below(SUMMARY));
         for entry in &singles {
             greatest = greatest.max(row_key(entry)?);
             statement.delete(tree, entry)?;
@@ -90,7 +96,8 @@ impl Compression {
 
 /// Divides ascending entries into lists. A short rest stays in the list before it, or each addition to a full list would split it.
 fn add_lists(entries: &[Vec<u8>], lists: &mut Vec<ListWriter>) {
-    let (mut list, mut start) = (ListWriter::default(), 0);
+    let mut list = ListWriter::default();
+    let mut start = 0;
     for (at, entry) in entries.iter().enumerate() {
         let is_rest_short = 2 * (entries.len() - at) < at - start;
         let limit_bytes = if is_rest_short { 2 * LIST_BYTES } else { LIST_BYTES };

@@ -61,7 +61,8 @@ impl ListWriter {
     /// Appends an entry. The number of shared bytes is left out if it has the length of the one before.
     fn push(&mut self, entry: &[u8]) {
         let before: &[u8] = if self.bytes.is_empty() { &[] } else { &self.last };
-        let (shared, is_resized) = (common_prefix_len(before, entry), before.len() != entry.len());
+        let shared = common_prefix_len(before, entry);
+        let is_resized = before.len() != entry.len();
         put_varint(&mut self.bytes, 2 * (entry.len() - shared) as u64 + u64::from(is_resized));
         if is_resized {
             put_varint(&mut self.bytes, shared as u64);

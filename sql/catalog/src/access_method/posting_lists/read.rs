@@ -106,7 +106,8 @@ impl Listed {
             Bound::Unbounded => below(SUMMARY),
             end => end.map(|key| Bytes::from(key_in(TOMBSTONES, key))),
         };
-        let (lists, tombstones) = (SkipScan::new(tree, below(TOMBSTONES)), SkipScan::new(tree, tombstones_end));
+        let lists = SkipScan::new(tree, below(TOMBSTONES));
+        let tombstones = SkipScan::new(tree, tombstones_end);
         Self { lists, tombstones, list: ListReader::default(), last: Vec::new(), end, has_ended: false }
     }
 
@@ -143,7 +144,8 @@ impl Listed {
             target.push(0);
         }
         let Some((key, value)) = self.lists.seek(&target, statement)? else { return Ok(false) };
-        (self.last, self.list) = (key_in(SINGLES, key), ListReader::new(value));
+        self.last = key_in(SINGLES, key);
+        self.list = ListReader::new(value);
         Ok(true)
     }
 

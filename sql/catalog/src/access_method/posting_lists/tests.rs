@@ -82,7 +82,8 @@ fn lists_are_small_and_follow_writes_and_purges() {
 fn single_entries_join_the_lists_unless_they_were_removed_meanwhile() {
     let store = empty_store();
     let transaction = store.begin(TransactionOptions::default(), Arc::new(Interrupt::of_process(1))).unwrap();
-    let (begin, mut model) = (|| transaction.begin_statement().unwrap(), BTreeSet::new());
+    let begin = || transaction.begin_statement().unwrap();
+    let mut model = BTreeSet::new();
     let creator = begin();
     let tree = transaction.create_tree().unwrap();
     creator.finish();

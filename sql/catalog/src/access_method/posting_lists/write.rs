@@ -94,18 +94,22 @@ pub fn remove(statement: &Statement, tree: TreeId, entries: &[&[u8]]) -> Result<
 pub fn purge(statement: &Statement, tree: TreeId, limit: usize) -> Result<bool> {
     let tombstones = KeyRange { lower: Bound::Included(Bytes::from_static(&[TOMBSTONES])), upper: below(SUMMARY) };
     let mut cursor = statement.scan(tree, tombstones, Direction::Forward)?;
-    let (mut dead, mut places) = (Vec::new(), KeyBatch::default());
+    let mut dead = Vec::new();
+    let mut places = KeyBatch::default();
     while dead.len() < limit && cursor.advance()? {
         dead.push(key_in(SINGLES, cursor.key()));
         places.push(tree, &key_in(LISTS, cursor.key()));
         statement.delete(tree, cursor.key())?;
     }
     statement.load(&places)?;
-    let (mut lists, mut rest) = (SkipScan::new(tree, below(TOMBSTONES)), dead.as_slice());
+    let mut lists = SkipScan::new(tree, below(TOMBSTONES));
+    let mut rest = dead.as_slice();
     while let Some(first) = rest.first() {
         statement.interrupt().check()?;
         let Some((key, value)) = lists.seek(&key_in(LISTS, first), statement)? else { break };
-        let (last, mut old, mut new) = (key_in(SINGLES, key), ListReader::new(value), ListWriter::default());
+        let last = key_in(SINGLES, key);
+        let mut old = ListReader::new(value);
+        let mut new = ListWriter::default();
         let (own, later) = rest.split_at(rest.partition_point(|entry| *entry <= last));
         while old.advance()? {
             if own.binary_search(&old.entry).is_err() {

@@ -21,9 +21,12 @@ const MAX_SCALE: u8 = 40;
 
 /// For each number of dimensions and each step: runs of `2^step` ones, with room for the other dimensions between them.
 const RUNS: [[u128; 7]; MAX_DIMENSIONS + 1] = {
-    let (mut masks, mut at) = ([[0; 7]; MAX_DIMENSIONS + 1], 0);
+    let mut masks = [[0; 7]; MAX_DIMENSIONS + 1];
+    let mut at = 0;
     while at < MAX_DIMENSIONS * 7 * 128 {
-        let (dimensions, step, bit) = (at / (7 * 128) + 1, at / 128 % 7, at % 128);
+        let dimensions = at / (7 * 128) + 1;
+        let step = at / 128 % 7;
+        let bit = at % 128;
         if (bit >> step) % dimensions == 0 {
             masks[dimensions][step] |= 1 << bit;
         }

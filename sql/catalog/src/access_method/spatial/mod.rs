@@ -76,7 +76,8 @@ impl Column {
 
     /// The grids that have entries, with one descent for each. `None` stands for the values without a place.
     fn grids(self, statement: &Statement) -> Result<Vec<Option<Grid>>> {
-        let (mut rest, mut grids) = (entries_between(self.number, &[], &[]), Vec::new());
+        let mut rest = entries_between(self.number, &[], &[]);
+        let mut grids = Vec::new();
         loop {
             let mut entries = Entries::open(statement, self.tree, rest.clone(), Direction::Forward)?;
             if entries.next()?.is_none() {
@@ -101,7 +102,8 @@ impl Column {
         [first, last]: [u128; 2],
         direction: Direction,
     ) -> Result<Entries> {
-        let (lower, upper) = (self.entries_of(&grid.term(first)).lower, self.entries_of(&grid.term(last)).upper);
+        let lower = self.entries_of(&grid.term(first)).lower;
+        let upper = self.entries_of(&grid.term(last)).upper;
         Entries::open(statement, self.tree, KeyRange { lower, upper }, direction)
     }
 

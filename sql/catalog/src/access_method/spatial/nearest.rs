@@ -130,7 +130,8 @@ impl Search {
     fn read(&mut self, statement: &Statement, grid: Grid, range: [u128; 2], direction: Direction) -> Result<()> {
         let is_forward = direction == Direction::Forward;
         let mut entries = self.column.scan(statement, grid, range, direction)?;
-        let (mut batch, mut following) = (Vec::with_capacity(BATCH_ENTRIES), None);
+        let mut batch = Vec::with_capacity(BATCH_ENTRIES);
+        let mut following = None;
         while let Some((code, key)) = entries.next()? {
             if batch.len() == BATCH_ENTRIES {
                 following = Some(code);
@@ -181,7 +182,8 @@ impl Neighbours for Search {
                 })?;
             }
             if !self.has_memory() {
-                (self.queue, self.abandoned_at) = (BinaryHeap::new(), Some(distance));
+                self.queue = BinaryHeap::new();
+                self.abandoned_at = Some(distance);
             }
         }
         Ok(None)

@@ -30,7 +30,8 @@ fn terms_keep_their_format() {
 fn codes_interleave_the_bits_of_their_steps() {
     for grid in (2..8).map(|kind| Grid::named(kind, 9).unwrap()) {
         let step = |dimension: usize| (0x5d_9e37_79b9_i64 * (2 * dimension as i64 + 1)) & grid.last_step();
-        let (code, dimensions) = (grid.code(step), grid.dimensions());
+        let code = grid.code(step);
+        let dimensions = grid.dimensions();
         for bit in 0..grid.code_bits() as usize {
             assert_eq!(code >> bit & 1, (step(bit % dimensions) >> (bit / dimensions) & 1) as u128, "{grid:?} {bit}");
         }
@@ -42,7 +43,8 @@ fn codes_interleave_the_bits_of_their_steps() {
 #[test]
 fn a_scan_skips_to_the_next_code_in_its_window() {
     let grid = Grid::named(6, 9).unwrap();
-    let (low, high) = ([1, 2, 3], [5, 2, 6]);
+    let low = [1, 2, 3];
+    let high = [5, 2, 6];
     let window = CodeWindow::new(grid, [low, high].map(|corner| grid.code(|dimension| corner[dimension])));
     let is_inside = |code: &u128| (0..3).all(|at| (low[at]..=high[at]).contains(&grid.step_in(*code, at)));
     for code in 0..512 {

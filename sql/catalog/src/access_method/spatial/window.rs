@@ -26,10 +26,12 @@ impl Window {
     /// Narrows it to the values for which `value operator searched` may hold.
     fn narrow(&mut self, operator: Intrinsic, searched: &Extent) {
         let margin = margin(searched);
-        let (up_to, from) = (|bound: f64| [UNLIMITED[0], bound + margin], |bound: f64| [bound - margin, UNLIMITED[1]]);
+        let up_to = |bound: f64| [UNLIMITED[0], bound + margin];
+        let from = |bound: f64| [bound - margin, UNLIMITED[1]];
         let between = |low: f64, high: f64| [low - margin, high + margin];
         for (axis, own) in self.0.iter_mut().enumerate().take(searched.axes) {
-            let (low, high) = (searched.low[axis], searched.high[axis]);
+            let low = searched.low[axis];
+            let high = searched.high[axis];
             let corners = match (operator, axis) {
                 (Intrinsic::Overlaps, _) => [up_to(high), from(low)],
                 (Intrinsic::Contains, _) => [up_to(low), from(high)],
@@ -96,9 +98,11 @@ impl CodeWindow {
 
     /// Visits the keys of its rows until `visit` returns false, and returns whether that has not happened.
     fn scan(&self, column: Column, index: IndexReader<'_>, visit: &mut dyn FnMut(&[u8]) -> bool) -> Result<bool> {
-        let ([mut next, last], statement) = (self.ends, index.statement);
+        let [mut next, last] = self.ends;
+        let statement = index.statement;
         'descents: loop {
-            let (mut entries, mut skipped) = (column.scan(statement, self.grid, [next, last], Direction::Forward)?, 0);
+            let mut entries = column.scan(statement, self.grid, [next, last], Direction::Forward)?;
+            let mut skipped = 0;
             while let Some((code, key)) = entries.next()? {
                 statement.interrupt().check()?;
                 (index.on_entry)()?;
@@ -109,7 +113,8 @@ impl CodeWindow {
                     }
                 } else if !self.meets(code, code) {
                     let Some(inside) = self.next_after(code) else { break };
-                    (next, skipped) = (inside, 0);
+                    next = inside;
+                    skipped = 0;
                 } else if !visit(key) {
                     return Ok(false);
                 }
@@ -137,7 +142,9 @@ pub(in crate::access_method) fn search<'c>(
         }
     }
     let Some(window) = window else { return Ok(None) };
-    let (column, mut keys, mut bytes) = (Column { tree: index.tree, number }, Vec::new(), 0);
+    let column = Column { tree: index.tree, number };
+    let mut keys = Vec::new();
+    let mut bytes = 0;
     let mut collect = |key: &[u8]| {
         keys.push(key.to_vec());
         bytes += key.len() + KEY_OVERHEAD_BYTES;

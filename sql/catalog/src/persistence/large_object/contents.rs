@@ -31,7 +31,8 @@ fn page_at(cursor: &dyn Cursor) -> Result<(u64, &[u8])> {
 impl LargeObjects<'_> {
     /// The pages from `first` to before `end`.
     fn scan_pages(self, oid: Oid, first: u64, end: u64, direction: Direction) -> Result<Box<dyn Cursor>> {
-        let (lower, upper) = (Bound::Included(page_key(oid, first)), Bound::Excluded(page_key(oid, end)));
+        let lower = Bound::Included(page_key(oid, first));
+        let upper = Bound::Excluded(page_key(oid, end));
         self.statement.scan(self.tree, KeyRange { lower, upper }, direction)
     }
 
@@ -51,12 +52,14 @@ impl LargeObjects<'_> {
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "large object read request is too large"));
         }
         let _reserved = memory::reserve_value(length as usize)?;
-        let (mut out, end) = (vec![0; length as usize], offset + length);
+        let mut out = vec![0; length as usize];
+        let end = offset + length;
         let mut pages = self.scan_pages(oid, offset / PAGE_BYTES, end.div_ceil(PAGE_BYTES), Direction::Forward)?;
         while pages.advance()? {
             supervision::poll()?;
             let (start, bytes) = page_at(&*pages)?;
-            let (from, to) = (start.max(offset), end.min(start + bytes.len() as u64));
+            let from = start.max(offset);
+            let to = end.min(start + bytes.len() as u64);
             if from < to {
                 let source = &bytes[(from - start) as usize..(to - start) as usize];
                 out[(from - offset) as usize..(to - offset) as usize].copy_from_slice(source);
@@ -73,13 +76,15 @@ impl LargeObjects<'_> {
         }
         while !bytes.is_empty() {
             supervision::poll()?;
-            let (key, from) = (page_key(oid, offset / PAGE_BYTES), (offset % PAGE_BYTES) as usize);
+            let key = page_key(oid, offset / PAGE_BYTES);
+            let from = (offset % PAGE_BYTES) as usize;
             let (own, rest) = bytes.split_at(bytes.len().min(PAGE_BYTES as usize - from));
             let mut page = if own.len() as u64 == PAGE_BYTES { Vec::new() } else { self.page(&key)? };
             page.resize(page.len().max(from + own.len()), 0);
             page[from..from + own.len()].copy_from_slice(own);
             self.statement.put(self.tree, &key, page.into())?;
-            (offset, bytes) = (offset + own.len() as u64, rest);
+            offset += own.len() as u64;
+            bytes = rest;
         }
         Ok(())
     }

@@ -84,7 +84,8 @@ impl Deparser<'_> {
 
     /// `pg_get_partition_constraintdef`: the condition that follows from the bounds of a partition and of its ancestors.
     pub fn partition_constraint(&self, table: &Table) -> Result<Option<String>> {
-        let (mut terms, mut child) = (Vec::new(), table);
+        let mut terms = Vec::new();
+        let mut child = table;
         while let Some(parent) = child.partition_of().and_then(|parent| self.catalog.table(parent))
             && let Some(bound) = &child.inheritance.bound
         {
@@ -112,7 +113,8 @@ impl Deparser<'_> {
             PartitionBound::List(values) => terms = self.list_conditions(&keys[0], values.iter().collect())?,
             PartitionBound::Range { from, to } => terms.extend(self.range_conditions(&keys, from, to)?),
             PartitionBound::Default => {
-                let (mut values, mut ranges) = (Vec::new(), Vec::new());
+                let mut values = Vec::new();
+                let mut ranges = Vec::new();
                 for (_, other) in self.catalog.partitions(parent.oid).into_iter().flat_map(|set| set.members()) {
                     match other {
                         PartitionBound::List(listed) => values.extend(listed),

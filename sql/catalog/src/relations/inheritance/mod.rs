@@ -295,7 +295,8 @@ impl Catalog {
     /// The ancestors of a table, each once and the nearest first.
     pub fn ancestors(&self, table: Oid) -> Vec<&Arc<Table>> {
         let mut found: Vec<&Arc<Table>> = Vec::new();
-        let (mut next, mut at) = (self.table(table), 0);
+        let mut next = self.table(table);
+        let mut at = 0;
         while let Some(child) = next {
             for parent in self.parents(child) {
                 if found.iter().all(|known| known.oid != parent.oid) {
@@ -319,7 +320,8 @@ impl Catalog {
 
     /// The partitions of a partitioned table with their bounds.
     pub fn partitions(&self, table: Oid) -> Option<&Arc<PartitionSet>> {
-        let (derived, key) = (self.child_index.summaries.get(&table)?, self.table(table)?.inheritance.key.as_ref()?);
+        let derived = self.child_index.summaries.get(&table)?;
+        let key = self.table(table)?.inheritance.key.as_ref()?;
         Some(derived.partitions.get_or_init(|| unsupervised(|| Arc::new(PartitionSet::new(key, self.children(table))))))
     }
 

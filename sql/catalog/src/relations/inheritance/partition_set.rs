@@ -141,7 +141,8 @@ impl PartitionSet {
             (PartitionBound::Range { from: a, .. }, PartitionBound::Range { from: b, .. }) => a.cmp(b),
             _ => (*a == PartitionBound::Default, hash_of(a)).cmp(&(*b == PartitionBound::Default, hash_of(b))),
         });
-        let (mut listed, mut moduli) = (Vec::new(), Vec::new());
+        let mut listed = Vec::new();
+        let mut moduli = Vec::new();
         for (number, (_, bound)) in members.iter().enumerate() {
             match bound {
                 PartitionBound::List(values) => listed.extend(values.iter().map(|value| (value.value.clone(), number))),
@@ -308,14 +309,17 @@ impl PartitionSet {
             }
             _ => Cut { prefix: fixed.clone(), is_after: is_upper },
         };
-        let (lower, upper, bounded) = (cut(&next.lower, false), cut(&next.upper, true), self.bounded());
+        let lower = cut(&next.lower, false);
+        let upper = cut(&next.upper, true);
+        let bounded = self.bounded();
         let first = bounded.partition_point(|member| lower.place_of(range_of(member).1).is_le());
         let end = bounded.partition_point(|member| upper.place_of(range_of(member).0).is_lt()).max(first);
         found.extend(first..end);
-        let (chosen, excludes_null) = (&bounded[first..end], |column: &KeyInterval| match &column.upper {
+        let chosen = &bounded[first..end];
+        let excludes_null = |column: &KeyInterval| match &column.upper {
             Included(value) => !value.is_null(),
             other => matches!(other, Excluded(_)),
-        });
+        };
         key.iter().all(excludes_null)
             && chosen.first().is_some_and(|member| lower.place_of(range_of(member).0).is_le())
             && chosen.last().is_some_and(|member| upper.place_of(range_of(member).1).is_ge())

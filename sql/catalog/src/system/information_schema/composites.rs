@@ -34,7 +34,8 @@ fn attributes(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for found in context.catalog.custom_types() {
         for (at, attribute) in found.composite().into_iter().flat_map(|composite| composite.live_attributes()) {
             let data_type = attribute.data_type;
-            let (sizes, collation) = (sizes(data_type), shown_collation(context, attribute.collation, data_type));
+            let sizes = sizes(data_type);
+            let collation = shown_collation(context, attribute.collation, data_type);
             let home = home_schema(context, data_type);
             let kind = if data_type.is_domain() { "USER-DEFINED".to_owned() } else { type_name(data_type) };
             row!(rows,

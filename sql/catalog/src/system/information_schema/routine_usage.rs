@@ -75,7 +75,8 @@ fn add_relation(
     if !is_enabled(context, relation.owner()) {
         return false;
     }
-    let (database, schema) = (context.database_name(), context.catalog.schema_name(function.schema));
+    let database = context.database_name();
+    let schema = context.catalog.schema_name(function.schema);
     row!(rows,
         specific_catalog: database, specific_schema: schema, specific_name: specific_name(function), routine_catalog: database,
         routine_schema: schema, routine_name: &function.name);
@@ -128,7 +129,8 @@ fn used_function<'a>(context: &SystemContext<'a>, dependency: &Dependency) -> Op
 }
 
 fn routine_routine_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    let (catalog, database) = (context.catalog, context.database_name());
+    let catalog = context.catalog;
+    let database = context.database_name();
     for (function, dependency) in dependencies(context).into_iter().filter(|(function, _)| function.aggregate.is_none())
     {
         let Some(used) = used_function(context, &dependency) else { continue };
@@ -141,7 +143,8 @@ fn routine_routine_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result
 }
 
 fn view_routine_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    let (catalog, database) = (context.catalog, context.database_name());
+    let catalog = context.catalog;
+    let database = context.database_name();
     for view in catalog.views() {
         for used in view.query.dependencies().iter().filter_map(|dependency| used_function(context, dependency)) {
             row!(rows,
@@ -153,7 +156,8 @@ fn view_routine_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()
 }
 
 fn check_constraint_routine_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    let (catalog, database) = (context.catalog, context.database_name());
+    let catalog = context.catalog;
+    let database = context.database_name();
     for (dependent, dependency) in context.edges() {
         let found = match dependent {
             Dependent::Check(table, check) => catalog.table(table).map(|table| (table.schema, &table.checks, check)),

@@ -65,7 +65,8 @@ fn shown_type(oid: u32) -> (String, String) {
 
 /// The user-defined routines that the current role owns or may call, each with whether it owns it.
 fn usable_functions<'a>(context: &SystemContext<'a>) -> impl Iterator<Item = (&'a Function, bool)> + use<'a> {
-    let (catalog, role) = (context.catalog, context.information().current_role());
+    let catalog = context.catalog;
+    let role = context.information().current_role();
     let all = catalog.functions().map(move |function| (&**function, catalog.acts_as(role, function.owner)));
     all.filter(move |(function, is_owned)| *is_owned || catalog.may_execute(role, function))
 }

@@ -164,7 +164,8 @@ struct OptionLabel<'a> {
 fn option_labels(catalog: &Catalog) -> Vec<OptionLabel<'_>> {
     let mut labels = Vec::new();
     for found in catalog.publications().filter(|found| found.ddl) {
-        let (provider, value) = ("alluvium_ddl", "true");
+        let provider = "alluvium_ddl";
+        let value = "true";
         labels.push(OptionLabel { class: (6104, "publication"), oid: found.oid, name: &found.name, provider, value });
     }
     for found in catalog.subscriptions().filter(|found| found.database == catalog.database_oid()) {

@@ -14,7 +14,8 @@ system_views! { "pg_catalog"
 }
 
 fn alluvium_stores(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    let (catalog, role) = (context.catalog, context.information().current_role());
+    let catalog = context.catalog;
+    let role = context.information().current_role();
     for store in context.information().named_stores()?.iter().filter(|store| catalog.may_use_store(role, store)) {
         let acl = catalog.acl_items(Securable::Store, BOOTSTRAP_ROLE_OID, catalog.store_privileges(store), None);
         row!(rows, name: &store.name, url: &store.url, acl: acl_items(acl));

@@ -119,7 +119,8 @@ fn alluvium_subscriptions(context: &SystemContext<'_>, rows: &mut Rows) -> Resul
         let defined = context.catalog.subscription(oid);
         let ddl_role = defined.and_then(|defined| context.catalog.role(defined.ddl_role?));
         let (last, error_us) = worker.last_error.unzip();
-        let (last, shown) = (last.as_ref(), last.as_ref().filter(|_| is_superuser));
+        let shown = last.as_ref().filter(|_| is_superuser);
+        let last = last.as_ref();
         row!(rows, subid: oid, subname: name, state: state.as_str(),
             received_lsn: worker.received.map(|receipt| lsn(receipt.lsn)), applied_lsn: applied_lsn.map(lsn),
             lag: lag_us.map(|microseconds| Datum::Interval(Interval { months: 0, days: 0, microseconds }.into())),

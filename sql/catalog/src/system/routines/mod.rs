@@ -95,7 +95,8 @@ pub(super) struct Routine {
 impl Routine {
     /// An immutable, strict function.
     fn new(oid: u32, name: impl Into<Cow<'static, str>>, args: Vec<u32>, result: u32) -> Self {
-        let (kind, volatility) = ("f", Volatility::Immutable);
+        let kind = "f";
+        let volatility = Volatility::Immutable;
         let name = name.into();
         Self { oid, name, kind, args, result, variadic: false, strict: true, set: false, volatility, columns: &[] }
     }
@@ -165,7 +166,9 @@ static ROUTINES: LazyLock<Vec<Routine>> = LazyLock::new(|| {
     for function in all_scalars().filter(|function| !function.operator) {
         let Some(oid) = FunctionRef::builtin(function).oid() else { continue };
         let routine = Routine::new(oid, function.name, type_oids(function.args), function.result.oid());
-        let (variadic, strict, volatility) = (function.variadic, function.strict, function.volatility);
+        let variadic = function.variadic;
+        let strict = function.strict;
+        let volatility = function.volatility;
         all.push(Routine { variadic, strict, volatility, ..routine });
     }
     for function in all_aggregates() {
@@ -323,7 +326,9 @@ fn pg_proc(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         let last = routine.args.last().filter(|_| routine.variadic).copied().unwrap_or(0);
         let last = DataType::from_oid(last).and_then(|array| array.element()).map_or(last, |element| element.oid());
         // With output columns the modes and names of all arguments are listed.
-        let (mut types, mut modes, mut names) = (Datum::Null, Datum::Null, Datum::Null);
+        let mut types = Datum::Null;
+        let mut modes = Datum::Null;
+        let mut names = Datum::Null;
         if !routine.columns.is_empty() {
             let outputs = routine.columns.iter().map(|(_, data_type)| data_type.oid());
             types = oid_array(routine.args.iter().copied().chain(outputs));

@@ -35,7 +35,9 @@ pub(crate) fn add_functions(context: &SystemContext<'_>, rows: &mut Rows) -> Res
     context.deparse(|shown| {
         for function in context.functions() {
             let all = &function.parameters;
-            let (mut types, mut modes, mut names) = (Datum::Null, Datum::Null, Datum::Null);
+            let mut types = Datum::Null;
+            let mut modes = Datum::Null;
+            let mut names = Datum::Null;
             if all.iter().any(|parameter| parameter.mode != ParameterMode::In) {
                 types = oid_array(all.iter().map(|parameter| parameter.data_type.declared_oid()));
                 modes = char_array(all.iter().map(|parameter| mode_letter(parameter.mode)));
@@ -80,7 +82,8 @@ pub(crate) fn add_functions(context: &SystemContext<'_>, rows: &mut Rows) -> Res
 pub(crate) fn add_aggregates(context: &SystemContext<'_>, rows: &mut Rows) {
     for function in context.catalog.functions() {
         let Some(aggregate) = &function.aggregate else { continue };
-        let (steps, moving) = (&aggregate.steps, aggregate.moving.as_ref());
+        let steps = &aggregate.steps;
+        let moving = aggregate.moving.as_ref();
         row!(rows,
             aggfnoid: function.oid, aggkind: "n", aggtransfn: steps.transition, aggfinalfn: steps.finish.unwrap_or(0),
             aggcombinefn: aggregate.combine.unwrap_or(0), aggmtransfn: moving.map_or(0, |mode| mode.transition),
@@ -116,7 +119,8 @@ fn counterpart(
 
 pub(crate) fn add_operators(context: &SystemContext<'_>, rows: &mut Rows) {
     for operator in context.catalog.operators() {
-        let (operands, hints) = (operator.operands(), &operator.hints);
+        let operands = operator.operands();
+        let hints = &operator.hints;
         let exchanged: Vec<DataType> = operands.iter().rev().copied().collect();
         row!(rows,
             oid: operator.oid, oprname: &operator.name, oprnamespace: operator.schema, oprowner: operator.owner,

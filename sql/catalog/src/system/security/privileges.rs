@@ -103,7 +103,8 @@ fn maintainers(catalog: &Catalog) -> Vec<(Relation, AclEntry)> {
     let mut found = Vec::new();
     for relation in tables.chain(catalog.views().cloned().map(Relation::View)) {
         let acl = Acl::of(Securable::Relation, relation.owner(), relation.privileges(), None);
-        let (mut open, mut grantors): (Vec<_>, _) = (acl.maintainers().copied().collect(), vec![relation.owner()]);
+        let mut open: Vec<_> = acl.maintainers().copied().collect();
+        let mut grantors = vec![relation.owner()];
         while !open.is_empty() {
             let entry = open.remove(open.iter().position(|entry| grantors.contains(&entry.grantor)).unwrap_or(0));
             grantors.extend(entry.options.contains(Privileges::MAINTAIN).then_some(entry.grantee));

@@ -289,7 +289,8 @@ fn pg_stat_database(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
     for database in context.catalog.databases() {
         let connected = activity.iter().filter(|session| session.database == database.oid).count();
         let usage = context.information().database_usage(database.oid);
-        let (tuples, counts) = (|counter| count(usage.relations[counter]), usage.counts);
+        let tuples = |counter| count(usage.relations[counter]);
+        let counts = usage.counts;
         row!(rows,
             datid: database.oid, datname: &database.name, numbackends: connected as i32,
             xact_commit: count(usage.committed), xact_rollback: count(usage.rolled_back),

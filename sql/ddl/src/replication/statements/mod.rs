@@ -206,7 +206,8 @@ impl DdlTransaction<'_> {
 
     /// Whether DDL is published. No publication can begin to publish it until this transaction ends.
     fn publishes_ddl(&mut self) -> Result<bool> {
-        let (transaction, key) = (self.context.transaction, new_tables_lock(self.context.database));
+        let transaction = self.context.transaction;
+        let key = new_tables_lock(self.context.database);
         transaction.lock_table(key, TableLockMode::RowExclusive, WaitPolicy::Block)?;
         self.refresh()?;
         Ok(self.catalog.publishes_ddl()
@@ -214,7 +215,8 @@ impl DdlTransaction<'_> {
     }
 
     fn emit_statement(&self, statement: String) -> Result<()> {
-        let (eval, mut settings) = (self.context.eval, BTreeMap::new());
+        let eval = self.context.eval;
+        let mut settings = BTreeMap::new();
         for name in DdlRow::SETTINGS {
             settings.insert(name.to_owned(), eval.session.system_information().setting(name)?);
         }

@@ -300,7 +300,8 @@ impl Recursion<'_, '_> {
 
     /// DROP CONSTRAINT of a column's NOT NULL. Descendants keep it if they have it from another parent, or under a name of their own.
     fn drop_not_null(&mut self, name: &str, at: usize) -> Result<()> {
-        let (table, column) = (self.table.clone(), self.table.columns[at].name.clone());
+        let table = self.table.clone();
+        let column = self.table.columns[at].name.clone();
         if inherits_not_null(self.work, &table, &column) {
             return Err(invalid(format!("cannot drop inherited constraint \"{name}\" of relation \"{}\"", table.name)));
         }
@@ -400,7 +401,8 @@ impl Recursion<'_, '_> {
 
     /// Passes on the constraints that the action has added to the table.
     fn pass_constraints(&mut self) -> Result<()> {
-        let (old, new) = (self.table.clone(), self.work.table(self.table.oid)?);
+        let old = self.table.clone();
+        let new = self.work.table(self.table.oid)?;
         for (at, _) in old.live_columns().filter(|(at, column)| !column.not_null && new.columns[*at].not_null) {
             self.pass_not_null(at)?;
         }
@@ -438,7 +440,9 @@ impl Recursion<'_, '_> {
     }
 
     fn drop_constraint(&mut self, name: &str, cascade: bool) -> Result<()> {
-        let (table, object, is_check) = (self.table.clone(), self.object_of(name), self.has_inheritable_check(name));
+        let table = self.table.clone();
+        let object = self.object_of(name);
+        let is_check = self.has_inheritable_check(name);
         if object.is_some_and(|object| table.attached_to(object).is_some())
             || is_check && self.work.catalog.check_inheritance_count(&table, name) > 0
         {
@@ -466,7 +470,8 @@ impl Recursion<'_, '_> {
 
     /// RENAME, VALIDATE and ALTER CONSTRAINT.
     fn change_constraint(&mut self, name: &str) -> Result<()> {
-        let (table, catalog) = (self.table.clone(), self.work.catalog.clone());
+        let table = self.table.clone();
+        let catalog = self.work.catalog.clone();
         match (self.action, self.object_of(name)) {
             (TableAction::AlterConstraint { .. }, Some(key)) if table.attached_to(key).is_some() => {
                 let message = format!("cannot alter constraint \"{name}\" on relation \"{}\"", table.name);

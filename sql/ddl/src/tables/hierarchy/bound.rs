@@ -28,7 +28,8 @@ impl DdlTransaction<'_> {
             }
             (ast::PartitionBound::Default, _) => PartitionBound::Default,
             (ast::PartitionBound::List(exprs), PartitionStrategy::List) => {
-                let (mut values, mut seen) = (Vec::new(), hashbrown::HashSet::new());
+                let mut values = Vec::new();
+                let mut seen = hashbrown::HashSet::new();
                 for expr in exprs {
                     let value = self.bound_value(parent, &key.parts[0], expr)?;
                     values.extend(seen.insert(value.value.clone()).then_some(value));
@@ -36,10 +37,11 @@ impl DdlTransaction<'_> {
                 PartitionBound::List(values)
             }
             (ast::PartitionBound::Range { from, to }, PartitionStrategy::Range) => {
-                let (from, to) =
-                    (self.range_end(parent, &key.parts, from, "FROM")?, self.range_end(parent, &key.parts, to, "TO")?);
+                let from = self.range_end(parent, &key.parts, from, "FROM")?;
+                let to = self.range_end(parent, &key.parts, to, "TO")?;
                 if others.is_empty_range(&PartitionBound::Range { from: from.clone(), to: to.clone() }) {
-                    let (from, to) = (self.deparser().range_end(&from)?, self.deparser().range_end(&to)?);
+                    let from = self.deparser().range_end(&from)?;
+                    let to = self.deparser().range_end(&to)?;
                     let message = format!("empty range bound specified for partition \"{name}\"");
                     return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message).with_detail(format!(
                         "Specified lower bound {from} is greater than or equal to upper bound {to}."
@@ -74,8 +76,8 @@ impl DdlTransaction<'_> {
         for (oid, bound) in others {
             let &PartitionBound::Hash { modulus: other, .. } = bound else { continue };
             if !other.max(modulus).is_multiple_of(other.min(modulus)) {
-                let (relation, name) =
-                    (if other < modulus { "divisible by" } else { "a factor of" }, &self.table(*oid)?.name.clone());
+                let relation = if other < modulus { "divisible by" } else { "a factor of" };
+                let name = &self.table(*oid)?.name.clone();
                 let message = "every hash partition modulus must be a factor of the next larger modulus";
                 let detail = format!(
                     "The new modulus {modulus} is not {relation} {other}, the modulus of existing partition \"{name}\"."
@@ -114,7 +116,8 @@ impl DdlTransaction<'_> {
     }
 
     fn bound_value(&self, parent: &Table, part: &KeyPart, expr: &Expr) -> Result<BoundValue> {
-        let (data_type, column) = (part.data_type, self.deparser().key_part(parent, part, true)?);
+        let data_type = part.data_type;
+        let column = self.deparser().key_part(parent, part, true)?;
         let bound = self.bind(expr, None, Some(data_type)).map_err(|error| {
             let (state, message) = match error.state() {
                 SqlState::UNDEFINED_COLUMN | SqlState::UNDEFINED_TABLE => (

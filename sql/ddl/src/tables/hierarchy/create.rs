@@ -68,7 +68,8 @@ impl DdlTransaction<'_> {
     fn add_parent_columns(&self, table: &mut Table, parent: &Table) -> Result<()> {
         table.inheritance.parents.push(parent.oid);
         for (_, column) in parent.live_columns() {
-            let (column, name) = (inherited_column(parent, column)?, &column.name);
+            let name = &column.name;
+            let column = inherited_column(parent, column)?;
             let Some(at) = table.column(name) else {
                 table.inheritance.inherited_columns.push(table.columns.len());
                 add_column(table, column)?;
@@ -94,7 +95,8 @@ impl DdlTransaction<'_> {
     }
 
     fn require_same_type(&self, known: &Column, other: &Column, noun: &str) -> Result<()> {
-        let (name, eval) = (&known.name, self.context.eval);
+        let name = &known.name;
+        let eval = self.context.eval;
         if known.data_type != other.data_type {
             let detail = format!("{} versus {}", known.data_type.full_name(eval), other.data_type.full_name(eval));
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, format!("{noun} \"{name}\" has a type conflict"))
@@ -120,7 +122,8 @@ impl DdlTransaction<'_> {
     pub fn add_own_column(&self, table: &mut Table, column: Column) -> Result<()> {
         let inherited = table.column(&column.name).filter(|at| table.inheritance.inherited_columns.contains(at));
         let Some(at) = inherited else { return add_column(table, column) };
-        let (name, own_before) = (&column.name, table.columns.len() - table.inheritance.inherited_columns.len());
+        let name = &column.name;
+        let own_before = table.columns.len() - table.inheritance.inherited_columns.len();
         let verb = if own_before == at { "merging" } else { "moving and merging" };
         let mut notice = SqlError::new(
             SqlState::SUCCESSFUL_COMPLETION,
@@ -153,7 +156,8 @@ impl DdlTransaction<'_> {
 
     /// Applies what PARTITION OF says about single columns. As in PostgreSQL, a column keeps its parent's collation despite COLLATE.
     fn apply_column_options(&mut self, table: &mut Table, elements: &[TableElement]) -> Result<ColumnConstraints> {
-        let (mut constraints, mut seen) = (Vec::new(), Vec::new());
+        let mut constraints = Vec::new();
+        let mut seen = Vec::new();
         for element in elements {
             let TableElement::ColumnOptions(ast::Ident { name, .. }, Qualifiers { constraints: written, .. }) = element
             else {

@@ -58,8 +58,8 @@ impl DdlTransaction<'_> {
             }
             None => {
                 let definition = self.define_over(expr, table, None)?;
-                let (bound, columns) =
-                    (self.bind_stored(&definition, table, None)?, definition.columns().collect::<Vec<_>>());
+                let bound = self.bind_stored(&definition, table, None)?;
+                let columns = definition.columns().collect::<Vec<_>>();
                 require_immutable(&bound, "partition key expression")?;
                 if columns.is_empty() {
                     return error(
@@ -100,7 +100,8 @@ impl DdlTransaction<'_> {
             .as_ref()
             .map(|class| operator_class(&class.name, data_type, self.context.eval))
             .transpose()?;
-        let (class, collation) = (class.flatten(), effective.filter(|_| inherited.ok() != Some(effective)));
+        let class = class.flatten();
+        let collation = effective.filter(|_| inherited.ok() != Some(effective));
         let is_ordered = strategy == PartitionStrategy::Range && class.is_none();
         let collator = self.rules_of(effective)?.collator.filter(|collator| is_ordered || !collator.is_deterministic());
         if strategy == PartitionStrategy::Hash && collator.is_some() {
@@ -150,7 +151,8 @@ impl DdlTransaction<'_> {
             return Err(invalid(format!("cannot add NO INHERIT constraint to partitioned table \"{}\"", table.name)));
         }
         if let Some(key) = table.foreign_keys.iter().find(|key| key.not_valid && !key.not_enforced) {
-            let (name, parent) = (&table.name, self.catalog.table(key.parent).map_or("", |parent| &parent.name));
+            let name = &table.name;
+            let parent = self.catalog.table(key.parent).map_or("", |parent| &parent.name);
             return wrong_kind(format!(
                 "cannot add NOT VALID foreign key on partitioned table \"{name}\" referencing relation \"{parent}\""
             ))

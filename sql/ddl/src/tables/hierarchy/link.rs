@@ -33,8 +33,8 @@ fn levels(first: Oid, next: impl Fn(Oid) -> Vec<Oid>) -> usize {
 impl DdlTransaction<'_> {
     /// Refuses a link between tables of the wrong kinds, and one that makes a cycle or too many levels.
     pub(super) fn require_linkable(&self, child: &Table, parent: &Table, link: NewLink) -> Result<()> {
-        let (name, is_partition) =
-            (&parent.name, matches!(link, NewLink::CreatedPartition | NewLink::AttachedPartition));
+        let name = &parent.name;
+        let is_partition = matches!(link, NewLink::CreatedPartition | NewLink::AttachedPartition);
         match link {
             NewLink::CreatedPartition if !parent.is_partitioned() => {
                 return error(SqlState::INVALID_OBJECT_DEFINITION, format!("\"{name}\" is not partitioned"));
@@ -90,7 +90,8 @@ impl DdlTransaction<'_> {
 
     /// 42804 unless an existing table has the columns and checks of its new parent.
     fn require_compatible(&self, child: &Table, parent: &Table) -> Result<()> {
-        let (mismatch, table) = (|message: String| error(SqlState::DATATYPE_MISMATCH, message), &child.name);
+        let mismatch = |message: String| error(SqlState::DATATYPE_MISMATCH, message);
+        let table = &child.name;
         for (_, theirs) in parent.live_columns() {
             let name = &theirs.name;
             let Some(own) = child.column(name).map(|at| &child.columns[at]) else {
@@ -194,7 +195,8 @@ impl DdlTransaction<'_> {
             let inherited =
                 table.checks.iter().filter(|own| parent.checks.iter().any(|theirs| theirs.name == own.name));
             table.inheritance.inherited_checks = inherited.map(|check| check.oid).collect();
-            (table.inheritance.parents, table.inheritance.bound) = (vec![parent.oid], Some(bound));
+            table.inheritance.parents = vec![parent.oid];
+            table.inheritance.bound = Some(bound);
         })?;
         self.adopt_partition(parent.oid, child.oid)
     }
@@ -306,7 +308,8 @@ impl DdlTransaction<'_> {
 
     /// Makes the columns and checks that no parent has any more a table's own.
     pub(super) fn own_orphans(&mut self, oid: Oid) -> Result<()> {
-        let (table, catalog) = (self.table(oid)?, self.catalog.clone());
+        let table = self.table(oid)?;
+        let catalog = self.catalog.clone();
         self.change_table(oid, |changed| {
             let has_parent = |oid: &Oid| {
                 table

@@ -29,7 +29,8 @@ fn translated(parent: &Table, positions: &[usize], partition: &Table) -> Result<
 
 /// Everything of an index that its parts must share, by the names of its columns.
 fn shape(index: &TableIndex) -> Result<String> {
-    let (table, definition) = (&*index.table, index.index.as_deref());
+    let table = &*index.table;
+    let definition = index.index.as_deref();
     let key = |(at, column): (usize, &IndexColumn)| {
         let source = match definition.zip(column.expression()) {
             Some((definition, number)) => format!("({})", by_names(&definition.expressions[number].definition, table)?),
@@ -87,7 +88,8 @@ pub(super) fn require_mergeable(
 impl DdlTransaction<'_> {
     /// Gives a locked child, and its descendants, a check of its parent.
     pub(super) fn inherit_check(&mut self, parent: &Table, check: &Check, child: Oid, not_valid: bool) -> Result<()> {
-        let (table, name) = (self.table(child)?, &check.name);
+        let table = self.table(child)?;
+        let name = &check.name;
         self.require_owner(table.owner, "table", &table.name)?;
         if let Some(own) = table.checks.iter().find(|own| own.name == *name) {
             if by_names(&own.expression, &table)? != by_names(&check.expression, parent)? {
@@ -277,7 +279,9 @@ impl DdlTransaction<'_> {
         }
         let mut part = Trigger { columns: translated(parent, &whole.columns, table)?, ..whole.clone() };
         if let Some(known) = known {
-            (part.oid, part.constraint, part.firing) = (known.oid, known.constraint, known.firing);
+            part.oid = known.oid;
+            part.constraint = known.constraint;
+            part.firing = known.firing;
             if replaces {
                 part.firing = whole.firing;
             }
@@ -304,8 +308,12 @@ impl DdlTransaction<'_> {
             Some(other) => error(SqlState::INVALID_OBJECT_DEFINITION, format!("\"{}\" is not an index", other.name())),
             None => Err(undefined_relation(name)),
         };
-        let (whole, part) = (lock(whole)?, lock(&part)?);
-        let (name, whole_name, table, parent) = (part.name(), whole.name(), &part.table, &whole.table.name);
+        let whole = lock(whole)?;
+        let part = lock(&part)?;
+        let name = part.name();
+        let whole_name = whole.name();
+        let table = &part.table;
+        let parent = &whole.table.name;
         let unready = SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
         let (state, detail) = match (table.attached_to(part.oid()), table.part_of(whole.oid())) {
             _ if !whole.table.is_partitioned() => {
@@ -372,7 +380,8 @@ impl DdlTransaction<'_> {
         describe: impl Fn(Oid, Oid) -> String,
     ) -> Result<()> {
         let Some((parent, whole)) = table.partition_of().zip(table.attached_to(object)) else { return Ok(()) };
-        let (part, whole) = (describe(table.oid, object), describe(parent, whole));
+        let part = describe(table.oid, object);
+        let whole = describe(parent, whole);
         Err(SqlError::new(
             SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
             format!("cannot drop {part} because {whole} requires it"),

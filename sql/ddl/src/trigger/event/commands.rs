@@ -42,7 +42,8 @@ impl Command {
                 let address = Address { catalog, eval, class, oid, column };
                 let Some(found) = address.identity()? else { return Ok(None) };
                 let schema = found.own_schema(class).map_or(Datum::Null, Datum::text);
-                let (kind, identity) = (Datum::text(&found.kind), Datum::text(&found.text));
+                let kind = Datum::text(&found.kind);
+                let identity = Datum::text(&found.text);
                 vec![Datum::Oid(class), Datum::Oid(oid), Datum::Int4(column), Datum::text(tag), kind, schema, identity]
             }
         };
@@ -129,7 +130,8 @@ fn named_object(statement: &Ddl, work: &DdlTransaction<'_>) -> Option<ObjectId> 
 }
 
 fn commands(statement: &Ddl, named: Option<ObjectId>, writes: &Writes, catalog: &Catalog) -> Vec<Command> {
-    let (tag, mut created) = (statement.tag(), writes.created.iter().copied());
+    let tag = statement.tag();
+    let mut created = writes.created.iter().copied();
     let object = match statement {
         Ddl::Grant(grant) => return vec![Command::Privileges(tag, granted_kind(&grant.target))],
         Ddl::AlterDefaultPrivileges(alter) => return vec![Command::Privileges(tag, granted_kind(&alter.grant.target))],

@@ -78,7 +78,8 @@ impl DdlTransaction<'_> {
     /// Notes the objects that are about to be dropped: the first ones, and those that depend on them.
     pub(crate) fn note_drop(&self, roots: impl Iterator<Item = Target>, dependents: impl Iterator<Item = Target>) {
         let Some(journal) = self.journal else { return };
-        let (mut journal, object) = (journal.borrow_mut(), |target| parts::of_target(&self.catalog, target));
+        let mut journal = journal.borrow_mut();
+        let object = |target| parts::of_target(&self.catalog, target);
         let roots: Vec<Target> = roots.collect();
         journal.roots.get_or_insert_with(|| roots.iter().copied().filter_map(object).collect());
         // Outside DROP the roots are dependents of a column or a constraint, except for the sequence of a column.
@@ -101,7 +102,8 @@ impl Journal {
         if let Some(own) = new.first() {
             self.writes.first.entry(own.0).or_insert(*own);
         }
-        let (old, new) = (BTreeSet::from_iter(parts::of_row(before, key)), BTreeSet::from_iter(new));
+        let old = BTreeSet::from_iter(parts::of_row(before, key));
+        let new = BTreeSet::from_iter(new);
         for object in new.difference(&old) {
             if self.dropped.remove(object).is_none() {
                 self.writes.created.insert(*object);
@@ -121,7 +123,8 @@ impl Journal {
 
     /// The effects of the statement, which has ended. The objects that it names come first among the dropped ones.
     pub(crate) fn finish(self, statement: &Ddl) -> DdlEffects {
-        let (mut named, mut others) = (Vec::new(), Vec::new());
+        let mut named = Vec::new();
+        let mut others = Vec::new();
         let optional = |text: Option<&str>| text.map_or(Datum::Null, Datum::text);
         let array = |items: &[String]| Array::unchecked_list(DataType::TEXT, items.iter().map(Datum::text).collect());
         for (object, identity) in &self.dropped {
@@ -148,7 +151,8 @@ impl Journal {
 
     /// Whether the statement itself asks for an object to be dropped: the column `original`.
     fn is_named(&self, statement: &Ddl, object: ObjectId, identity: &ObjectIdentity) -> bool {
-        let ((of, _, column), last) = (object, identity.names.last());
+        let (of, _, column) = object;
+        let last = identity.names.last();
         match statement {
             Ddl::Drop(drop) if matches!(drop.kind, ast::ObjectKind::Index | ast::ObjectKind::Subscription) => {
                 let mut names = drop.objects.iter().filter_map(|address| crate::name_of(address).ok());

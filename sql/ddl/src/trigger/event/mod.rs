@@ -24,7 +24,8 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateEventTrigg
     let tags = tags::of_filters(event, &statement.filters)?;
     work.claim_standalone_name::<EventTrigger>(&name)?;
     let function = lock_function(work, &statement.function)?;
-    let (oid, owner) = (work.allocate_oid()?, work.context.role);
+    let oid = work.allocate_oid()?;
+    let owner = work.context.role;
     work.put(Object::EventTrigger(EventTrigger { oid, name, owner, event, function, firing: Firing::Origin, tags }))
 }
 

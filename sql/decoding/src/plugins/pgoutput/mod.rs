@@ -33,7 +33,9 @@ pub(super) struct Pgoutput {
 impl Pgoutput {
     pub fn new(options: &[PluginOption]) -> Result<Self> {
         require_distinct(options)?;
-        let (mut plugin, mut version, mut least_version) = (Self::default(), 0, 1);
+        let mut plugin = Self::default();
+        let mut version = 0;
+        let mut least_version = 1;
         for option in options {
             let is = |word: &str| option.text().eq_ignore_ascii_case(word);
             match option.name.as_str() {
@@ -83,7 +85,8 @@ impl Pgoutput {
         let Some(action) = table.route.action(change) else { return Ok(()) };
         let target = change.description.at_level(table.route.level);
         let format = RowFormat { change, route: &table.route, is_binary: self.is_binary, eval: context.eval };
-        let (mut old_bytes, mut new_bytes) = (Vec::new(), Vec::new());
+        let mut old_bytes = Vec::new();
+        let mut new_bytes = Vec::new();
         let old = match &change.old {
             Some(old) if action != RowAction::Insert => {
                 let values = format.tuple(old, None, &mut old_bytes)?;
@@ -147,13 +150,15 @@ impl RowFormat<'_> {
         earlier: Option<&[changes::Value]>,
         bytes: &'b mut Vec<u8>,
     ) -> Result<Tuple<'b>> {
-        let (mut parts, mut text) = (Vec::with_capacity(self.route.columns.len()), String::new());
+        let mut parts = Vec::with_capacity(self.route.columns.len());
+        let mut text = String::new();
         for &(_, at) in &self.route.columns {
             let value = match (&row[at], earlier.map(|earlier| &earlier[at])) {
                 (changes::Value::Unchanged, Some(known @ changes::Value::Datum(_))) => known,
                 (value, _) => value,
             };
-            let (column, start) = (&self.change.description.table.columns[at], bytes.len());
+            let column = &self.change.description.table.columns[at];
+            let start = bytes.len();
             match value {
                 changes::Value::Datum(datum) if self.is_binary => {
                     column.binary(datum, self.eval, bytes)?;
@@ -210,7 +215,8 @@ impl Plugin for Pgoutput {
             return Ok(());
         }
         let commit = context.commit;
-        let (commit_lsn, end_lsn) = (commit.commit_lsn(), commit.end_lsn());
+        let commit_lsn = commit.commit_lsn();
+        let end_lsn = commit.end_lsn();
         context
             .write(&encoded(context.eval.encoding, &Message::Commit { commit_lsn, end_lsn, time_us: commit.time_us }))
     }

@@ -102,7 +102,8 @@ impl Definition {
             type_oid: column.type_oid(),
             type_modifier: column.type_modifier(),
         });
-        let (schema, name) = (table.schema.as_str(), table.name.as_str());
+        let schema = table.schema.as_str();
+        let name = table.name.as_str();
         for name in [schema, name].into_iter().chain(described().map(|column| column.name.as_str())) {
             encoding.encode(name)?;
         }
@@ -126,7 +127,9 @@ mod tests {
     fn the_remembered_tables_are_bounded() {
         let mut relations = Relations::default();
         for oid in 0..=MAX_COLUMNS as Oid {
-            let (schema, name, identity) = (String::new(), String::new(), ReplicaIdentity::Default);
+            let schema = String::new();
+            let name = String::new();
+            let identity = ReplicaIdentity::Default;
             let table = TableDescription { oid, schema, name, identity, columns: Vec::new() };
             let description = Description { table, ancestors: Vec::new(), publications: Vec::new() };
             assert!(relations.find(&Arc::new(description), &[], Encoding::default()).unwrap().is_none());

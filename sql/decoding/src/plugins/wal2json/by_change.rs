@@ -15,7 +15,8 @@ pub(super) struct ByChange(pub Options);
 impl ByChange {
     /// Opens a document with the members that all have.
     fn open(&self, action: &str, lsn: Lsn, context: &Context<'_>) -> Result<Json> {
-        let (include, mut json) = (&self.0.include, Json::default());
+        let include = &self.0.include;
+        let mut json = Json::default();
         let is_transactional = context.commit.is_transactional;
         json.open('{');
         json.key("action").string(action)?;
@@ -56,7 +57,9 @@ impl ByChange {
     }
 
     fn row(&self, change: &RowChange, context: &mut Context<'_>) -> Result<()> {
-        let (table, action, eval) = (&change.description.table, action_name(change.action), context.eval);
+        let table = &change.description.table;
+        let action = action_name(change.action);
+        let eval = context.eval;
         if !self.0.shows(action_name(change.cause), table) {
             return Ok(());
         }
@@ -96,7 +99,8 @@ impl ByChange {
     }
 
     fn put_field(&self, json: &mut Json, field: Field<'_>, is_new: bool, eval: &EvalContext) -> Result<()> {
-        let (column, include) = (field.0, &self.0.include);
+        let column = field.0;
+        let include = &self.0.include;
         self.open_column(json, column)?;
         put_value(json.key("value"), field, &self.0, eval)?;
         if is_new && include.not_null {

@@ -78,7 +78,8 @@ impl ByTransaction {
     }
 
     fn row(&mut self, change: &RowChange, context: &mut Context<'_>) -> Result<()> {
-        let (table, action) = (&change.description.table, action_name(change.action));
+        let table = &change.description.table;
+        let action = action_name(change.action);
         if !self.options.shows(action_name(change.cause), table) {
             return Ok(());
         }
@@ -107,7 +108,9 @@ impl ByTransaction {
     }
 
     fn put_fields(&mut self, fields: &[Field<'_>], is_new: bool, eval: &EvalContext) -> Result<()> {
-        let (json, options, include) = (&mut self.json, &self.options, &self.options.include);
+        let json = &mut self.json;
+        let options = &self.options;
+        let include = &self.options.include;
         let [names, types, oids, values] = match is_new {
             true => ["columnnames", "columntypes", "columntypeoids", "columnvalues"],
             false => ["keynames", "keytypes", "keytypeoids", "keyvalues"],
@@ -134,7 +137,8 @@ impl ByTransaction {
     }
 
     fn put_primary_key(&mut self, table: &TableDescription) -> Result<()> {
-        let (json, options) = (&mut self.json, &self.options);
+        let json = &mut self.json;
+        let options = &self.options;
         let key = table.columns.iter().filter(|column| column.is_primary_key);
         if !options.include.primary_key || table.identity != ReplicaIdentity::Default || key.clone().count() == 0 {
             return Ok(());

@@ -10,8 +10,10 @@ fn code<T>(result: Result<T>) -> String {
 
 #[test]
 fn a_slot_is_free_after_a_failover_or_without_heartbeats() {
-    let (world, session) = (World::default(), Arc::<Interrupt>::default());
-    let (old, replica) = (world.start(true), world.start(false));
+    let world = World::default();
+    let session = Arc::<Interrupt>::default();
+    let old = world.start(true);
+    let replica = world.start(false);
     let _on_primary = create(&old, "a", 0, false, &session).unwrap();
     let _on_replica = create(&replica, "b", 0, false, &session).unwrap();
     assert_eq!(code(replica.acquire("a", &session)), "55006");
@@ -31,7 +33,8 @@ fn a_slot_is_free_after_a_failover_or_without_heartbeats() {
 
 #[test]
 fn a_slot_is_lost_beyond_the_limit_or_after_a_recovery() {
-    let (world, session) = (World::default(), Arc::<Interrupt>::default());
+    let world = World::default();
+    let session = Arc::<Interrupt>::default();
     let primary = world.start(true);
     let behind = create(&primary, "a", 0, false, &session).unwrap();
     let at_limit = create(&primary, "b", 1, false, &Arc::default()).unwrap();
@@ -58,7 +61,8 @@ fn a_compute_that_lags_keeps_the_slots_of_databases_that_it_does_not_know() {
 
 #[test]
 fn endless_conflicts_and_a_damaged_table_are_errors() {
-    let (world, session) = (World::default(), Arc::<Interrupt>::default());
+    let world = World::default();
+    let session = Arc::<Interrupt>::default();
     let slots = world.start(true);
     world.state().is_contended = true;
     assert_eq!(code(create(&slots, "a", 0, false, &session)), "55P03");

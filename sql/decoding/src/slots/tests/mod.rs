@@ -57,7 +57,8 @@ impl World {
         let mut state = self.state();
         state.epoch += u64::from(is_primary);
         state.last_compute += 1;
-        let (compute, timeline) = (state.last_compute, state.timeline);
+        let compute = state.last_compute;
+        let timeline = state.timeline;
         let config =
             SlotConfig { compute, is_primary, timeline, max_slots: MAX_SLOTS, max_retained_bytes: MAX_RETAINED_BYTES };
         let slots = Slots::new(Box::new(self.clone()), Arc::new(self.clone()), config);

@@ -25,9 +25,11 @@ impl World {
     }
 
     fn try_act(&self) -> Result<()> {
-        let (at, name) = (self.below(3) as usize, format!("s{}", self.below(6)));
+        let at = self.below(3) as usize;
+        let name = format!("s{}", self.below(6));
         let slots = self.state().computes[at].clone();
-        let (lag, session) = (self.below(20), Arc::<Interrupt>::default());
+        let lag = self.below(20);
+        let session = Arc::<Interrupt>::default();
         let durable = self.state().end.saturating_sub(lag);
         match self.below(16) {
             0..=2 => self.state().end += lag,
@@ -64,7 +66,8 @@ impl World {
 
     /// The invariants, after a write or a trim.
     pub(super) fn check(&self, before: &SlotTable) {
-        let (now, state) = (self.table(), self.state());
+        let now = self.table();
+        let state = self.state();
         assert!(now.slots.len() <= MAX_SLOTS);
         for (name, slot) in now.slots.iter().filter(|(_, slot)| slot.lost.is_none()) {
             assert!(slot.confirmed >= state.trimmed, "changes of {name} were trimmed: {now:?}");
@@ -83,7 +86,8 @@ impl World {
 
 #[test]
 fn no_race_loses_a_change_or_leaves_a_holder() {
-    let (mut created, mut trimmed) = (0, 0);
+    let mut created = 0;
+    let mut trimmed = 0;
     for seed in 0..200 {
         println!("seed {seed}");
         let world = World::default();
@@ -97,7 +101,8 @@ fn no_race_loses_a_change_or_leaves_a_holder() {
         world.state().computes.clear();
         let primary = world.start(true);
         (0..=ABSENT_ROUNDS).for_each(|_| primary.maintain(&databases()).unwrap());
-        let (table, settled) = (world.table(), world.state().value.clone());
+        let table = world.table();
+        let settled = world.state().value.clone();
         assert!(table.slots.values().all(|slot| slot.holder.is_none() && !slot.is_temporary), "{table:?}");
         let needed = table.slots.values().filter(|slot| slot.lost.is_none()).map(|slot| slot.confirmed).min();
         assert_eq!(world.floor().unwrap(), needed.map_or(world.end().unwrap(), Lsn));

@@ -176,7 +176,8 @@ impl CallInput {
     pub(super) fn finish(self, cx: &Context) -> Result<CallOutput> {
         let Some(mut deferred) = self.0 else { return Ok(CallOutput(None)) };
         deferred.flush(cx)?;
-        let (mut rows, mut next) = (deferred.sorter.finish(cx)?, Row::new());
+        let mut rows = deferred.sorter.finish(cx)?;
+        let mut next = Row::new();
         let has_rows = rows.next(&mut next)?;
         Ok(CallOutput(has_rows.then(|| Box::new((rows, next)))))
     }
@@ -204,7 +205,8 @@ impl CallOutput {
                 state
             }
         };
-        let (width, mut last) = (call.args.len(), Row::new());
+        let width = call.args.len();
+        let mut last = Row::new();
         while let Some((rows, next)) = self.0.as_deref_mut()
             && next[width].as_i64() == Some(group)
         {

@@ -150,7 +150,10 @@ impl Aggregate {
     ) -> Result<()> {
         let code = &*self.code;
         let mut calls: Vec<CallInput> = code.calls.iter().map(|_| CallInput::default()).collect();
-        let (mut row, mut keys, mut key, mut args) = (Row::new(), Row::new(), Row::new(), Row::new());
+        let mut row = Row::new();
+        let mut keys = Row::new();
+        let mut key = Row::new();
+        let mut args = Row::new();
         while read(&mut row, &mut keys)? {
             for groups in &mut sets {
                 let Some(group) = groups.of(code, &row, &keys, &mut key, &mut self.memory, cx)? else { continue };

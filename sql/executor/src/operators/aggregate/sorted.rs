@@ -111,7 +111,8 @@ impl Operator for GroupAggregate {
             return Ok(true);
         }
         self.others = None;
-        let (code, run) = (&*self.code, &mut self.run);
+        let code = &*self.code;
+        let run = &mut self.run;
         if !run.begin(&code.aggregate, cx)? {
             return Ok(false);
         }

@@ -186,7 +186,8 @@ impl HashJoinCode {
     fn build(&self, first: Option<Row>, right: &mut Source, cx: &Context) -> Result<(Table, Option<Row>)> {
         let mut table = Table::new(cx.hash_table_memory());
         let mut has_first = first.is_some();
-        let (mut row, mut key) = (first.unwrap_or_default(), Row::new());
+        let mut row = first.unwrap_or_default();
+        let mut key = Row::new();
         while std::mem::take(&mut has_first) || right.next(cx, &mut row)? {
             cx.poll()?;
             let can_match = self.key(&self.right_keys, &row, cx, &mut key)?;
@@ -236,7 +237,8 @@ impl HashJoinCode {
 
     fn partition_left(&self, left: &mut Source, level: u32, cx: &Context) -> Result<[Option<Partition>; PARTITIONS]> {
         let mut partitions = Partitions::new(level);
-        let (mut row, mut key) = (Row::new(), Row::new());
+        let mut row = Row::new();
+        let mut key = Row::new();
         while left.next(cx, &mut row)? {
             cx.poll()?;
             if self.key(&self.left_keys, &row, cx, &mut key)? || self.keeps_left() {
@@ -266,13 +268,15 @@ impl HashJoin {
     fn next_table(&mut self, cx: &Context) -> Result<bool> {
         let code = Arc::clone(&self.code);
         // Its memory serves the next one.
-        (self.table, self.tail) = (None, None);
+        self.table = None;
+        self.tail = None;
         let table = loop {
             if let Some(batches) = &mut self.batches
                 && let Some(first) = batches.next_right.take()
             {
                 let (table, next_right) = code.build(Some(first), &mut batches.right, cx)?;
-                (batches.next_right, batches.left_rows) = (next_right, 0);
+                batches.next_right = next_right;
+                batches.left_rows = 0;
                 self.left = Source::of(batches.left.as_ref());
                 break table;
             }
@@ -293,7 +297,8 @@ impl HashJoin {
             let (table, next_right) = code.build(None, &mut right, cx)?;
             let Some(row) = next_right else { break table };
             if part.right.as_ref().is_some_and(|right| right.is_indivisible) {
-                let (left, next_right) = (part.left, Some(row));
+                let left = part.left;
+                let next_right = Some(row);
                 self.batches =
                     Some(Box::new(Batches { left, right, next_right, left_rows: 0, left_matched: Vec::new() }));
                 break table;

@@ -171,7 +171,8 @@ impl MergeJoin {
 
 impl Operator for MergeJoin {
     fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
-        let (kind, width) = (self.code.kind, self.code.width);
+        let kind = self.code.kind;
+        let width = self.code.width;
         let keeps_left = matches!(kind, JoinKind::Left | JoinKind::Full | JoinKind::Anti);
         loop {
             if self.candidate.is_none() {

@@ -53,7 +53,8 @@ impl EntryOutput {
         out: &mut Row,
     ) -> Result<()> {
         let index = searched.index.as_ref().expect("checked when it was compiled");
-        let (table, start) = (self.access.table(), out.len());
+        let table = self.access.table();
+        let start = out.len();
         out.resize(start + self.width, Datum::Null);
         let out = &mut out[start..];
         decode_key_columns(key, index.columns(), &self.of_key, out)?;

@@ -169,7 +169,8 @@ impl Searched {
     /// `most_rows` from the table.
     pub(crate) fn load(&self, output: &RowOutput, rows: &[Row], most_rows: usize, cx: &Context) -> Result<usize> {
         // For each row, the number of ranges up to its last.
-        let (mut ranges, mut counts) = (Vec::new(), Vec::with_capacity(rows.len()));
+        let mut ranges = Vec::new();
+        let mut counts = Vec::with_capacity(rows.len());
         for row in rows {
             // An error of a key is left to its search.
             _ = self.add_ranges(&output.access, row, cx, &mut ranges);
@@ -245,7 +246,8 @@ impl Searched {
     ) -> Result<()> {
         cx.tally.count(self.path, Counter::Scans);
         if !self.range.is_single() {
-            let (prefixes, window) = (KeyPrefixes::new(self, row, cx)?, Window::new(self.is_limited));
+            let prefixes = KeyPrefixes::new(self, row, cx)?;
+            let window = Window::new(self.is_limited);
             let later = self.ends(row, cx)?.map(|ends| LaterRanges {
                 prefixes,
                 ends,
@@ -253,7 +255,8 @@ impl Searched {
                 ahead: VecDeque::new(),
                 has_begun: false,
             });
-            (search.current, search.later) = (Reading::Ended, later.map(Box::new));
+            search.current = Reading::Ended;
+            search.later = later.map(Box::new);
             return Ok(());
         }
         search.current = match self.prefix(row, cx)? {
@@ -268,7 +271,8 @@ impl Searched {
     }
 
     fn open(&self, access: &Arc<TableAccess>, range: KeyRange, cx: &Context) -> Result<Reading> {
-        let (direction, window) = (self.direction(), Window::new(self.is_limited));
+        let direction = self.direction();
+        let window = Window::new(self.is_limited);
         self.in_searched(cx, || {
             Ok(match &self.index {
                 None => Reading::Rows(scan_in_key_order(access, range, direction, cx)?, window),
@@ -356,8 +360,11 @@ impl Searched {
         search: &mut Search,
         each: &mut impl FnMut(&[u8], &[u8]) -> Result<bool>,
     ) -> Result<bool> {
-        let (table, reads_rows) = (output.access.tree(), !self.entries_only && !search.is_skipping);
-        let (Search { current: reading, rows, entries, .. }, path, tally) = (search, self.path, &cx.tally);
+        let table = output.access.tree();
+        let reads_rows = !self.entries_only && !search.is_skipping;
+        let Search { current: reading, rows, entries, .. } = search;
+        let path = self.path;
+        let tally = &cx.tally;
         match reading {
             Reading::Ended => return Ok(false),
             Reading::Point(_) => {
@@ -455,7 +462,8 @@ impl EntryRange {
 
     #[cold]
     fn load_pages(&mut self, index: &IndexAccess, output: &RowOutput, rows: usize, cx: &Context) -> Result<()> {
-        let (tree, mut keys) = (output.access.tree(), KeyBatch::default());
+        let tree = output.access.tree();
+        let mut keys = KeyBatch::default();
         let path = index_path(output.access.table(), Some(index.index()));
         self.batch.pending_keys().take(rows).for_each(|key| keys.push(tree, key));
         if let Some(cursor) = &self.cursor

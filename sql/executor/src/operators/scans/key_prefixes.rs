@@ -47,7 +47,9 @@ pub(super) struct KeyPrefixes {
 impl KeyPrefixes {
     /// Evaluates the leading values of a search over `row`. There must be some.
     pub(super) fn new(searched: &Searched, row: &[Datum], cx: &Context) -> Result<Self> {
-        let (mut levels, mut combinations, mut longest) = (Vec::new(), 1_usize, 0);
+        let mut levels = Vec::new();
+        let mut combinations = 1_usize;
+        let mut longest = 0;
         for (at, values) in searched.range.leading.iter().enumerate() {
             let values = match values {
                 KeyMatch::Paired(_) => continue,
@@ -60,7 +62,8 @@ impl KeyPrefixes {
                 _ => Values::Listed(listed(searched, at, row, cx)?),
             };
             if let Values::Listed(list) = &values {
-                (combinations, longest) = (combinations.saturating_mul(list.len()), list.len().max(longest));
+                combinations = combinations.saturating_mul(list.len());
+                longest = list.len().max(longest);
             }
             levels.push(Level { values, start: 0, next: 0 });
         }
@@ -78,7 +81,8 @@ impl KeyPrefixes {
         if searched.range.leading.is_empty() {
             return Ok(Some(vec![Vec::new()]));
         }
-        let (mut prefixes, mut all) = (Self { probes_lists: false, ..Self::new(searched, &[], cx)? }, Vec::new());
+        let mut prefixes = Self { probes_lists: false, ..Self::new(searched, &[], cx)? };
+        let mut all = Vec::new();
         while let Some(prefix) = prefixes.next(searched, access, cx)? {
             if all.len() == most {
                 return Ok(None);
@@ -105,7 +109,8 @@ impl KeyPrefixes {
             if !self.advance(searched, access, cx)? {
                 self.depth -= 1;
             } else if let Some(level) = self.levels.get_mut(self.depth) {
-                (level.start, level.next) = (self.prefix.len(), 0);
+                level.start = self.prefix.len();
+                level.next = 0;
                 self.depth += 1;
             } else {
                 return Ok(Some(self.prefix.clone()));
@@ -116,7 +121,8 @@ impl KeyPrefixes {
 
     /// Replaces the value of the deepest entered level by its next one. False if there is none: the value is then removed.
     fn advance(&mut self, searched: &Searched, access: &Arc<TableAccess>, cx: &Context) -> Result<bool> {
-        let (Level { values, start, next }, prefix) = (&mut self.levels[self.depth - 1], &mut self.prefix);
+        let Level { values, start, next } = &mut self.levels[self.depth - 1];
+        let prefix = &mut self.prefix;
         match values {
             Values::Present(column, ends) => {
                 let mut range = ends.key_range(prefix[..*start].to_vec(), &searched.columns[*column..])?;
@@ -155,7 +161,8 @@ fn absent_values(
 ) -> Result<usize> {
     let mut absent = 0;
     while let Some(value) = list.get(absent) {
-        let (mut range, own) = (with_prefix(prefix.to_vec()), with_prefix([prefix, &value[..]].concat()));
+        let mut range = with_prefix(prefix.to_vec());
+        let own = with_prefix([prefix, &value[..]].concat());
         match searched.backward {
             true => range.upper = own.upper,
             false => range.lower = own.lower,
@@ -172,7 +179,8 @@ fn absent_values(
 
 /// The encoded values of the column at a position and of those that are paired with it, in the order of the scan.
 fn listed(searched: &Searched, at: usize, row: &[Datum], cx: &Context) -> Result<Vec<Vec<u8>>> {
-    let (leading, mut keys) = (&searched.range.leading[at..], Vec::new());
+    let leading = &searched.range.leading[at..];
+    let mut keys = Vec::new();
     let mut add = |put: &dyn Fn(&mut Vec<u8>) -> Result<bool>| -> Result<()> {
         cx.poll()?;
         cx.count_searched_row();

@@ -113,7 +113,8 @@ impl Factory for NearestScanCode {
 impl NearestScan {
     /// Queues the next candidates and raises the bound; false if no more are to be taken.
     fn queue_more(&mut self, candidates: &mut dyn Neighbours, cx: &Context, row: &mut Row) -> Result<bool> {
-        let (code, mut keys) = (&*self.code, KeyBatch::default());
+        let code = &*self.code;
+        let mut keys = KeyBatch::default();
         let wanted = self.window.advance(&*cx.exec().store).unwrap_or(1);
         while keys.len() < wanted
             && let Some(key) = cx.tally.in_index(code.path(), || candidates.next(cx.statement()))?
@@ -164,7 +165,8 @@ impl Operator for NearestScan {
         if !std::mem::replace(&mut self.is_started, true) {
             let NearestScanCode { index, ordering, .. } = &*self.code;
             let reader = index.reader(cx.statement(), cx.eval(), cx.exec().work_mem_bytes);
-            let (ordering, path) = (ordering.try_map(|value| value.eval(&[], cx))?, self.code.path());
+            let ordering = ordering.try_map(|value| value.eval(&[], cx))?;
+            let path = self.code.path();
             cx.tally.count(path, Counter::Scans);
             self.candidates = cx.tally.in_index(path, || index.method().nearest(reader, &ordering))?;
         }

@@ -84,7 +84,8 @@ fn eval_end(
     row: &[Datum],
     cx: &Context,
 ) -> Result<Option<RangeEnd<Datum>>> {
-    let (mut values, is_lower) = (Row::with_capacity(end.values.len()), side == SearchEnd::Lower);
+    let mut values = Row::with_capacity(end.values.len());
+    let is_lower = side == SearchEnd::Lower;
     for (key, column) in end.values.iter().zip(columns) {
         let place = match key.value.eval(row, cx)? {
             Datum::Null => None,

@@ -124,7 +124,8 @@ fn keys_in_ranges(searched: &Searched, output: &RowOutput, limit: usize, cx: &Co
         let meter = begin_scan(searched.path, cx);
         return Ok(Some(RowKeys::postings(index.tree(), prefix.into(), false).metered(meter)));
     }
-    let (mut sorter, mut count) = (EntrySorter::within(cx.work_memory(), cx.spill_space()), 0);
+    let mut sorter = EntrySorter::within(cx.work_memory(), cx.spill_space());
+    let mut count = 0;
     let has_too_many = searched.next(output, cx, &mut searched.start(&output.access, &[], cx)?, |key, value| {
         sorter.push(index.as_ref().map_or(Ok(key), |index| index.row_key(key, value))?, &[])?;
         count += 1;
@@ -141,7 +142,8 @@ fn keys_of_list(
     limit: usize,
     cx: &Context,
 ) -> Result<Option<RowKeys>> {
-    let (mut sorter, mut count) = (EntrySorter::within(cx.work_memory(), cx.spill_space()), 0);
+    let mut sorter = EntrySorter::within(cx.work_memory(), cx.spill_space());
+    let mut count = 0;
     let mut values = values_of(&condition.value, cx)?;
     values.sort_unstable();
     values.dedup_by(|a, b| a.is_identical(b));

@@ -64,7 +64,8 @@ impl RowOutput {
 
     /// Reads ahead what the output needs of rows.
     pub(crate) fn loader<'a>(&'a self, cx: &'a Context) -> RowLoader<'a> {
-        let (statement, batch_pages) = (cx.statement(), cx.exec().store.batch_pages());
+        let statement = cx.statement();
+        let batch_pages = cx.exec().store.batch_pages();
         RowLoader { statement, access: &self.access, long_columns: &self.long_columns, batch_pages }
     }
 
@@ -157,7 +158,8 @@ impl RowOutput {
         if self.ignores_row(need) {
             return Ok(true);
         }
-        let (reader, start) = (self.access.codec().reader(value)?, out.len());
+        let reader = self.access.codec().reader(value)?;
+        let start = out.len();
         out.reserve(self.width());
         if self.filter.is_none() && matches!(need, Need::Row) {
             decode_columns(&reader, &self.all, cx.statement(), out)?;

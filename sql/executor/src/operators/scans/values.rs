@@ -76,8 +76,11 @@ pub(crate) struct SystemScanCode {
 impl SystemScanCode {
     /// The rows that may pass the filter.
     fn rows(&self, cx: &Context) -> Result<RowStream> {
-        let (exec, wanted) = (cx.exec(), self.wanted(cx)?);
-        let (catalog, store, wanted) = (&exec.catalog, &*exec.store, wanted.as_ref());
+        let exec = cx.exec();
+        let wanted = self.wanted(cx)?;
+        let catalog = &exec.catalog;
+        let store = &*exec.store;
+        let wanted = wanted.as_ref();
         if let Some(rows) = self.view.stream(catalog, &exec.statement, wanted) {
             return Ok(rows);
         }

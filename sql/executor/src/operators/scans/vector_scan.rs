@@ -136,7 +136,8 @@ impl VectorScan {
         let Some(search) = &code.keys else { return Ok(None) };
         let most = (cx.exec().work_mem_bytes / KEY_BYTES).max(MAX_EXACT_KEYS);
         let Some(mut found) = search.open(output, most, cx)? else { return Ok(None) };
-        let (mut few, mut many) = (RangeBatch::default(), KeySet::default());
+        let mut few = RangeBatch::default();
+        let mut many = KeySet::default();
         while let Some(key) = found.next_key(cx.statement())? {
             cx.poll()?;
             let fits = self.memory.try_grow(key.len() + KEY_BYTES);
@@ -194,8 +195,10 @@ impl VectorScan {
         let round = || search.next_round(cx.statement(), cx.sort_bound.get().distance);
         let Some(keys) = cx.tally.in_index(self.code.prefix.path, round)? else {
             let figures = search.figures();
-            (self.probed.cells, self.probed.postings) = (figures.cells, figures.postings);
-            (self.probed.pending, self.probed.exact_searches) = (figures.pending, figures.table_scans);
+            self.probed.cells = figures.cells;
+            self.probed.postings = figures.postings;
+            self.probed.pending = figures.pending;
+            self.probed.exact_searches = figures.table_scans;
             return Ok(Source::Ended);
         };
         self.window.renew(waits);

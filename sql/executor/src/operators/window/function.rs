@@ -156,8 +156,10 @@ impl CallState {
         if buckets <= 0 {
             return Err(SqlError::new(SqlState::new("22014"), "argument of ntile must be greater than zero"));
         }
-        let (count, number) = (current.partition.len() as i64, current.number as i64);
-        let (size, larger) = (count / buckets, count % buckets);
+        let count = current.partition.len() as i64;
+        let number = current.number as i64;
+        let size = count / buckets;
+        let larger = count % buckets;
         // The first `larger` buckets have one row more.
         let in_larger = larger * (size + 1);
         let bucket = if number < in_larger { number / (size + 1) } else { larger + (number - in_larger) / size };

@@ -93,7 +93,9 @@ impl Window {
         let code = &*self.code;
         self.partition.load(Reach::row(self.next, 0), code, cx)?;
         if self.next == self.partition.rows.len() {
-            (self.next, self.group, self.peers_start) = (0, 0, 0);
+            self.next = 0;
+            self.group = 0;
+            self.peers_start = 0;
             self.peers_end.rewind();
             if !self.partition.begin_next(code, cx)? {
                 return Ok(false);
@@ -117,12 +119,14 @@ impl Operator for Window {
             return Ok(false);
         }
         cx.poll()?;
-        let (partition, number) = (&self.partition.rows, self.next);
+        let partition = &self.partition.rows;
+        let number = self.next;
         self.next += 1;
         let row = partition.row(number, &mut self.cursor)?;
         let group = peer_group(row);
         if group != self.group {
-            (self.group, self.peers_start) = (group, number);
+            self.group = group;
+            self.peers_start = number;
         }
         let peers_end = match group == self.partition.last_group {
             true => partition.len(),

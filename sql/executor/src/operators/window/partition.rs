@@ -57,7 +57,8 @@ pub(super) struct Partition {
 impl Partition {
     /// An empty partition before the first one.
     pub(super) fn new(input: Box<dyn Operator>, cx: &Context) -> Self {
-        let (input, rows) = (Input::Operator(input), PartitionRows::new(cx));
+        let input = Input::Operator(input);
+        let rows = PartitionRows::new(cx);
         Self { input, rows, last_group: 0, last_keys: Row::new(), is_complete: true, ahead: None }
     }
 
@@ -68,7 +69,8 @@ impl Partition {
             self.ahead = self.read(code, cx)?;
         }
         let Some(row) = self.ahead.take() else { return Ok(false) };
-        (self.last_group, self.is_complete) = (0, false);
+        self.last_group = 0;
+        self.is_complete = false;
         self.note_keys(code, &row, 0);
         self.push(row).map(|()| true)
     }

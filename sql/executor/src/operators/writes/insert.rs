@@ -66,7 +66,8 @@ impl InsertCode {
         changes: &mut Changes<'_>,
         cx: &Context,
     ) -> Result<()> {
-        let (mut source, mut row) = (Row::new(), Row::new());
+        let mut source = Row::new();
+        let mut row = Row::new();
         while input.next(cx, &mut source)? {
             cx.poll()?;
             eval_into(&self.values, &source, cx, &mut row)?;

@@ -74,7 +74,8 @@ impl LockRowsCode {
                 // The nullable side of an outer join.
                 continue;
             }
-            let (of_member, is_member) = (target.in_member(row, cx)?, target.members.is_some());
+            let of_member = target.in_member(row, cx)?;
+            let is_member = target.members.is_some();
             let (target, locator) =
                 of_member.as_ref().map_or((target, &row[target.key_at]), |(target, locator)| (target, locator));
             let Located { mut key, version: seen, has_out_of_line } = target.access.locate(locator)?;

@@ -25,7 +25,8 @@ impl Command for UpdateCode {
     }
 
     fn run(&self, input: &mut dyn Operator, writer: &RowWriter, changes: &mut Changes<'_>, cx: &Context) -> Result<()> {
-        let (mut row, mut new) = (Row::new(), Row::new());
+        let mut row = Row::new();
+        let mut new = Row::new();
         while input.next(cx, &mut row)? {
             cx.poll()?;
             writer.assign(&row, &self.assignments, &mut new, cx)?;

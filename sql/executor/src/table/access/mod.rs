@@ -87,7 +87,8 @@ pub struct Written {
 impl TableAccess {
     /// The access to a table as its descriptor describes it.
     pub fn new(table: &Arc<Table>, eval: &EvalContext) -> Self {
-        let (key, generated) = (table.key_columns(None), GeneratedColumns::new(table, eval));
+        let key = table.key_columns(None);
+        let generated = GeneratedColumns::new(table, eval);
         Self {
             codec: RowCodec::new(table),
             key,
@@ -240,7 +241,8 @@ impl TableAccess {
         if let Some(unique) = self.take_early_keys(context, None, row)? {
             return Err(self.duplicate(unique, row, context.eval));
         }
-        let (key, version) = (self.new_key(context, row)?, self.new_version(context.eval)?);
+        let key = self.new_key(context, row)?;
+        let version = self.new_version(context.eval)?;
         self.place(context, &key, self.stored(context, row, version, &OutOfLineValues::default())?, row)?;
         Ok(Written { key, version, unplaced: None })
     }
@@ -250,7 +252,8 @@ impl TableAccess {
     pub(crate) fn insert_moved(&self, context: WriteContext<'_>, row: &[Datum]) -> Result<Written> {
         // A key that is taken is met again below.
         self.take_early_keys(context, None, row)?;
-        let (key, mut version) = (self.new_key(context, row)?, self.new_version(context.eval)?);
+        let key = self.new_key(context, row)?;
+        let mut version = self.new_version(context.eval)?;
         let is_blocked = self.table.primary_key.is_some() && self.is_key_taken(context, &key, &mut version)?
             || self.is_entry_taken(context, None, row)?;
         let stored = self.stored(context, row, version, &OutOfLineValues::default())?;
@@ -295,7 +298,8 @@ impl TableAccess {
                 let mut key = Vec::new();
                 Ok((index.entry_key(context.eval, row, &[], &mut key)? == Entry::Exclusive).then_some(key))
             };
-            let (before, after) = (old.map_or(Ok(None), unique_key)?, unique_key(new)?);
+            let before = old.map_or(Ok(None), unique_key)?;
+            let after = unique_key(new)?;
             let Some(after) = after.filter(|after| before.as_ref() != Some(after)) else { continue };
             if self.holder(context.statement, UniqueKey::Index(position), &after)?.is_some() {
                 return Ok(true);
@@ -375,7 +379,8 @@ impl TableAccess {
             index.change_vector(context, &self.table, Some((key, old)), Some((&new_key, new, &stored)))?;
         }
         context.statement.put(self.table.tree, &new_key, stored)?;
-        let (mut old_entry, mut new_entry) = (Vec::new(), Vec::new());
+        let mut old_entry = Vec::new();
+        let mut new_entry = Vec::new();
         for (position, index) in self.indexes.iter().enumerate() {
             let mut held = index.columns().iter().map(|column| &column.column).chain(index.included());
             let is_same = match index.is_plain() {
@@ -496,7 +501,8 @@ impl TableAccess {
         new: &[Datum],
         new_key: &[u8],
     ) -> Result<()> {
-        let (old, new) = (index.entry_keys(context.eval, old, old_key)?, index.entry_keys(context.eval, new, new_key)?);
+        let old = index.entry_keys(context.eval, old, old_key)?;
+        let new = index.entry_keys(context.eval, new, new_key)?;
         let gone = old.iter().filter(|entry| new.binary_search(entry).is_err());
         index.remove(context.statement, gone.map(Vec::as_slice))?;
         for added in new.iter().filter(|entry| old.binary_search(entry).is_err()) {
@@ -530,7 +536,8 @@ impl TableAccess {
         if version_of(&stored)?.writer != self.new_version(context.eval)?.writer {
             return Ok(false);
         }
-        let (row, mut key) = (indexed_columns(index, &self.table, &stored, statement)?, Vec::new());
+        let row = indexed_columns(index, &self.table, &stored, statement)?;
+        let mut key = Vec::new();
         Ok(index.entry_key(context.eval, &row, row_key, &mut key)? == Entry::Exclusive && key == entry)
     }
 

@@ -117,7 +117,8 @@ pub struct Exclusion {
 impl Exclusion {
     /// The constraint of an index.
     pub fn new(table: &Table, index: &Arc<Index>, eval: &EvalContext) -> Result<Self> {
-        let (index, codec) = (IndexAccess::new(table, index, eval), RowCodec::new(table));
+        let index = IndexAccess::new(table, index, eval);
+        let codec = RowCodec::new(table);
         let read: Vec<usize> = (0..table.columns.len()).filter(|column| index.reads(*column)).collect();
         Ok(Self { operators: index.exclusion_operators()?, decoders: codec.decoders(&read, &[]), codec, index })
     }
@@ -131,7 +132,8 @@ impl Exclusion {
     }
 
     fn values_of(&self, stored: &[u8], context: &RunContext<'_>) -> Result<Option<Row>> {
-        let (reader, mut row) = (self.codec.reader(stored)?, vec![Datum::Null; context.table.columns.len()]);
+        let reader = self.codec.reader(stored)?;
+        let mut row = vec![Datum::Null; context.table.columns.len()];
         for decoder in &self.decoders {
             row[decoder.column] = decoder.read(&reader, context.statement)?;
         }
@@ -162,7 +164,8 @@ impl Exclusion {
         eval: &EvalContext,
         visit: &mut dyn FnMut(&[u8], Row) -> Result<bool>,
     ) -> Result<()> {
-        let (index, statement) = (&self.index, context.statement);
+        let index = &self.index;
+        let statement = context.statement;
         let mut meter = Meter::of_scan(statement.interrupt(), index_path(context.table, Some(index.index())));
         let mut fetch = |key: &[u8], meter: &mut Meter| {
             statement.interrupt().check()?;
@@ -217,7 +220,8 @@ impl Exclusion {
     /// The comparisons with these values that the index's method answers.
     fn conditions(&self, values: &[Datum]) -> Vec<IndexCondition<Datum>> {
         let conditions = self.index.columns().iter().enumerate().filter_map(|(column, key)| {
-            let (operator, value_type) = (self.operators[column].intrinsic()?, key.data_type);
+            let operator = self.operators[column].intrinsic()?;
+            let value_type = key.data_type;
             let is_answered = self.index.method().answers(key, operator, value_type);
             is_answered.then(|| IndexCondition { column, operator, value: values[column].clone(), value_type })
         });
@@ -245,7 +249,8 @@ impl Exclusion {
     /// A row that has the values of an [`IndexAccess::excluded_key`], and another that conflicts with it.
     fn find_pair(&self, context: &RunContext<'_>, key: &[u8], eval: &EvalContext) -> Result<Option<(Found, Found)>> {
         let Some(values) = self.index.decode_excluded(key) else { return Ok(None) };
-        let (mut own, mut other) = (None, None);
+        let mut own = None;
+        let mut other = None;
         self.search(context, &values, eval, &mut |row_key, found| {
             if own.is_none() && self.index.excluded_key(&found)? == key {
                 own = Some((Bytes::copy_from_slice(row_key), found));

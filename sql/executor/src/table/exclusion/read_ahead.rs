@@ -74,7 +74,8 @@ impl Exclusion {
 
     /// The committed rows with an entry in any of the ranges; `None` if there are too many.
     fn row_keys(&self, context: &RunContext<'_>, ranges: &[KeyRange]) -> Result<Option<BTreeSet<Vec<u8>>>> {
-        let (mut keys, mut entries) = (BTreeSet::new(), 0);
+        let mut keys = BTreeSet::new();
+        let mut entries = 0;
         for range in ranges {
             context.statement.peek(self.index.tree(), range, &mut |key, value| {
                 keys.extend(self.index.row_key(key, value).map(<[u8]>::to_vec));

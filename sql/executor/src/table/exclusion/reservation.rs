@@ -35,9 +35,10 @@ impl IndexAccess {
         if statement.is_own_tree(self.tree()) {
             return Ok(true);
         }
-        let (value, group) =
-            (self.excluded_key(values)?, Sha256::digest(self.key_of(values, |operator| operator == "=")?));
-        let (group, hash) = (&group[..GROUP_BYTES], Sha256::digest(&value));
+        let value = self.excluded_key(values)?;
+        let group = Sha256::digest(self.key_of(values, |operator| operator == "=")?);
+        let group = &group[..GROUP_BYTES];
+        let hash = Sha256::digest(&value);
         let (terms, ranges) = self.overlap_search(values, statement, eval)?;
         let keys: Vec<Vec<u8>> = terms.iter().map(|term| [group, &term[..], &hash[..]].concat()).collect();
         let rivals: Vec<KeyRange> = ranges.into_iter().map(|range| within(group, range)).collect();
@@ -59,13 +60,15 @@ impl IndexAccess {
         statement: &Statement,
         eval: &EvalContext,
     ) -> Result<(Vec<Vec<u8>>, Vec<KeyRange>)> {
-        let (method, operator) = (self.method(), Intrinsic::Overlaps);
+        let method = self.method();
+        let operator = Intrinsic::Overlaps;
         let mut columns = self.columns().iter().zip(&self.index().exclusion);
         let Some(at) = columns.position(|(key, symbol)| symbol == "&&" && method.answers(key, operator, key.data_type))
         else {
             return Ok((vec![Vec::new()], vec![KeyRange::ALL]));
         };
-        let (keys, mut terms) = (&self.columns()[at..=at], Vec::new());
+        let keys = &self.columns()[at..=at];
+        let mut terms = Vec::new();
         method.put_entries(keys, &mut values[at..=at].iter(), &mut Vec::new(), &mut |term| {
             terms.push(term.clone());
             Ok(())

@@ -240,7 +240,8 @@ impl ForeignKeyAccess {
         let is_text = |of: DataType| !of.array && matches!(of.base, BaseType::Text | BaseType::Varchar);
         let value = |key: &KeyColumn| {
             let at = self.constraint.columns.iter().position(|column| *column == key.column)?;
-            let (from, to) = (self.parent_types().nth(at)?.beneath(), key.data_type.beneath());
+            let from = self.parent_types().nth(at)?.beneath();
+            let to = key.data_type.beneath();
             match from.same_type(to) || is_text(from) && is_text(to) {
                 true => Some(values[at].clone()),
                 false if is_integer(from) && is_integer(to) => cast(&values[at], from, to, false, eval).ok(),
@@ -302,8 +303,10 @@ impl ForeignKeyAccess {
         open: impl Fn(Oid) -> Result<Arc<Catalog>>,
         eval: &EvalContext,
     ) -> Result<Option<Arc<Self>>> {
-        let (root, lost) = (self.parent(), || SqlError::internal("a partition lacks a referenced key"));
-        let (mut oid, mut above) = (root.oid, None);
+        let root = self.parent();
+        let lost = || SqlError::internal("a partition lacks a referenced key");
+        let mut oid = root.oid;
+        let mut above = None;
         loop {
             let catalog = open(oid)?;
             // A partition may have been detached while its lock was awaited.
@@ -363,7 +366,8 @@ impl ForeignKeyAccess {
     }
 
     fn refers_to_nothing(&self) -> String {
-        let (child, name) = (&self.child.name, &self.constraint.name);
+        let child = &self.child.name;
+        let name = &self.constraint.name;
         format!("insert or update on table \"{child}\" violates foreign key constraint \"{name}\"")
     }
 
@@ -378,7 +382,9 @@ impl ForeignKeyAccess {
     #[cold]
     pub fn still_referenced(&self, values: &[Datum], eval: &EvalContext) -> SqlError {
         let parent = self.partition.as_ref().map_or(self.parent(), |(partition, _)| partition);
-        let (parent, child, name) = (&parent.name, &self.child.name, &self.constraint.name);
+        let parent = &parent.name;
+        let child = &self.child.name;
+        let name = &self.constraint.name;
         let message = format!(
             "update or delete on table \"{parent}\" violates foreign key constraint \"{name}\" on table \"{child}\""
         );

@@ -321,7 +321,8 @@ impl IndexAccess {
         if self.shapes.iter().all(Option::is_none) {
             return Ok(Cow::Borrowed(value));
         }
-        let (row_key, mut values) = (included::take_field(&mut value)?.unwrap_or_default(), Row::new());
+        let row_key = included::take_field(&mut value)?.unwrap_or_default();
+        let mut values = Row::new();
         for (column, shape) in self.included.iter().zip(&self.shapes) {
             values.push(match included::take_field(&mut value)? {
                 Some(bytes) => decode_shaped(table.columns[*column].data_type, shape.as_deref(), bytes)?,

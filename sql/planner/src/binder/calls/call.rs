@@ -49,8 +49,8 @@ impl Binder<'_> {
         let pos = function.name.0.pos;
         let place = |binder: &Self, error| binder.place(error, pos);
         let name = &function.name.0.name;
-        let (mut overloads, mut bound) =
-            (Overloads::builtin(name).naming(&self.context.eval).casting(self.implicit_casts()), None);
+        let mut overloads = Overloads::builtin(name).naming(&self.context.eval).casting(self.implicit_casts());
+        let mut bound = None;
         if extension_of_function(name).is_some() && !self.overloads(&function.name.0).has_builtins() {
             overloads = Overloads::new(name).naming(&self.context.eval);
         }
@@ -121,7 +121,8 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message));
         };
         self.note_call(called);
-        let (last, declared) = (args.len() - 1, called.args());
+        let last = args.len() - 1;
+        let declared = called.args();
         if declared[last].base == BaseType::Any && !args[last].data_type().array {
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, "VARIADIC argument must be an array"));
         }

@@ -82,9 +82,11 @@ impl Binder<'_> {
 
     /// The condition that a row sorts before the arguments, or `with_peers` not behind them; and the keys of the order.
     fn sorts_before(&mut self, call: &ast::Call, with_peers: bool, scope: &Scope<'_>) -> Result<(Scalar, Vec<Scalar>)> {
-        let (mut before, mut keys) = (Scalar::bool(with_peers), Vec::new());
+        let mut before = Scalar::bool(with_peers);
+        let mut keys = Vec::new();
         for (arg, item) in call.args.iter().zip(&call.order_by).rev() {
-            let (key, given) = (self.expr(&item.expr, scope)?, self.expr(&arg.value, scope)?);
+            let key = self.expr(&item.expr, scope)?;
+            let given = self.expr(&arg.value, scope)?;
             if given.is_volatile()
                 || key.is_volatile()
                 || given.any(&|part| matches!(part, Scalar::Column { .. } | Scalar::Subquery(_)))
@@ -92,7 +94,8 @@ impl Binder<'_> {
                 return Err(SqlError::unsupported("a hypothetical row that is not constant"));
             }
             let (both, _) = self.unify(vec![key, given], "WITHIN GROUP")?;
-            let (key, given) = (both[0].clone(), both[1].clone());
+            let key = both[0].clone();
+            let given = both[1].clone();
             let order = self.order_key(key.clone(), item)?;
             let is_null = |value: &Scalar, negated| Scalar::IsNull { expr: Box::new(value.clone()), negated };
             let by_null = constant::and(vec![is_null(&key, !order.nulls_first), is_null(&given, order.nulls_first)]);

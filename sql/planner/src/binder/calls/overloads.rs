@@ -108,14 +108,16 @@ impl<'c> Binder<'c> {
         left: Option<DataType>,
         right: DataType,
     ) -> Option<Resolved> {
-        let (declared, given) = (&chosen.function.as_routine()?.args, || left.into_iter().chain([right]));
+        let declared = &chosen.function.as_routine()?.args;
+        let given = || left.into_iter().chain([right]);
         let is_other_domain =
             |(own, given): (&DataType, DataType)| own.is_domain() && own.custom != given.custom && !given.is_unknown();
         if self.in_stored() || !declared.iter().zip(given()).any(is_other_domain) {
             return None;
         }
         let found = Overloads::builtin(symbol).operator(left, right).ok()?;
-        let (catalog, wanted) = (&self.context.catalog, found.function.args());
+        let catalog = &self.context.catalog;
+        let wanted = found.function.args();
         let home = catalog.schema_of_builtin(found.function.extension())?;
         let is_exact = wanted.iter().zip(given()).all(|(own, given)| given.is_unknown() || own.same_type(given));
         (is_exact && schema.is_none_or(|schema| catalog.schema_oid(schema) == Some(home))).then_some(found)

@@ -255,7 +255,8 @@ impl<'c> Binder<'c> {
         let parts = || std::iter::once(&steps.transition).chain(&steps.finish);
         parts().for_each(|part| eval.session.functions_were_read(part.name()));
         let volatility = parts().map(FunctionRef::volatility).max().unwrap_or(Volatility::Volatile);
-        let (args, result) = (routine.args.clone(), routine.result);
+        let args = routine.args.clone();
+        let result = routine.result;
         let routine = Routine { volatility, body: RoutineBody::Aggregate(Some(Arc::new(steps))), ..routine };
         Ok(Resolved { function: reference(routine)?, args, result })
     }

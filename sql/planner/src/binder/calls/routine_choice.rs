@@ -90,7 +90,8 @@ fn check_names(call: &ast::Call) -> Result<()> {
 pub(crate) fn resolved_call(function: &Function, types: &Polymorphic, catalog: &Catalog) -> Result<Routine> {
     let resolve = |parameter: &Parameter| types.resolve(parameter.data_type);
     let parameters: Vec<DataType> = function.parameters.iter().map(resolve).collect::<Result<_>>()?;
-    let (args, result) = (function.inputs().map(resolve).collect::<Result<_>>()?, types.resolve(function.result)?);
+    let args = function.inputs().map(resolve).collect::<Result<_>>()?;
+    let result = types.resolve(function.result)?;
     let row_type = function.output_row(&parameters).or_else(|| catalog.row_type(result).filter(|_| result.is_record()));
     Ok(Routine { args, parameters, result, row_type, ..function.declared_call() })
 }
@@ -187,7 +188,8 @@ impl<'c> Binder<'c> {
         if state == SqlState::UNDEFINED_FUNCTION && may_be_builtin && !is_procedure && call.name.0.schema().is_none() {
             return Ok(None);
         }
-        let (kind, text) = (if is_procedure { "procedure" } else { "function" }, self.call_text(call, types));
+        let kind = if is_procedure { "procedure" } else { "function" };
+        let text = self.call_text(call, types);
         let (problem, hint) = match state == SqlState::AMBIGUOUS_FUNCTION {
             true => ("is not unique", format!("Could not choose a best candidate {kind}.")),
             false => ("does not exist", format!("No {kind} matches the given name and argument types.")),
@@ -217,7 +219,9 @@ impl<'c> Binder<'c> {
     ) -> Result<(Routine, Vec<Scalar>)> {
         let function = chosen.function;
         self.record_routine(call.name.0.pos, function.oid);
-        let (mut slots, mut declared, mut args) = (chosen.slots.clone(), chosen.declared_types(), args);
+        let mut slots = chosen.slots.clone();
+        let mut declared = chosen.declared_types();
+        let mut args = args;
         for (at, parameter) in function.parameters.iter().enumerate().filter(|(at, _)| !chosen.slots.contains(at)) {
             let Some(default) = &parameter.default else { continue };
             args.push(self.parameter_default(default, parameter.data_type)?);
@@ -249,7 +253,8 @@ impl<'c> Binder<'c> {
 
     fn parameter_default(&mut self, default: &Definition, data_type: DataType) -> Result<Scalar> {
         let expr = default.expression(None)?;
-        let (namespace, level) = (Namespace::default(), Level::default());
+        let namespace = Namespace::default();
+        let level = Level::default();
         let scope = Scope { namespace: &namespace, parent: None, level: &level, clause: Clause::Default };
         self.in_definition(default, |binder| {
             let value = binder.expr(&expr, &scope)?;

@@ -152,10 +152,12 @@ impl Binder<'_> {
         args: impl Iterator<Item = Scalar>,
         bind: impl FnOnce(&mut Self, &Scope<'_>) -> Result<T>,
     ) -> Option<T> {
-        let (namespace, level) = (Namespace::of_arguments(function, args), Level::default());
+        let namespace = Namespace::of_arguments(function, args);
+        let level = Level::default();
         let scope = Scope { namespace: &namespace, parent: None, level: &level, clause: Clause::Check };
         let outside = (self.has_source, self.at_top_level, std::mem::take(&mut self.ctes));
-        (self.has_source, self.at_top_level) = (false, false);
+        self.has_source = false;
+        self.at_top_level = false;
         self.inlining.calls_left -= 1;
         self.inlining.functions.push(function.oid);
         // The names in a body that is a string are resolved now, also where a stored definition calls it.
@@ -247,7 +249,8 @@ impl Binder<'_> {
             if binder.writes || query.output.len() != columns.len() {
                 return Err(SqlError::internal("the function's query cannot be inlined"));
             }
-            let (mut computed, mut listed) = (Vec::new(), Vec::new());
+            let mut computed = Vec::new();
+            let mut listed = Vec::new();
             for (output, (name, data_type)) in query.output.iter().zip(columns) {
                 let mut value = binder.columns.scalar(output.id);
                 if value.data_type() != *data_type {

@@ -186,7 +186,8 @@ impl Binder<'_> {
 
 /// Whether an expression reads a column or a computed value of the query level of `scope`. Those of outer queries are constant for it.
 fn reads_own_level(scalar: &Scalar, scope: &Scope<'_>) -> bool {
-    let (mut columns, level) = (Vec::new(), scope.level);
+    let mut columns = Vec::new();
+    let level = scope.level;
     crate::binder::queries::group::columns_read(scalar, false, &mut columns);
     columns.iter().any(|(id, _)| {
         scope.namespace.owns(*id)
@@ -249,7 +250,8 @@ impl Binder<'_> {
         use alluvium_syntax::ast::FrameBound::{
             CurrentRow, Following, Preceding, UnboundedFollowing, UnboundedPreceding,
         };
-        let (start, end) = (&frame.start, &frame.end);
+        let start = &frame.start;
+        let end = &frame.end;
         let moves = |bound: &ast::FrameBound| matches!(bound, Preceding(_) | Following(_));
         let range = frame.units == ast::FrameUnits::Range && (moves(start) || moves(end));
         let refused = match frame.units {
@@ -304,7 +306,8 @@ impl Binder<'_> {
             };
             Ok(FrameBound::Offset { offset, preceding, edge })
         };
-        let (start, end) = (bound(self, start)?, bound(self, end)?);
+        let start = bound(self, start)?;
+        let end = bound(self, end)?;
         Ok(WindowFrame { units, start, end, exclude: frame.exclusion, key: key.map(|(key, _)| key) })
     }
 }

@@ -96,8 +96,8 @@ impl Binder<'_> {
     /// Gives a value a collation.
     pub(super) fn with_collation(&mut self, value: Scalar, oid: Oid, explicit: bool) -> Scalar {
         self.has_collations = true;
-        let (data_type, oid) =
-            (value.data_type(), Scalar::Literal { value: Datum::Oid(oid), data_type: DataType::OID });
+        let data_type = value.data_type();
+        let oid = Scalar::Literal { value: Datum::Oid(oid), data_type: DataType::OID };
         Scalar::Call {
             function: FunctionRef::builtin(&MARKER),
             args: vec![value, oid, Scalar::bool(explicit)],

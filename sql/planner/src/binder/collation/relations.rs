@@ -111,7 +111,8 @@ impl Pass<'_> {
             Rel::Distinct { input, columns, on: None } => {
                 let mut keys = Computed::new();
                 for id in columns.clone() {
-                    let (derived, mut key) = (self.column(id), self.columns.scalar(id));
+                    let derived = self.column(id);
+                    let mut key = self.columns.scalar(id);
                     if columns.contains(&id) && self.ordering_key(&mut key, &derived, Need::Equality) {
                         let mut new = id;
                         values.push(self.key_column(&mut new));
@@ -127,7 +128,8 @@ impl Pass<'_> {
                 self.sort_keys(ties);
             }
             Rel::SetOp { operation, all, left, left_columns, right, right_columns, columns } => {
-                let (mut left_keys, mut right_keys) = (Computed::new(), Computed::new());
+                let mut left_keys = Computed::new();
+                let mut right_keys = Computed::new();
                 for ((id, from_left), from_right) in columns.iter_mut().zip(left_columns).zip(right_columns) {
                     let sides = (self.written(*from_left, left), self.written(*from_right, right));
                     let derived = self.merge(sides.0, sides.1);
@@ -192,7 +194,8 @@ impl Pass<'_> {
 
     /// Replaces an output column by a new one for its sort key. Returns the definition of the old one.
     fn key_column(&mut self, id: &mut ColumnId) -> (ColumnId, Scalar) {
-        let (old, data_type) = (*id, self.columns.infos[*id].data_type);
+        let old = *id;
+        let data_type = self.columns.infos[*id].data_type;
         *id = self.columns.add(key_type(data_type), &self.columns.name(old));
         (old, key_value(self.columns.scalar(*id), data_type))
     }
@@ -217,7 +220,8 @@ impl Pass<'_> {
 
     fn fail_conflict(&mut self, conflict: (Oid, Oid)) {
         let (left, right) = conflict;
-        let (left, right) = (self.name(left), self.name(right));
+        let left = self.name(left);
+        let right = self.name(right);
         let message = format!("collation mismatch between implicit collations \"{left}\" and \"{right}\"");
         let hint = "You can choose the collation by applying the COLLATE clause to one or both expressions.";
         self.fail(SqlError::new(SqlState::COLLATION_MISMATCH, message).with_hint(hint));
@@ -266,7 +270,8 @@ impl Pass<'_> {
         self.relation(&mut cte.query);
         let is_distinct = cte.recursive.as_ref().is_some_and(|(.., all)| !all);
         let written: Vec<Derivation> = cte.output.iter().map(|id| self.written(*id, &cte.query)).collect();
-        let (mut columns, mut keys) = (Vec::new(), Computed::new());
+        let mut columns = Vec::new();
+        let mut keys = Computed::new();
         for id in &mut cte.output {
             let derived = self.column(*id).weakened(Strength::Implicit);
             let is_key = is_distinct && self.input_key(id, &derived, &mut keys);

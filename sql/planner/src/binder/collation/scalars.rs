@@ -179,7 +179,8 @@ impl<'a> Pass<'a> {
 
     pub fn merge(&mut self, left: Derivation, right: Derivation) -> Derivation {
         left.merge(right).unwrap_or_else(|(left, right)| {
-            let (left, right) = (self.name(left), self.name(right));
+            let left = self.name(left);
+            let right = self.name(right);
             let message = format!("collation mismatch between explicit collations \"{left}\" and \"{right}\"");
             self.fail(SqlError::new(SqlState::COLLATION_MISMATCH, message));
             Derivation::None
@@ -382,7 +383,8 @@ impl<'a> Pass<'a> {
     pub fn support_functions(&mut self, aggregate: &mut AggregateRef, input: &Derivation) {
         let Some(routine) = aggregate.as_routine() else { return };
         let RoutineBody::Aggregate(Some(steps)) = &routine.body else { return };
-        let (mut transition, mut finish) = (steps.transition.clone(), steps.finish.clone());
+        let mut transition = steps.transition.clone();
+        let mut finish = steps.finish.clone();
         let has_text = steps.types.iter().any(|of| may_hold_text(*of));
         for step in std::iter::once(&mut transition).chain(&mut finish) {
             let needs_collation = match step.collation_use().filter(|_| has_text) {
@@ -397,7 +399,8 @@ impl<'a> Pass<'a> {
             }
             collate_routine(step, input);
         }
-        let (types, initial) = (steps.types.clone(), steps.initial.clone());
+        let types = steps.types.clone();
+        let initial = steps.initial.clone();
         let steps = AggregateSteps { transition, finish, final_extra: steps.final_extra, types, initial };
         let body = RoutineBody::Aggregate(Some(Arc::new(steps)));
         let routine = Arc::new(Routine { collation: input.chosen(), body, ..Routine::clone(routine) });
@@ -436,7 +439,8 @@ impl<'a> Pass<'a> {
         let rules = self.rules(input);
         let is_special =
             |own: &&str| (*own == case::ASCII || case::is_turkic(own)) && rules.nondeterministic().is_none();
-        let (own, intrinsic) = (rules.case.filter(is_special)?, function.intrinsic()?);
+        let own = rules.case.filter(is_special)?;
+        let intrinsic = function.intrinsic()?;
         let symbol = match intrinsic {
             Intrinsic::ILike => "~~",
             Intrinsic::NotILike => "!~~",
@@ -462,8 +466,10 @@ impl<'a> Pass<'a> {
         };
         let mut keys = Vec::new();
         for ((value, operator), id) in left.iter_mut().zip(operators).zip(output) {
-            let (own, other) = (self.scalar(value), self.column(*id).weakened(Strength::Implicit));
-            let (input, mut read) = (self.merge(own, other), self.columns.scalar(*id));
+            let own = self.scalar(value);
+            let other = self.column(*id).weakened(Strength::Implicit);
+            let input = self.merge(own, other);
+            let mut read = self.columns.scalar(*id);
             self.operands(operator, vec![value, &mut read], &input);
             if !matches!(read, Scalar::Column { .. }) {
                 *id = self.columns.add(read.data_type(), &self.columns.name(*id));

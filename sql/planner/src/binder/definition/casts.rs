@@ -107,7 +107,8 @@ impl Binder<'_> {
 
     /// One operand that is compared with several. Its cast is shown only if all comparisons agree on it.
     fn compared_with_each<'e>(&self, left: &'e Expr, symbol: &str, others: &[&'e Expr]) -> Option<Casts<'e>> {
-        let (mut casts, mut own) = (Vec::new(), Vec::new());
+        let mut casts = Vec::new();
+        let mut own = Vec::new();
         for other in others {
             let types = self.operator_types(symbol, self.type_of(left)?, self.type_of(other)?)?;
             own.push(*types.first()?);

@@ -226,7 +226,8 @@ impl VisitorMut for Replacement {
         if self.passed == self.ordinal
             && let Some(kind) = explicit_form(&expr.kind, self.has_row, expr.pos)
         {
-            (expr.kind, self.is_done) = (kind, true);
+            expr.kind = kind;
+            self.is_done = true;
         }
         Ok(())
     }

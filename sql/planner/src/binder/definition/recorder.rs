@@ -306,7 +306,8 @@ impl Binder<'_> {
             *columns = own.collect();
         }
         let entry = recorder.entries.entry(number).or_default();
-        (entry.source, entry.has_identities) = (Some(identity::object(oid)), true);
+        entry.source = Some(identity::object(oid));
+        entry.has_identities = true;
         let mut positions = attributes.into_iter().map(|(at, ..)| at);
         item.for_each_column(&mut |_, scalar| {
             if let (Some(at), Scalar::Column { id, .. }) = (positions.next(), scalar) {
@@ -354,7 +355,8 @@ impl Binder<'_> {
 
         let mut columns = Vec::new();
         item.for_each_column(&mut |name, scalar| columns.push((name.to_owned(), scalar)));
-        let (mut unique, mut copies) = (UniqueNames::default(), Vec::new());
+        let mut unique = UniqueNames::default();
+        let mut copies = Vec::new();
         let mut seen = HashSet::new();
         let repeated: HashSet<String> =
             columns.iter().map(|(name, _)| name.clone()).filter(|name| !seen.insert(name.clone())).collect();
@@ -549,7 +551,8 @@ impl Binder<'_> {
     pub(in crate::binder) fn record_constant(&mut self, text: &str, data_type: DataType) -> Result<Option<Datum>> {
         let Some(recorder) = &mut self.recorder else { return Ok(None) };
         let Some(&(number, _)) = recorder.strings.get(&text.as_ptr().addr()) else { return Ok(None) };
-        let (catalog, name) = (&self.context.catalog, text.trim());
+        let catalog = &self.context.catalog;
+        let name = text.trim();
         let is_name = data_type == DataType::REGCLASS && name.parse::<Oid>().is_err();
         let value = match is_name.then(|| catalog.relation_by_text(name, self.context.search_path)).flatten() {
             Some(relation) => {

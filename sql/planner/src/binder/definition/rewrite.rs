@@ -257,7 +257,8 @@ impl Rewrite<'_> {
         else {
             return Ok(None);
         };
-        let (data_type, to) = (*data_type, identity::type_name(*data_type));
+        let to = identity::type_name(*data_type);
+        let data_type = *data_type;
         if others.iter().any(|(other, _)| *other != data_type) {
             let varies = |of: DataType| is_time(of) || of.custom != 0 || of.base.info().name.starts_with("reg");
             let is_fixed = !varies(data_type) && !others.iter().any(|(of, _)| varies(*of));

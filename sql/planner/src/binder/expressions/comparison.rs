@@ -19,7 +19,8 @@ use crate::logical::scalar::Scalar;
 pub(crate) fn same_type_operator(operator: &FunctionRef) -> Option<FunctionRef> {
     const WIDENING: [DataType; 3] = [DataType::DATE, DataType::TIMESTAMP, DataType::TIMESTAMPTZ];
     let rank = |at: usize| operator.args().get(at).and_then(|arg| WIDENING.iter().position(|own| own.same_type(*arg)));
-    let (left, right) = (rank(0)?, rank(1)?);
+    let left = rank(0)?;
+    let right = rank(1)?;
     if left == right {
         return None;
     }
@@ -109,7 +110,8 @@ impl Binder<'_> {
         let left = self.coerce(left, equal.args[0], Context::Implicit)?;
         let right = self.coerce(right, equal.args[1], Context::Implicit)?;
         let mut shared = SharedOperands::default();
-        let (left, right) = (self.share(left, &mut shared), self.share(right, &mut shared));
+        let left = self.share(left, &mut shared);
+        let right = self.share(right, &mut shared);
         let is_null = |value: &Scalar| Scalar::IsNull { expr: Box::new(value.clone()), negated: false };
         let branches = vec![(is_null(&left), is_null(&right)), (is_null(&right), Scalar::bool(false))];
         let same = constant::case(branches, Some(Box::new(self.call(equal, vec![left, right])?)), DataType::BOOL);

@@ -67,7 +67,8 @@ impl Binder<'_> {
 
     /// A row of these fields as one of a named type.
     pub(crate) fn convert_fields(&mut self, fields: Vec<Scalar>, to: DataType, context: Context) -> Result<Scalar> {
-        let (row_type, plan) = (self.fields_of(to)?, self.context);
+        let row_type = self.fields_of(to)?;
+        let plan = self.context;
         if fields.len() != row_type.columns.len() {
             return Err(cannot_cast_record(to, FieldMismatch::Count(fields.len(), row_type.columns.len()), &plan.eval));
         }
@@ -88,7 +89,8 @@ impl Binder<'_> {
 
     /// The operands of a built-in comparison of two rows. 42804 if their fields are known and cannot be compared.
     pub(crate) fn comparable_rows(&mut self, left: Scalar, right: Scalar) -> Result<(Scalar, Scalar)> {
-        let (left_type, right_type) = (left.data_type(), right.data_type());
+        let left_type = left.data_type();
+        let right_type = right.data_type();
         if !left_type.is_record()
             || !right_type.is_record()
             || left_type.is_composite() && left_type.same_type(right_type)
@@ -102,7 +104,8 @@ impl Binder<'_> {
             let message = "cannot compare record types with different numbers of columns";
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
         }
-        let (left, right) = (self.typed_like(left, &right_fields)?, self.typed_like(right, &left_fields)?);
+        let left = self.typed_like(left, &right_fields)?;
+        let right = self.typed_like(right, &left_fields)?;
         let (Some(left_fields), Some(right_fields)) = (self.row_type(&left), self.row_type(&right)) else {
             return Ok((left, right));
         };
@@ -110,7 +113,8 @@ impl Binder<'_> {
             |of: DataType| !of.array && matches!(of.base, BaseType::Int2 | BaseType::Int4 | BaseType::Int8);
         for (number, (&(_, a), &(_, b))) in (1..).zip(left_fields.columns.iter().zip(&right_fields.columns)) {
             if !(resolve::is_relabelling(a, b) || resolve::is_relabelling(b, a) || is_integer(a) && is_integer(b)) {
-                let (a, b) = (a.name(&self.context.eval), b.name(&self.context.eval));
+                let a = a.name(&self.context.eval);
+                let b = b.name(&self.context.eval);
                 let message = format!("cannot compare dissimilar column types {a} and {b} at record column {number}");
                 return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
             }
@@ -177,7 +181,8 @@ impl Binder<'_> {
         }
         let (_, row) = columns.remove(0);
         let data_type = row.data_type();
-        let (row_type, mut computed) = (self.fields_of(data_type)?, Vec::new());
+        let row_type = self.fields_of(data_type)?;
+        let mut computed = Vec::new();
         let mut fields = self.expand_row(&row, &row_type, &mut computed);
         fields.append(&mut columns);
         let mut names = self.listed(visible, None, fields, alias)?;

@@ -217,7 +217,8 @@ impl Binder<'_> {
 
     /// An infix operator. A chain `a + b + c + …` is as deep as it is long, so its left spine is walked in a loop.
     fn binary(&mut self, expr: &Expr, scope: &Scope<'_>) -> Result<Scalar> {
-        let (mut spine, mut first) = (Vec::new(), expr);
+        let mut spine = Vec::new();
+        let mut first = expr;
         while let ExprKind::Binary { left, op, right } = &first.kind {
             spine.push((&**left, self.written_operator(op)?, &**right, first.pos));
             first = left;
@@ -426,7 +427,8 @@ impl Binder<'_> {
     }
 
     fn distinct(&mut self, left: &Expr, right: &Expr, negated: bool, pos: Pos, scope: &Scope<'_>) -> Result<Scalar> {
-        let (bound_left, bound_right) = (self.expr(left, scope)?, self.expr(right, scope)?);
+        let bound_left = self.expr(left, scope)?;
+        let bound_right = self.expr(right, scope)?;
         self.distinct_from(bound_left, bound_right, negated).map_err(|error| self.place(error, pos))
     }
 
@@ -468,7 +470,8 @@ impl Binder<'_> {
                 return Ok(Scalar::InList { expr: Box::new(left), list: coerced, negated });
             }
         }
-        let (mut terms, mut shared) = (Vec::with_capacity(items.len()), SharedOperands::default());
+        let mut terms = Vec::with_capacity(items.len());
+        let mut shared = SharedOperands::default();
         let left = if items.len() > 1 { self.share_large(left, &mut shared) } else { left };
         for item in items {
             alluvium_base::supervision::poll()?;
@@ -488,7 +491,8 @@ impl Binder<'_> {
         scope: &Scope<'_>,
     ) -> Result<Scalar> {
         let BetweenBounds { low, high } = bounds;
-        let (mut shared, written) = (SharedOperands::default(), [expr, low, high]);
+        let mut shared = SharedOperands::default();
+        let written = [expr, low, high];
         let mut operands = Vec::with_capacity(written.len());
         for (operand, is_copied) in written.into_iter().zip([true, symmetric, symmetric]) {
             let operand = self.expr(operand, scope)?;
@@ -501,7 +505,8 @@ impl Binder<'_> {
                 true if operands[at].data_type().is_unknown() => binder.expr(written[at], scope),
                 _ => Ok(operands[at].clone()),
             };
-            let (value, bound) = (operand(0)?, operand(bound)?);
+            let value = operand(0)?;
+            let bound = operand(bound)?;
             binder.operator(symbol, value, bound).map_err(|error| binder.place(error, pos))
         };
         let (above, below) = if negated { ("<", ">") } else { (">=", "<=") };

@@ -25,7 +25,8 @@ pub(crate) fn row_of(item: &Item) -> Scalar {
         let columns = ItemColumns::Table(scan.clone());
         return row_of(&Item { columns, renamed: None, ..item.clone() });
     }
-    let (mut columns, mut fields) = (Vec::new(), Vec::new());
+    let mut columns = Vec::new();
+    let mut fields = Vec::new();
     item.for_each_column(&mut |name, scalar| {
         columns.push((name.to_owned(), scalar.data_type()));
         fields.push(scalar);
@@ -195,7 +196,8 @@ impl Binder<'_> {
 
     /// `ROW(a, b)` or `(a, b)`. `ROW(t.*, 1)` has the columns of `t`.
     pub(crate) fn row_constructor(&mut self, values: &[Expr], scope: &Scope<'_>) -> Result<Scalar> {
-        let (mut fields, mut expanded) = (Vec::with_capacity(values.len()), Vec::new());
+        let mut fields = Vec::with_capacity(values.len());
+        let mut expanded = Vec::new();
         for value in values {
             if self.expand_star(value, scope, &mut expanded).map_err(|error| self.place(error, value.start()))? {
                 fields.extend(expanded.drain(..).map(|item| item.scalar));

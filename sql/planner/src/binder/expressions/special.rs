@@ -49,7 +49,8 @@ impl Binder<'_> {
 
     fn null_if(&mut self, left: Scalar, right: Scalar) -> Result<Scalar> {
         // What is unknown is of the type that it is compared with.
-        let (unknown, other) = (left.data_type().is_unknown(), right.data_type().bare());
+        let unknown = left.data_type().is_unknown();
+        let other = right.data_type().bare();
         let left = match unknown && !other.is_unknown() {
             true => self.coerce(left, other, alluvium_types::cast::CastContext::Implicit)?,
             false => self.settle(left)?,

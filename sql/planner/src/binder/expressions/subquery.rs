@@ -177,7 +177,8 @@ impl Binder<'_> {
             return Err(SqlError::unsupported("ordering of a volatile row with ANY or ALL"));
         }
         let right = query.output.iter().map(|output| self.columns.scalar(output.id)).collect();
-        let (compared, id) = (self.compare_rows(operator, left, right)?, self.columns.add(DataType::BOOL, "compared"));
+        let compared = self.compare_rows(operator, left, right)?;
+        let id = self.columns.add(DataType::BOOL, "compared");
         let equal = resolve::builtin_operator("=", Some(DataType::BOOL), DataType::BOOL)?.function;
         let kind = SubqueryKind::Quantified { left: vec![Scalar::bool(true)], operators: vec![equal], all };
         let query = query.rel.mapped(vec![(id, compared)]);
@@ -307,7 +308,8 @@ impl Binder<'_> {
                 for (position, (left, right)) in pairs.into_iter().enumerate().rev() {
                     let own = if position == last { symbol } else { strict.as_str() };
                     let mut shared = SharedOperands::default();
-                    let (left, right) = (self.share(left, &mut shared), self.share(right, &mut shared));
+                    let left = self.share(left, &mut shared);
+                    let right = self.share(right, &mut shared);
                     let before = self.operator(Operator { symbol: own, ..operator }, left.clone(), right.clone())?;
                     result = Some(shared.before(match result {
                         None => before,

@@ -39,7 +39,8 @@ impl<'c> Binder<'c> {
 
     /// The user-defined cast of the elements of two array types that is allowed in a context.
     pub(crate) fn element_cast(&self, from: DataType, to: DataType, context: Context) -> Option<&'c Cast> {
-        let (from, to) = (from.element().filter(|_| from.array)?, to.element().filter(|_| to.array)?);
+        let from = from.element().filter(|_| from.array)?;
+        let to = to.element().filter(|_| to.array)?;
         self.user_cast(from, to, context).filter(|_| !from.array && !to.array)
     }
 
@@ -51,7 +52,8 @@ impl<'c> Binder<'c> {
         to: DataType,
         context: Context,
     ) -> Result<Scalar> {
-        let (from, target) = (array.data_type(), cast.target.to_array());
+        let from = array.data_type();
+        let target = cast.target.to_array();
         let mut converted =
             self.apply_cast(cast, Scalar::Parameter { index: 0, data_type: cast.source }, to, context)?;
         while let Scalar::Cast { expr, .. } = converted {

@@ -17,7 +17,8 @@ use crate::logical::scalar::Scalar;
 impl Binder<'_> {
     /// A function of SQL/XML in an expression.
     pub(crate) fn xml_call(&mut self, call: &XmlCall, scope: &Scope<'_>) -> Result<Scalar> {
-        let (clause, mut args) = (call.function.name().to_ascii_uppercase(), Vec::new());
+        let clause = call.function.name().to_ascii_uppercase();
+        let mut args = Vec::new();
         for (at, arg) in call.args.iter().enumerate() {
             let to = match (&call.function, at) {
                 (XmlFunction::Element(_), _) => break,
@@ -54,7 +55,8 @@ impl Binder<'_> {
             }
             XmlFunction::Serialize { is_document, to, indents } => {
                 args.extend([Scalar::bool(*is_document), Scalar::bool(*indents)]);
-                let (text, to) = (self.xml_form(Form::Serialize, args, DataType::TEXT), self.data_type(to)?);
+                let text = self.xml_form(Form::Serialize, args, DataType::TEXT);
+                let to = self.data_type(to)?;
                 let value = self.try_coerce(text, to.bare(), Context::Implicit)?.ok_or_else(|| {
                     let message = format!("cannot cast XMLSERIALIZE result to {}", to.name(&self.context.eval));
                     SqlError::new(SqlState::new("42846"), message)
@@ -77,7 +79,8 @@ impl Binder<'_> {
         let from = bound.data_type();
         let coerced = self.try_coerce(bound, to, Context::Assignment).and_then(|coerced| {
             coerced.ok_or_else(|| {
-                let (to, from) = (to.name(&self.context.eval), from.name(&self.context.eval));
+                let to = to.name(&self.context.eval);
+                let from = from.name(&self.context.eval);
                 SqlError::new(
                     SqlState::DATATYPE_MISMATCH,
                     format!("argument of {clause} must be type {to}, not type {from}"),
@@ -133,7 +136,10 @@ impl Binder<'_> {
         }
         let function = xml::table_rows();
         let ids: Vec<_> = function.columns().into_iter().map(|(name, of)| self.columns.add(of, name)).collect();
-        let (mut paths, mut kinds, mut computed, mut columns) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        let mut paths = Vec::new();
+        let mut kinds = Vec::new();
+        let mut computed = Vec::new();
+        let mut columns = Vec::new();
         for column in definitions {
             let mut value = self.columns.scalar(ids[1]);
             if let Some(type_name) = &column.type_name {
@@ -147,7 +153,8 @@ impl Binder<'_> {
                     Category::Numeric => ColumnKind::Number,
                     _ => ColumnKind::Other,
                 } as i64));
-                let (array, indexes) = (Box::new(self.columns.scalar(ids[0])), vec![integer(paths.len() as i64)]);
+                let array = Box::new(self.columns.scalar(ids[0]));
+                let indexes = vec![integer(paths.len() as i64)];
                 value =
                     self.xml_cell(Scalar::Subscript { array, indexes, data_type: DataType::TEXT }, column, to, scope)?;
             }
@@ -190,7 +197,8 @@ fn xml_name(named: &XmlNamed) -> String {
 
 /// Checks the names of the namespaces and columns of XMLTABLE.
 fn check_names(call: &XmlCall, columns: &[XmlColumn], alias: Option<&Alias>) -> Result<()> {
-    let (mut prefixes, mut names) = (HashSet::new(), HashSet::new());
+    let mut prefixes = HashSet::new();
+    let mut names = HashSet::new();
     let message = if columns.iter().filter(|column| column.type_name.is_none()).count() > 1 {
         "only one FOR ORDINALITY column is allowed".to_owned()
     } else if let Some(twice) = columns.iter().find(|column| !names.insert(&column.name.name)) {

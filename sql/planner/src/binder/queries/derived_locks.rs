@@ -8,7 +8,8 @@ use crate::plan::JoinKind;
 
 /// The tables that a FROM item reads. As in PostgreSQL, those of WITH queries and of subqueries in expressions do not count.
 pub(crate) fn tables_below(rel: &Rel) -> Vec<Scan> {
-    let (mut tables, mut open) = (Vec::new(), vec![rel]);
+    let mut tables = Vec::new();
+    let mut open = vec![rel];
     while let Some(rel) = open.pop() {
         match rel {
             Rel::Scan(scan) => tables.push(scan.clone()),
@@ -27,7 +28,8 @@ pub(crate) fn derived(rel: Rel, mut names: Namespace) -> (Rel, Namespace) {
 
 /// 0A000 unless each row of a tree stems from one row of each target.
 pub(super) fn check_lockable(rel: &Rel, targets: &[LockItem]) -> Result<()> {
-    let (mut reached, mut open) = (Vec::new(), vec![rel]);
+    let mut reached = Vec::new();
+    let mut open = vec![rel];
     while let Some(rel) = open.pop() {
         match rel {
             Rel::Scan(scan) => reached.push(scan.first),

@@ -64,7 +64,8 @@ impl Binder<'_> {
     ) -> Result<(Rel, Namespace)> {
         alluvium_base::supervision::descend()?;
         // A chain of joins leans to the left, and is walked in a loop.
-        let (mut spine, mut first) = (Vec::new(), item);
+        let mut spine = Vec::new();
+        let mut first = item;
         let (mut rel, mut names) = loop {
             match first {
                 FromItem::Join(join) => {
@@ -239,7 +240,8 @@ impl Binder<'_> {
 
     /// A relation by name: CTE, table, view or system view.
     fn relation(&mut self, name: &QualifiedName, alias: Option<&Alias>, only: bool) -> Result<(Rel, Namespace)> {
-        let (schema, relation_name) = (name.schema(), &name.name);
+        let schema = name.schema();
+        let relation_name = &name.name;
         if schema.is_none()
             && let Some(found) = self.cte_reference(relation_name)?.or_else(|| self.transition_table(relation_name))
         {
@@ -269,7 +271,8 @@ impl Binder<'_> {
                     let mut columns = Vec::new();
                     item.for_each_column(&mut |name, scalar| columns.push((name.to_owned(), scalar)));
                     let mut names = self.listed(visible, schema, columns, alias)?;
-                    (names.items[0].oid, names.items[0].renamed) = (item.oid, Some(scan.clone()));
+                    names.items[0].oid = item.oid;
+                    names.items[0].renamed = Some(scan.clone());
                     return Ok((rel, names));
                 }
                 Ok((rel, Namespace { items: vec![item], merged: None }))
@@ -356,7 +359,8 @@ impl Binder<'_> {
         visible: String,
         alias: Option<&Alias>,
     ) -> Result<(Rel, Namespace)> {
-        let (mut sets, mut columns) = (Vec::with_capacity(arrays.len()), Vec::with_capacity(arrays.len() + 1));
+        let mut sets = Vec::with_capacity(arrays.len());
+        let mut columns = Vec::with_capacity(arrays.len() + 1);
         let mut computed = Vec::new();
         for array in arrays {
             let Some(resolved) = resolve::table_function(
@@ -409,7 +413,8 @@ impl Binder<'_> {
             ast::ExprKind::Call(call) if !call.star && !call.distinct && call.order_by.is_empty() => Some(call),
             _ => None,
         };
-        let (empty, level) = (Namespace::default(), Level::default());
+        let empty = Namespace::default();
+        let level = Level::default();
         let scope = match lateral {
             Some(lateral) => lateral.in_clause(Clause::From),
             None => Scope { namespace: &empty, parent: None, level: &level, clause: Clause::From },
@@ -521,7 +526,8 @@ impl Binder<'_> {
     ) -> Result<(Rel, Namespace)> {
         let id = self.columns.add(call.data_type(), &visible);
         let mut columns = vec![(visible.clone(), self.columns.scalar(id))];
-        let (mut row, mut ids) = (vec![call], vec![id]);
+        let mut row = vec![call];
+        let mut ids = vec![id];
         if ordinality {
             let id = self.columns.add(DataType::INT8, "ordinality");
             row.push(Scalar::Literal { value: Datum::Int8(1), data_type: DataType::INT8 });

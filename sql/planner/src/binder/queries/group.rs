@@ -231,7 +231,8 @@ impl Binder<'_> {
         }
         for (_, call) in windows {
             // The offsets of a frame are evaluated without a row, also if they equal a key of the groups.
-            let (mut frame, mut failed) = (call.frame.clone(), None);
+            let mut frame = call.frame.clone();
+            let mut failed = None;
             let ungrouped = call.order_by.first().map(|order| order.expr.clone());
             call.for_each_scalar_mut(&mut |scalar| {
                 if failed.is_none() {
@@ -353,13 +354,15 @@ impl Binder<'_> {
         keys: &[(ColumnId, Scalar)],
         aggregates: &[(ColumnId, Aggregate)],
     ) -> (Rel, Option<Cte>) {
-        let (mut read, mut output) = (Vec::new(), Vec::new());
+        let mut read = Vec::new();
+        let mut output = Vec::new();
         let mut note = |scalar: &Scalar| scalar.for_each_column(&mut |id| read.push(id));
         keys.iter().for_each(|(_, key)| note(key));
         aggregates.iter().for_each(|(_, aggregate)| aggregate.for_each_scalar(&mut note));
         query.for_each_output(&mut |id| output.push(id));
         output.retain(|id| read.contains(id));
-        let (id, name) = (self.next_cte, "grouped".to_owned());
+        let id = self.next_cte;
+        let name = "grouped".to_owned();
         self.next_cte += 1;
         let reference = Rel::Cte { id, name: name.clone(), columns: output.clone() };
         (reference, Some(Cte { id, name, query, output, recursive: None, materialized: true }))

@@ -45,7 +45,8 @@ impl Binder<'_> {
 
     /// Gives each output a column of its own, even if it repeats another: grouping sets and column privileges tell them apart.
     pub(crate) fn with_own_columns(&mut self, Query { rel, mut output }: Query) -> Query {
-        let (mut seen, mut copies) = (hashbrown::HashSet::new(), Vec::new());
+        let mut seen = hashbrown::HashSet::new();
+        let mut copies = Vec::new();
         for column in output.iter_mut().filter(|column| !seen.insert(column.id)) {
             let original = self.columns.scalar(column.id);
             column.id = self.columns.add(original.data_type(), &column.name);
@@ -107,7 +108,8 @@ impl Binder<'_> {
 
     /// LIMIT, OFFSET and FETCH FIRST.
     pub(crate) fn limit(&mut self, rel: Rel, tail: &ast::Query, parent: Option<&Scope<'_>>) -> Result<Rel> {
-        let (limit, offset) = (tail.limit.as_deref(), tail.offset.as_deref());
+        let limit = tail.limit.as_deref();
+        let offset = tail.offset.as_deref();
         let ties = if tail.with_ties { sort_keys(&rel).to_vec() } else { Vec::new() };
         if tail.with_ties && ties.is_empty() {
             return Err(SqlError::internal("WITH TIES has found no sort keys"));
@@ -117,7 +119,8 @@ impl Binder<'_> {
         }
         let mut bind = |expr: Option<&ast::Expr>, name: &str| -> Result<Option<Scalar>> {
             let Some(expr) = expr else { return Ok(None) };
-            let (namespace, level) = (Namespace::default(), Level::default());
+            let namespace = Namespace::default();
+            let level = Level::default();
             let scope = Scope { namespace: &namespace, parent, level: &level, clause: Clause::Limit };
             let scalar = self.expr(expr, &scope)?;
             if matches!(&scalar, Scalar::Literal { value, .. } if value.is_null()) && ties.is_empty() {
@@ -145,7 +148,8 @@ impl Binder<'_> {
         parent: Option<&Scope<'_>>,
         settle: bool,
     ) -> Result<Query> {
-        let (namespace, level) = (Namespace::default(), Level::default());
+        let namespace = Namespace::default();
+        let level = Level::default();
         let scope = Scope { namespace: &namespace, parent, level: &level, clause: Clause::Values };
         let mut columns: Vec<Vec<Scalar>> = Vec::new();
         for (number, row) in rows.iter().enumerate() {

@@ -13,7 +13,9 @@ use crate::plan::JoinKind;
 
 impl Binder<'_> {
     fn materialized(&mut self, query: Rel) -> Rel {
-        let (id, name, mut output) = (self.next_cte, "function".to_owned(), Vec::new());
+        let id = self.next_cte;
+        let name = "function".to_owned();
+        let mut output = Vec::new();
         self.next_cte += 1;
         query.for_each_output(&mut |column| output.push(column));
         let input = Box::new(Rel::Cte { id, name: name.clone(), columns: output.clone() });
@@ -38,7 +40,9 @@ impl Binder<'_> {
         item: &FromFunctions,
         lateral: Option<&Scope<'_>>,
     ) -> Result<(Rel, Namespace)> {
-        let (calls, ordinality, alias) = (&item.functions, item.ordinality, item.alias.as_ref());
+        let calls = &item.functions;
+        let ordinality = item.ordinality;
+        let alias = item.alias.as_ref();
         let refused = match (calls.as_slice(), item.definitions.as_slice()) {
             ([(call, definitions)], []) => return self.only_function(call, definitions, item, lateral),
             ([(call, inner)], outer) if inner.is_empty() => {

@@ -95,7 +95,8 @@ impl Binder<'_> {
 
     fn mark_values(&mut self, values: Option<&(Expr, Expr)>) -> Result<(Scalar, Scalar)> {
         let Some((found, otherwise)) = values else { return Ok((Scalar::bool(true), Scalar::bool(false))) };
-        let (namespace, level) = (Namespace::default(), Level::default());
+        let namespace = Namespace::default();
+        let level = Level::default();
         let scope = Scope { namespace: &namespace, parent: None, level: &level, clause: Clause::Values };
         let both = vec![self.expr(found, &scope)?, self.expr(otherwise, &scope)?];
         let (mut both, _) = self.unify(both, "CYCLE")?;

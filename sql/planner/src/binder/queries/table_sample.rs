@@ -91,7 +91,8 @@ impl Binder<'_> {
                 format!("tablesample method {} requires 1 argument, not {}", method.dotted(), sample.args.len());
             return Err(self.place(SqlError::new(SqlState::INVALID_TABLESAMPLE_ARGUMENT, message), method.pos));
         };
-        let (namespace, level) = (Namespace::default(), Level::default());
+        let namespace = Namespace::default();
+        let level = Level::default();
         let scope = Scope { namespace: &namespace, parent, level: &level, clause: Clause::From };
         let percent = self.expr(percent, &scope)?;
         let percent = self.coerce(percent, DataType::FLOAT4, Context::Assignment)?;

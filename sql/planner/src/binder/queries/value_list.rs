@@ -80,7 +80,8 @@ impl Value<'_> {
 impl Binder<'_> {
     /// Binds the stars of a list.
     pub(crate) fn value_list<'e>(&mut self, written: &'e [Expr], scope: &Scope<'_>) -> Result<ValueList<'e>> {
-        let (mut stars, mut width) = (Vec::new(), written.len());
+        let mut stars = Vec::new();
+        let mut width = written.len();
         for star in written.iter().filter(|expr| is_star(expr)) {
             let mut items = Vec::new();
             self.expand_star(star, scope, &mut items).map_err(|error| self.place(error, star.start()))?;

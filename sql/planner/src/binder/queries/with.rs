@@ -249,7 +249,9 @@ impl Binder<'_> {
     pub(crate) fn cte_reference(&mut self, name: &str) -> Result<Option<Named>> {
         let Some(at) = self.ctes.iter().rposition(|entry| entry.name == name) else { return Ok(None) };
         let entry = &self.ctes[at];
-        let (id, columns, output) = (entry.id, entry.columns.clone(), entry.output.clone());
+        let id = entry.id;
+        let columns = entry.columns.clone();
+        let output = entry.output.clone();
         let ids: Vec<ColumnId> = columns.iter().map(|(name, data_type)| self.columns.add(*data_type, name)).collect();
         self.copy_rows(&output, &ids);
         let mut named: Vec<_> =

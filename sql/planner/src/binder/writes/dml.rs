@@ -166,7 +166,8 @@ impl Binder<'_> {
         position: usize,
         scope: &Scope<'_>,
     ) -> Result<Scalar> {
-        let (column, pos) = (&table.columns[position], value.start());
+        let column = &table.columns[position];
+        let pos = value.start();
         if value.is_default() {
             return self.default_value(table, position);
         }

@@ -99,7 +99,8 @@ impl Binder<'_> {
         let mut columns: Vec<InsertColumn> = Vec::with_capacity(listed.len());
         for written in listed {
             let place = |error| self.place(error, written.column.pos);
-            let (column, position) = (written.column.name.clone(), self.written_column(written, target)?);
+            let column = written.column.name.clone();
+            let position = self.written_column(written, target)?;
             let part = (!written.steps.is_empty()).then(|| written.steps.clone());
             let again = |known: &InsertColumn| known.position == Some(position);
             // Several parts of a column may be given.
@@ -145,7 +146,8 @@ impl Binder<'_> {
         let width = query.output.len();
         self.check_width(width, columns, explicit_list, source.pos)?;
         let Query { mut rel, output } = query;
-        let (namespace, level) = (Namespace::default(), Level::default());
+        let namespace = Namespace::default();
+        let level = Level::default();
         let scope = Scope { namespace: &namespace, parent, level: &level, clause: Clause::Values };
         for (output, column) in output.iter().zip(columns) {
             let position = column.position.ok_or_else(|| target.not_a_column(&column.name))?;
@@ -193,7 +195,8 @@ impl Binder<'_> {
         parent: Option<&Scope<'_>>,
         given: &mut [Option<Scalar>],
     ) -> Result<Rel> {
-        let (namespace, level) = (Namespace::default(), Level::default());
+        let namespace = Namespace::default();
+        let level = Level::default();
         let clause = if rows.len() == 1 { Clause::InsertedRow } else { Clause::Values };
         let scope = Scope { namespace: &namespace, parent, level: &level, clause };
         let table = &*target.table;
@@ -256,7 +259,8 @@ impl Binder<'_> {
         overriding: Option<Overriding>,
         scope: &Scope<'_>,
     ) -> Result<Scalar> {
-        let (default, pos) = (value.is_default(), value.start());
+        let default = value.is_default();
+        let pos = value.start();
         if default || self.ignores_given(table, position, overriding, default)? {
             return self.default_value(table, position);
         }
@@ -339,7 +343,8 @@ impl Binder<'_> {
             };
         };
         let parsed = default.expression(None)?;
-        let (namespace, level) = (Namespace::default(), Level::default());
+        let namespace = Namespace::default();
+        let level = Level::default();
         let scope = Scope { namespace: &namespace, parent: None, level: &level, clause: Clause::Default };
         self.in_definition(&default, |binder| {
             let value = binder.expr(&parsed, &scope)?;

@@ -127,7 +127,8 @@ impl Binder<'_> {
     fn part_value(&mut self, value: Scalar, wanted: DataType, described: &str) -> Result<Scalar> {
         let given = value.data_type();
         self.try_coerce(value, wanted, Context::Assignment)?.ok_or_else(|| {
-            let (wanted, given) = (wanted.name(&self.context.eval), given.name(&self.context.eval));
+            let wanted = wanted.name(&self.context.eval);
+            let given = given.name(&self.context.eval);
             let message = format!("{described} type {wanted} but expression is of type {given}");
             SqlError::new(SqlState::DATATYPE_MISMATCH, message)
                 .with_hint("You will need to rewrite or cast the expression.")

@@ -78,7 +78,8 @@ impl Binder<'_> {
         let names = [self.row_name(clause, true, &scope)?, self.row_name(clause, false, &scope)?];
         let has_old_values = names[0].is_some() && !matches!(change, Change::Delete | Change::Insert(None));
         let old_first = has_old_values.then(|| self.columns.add_table(&scan.table, "old"));
-        let (mut widened, mut markers) = (None, Vec::new());
+        let mut widened = None;
+        let mut markers = Vec::new();
         for (name, is_old) in names.into_iter().zip([true, false]) {
             let Some(name) = name else { continue };
             let marker = self.columns.add(DataType::BYTEA, name);
@@ -91,7 +92,8 @@ impl Binder<'_> {
             widened.get_or_insert_with(|| namespace.clone()).join(added)?;
         }
         let scope = Scope { namespace: widened.as_ref().unwrap_or(namespace), ..scope };
-        let (mut exprs, mut output) = (Vec::new(), Vec::new());
+        let mut exprs = Vec::new();
+        let mut output = Vec::new();
         for item in self.select_list(&clause.targets, &scope)? {
             let mut scalar = self.settle(item.scalar)?;
             substitute(&mut scalar, &markers);

@@ -115,7 +115,8 @@ impl Binder<'_> {
             alias: name.to_owned(),
         });
         let item = |row: &Scan| Item::new(row.alias.clone(), None, ItemColumns::Table(row.clone()), Some(table.oid));
-        let (namespace, level) = (Namespace { items: rows.iter().map(item).collect(), merged: None }, Level::default());
+        let namespace = Namespace { items: rows.iter().map(item).collect(), merged: None };
+        let level = Level::default();
         let scope = Scope { namespace: &namespace, parent: None, level: &level, clause: Clause::Trigger };
         Ok((self.condition(expr, &scope, "WHEN")?, rows))
     }
@@ -128,7 +129,8 @@ impl Binder<'_> {
             session.transition_table(name).filter(|_| self.recorder.is_none() && !self.inlining.is_in_body())?;
         let table = self.context.catalog.table(found.table)?.clone();
         self.depends_on(table.oid);
-        let (mut ids, mut columns) = (Vec::new(), Vec::new());
+        let mut ids = Vec::new();
+        let mut columns = Vec::new();
         for (_, column) in table.live_columns() {
             let id = self.columns.add(column.data_type, &column.name);
             self.declare_collation(id, column.collation);
@@ -136,7 +138,8 @@ impl Binder<'_> {
             columns.push((column.name.clone(), self.columns.scalar(id)));
         }
         let trigger = Scalar::Literal { value: Datum::Oid(found.trigger), data_type: DataType::OID };
-        let (function, args) = (TableFunctionRef::builtin(&TRANSITION_ROWS), vec![trigger, Scalar::bool(found.new)]);
+        let function = TableFunctionRef::builtin(&TRANSITION_ROWS);
+        let args = vec![trigger, Scalar::bool(found.new)];
         Some((Rel::Function { function, args, ordinality: false, columns: ids, alias: name.to_owned() }, columns))
     }
 

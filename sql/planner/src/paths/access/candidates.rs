@@ -84,9 +84,12 @@ impl Planner<'_> {
 
     /// B-trees that begin with equalities and go on with a range or the order, and inverted indexes.
     fn shapes(&self, matcher: Matcher<'_>, order: &[Order]) -> Vec<Shape> {
-        let (mut equal, mut ranged, mut shapes) = (Vec::new(), Vec::new(), Vec::new());
+        let mut equal = Vec::new();
+        let mut ranged = Vec::new();
+        let mut shapes = Vec::new();
         for operand in operands(matcher) {
-            let (key, own) = (index_key(operand, None), Key::of(operand.ordered_by().0));
+            let key = index_key(operand, None);
+            let own = Key::of(operand.ordered_by().0);
             match matcher.single(key.operand()) {
                 // Tests of NULL and of truth values seldom narrow a search, so they begin no longer key.
                 Some((_, KeyMatch::Null)) => shapes.push((IndexMethod::BTree, vec![own.clone()])),
@@ -161,7 +164,8 @@ impl Planner<'_> {
         method: IndexMethod,
         mut keys: Vec<Key>,
     ) -> Result<Option<Candidate>> {
-        let (scan, catalog) = (matcher.scan, self.context.catalog.clone());
+        let scan = matcher.scan;
+        let catalog = self.context.catalog.clone();
         let primary = scan.table.primary_key.as_ref().map_or(&[][..], |key| &key.columns);
         let is_primary = |keys: &[Key]| {
             let is_own = |(key, at): (&Key, &usize)| {
@@ -181,7 +185,8 @@ impl Planner<'_> {
         let mut texts = Vec::new();
         for Key { expr, options } in &keys {
             let lowered = self.lower(expr, &layout)?;
-            let (subplans, eval) = (&|_: &_| String::new(), &self.context.eval);
+            let subplans = &|_: &_| String::new();
+            let eval = &self.context.eval;
             let names = Names { input: &input, outer: &[], subplans, eval, hides_constants: false };
             let text = deparse(&lowered, &names);
             texts.push(if matches!(expr, Scalar::Column { .. }) {
@@ -200,7 +205,8 @@ impl Planner<'_> {
 
 /// The distinct operands of the predicates that an index could hold, with their sort keys if they are compared by those.
 fn operands<'a>(matcher: Matcher<'a>) -> Vec<&'a Scalar> {
-    let (mut found, mut sides) = (Vec::<&Scalar>::new(), Vec::new());
+    let mut found = Vec::<&Scalar>::new();
+    let mut sides = Vec::new();
     for predicate in matcher.predicates {
         // The first branch has the keys of a list of rows, and the first key of a comparison of rows.
         let first = if let Scalar::Or(branches) = predicate { branches.first() } else { Some(predicate) };
@@ -244,7 +250,8 @@ fn is_like(predicate: &Scalar) -> bool {
 /// An operand as the matcher takes the key of an index.
 fn index_key(operand: &Scalar, class: Option<&'static OperatorClass>) -> IndexKey {
     let (expr, collator) = operand.ordered_by();
-    let (data_type, collator) = (expr.data_type(), collator.cloned());
+    let data_type = expr.data_type();
+    let collator = collator.cloned();
     let column = KeyColumn { column: usize::MAX, data_type, order: KeyOrder::ASCENDING, collator, class };
     IndexKey { expr: expr.clone(), column, is_never_null: false, is_repeat: false }
 }

@@ -22,7 +22,8 @@ impl Planner<'_> {
         let tested: Vec<Scalar> = undecided(predicates, &path.decided).cloned().collect();
         let measured = if let Method::Nearest { distance, .. } = &path.method { Some(distance) } else { None };
         let (layout, output) = self.scan_output(scan, tested.iter().chain(measured), columns);
-        let (table, filter) = (scan.table.clone(), self.lower_conjunction(&tested, &layout)?);
+        let table = scan.table.clone();
+        let filter = self.lower_conjunction(&tested, &layout)?;
         let node = match &path.method {
             Method::Sequential => Node::SeqScan { table, output, filter },
             Method::Range { index, range, backward, held } => {
@@ -68,9 +69,12 @@ impl Planner<'_> {
         let range = range.try_map(&mut |_, value| self.lower(value, &left.layout))?;
         let layout = [&left.layout[..], &own[..]].concat();
         let filter = self.with_lookup_columns(&left.layout, |planner| planner.lower_conjunction(&tested, &layout))?;
-        let (rows, startup) = (left.plan.rows * path.rows, left.plan.startup_cost + path.startup_cost);
+        let rows = left.plan.rows * path.rows;
+        let startup = left.plan.startup_cost + path.startup_cost;
         let total = left.plan.total_cost + left.plan.rows * path.total_cost;
-        let (table, index, covered) = (scan.table.clone(), index.clone(), is_covered(held.as_ref(), &own));
+        let table = scan.table.clone();
+        let index = index.clone();
+        let covered = is_covered(held.as_ref(), &own);
         let node = Node::IndexJoin { kind, left: Box::new(left.plan), table, index, range, covered, output, filter };
         Ok(self.physical(node, if is_filtering { left.layout } else { layout }, rows, startup, total))
     }

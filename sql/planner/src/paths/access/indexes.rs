@@ -90,7 +90,8 @@ impl Planner<'_> {
     }
 
     fn index_info(&self, scan: &Scan, shared: Option<&Arc<Index>>) -> Option<IndexInfo> {
-        let (table, index) = (&*scan.table, shared.map(|index| &**index));
+        let table = &*scan.table;
+        let index = shared.map(|index| &**index);
         // An expression that no longer binds is not used here; the next write to the table reports the error.
         let bound =
             index.filter(|index| !index.is_plain()).map(|index| BoundIndex::of(index, table, &self.context.eval));

@@ -203,7 +203,8 @@ impl Matcher<'_> {
             if operator.is_inclusive() || !is_key_of(value, same) {
                 return None;
             }
-            let (is_lower, mut values) = (operator.is_lower_bound(), vec![value.clone()]);
+            let is_lower = operator.is_lower_bound();
+            let mut values = vec![value.clone()];
             return Some(match self.row_end(within, rest) {
                 Some((is_within_lower, end, is_complete))
                     if is_within_lower == is_lower
@@ -253,13 +254,15 @@ impl Matcher<'_> {
         };
         match predicate {
             Scalar::InList { expr, list, negated: false } => {
-                let (operator, value_type) = (Intrinsic::EQUAL, list.first()?.data_type());
+                let operator = Intrinsic::EQUAL;
+                let value_type = list.first()?.data_type();
                 let fits = |value: &Scalar| value.data_type().same_type(value_type) && is_search_value(value, self.own);
                 let column = find(expr, operator, value_type).filter(|_| list.iter().all(fits))?;
                 Some(IndexCondition { column, operator, value: KeyMatch::List(list.clone()), value_type })
             }
             Scalar::Quantified { expr, operator, array, all: false } => {
-                let (operator, value_type) = (operator.intrinsic()?, array.data_type().element()?);
+                let operator = operator.intrinsic()?;
+                let value_type = array.data_type().element()?;
                 let column = find(expr, operator, value_type).filter(|_| is_search_value(array, self.own))?;
                 Some(IndexCondition { column, operator, value: KeyMatch::Array(Scalar::clone(array)), value_type })
             }

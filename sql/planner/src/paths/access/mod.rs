@@ -122,7 +122,9 @@ impl Request<'_> {
             Method::Nearest { ordering, .. } => add(&ordering.value),
             Method::Vector { search, .. } => search.for_each_value(&mut add),
         }
-        let (rows, sorted_keys, decided) = (self.rows, self.order.constant_keys(), Vec::new());
+        let rows = self.rows;
+        let sorted_keys = self.order.constant_keys();
+        let decided = Vec::new();
         AccessPath { rows, startup_cost, total_cost, sorted_keys, searched_by, is_search: false, method, decided }
     }
 
@@ -141,11 +143,13 @@ impl Planner<'_> {
         predicates: &[Scalar],
         demand: &Demand<'_>,
     ) -> Result<Vec<AccessPath>> {
-        let (own, table_rows) = (ColumnSet::output_of_scan(scan), self.table_rows(&scan.table));
+        let own = ColumnSet::output_of_scan(scan);
+        let table_rows = self.table_rows(&scan.table);
         let matcher = Matcher { scan, predicates, own: &own, table_rows };
         let order = WantedOrder::new(matcher, if self.scans.index { demand.order } else { &[] });
         let mut request = Request { matcher, columns: demand.columns, order, rows: 1.0 };
-        let (mut indexes, mut ranges) = (Vec::new(), Vec::new());
+        let mut indexes = Vec::new();
+        let mut ranges = Vec::new();
         for index in self.indexes(scan) {
             alluvium_base::supervision::poll()?;
             let mut searches = self.range_searches(matcher, &index);

@@ -45,7 +45,8 @@ impl<'a> WantedOrder<'a> {
             return (self.constant_keys(), false);
         }
         let is_fixed = |key: &IndexKey| key.is_repeat || self.matcher.single(key.operand()).is_some();
-        let (mut next, mut backward) = (0, None);
+        let mut next = 0;
+        let mut backward = None;
         for (at, wanted) in &self.varying {
             next += index.keys[next..].iter().take_while(|key| is_fixed(key)).count();
             if self.identifies_rows(index, next) {

@@ -67,7 +67,8 @@ impl Planner<'_> {
             return searches;
         }
         let range = IndexRange { leading: Vec::new(), lower: None, upper: None };
-        let (used, lists) = (Vec::new(), Vec::new());
+        let used = Vec::new();
+        let lists = Vec::new();
         let mut draft = Draft { range, used, lists, list_selectivity: 1.0, ranges: 1.0, probes: 0.0 };
         // The leading keys up to the last one that narrows the search.
         let mut narrowing = 0;
@@ -136,7 +137,8 @@ impl Planner<'_> {
         let (taken, lists): (Vec<_>, Vec<_>) = keys.iter().map_while(|key| matcher.in_branches(branches, *key)).unzip();
         let mut lists = lists.into_iter();
         let values = std::iter::once(KeyMatch::List(lists.next()?)).chain(lists.map(KeyMatch::Paired)).collect();
-        let (mut is_complete, mut selectivity) = (true, 0.0_f64);
+        let mut is_complete = true;
+        let mut selectivity = 0.0_f64;
         for (number, branch) in branches.iter().enumerate() {
             let own = terms(branch);
             is_complete &= (0..own.len()).all(|at| taken.iter().any(|of_key| of_key[number] == at));
@@ -187,7 +189,8 @@ impl Planner<'_> {
             draft.used.extend((0..predicates.len()).filter(is_implied).map(|at| (at, true)));
         }
         let is_unique = range.names_unique_keys(&scan.table, index.index.as_deref());
-        let (mut found, mut pages) = (draft.ranges, 0.0);
+        let mut found = draft.ranges;
+        let mut pages = 0.0;
         if !is_unique {
             let indexed = index.condition.as_ref().map_or(1.0, |condition| self.selectivity(condition));
             let share = (self.selectivity_of_used(matcher, &draft.used) * draft.list_selectivity).min(indexed);

@@ -96,7 +96,8 @@ impl Planner<'_> {
 
     /// The search by all predicates that an index's method answers.
     fn by_operators(&self, matcher: Matcher<'_>, index: &IndexInfo) -> Option<KeySet> {
-        let (keys, method) = (&index.keys[..index.width], index.method);
+        let keys = &index.keys[..index.width];
+        let method = index.method;
         let answered = matcher.predicates.iter().enumerate().filter_map(|(at, predicate)| {
             Some((at, matcher.operation(predicate, keys, |key, operator, value| method.answers(key, operator, value))?))
         });
@@ -107,14 +108,17 @@ impl Planner<'_> {
         let share: f64 = used.iter().map(|at| self.selectivity(&matcher.predicates[*at])).product();
         let found = (matcher.table_rows * share).max(1.0);
         let work = method.search_work(found);
-        let (startup_cost, total_cost) = (work.descents * cost::LOOKUP, work_cost(work));
+        let startup_cost = work.descents * cost::LOOKUP;
+        let total_cost = work_cost(work);
         let search = RowSearch::Conditions { index: index.index.clone()?, conditions };
         Some(KeySet { search, found, startup_cost, total_cost, decided: Vec::new(), used })
     }
 
     /// The searches for each value of the predicate at a position, if an index's method answers its operator.
     fn by_list(&self, matcher: Matcher<'_>, index: &IndexInfo, at: usize) -> Option<KeySet> {
-        let (predicate, keys, method) = (&matcher.predicates[at], &index.keys[..index.width], index.method);
+        let predicate = &matcher.predicates[at];
+        let keys = &index.keys[..index.width];
+        let method = index.method;
         let condition = matcher
             .listed_operation(predicate, keys, |key, operator, value| method.answers(key, operator, value))
             .filter(|_| index.has_rows_of(matcher.predicates))?;
@@ -153,7 +157,8 @@ impl Planner<'_> {
                 (list.predicate, list.values.pop()?, list.count, list.is_complete)
             }
         };
-        let (used, decided) = (vec![predicate], if is_complete { vec![predicate] } else { Vec::new() });
+        let used = vec![predicate];
+        let decided = if is_complete { vec![predicate] } else { Vec::new() };
         let total_cost = found * SORTED_KEY;
         Some(KeySet { search: RowSearch::Tids(tids), found, startup_cost: total_cost, total_cost, decided, used })
     }
@@ -167,12 +172,14 @@ impl Planner<'_> {
         branches: &[Scalar],
     ) -> Result<Option<KeySet>> {
         let fetch = self.fetch_cost(&matcher.scan.table, 1.0);
-        let (mut parts, mut used) = (Vec::with_capacity(branches.len()), vec![at]);
+        let mut parts = Vec::with_capacity(branches.len());
+        let mut used = vec![at];
         for branch in branches {
             alluvium_base::supervision::poll()?;
             let own = terms(branch);
             // A placeholder for the OR keeps the positions of the others.
-            let (before, after) = (&matcher.predicates[..at], &matcher.predicates[at + 1..]);
+            let before = &matcher.predicates[..at];
+            let after = &matcher.predicates[at + 1..];
             let predicates = [own, before, &[Scalar::bool(true)][..], after].concat();
             let within = Matcher { predicates: &predicates, ..matcher };
             let mut sets: Vec<KeySet> = self.by_tid(within).into_iter().collect();
@@ -187,7 +194,8 @@ impl Planner<'_> {
             parts.push(best);
         }
         let sum = |of: fn(&KeySet) -> f64| parts.iter().map(of).sum::<f64>();
-        let (found, startup_cost) = (sum(|part| part.found).min(matcher.table_rows), sum(|part| part.startup_cost));
+        let found = sum(|part| part.found).min(matcher.table_rows);
+        let startup_cost = sum(|part| part.startup_cost);
         let total_cost = sum(|part| part.total_cost) + found * parts.len() as f64 * cost::OPERATOR;
         let search = RowSearch::Any(parts.into_iter().map(|part| part.search).collect());
         Ok(Some(KeySet { search, found, startup_cost, total_cost, decided: Vec::new(), used }))
@@ -206,8 +214,9 @@ impl Planner<'_> {
             let left = (found * set.found / matcher.table_rows).max(1.0);
             let is_independent = !set.used.iter().any(|at| used.contains(at));
             if is_independent && found >= MIN_INTERSECTED_ROWS && set.total_cost < (found - left) * fetch {
-                (found, startup_cost, total_cost) =
-                    (left, startup_cost + set.startup_cost, total_cost + set.total_cost);
+                found = left;
+                startup_cost += set.startup_cost;
+                total_cost += set.total_cost;
                 used.extend(set.used);
                 parts.push(set.search);
             }

@@ -82,7 +82,9 @@ impl Planner<'_> {
 
     /// `None` unless the predicates give each column before the vector a value or a list.
     fn prefix(&self, matcher: Matcher<'_>, index: &IndexInfo) -> Option<Prefix> {
-        let (mut leading, mut used, mut count) = (Vec::new(), Vec::new(), 1.0);
+        let mut leading = Vec::new();
+        let mut used = Vec::new();
+        let mut count = 1.0;
         let keys: Vec<_> = index.keys[..index.width - 1].iter().map(|key| key.operand()).collect();
         while let Some(key) = keys.get(leading.len()) {
             if let Some((predicate, value)) = matcher.single(*key) {

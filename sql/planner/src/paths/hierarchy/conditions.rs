@@ -126,7 +126,8 @@ impl Operands {
                 combine(terms, !is_among)
             }
             Scalar::Quantified { expr, operator, array, all } => {
-                let (operator, element) = (as_wanted(operator.comparison()?), array.data_type().element()?);
+                let operator = as_wanted(operator.comparison()?);
+                let element = array.data_type().element()?;
                 let comparison = self.operand(key.compared(expr, operator, element)?, operator, array, element, key)?;
                 Some(KeyCondition::Quantified { comparison, all: *all == wanted })
             }

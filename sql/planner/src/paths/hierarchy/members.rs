@@ -34,7 +34,8 @@ pub fn partition_key(partitioned: &Table, row: &Table, context: &PlanContext<'_>
 
 /// The partition constraint of a table, from its parent upward. Empty if it is no partition.
 pub fn partition_levels(table: &Table, context: &PlanContext<'_>) -> Result<Vec<PartitionLevel>> {
-    let (mut levels, mut child) = (Vec::new(), table);
+    let mut levels = Vec::new();
+    let mut child = table;
     while let Some(parent) = child.partition_of() {
         let found = context.catalog.table(parent).zip(context.catalog.partitions(parent));
         let (parent, partitions) =

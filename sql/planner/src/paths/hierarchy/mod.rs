@@ -51,7 +51,8 @@ impl Planner<'_> {
         demand: &Demand<'_>,
     ) -> Result<Vec<PathRef<'static>>> {
         self.reads_members = true;
-        let (mut tables, mut operands) = (Vec::new(), Operands::new(scan));
+        let mut tables = Vec::new();
+        let mut operands = Operands::new(scan);
         let mut root = match scan.table.is_partitioned() {
             true => Some(self.prune(scan, &scan.table, predicates, &mut operands, &mut tables)?),
             false => {
@@ -141,7 +142,8 @@ impl Planner<'_> {
         operands: &mut Operands,
         leaves: &mut Vec<Arc<Table>>,
     ) -> Result<PruningLevel> {
-        let (catalog, gone) = (&self.context.catalog, || SqlError::internal("a partition is missing from the catalog"));
+        let catalog = &self.context.catalog;
+        let gone = || SqlError::internal("a partition is missing from the catalog");
         let partitions = catalog.partitions(table.oid).ok_or_else(gone)?.clone();
         // An older snapshot may show rows outside the present bounds.
         let condition =
@@ -172,7 +174,8 @@ impl Planner<'_> {
         let lower =
             |(value, is_zoned): &(Scalar, bool)| Ok(Operand { expr: self.lower(value, &[])?, is_zoned: *is_zoned });
         let operands = pruning.operands.iter().map(lower).collect::<Result<_>>()?;
-        let (tables, root) = (pruning.tables.clone(), pruning.root.clone());
+        let tables = pruning.tables.clone();
+        let root = pruning.root.clone();
         Ok(Arc::new(Pruning { operands, tables, is_single: root.expected_inputs() <= 1.0, root }))
     }
 
@@ -200,7 +203,8 @@ impl Planner<'_> {
             Scalar::Call { function: FunctionRef::builtin(&MEMBER_LOCATOR), args, data_type: DataType::BYTEA };
         definitions.push((scan.key(), locator));
 
-        let (mut predicates, mut order) = (predicates.to_vec(), demand.order.to_vec());
+        let mut predicates = predicates.to_vec();
+        let mut order = demand.order.to_vec();
         let mut exprs: Vec<Scalar> = demand.columns.iter().map(|id| self.columns.scalar(*id)).collect();
         let scalars = predicates.iter_mut().chain(&mut exprs).chain(order.iter_mut().map(|key| &mut key.expr));
         scalars.for_each(|scalar| substitute(scalar, &definitions));

@@ -35,7 +35,8 @@ pub fn constraints_imply_bounds(table: &Arc<Table>, context: &PlanContext<'_>) -
     while let Some(parent) = child.partition_of().and_then(|parent| context.catalog.table(parent))
         && let Some(set) = context.catalog.partitions(parent.oid)
     {
-        let (set, mut operands) = (set.with_default_partition(), Operands::new(&scan));
+        let set = set.with_default_partition();
+        let mut operands = Operands::new(&scan);
         let condition = operands.condition(&facts, &bound_key(parent, table, context)?, &set);
         let is_own = |number: &usize| set.members()[*number].0 == child.oid;
         let is_hashed = matches!(child.inheritance.bound, Some(PartitionBound::Hash { .. }));

@@ -125,7 +125,9 @@ pub(super) struct JoinGraph<'r> {
 impl<'r> JoinGraph<'r> {
     /// Takes a join tree with the predicates over it apart.
     pub fn new(planner: &Planner<'_>, rel: &'r Rel, predicates: &[Scalar]) -> Self {
-        let (mut graph, mut conditions, mut joins) = (Self::default(), Vec::new(), MAX_JOINS);
+        let mut graph = Self::default();
+        let mut conditions = Vec::new();
+        let mut joins = MAX_JOINS;
         graph.flatten(rel, &mut conditions, &mut joins);
         for (scalar, on) in conditions.into_iter().chain(predicates.iter().map(|predicate| (predicate, None))) {
             graph.add_condition(scalar.clone(), on);
@@ -171,14 +173,16 @@ impl<'r> JoinGraph<'r> {
     }
 
     fn add_leaf(&mut self, rel: &'r Rel, kind: JoinKind) {
-        let (columns, free) = (ColumnSet::output(rel), ColumnSet::free(rel));
+        let columns = ColumnSet::output(rel);
+        let free = ColumnSet::free(rel);
         self.leaves.push(Leaf { rel, kind, requires: 0, is_lateral: false, columns, free });
     }
 
     fn add_condition(&mut self, mut scalar: Scalar, on: Option<usize>) {
         of_one_type(&mut scalar);
         let owners = |scalar: &Scalar| self.owners(&ColumnSet::of(scalar));
-        let (leaves, sides) = (owners(&scalar), equi_sides(&scalar).map(|(left, right)| (owners(left), owners(right))));
+        let leaves = owners(&scalar);
+        let sides = equi_sides(&scalar).map(|(left, right)| (owners(left), owners(right)));
         let columns = equated_columns(&scalar).filter(|_| leaves.count_ones() == 2 && sides.is_some());
         let is_transitive =
             columns.is_some() && on.is_none() && members(leaves).all(|at| self.leaves[at].kind == JoinKind::Inner);
@@ -270,7 +274,8 @@ impl<'r> JoinGraph<'r> {
     /// A semi-joined leaf whose condition is nothing but equalities with its columns may as well be joined by its distinct
     /// rows, and then come first: the graph for that, and those columns.
     pub fn with_distinct(&self, at: usize) -> Option<(Self, Vec<ColumnId>)> {
-        let (leaf, on) = (&self.leaves[at], self.select(|condition| condition.on == Some(at)));
+        let leaf = &self.leaves[at];
+        let on = self.select(|condition| condition.on == Some(at));
         if leaf.kind != JoinKind::Semi || leaf.is_lateral || on.is_empty() {
             return None;
         }
@@ -289,7 +294,8 @@ impl<'r> JoinGraph<'r> {
         keys.sort_unstable();
         keys.dedup();
         let mut graph = self.clone();
-        (graph.leaves[at].kind, graph.leaves[at].requires) = (JoinKind::Inner, 0);
+        graph.leaves[at].kind = JoinKind::Inner;
+        graph.leaves[at].requires = 0;
         on.iter().for_each(|at| graph.conditions[*at].on = None);
         Some((graph, keys))
     }

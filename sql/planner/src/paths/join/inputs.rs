@@ -58,8 +58,10 @@ impl Planner<'_> {
         let limit = demand.limit.filter(|_| leaf.may_start() && order.is_empty() == demand.order.is_empty());
         let own = Demand { columns: &columns, order: &order, limit: each.or(limit), top: None };
         let mut paths = self.with_outer_columns(&leaf.free, |planner| planner.paths(leaf.rel, &own))?;
-        let (whole, constants) = (cheapest(&paths, each), self.constant_columns(leaf.rel));
-        let (rows, nesting) = (whole.estimate.rows.max(1.0), nesting(leaf.rel, false, &mut 0));
+        let whole = cheapest(&paths, each);
+        let constants = self.constant_columns(leaf.rel);
+        let rows = whole.estimate.rows.max(1.0);
+        let nesting = nesting(leaf.rel, false, &mut 0);
 
         // Sorting ahead of the joins lets them stop after the rows that are fetched.
         let ahead = Demand { order: own.plain_order(), ..own };
@@ -100,7 +102,8 @@ impl Planner<'_> {
             && !leaf.is_lateral
             && nesting <= MAX_NESTING
             && (leaf.scan().is_some() || is_repeatable(leaf.rel));
-        let (lookups, is_single) = (is_searchable.then(|| Lookups::new(leaf)), self.is_single_row(leaf.rel));
+        let lookups = is_searchable.then(|| Lookups::new(leaf));
+        let is_single = self.is_single_row(leaf.rel);
         Ok(Input { columns, rows, table_rows, is_single, constants, whole, candidates, lookups })
     }
 

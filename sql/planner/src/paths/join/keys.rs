@@ -32,7 +32,8 @@ fn split(
         let read = ColumnSet::of(scalar);
         read.intersects(own) && !read.intersects(other)
     };
-    let (mut keys, mut rest) = (Vec::new(), Vec::new());
+    let mut keys = Vec::new();
+    let mut rest = Vec::new();
     for condition in conditions {
         let is_null_safe = matches!(condition, Scalar::Distinct { .. });
         let key = equi_sides(&condition)

@@ -118,7 +118,9 @@ impl<'r> JoinSearch<'_, '_, 'r> {
 
     /// The join conditions that may move into a leaf, without a second equality of one class for the same column.
     fn parameters(&self, at: usize, conditions: &[usize]) -> (SmallVec<[Parameter; 4]>, Conditions) {
-        let (leaf, mut parameters, mut moved) = (&self.graph.leaves[at], SmallVec::new(), Conditions::new());
+        let leaf = &self.graph.leaves[at];
+        let mut parameters = SmallVec::new();
+        let mut moved = Conditions::new();
         for number in conditions {
             let condition = &self.graph.conditions[*number];
             let parameter = match condition.columns_towards(leaf) {
@@ -152,7 +154,8 @@ impl<'r> JoinSearch<'_, '_, 'r> {
     }
 
     fn make_lookup(&mut self, at: usize, conditions: Conditions) -> Result<Lookup> {
-        let (leaf, scalars) = (&self.graph.leaves[at], self.graph.scalars(&conditions));
+        let leaf = &self.graph.leaves[at];
+        let scalars = self.graph.scalars(&conditions);
         let others = self.graph.columns(self.graph.all() & !(1 << at));
         let demand = Demand { limit: leaf.limit(), ..Demand::all(&self.inputs[at].columns) };
         let is_indexed = |path: &Path<'_>| !path.has_full_scan && path.required_outer.intersects(&others);
@@ -169,8 +172,10 @@ impl<'r> JoinSearch<'_, '_, 'r> {
                 planner.add_prechecks(&mut rel, Operands::Outer);
             }
             let path = planner.by_rows(|planner| planner.cheapest_path(&rel, &demand))?;
-            let (estimate, required_outer, has_full_scan, penalty) =
-                (path.estimate, path.required_outer.clone(), path.has_full_scan, path.penalty);
+            let estimate = path.estimate;
+            let required_outer = path.required_outer.clone();
+            let has_full_scan = path.has_full_scan;
+            let penalty = path.penalty;
             let has_vector_scan = path.has_vector_scan;
             drop(path);
             let step = Step::Rewritten { rel, demand: OwnedDemand::of(&demand) };
@@ -190,7 +195,8 @@ impl<'r> JoinSearch<'_, '_, 'r> {
     /// The outer columns on which the rows of leaf `at` depend if these conditions are moved into it. `None` if they may also depend on
     /// something else: a side effect, or the working table of a recursive query.
     pub fn cache_keys(&self, at: usize, conditions: &[usize]) -> Option<ColumnSet> {
-        let (leaf, mut readers) = (&self.graph.leaves[at], Vec::new());
+        let leaf = &self.graph.leaves[at];
+        let mut readers = Vec::new();
         let mut keys = leaf.free.clone();
         for number in self.parameters(at, conditions).1 {
             keys.add(Some(&self.graph.conditions[number].scalar).filter(|scalar| !scalar.has_subquery())?);

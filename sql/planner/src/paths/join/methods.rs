@@ -73,7 +73,8 @@ pub(super) struct JoinCost {
 impl<'r> JoinSearch<'_, '_, 'r> {
     /// Adds the candidates for the join of two sets to `joined`: at least one, unless it has better ones.
     pub fn add_joins(&mut self, left: &JoinRel<'r>, right: &JoinRel<'r>, joined: &mut JoinRel<'r>) -> Result<()> {
-        let (conditions, leaf) = (self.graph.join_conditions(left.leaves, right.leaves), single(right.leaves));
+        let conditions = self.graph.join_conditions(left.leaves, right.leaves);
+        let leaf = single(right.leaves);
         let kind = self.graph.kind(right.leaves);
         joined.is_single |= left.is_single && (right.is_single || matches!(kind, JoinKind::Semi | JoinKind::Anti));
         let pair = &mut Pair { left, right, conditions: &conditions, joined };
@@ -104,7 +105,8 @@ impl<'r> JoinSearch<'_, '_, 'r> {
     }
 
     fn add_hash_joins(&self, pair: &mut Pair<'_, 'r>, kind: JoinKind) {
-        let (left, right) = (pair.left, pair.right);
+        let left = pair.left;
+        let right = pair.right;
         for probe in &left.candidates {
             let method = Method::Hash { right: right.cheapest().clone(), is_exchanged: false };
             self.offer(pair, probe, method, hash_join_cost(probe.estimate, right.cheapest().estimate), 0);
@@ -117,13 +119,15 @@ impl<'r> JoinSearch<'_, '_, 'r> {
 
     /// Where there is an equality, comparing each row with each is worthwhile only to keep an order beside a small right side.
     fn add_materialized(&self, pair: &mut Pair<'_, 'r>, is_hashable: bool) {
-        let (left, right) = (pair.left, pair.right);
+        let left = pair.left;
+        let right = pair.right;
         let is_small = right.is_single
             || single(right.leaves)
                 .and_then(|at| self.inputs[at].table_rows)
                 .is_some_and(|rows| rows <= MAX_LOOPED_ROWS);
         let loops = u32::from(!is_hashable && !left.is_single && !right.is_single);
-        let (kept, each) = (right.cheapest(), right.rows * PAIR_COST);
+        let kept = right.cheapest();
+        let each = right.rows * PAIR_COST;
         let operators = self.planner.context.operators;
         let is_needed = !is_hashable || !operators.hash_join && !operators.merge_join;
         let rescanned = single(right.leaves).filter(|at| {
@@ -143,13 +147,15 @@ impl<'r> JoinSearch<'_, '_, 'r> {
     }
 
     fn add_sort_merge_join(&self, pair: &mut Pair<'_, 'r>) {
-        let (left, right) = (pair.left, pair.right);
+        let left = pair.left;
+        let right = pair.right;
         let has_key = pair.conditions.iter().map(|at| &self.graph.conditions[*at]).any(|condition| {
             condition.is_hashable(left.leaves, right.leaves) && !matches!(condition.scalar, Scalar::Distinct { .. })
         });
         if has_key {
             let sorted = |side: &JoinRel<'_>| side.cheapest().estimate.total + cost::sort(side.rows, None);
-            let (startup, rows) = (sorted(left) + sorted(right), left.rows + right.rows);
+            let startup = sorted(left) + sorted(right);
+            let rows = left.rows + right.rows;
             let costs = JoinCost { startup, total: startup + rows * cost::OPERATOR + merge_cost(rows) };
             self.offer(pair, left.cheapest(), Method::SortMerge { right: right.cheapest().clone() }, costs, 0);
         }
@@ -157,7 +163,9 @@ impl<'r> JoinSearch<'_, '_, 'r> {
 
     /// Merge joins of inputs that have their order anyway: sorting costs more than hashing.
     fn add_merge_joins(&self, pair: &mut Pair<'_, 'r>, at: usize) {
-        let (left, right, numbers) = (pair.left, pair.right, pair.conditions);
+        let left = pair.left;
+        let right = pair.right;
+        let numbers = pair.conditions;
         let equalities =
             numbers.iter().filter(|number| self.graph.conditions[**number].is_hashable(left.leaves, right.leaves));
         let equalities =
@@ -184,14 +192,15 @@ impl<'r> JoinSearch<'_, '_, 'r> {
     }
 
     fn add_parameterized(&mut self, pair: &mut Pair<'_, 'r>, at: usize, lookup: Option<Rc<Lookup>>, loops: u32) {
-        let (left, inner) =
-            (pair.left, lookup.as_ref().map_or(self.inputs[at].whole.estimate, |lookup| lookup.path.estimate));
+        let left = pair.left;
+        let inner = lookup.as_ref().map_or(self.inputs[at].whole.estimate, |lookup| lookup.path.estimate);
         let each = inner.cost_to(self.graph.leaves[at].limit());
         let keys = self.distinct_keys(at, if lookup.is_some() { pair.conditions } else { &[] }, left.rows);
         let keys = keys.filter(|keys| keys * 2.0 <= left.rows && keys * inner.rows <= MAX_CACHED_ROWS);
         let method = |is_memoized| Method::Parameterized { leaf: at, lookup: lookup.clone(), is_memoized };
         for outer in &left.candidates {
-            let (startup, total) = (outer.estimate.cost_to(Some(1.0)) + inner.startup, outer.estimate.total);
+            let startup = outer.estimate.cost_to(Some(1.0)) + inner.startup;
+            let total = outer.estimate.total;
             self.offer(pair, outer, method(false), JoinCost { startup, total: total + left.rows * each }, loops);
             if let Some(keys) = keys {
                 // The cache misses come first.

@@ -57,7 +57,8 @@ impl Planner<'_> {
 
         let sizes = JoinSizes::new(self, &graph, &inputs);
         let rows = sizes.rows(&graph, graph.all());
-        let (share, is_ordered) = (demand.fetched(rows) / rows, !demand.order.is_empty());
+        let share = demand.fetched(rows) / rows;
+        let is_ordered = !demand.order.is_empty();
         let mut search =
             JoinSearch { planner: self, graph, inputs, sizes, share, is_ordered, distinct: Default::default() };
         let paths = prune(search.paths(rows)?, demand.limit);
@@ -70,7 +71,8 @@ impl<'r> JoinSearch<'_, '_, 'r> {
     fn paths(&mut self, rows: f64) -> Result<Vec<Path<'r>>> {
         let rank = |rel: &JoinRel<'_>| (rel.loops, rel.cheapest().rank(1.0));
         let solved = self.solve()?;
-        let (mut best, mut paths) = (rank(&solved), self.paths_of(&solved)?);
+        let mut best = rank(&solved);
+        let mut paths = self.paths_of(&solved)?;
         let mut leaves: Vec<usize> = (0..self.inputs.len()).collect();
         let mut searches = MAX_DISTINCT_EFFORT.div_ceil(leaves.len().pow(2));
         if searches < leaves.len() {
@@ -113,7 +115,8 @@ impl<'r> JoinSearch<'_, '_, 'r> {
             Source::Leaf(path) => return Ok(path.clone()),
             Source::Join(outer, method) => (outer, method),
         };
-        let (left_set, right_set) = (outer.leaves, candidate.leaves & !outer.leaves);
+        let left_set = outer.leaves;
+        let right_set = candidate.leaves & !outer.leaves;
         // The conditions of the first leaf alone that were not pushed into it, which are the volatile ones.
         let own = self
             .graph
@@ -129,7 +132,8 @@ impl<'r> JoinSearch<'_, '_, 'r> {
                 self.lookup_path(*leaf, &self.graph.join_conditions(left_set, right_set), lookup)?
             }
         };
-        let (mut kind, mut filter) = (self.graph.kind(right_set), self.graph.remaining(left_set, right_set, &decided));
+        let mut kind = self.graph.kind(right_set);
+        let mut filter = self.graph.remaining(left_set, right_set, &decided);
         let method = match method {
             Method::Hash { is_exchanged, .. } => {
                 let mut columns = [left_set, right_set].map(|set| self.graph.columns(set));

@@ -135,7 +135,8 @@ impl<'r> JoinSearch<'_, '_, 'r> {
             rel
         });
         // The sets of n leaves are at position n - 1.
-        let (mut levels, mut is_exhaustive) = (vec![leaves.collect::<Vec<_>>()], true);
+        let mut levels = vec![leaves.collect::<Vec<_>>()];
+        let mut is_exhaustive = true;
         while levels.len() < self.inputs.len() {
             let mut joined = BTreeMap::new();
             for (lefts, (below, rights)) in levels.iter().rev().zip(levels.iter().enumerate()) {
@@ -180,7 +181,8 @@ impl<'r> JoinSearch<'_, '_, 'r> {
 
     /// The leaves that may be joined to a set, and those of them that a condition or a dependency connects with it.
     fn neighbours(&self, set: Leaves) -> (Leaves, Leaves) {
-        let (mut ready, mut connected) = (0, 0);
+        let mut ready = 0;
+        let mut connected = 0;
         for at in members(self.graph.all() & !set).filter(|at| self.graph.leaves[*at].requires & !set == 0) {
             ready |= 1 << at;
             connected |= Leaves::from(!self.graph.leaves[at].may_start()) << at;

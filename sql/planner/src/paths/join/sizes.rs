@@ -27,7 +27,8 @@ pub(super) struct JoinSizes {
 impl JoinSizes {
     pub fn new(planner: &Planner<'_>, graph: &JoinGraph<'_>, inputs: &[Input<'_>]) -> Self {
         let count = graph.conditions.len();
-        let (mut selectivities, mut is_composite) = (vec![1.0; count], vec![false; count]);
+        let mut selectivities = vec![1.0; count];
+        let mut is_composite = vec![false; count];
         let is_equality = |condition: &Condition| condition.sides.is_some() && condition.leaves.count_ones() == 2;
         let kind = |condition: &Condition| (condition.leaves, condition.on, is_equality(condition));
         for (at, condition) in graph.conditions.iter().enumerate() {
@@ -81,7 +82,8 @@ impl JoinSizes {
 
     /// The rows of the join of a set of leaves.
     pub fn rows(&self, graph: &JoinGraph<'_>, set: Leaves) -> f64 {
-        let (mut sum, mut equal) = (members(set).map(|at| self.leaves[at]).sum::<f64>(), EqualColumns::default());
+        let mut sum = members(set).map(|at| self.leaves[at]).sum::<f64>();
+        let mut equal = EqualColumns::default();
         for (at, factor) in &self.conditions {
             let condition = &graph.conditions[*at];
             if condition.leaves & !set == 0 && equal.add(condition) {
@@ -106,7 +108,8 @@ fn composite_key_values(
     let covers_key = |at: &usize| {
         graph.leaves[*at].scan().is_some_and(|(scan, _)| includes_key(&planner.context.catalog, scan, &equated))
     };
-    let (pair, rows) = (graph.conditions[*first].leaves, |at: usize| inputs[at].table_rows.unwrap_or(inputs[at].rows));
+    let pair = graph.conditions[*first].leaves;
+    let rows = |at: usize| inputs[at].table_rows.unwrap_or(inputs[at].rows);
     members(pair).filter(covers_key).map(rows).reduce(f64::max).or_else(|| members(pair).map(rows).reduce(f64::max))
 }
 

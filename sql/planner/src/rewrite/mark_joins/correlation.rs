@@ -35,7 +35,8 @@ impl Tie {
 
     /// The comparison with another value for the subquery's operand.
     pub fn with_inner(&self, value: &Scalar) -> Scalar {
-        let (mut condition, mut at) = (self.condition.clone(), 0);
+        let mut condition = self.condition.clone();
+        let mut at = 0;
         condition.for_each_child_mut(&mut |operand| {
             if at == self.side {
                 operand.clone_from(value);
@@ -79,7 +80,9 @@ pub(super) struct Correlation {
 impl Correlation {
     /// Classifies the conditions of a join with `query`.
     pub fn of(query: &Rel, conditions: &[Scalar]) -> Self {
-        let (output, defined, mut found) = (ColumnSet::output(query), ColumnSet::defined(query), Self::default());
+        let output = ColumnSet::output(query);
+        let defined = ColumnSet::defined(query);
+        let mut found = Self::default();
         for condition in conditions {
             if condition.has_subquery() {
                 found.needs_rows = true;
@@ -105,7 +108,8 @@ impl Correlation {
 /// A call of a built-in aggregate, if there is one whose result has the type of `value`.
 pub(super) fn aggregate(name: &str, value: Scalar) -> Option<Aggregate> {
     let resolved = Overloads::builtin(name).aggregate(&[value.data_type().bare()]).ok()?;
-    let (function, data_type) = (resolved.function, resolved.result);
+    let function = resolved.function;
+    let data_type = resolved.result;
     if !data_type.same_type(value.data_type()) {
         return None;
     }

@@ -37,7 +37,8 @@ impl Planner<'_> {
         on: Vec<Scalar>,
         mark: ColumnId,
     ) -> Option<(Rel, Vec<Scalar>)> {
-        let (columns, mut values) = (ColumnSet::output(outer), Vec::new());
+        let columns = ColumnSet::output(outer);
+        let mut values = Vec::new();
         on.iter().for_each(|condition| add_outer_values(condition, &columns, &mut values));
         let is_decided =
             |condition: &Scalar| !condition.has_subquery() && depends_only_on(condition, &values, &columns);
@@ -48,10 +49,12 @@ impl Planner<'_> {
         if !ColumnSet::free(&input).is_empty() {
             return None;
         }
-        let (mut keys, mut equalities) = (Vec::new(), Vec::new());
+        let mut keys = Vec::new();
+        let mut equalities = Vec::new();
         for value in values {
             let id = self.columns.add(value.data_type(), "key");
-            let (left, right) = (Box::new(value.clone()), Box::new(self.columns.scalar(id)));
+            let left = Box::new(value.clone());
+            let right = Box::new(self.columns.scalar(id));
             equalities.push(Scalar::Distinct { left, right, negated: true });
             keys.push((id, value));
         }

@@ -77,7 +77,8 @@ impl Joiner<'_, '_> {
         let mut outcome = Some(());
         match rel {
             Rel::Filter { input, predicates } => {
-                let (mut above, mut below) = (Vec::new(), Vec::new());
+                let mut above = Vec::new();
+                let mut below = Vec::new();
                 for mut predicate in std::mem::take(predicates) {
                     let joins = self.pending.len();
                     self.scalar(&mut predicate, true)?;
@@ -121,8 +122,8 @@ impl Joiner<'_, '_> {
 
     /// Replaces the subqueries of a scalar. `is_condition`: NULL has the same effect as false.
     fn scalar(&mut self, scalar: &mut Scalar, is_condition: bool) -> Option<()> {
-        let (mut outcome, has_conditions) =
-            (Some(()), is_condition && matches!(scalar, Scalar::And(_) | Scalar::Or(_)));
+        let mut outcome = Some(());
+        let has_conditions = is_condition && matches!(scalar, Scalar::And(_) | Scalar::Or(_));
         scalar.for_each_child_mut(&mut |child| outcome = outcome.and_then(|()| self.scalar(child, has_conditions)));
         outcome?;
         let Scalar::Subquery(subquery) = scalar else { return Some(()) };
@@ -157,7 +158,8 @@ impl Joiner<'_, '_> {
         let Subquery { kind: SubqueryKind::Quantified { left, operators, all }, query, output, .. } = subquery else {
             return None;
         };
-        let (mut equalities, mut has_nulls) = (Vec::new(), false);
+        let mut equalities = Vec::new();
+        let mut has_nulls = false;
         for ((value, operator), id) in left.iter().zip(operators).zip(output) {
             let function = match *all {
                 false if operator.is_equality() => operator.clone(),
@@ -214,7 +216,8 @@ impl Joiner<'_, '_> {
 
     /// The mark for conditions that the groups of an uncorrelated query decide.
     fn mark_by_groups(&mut self, query: Rel, correlation: Correlation) -> Option<Scalar> {
-        let (mut keys, mut on) = (Vec::new(), Vec::new());
+        let mut keys = Vec::new();
+        let mut on = Vec::new();
         for tie in correlation.keys {
             let data_type = tie.inner.data_type();
             let id = match &tie.inner {

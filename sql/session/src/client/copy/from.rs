@@ -112,7 +112,8 @@ impl Session {
             format!("INSERT INTO {table_name} DEFAULT VALUES")
         } else {
             // Identity columns take what COPY gives them.
-            let (names, values) = (names.join(", "), values.join(", "));
+            let names = names.join(", ");
+            let values = values.join(", ");
             format!("INSERT INTO {table_name} ({names}) OVERRIDING SYSTEM VALUE VALUES ({values})")
         };
         let (prepared, eval) = self.prepare_internal(&insert)?;
@@ -125,7 +126,8 @@ impl Session {
             return Err(SqlError::internal("an INSERT was not planned as one"));
         };
         let mut target = CopyTarget::of_insert(insert, positions);
-        (target.has_column_list, target.defaults) = (!columns.is_empty(), defaults);
+        target.has_column_list = !columns.is_empty();
+        target.defaults = defaults;
         if let Some(filter) = &written.filter {
             target.filter =
                 Some(runner.with_ddl(|context| alluvium_ddl::bind_copy_filter(filter, &insert.target.table, context))?);
@@ -139,7 +141,8 @@ impl Session {
 
     /// [`CopyTarget::defaults`] for the columns at these positions of a locked table.
     fn field_defaults(&mut self, name: &QualifiedName, positions: &[usize]) -> Result<Vec<(usize, Expr)>> {
-        let (table, catalog) = (self.copied_table(name, "to")?, self.context.catalog()?);
+        let table = self.copied_table(name, "to")?;
+        let catalog = self.context.catalog()?;
         let has_default = |at: usize| {
             let column = &table.columns[at];
             let domain = catalog.custom_type(column.data_type.custom).filter(|_| column.data_type.is_domain());
@@ -150,7 +153,9 @@ impl Session {
         if !positions.iter().any(|at| has_default(*at)) {
             return Ok(Vec::new());
         }
-        let (mut names, mut values, mut parameters) = (Vec::new(), Vec::new(), 0);
+        let mut names = Vec::new();
+        let mut values = Vec::new();
+        let mut parameters = 0;
         for at in positions.iter().copied() {
             names.push(quoted(&table.columns[at].name));
             parameters += usize::from(!has_default(at));

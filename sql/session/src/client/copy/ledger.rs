@@ -65,7 +65,9 @@ pub(crate) fn skip_files(context: &SessionContext, oid: Oid, urls: &[Datum]) -> 
         Some(ledger) => ledger,
         None => runner.with_ddl(|context| alluvium_ddl::create_ledger(&table, context))?,
     };
-    let (state, read_us, mut added) = (FileState::Skipped, (context.server.clock)(), 0);
+    let state = FileState::Skipped;
+    let read_us = (context.server.clock)();
+    let mut added = 0;
     let entry = LedgerEntry { state, e_tag: None, bytes: 0, rows: 0, read_us, reason: None }.encode();
     for url in urls {
         context.interrupt.check()?;
@@ -105,7 +107,8 @@ pub(crate) fn forget_file(context: &SessionContext, oid: Oid, url: &str) -> Resu
 
 /// `alluvium_loaded_files`. Reasons quote rows, so the role must be allowed to read all of the table.
 pub(crate) fn ledger_rows(context: &SessionContext, oid: Oid) -> Result<FunctionRows> {
-    let (transaction, table) = (ledger_transaction(context)?, ledger_table(context, oid)?);
+    let transaction = ledger_transaction(context)?;
+    let table = ledger_table(context, oid)?;
     if !context.may_read(oid, None) {
         return Err(denied("table", &table.name));
     }

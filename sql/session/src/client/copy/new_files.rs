@@ -63,7 +63,8 @@ impl Session {
         let CopyRelation::Table { name, columns } = &statement.relation else {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "COPY query cannot be used with FROM"));
         };
-        let (runner, engine) = (self.runner()?.clone(), Arc::clone(self.engine_for("COPY from the object store")?));
+        let runner = self.runner()?.clone();
+        let engine = Arc::clone(self.engine_for("COPY from the object store")?);
         let table = self.lock_for_new_files(name, columns)?;
         let listing = engine.list(url.path(), &self.context.interrupt)?;
         let ledger = match table.ledger {
@@ -83,7 +84,9 @@ impl Session {
 
     /// The table, with its ledger locked. Privileges are checked first, because a run without files plans no INSERT.
     fn lock_for_new_files(&self, name: &QualifiedName, columns: &[Ident]) -> Result<Arc<Table>> {
-        let (table, catalog, role) = (self.copied_table(name, "to")?, self.context.catalog()?, self.context.role());
+        let table = self.copied_table(name, "to")?;
+        let catalog = self.context.catalog()?;
+        let role = self.context.role();
         if catalog.table(table.oid).is_none() || table.tree.is_temporary() {
             return Err(SqlError::unsupported("COPY with NEW_FILES into a view or a temporary table"));
         }
@@ -164,7 +167,8 @@ impl Run<'_> {
 
     fn candidates(&self, root: &str, batch: Vec<ForeignObject>) -> Result<Vec<Candidate>> {
         // An older snapshot could miss the entries of the run that held the lock before.
-        let (statement, mut candidates) = (self.runner.transaction.begin_statement_at_newest()?, Vec::new());
+        let statement = self.runner.transaction.begin_statement_at_newest()?;
+        let mut candidates = Vec::new();
         for object in batch {
             let url = format!("{root}{}", object.key());
             if url.len() > MAX_URL_BYTES {

@@ -31,7 +31,8 @@ impl Session {
         let rest = &url[STORE_SCHEME.len()..];
         let (name, path) = rest.split_once('/').unwrap_or((rest, ""));
         let named = self.context.server.host.stores.as_ref().map_or(Ok(None), |stores| stores.open(name))?;
-        let (catalog, role) = (self.context.catalog()?, self.context.role());
+        let catalog = self.context.catalog()?;
+        let role = self.context.role();
         if let Some((entry, store)) = named {
             if !catalog.may_use_store(role, &entry) {
                 return Err(denied("store", name));

@@ -90,7 +90,8 @@ impl Inbox {
 
     /// Removes the oldest notifications. If more remain, the session is woken again.
     pub(super) fn take(&self) -> Vec<Notification> {
-        let (mut backlog, mut taken) = (self.backlog.lock(), Vec::new());
+        let mut backlog = self.backlog.lock();
+        let mut taken = Vec::new();
         for _ in 0..TAKEN_BLOCKS {
             if backlog.bytes() == 0 {
                 return taken;
@@ -109,7 +110,8 @@ impl Inbox {
     }
 
     fn terminate(&self, backlog: &mut Spool, error: &SqlError) {
-        let (process, reason) = (self.interrupt.process(), error.message());
+        let process = self.interrupt.process();
+        let reason = error.message();
         tracing::warn!(process, reason, "terminating a listening session: cannot queue its notifications");
         *backlog = Spool::default();
         self.interrupt.raise(InterruptReason::Shutdown);

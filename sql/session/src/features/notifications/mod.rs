@@ -250,7 +250,8 @@ impl Listener {
         }
         let channels = &self.channels;
         let batch = self.batch_of(announcements.notifications, space, interrupt)?;
-        let (mut listening, mut subscriptions) = (Vec::new(), announcements.subscriptions);
+        let mut listening = Vec::new();
+        let mut subscriptions = announcements.subscriptions;
         let last_reset = subscriptions.iter().rposition(|found| matches!(found, Subscription::Unlisten(None)));
         for subscription in subscriptions.drain(last_reset.unwrap_or(0)..) {
             match subscription {

@@ -60,7 +60,8 @@ impl CurrentFile {
             Some(file) => file,
             None => {
                 let file = BlockFile::new(&space()).map_err(SqlError::of_spill)?;
-                (*current, *blocks) = (Arc::downgrade(&file), 0);
+                *current = Arc::downgrade(&file);
+                *blocks = 0;
                 file
             }
         };

@@ -42,7 +42,8 @@ impl UsageSource {
         interrupt: &Arc<Interrupt>,
         spill_space: &Arc<SpillSpace>,
     ) -> Arc<Self> {
-        let (interrupt, spill_space) = (Arc::clone(interrupt), Arc::clone(spill_space));
+        let interrupt = Arc::clone(interrupt);
+        let spill_space = Arc::clone(spill_space);
         let (temporary, folded_for) = Default::default();
         Arc::new(Self { database, is_client, interrupt, spill_space, temporary, folded_for })
     }
@@ -123,7 +124,8 @@ impl UsageStatistics {
     }
 
     fn fold_all(&self, catalogs: &CatalogManager) -> MutexGuard<'_, Totals> {
-        let (sources, mut totals) = (self.sources.lock(), self.totals.lock());
+        let sources = self.sources.lock();
+        let mut totals = self.totals.lock();
         sources.values().for_each(|source| totals.fold(source, catalogs));
         totals
     }
@@ -193,7 +195,8 @@ impl SessionUsage<'_> {
 
     pub(crate) fn of_database(&self, database: Oid) -> DatabaseUsage {
         let found = self.totals().databases.get(&database).map(|totals| (totals.usage, totals.transactions_before));
-        let ((usage, before), now) = (found.unwrap_or_default(), self.sessions.transactions(database));
+        let (usage, before) = found.unwrap_or_default();
+        let now = self.sessions.transactions(database);
         DatabaseUsage {
             committed: now.committed - before.committed,
             rolled_back: now.rolled_back - before.rolled_back,
@@ -218,7 +221,8 @@ impl SessionUsage<'_> {
             let mut totals = self.statistics.fold_all(self.catalogs);
             let database = totals.databases.entry(self.source.database).or_default();
             if relation.is_none() {
-                (database.usage, database.transactions_before) = (DatabaseUsage::default(), transactions);
+                database.usage = DatabaseUsage::default();
+                database.transactions_before = transactions;
             }
             database.relations.reset(relation);
             database.usage.reset_us = Some(now_us);

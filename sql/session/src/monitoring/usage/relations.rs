@@ -73,7 +73,8 @@ mod tests {
     #[test]
     fn dropped_relations_are_forgotten_and_new_ones_are_not() {
         const LASTING: Oid = 1000;
-        let (mut totals, one) = (RelationTotals::default(), Counters::of([(Counter::Scans, 1)]));
+        let mut totals = RelationTotals::default();
+        let one = Counters::of([(Counter::Scans, 1)]);
         for newest in 0..100_000 {
             totals.add(newest, one);
             if totals.is_due() {

@@ -32,7 +32,8 @@ impl Nested<'_> {
                 None => again = true,
             }
         };
-        let (call, mut row) = (plan.procedure()?, Row::new());
+        let call = plan.procedure()?;
+        let mut row = Row::new();
         let context = Arc::clone(&self.runner.context);
         let function = callable(&context, &call)?;
         NestedRows::new(None, self.start(&plan, values)?).next(&mut row)?;

@@ -61,7 +61,8 @@ impl Nested<'_> {
             _ => {}
         }
         let context = &self.runner.context;
-        let (environment, catalog) = (context.environment(), context.catalog()?);
+        let environment = context.environment();
+        let catalog = context.catalog()?;
         let kept = statement.cursor.lock().clone().filter(|query| query.prepared.still_means(&environment, &catalog));
         let query = match kept {
             Some(query) => query,
@@ -123,8 +124,8 @@ impl Nested<'_> {
 
     /// The remaining rows of a cursor, which stays open until they are dropped.
     pub(super) fn pinned(&self, cursor: Arc<Cursor>) -> Result<NestedRows> {
-        let (fetching, columns) =
-            (Fetching::of(&cursor, FetchDirection::ForwardAll, false, &self.eval)?, cursor.columns.clone());
+        let fetching = Fetching::of(&cursor, FetchDirection::ForwardAll, false, &self.eval)?;
+        let columns = cursor.columns.clone();
         cursor.pinned.store(true, Ordering::Relaxed);
         let pin = Pin { cursor, context: self.runner.context.clone() };
         Ok(NestedRows::new(Some(columns), Rows::Loop { fetching, _pin: pin }))

@@ -168,7 +168,8 @@ impl<'s> Nested<'s> {
 
     /// For a DO or CALL of the client. Outside a transaction block it may end the transaction.
     pub fn in_session(session: &'s mut (dyn ClientSession + 'static), parsed: &ParsedStatement) -> Result<Self> {
-        let (runner, may_commit) = (session.runner()?.clone(), !session.is_in_block(parsed));
+        let runner = session.runner()?.clone();
+        let may_commit = !session.is_in_block(parsed);
         let now = runner.context.eval_context();
         // Outside a block, the statement and its transaction begin together.
         let started_us = if may_commit { now.transaction_timestamp_us } else { now.statement_timestamp_us };
@@ -178,7 +179,8 @@ impl<'s> Nested<'s> {
     /// For a DO or CALL among these statements. Call [`Nested::refresh`] when it has ended.
     pub fn inner(&mut self, may_commit: bool) -> Nested<'_> {
         let may_commit = may_commit && self.may_commit && !self.forbids_commit;
-        let (runner, started_us) = (self.runner.clone(), self.eval.statement_timestamp_us);
+        let runner = self.runner.clone();
+        let started_us = self.eval.statement_timestamp_us;
         let inner = Nested::with_session(runner, started_us, self.snapshot.clone(), self.session.as_deref_mut());
         Nested { may_commit, ..inner }
     }
@@ -189,7 +191,8 @@ impl<'s> Nested<'s> {
         if let Some(runner) = self.session.as_ref().and_then(|session| session.current_runner())
             && !Arc::ptr_eq(&runner.transaction, &self.runner.transaction)
         {
-            (self.runner, changed) = (runner.clone(), true);
+            self.runner = runner.clone();
+            changed = true;
         }
         let context = &self.runner.context;
         let now = (context.settings().changes(), context.catalog().ok());
@@ -289,7 +292,8 @@ impl<'s> Nested<'s> {
     /// Starts a plan whose tables are locked.
     fn start(&mut self, plan: &CachedPlan, values: Arc<[Datum]>) -> Result<Rows> {
         self.list_session(plan)?;
-        let (runner, eval) = (&self.runner, self.eval.clone());
+        let runner = &self.runner;
+        let eval = self.eval.clone();
         let source = match &self.snapshot {
             Snapshot::Caller(_) if plan.planned.writes => {
                 let locks = plan.planned.kind == StatementKind::Select && !plan.compiled.writes_rows();

@@ -57,7 +57,8 @@ fn program_of(function: &Function) -> Result<Arc<Program>> {
             is_input: declared.mode.is_input(),
             is_output: declared.mode.is_output(),
         };
-        let (name, parameters) = (function.name.clone(), function.parameters.iter().map(parameter).collect());
+        let name = function.name.clone();
+        let parameters = function.parameters.iter().map(parameter).collect();
         let declaration = Declaration { name, kind, parameters, result, returns_set: function.returns_set };
         Program::parse(&function.source, declaration)
     })
@@ -89,7 +90,8 @@ pub(crate) fn run_event_trigger_function(runner: &Runner, function: &Function, e
         Volatility::Volatile => Snapshot::PerStatement,
         _ => Snapshot::Caller(None),
     };
-    let (eval, call) = (runner.context.eval_context(), Call { event: Some(event), ..Call::default() });
+    let eval = runner.context.eval_context();
+    let call = Call { event: Some(event), ..Call::default() };
     in_routine(&runner.context, function, || {
         let mut nested = Nested::new(runner.clone(), &eval, snapshot);
         let instance = nested.instance(function, &[], DataType::VOID, None)?;
@@ -187,8 +189,8 @@ impl Nested<'_> {
             }
         }
         let declaration = Declaration::inline();
-        let (signature, types) =
-            (declaration.name.clone(), Types { parameters: Vec::new(), result: DataType::VOID, collation: None });
+        let signature = declaration.name.clone();
+        let types = Types { parameters: Vec::new(), result: DataType::VOID, collation: None };
         let instance = Program::parse(&self.runner.context.conforming(&code.body), declaration)
             .and_then(|program| Instance::new(Arc::new(program), signature, 0, types, self))
             .map_err(|error| in_source(error, source))?;

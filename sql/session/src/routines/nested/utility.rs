@@ -21,7 +21,8 @@ use crate::runner::explain::{explained_execute, result_columns};
 impl Nested<'_> {
     /// Runs a statement without a plan.
     pub(super) fn run_utility(&mut self, statement: &NestedStatement, values: &Arc<[Datum]>) -> Result<NestedRows> {
-        let (parsed, parameters) = (&statement.parsed, statement.parameters(values));
+        let parsed = &statement.parsed;
+        let parameters = statement.parameters(values);
         if matches!(self.snapshot, Snapshot::Caller(_)) {
             return Err(not_volatile(&command_name(parsed)));
         }
@@ -117,7 +118,8 @@ impl Nested<'_> {
                 if !fetch.moves {
                     return Ok(NestedRows::new(Some(cursor.columns.clone()), Rows::Fetch(fetching)));
                 }
-                let (mut count, mut row) = (0, Row::new());
+                let mut count = 0;
+                let mut row = Row::new();
                 while fetching.next(&mut row)? {
                     count += 1;
                 }

@@ -59,8 +59,10 @@ impl Runner {
 
     /// The periods that no referencing row may overlap, of a removed key. For that of a new reference, its own unless it is covered now.
     fn lacking_periods(&self, key: &TakenKey, eval: &EvalContext) -> Result<Vec<Datum>> {
-        let (statement, (work_mem_bytes, spill_space)) = (self.transaction.begin_query()?, self.context.work_space());
-        let (table, on_entry) = (key.constraint.parent(), &|| Ok(()));
+        let statement = self.transaction.begin_query()?;
+        let (work_mem_bytes, spill_space) = self.context.work_space();
+        let table = key.constraint.parent();
+        let on_entry = &|| Ok(());
         let context =
             RunContext { statement: &statement, table, eval, work_mem_bytes, spill_space: &spill_space, on_entry };
         let reference = key.constraint.period_reference(&key.old, |table| self.open_referenced(table), &context)?;
@@ -96,7 +98,8 @@ impl Runner {
             constraint.columns.iter().map(|column| quote_identifier(&child.columns[*column].name)).collect();
         let text = statement(&table, &names, key, action, &catalog);
         let missing = key.is_new_reference.then(|| old.clone());
-        let (mut values, mut types) = (old, types);
+        let mut values = old;
+        let mut types = types;
         if let (ForeignKeyAction::Cascade, Some(new)) = (action, &key.new) {
             types.extend(key.constraint.parent_types());
             values.extend(new.iter().cloned());
@@ -173,7 +176,8 @@ fn wanted_values(access: &ForeignKeyAccess, old: &[Datum], eval: &EvalContext) -
     let pairs = access.parent_types().zip(access.child_types()).zip(old);
     pairs
         .map(|((parent, child), value)| {
-            let (parent, child) = (parent.with_modifier(-1), child.with_modifier(-1));
+            let parent = parent.with_modifier(-1);
+            let child = child.with_modifier(-1);
             // The column's own type, so that an index on it serves.
             if integer(parent) && integer(child) {
                 return cast(value, parent, child, false, eval).ok().map(|value| (value, child));
@@ -213,7 +217,8 @@ fn collate_clause(access: &ForeignKeyAccess, at: usize, catalog: &Catalog) -> St
 
 /// The statement of an action: `$1` … are the old key, then comes the new one.
 fn statement(table: &str, names: &[String], key: &TakenKey, action: ForeignKeyAction, catalog: &Catalog) -> String {
-    let (access, update) = (&*key.constraint, key.new.is_some());
+    let access = &*key.constraint;
+    let update = key.new.is_some();
     let list = |between: &str, item: &dyn Fn(usize, &str) -> String| {
         names.iter().enumerate().map(|(at, name)| item(at, name)).collect::<Vec<_>>().join(between)
     };
@@ -239,8 +244,8 @@ fn statement(table: &str, names: &[String], key: &TakenKey, action: ForeignKeyAc
             format!("UPDATE {table} SET {set} WHERE {filter}")
         }
         ForeignKeyAction::SetNull | ForeignKeyAction::SetDefault => {
-            let (key, value) =
-                (access.constraint(), if action == ForeignKeyAction::SetNull { "NULL" } else { "DEFAULT" });
+            let key = access.constraint();
+            let value = if action == ForeignKeyAction::SetNull { "NULL" } else { "DEFAULT" };
             let is_set = |column: &usize| update || key.set_columns.is_empty() || key.set_columns.contains(column);
             let set = names.iter().zip(&key.columns).filter(|(_, column)| is_set(column));
             let set = set.map(|(name, _)| format!("{name} = {value}")).collect::<Vec<_>>().join(", ");

@@ -72,7 +72,8 @@ impl Runner {
         let query = "SELECT pg_catalog.to_tsvector($1::pg_catalog.regconfig, $2)";
         let prepared = self.prepare_unchecked(query, &[DataType::TEXT; 2])?;
         let values: Arc<[Datum]> = Arc::from([Datum::text(configuration), Datum::text(document.join(" "))]);
-        let (plan, mut computed) = (self.locked_plan(&prepared, &values)?, Row::new());
+        let plan = self.locked_plan(&prepared, &values)?;
+        let mut computed = Row::new();
         self.start(&plan, values, self.context.eval_context())?.next(&mut computed)?;
         let mut row = new.to_vec();
         row[vector] = computed.pop().unwrap_or(Datum::Null);
@@ -100,7 +101,8 @@ fn set_modification_time(call: &TriggerCall<'_>) -> Result<Row> {
     let [name] = call.trigger.arguments.as_slice() else {
         return Err(misfired("moddatetime", "a single argument was expected"));
     };
-    let (columns, table) = (&call.row_type.columns, &call.table.name);
+    let columns = &call.row_type.columns;
+    let table = &call.table.name;
     let Some(at) = columns.iter().position(|(column, _)| column == name) else {
         return Err(SqlError::new(
             SqlState::TRIGGERED_ACTION_EXCEPTION,

@@ -143,7 +143,9 @@ impl Parser<'_> {
 
     fn drop_action(&mut self) -> Result<TableAction> {
         let is_constraint = self.eat_one_of(&[(Kw::Constraint, true), (Kw::Column, false)]).unwrap_or(false);
-        let (if_exists, name, cascade) = (self.eat_if_exists(), self.ident()?, self.drop_behavior());
+        let if_exists = self.eat_if_exists();
+        let name = self.ident()?;
+        let cascade = self.drop_behavior();
         Ok(match is_constraint {
             true => TableAction::DropConstraint { if_exists, name, cascade },
             false => TableAction::DropColumn { if_exists, name, cascade },
@@ -166,7 +168,8 @@ impl Parser<'_> {
             if self.eat(Kw::Inherit) {
                 return Ok(TableAction::InheritConstraint(name));
             }
-            let (pos, attributes) = (self.pos(), self.constraint_attributes()?);
+            let pos = self.pos();
+            let attributes = self.constraint_attributes()?;
             if attributes.not_valid {
                 let message = "constraints cannot be altered to be NOT VALID";
                 return Err(self.error(pos, SqlState::FEATURE_NOT_SUPPORTED, message));
@@ -177,7 +180,8 @@ impl Parser<'_> {
         if !self.at(Tk::Integer) {
             return Ok(TableAction::AlterColumn { name: self.ident()?, action: self.column_action()? });
         }
-        let (pos, number) = (self.pos(), self.unsigned_integer()?);
+        let pos = self.pos();
+        let number = self.unsigned_integer()?;
         self.expect([Kw::Set, Kw::Statistics])?;
         if !(1..=32767).contains(&number) {
             let message = "column number must be in range from 1 to 32767";
@@ -238,7 +242,8 @@ impl Parser<'_> {
     }
 
     fn identity_changes(&mut self) -> Result<ColumnAction> {
-        let (mut always, mut options) = (None, Vec::new());
+        let mut always = None;
+        let mut options = Vec::new();
         loop {
             let start = self.pos();
             if self.eat([Kw::Set, Kw::Generated]) {

@@ -127,7 +127,8 @@ impl Parser<'_> {
             Some(Kw::Check) => ConstraintKind::Check(self.check_condition()?),
             Some(Kw::Primary | Kw::Unique) => {
                 let (primary, nulls_not_distinct) = self.key_head()?;
-                let (columns, index) = (Vec::new(), self.index_parameters(false)?);
+                let columns = Vec::new();
+                let index = self.index_parameters(false)?;
                 ConstraintKind::Key(Key { primary, nulls_not_distinct, columns, without_overlaps: false, index })
             }
             Some(Kw::References) => ConstraintKind::ForeignKey(self.references(KeyColumns::default())?),
@@ -335,13 +336,16 @@ impl Parser<'_> {
             return Err(self.error(self.pos(), SqlState::FEATURE_NOT_SUPPORTED, "MATCH PARTIAL not yet implemented"));
         }
         let match_full = self.eat(Kw::Match) && self.expect_one_of(&[(Kw::Full, true), (Kw::Simple, false)])?;
-        let (mut on_update, mut on_delete, mut set_columns) = (None, None, Vec::new());
+        let mut on_update = None;
+        let mut on_delete = None;
+        let mut set_columns = Vec::new();
         while self.at(Kw::On) {
             let pos = self.pos();
             self.advance();
             if on_delete.is_none() && self.eat(Kw::Delete) {
                 let (action, columns) = self.referential_action()?;
-                (on_delete, set_columns) = (Some(action), columns);
+                on_delete = Some(action);
+                set_columns = columns;
             } else if on_update.is_none() && self.eat(Kw::Update) {
                 let (action, columns) = self.referential_action()?;
                 if !columns.is_empty() {

@@ -41,7 +41,8 @@ impl Parser<'_> {
 
     pub(super) fn create_collation(&mut self) -> Result<Ddl> {
         self.expect(Kw::Collation)?;
-        let (if_not_exists, name) = (self.eat_if_not_exists()?, self.any_name()?);
+        let if_not_exists = self.eat_if_not_exists()?;
+        let name = self.any_name()?;
         let source = match self.after(Kw::From, Self::collation_name)? {
             Some(collation) => CollationSource::Copy(collation),
             None => CollationSource::Options(self.definitions()?),
@@ -62,7 +63,8 @@ impl Parser<'_> {
     fn type_action(&mut self) -> Result<TypeAction> {
         let pos = self.pos();
         Ok(if self.eat([Kw::Add, Kw::Value]) {
-            let (if_not_exists, label) = (self.eat_if_not_exists()?, self.string()?);
+            let if_not_exists = self.eat_if_not_exists()?;
+            let label = self.string()?;
             let neighbour = match self.eat_phrase() {
                 Some(side) => Some((side, self.string()?)),
                 None => None,
@@ -111,7 +113,8 @@ impl Parser<'_> {
             self.expect(Kw::Constraint)?;
             self.old_and_new_name().map(|(from, to)| DomainAction::RenameConstraint { from, to })?
         } else if self.eat([Kw::Drop, Kw::Constraint]) {
-            let (if_exists, name) = (self.eat_if_exists(), self.ident()?);
+            let if_exists = self.eat_if_exists();
+            let name = self.ident()?;
             DomainAction::DropConstraint { if_exists, name, cascade: self.drop_behavior() }
         } else {
             let sets = self.expect_one_of(&[(Kw::Set, true), (Kw::Drop, false)])?;

@@ -58,7 +58,8 @@ impl Parser<'_> {
     /// From DATABASE on.
     pub(super) fn drop_database(&mut self) -> Result<DropDatabase> {
         self.expect(Kw::Database)?;
-        let (if_exists, name) = (self.eat_if_exists(), self.ident()?);
+        let if_exists = self.eat_if_exists();
+        let name = self.ident()?;
         let force = self.eat(Kw::With) || self.at(Tk::LParen);
         if force {
             self.parenthesized_list(|parser| parser.expect(Kw::Force))?;
@@ -71,7 +72,8 @@ impl Parser<'_> {
         let if_not_exists = self.eat_if_not_exists()?;
         let name = if self.at(Kw::Authorization) { None } else { Some(self.ident()?) };
         let owner = self.after(Kw::Authorization, Self::role_spec)?;
-        let (start, mut elements) = (self.pos(), Vec::new());
+        let start = self.pos();
+        let mut elements = Vec::new();
         while self.at(Kw::Create) || self.at(Kw::Grant) {
             elements.push(self.schema_element()?);
         }
@@ -104,9 +106,12 @@ impl Parser<'_> {
 
     pub(super) fn create_extension(&mut self) -> Result<Ddl> {
         self.expect(Kw::Extension)?;
-        let (if_not_exists, name) = (self.eat_if_not_exists()?, self.ident()?);
+        let if_not_exists = self.eat_if_not_exists()?;
+        let name = self.ident()?;
         self.eat(Kw::With);
-        let (mut schema, mut version, mut cascade) = (None, None, None);
+        let mut schema = None;
+        let mut version = None;
+        let mut cascade = None;
         loop {
             let start = self.pos();
             if self.eat(Kw::Schema) {

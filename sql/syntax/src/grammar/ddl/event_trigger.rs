@@ -13,7 +13,8 @@ impl Parser<'_> {
         self.expect([Kw::Event, Kw::Trigger])?;
         let name = self.ident()?;
         self.expect(Kw::On)?;
-        let (event, mut filters) = (self.label()?, Vec::new());
+        let event = self.label()?;
+        let mut filters = Vec::new();
         while self.eat(if filters.is_empty() { Kw::When } else { Kw::And }) {
             let variable = self.ident()?;
             self.expect(Kw::In)?;

@@ -104,7 +104,8 @@ impl Parser<'_> {
 
     /// From ON on.
     fn grant_privileges(&mut self, head: Head, target: fn(&mut Self) -> Result<GrantTarget>) -> Result<Grant> {
-        let (revoke, option_only) = (head.revoke, head.has_grant_option());
+        let revoke = head.revoke;
+        let option_only = head.has_grant_option();
         if head.option.is_some() && !option_only {
             return self.unexpected();
         }
@@ -190,7 +191,8 @@ impl Parser<'_> {
     /// After `ALTER DEFAULT`.
     pub(super) fn alter_default_privileges(&mut self) -> Result<AlterDefaultPrivileges> {
         self.expect(Kw::Privileges)?;
-        let (mut roles, mut schemas) = (None, None);
+        let mut roles = None;
+        let mut schemas = None;
         loop {
             let start = self.pos();
             if self.eat(Kw::For) {

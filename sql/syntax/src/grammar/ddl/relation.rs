@@ -17,7 +17,9 @@ fn recursive_query(name: &str, columns: &[Ident], query: Box<Query>) -> Box<Quer
         from: vec![FromItem::Relation { relation, alias: None, sample: None }],
         ..Select::default()
     };
-    let (name, columns, body) = (Ident::new(name), columns.to_vec(), Dml::Query(query));
+    let name = Ident::new(name);
+    let columns = columns.to_vec();
+    let body = Dml::Query(query);
     let cte = Cte { name, columns, materialized: None, body, search: None, cycle: None };
     let with = Some(With { recursive: true, ctes: vec![cte], pos: Pos::NONE });
     Box::new(Query { with, ..Query::new(QueryBody::Select(Box::new(select)), Pos::NONE) })

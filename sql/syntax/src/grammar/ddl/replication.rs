@@ -87,7 +87,8 @@ impl Parser<'_> {
     }
 
     fn publication_table(&mut self) -> Result<PublicationObject> {
-        let (relation, columns) = (self.relation_ref()?, self.optional_ident_list()?);
+        let relation = self.relation_ref()?;
+        let columns = self.optional_ident_list()?;
         let filter = self.after(Kw::Where, |parser| parser.parenthesized(Self::expr))?.map(Box::new);
         Ok(PublicationObject::Table(PublicationTable { relation, columns, filter }))
     }
@@ -99,7 +100,8 @@ impl Parser<'_> {
         self.expect(Kw::Connection)?;
         let connection = self.string()?;
         self.expect(Kw::Publication)?;
-        let (publications, options) = (self.list(Self::ident)?, self.with_definitions()?);
+        let publications = self.list(Self::ident)?;
+        let options = self.with_definitions()?;
         Ok(Ddl::CreateSubscription(CreateSubscription { name, connection, publications, options }))
     }
 

@@ -33,7 +33,8 @@ impl Parser<'_> {
 
     /// A role that is given by its name.
     fn role_id(&mut self) -> Result<Ident> {
-        let (pos, written) = (self.pos(), self.text());
+        let pos = self.pos();
+        let written = self.text();
         let role = self.role_spec()?;
         self.require_role_name(role, pos, written)
     }
@@ -111,7 +112,9 @@ impl Parser<'_> {
         if self.eat(Kw::All) {
             return Ok(Ddl::AlterRole(AlterRole { role: None, action: self.role_setting()? }));
         }
-        let (pos, written, role) = (self.pos(), self.text(), self.role_spec()?);
+        let pos = self.pos();
+        let written = self.text();
+        let role = self.role_spec()?;
         if self.eat([Kw::Rename, Kw::To]) {
             let object = ObjectAddress::Name(self.require_role_name(role, pos, written)?.into());
             let action = ObjectAction::Rename(self.role_id()?);

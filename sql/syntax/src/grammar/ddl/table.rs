@@ -20,7 +20,8 @@ impl Parser<'_> {
         let (origin, elements) = if self.eat(Kw::Of) {
             (Some(TableOrigin::Type(self.any_name()?)), self.derived_table_elements()?)
         } else if self.eat([Kw::Partition, Kw::Of]) {
-            let (parent, elements) = (self.qualified_name()?, self.derived_table_elements()?);
+            let parent = self.qualified_name()?;
+            let elements = self.derived_table_elements()?;
             (Some(TableOrigin::Partition { parent, bound: self.partition_bound()? }), elements)
         } else if self.at(Tk::LParen) && !lists_names {
             (None, self.table_elements()?)
@@ -181,7 +182,8 @@ impl Parser<'_> {
     fn hash_bound(&mut self) -> Result<PartitionBound> {
         let start = self.pos();
         let given = self.parenthesized_list(|parser| Ok((parser.non_reserved_word()?, parser.unsigned_integer()?)))?;
-        let (mut modulus, mut remainder) = (None, None);
+        let mut modulus = None;
+        let mut remainder = None;
         for (Ident { name, pos, .. }, value) in given {
             let slot = match name.as_str() {
                 "modulus" => &mut modulus,

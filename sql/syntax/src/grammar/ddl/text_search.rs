@@ -15,7 +15,8 @@ impl Parser<'_> {
 
     /// After `CREATE`.
     pub(super) fn create_text_search(&mut self) -> Result<Ddl> {
-        let (kind, name) = (self.object_kind()?, self.any_name()?);
+        let kind = self.object_kind()?;
+        let name = self.any_name()?;
         Ok(Ddl::CreateTextSearch(CreateTextSearch { kind, name, options: self.definitions()? }))
     }
 

@@ -83,7 +83,8 @@ impl Parser<'_> {
     /// `[FROM table] [deferral] FOR EACH ROW`.
     fn constraint_trigger(&mut self) -> Result<ConstraintTrigger> {
         let referenced = self.after(Kw::From, Self::qualified_name)?;
-        let (mut deferrable, mut deferred) = (None, None);
+        let mut deferrable = None;
+        let mut deferred = None;
         while !self.eat(Kw::For) {
             let pos = self.pos();
             let (property, value) = if self.eat(Kw::Initially) {

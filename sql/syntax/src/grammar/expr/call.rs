@@ -77,7 +77,8 @@ impl Parser<'_> {
             if let Some((_, clause)) = conflicts.into_iter().find(|(is_present, _)| *is_present) {
                 return Err(self.syntax_error(pos, format!("cannot use {clause} with WITHIN GROUP")));
             }
-            (call.order_by, call.within_group) = (order_by, true);
+            call.order_by = order_by;
+            call.within_group = true;
         }
         if self.eat(Kw::Filter) {
             self.expect((Tk::LParen, Kw::Where))?;

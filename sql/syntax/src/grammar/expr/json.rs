@@ -35,7 +35,8 @@ impl Parser<'_> {
         if has_clauses && matches!(function, JsonFunction::ObjectAgg | JsonFunction::ArrayAgg) && !self.at(Kw::Within) {
             let mut clauses = Call::new(QualifiedName::system(function.name(), pos), Vec::new());
             self.call_clauses(&mut clauses)?;
-            (call.filter, call.over) = (clauses.filter, clauses.over);
+            call.filter = clauses.filter;
+            call.over = clauses.over;
         }
         Ok(Expr::new(ExprKind::Json(call), pos))
     }
@@ -121,7 +122,8 @@ impl Parser<'_> {
 
     fn json_column(&mut self) -> Result<JsonColumn> {
         if self.eat([Kw::Nested, Kw::Path]) || self.at_offset(1, Tk::String) && self.eat(Kw::Nested) {
-            let (path, name) = (self.string()?, self.after(Kw::As, Self::ident)?);
+            let path = self.string()?;
+            let name = self.after(Kw::As, Self::ident)?;
             return Ok(JsonColumn::Nested(JsonTablePath { path, name, columns: self.json_columns()? }));
         }
         let name = self.ident()?;

@@ -33,7 +33,8 @@ impl Parser<'_> {
     }
 
     fn constant_operand(&mut self) -> Result<Expr> {
-        let (pos, token) = (self.pos(), self.token_at(0));
+        let pos = self.pos();
+        let token = self.token_at(0);
         let literal = match token.kind {
             Tk::Integer | Tk::Decimal => unquote::number(self.text())?,
             Tk::String => Literal::String(unquote::string(token, self.source())?),
@@ -48,7 +49,8 @@ impl Parser<'_> {
     }
 
     fn parameter_operand(&mut self) -> Result<Expr> {
-        let (pos, text) = (self.pos(), self.text());
+        let pos = self.pos();
+        let text = self.text();
         let Ok(number) = text[1..].parse() else {
             return Err(self.error(pos, SqlState::UNDEFINED_PARAMETER, format!("there is no parameter {text}")));
         };
@@ -73,7 +75,8 @@ impl Parser<'_> {
                 self.type_function_name()?;
                 return self.unexpected();
             };
-        let (pos, mut parts) = (first.pos, vec![first]);
+        let pos = first.pos;
+        let mut parts = vec![first];
         while self.eat(Tk::Dot) {
             if self.eat(Tk::Star) {
                 self.refuse_steps_after_star()?;
@@ -190,7 +193,8 @@ impl Parser<'_> {
         if !self.eat(Kw::Overlaps) {
             return Ok(Expr::new(ExprKind::Row { fields, explicit }, pos));
         }
-        let (right_pos, right) = (self.pos(), self.row_fields()?);
+        let right_pos = self.pos();
+        let right = self.row_fields()?;
         for (side, count, pos) in [("left", fields.len(), pos), ("right", right.len(), right_pos)] {
             if count != 2 {
                 let message = format!("wrong number of parameters on {side} side of OVERLAPS expression");

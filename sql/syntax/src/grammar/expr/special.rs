@@ -65,7 +65,10 @@ impl Parser<'_> {
 
     /// Whether the arguments of `json(…)` or `json_object(…)` have the syntax of SQL/JSON. Both are also ordinary functions.
     fn has_json_clauses(&self) -> bool {
-        let (end, mut places, mut brackets, mut follows_operand) = (self.past_parentheses(1) - 1, 2, 0usize, false);
+        let end = self.past_parentheses(1) - 1;
+        let mut places = 2;
+        let mut brackets = 0usize;
+        let mut follows_operand = false;
         while places < end {
             let kind = self.peek_at(places);
             match kind {

@@ -29,8 +29,10 @@ impl Parser<'_> {
     fn frame(&mut self, units: FrameUnits) -> Result<Frame> {
         use FrameBound::*;
         let has_end = self.eat(Kw::Between);
-        let (start_pos, start) = (self.pos(), self.frame_bound()?);
-        let (mut end_pos, mut end) = (start_pos, CurrentRow);
+        let start_pos = self.pos();
+        let start = self.frame_bound()?;
+        let mut end_pos = start_pos;
+        let mut end = CurrentRow;
         if has_end {
             self.expect(Kw::And)?;
             (end_pos, end) = (self.pos(), self.frame_bound()?);

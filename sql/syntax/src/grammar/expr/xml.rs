@@ -10,7 +10,8 @@ use crate::token::Tk;
 impl Parser<'_> {
     /// The parenthesis after the keyword of one of these functions.
     pub(crate) fn xml_call(&mut self, keyword: Kw, pos: Pos) -> Result<Expr> {
-        let (mut named, mut args) = (Vec::new(), Vec::new());
+        let mut named = Vec::new();
+        let mut args = Vec::new();
         let function = self.parenthesized(|parser| parser.xml_arguments(keyword, &mut named, &mut args))?;
         Ok(Expr::new(ExprKind::Xml(Box::new(XmlCall { function, named, args })), pos))
     }
@@ -81,7 +82,8 @@ impl Parser<'_> {
     }
 
     fn xml_named(&mut self, kind: &str) -> Result<XmlNamed> {
-        let (pos, value) = (self.pos(), self.expr()?);
+        let pos = self.pos();
+        let value = self.expr()?;
         if let Some(name) = self.after(Kw::As, Self::label)? {
             return Ok(XmlNamed { value, name, is_implied: false });
         }

@@ -108,7 +108,8 @@ impl PlParser<'_> {
         let names = self.loop_names()?;
         self.sql.expect(Kw::In)?;
         if self.at_cursor_of_loop() {
-            let (pos, cursor) = (self.sql.pos(), self.cursor_variable()?);
+            let pos = self.sql.pos();
+            let cursor = self.cursor_variable()?;
             if self.variables[cursor].cursor.is_none() {
                 return Err(self.sql.syntax_error(pos, "cursor FOR loop must use a bound cursor variable"));
             }
@@ -116,7 +117,8 @@ impl PlParser<'_> {
             let variable = self.declare_implicit(self.only_name(&names, "cursor")?, "record");
             return Ok(("FOR over cursor", PlLoop::Cursor { variable, cursor, arguments }));
         }
-        let (reverse_at, is_dynamic) = (self.sql.pos(), self.sql.at(Kw::Execute));
+        let reverse_at = self.sql.pos();
+        let is_dynamic = self.sql.at(Kw::Execute);
         let reverse = self.sql.eat_word("reverse");
         let length = self.length_until(&["loop", ".."], "SQL expression")?;
         if self.sql.peek_at(length) == Tk::DotDot {
@@ -163,7 +165,8 @@ impl PlParser<'_> {
 
     /// `EXIT` or `CONTINUE`, `[label] [WHEN condition]`.
     pub(super) fn exit(&mut self) -> Result<PlKind> {
-        let (pos, continues) = (self.sql.pos(), self.sql.at_word("continue"));
+        let pos = self.sql.pos();
+        let continues = self.sql.at_word("continue");
         self.sql.advance();
         let label = self.at_name().then(|| self.name()).transpose()?;
         let found = self.scopes.iter().rev().find(|scope| match &label {
@@ -194,7 +197,9 @@ impl PlParser<'_> {
 
     /// RETURN, RETURN NEXT and RETURN QUERY.
     pub(super) fn any_return(&mut self) -> Result<PlKind> {
-        let (pos, result, returns_set) = (self.sql.pos(), self.routine.result, self.routine.returns_set);
+        let pos = self.sql.pos();
+        let result = self.routine.result;
+        let returns_set = self.routine.returns_set;
         self.sql.advance();
         // A variable of that name is a value.
         let is_variable = self.sql.label_at(0).is_some_and(|name| lookup(&self.scopes, &[name]).is_some());

@@ -45,7 +45,8 @@ impl PlParser<'_> {
     /// The values of a bound cursor's arguments, by position or by name, in the order of the declaration.
     pub(super) fn cursor_arguments(&mut self, cursor: PlVariableId) -> Result<Vec<PlQueryId>> {
         let declared = &self.variables[cursor];
-        let (name, arguments) = (declared.name.clone(), declared.cursor.iter().flat_map(|bound| &bound.arguments));
+        let name = declared.name.clone();
+        let arguments = declared.cursor.iter().flat_map(|bound| &bound.arguments);
         let wanted: Vec<String> = arguments.map(|argument| self.variables[*argument].name.clone()).collect();
         match (wanted.is_empty(), self.sql.at(Tk::LParen)) {
             (true, false) => return Ok(Vec::new()),
@@ -59,7 +60,8 @@ impl PlParser<'_> {
         }
         let mut values = vec![None; wanted.len()];
         for written in 0..wanted.len() {
-            let (pos, mut at) = (self.sql.pos(), written);
+            let pos = self.sql.pos();
+            let mut at = written;
             if matches!(self.sql.peek_at(1), Tk::Assign | Tk::Arrow) {
                 let argument = self.sql.label()?.name;
                 self.sql.advance();
@@ -87,7 +89,8 @@ impl PlParser<'_> {
 
     /// FETCH and MOVE.
     pub(super) fn fetch(&mut self) -> Result<PlKind> {
-        let (pos, moves) = (self.sql.pos(), self.sql.at(Kw::Move));
+        let pos = self.sql.pos();
+        let moves = self.sql.at(Kw::Move);
         self.sql.advance();
         let (direction, is_single) = self.direction()?;
         let cursor = self.cursor_variable()?;

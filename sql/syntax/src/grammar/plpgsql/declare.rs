@@ -58,7 +58,8 @@ impl PlParser<'_> {
         }
         let scroll = self.scroll();
         let declared = if scroll.is_some() || self.sql.at(Kw::Cursor) {
-            let (cursor, data_type) = (Some(self.bound_cursor(&name, scroll)?), built_in("refcursor"));
+            let cursor = Some(self.bound_cursor(&name, scroll)?);
+            let data_type = built_in("refcursor");
             PlVariable {
                 name,
                 place,
@@ -102,7 +103,8 @@ impl PlParser<'_> {
         if self.sql.eat(Tk::LParen) {
             while arguments.is_empty() || self.sql.eat(Tk::Comma) {
                 let place = Some(self.place("statement block"));
-                let (name, data_type) = (self.new_name()?.name, self.data_type()?);
+                let name = self.new_name()?.name;
+                let data_type = self.data_type()?;
                 let variable = self.add_variable(&name, data_type);
                 self.variables[variable].place = place;
                 self.bind_name(&name, variable);

@@ -110,7 +110,8 @@ impl PlParser<'_> {
 
     /// `#variable_conflict …` and `#print_strict_params …`.
     fn options(&mut self) -> Result<(Option<&'static str>, Option<bool>)> {
-        let (mut conflict, mut print_strict_params) = (None, None);
+        let mut conflict = None;
+        let mut print_strict_params = None;
         while self.sql.text() == "#" {
             self.sql.advance();
             if self.sql.eat_word("variable_conflict") {
@@ -169,7 +170,8 @@ impl PlParser<'_> {
         self.places[place].0 = self.current_line();
         self.sql.expect(Kw::Begin)?;
         let statements = self.statements()?;
-        let (mut handlers, sqlstate) = (Vec::new(), self.variables.len());
+        let mut handlers = Vec::new();
+        let sqlstate = self.variables.len();
         if self.sql.eat_word("exception") {
             for name in ["sqlstate", "sqlerrm"] {
                 let variable = self.declare_implicit(name, "text");
@@ -205,7 +207,8 @@ impl PlParser<'_> {
 
     /// The string after SQLSTATE.
     fn sqlstate(&mut self) -> Result<String> {
-        let (pos, written) = (self.sql.pos(), self.sql.text());
+        let pos = self.sql.pos();
+        let written = self.sql.text();
         let code = self.sql.string()?;
         if !SqlState::is_code(&code) {
             return Err(self.sql.syntax_error(pos, format!("invalid SQLSTATE code at or near \"{written}\"")));

@@ -112,7 +112,8 @@ impl PlParser<'_> {
     /// `name[.name …]`, of which the first may be `$n`.
     pub(super) fn dotted_names(&mut self) -> Result<Vec<Ident>> {
         let first = if self.sql.at(Tk::Parameter) {
-            let (name, pos) = (self.sql.text().to_owned(), self.sql.pos());
+            let name = self.sql.text().to_owned();
+            let pos = self.sql.pos();
             self.sql.advance();
             Ident::at(name, pos)
         } else {

@@ -20,7 +20,9 @@ const EXPRESSION: &str = "SQL expression";
 impl PlParser<'_> {
     /// The number of tokens before one of `ends` outside brackets and CASE. `noun` names the text in errors.
     pub(super) fn length_until(&mut self, ends: &[&str], noun: &str) -> Result<usize> {
-        let (mut length, mut brackets, mut cases) = (0, 0_usize, 0_usize);
+        let mut length = 0;
+        let mut brackets = 0_usize;
+        let mut cases = 0_usize;
         let problem = loop {
             let token = self.sql.token_at(length);
             let is_field = length > 0 && self.sql.peek_at(length - 1) == Tk::Dot;
@@ -109,7 +111,8 @@ impl PlParser<'_> {
 
     /// `variable[.field][subscript]… := value`.
     pub(super) fn assignment(&mut self) -> Result<PlKind> {
-        let (start, first_query) = (self.sql.pos(), self.queries.len());
+        let start = self.sql.pos();
+        let first_query = self.queries.len();
         let names = self.dotted_names()?;
         let (variable, fields) = self.variable_of(&names)?;
         self.check_assignable(variable, start)?;
@@ -130,7 +133,9 @@ impl PlParser<'_> {
         let value = self.expression(&[";"])?;
         let text = self.sql.text_since(start);
         for query in &mut self.queries[first_query..] {
-            (query.parsed.text, query.start, query.noun) = (text.to_owned(), start, "PL/pgSQL assignment");
+            query.parsed.text = text.to_owned();
+            query.start = start;
+            query.noun = "PL/pgSQL assignment";
         }
         Ok(PlKind::Assign { variable, steps, value })
     }
@@ -167,8 +172,11 @@ impl PlParser<'_> {
         let routine_at = if self.sql.at([Kw::Create, Kw::Or]) { 3 } else { 1 };
         let creates_routine =
             self.sql.at(Kw::Create) && matches!(self.sql.keyword_at(routine_at), Some(Kw::Function | Kw::Procedure));
-        let (mut tokens, mut into, mut blank) = (Vec::<Token>::new(), None, 0..0);
-        let (mut parentheses, mut blocks) = (0_usize, 0_usize);
+        let mut tokens = Vec::<Token>::new();
+        let mut into = None;
+        let mut blank = 0..0;
+        let mut parentheses = 0_usize;
+        let mut blocks = 0_usize;
         loop {
             let previous = tokens.last().map(|token| token.kind);
             match self.sql.peek() {
@@ -191,7 +199,8 @@ impl PlParser<'_> {
             }
             tokens.push(self.sql.advance());
         }
-        let (first, end) = (start.offset().unwrap_or_default(), self.sql.token_at(0).start as usize);
+        let first = start.offset().unwrap_or_default();
+        let end = self.sql.token_at(0).start as usize;
         let text = match into {
             None => self.sql.text_since(start).to_owned(),
             Some(_) => {
@@ -207,7 +216,8 @@ impl PlParser<'_> {
     pub(super) fn execute(&mut self) -> Result<PlKind> {
         self.sql.advance();
         let text = self.expression(&[";", "into", "using"])?;
-        let (mut using, mut into) = (Vec::new(), None);
+        let mut using = Vec::new();
+        let mut into = None;
         loop {
             if into.is_none() && self.sql.eat(Kw::Into) {
                 into = Some(self.destination()?);

@@ -139,7 +139,8 @@ impl AggregateState for Floats {
     fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
         if self.count == 0 && !self.average {
             // The identity of addition: a sum of negative zeros keeps its sign, and an average does not.
-            (self.sum, self.single_sum) = (-0.0, -0.0);
+            self.sum = -0.0;
+            self.single_sum = -0.0;
         }
         match &args[0] {
             Datum::Null => return Ok(()),

@@ -167,7 +167,8 @@ fn checked(plain: usize, skips_nulls: bool, unique_keys: bool) -> Box<dyn Aggreg
         || Ok(Datum::Json("{  }".into())),
         || Draft::Object(Vec::new()).into_datum(),
     ];
-    let (inner, keys) = ((AGGREGATES[plain].state)(), unique_keys.then(Default::default));
+    let inner = (AGGREGATES[plain].state)();
+    let keys = unique_keys.then(Default::default);
     Box::new(Checked { inner, skips_nulls, keys, key_type: DataType::TEXT, empty: empty[plain], has_rows: false })
 }
 

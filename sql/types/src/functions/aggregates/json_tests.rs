@@ -13,9 +13,11 @@ fn documents_are_those_of_postgres() {
         let result = state.finish(&context).expect("no error");
         assert_eq!(text::to_string(&result, function.result, &context).unwrap(), expected, "{name}");
     };
-    let (one, word) = (Datum::Int4(1), Datum::text("a"));
+    let one = Datum::Int4(1);
+    let word = Datum::text("a");
     check("json_agg", &[], "");
-    let (ones, words) = (std::slice::from_ref(&one), std::slice::from_ref(&word));
+    let ones = std::slice::from_ref(&one);
+    let words = std::slice::from_ref(&word);
     check("json_agg", &[ones, &[Datum::Null], words], "[1, null, \"a\"]");
     check("jsonb_agg", &[ones, &[Datum::Null]], "[1, null]");
     check(

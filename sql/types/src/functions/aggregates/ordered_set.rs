@@ -30,7 +30,10 @@ struct Percentile {
 
 impl Percentile {
     fn boxed(is_continuous: bool) -> Box<dyn AggregateState> {
-        let (element, fraction, wanted, values) = (DataType::FLOAT8, Datum::Null, Vec::new(), Vec::new());
+        let element = DataType::FLOAT8;
+        let fraction = Datum::Null;
+        let wanted = Vec::new();
+        let values = Vec::new();
         Box::new(Self { is_continuous, element, fraction, expected: None, wanted, count: 0, values, bytes: 0 })
     }
 

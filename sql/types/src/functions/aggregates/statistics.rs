@@ -39,7 +39,9 @@ impl AggregateState for ExactSquares {
         let [Datum::Int8(count), Datum::Numeric(sum), Datum::Numeric(squares)] = sums else {
             return Err(mistyped("variance", sums));
         };
-        (self.count, self.sum, self.squares) = (*count, sum.clone(), squares.clone());
+        self.count = *count;
+        self.sum = sum.clone();
+        self.squares = squares.clone();
         Ok(())
     }
 
@@ -126,7 +128,8 @@ impl AggregateState for Pairs {
         self.sum_x += x;
         self.sum_y += y;
         if self.count > 1.0 {
-            let (from_x, from_y) = (x * self.count - self.sum_x, y * self.count - self.sum_y);
+            let from_x = x * self.count - self.sum_x;
+            let from_y = y * self.count - self.sum_y;
             let scale = 1.0 / (self.count * (self.count - 1.0));
             self.spread_x += from_x * from_x * scale;
             self.spread_y += from_y * from_y * scale;
@@ -135,7 +138,8 @@ impl AggregateState for Pairs {
             check_overflow(was_finite, sums.into_iter().any(f64::is_infinite))?;
         } else {
             let spread = |finite: bool| if finite { 0.0 } else { f64::NAN };
-            (self.spread_x, self.spread_y) = (spread(x.is_finite()), spread(y.is_finite()));
+            self.spread_x = spread(x.is_finite());
+            self.spread_y = spread(y.is_finite());
             self.spread_xy = spread(x.is_finite() && y.is_finite());
         }
         Ok(())

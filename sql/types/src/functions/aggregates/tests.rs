@@ -21,7 +21,8 @@ fn every_growing_result_has_a_limit() {
         let mut named = collect::AGGREGATES.iter().chain(json::AGGREGATES).filter(|function| function.name == name);
         let function =
             if matches!(args[0], Datum::Text(_)) && name == "array_agg" { named.nth(1) } else { named.next() };
-        let (mut state, context) = ((function.unwrap().state)(), EvalContext::detached());
+        let mut state = (function.unwrap().state)();
+        let context = EvalContext::detached();
         let failed = (0..50).find_map(|row| Some((row, state.update(&context, &args).err()?.state())));
         assert_eq!(failed, Some((fitting, SqlState::PROGRAM_LIMIT_EXCEEDED)), "{name}");
     }

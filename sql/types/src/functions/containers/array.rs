@@ -86,7 +86,8 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     })
     .nullable(),
     scalar("trim_array", &[ANY, T::INT4], ANY, |_, args| {
-        let (from, count) = (array(&args[0])?, int4(&args[1])?);
+        let from = array(&args[0])?;
+        let count = int4(&args[1])?;
         let length = from.dimensions.first().map_or(0, |dimension| dimension.0);
         let Some(kept) = u32::try_from(count).ok().and_then(|count| length.checked_sub(count)) else {
             let message = format!("number of elements to trim must be between 0 and {length}");
@@ -191,7 +192,8 @@ fn cut_to_table(_: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
 
 /// Length and lower bound of the dimension that the second argument names.
 fn dimension(args: &[Datum]) -> Result<Option<(u32, i32)>> {
-    let (from, wanted) = (array(&args[0])?, int4(&args[1])?);
+    let from = array(&args[0])?;
+    let wanted = int4(&args[1])?;
     Ok(usize::try_from(wanted).ok().and_then(|wanted| from.dimensions.get(wanted.checked_sub(1)?).copied()))
 }
 
@@ -256,7 +258,8 @@ fn join(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
     if args[0].is_null() || args[1].is_null() {
         return Ok(Datum::Null);
     }
-    let (from, separator) = (array(&args[0])?, string(&args[1])?);
+    let from = array(&args[0])?;
+    let separator = string(&args[1])?;
     let null = match args.get(2) {
         None | Some(Datum::Null) => None,
         Some(text) => Some(string(text)?),
@@ -318,7 +321,8 @@ fn slice(args: &[Datum]) -> Result<Datum> {
         let Some((length, first)) = array.dimensions.get(at) else { continue };
         let first = i64::from(*first);
         let last = first + i64::from(*length) - 1;
-        let (lower, upper) = (lower.unwrap_or(first).max(first), upper.unwrap_or(last).min(last));
+        let lower = lower.unwrap_or(first).max(first);
+        let upper = upper.unwrap_or(last).min(last);
         nothing |= lower > upper;
         ranges.push(((lower - first).max(0) as usize, (upper - first).max(0) as usize));
     }

@@ -75,7 +75,8 @@ impl Array {
 }
 
 fn sort(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
-    let (from, descending) = (array(&args[0])?, args.get(1).map_or(Ok(false), boolean)?);
+    let from = array(&args[0])?;
+    let descending = args.get(1).map_or(Ok(false), boolean)?;
     if from.elements.len() > 1 {
         from.require_order()?;
     }

@@ -80,7 +80,8 @@ fn extend(array: &mut Array, first: i64, last: i64) -> Result<()> {
     let (length, lower) = array.dimensions[0];
     let lower = i64::from(lower);
     let upper = lower + i64::from(length) - 1;
-    let (new_lower, new_upper) = (lower.min(first), upper.max(last));
+    let new_lower = lower.min(first);
+    let new_upper = upper.max(last);
     if new_upper - new_lower >= MAX_ELEMENTS {
         let message = format!("array size exceeds the maximum allowed ({MAX_ELEMENTS})");
         return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
@@ -158,7 +159,8 @@ fn set_slice(args: &[Datum], data_type: T) -> Result<Datum> {
     bounds.resize(target.dimensions.len(), (None, None));
     if let [(lower, upper)] = bounds.as_slice() {
         let (length, first) = target.dimensions[0];
-        let (lower, upper) = (lower.unwrap_or(first.into()), upper.unwrap_or(i64::from(first) + i64::from(length) - 1));
+        let lower = lower.unwrap_or(first.into());
+        let upper = upper.unwrap_or(i64::from(first) + i64::from(length) - 1);
         if lower > upper {
             return changed(target);
         }
@@ -168,7 +170,8 @@ fn set_slice(args: &[Datum], data_type: T) -> Result<Datum> {
     for ((lower, upper), (length, first)) in bounds.iter().zip(&target.dimensions) {
         let first = i64::from(*first);
         let last = first + i64::from(*length) - 1;
-        let (lower, upper) = (lower.unwrap_or(first), upper.unwrap_or(last));
+        let lower = lower.unwrap_or(first);
+        let upper = upper.unwrap_or(last);
         if lower < first || upper > last {
             return Err(out_of_range());
         }

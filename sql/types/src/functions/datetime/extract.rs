@@ -203,7 +203,8 @@ fn moment_field(
         return infinite_field(unit, name, value, us == i64::MAX);
     }
     let local = zoned.map_or(us, |context| local_from_utc(&context.time_zone(), us));
-    let (days, time_us) = (local.div_euclid(DAY_US), local.rem_euclid(DAY_US));
+    let days = local.div_euclid(DAY_US);
+    let time_us = local.rem_euclid(DAY_US);
     if let Some(found) = time_field(unit, time_us).or_else(|| day_field(unit, days)) {
         return Ok(Some(found));
     }
@@ -252,7 +253,9 @@ fn interval_field(unit: &str, name: &str, value: &Datum, interval: &Interval) ->
             _ => interval_field(unit, name, value, &Interval::default()).map(|_| None),
         };
     }
-    let (years, months, us) = (i64::from(interval.months / 12), i64::from(interval.months % 12), interval.microseconds);
+    let years = i64::from(interval.months / 12);
+    let months = i64::from(interval.months % 12);
+    let us = interval.microseconds;
     if let Some(found) = time_field(unit, us) {
         return Ok(Some(found));
     }

@@ -50,7 +50,8 @@ fn is_written(name: &str, text: &str) -> bool {
 
 /// Cuts a template into its pieces.
 pub(crate) fn pieces(template: &str) -> Result<Vec<Piece>> {
-    let (mut pieces, mut rest) = (Vec::new(), template);
+    let mut pieces = Vec::new();
+    let mut rest = template;
     let literal = |pieces: &mut Vec<Piece>, text: &str, quoted: bool| match pieces.last_mut() {
         Some(Piece::Literal { text: last, quoted: same }) if *same == quoted => last.push_str(text),
         _ => pieces.push(Piece::Literal { text: text.to_owned(), quoted }),
@@ -58,7 +59,8 @@ pub(crate) fn pieces(template: &str) -> Result<Vec<Piece>> {
     while let Some(first) = rest.chars().next() {
         alluvium_base::supervision::poll()?;
         if first == '"' {
-            let (mut inside, mut characters) = (String::new(), rest[1..].char_indices());
+            let mut inside = String::new();
+            let mut characters = rest[1..].char_indices();
             let mut end = rest.len();
             while let Some((at, character)) = characters.next() {
                 match character {
@@ -79,7 +81,9 @@ pub(crate) fn pieces(template: &str) -> Result<Vec<Piece>> {
             rest = &rest[2..];
             continue;
         }
-        let (mut fill, mut is_translated, mut body) = (true, false, rest);
+        let mut fill = true;
+        let mut is_translated = false;
+        let mut body = rest;
         loop {
             let prefix = body.get(..2).map(str::to_ascii_uppercase);
             match prefix.as_deref() {

@@ -46,7 +46,9 @@ fn out_of_range(message: String) -> SqlError {
 }
 
 fn date(args: &[Datum]) -> Result<i64> {
-    let (year, month, day) = (int4(&args[0])?, int4(&args[1])?, int4(&args[2])?);
+    let year = int4(&args[0])?;
+    let month = int4(&args[1])?;
+    let day = int4(&args[2])?;
     // There is no year 0; -1 is 1 BC.
     let astronomical = if year < 0 { year.saturating_add(1) } else { year };
     let valid = year != 0
@@ -60,7 +62,9 @@ fn date(args: &[Datum]) -> Result<i64> {
 }
 
 fn time(args: &[Datum]) -> Result<i64> {
-    let (hour, minute, second) = (int4(&args[0])?, int4(&args[1])?, float8(&args[2])?);
+    let hour = int4(&args[0])?;
+    let minute = int4(&args[1])?;
+    let second = float8(&args[2])?;
     let seconds_us = (second * 1e6).round_ties_even();
     let total = (i64::from(hour) * HOUR_US + i64::from(minute) * MINUTE_US).saturating_add(seconds_us as i64);
     let valid = (0..=24).contains(&hour)
@@ -74,7 +78,8 @@ fn time(args: &[Datum]) -> Result<i64> {
 }
 
 fn local(args: &[Datum]) -> Result<i64> {
-    let (days, time_us) = (date(&args[..3])?, time(&args[3..6])?);
+    let days = date(&args[..3])?;
+    let time_us = time(&args[3..6])?;
     timestamp_from_parts(days, time_us).ok_or_else(|| out_of_range("timestamp out of range".into()))
 }
 

@@ -107,11 +107,13 @@ pub static MOMENTS: &[ScalarFunction] = &[
         }))
     }),
     scalar("timezone", &[T::INTERVAL, T::TIMESTAMPTZ], T::TIMESTAMP, |_, args| {
-        let (shift, utc) = (zone_interval(&args[0])?, moment(&args[1])?);
+        let shift = zone_interval(&args[0])?;
+        let utc = moment(&args[1])?;
         Ok(Datum::Timestamp(if is_infinite(utc) { utc } else { check_timestamp(utc.checked_add(shift))? }))
     }),
     scalar("timezone", &[T::INTERVAL, T::TIMESTAMP], T::TIMESTAMPTZ, |_, args| {
-        let (shift, local) = (zone_interval(&args[0])?, moment(&args[1])?);
+        let shift = zone_interval(&args[0])?;
+        let local = moment(&args[1])?;
         Ok(Datum::Timestamptz(if is_infinite(local) { local } else { check_timestamp(local.checked_sub(shift))? }))
     }),
     scalar("timezone", &[T::TEXT, T::TIMETZ], T::TIMETZ, |context, args| {
@@ -200,11 +202,13 @@ fn age(left: i64, right: i64) -> Result<Datum> {
     let mut days = later.day as i32 - earlier.day as i32;
     let mut months = (later.year - earlier.year) * 12 + later.month as i32 - earlier.month as i32;
     if microseconds < 0 {
-        (microseconds, days) = (microseconds + DAY_US, days - 1);
+        microseconds += DAY_US;
+        days -= 1;
     }
     if days < 0 {
         // Days are borrowed from the month of the earlier date.
-        (days, months) = (days + days_in_month(earlier.year, earlier.month) as i32, months - 1);
+        days += days_in_month(earlier.year, earlier.month) as i32;
+        months -= 1;
     }
     let sign = if left >= right { 1 } else { -1 };
     Ok(Datum::Interval(std::sync::Arc::new(Interval {
@@ -219,7 +223,8 @@ fn justify(value: Interval, hours: bool, days: bool) -> Result<Datum> {
         return Ok(Datum::Interval(value.into()));
     }
     let overflow = || SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, "interval out of range");
-    let (mut total_days, mut microseconds) = (i64::from(value.days), value.microseconds);
+    let mut total_days = i64::from(value.days);
+    let mut microseconds = value.microseconds;
     let mut months = i64::from(value.months);
     if hours {
         total_days += microseconds / DAY_US;
@@ -231,18 +236,24 @@ fn justify(value: Interval, hours: bool, days: bool) -> Result<Datum> {
     }
     // One sign for all fields that are brought together.
     if days && hours && (months > 0 && (total_days < 0 || total_days == 0 && microseconds < 0)) {
-        (total_days, months) = (total_days + 30, months - 1);
+        total_days += 30;
+        months -= 1;
     } else if days && hours && (months < 0 && (total_days > 0 || total_days == 0 && microseconds > 0)) {
-        (total_days, months) = (total_days - 30, months + 1);
+        total_days -= 30;
+        months += 1;
     } else if days && !hours && months > 0 && total_days < 0 {
-        (total_days, months) = (total_days + 30, months - 1);
+        total_days += 30;
+        months -= 1;
     } else if days && !hours && months < 0 && total_days > 0 {
-        (total_days, months) = (total_days - 30, months + 1);
+        total_days -= 30;
+        months += 1;
     }
     if hours && total_days > 0 && microseconds < 0 {
-        (microseconds, total_days) = (microseconds + DAY_US, total_days - 1);
+        microseconds += DAY_US;
+        total_days -= 1;
     } else if hours && total_days < 0 && microseconds > 0 {
-        (microseconds, total_days) = (microseconds - DAY_US, total_days + 1);
+        microseconds -= DAY_US;
+        total_days += 1;
     }
     let months = i32::try_from(months).map_err(|_| overflow())?;
     let days = i32::try_from(total_days).map_err(|_| overflow())?;

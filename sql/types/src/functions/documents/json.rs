@@ -190,7 +190,10 @@ pub(crate) fn members(text: &str) -> Result<Vec<(String, &str)>> {
 /// Splits the text between the brackets at top-level commas.
 fn pieces(text: &str) -> Result<Vec<&str>> {
     let bytes = text.as_bytes();
-    let (mut pieces, mut depth, mut start, mut at) = (Vec::new(), 0, 1, 0);
+    let mut pieces = Vec::new();
+    let mut depth = 0;
+    let mut start = 1;
+    let mut at = 0;
     while at < bytes.len() {
         match bytes[at] {
             b'"' => at += string_end(&text[at..]) - 1,

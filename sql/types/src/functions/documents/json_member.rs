@@ -247,7 +247,8 @@ fn convert(node: Node<'_>, to: T, base: &Datum, key: &str, context: &EvalContext
 
 /// The dimensions of nested JSON arrays, which their first elements decide. There is at least one.
 fn dimensions(node: Node<'_>) -> Result<Vec<(u32, i32)>> {
-    let (mut found, mut next) = (Vec::new(), Some(node));
+    let mut found = Vec::new();
+    let mut next = Some(node);
     while let Some(items) = next.map(Node::items).transpose()?.flatten() {
         if found.len() == Array::MAX_DIMENSIONS {
             let message =

@@ -213,7 +213,9 @@ pub(crate) fn set(args: &[Datum], create: bool, kind: Edit) -> Result<Datum> {
         let message = format!("path element at position {} is null", at + 1);
         return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
     }
-    let (from, steps, new) = (jsonb(&args[0])?, path(&args[1])?, jsonb(&args[2])?);
+    let from = jsonb(&args[0])?;
+    let steps = path(&args[1])?;
+    let new = jsonb(&args[2])?;
     if !from.is_container() {
         return Err(invalid("cannot set path in scalar"));
     }

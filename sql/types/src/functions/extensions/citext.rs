@@ -50,7 +50,8 @@ static FUNCTIONS: &[ScalarFunction] = &[
     scalar("split_part", &[C, C, T::INT4], S, split_part),
     scalar("strpos", &[C, C], T::INT4, |_, args| position(&lower(string(&args[0])?), &lower(string(&args[1])?))),
     scalar("translate", &[C, C, S], S, |_, args| {
-        let (from, to) = (string(&args[1])?, string(&args[2])?);
+        let from = string(&args[1])?;
+        let to = string(&args[2])?;
         Ok(Datum::text(translate(&translate(string(&args[0])?, &lower(from), to)?, &upper(from), to)?))
     }),
 ];

@@ -28,7 +28,8 @@ pub static EXTENSION: AvailableExtension = AvailableExtension {
 /// The haversine formula, for points of longitude and latitude in degrees.
 fn miles_between(a: Point, b: Point) -> f64 {
     let radians = |degrees: f64| degrees / 360.0 * TAU;
-    let (across, along) = ((radians(a.x) - radians(b.x)).abs(), (radians(a.y) - radians(b.y)).abs());
+    let across = (radians(a.x) - radians(b.x)).abs();
+    let along = (radians(a.y) - radians(b.y)).abs();
     let across = if across > PI { TAU - across } else { across };
     let [across, along] = [across, along].map(|angle| (angle / 2.0).sin());
     let half_chord = (along * along + radians(a.y).cos() * radians(b.y).cos() * across * across).sqrt();

@@ -137,7 +137,8 @@ impl Measure {
     }
 
     fn of(self, a: &Datum, b: &Datum, context: &EvalContext) -> Result<f32> {
-        let (a, b) = (string(a)?, string(b)?);
+        let a = string(a)?;
+        let b = string(b)?;
         match self {
             Self::Whole => similarity(a, b),
             Self::Word | Self::StrictWord => word_similarity(a, b, self == Self::StrictWord, context),
@@ -234,14 +235,16 @@ pub fn of_regular_expression(expression: &str) -> BTreeSet<Trigram> {
         return BTreeSet::new();
     }
     // Nothing is read between the first group or bracket and the last.
-    let (start, end) = (expression.find(['(', '[', '{']), expression.rfind([')', ']', '}']));
+    let start = expression.find(['(', '[', '{']);
+    let end = expression.rfind([')', ']', '}']);
     let (before, after) = match start {
         Some(start) => {
             (&expression[..=start], &expression[end.filter(|end| *end > start).unwrap_or(expression.len())..])
         }
         None => (expression, ""),
     };
-    let (mut pattern, mut rest) = (String::from("%"), before.chars().chain(after.chars()).peekable());
+    let mut pattern = String::from("%");
+    let mut rest = before.chars().chain(after.chars()).peekable();
     while let Some(next) = rest.next() {
         let is_certain = (next.is_alphanumeric() || next == ' ') && !matches!(rest.peek(), Some('*' | '?' | '{'));
         pattern.push(if is_certain { next } else { '%' });
@@ -256,7 +259,8 @@ pub fn greatest_similarity(shared: usize, count: usize) -> f32 {
 
 /// Shared trigrams among all of both texts, from 0 to 1.
 fn similarity(a: &str, b: &str) -> Result<f32> {
-    let (a, b) = (trigrams(a)?, trigrams(b)?);
+    let a = trigrams(a)?;
+    let b = trigrams(b)?;
     let shared = a.intersection(&b).count();
     let all = a.len() + b.len() - shared;
     Ok(if all == 0 { 0.0 } else { shared as f32 / all as f32 })
@@ -265,7 +269,9 @@ fn similarity(a: &str, b: &str) -> Result<f32> {
 /// The similarity of `word` and the best stretch of the trigrams of `text`. As in PostgreSQL the search is greedy: the stretch is
 /// extended at its end, and its beginning moves on whenever that makes it more similar.
 fn word_similarity(word: &str, text: &str, whole_words: bool, context: &EvalContext) -> Result<f32> {
-    let (wanted, mut sequence, mut starts) = (trigrams(word)?, Vec::<Trigram>::new(), Vec::<usize>::new());
+    let wanted = trigrams(word)?;
+    let mut sequence = Vec::<Trigram>::new();
+    let mut starts = Vec::<usize>::new();
     for word in words(text) {
         starts.push(sequence.len());
         add_word(word, &mut sequence)?;
@@ -273,9 +279,11 @@ fn word_similarity(word: &str, text: &str, whole_words: bool, context: &EvalCont
     let is_wanted: Vec<bool> = sequence.iter().map(|trigram| wanted.contains(trigram)).collect();
     let Some(first) = (0..sequence.len()).find(|at| whole_words || is_wanted[*at]) else { return Ok(0.0) };
     // The last occurrences of the trigrams so far. Only these change the similarity, so that repetitions cost nothing.
-    let (mut lasts, mut latest) = (BTreeSet::<usize>::new(), hashbrown::HashMap::new());
+    let mut lasts = BTreeSet::<usize>::new();
+    let mut latest = hashbrown::HashMap::new();
     let next_word = |from: usize| starts.get(starts.partition_point(|start| *start < from)).copied();
-    let (mut best, mut start) = (0.0f32, first);
+    let mut best = 0.0f32;
+    let mut start = first;
     for end in first..sequence.len() {
         context.session.check_interrupt()?;
         if let Some(earlier) = latest.insert(sequence[end], end) {
@@ -285,7 +293,9 @@ fn word_similarity(word: &str, text: &str, whole_words: bool, context: &EvalCont
         if !if whole_words { next_word(end + 1).unwrap_or(sequence.len()) == end + 1 } else { is_wanted[end] } {
             continue;
         }
-        let (mut shared, mut others, mut highest) = (0, 0, 0.0);
+        let mut shared = 0;
+        let mut others = 0;
+        let mut highest = 0.0;
         let earliest = start;
         let mut within = lasts.range(earliest..).rev().copied().peekable();
         while let Some(at) = within.next() {
@@ -297,7 +307,8 @@ fn word_similarity(word: &str, text: &str, whole_words: bool, context: &EvalCont
                 let from = within.peek().map_or(earliest, |before| before + 1);
                 let beginning = if whole_words { next_word(from) } else { Some(from) };
                 if let Some(beginning) = beginning.filter(|beginning| *beginning <= at) {
-                    (highest, start) = (similarity, beginning);
+                    highest = similarity;
+                    start = beginning;
                 }
             }
         }

@@ -72,7 +72,9 @@ fn time_based(context: &EvalContext) -> Datum {
     node[0] |= 1;
     let sequence = [0x80 | random[6] & 0x3F, random[7]];
     let rest: [u8; 8] = std::array::from_fn(|at| if at < 2 { sequence[at] } else { node[at - 2] });
-    let (low, middle, high) = (ticks as u32, (ticks >> 32) as u16, (ticks >> 48) as u16 & 0x0FFF | 0x1000);
+    let low = ticks as u32;
+    let middle = (ticks >> 32) as u16;
+    let high = (ticks >> 48) as u16 & 0x0FFF | 0x1000;
     known(uuid::Uuid::from_fields(low, middle, high, &rest))
 }
 

@@ -61,7 +61,8 @@ fn range_types(given: DataType, catalog: Option<&dyn TypeLookup>) -> Option<Rang
         let known = catalog.and_then(|catalog| catalog.range_types(given.base_oid()));
         return Some(known.unwrap_or(RangeTypes { range, multirange, subtype: open }));
     }
-    let (subtype, range) = (given.base.range_subtype()?, given.base.range_of_multirange().unwrap_or(given.base));
+    let subtype = given.base.range_subtype()?;
+    let range = given.base.range_of_multirange().unwrap_or(given.base);
     let multirange = TYPES.iter().find(|info| info.base.range_of_multirange() == Some(range))?.base;
     Some(RangeTypes { range: DataType::new(range), multirange: DataType::new(multirange), subtype })
 }

@@ -272,7 +272,8 @@ fn select<F: Overload>(
     });
     keep_best(&mut candidates, |candidate| {
         let preferred = |position: &usize| {
-            let (want, given) = (candidate.wants[*position], given[*position]);
+            let want = candidate.wants[*position];
+            let given = given[*position];
             !candidate.is_polymorphic(*position)
                 && (want.same_type(given) || want.category() == given.category() && want.is_preferred())
         };

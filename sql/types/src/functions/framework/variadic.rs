@@ -23,9 +23,11 @@ pub fn spread_function(called: &FunctionRef) -> FunctionRef {
 }
 
 fn spread(context: &EvalContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
-    let (name, last) = (string(&args[0])?, args.len() - 1);
+    let name = string(&args[0])?;
+    let last = args.len() - 1;
     let function = variadic_function(name).ok_or_else(|| SqlError::internal(format!("{name} is not variadic")))?;
-    let (mut values, mut types) = (args[1..last].to_vec(), types[1..last].to_vec());
+    let mut values = args[1..last].to_vec();
+    let mut types = types[1..last].to_vec();
     match &args[last] {
         // Only `format` takes a null array for an empty one.
         Datum::Null if name == "format" => {}

@@ -61,7 +61,8 @@ pub fn partition_hash(key: &[Datum], types: &[DataType]) -> Result<u64> {
 
 /// The 64-bit hash of a value; its low half with seed 0 is the 32-bit one.
 pub(super) fn of_value(value: &Datum, base: BaseType, seed: u64) -> Result<u64> {
-    let (of_integer, of_float) = (|value| of_integer(value, seed), |value| of_float(value, seed));
+    let of_integer = |value| of_integer(value, seed);
+    let of_float = |value| of_float(value, seed);
     Ok(match value {
         Datum::Null => 0,
         Datum::Bool(value) => of_integer((*value).into()),
@@ -117,7 +118,8 @@ fn of_span(span: &Span, subtype: BaseType, seed: u64) -> Result<u64> {
         Bound::Excluded(value) => of_value(value, subtype, seed).map(|value| (value, 0)),
         Bound::Unbounded => Ok((0, 0x08)),
     };
-    let ((lower, lower_flag), (upper, upper_flag)) = (of_bound(&span.lower)?, of_bound(&span.upper)?);
+    let (lower, lower_flag) = of_bound(&span.lower)?;
+    let (upper, upper_flag) = of_bound(&span.upper)?;
     Ok(rotate_halves(of_integer(lower_flag | upper_flag << 1, seed) ^ lower) ^ upper)
 }
 

@@ -71,7 +71,8 @@ fn syntax(message: &str) -> SqlError {
 impl Template {
     fn read(text: &str) -> Result<Self> {
         let mut template = Template { fill: true, ..Self::default() };
-        let (mut rest, mut shifted) = (text, false);
+        let mut rest = text;
+        let mut shifted = false;
         while let Some(first) = rest.chars().next() {
             alluvium_base::supervision::poll()?;
             let starts = |word: &str| rest.get(..word.len()).is_some_and(|head| head.eq_ignore_ascii_case(word));
@@ -220,7 +221,9 @@ fn print(template: &Template, integer: &str, fraction: &str, places: usize, nega
     };
     let mut printer = Printer { out: String::new(), negative, sign_pending, started: false };
     let leading = template.integer.saturating_sub(integer.len());
-    let (mut position, mut place, mut after_point) = (0, 0, false);
+    let mut position = 0;
+    let mut place = 0;
+    let mut after_point = false;
     // In fill mode off, zeros at the end of the fraction go unless a 0 asks for them.
     let finite = !integer.starts_with(|c: char| c.is_ascii_alphabetic());
     let kept = match template.fill || overflow {
@@ -334,7 +337,8 @@ fn roman(value: &Numeric, upper: bool, fill: bool) -> Result<String> {
 
 fn exponent(value: &Numeric, template: &Template) -> Result<Datum> {
     if !value.is_finite() {
-        let (integer, fraction) = ("#".repeat(template.integer), "#".repeat(template.fraction + 4));
+        let integer = "#".repeat(template.integer);
+        let fraction = "#".repeat(template.fraction + 4);
         return Ok(Datum::text(format!(" {integer}.{fraction}")));
     }
     let scientific = |value: &Numeric| value.leading_exponent().unwrap_or(0);
@@ -360,7 +364,10 @@ fn exponent(value: &Numeric, template: &Template) -> Result<Datum> {
 
 /// Reads the digits, sign and point of a text where the template has theirs.
 fn to_number(text: &str, template: &Template) -> Result<Numeric> {
-    let (mut negative, mut digits, mut point, mut wanted) = (false, String::new(), false, 0);
+    let mut negative = false;
+    let mut digits = String::new();
+    let mut point = false;
+    let mut wanted = 0;
     let places = template.integer + template.fraction;
     let trimmed = text.trim();
     for (index, character) in trimmed.char_indices() {

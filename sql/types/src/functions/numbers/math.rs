@@ -164,7 +164,8 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     }),
     scalar("lcm", &[T::NUMERIC, T::NUMERIC], T::NUMERIC, |_, args| {
         let divisor = gcd_numeric(args)?;
-        let (a, b) = (numeric(&args[0])?, numeric(&args[1])?);
+        let a = numeric(&args[0])?;
+        let b = numeric(&args[1])?;
         if divisor.is_zero() || !divisor.is_finite() {
             return Ok(Datum::Numeric(divisor));
         }
@@ -194,7 +195,9 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     }),
     scalar("trim_scale", &[T::NUMERIC], T::NUMERIC, |_, args| Ok(Datum::Numeric(numeric(&args[0])?.trim_scale()))),
     scalar("width_bucket", &[T::NUMERIC, T::NUMERIC, T::NUMERIC, T::INT4], T::INT4, |_, args| {
-        let (value, low, high) = (numeric(&args[0])?, numeric(&args[1])?, numeric(&args[2])?);
+        let value = numeric(&args[0])?;
+        let low = numeric(&args[1])?;
+        let high = numeric(&args[2])?;
         let count = i64::from(int4(&args[3])?);
         let infinite = !low.is_finite() || !high.is_finite();
         check_buckets(count, low == high, value.is_nan() || low.is_nan() || high.is_nan(), infinite)?;
@@ -206,7 +209,9 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         Ok(Datum::Int4(part.to_i64().unwrap_or(0) as i32 + 1))
     }),
     scalar("width_bucket", &[T::FLOAT8, T::FLOAT8, T::FLOAT8, T::INT4], T::INT4, |_, args| {
-        let (value, low, high) = (float8(&args[0])?, float8(&args[1])?, float8(&args[2])?);
+        let value = float8(&args[0])?;
+        let low = float8(&args[1])?;
+        let high = float8(&args[2])?;
         let count = int4(&args[3])?;
         let infinite = low.is_infinite() || high.is_infinite();
         check_buckets(count.into(), low == high, value.is_nan() || low.is_nan() || high.is_nan(), infinite)?;
@@ -293,7 +298,8 @@ fn remainder(a: i64, b: i64) -> Result<i64> {
 }
 
 fn power(args: &[Datum]) -> Result<Datum> {
-    let (base, exponent) = (float8(&args[0])?, float8(&args[1])?);
+    let base = float8(&args[0])?;
+    let exponent = float8(&args[1])?;
     let invalid = |message| Err(SqlError::new(SqlState::INVALID_ARGUMENT_FOR_POWER_FUNCTION, message));
     if base == 0.0 && exponent < 0.0 {
         return invalid("zero raised to a negative power is undefined");
@@ -318,12 +324,14 @@ fn lcm(a: i64, b: i64) -> i128 {
 }
 
 fn gcd_numeric(args: &[Datum]) -> Result<Numeric> {
-    let (a, b) = (numeric(&args[0])?, numeric(&args[1])?);
+    let a = numeric(&args[0])?;
+    let b = numeric(&args[1])?;
     if !a.is_finite() || !b.is_finite() {
         return Ok(Numeric::NAN);
     }
     let scale = i32::from(a.scale().max(b.scale()).unwrap_or(0));
-    let (mut a, mut b) = (a.abs(), b.abs());
+    let mut a = a.abs();
+    let mut b = b.abs();
     while !b.is_zero() {
         alluvium_base::supervision::poll()?;
         (a, b) = (b.clone(), a.rem(&b)?);

@@ -75,7 +75,8 @@ fn hundreds_in_words(number: usize) -> String {
 
 /// An amount in English. As in PostgreSQL, two spaces follow a round thousand.
 fn cash_words(amount: i64) -> String {
-    let (dollars, cents) = (amount.unsigned_abs() / 100, amount.unsigned_abs() % 100);
+    let dollars = amount.unsigned_abs() / 100;
+    let cents = amount.unsigned_abs() % 100;
     let mut words = String::from(if amount < 0 { "minus " } else { "" });
     let scales = ["", " thousand ", " million ", " billion ", " trillion ", " quadrillion "];
     for (power, scale) in scales.into_iter().enumerate().rev() {

@@ -46,7 +46,8 @@ impl Generator {
 
     fn draw(&self) -> Option<u64> {
         let mut state = self.0.get()?.lock();
-        let (first, both) = (state[0], state[0] ^ state[1]);
+        let first = state[0];
+        let both = state[0] ^ state[1];
         *state = [first.rotate_left(24) ^ both ^ both << 16, both.rotate_left(37)];
         Some(first.wrapping_mul(5).rotate_left(7).wrapping_mul(9))
     }
@@ -82,7 +83,8 @@ fn invalid(message: impl Into<String>) -> SqlError {
 const WRONG_ORDER: &str = "lower bound must be less than or equal to upper bound";
 
 fn between(context: &EvalContext, args: &[Datum]) -> Result<i64> {
-    let (low, high) = (int8(&args[0])?, int8(&args[1])?);
+    let low = int8(&args[0])?;
+    let high = int8(&args[1])?;
     if low > high {
         return Err(invalid(WRONG_ORDER));
     }
@@ -90,7 +92,8 @@ fn between(context: &EvalContext, args: &[Datum]) -> Result<i64> {
 }
 
 fn between_numerics(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
-    let (low, high) = (numeric(&args[0])?, numeric(&args[1])?);
+    let low = numeric(&args[0])?;
+    let high = numeric(&args[1])?;
     if let Some((side, bound)) = [("lower", low), ("upper", high)].into_iter().find(|(_, bound)| !bound.is_finite()) {
         return Err(invalid(format!("{side} bound cannot be {}", if bound.is_nan() { "NaN" } else { "infinity" })));
     }
@@ -103,7 +106,9 @@ fn between_numerics(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
 
 /// The Box-Muller transform.
 pub(crate) fn normal(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
-    let (mean, deviation) = (args.first().map_or(Ok(0.0), float8)?, args.get(1).map_or(Ok(1.0), float8)?);
-    let (radius, turn) = (1.0 - fraction(context), 1.0 - fraction(context));
+    let mean = args.first().map_or(Ok(0.0), float8)?;
+    let deviation = args.get(1).map_or(Ok(1.0), float8)?;
+    let radius = 1.0 - fraction(context);
+    let turn = 1.0 - fraction(context);
     Ok(Datum::Float8(deviation * ((-2.0 * radius.ln()).sqrt() * (std::f64::consts::TAU * turn).sin()) + mean))
 }

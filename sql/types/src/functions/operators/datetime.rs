@@ -218,7 +218,8 @@ fn map_interval(value: &Interval, scale: impl Fn(f64) -> f64) -> Result<Interval
         return Err(interval_out_of_range());
     }
     let round_us = |seconds: f64| (seconds * 1e6).round() / 1e6;
-    let (whole_months, whole_days) = (months.trunc(), days.trunc());
+    let whole_months = months.trunc();
+    let whole_days = days.trunc();
     let month_remainder_days = round_us((months - whole_months) * 30.0);
     let mut seconds = round_us((days - whole_days + month_remainder_days - month_remainder_days.trunc()) * 86_400.0);
     let mut total_days = whole_days + month_remainder_days.trunc();

@@ -56,7 +56,8 @@ pub fn concatenate_arrays(left: &Arc<Array>, right: &Arc<Array>) -> Result<Datum
             .with_detail("Arrays with differing dimensions are not compatible for concatenation.")
     };
     let lengths = |dimensions: &[(u32, i32)]| dimensions.iter().map(|dimension| dimension.0).collect::<Vec<_>>();
-    let (left_lengths, right_lengths) = (lengths(&left.dimensions), lengths(&right.dimensions));
+    let left_lengths = lengths(&left.dimensions);
+    let right_lengths = lengths(&right.dimensions);
     let dimensions = if left_lengths.len() == right_lengths.len() {
         if left_lengths[1..] != right_lengths[1..] {
             return Err(incompatible());

@@ -48,7 +48,8 @@ fn bytea_like(args: &[Datum]) -> Result<bool> {
 
 /// [`like`] in an encoding where `character_bytes` gives a character's length from its first byte.
 fn like_bytes(text: &[u8], pattern: &[u8], character_bytes: impl Fn(u8) -> usize) -> Result<bool> {
-    let (mut at, mut wanted) = (0, 0);
+    let mut at = 0;
+    let mut wanted = 0;
     // Where to go on when a character does not fit: behind the last `%`, one character further in the text.
     let mut retry: Option<(usize, usize)> = None;
     loop {
@@ -95,7 +96,8 @@ fn like_bytes(text: &[u8], pattern: &[u8], character_bytes: impl Fn(u8) -> usize
                 if wanted - *after > POLLED_PREFIX_BYTES {
                     alluvium_base::supervision::poll()?;
                 }
-                (at, wanted) = (*from, *after);
+                at = *from;
+                wanted = *after;
             }
             _ => return Ok(false),
         }

@@ -22,19 +22,23 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("encode", &[T::BYTEA, T::TEXT], T::TEXT, |_, args| encode(bytea(&args[0])?, string(&args[1])?)),
     scalar("decode", &[T::TEXT, T::TEXT], T::BYTEA, |_, args| decode(string(&args[0])?, string(&args[1])?)),
     scalar("get_byte", &[T::BYTEA, T::INT4], T::INT4, |_, args| {
-        let (from, index) = (bytea(&args[0])?, int4(&args[1])?);
+        let from = bytea(&args[0])?;
+        let index = int4(&args[1])?;
         let byte = usize::try_from(index).ok().and_then(|index| from.get(index));
         byte.map(|byte| Datum::Int4((*byte).into())).ok_or_else(|| index_error(index.into(), from.len()))
     }),
     scalar("set_byte", &[T::BYTEA, T::INT4, T::INT4], T::BYTEA, |_, args| {
-        let (mut from, index) = (bytea(&args[0])?.to_vec(), int4(&args[1])?);
-        let (length, value) = (from.len(), int4(&args[2])? as u8);
+        let mut from = bytea(&args[0])?.to_vec();
+        let index = int4(&args[1])?;
+        let length = from.len();
+        let value = int4(&args[2])? as u8;
         let byte = usize::try_from(index).ok().and_then(|index| from.get_mut(index));
         *byte.ok_or_else(|| index_error(index.into(), length))? = value;
         Ok(Datum::Bytea(from.into()))
     }),
     scalar("get_bit", &[T::BYTEA, T::INT8], T::INT4, |_, args| {
-        let (from, index) = (bytea(&args[0])?, int8(&args[1])?);
+        let from = bytea(&args[0])?;
+        let index = int8(&args[1])?;
         let byte = usize::try_from(index).ok().and_then(|index| from.get(index / 8));
         let byte = byte.ok_or_else(|| index_error(index, from.len() * 8))?;
         Ok(Datum::Int4((byte >> (index % 8) & 1).into()))
@@ -76,7 +80,8 @@ const BASE64: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz
 fn encode(from: &[u8], encoding: &str) -> Result<Datum> {
     Ok(Datum::text(match encoding.to_ascii_lowercase().as_str() {
         "hex" => {
-            let (_reserved, mut out) = (reserve_value(2 * from.len())?, String::with_capacity(2 * from.len()));
+            let _reserved = reserve_value(2 * from.len())?;
+            let mut out = String::with_capacity(2 * from.len());
             pieces(from).try_for_each(|piece| piece.map(|piece| crate::text::put_hex(piece, &mut out)))?;
             out
         }
@@ -119,7 +124,10 @@ fn decode(from: &str, encoding: &str) -> Result<Datum> {
 
 pub(crate) fn decode_base64(from: &str) -> Result<Vec<u8>> {
     let invalid = |message: String| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message);
-    let (mut out, mut group, mut digits, mut padding) = (Vec::with_capacity(from.len() * 3 / 4), 0u32, 0, 0);
+    let mut out = Vec::with_capacity(from.len() * 3 / 4);
+    let mut group = 0u32;
+    let mut digits = 0;
+    let mut padding = 0;
     for character in from.chars() {
         if matches!(character, ' ' | '\t' | '\n' | '\r') {
             continue;
@@ -141,7 +149,8 @@ pub(crate) fn decode_base64(from: &str) -> Result<Vec<u8>> {
         digits += 1;
         if digits == 4 {
             out.extend_from_slice(&group.to_be_bytes()[1..4 - padding.min(2)]);
-            (group, digits) = (0, 0);
+            group = 0;
+            digits = 0;
         }
     }
     match digits {

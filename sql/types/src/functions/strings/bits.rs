@@ -20,7 +20,8 @@ fn datum(value: BitString) -> Result<Datum> {
 }
 
 fn combine(args: &[Datum], name: &str, with: fn(bool, bool) -> bool) -> Result<Datum> {
-    let (left, right) = (bits(&args[0])?, bits(&args[1])?);
+    let left = bits(&args[0])?;
+    let right = bits(&args[1])?;
     if left.len() != right.len() {
         let message = format!("cannot {name} bit strings of different sizes");
         return Err(SqlError::new(SqlState::STRING_DATA_LENGTH_MISMATCH, message));
@@ -37,7 +38,8 @@ fn shift(value: &BitString, by: i64) -> Result<Datum> {
 
 /// `start` counts from 1; what lies outside is left out.
 fn part(args: &[Datum]) -> Result<Datum> {
-    let (value, start) = (bits(&args[0])?, i64::from(int4(&args[1])?));
+    let value = bits(&args[0])?;
+    let start = i64::from(int4(&args[1])?);
     let end = match args.get(2) {
         None => i64::from(value.len()),
         Some(length) => match i64::from(int4(length)?) {
@@ -63,7 +65,9 @@ fn join(parts: &[&BitString]) -> Result<Datum> {
 }
 
 fn overlay(args: &[Datum]) -> Result<Datum> {
-    let (value, new, start) = (bits(&args[0])?, bits(&args[1])?, int4(&args[2])?);
+    let value = bits(&args[0])?;
+    let new = bits(&args[1])?;
+    let start = int4(&args[2])?;
     let length = args.get(3).map_or(Ok(new.len() as i32), int4)?;
     if start <= 0 {
         return Err(SqlError::new(SqlState::SUBSTRING_ERROR, "negative substring length not allowed"));
@@ -104,7 +108,8 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("overlay", &[T::BIT, T::BIT, T::INT4, T::INT4], T::BIT, |_, args| overlay(args)),
     scalar("position", &[T::BIT, T::BIT], T::INT4, |_, args| {
         // Unlike a text, an empty bit string is found nowhere in an empty one.
-        let (whole, part) = (bits(&args[0])?, bits(&args[1])?);
+        let whole = bits(&args[0])?;
+        let part = bits(&args[1])?;
         Ok(Datum::Int4(if whole.is_empty() { 0 } else { position(whole, part)? }))
     }),
     scalar("get_bit", &[T::BIT, T::INT4], T::INT4, |_, args| {
@@ -112,7 +117,8 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         Ok(Datum::Int4(value.get(place(value, int4(&args[1])?)?).into()))
     }),
     scalar("set_bit", &[T::BIT, T::INT4, T::INT4], T::BIT, |_, args| {
-        let (value, new) = (bits(&args[0])?, int4(&args[2])?);
+        let value = bits(&args[0])?;
+        let new = int4(&args[2])?;
         let at = place(value, int4(&args[1])?)?;
         if !matches!(new, 0 | 1) {
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "new bit must be 0 or 1"));

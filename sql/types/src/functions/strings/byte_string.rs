@@ -60,14 +60,17 @@ fn send(context: &EvalContext, value: &Datum, data_type: T) -> Result<Datum> {
 }
 
 fn trim(args: &[Datum], start: bool, end: bool) -> Result<Datum> {
-    let (bytes, removed) = (bytea(&args[0])?, bytea(&args[1])?);
+    let bytes = bytea(&args[0])?;
+    let removed = bytea(&args[1])?;
     let first = if start { bytes.iter().take_while(|byte| removed.contains(byte)).count() } else { 0 };
     let behind = if end { bytes[first..].iter().rev().take_while(|byte| removed.contains(byte)).count() } else { 0 };
     Ok(Datum::Bytea(bytes.slice(first..bytes.len() - behind)))
 }
 
 fn overlay(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
-    let (bytes, placed, start) = (bytea(&args[0])?, bytea(&args[1])?, int8(&args[2])? - 1);
+    let bytes = bytea(&args[0])?;
+    let placed = bytea(&args[1])?;
+    let start = int8(&args[2])? - 1;
     if start < 0 {
         return Err(SqlError::new(SqlState::SUBSTRING_ERROR, "negative substring length not allowed"));
     }
@@ -77,7 +80,9 @@ fn overlay(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
 }
 
 fn set_bit(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
-    let (mut bytes, index, bit) = (bytea(&args[0])?.to_vec(), int8(&args[1])?, int4(&args[2])?);
+    let mut bytes = bytea(&args[0])?.to_vec();
+    let index = int8(&args[1])?;
+    let bit = int4(&args[2])?;
     let Some(at) = usize::try_from(index).ok().filter(|at| at / 8 < bytes.len()) else {
         return Err(super::binary_string::index_error(index, bytes.len() * 8));
     };

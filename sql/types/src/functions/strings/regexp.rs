@@ -21,7 +21,8 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         Ok(found.map_or(Datum::Null, |found| group(text, &found, usize::from(found.len() > 1))))
     }),
     scalar("substring", &[S, S, S], S, |_, args| {
-        let (text, pattern) = (string(&args[0])?, similar(string(&args[1])?, escape(&args[2])?)?);
+        let text = string(&args[0])?;
+        let pattern = similar(string(&args[1])?, escape(&args[2])?)?;
         let found = Pattern::new(&pattern, Options::default())?.find(text, 0)?;
         Ok(found.map_or(Datum::Null, |found| group(text, &found, usize::from(found.len() > 1))))
     }),
@@ -97,7 +98,8 @@ fn like_escape(pattern: &str, escape: Option<char>) -> String {
     if escape == Some('\\') {
         return pattern.to_owned();
     }
-    let (mut out, mut escaped) = (String::with_capacity(pattern.len()), false);
+    let mut out = String::with_capacity(pattern.len());
+    let mut escaped = false;
     for next in pattern.chars() {
         if Some(next) == escape && !escaped {
             out.push('\\');
@@ -143,7 +145,9 @@ fn similar(pattern: &str, escape: Option<char>) -> Result<String> {
         Some(rest) => (format!("{ASCII_MARK}^(?:"), rest),
         None => (String::from("^(?:"), pattern),
     };
-    let (mut chars, mut brackets, mut quotes) = (pattern.chars(), Brackets::default(), 0);
+    let mut chars = pattern.chars();
+    let mut brackets = Brackets::default();
+    let mut quotes = 0;
     while let Some(next) = chars.next() {
         match next {
             _ if Some(next) == escape => match chars.next() {
@@ -194,7 +198,8 @@ pub(crate) fn texts(parts: Vec<Datum>) -> Result<Datum> {
 
 /// Reads flags; whether `g` was among them stands beside the options.
 fn options(flags: &str) -> Result<(Options, bool)> {
-    let (mut options, mut all) = (Options::default(), false);
+    let mut options = Options::default();
+    let mut all = false;
     for flag in flags.chars() {
         if flag == 'g' {
             all = true;
@@ -263,9 +268,11 @@ pub(crate) fn replace(args: &[Datum], flags: &str, start: i32, wanted: Option<i3
         Some(number) => number as usize,
         None => usize::from(!all),
     };
-    let (pattern, text, replacement) =
-        (Pattern::new(string(&args[1])?, options)?, string(&args[0])?, string(&args[2])?);
-    let (mut out, mut copied) = (String::new(), 0);
+    let pattern = Pattern::new(string(&args[1])?, options)?;
+    let text = string(&args[0])?;
+    let replacement = string(&args[2])?;
+    let mut out = String::new();
+    let mut copied = 0;
     for (number, found) in (1..).zip(pattern.matches(text, start_at(text, start)?)) {
         let found = found?;
         let Some((from, to)) = found[0] else { break };
@@ -350,7 +357,9 @@ fn substr(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
 pub(crate) fn split(args: &[Datum], function: &str) -> Result<Vec<Datum>> {
     let text = string(&args[0])?;
     let pattern = compile(function, &args[1], args.get(2).map_or(Ok(""), string)?)?;
-    let (mut parts, mut copied, mut previous_end) = (Vec::new(), 0, 0);
+    let mut parts = Vec::new();
+    let mut copied = 0;
+    let mut previous_end = 0;
     for found in pattern.matches(text, 0) {
         let Some((from, to)) = found?[0] else { continue };
         if from < text.len() && to > previous_end {
@@ -368,7 +377,8 @@ pub(crate) fn matches(_: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
         return Ok(Box::new(std::iter::empty()));
     }
     let (options, all) = options(args.get(2).map_or(Ok(""), string)?)?;
-    let (text, pattern) = (string(&args[0])?, Pattern::new(string(&args[1])?, options)?);
+    let text = string(&args[0])?;
+    let pattern = Pattern::new(string(&args[1])?, options)?;
     let found: Vec<_> = pattern.matches(text, 0).take(if all { usize::MAX } else { 1 }).collect::<Result<_>>()?;
     let text = args[0].clone();
     Ok(Box::new(found.into_iter().map(move |found| Ok(vec![groups(string(&text)?, &found)?]))))

@@ -40,7 +40,8 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("substring", &[T::BYTEA, T::INT4, T::INT4], T::BYTEA, |_, args| substring_bytes(args)),
     scalar("position", &[T::TEXT, T::TEXT], T::INT4, |_, args| position(string(&args[0])?, string(&args[1])?)),
     scalar("position", &[T::BYTEA, T::BYTEA], T::INT4, |_, args| {
-        let (bytes, wanted) = (bytea(&args[0])?, bytea(&args[1])?);
+        let bytes = bytea(&args[0])?;
+        let wanted = bytea(&args[1])?;
         if wanted.is_empty() {
             return Ok(Datum::Int4(1));
         }
@@ -59,7 +60,8 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("rtrim", &[T::TEXT], T::TEXT, |_, args| trim(args, false, true)),
     scalar("rtrim", &[T::TEXT, T::TEXT], T::TEXT, |_, args| trim(args, false, true)),
     scalar("replace", &[T::TEXT, T::TEXT, T::TEXT], T::TEXT, |_, args| {
-        let (from, old) = (string(&args[0])?, string(&args[1])?);
+        let from = string(&args[0])?;
+        let old = string(&args[1])?;
         match old.is_empty() {
             true => Ok(args[0].clone()),
             false => replace(from, old, string(&args[2])?),
@@ -67,11 +69,13 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     }),
     scalar("split_part", &[T::TEXT, T::TEXT, T::INT4], T::TEXT, |_, args| split_part(args)),
     scalar("left", &[T::TEXT, T::INT4], T::TEXT, |_, args| {
-        let (from, wanted) = (string(&args[0])?, int4(&args[1])?);
+        let from = string(&args[0])?;
+        let wanted = int4(&args[1])?;
         Ok(Datum::text(&from[..place(from, wanted)]))
     }),
     scalar("right", &[T::TEXT, T::INT4], T::TEXT, |_, args| {
-        let (from, wanted) = (string(&args[0])?, int4(&args[1])?);
+        let from = string(&args[0])?;
+        let wanted = int4(&args[1])?;
         // The last n characters, or all but the first -n.
         let cut = if wanted >= 0 {
             from.chars().count().saturating_sub(wanted as usize)
@@ -85,7 +89,8 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("rpad", &[T::TEXT, T::INT4], T::TEXT, |_, args| pad(args, false)),
     scalar("rpad", &[T::TEXT, T::INT4, T::TEXT], T::TEXT, |_, args| pad(args, false)),
     scalar("repeat", &[T::TEXT, T::INT4], T::TEXT, |_, args| {
-        let (from, times) = (string(&args[0])?, int4(&args[1])?.max(0) as usize);
+        let from = string(&args[0])?;
+        let times = int4(&args[1])?.max(0) as usize;
         let _reserved = reserve_value(from.len().saturating_mul(times))?;
         Ok(Datum::text(from.repeat(times)))
     }),
@@ -243,7 +248,8 @@ pub(crate) fn append(out: &mut String, piece: &str) -> Result<()> {
 }
 
 fn replace(text: &str, old: &str, new: &str) -> Result<Datum> {
-    let (mut out, mut copied) = (String::new(), 0);
+    let mut out = String::new();
+    let mut copied = 0;
     for (at, _) in text.match_indices(old) {
         out.push_str(&text[copied..at]);
         append(&mut out, new)?;
@@ -272,7 +278,9 @@ fn trim(args: &[Datum], left: bool, right: bool) -> Result<Datum> {
 }
 
 fn split_part(args: &[Datum]) -> Result<Datum> {
-    let (from, separator, field) = (string(&args[0])?, string(&args[1])?, int4(&args[2])?);
+    let from = string(&args[0])?;
+    let separator = string(&args[1])?;
+    let field = int4(&args[2])?;
     if field == 0 {
         return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "field position must not be zero"));
     }
@@ -289,20 +297,24 @@ fn split_part(args: &[Datum]) -> Result<Datum> {
 }
 
 fn pad(args: &[Datum], left: bool) -> Result<Datum> {
-    let (from, wanted) = (string(&args[0])?, int4(&args[1])?.max(0) as usize);
+    let from = string(&args[0])?;
+    let wanted = int4(&args[1])?.max(0) as usize;
     let fill = args.get(2).map_or(Ok(" "), string)?;
     let present = from.chars().count();
     if present >= wanted || fill.is_empty() {
         return Ok(Datum::text(&from[..character_at(from, wanted)]));
     }
     let _reserved = reserve_value(from.len() + (wanted - present).saturating_mul(if fill.is_ascii() { 1 } else { 4 }))?;
-    let (missing, each) = (wanted - present, fill.chars().count());
+    let missing = wanted - present;
+    let each = fill.chars().count();
     let filler = fill.repeat(missing / each) + &fill[..character_at(fill, missing % each)];
     Ok(Datum::text(if left { filler + from } else { from.to_owned() + &filler }))
 }
 
 fn overlay(args: &[Datum]) -> Result<Datum> {
-    let (from, new, start) = (string(&args[0])?, string(&args[1])?, int4(&args[2])?);
+    let from = string(&args[0])?;
+    let new = string(&args[1])?;
+    let start = int4(&args[2])?;
     if start <= 0 {
         return Err(SqlError::new(SqlState::SUBSTRING_ERROR, "negative substring length not allowed"));
     }

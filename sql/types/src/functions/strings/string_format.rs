@@ -17,7 +17,9 @@ pub(crate) fn format(context: &EvalContext, args: &[Datum], types: &[DataType]) 
     if args[0].is_null() {
         return Ok(Datum::Null);
     }
-    let (mut rest, mut out, mut next) = (string(&args[0])?, String::new(), 1usize);
+    let mut rest = string(&args[0])?;
+    let mut out = String::new();
+    let mut next = 1usize;
     let unterminated = || invalid("unterminated format() type specifier").with_hint("For a single \"%\" use \"%%\".");
     while let Some(at) = rest.find('%') {
         out.push_str(&rest[..at]);
@@ -33,11 +35,13 @@ pub(crate) fn format(context: &EvalContext, args: &[Datum], types: &[DataType]) 
             if number == 0 {
                 return Err(invalid("format specifies argument 0, but arguments are numbered from 1"));
             }
-            (position, rest) = (Some(number), after);
+            position = Some(number);
+            rest = after;
         }
         let mut left = false;
         while let Some(after) = rest.strip_prefix('-') {
-            (left, rest) = (true, after);
+            left = true;
+            rest = after;
         }
         let mut width = 0i64;
         if let Some(mut after) = rest.strip_prefix('*') {
@@ -63,7 +67,8 @@ pub(crate) fn format(context: &EvalContext, args: &[Datum], types: &[DataType]) 
             };
             rest = after;
         } else if let (Some(number), after) = leading_number(rest) {
-            (width, rest) = (number as i64, after);
+            width = number as i64;
+            rest = after;
         }
         let conversion = rest.chars().next().ok_or_else(unterminated)?;
         rest = &rest[conversion.len_utf8()..];

@@ -224,7 +224,8 @@ fn explode(context: &EvalContext, list: &Datum) -> Result<Vec<Row>> {
         };
         let (grantee, rest) = split_role(item, '=').ok_or_else(malformed)?;
         let (letters, grantor) = rest.split_once('/').ok_or_else(malformed)?;
-        let (grantee, grantor) = (role_oid(context, grantee)?, role_oid(context, grantor)?);
+        let grantee = role_oid(context, grantee)?;
+        let grantor = role_oid(context, grantor)?;
         let mut letters = letters.chars().peekable();
         while let Some(letter) = letters.next() {
             let word = privilege_word(letter).ok_or_else(malformed)?;

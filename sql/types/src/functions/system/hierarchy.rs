@@ -121,7 +121,8 @@ fn satisfies_hash_partition(context: &EvalContext, args: &[Datum], types: &[T]) 
     let catalog = context.types().ok_or_else(|| SqlError::internal("there is no catalog"))?;
     let expected = catalog.hash_partition_key(*table)?;
     if expected.len() != key.len() {
-        let (columns, given) = (expected.len(), key.len());
+        let columns = expected.len();
+        let given = key.len();
         return invalid(format!(
             "number of partitioning columns ({columns}) does not match number of partition keys provided ({given})"
         ));
@@ -129,7 +130,9 @@ fn satisfies_hash_partition(context: &EvalContext, args: &[Datum], types: &[T]) 
     let is_text = |of: T| matches!(of.base, BaseType::Text | BaseType::Varchar) && !of.array;
     for (at, (column, given)) in expected.iter().zip(&types[3..]).enumerate() {
         if !(column.same_type(*given) || is_text(*column) && is_text(*given)) {
-            let (at, column, given) = (at + 1, column.bare().name(context), given.bare().name(context));
+            let at = at + 1;
+            let column = column.bare().name(context);
+            let given = given.bare().name(context);
             return invalid(format!(
                 "column {at} of the partition key has type {column}, but supplied value is of type {given}"
             ));

@@ -121,7 +121,8 @@ fn part(whole: &[u8], start: i64, end: i64) -> Result<Datum> {
 /// A negative offset or length counts from the end.
 fn subpath(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let whole = bytes(&args[0])?;
-    let (count, offset) = (labels(whole).count() as i64, i64::from(int4(&args[1])?));
+    let count = labels(whole).count() as i64;
+    let offset = i64::from(int4(&args[1])?);
     let start = if offset < 0 { count + offset } else { offset };
     let length = args.get(2).map(int4).transpose()?.map_or(count, i64::from);
     part(whole, start, if length < 0 { count + length } else { start + length })
@@ -129,7 +130,8 @@ fn subpath(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
 
 /// The position of the first occurrence of a path in another from an offset on, or -1.
 fn index(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
-    let (whole, wanted) = (bytes(&args[0])?, bytes(&args[1])?);
+    let whole = bytes(&args[0])?;
+    let wanted = bytes(&args[1])?;
     let offset = args.get(2).map_or(Ok(0), int4)?;
     let start = if offset < 0 { offset + labels(whole).count() as i32 } else { offset };
     let mut places = (0..).zip(super::ancestors(whole));

@@ -51,7 +51,8 @@ struct Item<'a> {
 
 impl<'a> Item<'a> {
     fn read(scanner: &mut Scanner<'a>) -> Result<Self> {
-        let (is_negated, mut words) = (scanner.eat('!'), Vec::new());
+        let is_negated = scanner.eat('!');
+        let mut words = Vec::new();
         if is_negated && scanner.rest.chars().next().is_none_or(|next| next == '.') {
             let message = format!("lquery syntax error at character {}", scanner.position());
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).with_detail("Empty labels are not allowed."));
@@ -127,7 +128,8 @@ pub(super) fn matches(path: &[u8], pattern: &[u8]) -> Result<bool> {
     for item in items(&String::from_utf8_lossy(pattern))? {
         let (fewest, most) = item.repeats.unwrap_or(if item.words.is_empty() { (0, MAX_LEVELS) } else { (1, 1) });
         // The number of matching labels that end here, and the last beginning that is far enough back.
-        let (mut run, mut start) = (0, None);
+        let mut run = 0;
+        let mut start = None;
         let ends = (0..matched.len()).map(|end| {
             run = if end > 0 && item.matches(labels[end - 1])? { run + 1 } else { 0 };
             start = end.checked_sub(fewest).filter(|at| matched[*at]).or(start);

@@ -54,7 +54,8 @@ impl TidAliases {
     pub(super) fn alias_of(&self, tid: &Bytes) -> [u8; NARROW_BYTES] {
         let State { first, tids, numbers, bytes } = &mut *self.0.lock();
         let number = numbers.get(tid).copied().unwrap_or_else(|| {
-            let (number, tid) = ((*first + tids.len() as u64) % NUMBERS, Bytes::copy_from_slice(tid));
+            let number = (*first + tids.len() as u64) % NUMBERS;
+            let tid = Bytes::copy_from_slice(tid);
             *bytes += tid.len() + ENTRY_BYTES;
             numbers.insert(tid.clone(), number);
             tids.push_back(tid);
@@ -64,7 +65,8 @@ impl TidAliases {
             && let Some(oldest) = tids.pop_front()
         {
             numbers.remove(&oldest);
-            (*first, *bytes) = ((*first + 1) % NUMBERS, *bytes - oldest.len() - ENTRY_BYTES);
+            *first = (*first + 1) % NUMBERS;
+            *bytes = *bytes - oldest.len() - ENTRY_BYTES;
         }
         let offset = u64::from(OFFSETS.start) + number % (1 << NUMBER_BITS_IN_OFFSET);
         let [_, _, alias @ ..] = ((number >> NUMBER_BITS_IN_OFFSET) << u16::BITS | offset).to_be_bytes();

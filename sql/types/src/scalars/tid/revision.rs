@@ -69,11 +69,13 @@ mod tests {
 
     #[test]
     fn versions_sort_by_key_and_are_read_back() {
-        let (context, mut before) = (EvalContext::detached(), Bytes::new());
+        let context = EvalContext::detached();
+        let mut before = Bytes::new();
         for key in [1_u128, 16_383, 0, 16_384, (1 << 31) - 1, u128::MAX] {
             for revision in [0, 1, 15, 16, 255, 256, u32::MAX] {
                 let tid = tid_with_revision(&of_key_number(key.into()), revision);
-                let (mut text, mut binary) = (String::new(), Vec::new());
+                let mut text = String::new();
+                let mut binary = Vec::new();
                 format(&tid, &mut text);
                 encode(&tid, &context, &mut binary);
                 assert_eq!(parse(&text, &context).unwrap(), tid, "{text}");

@@ -165,7 +165,8 @@ impl Encoding {
     /// Appends the whole characters at the beginning of `bytes`, and returns their length. After an error `text` has those before it.
     /// Panics unless the encoding [is foreign](Encoding::is_foreign).
     pub fn decode_part(self, bytes: &[u8], text: &mut String) -> Result<usize> {
-        let (table, mut at) = (self.0.expect("UTF-8 is not converted"), 0);
+        let table = self.0.expect("UTF-8 is not converted");
+        let mut at = 0;
         while at < bytes.len()
             && let Some((character, length)) = table.first_character(&bytes[at..])?
         {

@@ -131,7 +131,8 @@ impl Multibyte {
         };
         let all = (0x80..=0xFF).chain(0x8000..=0xFFFF).chain(three_bytes).chain(four_bytes);
         let mut characters: HashMap<u32, char> = all.filter_map(known).collect();
-        let (mut codes, mut only_read) = (HashMap::new(), Vec::new());
+        let mut codes = HashMap::new();
+        let mut only_read = Vec::new();
         for word in self.differences() {
             if let Some(range) = word.strip_prefix('-') {
                 let refused = range_of(range);

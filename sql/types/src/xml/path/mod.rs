@@ -57,7 +57,10 @@ fn check_size(text: &str) -> Result<()> {
     if text.len() > MAX_BYTES {
         return Err(too_complex());
     }
-    let (mut quote, mut separators, mut nesting, mut deepest) = (None, 0, 0usize, 0);
+    let mut quote = None;
+    let mut separators = 0;
+    let mut nesting = 0usize;
+    let mut deepest = 0;
     for c in text.chars() {
         match (quote, c) {
             (Some(open), _) => quote = quote.filter(|_| c != open),

@@ -146,7 +146,8 @@ impl Generator<'_> {
         let mut body = String::new();
         for step in steps {
             let arguments = step.arguments.iter().map(|of| variable(&concrete(of, "text"))).collect();
-            let (target, call) = (variable(&concrete(&step.result, "text")), written(step, arguments));
+            let target = variable(&concrete(&step.result, "text"));
+            let call = written(step, arguments);
             body += &format!("BEGIN {target} := (SELECT {call}); EXCEPTION WHEN OTHERS THEN END; ");
         }
         let digits = 1 + self.random.below(4);

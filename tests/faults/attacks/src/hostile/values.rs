@@ -115,7 +115,8 @@ pub(super) fn is_known(data_type: &str) -> bool {
 pub(super) fn value(random: &mut Random, data_type: &str, digits: u64) -> String {
     let (_, recipes) = RECIPES.iter().find(|(name, _)| *name == data_type).unwrap_or(&RECIPES[0]);
     let recipe = pick(random, recipes);
-    let (size, depth) = (magnitude(random, digits), magnitude(random, digits.min(5)));
+    let size = magnitude(random, digits);
+    let depth = magnitude(random, digits.min(5));
     let target = if data_type == "bit" { "varbit" } else { data_type };
     format!("({})::{target}", recipe.replace('#', &size.to_string()).replace("~~", &depth.to_string()))
 }

@@ -71,7 +71,8 @@ impl Plane {
 
 /// A node holds at most one slot, and serves the role of that slot.
 fn check_role(node: &Running, instances: &[InstanceStatus]) -> Result<(), String> {
-    let (name, state) = (name(node.process.id), node.state());
+    let name = name(node.process.id);
+    let state = node.state();
     let slots: Vec<_> = instances.iter().filter(|status| status.nodes.iter().any(|node| node.name == name)).collect();
     let serves_its_slot = match slots[..] {
         [] => state == NodeState::Idle,

@@ -35,7 +35,8 @@ impl SimHost {
     /// A host, and the node's client of the log. A primary's life begins when that client asks for an epoch.
     pub fn new(plane: Arc<Plane>, process: Arc<Process>) -> (SimHost, Arc<SimLog>) {
         let state = Arc::new(Mutex::new(State::default()));
-        let (of_hook, weak_plane) = (state.clone(), Arc::downgrade(&plane));
+        let of_hook = state.clone();
+        let weak_plane = Arc::downgrade(&plane);
         let log = SimLog::new(process.clone());
         log.before_epoch_request(move || {
             let Some(plane) = weak_plane.upgrade() else { return };

@@ -136,7 +136,8 @@ async fn supervise(plane: Arc<Plane>, id: u64, options: FailoverOptions) {
         let process = plane.start_compute_process(id);
         let node = assemble(&plane, &process, options);
         let (stop, mut stopped) = watch::channel(false);
-        let (record, served) = (node.record.subscribe(), node.served.subscribe());
+        let record = node.record.subscribe();
+        let served = node.served.subscribe();
         plane.nodes.running.lock().insert(id, Running { process: process.clone(), stop, record, served });
         let own = process.clone();
         spawn(&process, "node", move || {
@@ -184,7 +185,8 @@ fn assemble(plane: &Arc<Plane>, process: &Arc<Process>, options: FailoverOptions
         drain_timeout: Duration::from_millis(options.drain_timeout_ms),
         owns_process: true,
     };
-    let (zone, peer_address) = (plane.zone_of(process.id), process.id.to_string());
+    let zone = plane.zone_of(process.id);
+    let peer_address = process.id.to_string();
     let record = Node { zone, peer_address, ..Node::new(process.id.to_string(), NodeState::Starting) };
     let record = watch::Sender::new(record);
     ComputeNode { host, clients, config, record, served: watch::Sender::new(Served::new(MAIN, log)) }

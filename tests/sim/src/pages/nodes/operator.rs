@@ -71,7 +71,8 @@ async fn act(plane: &Plane, action: Action, options: FailoverOptions) -> bool {
     let sim = &plane.sim;
     let draw = |low, high| sim.random(|random| random.between(low, high));
     let on_node = |fits: fn(&Running) -> bool, act: &dyn Fn(&Running)| {
-        let (spared, mut nodes) = (sim.with(|world| world.spared), plane.nodes.running());
+        let spared = sim.with(|world| world.spared);
+        let mut nodes = plane.nodes.running();
         nodes.retain(|node| fits(node) && spared != Some(node.process.id));
         sim.random(|random| random.one_of(&nodes)).inspect(act).is_some()
     };

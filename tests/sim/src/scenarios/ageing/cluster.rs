@@ -105,7 +105,8 @@ impl Cluster {
         let metadata: Arc<dyn MetadataClient> = Arc::new(RemoteMetadata(driver.metadata()));
         let (stop_node, mut stopped) = oneshot::channel();
         let node = tokio::spawn(async move {
-            let (_archiver, mut ticks) = (archiver, tokio::time::interval(TICK));
+            let _archiver = archiver;
+            let mut ticks = tokio::time::interval(TICK);
             loop {
                 node.run(&mut NoPeers).expect("a sound disk");
                 tokio::select! {
@@ -117,8 +118,9 @@ impl Cluster {
                 driver.serve(&mut node, |_| true);
             }
         });
-        let (directory, mut agents, stop_agents) =
-            (Directory::new(metadata.clone()), JoinSet::new(), watch::Sender::new(false));
+        let directory = Directory::new(metadata.clone());
+        let mut agents = JoinSet::new();
+        let stop_agents = watch::Sender::new(false);
         let mut hosts = Vec::new();
         let options = retention_options(site.window_us, dice, is_first);
         for (number, machine) in [Machine::FirstPageServer, Machine::SecondPageServer].into_iter().enumerate() {

@@ -55,10 +55,12 @@ impl PageWriter for Transaction<'_> {
 impl Database {
     /// Runs a transaction that is dated `time_us`. Returns its batch, and whether it has dropped a table.
     pub fn commit(&mut self, time_us: u64, dice: &Dice) -> (Bytes, bool) {
-        let (is_new, encoder) = (self.pages.is_empty(), BatchEncoder::new(self.lsn, MIN_PART_BYTES));
+        let is_new = self.pages.is_empty();
+        let encoder = BatchEncoder::new(self.lsn, MIN_PART_BYTES);
         let mut writer = Transaction { pages: &mut self.pages, encoder, touched: BTreeSet::new() };
         writer.encoder.begin();
-        let (table, at_hand) = (dice.between(1, TABLES) as u8, "all pages are at hand");
+        let table = dice.between(1, TABLES) as u8;
+        let at_hand = "all pages are at hand";
         let drops = self.tables.contains_key(&table) && dice.percent(3);
         if is_new {
             meta::initialize(&mut writer).expect("no page is there");
@@ -110,7 +112,8 @@ pub async fn read(client: &dyn PageClient, branch: BranchId, at: Lsn) -> Result<
 
 fn rows_of(pages: &Fetched) -> Result<Rows, TreeError> {
     let scan = |tree| {
-        let (mut cursor, mut rows) = (Cursor::new(pages, tree), Vec::new());
+        let mut cursor = Cursor::new(pages, tree);
+        let mut rows = Vec::new();
         let mut on_row = cursor.seek_first()?;
         while on_row {
             rows.push((cursor.key()[0], cursor.value().to_vec()));

@@ -47,7 +47,8 @@ impl Footprints {
             let mean = |days: &[[u64; NAMES.len()]]| {
                 days.iter().map(|day| day[number] as f64).sum::<f64>() / days.len() as f64
             };
-            let (early, late) = (mean(early), mean(late));
+            let early = mean(early);
+            let late = mean(late);
             assert!(
                 late <= early * TOLERANCE + ALLOWANCES[number],
                 "{name} have grown from a mean of {early:.0} to {late:.0}"

@@ -102,16 +102,18 @@ pub fn age(seed: u64, days: u64) -> Ageing {
 }
 
 async fn simulate(seed: u64, days: u64) -> Ageing {
-    let (dice, window_days) = (Dice::new(seed), (days / 20).clamp(2, 7));
+    let dice = Dice::new(seed);
+    let window_days = (days / 20).clamp(2, 7);
     let site = Site {
         bucket: Default::default(),
         disk: alluvium_logstore::disk::simulated::SimulatedDisk::new(),
         window_us: window_days * DAY_US,
     };
     let main = Model { branch: MAIN_BRANCH, begin: Lsn::ZERO, commits: Default::default(), wrong: Vec::new() };
-    let (cluster, branches) = (Cluster::start(&site, &dice, true), [(MAIN_NAME.to_owned(), (main, u64::MAX))].into());
-    let (mut run, mut footprints) =
-        (Run { dice, site, cluster, branches, expiring: None, report: Ageing::default() }, Footprints::default());
+    let cluster = Cluster::start(&site, &dice, true);
+    let branches = [(MAIN_NAME.to_owned(), (main, u64::MAX))].into();
+    let mut run = Run { dice, site, cluster, branches, expiring: None, report: Ageing::default() };
+    let mut footprints = Footprints::default();
     for day in 0..days {
         run.wait_until_served().await;
         if day == 0 {
@@ -187,7 +189,8 @@ impl Run {
         let longest_pause_us = (HOUR_US / 12).min(HOUR_US / errors_us.len() as u64);
         for error_us in errors_us {
             skip(self.dice.between(1, if self.dice.percent(50) { 1_000 } else { longest_pause_us }));
-            let (true_us, dated_us) = (now_us(), now_us().saturating_add_signed(*error_us));
+            let true_us = now_us();
+            let dated_us = now_us().saturating_add_signed(*error_us);
             let mut state = model.commits.back().map(|last| last.state.clone()).unwrap_or_default();
             let position = Lsn(state.lsn.since(model.begin));
             let (batch, has_dropped) = state.commit(dated_us, &self.dice);
@@ -220,12 +223,14 @@ impl Run {
                 .await
                 .expect("any branch but main can be deleted");
         }
-        let (restores, name) = (day % 6 == 5, format!("day-{day}"));
+        let restores = day % 6 == 5;
+        let name = format!("day-{day}");
         if !restores && day % 6 != 2 {
             return;
         }
         self.wait_until_served().await;
-        let (main, storage) = (self.branches[MAIN_NAME].0.clone(), &self.cluster.storage);
+        let main = self.branches[MAIN_NAME].0.clone();
+        let storage = &self.cluster.storage;
         let time_us = self.sample(&main);
         let source = Source::Branch(MAIN_NAME.to_owned(), BranchPoint::Time(time_us));
         let made = match restores {
@@ -237,7 +242,8 @@ impl Run {
             Err(refusal) if refusal.message.contains("ambiguous") && main.may_refuse(time_us) => return,
             Err(refusal) => panic!("day {day}: no branch of {time_us}: {}", refusal.message),
         };
-        let (mut model, reached) = (main.branched(BranchId(made.number), time_us), main.at(time_us).expect("sampled"));
+        let mut model = main.branched(BranchId(made.number), time_us);
+        let reached = main.at(time_us).expect("sampled");
         assert_eq!(
             (made.parent.map(|(_, lsn)| lsn), made.commit_us),
             (Some(reached.state.lsn), Some(reached.dated_us))
@@ -257,7 +263,8 @@ impl Run {
         for (name, (model, _)) in &self.branches {
             for _ in 0..if name == MAIN_NAME { 3 } else { 1 } {
                 let time_us = self.sample(model);
-                let (expected, what) = (model.at(time_us).expect("sampled"), format!("branch {name} at {time_us}"));
+                let expected = model.at(time_us).expect("sampled");
+                let what = format!("branch {name} at {time_us}");
                 let found = match self.cluster.storage.state_at(name, time_us).await {
                     Ok(found) => found,
                     Err(refusal) if refusal.message.contains("ambiguous") && model.may_refuse(time_us) => {

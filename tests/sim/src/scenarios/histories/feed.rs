@@ -51,7 +51,8 @@ fn read(cursor: &mut dyn FeedCursor) -> Result<Consumed> {
 
 /// Reads the feed until the node stops or fails.
 pub(super) fn consume(node: &Node) {
-    let (run, mut cursor) = (&node.link.run, open(node));
+    let run = &node.link.run;
+    let mut cursor = open(node);
     while !node.is_stopping.load(Ordering::Relaxed) {
         match read(&mut *cursor) {
             Ok(more) => {

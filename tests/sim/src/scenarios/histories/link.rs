@@ -78,9 +78,11 @@ impl LogClient for Link {
         branch: BranchId,
         from_lsn: Lsn,
     ) -> Result<BoxStream<'static, Result<LogChunk, LogError>>, LogError> {
-        let (run, process) = (self.run.clone(), self.process.clone());
+        let run = self.run.clone();
+        let process = self.process.clone();
         let chunks = futures::stream::unfold(from_lsn, move |from_lsn| {
-            let (run, process) = (run.clone(), process.clone());
+            let run = run.clone();
+            let process = process.clone();
             async move {
                 let chunk = next_chunk(&run, branch, from_lsn).await;
                 process.gate().await;

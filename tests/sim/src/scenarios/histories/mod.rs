@@ -166,8 +166,11 @@ struct Record {
 impl Run {
     fn new(seed: u64) -> Arc<Self> {
         let sim = Sim::new(World::with(Options { thread_pause_ms: 1, ..Options::default() }, Random::new(seed)));
-        let (log, latency_ms) = (Arc::new(MemoryLog::default()), sim.random(|random| random.below(25)));
-        let (pages, tree, vectors) = (ReplayPages::new(log.clone()), OnceLock::new(), OnceLock::new());
+        let log = Arc::new(MemoryLog::default());
+        let latency_ms = sim.random(|random| random.below(25));
+        let pages = ReplayPages::new(log.clone());
+        let tree = OnceLock::new();
+        let vectors = OnceLock::new();
         Arc::new(Run { sim, log, pages, latency_ms, tree, vectors, record: Mutex::default() })
     }
 
@@ -214,7 +217,8 @@ fn on_thread<T: Send + 'static>(link: &Link, body: impl FnOnce() -> T + Send + '
 
 impl Node {
     async fn start(run: &Arc<Run>, start: Start) -> Arc<Node> {
-        let (number, sim) = (run.tick(), run.sim.clone());
+        let number = run.tick();
+        let sim = run.sim.clone();
         let link = match &start {
             Start::Promotion(standby) => standby.link.clone(),
             _ => Arc::new(Link::new(run.clone(), Process::new(&sim, number))),
@@ -228,7 +232,8 @@ impl Node {
             clock: WallClock::new(move || sim.now() * 1_000),
             ..ComputeConfig::new(MAIN, 8 << 20)
         };
-        let (log, pages) = (link.clone(), link.clone());
+        let log = link.clone();
+        let pages = link.clone();
         let started = on_thread(&link, move || match start {
             Start::Primary => block_on(Compute::start(config, log, pages)),
             Start::Standby => block_on(Compute::follow(config, log, pages)),

@@ -83,7 +83,8 @@ pub fn check_vectors(seed: u64) -> Vectors {
 async fn simulate(seed: u64) -> Vectors {
     let run = Run::new(seed);
     let mut primary = Node::start(&run, Start::Primary).await;
-    let (tree, rows) = (primary.call(Node::create_tree).await, primary.call(Node::create_tree).await);
+    let tree = primary.call(Node::create_tree).await;
+    let rows = primary.call(Node::create_tree).await;
     let metric = [Metric::L2, Metric::InnerProduct, Metric::Cosine][run.below(3) as usize];
     let table = Table::new(VectorIndex::new("nearest", tree, rows, metric, DIMENSIONS).with_sizes(Sizes::SMALL));
     let workload =
@@ -177,7 +178,8 @@ impl<'a> Session<'a> {
     fn verify(&mut self, statement: &Statement) -> Result<()> {
         let table = &self.workload.table;
         assert_eq!(table.problems(statement)?, Vec::<String>::new());
-        let (rows, modulus) = ([1, 10, 1000][self.random.below(3)], [1, 20][self.random.below(2)]);
+        let rows = [1, 10, 1000][self.random.below(3)];
+        let modulus = [1, 20][self.random.below(2)];
         let query =
             Query { prefixes: vec![vec![0]], least_cells: 2, ..query(&normal(&mut self.random, DIMENSIONS), rows) };
         let passes = |key: &[u8]| key[1].is_multiple_of(modulus);
@@ -210,7 +212,8 @@ impl<'a> Session<'a> {
     }
 
     fn write_row(&mut self, statement: &Statement) -> Result<()> {
-        let (table, key) = (&self.workload.table, [self.process as u8, self.random.below(ROWS) as u8]);
+        let table = &self.workload.table;
+        let key = [self.process as u8, self.random.below(ROWS) as u8];
         statement.lock_row(table.row_tree(), &key, RowLockMode::Exclusive, WaitPolicy::Block)?;
         let vector = match self.random.below(20) {
             0 => None,
@@ -236,7 +239,8 @@ impl<'a> Session<'a> {
     }
 
     fn step(&mut self) -> Result<Step> {
-        let (transaction, table) = (self.begin(IsolationLevel::ReadCommitted, false)?, &self.workload.table);
+        let transaction = self.begin(IsolationLevel::ReadCommitted, false)?;
+        let table = &self.workload.table;
         let wait = if self.process.is_multiple_of(2) { WaitPolicy::Skip } else { WaitPolicy::Block };
         // Each transaction waits for the log, so a few steps at once keep up with the writers.
         let most = 1 + self.random.below(12);
@@ -264,8 +268,8 @@ impl<'a> Session<'a> {
         let statement = self.begin(IsolationLevel::ReadCommitted, true)?.begin_query()?;
         assert_eq!(self.workload.table.index.pending(&statement, 1)?, 0);
         self.verify(&statement)?;
-        let (mut entries, mut trace) =
-            (statement.scan(self.workload.tree, KeyRange::ALL, Direction::Forward)?, crc32fast::Hasher::new());
+        let mut entries = statement.scan(self.workload.tree, KeyRange::ALL, Direction::Forward)?;
+        let mut trace = crc32fast::Hasher::new();
         while entries.advance()? {
             trace.update(entries.key());
             trace.update(entries.value());

@@ -145,7 +145,9 @@ fn page_config(dice: &Dice) -> PageServerConfig {
 impl Cluster {
     /// Starts from what the bucket holds: nothing, or a completed restore that `ledger` describes.
     pub async fn start(dice: &Dice, bucket: &Bucket, ledger: Ledger) -> Cluster {
-        let (gate, archive_gate, disk) = (Gate::open(), Gate::open(), SimulatedDisk::new());
+        let gate = Gate::open();
+        let archive_gate = Gate::open();
+        let disk = SimulatedDisk::new();
         let archive = bucket.client(dice, &archive_gate, Budget::default());
         let own_id = raft_id(1, dice.next());
         let restored = starting_state(&archive, own_id).await.expect("a new or a restored store");
@@ -161,7 +163,8 @@ impl Cluster {
             clock: || Process::Log.clock_us(),
             ..ArchiveConfig::new(archive, dice.next())
         });
-        let (log, directory) = (driver.client(), Directory::new(driver.metadata()));
+        let log = driver.client();
+        let directory = Directory::new(driver.metadata());
         let host = |_| {
             let store = bucket.client(dice, &gate, Budget::default());
             let descendants = Arc::new(RegisteredDescendants::new(directory.clone(), store.clone()));
@@ -185,7 +188,9 @@ impl Cluster {
             directory,
             hosts,
         });
-        let (mut servers, mut clients, running) = (JoinSet::new(), JoinSet::new(), watch::Sender::new(false));
+        let mut servers = JoinSet::new();
+        let mut clients = JoinSet::new();
+        let running = watch::Sender::new(false);
         let of_log = shared.clone();
         servers.spawn(async move {
             let mut ticks = tokio::time::interval(TICK);
@@ -245,7 +250,8 @@ async fn write(shared: Arc<Shared>, branch: BranchId) {
         return;
     }
     let oracle = shared.ledger.lock().oracle(&snapshot, branch);
-    let (mut position, begin) = (grant.end_lsn, grant.end_lsn.advance(oracle.begin.0));
+    let mut position = grant.end_lsn;
+    let begin = grant.end_lsn.advance(oracle.begin.0);
     assert_eq!(oracle.known_until(), begin, "the end of the log of branch {branch}");
     let mut workload = PageWorkload::new(begin, &oracle.pages(begin));
     let mut random = Random::new(shared.dice.next());
@@ -269,7 +275,9 @@ async fn write(shared: Arc<Shared>, branch: BranchId) {
 
 /// Gives each branch a writer, and changes the branches now and then.
 async fn operate(shared: Arc<Shared>) {
-    let (dice, mut writers, mut written) = (shared.dice.clone(), JoinSet::new(), BTreeSet::new());
+    let dice = shared.dice.clone();
+    let mut writers = JoinSet::new();
+    let mut written = BTreeSet::new();
     let branches = Branches::new(shared.directory.clone(), shared.log.clone(), shared.pages.clone());
     while !shared.is_quiet.load(Ordering::Relaxed) {
         sleep(dice.between(200, 2_500)).await;

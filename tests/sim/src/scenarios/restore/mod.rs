@@ -118,7 +118,8 @@ pub fn lose_and_restore(seed: u64) -> Restores {
 
 async fn simulate(dice: Dice) -> Restores {
     let report = Arc::new(Mutex::new(Restores::default()));
-    let (mut bucket, mut second) = (Bucket::of_seed(), Bucket::of_seed());
+    let mut bucket = Bucket::of_seed();
+    let mut second = Bucket::of_seed();
     clocks::disturb(&dice);
     let mut cluster = Cluster::start(&dice, &bucket, Ledger::default()).await;
     let mut has_retention = false;
@@ -156,7 +157,8 @@ async fn simulate(dice: Dice) -> Restores {
         second.rotate_meanwhile(&dice);
         sleep(dice.between(6_000, 16_000)).await;
         let plain = |bucket: &Bucket| bucket.client(&dice, &Gate::open(), Budget::default());
-        let (backups, deadline) = (BackupStore::new(plain(&second), dice.next()), now_us() + 4 * PATIENCE_MS * 1_000);
+        let backups = BackupStore::new(plain(&second), dice.next());
+        let deadline = now_us() + 4 * PATIENCE_MS * 1_000;
         while uses_backup && backups.list().await.expect("a catalog").is_empty()
             || RecoveryObject::read(&plain(&bucket)).await.expect("a store").is_none()
         {
@@ -167,7 +169,8 @@ async fn simulate(dice: Dice) -> Restores {
         let disaster_us = now_us();
         tracing::info!(?way, disaster_us, "disaster");
         cluster.set_running(false);
-        let (old, disk) = (cluster.shared.clone(), cluster.disk.clone());
+        let old = cluster.shared.clone();
+        let disk = cluster.disk.clone();
         let wakes = way != Way::Survivor && dice.percent(80);
         if wakes {
             tokio::spawn(wake_up(dice.clone(), old.clone()));
@@ -319,7 +322,8 @@ fn keep_prefix(ledger: &mut Ledger, summary: &Summary, end_of: impl Fn(BranchId)
 
 /// Compares all pages of all branches, at their end and earlier, and scrubs all shards. Returns the number of pages.
 async fn check_pages(dice: &Dice, shared: &Shared) -> u64 {
-    let (snapshot, mut compared) = (shared.directory.load().await.expect("the log runs"), 0);
+    let snapshot = shared.directory.load().await.expect("the log runs");
+    let mut compared = 0;
     for record in snapshot.branches.values().filter(|record| !record.deleting) {
         let oracle = shared.ledger.lock().oracle(&snapshot, record.branch);
         let earlier = oracle.last_before(Lsn(dice.between(0, oracle.known_until().0)));
@@ -337,7 +341,9 @@ async fn check_pages(dice: &Dice, shared: &Shared) -> u64 {
 }
 
 async fn compare(shared: &Shared, oracle: &Oracle, at: Lsn, may_be_dropped: bool) -> u64 {
-    let (branch, deadline, pages) = (oracle.branch, now_us() + PATIENCE_MS * 1_000, oracle.pages(at));
+    let branch = oracle.branch;
+    let deadline = now_us() + PATIENCE_MS * 1_000;
+    let pages = oracle.pages(at);
     for (page, expected) in &pages {
         let request = GetPage { page: *page, at, not_modified_since: at, priority: Priority::Foreground };
         let image = loop {

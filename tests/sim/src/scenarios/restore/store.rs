@@ -170,7 +170,8 @@ impl ObjectStore for Handle {
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
-        let (handle, prefix) = (self.clone(), prefix.cloned());
+        let handle = self.clone();
+        let prefix = prefix.cloned();
         let listing = async move {
             let listed = async { Ok(handle.inner.list(prefix.as_ref()).collect::<Vec<_>>().await) };
             // The wrapper does not repeat a listing.

@@ -77,7 +77,8 @@ impl Binder<'_> {
                 let id = self.columns.add(DataType::JSON, "to_json");
                 subquery.query = std::mem::replace(&mut subquery.query, crate::logical::rel::Rel::unit())
                     .mapped(vec![(id, document)]);
-                (subquery.output, subquery.data_type) = (vec![id], DataType::JSON.to_array());
+                subquery.output = vec![id];
+                subquery.data_type = DataType::JSON.to_array();
             }
             return Ok((self.json_form(Form::Elements, vec![elements], DataType::JSON), has_jsonb));
         }

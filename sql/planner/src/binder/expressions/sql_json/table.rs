@@ -43,7 +43,8 @@ impl Binder<'_> {
         alias: Option<&Alias>,
         lateral: Option<&Scope<'_>>,
     ) -> Result<(Rel, Namespace)> {
-        let (empty, level) = (Namespace::default(), Level::default());
+        let empty = Namespace::default();
+        let level = Level::default();
         let scope = match lateral {
             Some(lateral) => lateral.in_clause(Clause::From),
             None => Scope { namespace: &empty, parent: None, level: &level, clause: Clause::From },

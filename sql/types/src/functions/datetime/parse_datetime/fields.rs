@@ -86,7 +86,8 @@ impl Fields {
 
     /// Seconds east of UTC.
     pub fn offset(&self, text: &str) -> Result<Option<i32>> {
-        let (hours, minutes) = (self.offset_hours.0, self.offset_minutes.0);
+        let hours = self.offset_hours.0;
+        let minutes = self.offset_minutes.0;
         if !(0..=15).contains(&hours) || !(0..60).contains(&minutes) {
             let message = format!("time zone displacement out of range: \"{text}\"");
             return Err(SqlError::new(SqlState::INVALID_TIME_ZONE_DISPLACEMENT_VALUE, message));
@@ -118,10 +119,14 @@ impl Fields {
     fn days(&self, text: &str) -> Result<i64> {
         let year = self.astronomical_year();
         let year = i32::try_from(year).map_err(|_| out_of_range(text))?;
-        let (mut year, mut month, mut day) = (year, 1i64, 1i64);
+        let mut year = year;
+        let mut month = 1i64;
+        let mut day = 1i64;
         let mut set = |days: i64| {
             let date = civil_from_days(days);
-            (year, month, day) = (date.year, date.month.into(), date.day.into());
+            year = date.year;
+            month = date.month.into();
+            day = date.day.into();
         };
         let by_weeks = self.convention == Some(Convention::Week);
         // The Monday of the ISO year's first week, which has January 4.

@@ -93,9 +93,11 @@ pub(crate) struct Standard {
 }
 
 pub(crate) fn read_standard(text: &str, template: &str) -> Result<Standard> {
-    let (template, mut fields) = (pieces(template)?, Fields::default());
+    let template = pieces(template)?;
+    let mut fields = Fields::default();
     let mut reader = Reader { text, at: 0, skipped: 0 };
-    let (mut has_date, mut has_time) = (false, false);
+    let mut has_date = false;
+    let mut has_time = false;
     for piece in &template {
         if let Piece::Literal { text, quoted: false } = piece
             && let Some(wrong) = text.chars().find(|character| !"-./,':; ".contains(*character))
@@ -131,7 +133,8 @@ pub(crate) fn read_standard(text: &str, template: &str) -> Result<Standard> {
     if !reader.rest().trim_start().is_empty() {
         return Err(invalid("trailing characters remain in input string after datetime format".to_owned()));
     }
-    let ((days, time_us), east) = (fields.moment(text)?, fields.offset(text)?);
+    let (days, time_us) = fields.moment(text)?;
+    let east = fields.offset(text)?;
     match (has_date, has_time, east) {
         (_, false, Some(_)) => Err(invalid("datetime format is zoned but not timed".to_owned())),
         (false, false, _) => Err(invalid("datetime format is not dated and not timed".to_owned())),
@@ -215,7 +218,8 @@ impl<'a> Reader<'a> {
 
     /// Reads a number of `width` characters, or an open one. Answers how many characters it had.
     fn number(&mut self, field: &Field<'_>, width: usize) -> Result<(i32, usize)> {
-        let (written, rest) = (field.written, self.rest().trim_start());
+        let written = field.written;
+        let rest = self.rest().trim_start();
         let start = self.text.len() - rest.len();
         let shown: String = rest.chars().take(width).collect();
         let wrong =

@@ -77,7 +77,8 @@ pub(super) fn rounded(
         _ => return Err(SqlError::internal("an item method with a precision has given neither a number nor a time")),
     };
     let state = SqlState::NON_NUMERIC_SQL_JSON_ITEM;
-    let (precision, scale) = (argument(precision, "precision", state)?, argument(scale.unwrap_or(0), "scale", state)?);
+    let precision = argument(precision, "precision", state)?;
+    let scale = argument(scale.unwrap_or(0), "scale", state)?;
     for (what, value, least) in [("precision", precision, 1), ("scale", scale, -1000)] {
         if !(least..=1000).contains(&value) {
             let message = format!("NUMERIC {what} {value} must be between {least} and 1000");

@@ -88,17 +88,15 @@ impl Moment {
             }
             _ => unrecognized(),
         })?;
-        let (from, to) = (
-            found.data_type(),
-            match method {
-                PathMethod::Date => T::DATE,
-                PathMethod::Time => T::TIME,
-                PathMethod::TimeTz => T::TIMETZ,
-                PathMethod::Timestamp => T::TIMESTAMP,
-                PathMethod::TimestampTz => T::TIMESTAMPTZ,
-                _ => return Ok(found),
-            },
-        );
+        let from = found.data_type();
+        let to = match method {
+            PathMethod::Date => T::DATE,
+            PathMethod::Time => T::TIME,
+            PathMethod::TimeTz => T::TIMETZ,
+            PathMethod::Timestamp => T::TIMESTAMP,
+            PathMethod::TimestampTz => T::TIMESTAMPTZ,
+            _ => return Ok(found),
+        };
         match (from, to) {
             _ if from == to => Ok(found),
             (T::TIME | T::TIMETZ, T::DATE | T::TIMESTAMP | T::TIMESTAMPTZ)
@@ -110,7 +108,8 @@ impl Moment {
 
     /// The same moment in another type. A cast that depends on the time zone needs `zone`.
     fn converted(&self, to: T, zone: Option<&EvalContext>) -> Result<Self> {
-        let (from, detached) = (self.data_type(), EvalContext::detached());
+        let from = self.data_type();
+        let detached = EvalContext::detached();
         let context = if [from, to].iter().any(|of| matches!(*of, T::TIMETZ | T::TIMESTAMPTZ)) {
             require_zone(from, to, zone)?
         } else {
@@ -127,7 +126,8 @@ impl Moment {
 
     /// The order of two moments; `None` for a time and a date or timestamp.
     pub fn compare(&self, other: &Self, zone: Option<&EvalContext>) -> Result<Option<Ordering>> {
-        let (mine, theirs) = (self.parts(), other.parts());
+        let mine = self.parts();
+        let theirs = other.parts();
         if mine.0 > theirs.0 {
             return Ok(other.compare(self, zone)?.map(Ordering::reverse));
         }
@@ -149,7 +149,8 @@ impl Moment {
 
 fn require_zone(from: T, to: T, zone: Option<&EvalContext>) -> Result<&EvalContext> {
     zone.ok_or_else(|| {
-        let (from, to) = (from.builtin_internal_name(), to.builtin_internal_name());
+        let from = from.builtin_internal_name();
+        let to = to.builtin_internal_name();
         SqlError::new(
             SqlState::FEATURE_NOT_SUPPORTED,
             format!("cannot convert value from {from} to {to} without time zone usage"),

@@ -140,8 +140,8 @@ impl<'a> Run<'a> {
                 return Ok(());
             }
             PathExpr::Binary(operator, left, right) if is_arithmetic(*operator) => {
-                let (left, right) =
-                    (self.operand(left, place, *operator, "left")?, self.operand(right, place, *operator, "right")?);
+                let left = self.operand(left, place, *operator, "left")?;
+                let right = self.operand(right, place, *operator, "right")?;
                 Item::number(&match operator {
                     PathOperator::Add => left.add(&right)?,
                     PathOperator::Subtract => left.sub(&right)?,
@@ -473,7 +473,8 @@ impl<'a> Run<'a> {
         right: &[Item<'a>],
         test: impl Fn(&Item<'a>, &Item<'a>) -> Result<Option<bool>>,
     ) -> Result<Option<bool>> {
-        let (mut unknown, mut found) = (false, false);
+        let mut unknown = false;
+        let mut found = false;
         for left in left {
             for right in right {
                 poll()?;

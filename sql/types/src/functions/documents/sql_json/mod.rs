@@ -93,8 +93,10 @@ pub(crate) fn note_key(keys: &mut HashSet<String>, key: &str) -> Result<()> {
 }
 
 fn object(context: &EvalContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
-    let (absent_on_null, unique_keys) = (boolean(&args[0])?, boolean(&args[1])?);
-    let (mut out, mut keys) = (String::from("{"), HashSet::new());
+    let absent_on_null = boolean(&args[0])?;
+    let unique_keys = boolean(&args[1])?;
+    let mut out = String::from("{");
+    let mut keys = HashSet::new();
     for (pair, types) in args[2..].chunks_exact(2).zip(types[2..].chunks_exact(2)) {
         if pair[0].is_null() {
             return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "null value not allowed for object key"));

@@ -84,7 +84,9 @@ impl Rows {
             } else if !level.is_shown {
                 return self.show().map(Some);
             } else if let Some(item) = level.rest.next() {
-                (level.item, level.opened, level.is_shown) = (Datum::Jsonb(item), 0, false);
+                level.item = Datum::Jsonb(item);
+                level.opened = 0;
+                level.is_shown = false;
                 level.ordinal += 1;
             } else {
                 self.stack.pop();
@@ -94,7 +96,8 @@ impl Rows {
     }
 
     fn show(&mut self) -> Result<Row> {
-        let (mut items, mut ordinals) = (vec![Datum::Null; self.paths.len()], vec![Datum::Null; self.paths.len()]);
+        let mut items = vec![Datum::Null; self.paths.len()];
+        let mut ordinals = vec![Datum::Null; self.paths.len()];
         for level in &mut self.stack {
             level.is_shown = true;
             (items[level.path], ordinals[level.path]) = (level.item.clone(), Datum::Int4(level.ordinal));

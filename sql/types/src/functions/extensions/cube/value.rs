@@ -55,7 +55,8 @@ impl Cube {
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let (header, rest) = bytes.split_first_chunk()?;
         let header = u32::from_be_bytes(*header);
-        let (count, is_point) = ((header & !POINT_FLAG) as usize, header & POINT_FLAG != 0);
+        let count = (header & !POINT_FLAG) as usize;
+        let is_point = header & POINT_FLAG != 0;
         let (numbers, []) = rest.as_chunks() else { return None };
         let second = if is_point { 0 } else { count };
         let axis = |at: usize| [numbers[at], numbers[second + at]].map(f64::from_be_bytes);

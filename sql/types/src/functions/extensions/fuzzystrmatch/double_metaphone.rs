@@ -21,7 +21,8 @@ const fn both(sound: &'static str, letters: usize) -> Sounds {
 pub(super) fn double_metaphone(text: &str) -> [String; 2] {
     let upper = text.to_ascii_uppercase();
     let is_slavic = upper.contains(['W', 'K']) || upper.contains("CZ");
-    let (mut word, mut codes) = (Word::new(text), [String::new(), String::new()]);
+    let mut word = Word::new(text);
+    let mut codes = [String::new(), String::new()];
     word.at = usize::from(word.begins("GN|KN|PN|WR|PS"));
     while word.at < text.len() && codes.iter().any(|code| code.len() < CODE_LENGTH) {
         let (primary, alternate, letters) = sounds(&word, is_slavic);

@@ -49,7 +49,8 @@ static FUNCTIONS: &[ScalarFunction] = &[
     scalar("soundex", &[T::TEXT], T::TEXT, |_, args| Ok(Datum::text(soundex(string(&args[0])?)))),
     scalar("text_soundex", &[T::TEXT], T::TEXT, |_, args| Ok(Datum::text(soundex(string(&args[0])?)))),
     scalar("difference", &[T::TEXT, T::TEXT], T::INT4, |_, args| {
-        let (a, b) = (soundex(string(&args[0])?), soundex(string(&args[1])?));
+        let a = soundex(string(&args[0])?);
+        let b = soundex(string(&args[1])?);
         Ok(Datum::Int4((0..SOUNDEX_LENGTH).map(|at| i32::from(a.as_bytes().get(at) == b.as_bytes().get(at))).sum()))
     }),
     scalar("dmetaphone", &[T::TEXT], T::TEXT, |_, args| {
@@ -67,10 +68,14 @@ fn invalid(message: String) -> SqlError {
 /// The least cost of the edits that turn the first text into the second. The costs of an insertion, a deletion and a substitution
 /// follow them, or are all 1.
 fn edit_cost(args: &[Datum]) -> Result<i64> {
-    let (from, to) = (string(&args[0])?, string(&args[1])?);
+    let from = string(&args[0])?;
+    let to = string(&args[1])?;
     let cost = |at: usize| args.get(at).map_or(Ok(1), int4).map(i64::from);
-    let (insert, delete, substitute) = (cost(2)?, cost(3)?, cost(4)?);
-    let (from_length, to_length) = (from.chars().count(), to.chars().count());
+    let insert = cost(2)?;
+    let delete = cost(3)?;
+    let substitute = cost(4)?;
+    let from_length = from.chars().count();
+    let to_length = to.chars().count();
     if from.is_empty() || to.is_empty() {
         return Ok(to_length as i64 * insert + from_length as i64 * delete);
     }
@@ -104,12 +109,14 @@ fn distance(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
 /// The distance, or one more than the last argument if it is greater. A negative bound is none.
 fn bounded_distance(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let (others, bound) = args.split_at(args.len() - 1);
-    let (cost, bound) = (edit_cost(others)?, i64::from(int4(&bound[0])?));
+    let cost = edit_cost(others)?;
+    let bound = i64::from(int4(&bound[0])?);
     as_integer(if bound < 0 { cost } else { cost.min(bound + 1) })
 }
 
 fn checked_metaphone(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
-    let (text, length) = (string(&args[0])?, usize::try_from(int4(&args[1])?).unwrap_or(0));
+    let text = string(&args[0])?;
+    let length = usize::try_from(int4(&args[1])?).unwrap_or(0);
     let too_long = |what: &str| Err(invalid(format!("{what} exceeds the maximum length of {MAX_LENGTH} bytes")));
     match (text.len(), length) {
         (0, _) => Ok(Datum::text("")),

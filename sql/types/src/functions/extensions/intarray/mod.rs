@@ -53,7 +53,8 @@ pub static EXTENSION: AvailableExtension = AvailableExtension {
 static OPERATORS: &[ScalarFunction] = &[
     scalar("#", &[A], I, |_, args| Ok(Datum::Int4(array(&args[0])?.elements.len() as i32))).infix(),
     scalar("#", &[A, I], I, |_, args| {
-        let (list, wanted) = (integers(&args[0])?, int4(&args[1])?);
+        let list = integers(&args[0])?;
+        let wanted = int4(&args[1])?;
         Ok(Datum::Int4(list.iter().position(|value| *value == wanted).map_or(0, |at| at as i32 + 1)))
     })
     .infix(),
@@ -131,7 +132,8 @@ fn joined(args: &[Datum]) -> Result<Vec<i32>> {
 
 /// The set of the elements of one array that are in another, or that are not.
 fn members(of: &Datum, other: &Datum, are_shared: bool) -> Result<Vec<i32>> {
-    let (mut values, other) = (set(integers(of)?), sorted(other)?);
+    let mut values = set(integers(of)?);
+    let other = sorted(other)?;
     values.retain(|value| other.binary_search(value).is_ok() == are_shared);
     Ok(values)
 }
@@ -147,7 +149,9 @@ fn sort(value: &Datum, is_descending: bool) -> Result<Datum> {
 
 /// The elements from a position, which counts from the end if negative. A `length` that is not positive leaves out so many at the end.
 fn subarray(value: &Datum, start: i32, length: i32) -> Result<Datum> {
-    let (values, start, length) = (integers(value)?, i64::from(start), i64::from(length));
+    let values = integers(value)?;
+    let start = i64::from(start);
+    let length = i64::from(length);
     let count = values.len() as i64;
     let first = if start < 0 { count + start } else { (start - 1).max(0) };
     let end = if length > 0 { first + length } else { count + length };

@@ -59,7 +59,9 @@ pub fn fold<T>(
 /// The shunting-yard algorithm.
 fn parse(text: &str) -> Result<Vec<u8>> {
     let malformed = || SqlError::new(SqlState::SYNTAX_ERROR, "syntax error");
-    let (mut out, mut pending, mut wants_operand) = (Vec::new(), Vec::<u8>::new(), true);
+    let mut out = Vec::new();
+    let mut pending = Vec::<u8>::new();
+    let mut wants_operand = true;
     let mut rest = text.trim_start_matches(' ');
     let release = |pending: &mut Vec<u8>, operators: &[u8], out: &mut Vec<u8>| {
         while let Some(operator) = pending.pop_if(|operator| operators.contains(operator)) {
@@ -108,7 +110,9 @@ fn format(stored: &[u8]) -> String {
         Text(&'static str),
     }
     // Postfix order backwards is the order of the text from its end.
-    let (mut items, mut tasks, mut pieces) = (items(stored).rev(), vec![Task::Operand(b"")], Vec::new());
+    let mut items = items(stored).rev();
+    let mut tasks = vec![Task::Operand(b"")];
+    let mut pieces = Vec::new();
     while let Some(task) = tasks.pop() {
         let enclosed = match task {
             Task::Operand(enclosed) => enclosed,

@@ -160,7 +160,8 @@ fn raw(direction: Direction, args: &[Datum]) -> Result<Datum> {
         Direction::Encrypt => failure(format!("encrypt{suffix} error: Encryption failed")),
         Direction::Decrypt => failure(format!("decrypt{suffix} error: Decryption failed")),
     };
-    let (given, block) = (bytea(&args[0])?, algorithm.block_bytes());
+    let given = bytea(&args[0])?;
+    let block = algorithm.block_bytes();
     let added = if is_padded && direction == Direction::Encrypt { block - given.len() % block } else { 0 };
     let _reserved = memory::reserve_value(given.len() + added)?;
     let mut data = [given, &[added as u8; 16][..added]].concat();

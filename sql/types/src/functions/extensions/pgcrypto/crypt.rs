@@ -28,7 +28,8 @@ fn invalid(message: &str) -> SqlError {
 }
 
 fn new_salt(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
-    let (random, rounds) = (u128::from_be_bytes(random_bytes()), args.get(1).map_or(Ok(0), int4)?);
+    let random = u128::from_be_bytes(random_bytes());
+    let rounds = args.get(1).map_or(Ok(0), int4)?;
     // Six bits for each digit, from the highest; the last digit of all has only two.
     let digits = |count: usize, digits: &[u8; 64]| -> String {
         (0..count).map(|at| char::from(digits[((random << (6 * at)) >> 122) as usize])).collect()

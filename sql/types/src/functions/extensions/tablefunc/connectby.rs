@@ -40,8 +40,8 @@ pub(super) fn rows(context: &EvalContext, args: &[Datum], columns: &[DataType]) 
 
 impl Walk<'_> {
     fn check_columns(&self) -> Result<()> {
-        let (columns, count) =
-            (self.columns, 3 + usize::from(self.delimiter.is_some()) + usize::from(self.order.is_some()));
+        let columns = self.columns;
+        let count = 3 + usize::from(self.delimiter.is_some()) + usize::from(self.order.is_some());
         Err(invalid_return_type(if columns.len() != count {
             "Query-specified return tuple has wrong number of columns."
         } else if !columns[0].same_type(columns[1]) {
@@ -62,7 +62,9 @@ impl Walk<'_> {
 
     /// The walk from a key. A `max_depth` that is not positive is no limit.
     fn run(&self, start: &str, max_depth: i32) -> Result<Vec<Texts>> {
-        let (mut rows, mut path, mut ancestors) = (Vec::new(), Vec::<String>::new(), HashSet::new());
+        let mut rows = Vec::new();
+        let mut path = Vec::<String>::new();
+        let mut ancestors = HashSet::new();
         let mut pending = vec![(0, Some(start.to_owned()), None)];
         while let Some((level, key, parent)) = pending.pop() {
             supervision::poll()?;
@@ -97,7 +99,8 @@ impl Walk<'_> {
         }
         for ((given, wanted), field) in types.iter().zip(self.columns).zip(["key", "parent key"]) {
             if !rows.is_empty() && !given.same_type(*wanted) {
-                let (given, wanted) = (given.name(self.context), wanted.name(self.context));
+                let given = given.name(self.context);
+                let wanted = wanted.name(self.context);
                 return Err(invalid_return_type(format!(
                     "SQL {field} field type {given} does not match return {field} field type {wanted}."
                 )));

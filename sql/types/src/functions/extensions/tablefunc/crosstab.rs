@@ -62,7 +62,8 @@ pub(super) fn by_category(context: &EvalContext, args: &[Datum], columns: &[Data
     } else if types.len() < 3 {
         return Err(invalid_source("The provided SQL must return 3  columns; rowid, category, and values."));
     }
-    let (leading, given) = (types.len() - 2, columns.len());
+    let leading = types.len() - 2;
+    let given = columns.len();
     if leading + positions.len() != given {
         let detail = format!(
             "Query-specified return tuple has {given} columns but crosstab returns {}.",

@@ -126,6 +126,7 @@ fn normal_rand(context: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
     if count < 0 {
         return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "number of rows cannot be negative"));
     }
-    let (context, parameters) = (context.clone(), args[1..].to_vec());
+    let context = context.clone();
+    let parameters = args[1..].to_vec();
     Ok(Box::new((0..count).map(move |_| Ok(vec![normal(&context, &parameters)?]))))
 }

@@ -114,7 +114,8 @@ impl<'a> Pair<'a> {
             check_same_dimensions(sparse::NAME, a.dimensions(), b.dimensions())?;
             return Ok(Self::Sparse(a, b));
         }
-        let (left, right) = (Dense::of(a)?, Dense::of(b)?);
+        let left = Dense::of(a)?;
+        let right = Dense::of(b)?;
         if left.precision != right.precision {
             return Err(unexpected(b));
         }
@@ -138,7 +139,8 @@ fn count_bits(a: &Datum, b: &Datum, combine: impl Fn(u64, u64) -> u64) -> Result
     if a.len() != b.len() {
         return Err(invalid_data(format!("different bit lengths {} and {}", a.len(), b.len())));
     }
-    let ((left, left_rest), (right, right_rest)) = (a.bytes().as_chunks(), b.bytes().as_chunks());
+    let (left, left_rest) = a.bytes().as_chunks();
+    let (right, right_rest) = b.bytes().as_chunks();
     let words = left.iter().zip(right).map(|(a, b)| combine(u64::from_ne_bytes(*a), u64::from_ne_bytes(*b)));
     let rest = left_rest.iter().zip(right_rest).map(|(a, b)| combine((*a).into(), (*b).into()));
     Ok(words.chain(rest).map(u64::count_ones).sum::<u32>().into())

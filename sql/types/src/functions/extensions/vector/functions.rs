@@ -157,7 +157,8 @@ fn normalize(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
 
 /// An operation on each pair of elements. 22000 for different dimensions, 22003 for a result beyond the range.
 pub(super) fn elementwise(a: &Datum, b: &Datum, operation: impl Fn(f32, f32) -> f32) -> Result<Datum> {
-    let (a, b) = (Dense::of(a)?, Dense::of(b)?);
+    let a = Dense::of(a)?;
+    let b = Dense::of(b)?;
     let precision = a.precision;
     check_same_dimensions(precision.name(), a.dimensions(), b.dimensions())?;
     let results: Vec<f32> = a.elements().zip(b.elements()).map(|(a, b)| precision.round(operation(a, b))).collect();
@@ -189,7 +190,9 @@ fn quantize(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
 
 /// The elements that the value has among those from a position on. 22000 if there are none.
 fn subvector(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
-    let (whole, start, count) = (Dense::of(&args[0])?, i64::from(int4(&args[1])?) - 1, i64::from(int4(&args[2])?));
+    let whole = Dense::of(&args[0])?;
+    let start = i64::from(int4(&args[1])?) - 1;
+    let count = i64::from(int4(&args[2])?);
     let end = (start + count).min(whole.dimensions() as i64);
     let start = start.max(0);
     let count = whole.precision.check_dimensions(end - start)?;

@@ -78,7 +78,8 @@ pub(super) fn add_each<F: Terms<N>, const N: usize>(
 #[inline]
 pub(super) fn sums<F: Terms<N>, const N: usize>(level: Level, a: Dense<'_>, b: Dense<'_>) -> [f32; N] {
     let whole_bytes = a.dimensions() / LANES * LANES * a.precision.element_bytes();
-    let ((left, left_rest), (right, right_rest)) = (a.bytes.split_at(whole_bytes), b.bytes.split_at(whole_bytes));
+    let (left, left_rest) = a.bytes.split_at(whole_bytes);
+    let (right, right_rest) = b.bytes.split_at(whole_bytes);
     let sums = match a.precision {
         _ if whole_bytes == 0 => [0.0; N],
         Precision::Single => dispatch!(level, simd => sum_blocks::<_, F, N, { 4 * LANES }>(simd, left, right)),
@@ -92,7 +93,8 @@ pub(super) fn sums<F: Terms<N>, const N: usize>(level: Level, a: Dense<'_>, b: D
 fn sum_blocks<S: Simd, F: Terms<N>, const N: usize, const BLOCK_BYTES: usize>(simd: S, a: &[u8], b: &[u8]) -> [f32; N] {
     let mut lanes = [[f32x16::splat(simd, 0.0); N]; 2];
     for (a, b) in a.as_chunks::<BLOCK_BYTES>().0.iter().zip(b.as_chunks::<BLOCK_BYTES>().0) {
-        let (a, b) = (load(simd, a), load(simd, b));
+        let a = load(simd, a);
+        let b = load(simd, b);
         for half in 0..2 {
             for (sum, term) in lanes[half].iter_mut().zip(F::of(a[half], b[half])) {
                 *sum += term;

@@ -85,7 +85,8 @@ impl<'a> Sparse<'a> {
 
     /// The elements of two values at each index where either is not zero.
     pub fn zip(self, other: Self) -> impl Iterator<Item = (f32, f32)> + 'a {
-        let (mut left, mut right) = (self.elements().peekable(), other.elements().peekable());
+        let mut left = self.elements().peekable();
+        let mut right = other.elements().peekable();
         std::iter::from_fn(move || {
             let next = [left.peek(), right.peek()].into_iter().flatten().map(|(at, _)| *at).min()?;
             let [a, b] = [&mut left, &mut right].map(|side| side.next_if(|(at, _)| *at == next));
@@ -113,7 +114,8 @@ impl<'a> Sparse<'a> {
 
     fn send(self, out: &mut Vec<u8>) {
         let header = [self.dimensions() as u32, self.elements().len() as u32, 0];
-        let (indexes, elements) = (self.elements().map(|pair| pair.0), self.elements().map(|pair| pair.1.to_bits()));
+        let indexes = self.elements().map(|pair| pair.0);
+        let elements = self.elements().map(|pair| pair.1.to_bits());
         out.extend(header.into_iter().chain(indexes).chain(elements).flat_map(u32::to_be_bytes));
     }
 }
@@ -198,7 +200,8 @@ fn receive(message: &[u8]) -> Result<Option<Vec<u8>>> {
 fn take_key(reader: &mut KeyReader<'_>) -> Result<Vec<u8>, MalformedKey> {
     let mut bytes = vec![0; 4];
     loop {
-        let (position, element) = (u32::from_be_bytes(reader.take_array()?), u32::from_be_bytes(reader.take_array()?));
+        let position = u32::from_be_bytes(reader.take_array()?);
+        let element = u32::from_be_bytes(reader.take_array()?);
         if element == 0 {
             bytes[..4].copy_from_slice(&position.to_le_bytes());
             return Ok(bytes);

@@ -51,8 +51,10 @@ proptest! {
     fn sums_have_the_same_bits_at_every_level(pairs in prop::collection::vec((-9f32..9.0, -9f32..9.0), 1..200)) {
         let (a, b): (Vec<f32>, Vec<f32>) = pairs.into_iter().unzip();
         for precision in [Precision::Single, Precision::Half] {
-            let (a, b) = (precision.datum(&a).unwrap(), precision.datum(&b).unwrap());
-            let (a, b) = (Dense::of(&a).unwrap(), Dense::of(&b).unwrap());
+            let a = precision.datum(&a).unwrap();
+            let b = precision.datum(&b).unwrap();
+            let a = Dense::of(&a).unwrap();
+            let b = Dense::of(&b).unwrap();
             check_sums::<SquaredDifferences, 1>(a, b);
             check_sums::<AbsoluteDifferences, 1>(a, b);
             check_sums::<Products, 1>(a, b);
@@ -131,7 +133,8 @@ fn damaged_messages_are_refused() {
 
 #[test]
 fn bits_count_as_signs() {
-    let (bits, mut elements) = (Datum::Bits(crate::BitString::parse("101").unwrap().into()), vec![7.0]);
+    let bits = Datum::Bits(crate::BitString::parse("101").unwrap().into());
+    let mut elements = vec![7.0];
     floats(&bits, &mut elements).unwrap();
     assert_eq!((elements, dimensions(&bits).unwrap()), (vec![1.0, -1.0, 1.0], 3));
 }

@@ -125,8 +125,12 @@ static TYPES: LazyLock<HashMap<&'static str, TypeFunctions>> = LazyLock::new(|| 
         let name = words.next()?;
         let stem = words.next()?.strip_suffix("in")?;
         let mut next = || words.next().map_or(0, number);
-        let (input, output, receive, send) = (next(), next(), next(), next());
-        let (modifier_input, modifier_output) = (next(), next());
+        let input = next();
+        let output = next();
+        let receive = next();
+        let send = next();
+        let modifier_input = next();
+        let modifier_output = next();
         Some((name, TypeFunctions { stem, input, output, receive, send, modifier_input, modifier_output }))
     };
     tables().flat_map(|table| table.types.lines()).filter_map(entry).collect()

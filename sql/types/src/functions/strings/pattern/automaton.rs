@@ -221,7 +221,8 @@ impl Graph {
             Kind::Repetition(Bounds { least: least @ 1.., most }, inner)
                 if node.traits.captures && !node.traits.back_references =>
             {
-                let (earlier, last) = (Bounds { least: least - 1, most: most.map(|most| most - 1) }, self.state());
+                let earlier = Bounds { least: least - 1, most: most.map(|most| most - 1) };
+                let last = self.state();
                 let first = Fragment { exit: last, ..fragment };
                 self.repeat(inner, earlier, first)?;
                 let first = Part { fragment: first, is_lazy, structure: Structure::Plain };
@@ -247,12 +248,15 @@ impl Graph {
 
     /// The parts of a branch. Neighbours without groups are one part as long as their preferences agree.
     fn sequence(&mut self, nodes: &[Node], whole: Fragment) -> Result<Vec<Part>> {
-        let (mut pieces, mut start, mut run) = (Vec::new(), 0, Traits::default());
+        let mut pieces = Vec::new();
+        let mut start = 0;
+        let mut run = Traits::default();
         for (at, node) in nodes.iter().enumerate() {
             run = run.then(node.traits);
             if run.has_groups() || run.mixed {
                 pieces.extend([&nodes[start..at], &nodes[at..=at]]);
-                (start, run) = (at + 1, Traits::default());
+                start = at + 1;
+                run = Traits::default();
             }
         }
         pieces.push(&nodes[start..]);

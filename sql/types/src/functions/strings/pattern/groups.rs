@@ -19,7 +19,8 @@ use super::tree::{Bounds, Direction};
 impl Simulation<'_> {
     /// Fills in the match that starts at a position. Returns false if there is none.
     pub fn match_at(&mut self, start: usize, found: &mut Found) -> Result<bool> {
-        let (root, may_fail) = (&self.automaton.root, self.automaton.has_back_references);
+        let root = &self.automaton.root;
+        let may_fail = self.automaton.has_back_references;
         let mut ends = Vec::new();
         self.run(root.fragment, Direction::Forward, start, self.text.len(), &mut |end| {
             if !may_fail {
@@ -89,7 +90,8 @@ impl Simulation<'_> {
     }
 
     fn sequence(&mut self, parts: &[Part], span: Range<usize>, found: &mut Found) -> Result<bool> {
-        let (first, rest) = (&parts[0], &parts[1..]);
+        let first = &parts[0];
+        let rest = &parts[1..];
         let (Some(second), Some(last)) = (rest.first(), rest.last()) else { return self.assign(first, span, found) };
         let mut splits = self.ends(first.fragment, Direction::Forward, span.start, span.end)?;
         if let [earliest, _, ..] = splits[..] {
@@ -108,12 +110,15 @@ impl Simulation<'_> {
         if may_be_absent && once.is_lazy {
             return Ok(true);
         }
-        let (least, most) = (bounds.least.max(1) as usize, bounds.most.map_or(usize::MAX, |most| most as usize));
+        let least = bounds.least.max(1) as usize;
+        let most = bounds.most.map_or(usize::MAX, |most| most as usize);
         // Positions from which the end cannot be reached, each with the repetitions before it as far as their number matters.
         let mut dead_ends = HashSet::new();
         let key = |at: usize, done: usize| (at, if bounds.most.is_some() { done } else { done.min(least) });
-        let (text, before) = (self.text, found.clone());
-        let (mut starts, mut rejected) = (vec![span.start], None);
+        let text = self.text;
+        let before = found.clone();
+        let mut starts = vec![span.start];
+        let mut rejected = None;
         while let Some(&start) = starts.last() {
             let count = starts.len();
             // A repetition is empty only where too few characters are left for the least number.
@@ -152,12 +157,14 @@ impl Simulation<'_> {
 
     /// Whether `span` consists of repetitions of the text of a group.
     fn repeats(&self, group: Range<usize>, Bounds { least, most }: Bounds, span: Range<usize>) -> bool {
-        let (group, text) = (&self.text[group], &self.text[span]);
+        let group = &self.text[group];
+        let text = &self.text[span];
         if group.is_empty() {
             return text.is_empty();
         }
         let fold = |character| if self.options.ignore_case { cases(character, self.options)[0] } else { character };
-        let (mut rest, mut count) = (text.chars(), 0u32);
+        let mut rest = text.chars();
+        let mut count = 0u32;
         while !rest.as_str().is_empty() {
             if !group.chars().all(|expected| rest.next().map(fold) == Some(fold(expected))) {
                 return false;

@@ -48,7 +48,8 @@ impl Options {
     /// Takes the mark, the director and the embedded options of a pattern, and returns the rest of it.
     pub(super) fn take_prefixes<'p>(&mut self, mut pattern: &'p str) -> Result<&'p str> {
         if let Some(rest) = pattern.strip_prefix(ASCII_MARK) {
-            (pattern, self.ascii) = (rest, true);
+            pattern = rest;
+            self.ascii = true;
         }
         if self.literal {
             return Ok(pattern);
@@ -58,7 +59,8 @@ impl Options {
             return Ok(rest);
         }
         if let Some(rest) = pattern.strip_prefix("***:") {
-            (pattern, self.posix) = (rest, false);
+            pattern = rest;
+            self.posix = false;
         }
         if let Some(rest) = pattern.strip_prefix("(?").filter(|rest| rest.starts_with(char::is_alphabetic)) {
             let known = rest.split_once(')').filter(|(letters, _)| letters.chars().all(|letter| self.take(letter)));

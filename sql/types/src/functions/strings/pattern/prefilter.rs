@@ -102,7 +102,8 @@ impl Translation {
             }
             Kind::Repetition(bounds, inner) => {
                 self.ambiguities += usize::from(matches!(inner.kind, Kind::Group(..)));
-                let (greedy, sub) = (node.traits.greedy != Some(false), Box::new(self.node(inner, depth + 1)?));
+                let greedy = node.traits.greedy != Some(false);
+                let sub = Box::new(self.node(inner, depth + 1)?);
                 Hir::repetition(Repetition { min: bounds.least, max: bounds.most, greedy, sub })
             }
         })

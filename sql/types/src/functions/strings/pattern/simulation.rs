@@ -54,7 +54,9 @@ impl<'a> Simulation<'a> {
     /// Follows the edges from a state, and adds the states after the next character to `after`. Returns whether the goal is
     /// reached before that character.
     fn follow(&mut self, state: StateId, step: &Step, after: &mut States) -> Result<bool> {
-        let (automaton, mut pending, mut is_reached): (_, States, _) = (self.automaton, smallvec![state], false);
+        let automaton = self.automaton;
+        let mut pending: States = smallvec![state];
+        let mut is_reached = false;
         while let Some(state) = pending.pop() {
             if std::mem::replace(&mut self.reached_in[state as usize], step.number) == step.number {
                 continue;
@@ -82,7 +84,8 @@ impl<'a> Simulation<'a> {
     }
 
     fn holds(&self, anchor: Anchor, at: usize) -> bool {
-        let (before, after) = (self.beside(at, Direction::Backward), self.beside(at, Direction::Forward));
+        let before = self.beside(at, Direction::Backward);
+        let after = self.beside(at, Direction::Forward);
         let is_word = |side: Option<char>| {
             side.zip(Set::named("word", self.options)).is_some_and(|(side, word)| word.contains(side))
         };
@@ -100,7 +103,8 @@ impl<'a> Simulation<'a> {
 
     fn has_match(&mut self, fragment: Fragment, direction: Direction, at: usize) -> Result<bool> {
         alluvium_base::stack::check()?;
-        let (limit, mut is_found) = (if direction == Direction::Forward { self.text.len() } else { 0 }, false);
+        let limit = if direction == Direction::Forward { self.text.len() } else { 0 };
+        let mut is_found = false;
         self.run(fragment, direction, at, limit, &mut |_| {
             is_found = true;
             false
@@ -118,9 +122,11 @@ impl<'a> Simulation<'a> {
         matched: &mut dyn FnMut(usize) -> bool,
     ) -> Result<()> {
         let (first, goal) = fragment.ends(direction);
-        let (mut states, mut after): (States, _) = (smallvec![first], States::new());
+        let mut states: States = smallvec![first];
+        let mut after = States::new();
         while !states.is_empty() {
-            let (step, mut is_reached) = (self.step(at, direction, goal)?, false);
+            let step = self.step(at, direction, goal)?;
+            let mut is_reached = false;
             for state in states.drain(..) {
                 is_reached |= self.follow(state, &step, &mut after)?;
             }
@@ -138,7 +144,9 @@ impl<'a> Simulation<'a> {
     pub fn first_start(&mut self, mut at: usize, any: bool) -> Result<Option<usize>> {
         let whole = self.automaton.root.fragment;
         // Each state has the earliest start that leads to it, and the list is in that order.
-        let (mut states, mut after, mut successors) = (Vec::new(), Vec::new(), States::new());
+        let mut states = Vec::new();
+        let mut after = Vec::new();
+        let mut successors = States::new();
         let mut first: Option<usize> = None;
         while first.is_none() || !any && !states.is_empty() {
             let step = self.step(at, Direction::Forward, whole.exit)?;

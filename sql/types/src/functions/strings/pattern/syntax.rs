@@ -199,7 +199,8 @@ impl Parser<'_> {
             return Err(too_complex());
         }
         let outer = (self.depth, self.in_look_around);
-        (self.depth, self.in_look_around) = (outer.0 + 1, outer.1 || around.is_some());
+        self.depth = outer.0 + 1;
+        self.in_look_around = outer.1 || around.is_some();
         let inner = self.alternatives()?;
         (self.depth, self.in_look_around) = outer;
         if !self.eat(")") {

@@ -74,7 +74,8 @@ fn a_tail_that_takes_any_text_is_not_searched() {
 
 #[test]
 fn a_borrowed_key_finds_a_cached_pattern() {
-    let (options, mut cache) = (Options::default(), Cache::default());
+    let options = Options::default();
+    let mut cache = Cache::default();
     cache.patterns.insert(("a".to_owned(), options), Arc::new(Pattern::compile("a", options).unwrap()));
     assert!(cache.patterns.contains_key(&Key("a", options)));
     assert!(!cache.patterns.contains_key(&Key("a", Options { ignore_case: true, ..options })));

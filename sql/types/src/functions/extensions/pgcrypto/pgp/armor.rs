@@ -42,9 +42,11 @@ fn checksum(data: &[u8]) -> Result<[u8; 3]> {
 }
 
 fn armor(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
-    let (data, mut out) = (bytea(&args[0])?, String::from("-----BEGIN PGP MESSAGE-----\n"));
+    let data = bytea(&args[0])?;
+    let mut out = String::from("-----BEGIN PGP MESSAGE-----\n");
     if let [_, keys, values] = args {
-        let (keys, values) = (array(keys)?, array(values)?);
+        let keys = array(keys)?;
+        let values = array(values)?;
         let mismatch = |message| Err(SqlError::new(SqlState::new("2202E"), message));
         if keys.dimensions.len() > 1 || keys.dimensions.len() != values.dimensions.len() {
             return mismatch("wrong number of array subscripts");

@@ -63,7 +63,8 @@ pub(super) fn literal(content: &[u8], is_text: bool, time_s: u32, options: &Opti
 /// The value in the body of a literal packet.
 pub(super) fn content(mut body: Vec<u8>, is_text: bool, options: &Options, found: &mut Options) -> Result<Vec<u8>> {
     let mut reader = Reader(&body);
-    let (format, name_bytes) = (reader.byte()?, reader.number(1)?);
+    let format = reader.byte()?;
+    let name_bytes = reader.number(1)?;
     reader.take(name_bytes + 4)?;
     if is_text && !matches!(format, b't' | b'u') {
         return Err(failure("Not text data"));
@@ -94,7 +95,8 @@ pub(super) fn write(mut inner: Vec<u8>, key: &SessionKey, options: &Options, out
         packet::write(tag::COMPRESSED, &body, &mut inner)?;
     }
     // A random block with its last two bytes repeated stands in for an initialization vector.
-    let (block, random) = (key.cipher.algorithm.block_bytes(), random_bytes());
+    let block = key.cipher.algorithm.block_bytes();
+    let random = random_bytes();
     let mut body = [&[PROTECTED_VERSION][..], &random[..block], &random[block - 2..block]].concat();
     append(&mut body, &inner)?;
     if options.disables_mdc {
@@ -112,9 +114,11 @@ pub(super) fn write(mut inner: Vec<u8>, key: &SessionKey, options: &Options, out
 
 /// The literal packet within an encrypted one. Its parameters are noted in `found`.
 pub(super) fn read(packet: Packet<'_>, key: &SessionKey, found: &mut Options) -> Result<Packet<'static>> {
-    (found.cipher, found.disables_mdc) = (key.cipher.id, packet.tag == tag::DATA);
+    found.cipher = key.cipher.id;
+    found.disables_mdc = packet.tag == tag::DATA;
     let _reserved = memory::reserve(2 * packet.body.len())?;
-    let (mut body, block) = (packet.body.into_owned(), key.cipher.algorithm.block_bytes());
+    let mut body = packet.body.into_owned();
+    let block = key.cipher.algorithm.block_bytes();
     let plain = if found.disables_mdc { unprotected(&mut body, key)? } else { protected(&mut body, key)? };
     let (prefix, inner) = plain.split_at_checked(block + 2).ok_or_else(corrupt)?;
     // The repeated bytes are tested last: an early failure would be an oracle for plaintext (Mister and Zuccherato, 2005).
@@ -185,7 +189,8 @@ pub(super) fn decompress(stream: &[u8], algorithm: u8, most_bytes: usize) -> Res
     let stream = PolledInput(stream);
     let mut decoder: Box<dyn Read> =
         if algorithm == ZIP { Box::new(DeflateDecoder::new(stream)) } else { Box::new(ZlibDecoder::new(stream)) };
-    let (mut out, mut piece) = (Vec::new(), vec![0; PIECE_BYTES]);
+    let mut out = Vec::new();
+    let mut piece = vec![0; PIECE_BYTES];
     loop {
         let outcome = decoder.read(&mut piece);
         // The decoder may have failed because of the interrupt.

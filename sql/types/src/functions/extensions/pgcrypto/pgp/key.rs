@@ -94,7 +94,8 @@ impl Key {
             WITH_DIGEST | WITH_CHECKSUM => {
                 let cipher = Cipher::of(reader.byte()?).map_err(|_| failure("Unsupported cipher algorithm"))?;
                 let key = Specifier::read(&mut reader)?.derive(password, cipher)?;
-                let (iv, mut data) = (reader.take(cipher.algorithm.block_bytes())?, reader.0.to_vec());
+                let iv = reader.take(cipher.algorithm.block_bytes())?;
+                let mut data = reader.0.to_vec();
                 key.apply(Direction::Decrypt, iv, &mut data)?;
                 data
             }
@@ -116,7 +117,8 @@ impl Key {
         if self.algorithm == ELGAMAL && bits(&self.public[0]) < 1024 {
             return Err(failure("Elgamal keys must be at least 1024 bits long"));
         }
-        let (session, ring) = (SessionKey::random(cipher), Ring::new(&self.public[0])?);
+        let session = SessionKey::random(cipher);
+        let ring = Ring::new(&self.public[0])?;
         let payload = [session.encode(), checksum(&session.bytes).to_vec()].concat();
         let message = ring.element(&pad(&payload, self.public[0].len())?)?;
         let mut body = [&[SESSION_KEY_VERSION][..], &self.id, &[self.algorithm]].concat();
@@ -164,7 +166,9 @@ pub(super) fn is_for_anyone(body: &[u8]) -> Result<bool> {
 
 /// The subkey of a block that can encrypt, and the rest of its packet. `admit` sees the tag of each packet.
 fn subkey(block: &[u8], admit: impl Fn(u8) -> Result<()>) -> Result<(Key, Vec<u8>)> {
-    let (mut packets, mut has_primary, mut found) = (Reader(block), false, None);
+    let mut packets = Reader(block);
+    let mut has_primary = false;
+    let mut found = None;
     while let Some(packet) = packets.packet()? {
         admit(packet.tag)?;
         match packet.tag {
@@ -196,7 +200,8 @@ fn recipient<'a>(reader: &mut Reader<'a>) -> Result<&'a [u8]> {
 /// `pgp_key_id`: the ID of a key, or of the key that a message is for.
 pub(super) fn id_of(data: &[u8]) -> Result<String> {
     let hex = |id: &[u8]| id.iter().map(|byte| format!("{byte:02X}")).collect();
-    let (mut packets, mut id) = (Reader(data), None);
+    let mut packets = Reader(data);
+    let mut id = None;
     while let Some(packet) = packets.packet()? {
         match packet.tag {
             tag::PUBLIC_SESSION_KEY => {

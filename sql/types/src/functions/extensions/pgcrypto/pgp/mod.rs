@@ -135,8 +135,11 @@ fn decrypt<const IS_TEXT: bool>(context: &EvalContext, args: &[Datum]) -> Result
         Datum::Bytea(key) => (Options::parse(text(3)?)?, Some(Key::find(key, Some(text(2)?.as_bytes()))?)),
         _ => (Options::parse(text(2)?)?, None),
     };
-    let (mut reader, mut session, mut found) = (Reader(bytea(&args[0])?), None, Options::default());
-    let (mut is_for_others, mut has_hidden) = (false, false);
+    let mut reader = Reader(bytea(&args[0])?);
+    let mut session = None;
+    let mut found = Options::default();
+    let mut is_for_others = false;
+    let mut has_hidden = false;
     let packet = loop {
         let packet = reader.packet()?.ok_or_else(corrupt)?;
         match (packet.tag, &key) {

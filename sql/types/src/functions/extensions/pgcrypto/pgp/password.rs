@@ -31,7 +31,8 @@ fn decode_count(coded: u8) -> usize {
 
 impl<'a> Specifier<'a> {
     pub fn read(reader: &mut Reader<'a>) -> Result<Self> {
-        let (mode, digest) = (reader.byte()?, reader.byte()?);
+        let mode = reader.byte()?;
+        let digest = reader.byte()?;
         let (salt, count) = match mode {
             SIMPLE => (&[][..], None),
             SALTED => (reader.take(8)?, None),
@@ -55,7 +56,8 @@ impl<'a> Specifier<'a> {
         let unit = [self.salt, password].concat();
         let count = self.count.unwrap_or(0).max(unit.len());
         let repeated = unit.repeat((PIECE_BYTES.min(count) / unit.len().max(1)).max(1));
-        let (mut bytes, mut zeros) = (Vec::new(), 0);
+        let mut bytes = Vec::new();
+        let mut zeros = 0;
         while bytes.len() < cipher.key_bytes {
             bytes.extend(hash(zeros, &repeated, count)?);
             zeros += 1;
@@ -82,7 +84,8 @@ fn hash<D: Digest>(zeros: usize, text: &[u8], mut count: usize) -> Result<Vec<u8
 /// Appends the packet for a password, and returns the key of the data.
 pub(super) fn write_session_key(password: &[u8], options: &Options, out: &mut Vec<u8>) -> Result<SessionKey> {
     let outer = Cipher::of(options.s2k_cipher.filter(|_| options.has_session_key).unwrap_or(options.cipher))?;
-    let (mut body, random) = (vec![VERSION, outer.id, options.s2k_mode, options.s2k_digest], random_bytes());
+    let mut body = vec![VERSION, outer.id, options.s2k_mode, options.s2k_digest];
+    let random = random_bytes();
     if options.s2k_mode != SIMPLE {
         body.extend(&random[..8]);
     }
@@ -108,13 +111,17 @@ pub(super) fn read_session_key(body: &[u8], password: &[u8], found: &mut Options
     if reader.byte()? != VERSION {
         return Err(corrupt());
     }
-    let (outer, specifier) = (Cipher::of(reader.byte()?)?, Specifier::read(&mut reader)?);
-    (found.s2k_mode, found.s2k_digest, found.s2k_count) = (specifier.mode, specifier.digest, specifier.count);
+    let outer = Cipher::of(reader.byte()?)?;
+    let specifier = Specifier::read(&mut reader)?;
+    found.s2k_mode = specifier.mode;
+    found.s2k_digest = specifier.digest;
+    found.s2k_count = specifier.count;
     let key = specifier.derive(password, outer)?;
     if reader.0.is_empty() {
         return Ok(key);
     }
-    (found.has_session_key, found.s2k_cipher) = (true, Some(outer.id));
+    found.has_session_key = true;
+    found.s2k_cipher = Some(outer.id);
     let mut encoded = reader.0.to_vec();
     key.apply(Direction::Decrypt, &[], &mut encoded)?;
     SessionKey::decode(&encoded)

@@ -18,7 +18,8 @@ fn open(message: &[u8], key: Datum) -> Result<Vec<u8>> {
 
 /// A block with one public RSA subkey.
 fn public_key(modulus: &[u8], exponent: &[u8]) -> Datum {
-    let (mut body, mut block) = (vec![4, 0, 0, 0, 0, 1], Vec::new());
+    let mut body = vec![4, 0, 0, 0, 0, 1];
+    let mut block = Vec::new();
     packet::write_integer(modulus, &mut body);
     packet::write_integer(exponent, &mut body);
     packet::write(tag::PUBLIC_SUBKEY, &body, &mut block).unwrap();
@@ -28,7 +29,8 @@ fn public_key(modulus: &[u8], exponent: &[u8]) -> Datum {
 #[test]
 fn packets_of_every_form_of_length_are_read_back() {
     for length in [0, 191, 192, 8383, 8384, 65_535, 65_536, 65_537, 3 * 65_536 + 200] {
-        let (body, mut framed) = ((0..length).map(|at| (at % 251) as u8).collect::<Vec<_>>(), Vec::new());
+        let body = (0..length).map(|at| (at % 251) as u8).collect::<Vec<_>>();
+        let mut framed = Vec::new();
         packet::write(tag::LITERAL, &body, &mut framed).unwrap();
         assert_eq!(Reader(&framed).packet().unwrap().unwrap().body, body);
         assert!(Reader(&framed[..framed.len() - 1]).packet().is_err());
@@ -37,7 +39,8 @@ fn packets_of_every_form_of_length_are_read_back() {
 
 #[test]
 fn a_damaged_message_gives_no_other_content() {
-    let (content, key) = (b"attack at dawn", || Datum::text("key"));
+    let content = b"attack at dawn";
+    let key = || Datum::text("key");
     for options in ["s2k-mode=1", "s2k-mode=1, sess-key=1, compress-algo=2, cipher-algo=3des"] {
         let message = seal(content, key(), options).unwrap();
         assert_eq!(open(&message, key()).unwrap(), content);
@@ -58,7 +61,9 @@ fn decompression_is_bounded_and_does_not_nest() {
     assert_eq!(data::decompress(&body[1..], 2, 99_999).unwrap_err().code(), "54000");
 
     let options = Options::parse("s2k-mode=0, compress-algo=1").unwrap();
-    let (literal, mut inner, mut message) = (data::literal(b"x", false, 0, &options).unwrap(), Vec::new(), Vec::new());
+    let literal = data::literal(b"x", false, 0, &options).unwrap();
+    let mut inner = Vec::new();
+    let mut message = Vec::new();
     packet::write(tag::COMPRESSED, &compressed(&literal), &mut inner).unwrap();
     let key = password::write_session_key(b"", &options, &mut message).unwrap();
     data::write(inner, &key, &options, &mut message).unwrap();
