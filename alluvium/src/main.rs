@@ -12,14 +12,16 @@ use alluvium_base::memory::Metered;
 use alluvium_process::{CommandError, Context, server_log};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
-/// Loads and large transactions take and give back memory in bursts, on many threads. The C library's allocator keeps much
-/// of that for itself, far beyond `--memory`; this one gives it back. The wrapper counts the memory of sessions.
+/// The global allocator: jemalloc, in a wrapper that counts the memory of sessions. Bulk loads and large transactions
+/// allocate and free memory in bursts, on many threads. The C library's allocator retains much of that memory, far
+/// beyond `--memory`, whereas jemalloc returns it to the system.
 #[global_allocator]
 static ALLOCATOR: Metered<tikv_jemallocator::Jemalloc> = Metered(tikv_jemallocator::Jemalloc);
 
-/// How it does: an arena for each processor instead of four, and what is not used again within 200 ms goes back. A load
-/// of 1 GB and an index on it at `--memory 128MiB` then took 267 MiB at most; half as much data took 510 with jemalloc's own
-/// settings (10 s). `MALLOC_CONF` in the environment, prefixed with `_RJEM_`, goes before it.
+/// The jemalloc settings: one arena per processor instead of four, and memory that is not reused within 200 ms is
+/// returned to the system. With these settings, loading and indexing 1 GB at `--memory 128MiB` peaked at 267 MiB. With
+/// jemalloc's defaults (10 s), half as much data took 510 MiB. The environment variable `_RJEM_MALLOC_CONF` overrides
+/// them.
 // SAFETY: jemalloc looks for a string under this name, ended by a zero.
 #[unsafe(export_name = "_rjem_malloc_conf")]
 static ALLOCATOR_SETTINGS: Settings = Settings(if cfg!(target_os = "linux") {

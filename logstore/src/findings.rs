@@ -15,7 +15,7 @@ use alluvium_storage::object::finding::Outcome;
 use crate::client::{LogError, MetadataClient, SwapOutcome};
 
 const PREFIX: &str = "log/damage/";
-/// Reports in the map. Further findings go to the server log only.
+/// The maximum number of damage reports in the metadata map. Further findings only go to the server log.
 pub const MAX_REPORTS: usize = 64;
 /// Longest fault and longest remedy, in characters.
 const MAX_TEXT: usize = 240;
@@ -24,7 +24,7 @@ const REPORT_WITHIN: Duration = Duration::from_secs(2);
 const OUTCOMES: [(Outcome, &str); 3] =
     [(Outcome::Repaired, "repaired"), (Outcome::Lasting, "lasting"), (Outcome::Unneeded, "unneeded")];
 
-/// A finding in the map.
+/// A report of a damaged object in the metadata map.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
     pub finding: Finding,
@@ -32,7 +32,7 @@ pub struct Report {
 }
 
 impl Report {
-    /// Removes it from the map. False if it was removed or replaced since it was listed.
+    /// Removes the report from the metadata map. Returns false if it was removed or replaced after it was listed.
     pub async fn remove(&self, metadata: &dyn MetadataClient) -> Result<bool, LogError> {
         let key = format!("{PREFIX}{}", self.finding.object);
         Ok(matches!(metadata.compare_and_swap(&key, Some(self.version), None).await?, SwapOutcome::Swapped { .. }))
@@ -62,7 +62,7 @@ async fn store(metadata: &dyn MetadataClient, finding: &Finding) -> Result<bool,
     Ok(matches!(metadata.compare_and_swap(&key, version, Some(value.into())).await?, SwapOutcome::Swapped { .. }))
 }
 
-/// All reports, by object. One of an unknown outcome counts as lasting.
+/// Returns all damage reports, ordered by object. A report with an unknown outcome counts as lasting damage.
 pub async fn reports(metadata: &dyn MetadataClient) -> Result<Vec<Report>, LogError> {
     let reports = metadata.list(PREFIX).await?.into_iter().map(|(key, value)| {
         let text = String::from_utf8_lossy(&value.bytes);

@@ -23,9 +23,10 @@ use bytes::Bytes;
 
 use crate::wire::{Malformed, get_length, get_u64, put_u64};
 
-/// Terms that are kept one by one. Of older ones, only the last of each run is kept.
+/// The number of recent terms that are kept individually. For older terms, only the last term of each run is kept.
 pub(crate) const MAX_TERMS: usize = 128;
-/// Runs that are kept before those terms. An older position cannot be checked, and is refused.
+/// The number of runs of terms that are kept before the recent terms. An older position cannot be checked, and is
+/// rejected.
 pub(crate) const MAX_RUNS: usize = 16_384;
 
 /// The last command of each old run and of each recent term, oldest first. Terms without a command are left out.

@@ -41,28 +41,28 @@ use crate::stream::Connection;
 
 /// Queue space is counted in units of this many bytes.
 pub(crate) const PERMIT_BYTES: usize = 1024;
-/// Messages of peers that wait to be taken; beyond it their senders wait.
+/// The size limit of the queue of peer messages. Senders wait when it is full.
 const MESSAGE_QUEUE_BYTES: usize = 64 << 20;
-/// Charged for a message beside its entries.
+/// The overhead charged for each message in addition to its entries.
 const MESSAGE_OVERHEAD_BYTES: usize = 1024;
 /// A write that takes this long is slow, whatever the disk.
 const SLOW_WRITE_MS: u64 = 200;
-/// Followers learn what is committed with the next append, or after this if none comes. Those that are not needed for a majority
-/// get appends that late.
+/// The delay after which followers are sent the commit index if no append carries it. It is also the delay of appends
+/// to followers that the quorum does not need.
 const TELL_FOLLOWERS_AFTER: Duration = Duration::from_millis(5);
-/// The tick of an idle cluster of one is so many times longer.
+/// The factor by which the tick interval grows in an idle single-node cluster.
 const TICKS_AT_REST: u32 = 5;
-/// Between two looks at where the writers are.
+/// The interval between checks of the writers' locations, for leader placement.
 const WRITERS_PAUSE: Duration = Duration::from_secs(2);
 /// Limit of [`LogStore::resign`]: more than the election timeout, after which Raft gives a transfer up.
 const RESIGN_WITHIN: Duration = Duration::from_secs(1);
-/// Interval at which it looks for the new leader.
+/// The interval at which a resigning leader polls for the new leader.
 const RESIGN_POLL: Duration = Duration::from_millis(5);
-/// Largest setting of the longest append.
+/// The upper limit of the setting `max_append_bytes`.
 const MAX_APPEND_BYTES: usize = 32 << 20;
-/// Of writers and peers; those beyond are closed.
+/// The maximum number of connections from writers and peers. Further connections are closed.
 pub(crate) const MAX_CONNECTIONS: usize = if cfg!(test) { 32 } else { 1024 };
-/// Requests for old entries that wait; Raft repeats what finds no room.
+/// The maximum number of queued requests for old entries. Raft retries a request that does not fit.
 const MAX_FETCHES: usize = 64;
 
 /// Settings of a log node. Begin with [`LogStoreConfig::new`] and change what differs.
@@ -86,7 +86,7 @@ pub struct LogStoreConfig {
     pub checkpoint_every_bytes: u64,
     /// Longest append. At most a quarter of a segment, and 32 MiB: a record and a frame hold 64 MiB.
     pub max_append_bytes: usize,
-    /// Requests that wait or are being written; beyond it clients wait.
+    /// The size limit of the requests that are queued or being written. Clients wait when it is reached.
     pub queue_bytes: usize,
     /// Recent log kept in memory for subscribers.
     pub recent_bytes: usize,
@@ -225,12 +225,12 @@ pub(crate) enum Request {
     HandOver(oneshot::Sender<bool>),
     /// A follower asks the leader for the leadership.
     TakeOver,
-    /// To be served by the thread.
+    /// A connection for the log's thread to serve.
     Connection(Connection),
     Shutdown,
 }
 
-/// Between clients and the thread.
+/// The queue of requests from clients to the log's thread.
 pub(crate) struct Inbox {
     queue: Mutex<Queue>,
     arrived: Notify,
@@ -242,7 +242,7 @@ pub(crate) struct Inbox {
 #[derive(Default)]
 struct Queue {
     requests: VecDeque<Request>,
-    /// Requests are not taken any more; they are dropped, which their clients read as "gone".
+    /// Whether the queue is closed. New requests are then dropped, from which clients learn that the node has stopped.
     closed: bool,
 }
 
@@ -293,7 +293,7 @@ impl Inbox {
         self.queue.lock().requests.is_empty()
     }
 
-    /// Everything that waits.
+    /// Removes and returns all queued requests.
     pub(crate) fn take_all(&self) -> VecDeque<Request> {
         std::mem::take(&mut self.queue.lock().requests)
     }
@@ -328,7 +328,7 @@ impl Inbox {
     }
 }
 
-/// A running log node. Dropping it stops it in good order.
+/// A running log node. Dropping it shuts the node down gracefully.
 pub struct LogStore {
     inbox: Arc<Inbox>,
     committed_tail: Arc<CommittedTail>,
@@ -450,12 +450,12 @@ impl LogStore {
         self.client.clone()
     }
 
-    /// From now on subscriptions read from this archive what is no longer in the log. Only the first call counts.
+    /// Sets the archive from which subscriptions read log that has been trimmed. Only the first call has an effect.
     pub fn set_archive(&self, archive: ObjectStore) {
         self.client.set_archive(archive);
     }
 
-    /// Where this node's writers are.
+    /// Returns this node's write volume by the location of the writers.
     pub fn writers(&self) -> &Arc<Writers> {
         &self.writers
     }
@@ -465,7 +465,7 @@ impl LogStore {
         self.raft_id
     }
 
-    /// Hands connections over to the thread; drops them once it has ended.
+    /// Returns a function that passes connections to the log's thread, or drops them once that thread has ended.
     pub(crate) fn adopter(&self) -> impl Fn(Connection) + Clone + Send + Sync + 'static {
         let inbox = self.inbox.clone();
         move |connection| inbox.push(Request::Connection(connection))
@@ -476,8 +476,8 @@ impl LogStore {
         self.local_client().read(Read::View).await
     }
 
-    /// Begins a cluster with these members, if this node is still blank. Only when all of them have said that they are.
-    /// The cluster continues `restored`, if that is given.
+    /// Bootstraps a cluster with these members, if this node is still blank. All members must have reported that they
+    /// are blank. The cluster continues from `restored`, if given.
     pub async fn bootstrap(&self, members: Members, restored: Option<LogState>) -> Result<bool, LogError> {
         let (reply, begun) = oneshot::channel();
         self.inbox.push(Request::Bootstrap(members, restored.map(Box::new), reply));
@@ -534,7 +534,8 @@ impl LogStore {
         self.segments.total_bytes()
     }
 
-    /// Stops in good order: what was acknowledged is on disk anyway; waiting requests are answered as unavailable.
+    /// Shuts the node down gracefully. Acknowledged writes are already on disk, and waiting requests fail as
+    /// unavailable.
     pub fn shutdown(&self) {
         self.inbox.push(Request::Shutdown);
         self.spare.close();
@@ -590,7 +591,7 @@ fn sync_until_closed(to_sync: &std::sync::mpsc::Receiver<SyncRequest>, inbox: &I
     }
 }
 
-/// The thread.
+/// The state of the log's thread.
 struct Serving {
     node: Node,
     /// Holds the node while the thread waits for requests.
@@ -603,7 +604,8 @@ struct Serving {
 }
 
 impl Serving {
-    /// To the end. As a task beside those of connections: what they push to it then costs no system call.
+    /// Serves requests until the node stops. It runs as a task on the same thread as the connections, so that they can
+    /// queue requests without a system call.
     async fn run(self) {
         if let Err(error) = tokio::spawn(self.serve()).await
             && let Ok(panic) = error.try_into_panic()
@@ -676,7 +678,7 @@ impl Serving {
     }
 }
 
-/// One round: take requests, let time pass, write, answer. False: shut down.
+/// Processes one batch: accepts the requests, ticks, writes and responds. Returns false if the node must shut down.
 fn serve_batch(
     node: &mut Node,
     mut requests: Vec<Request>,

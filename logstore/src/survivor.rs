@@ -39,7 +39,7 @@ impl Survivor {
         Ok(Survivor::open_on(with_keys(Arc::new(LocalDisk::open(directory).map_err(unusable)?), keys))?)
     }
 
-    /// The same on any disk.
+    /// Opens the segment files of a stopped node on the given disk.
     pub fn open_on(disk: Arc<dyn Disk>) -> Result<Survivor, StoreError> {
         let (raft_id, segment_bytes) = SegmentLog::owner(&disk)?;
         let config = SegmentConfig { segment_bytes, checkpoint_every_bytes: segment_bytes, raft_id };
@@ -91,7 +91,8 @@ impl Survivor {
         self.first.get(&branch).copied().unwrap_or(Lsn::ZERO)
     }
 
-    /// Groups of a stream from the one that holds `from`: up to `end`, which the files must reach, or until they have `max_bytes`.
+    /// Reads the groups of a stream, starting with the group that contains `from`. Stops at `end` or after `max_bytes`.
+    /// The files must extend to `end`.
     pub fn read(&self, branch: BranchId, from: Lsn, end: Lsn, max_bytes: usize) -> Result<Vec<LogChunk>, StoreError> {
         let mut cursor = BranchCursor::new(self.recovered.log.set(), branch, from)?;
         let mut chunks = Vec::new();

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 #[serde(transparent)]
 pub struct WallTime(u64);
 
-/// A [`WallTime`] with the order that it has if all clocks were right.
+/// A [`WallTime`] that can be compared, on the assumption that all clocks are correct.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TrustingClocks(u64);
 
@@ -30,7 +30,8 @@ impl WallTime {
         self.0
     }
 
-    /// This time with an order. The caller must be able to bear a wrong result, and says why in a comment.
+    /// Returns this time in a form that can be compared. The caller must tolerate a wrong result, and explain why in a
+    /// comment.
     pub const fn trusting_clocks(self) -> TrustingClocks {
         TrustingClocks(self.0)
     }

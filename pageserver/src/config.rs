@@ -22,11 +22,11 @@ use crate::shard::branch_history::BranchHistory;
 pub struct PageServerConfig {
     /// The branch whose log is replayed.
     pub branch: BranchId,
-    /// The branch and those it comes from.
+    /// The branch and its ancestors.
     pub branch_history: BranchHistory,
     /// How the branch's pages are distributed.
     pub layout: ShardLayout,
-    /// Which of them are served.
+    /// The shard to serve.
     pub shard: ShardId,
     /// The lowest generation of the log's timeline. Manifests of earlier timelines count as absent; those of later ones are not touched.
     pub first_generation: Generation,
@@ -35,19 +35,19 @@ pub struct PageServerConfig {
     pub cache_dir: Option<PathBuf>,
     /// Limit of the cache on disk.
     pub cache_disk_bytes: u64,
-    /// Limit of what all shards of a process set aside beside that cache while the object store does not take layers. 0: nothing
-    /// is, as when that would be the same disk.
+    /// The disk space, in addition to the layer cache, to which all shards of a process may spill buffers while the
+    /// object store rejects writes. Zero disables spilling, for example when the store is on the same disk.
     pub spill_disk_bytes: u64,
     /// Records are held in memory up to this size before they become a layer.
     pub buffer_bytes: usize,
-    /// Frozen buffers beyond this stop the reading of the log.
+    /// The total size of the buffers awaiting a flush above which the shard stops reading the log.
     pub frozen_bytes: usize,
     /// Records are held in memory no longer than this before they become a layer.
     pub buffer_age: Duration,
-    /// Or until so much log has gone by, most of it of other shards: nothing of it can be trimmed before, and writers are
-    /// slowed when it is too much.
+    /// The amount of log after which a buffer is flushed, even if most of that log belongs to other shards. The log
+    /// cannot be trimmed before the flush, and too much of it slows writers.
     pub buffer_log_bytes: u64,
-    /// Or until the buffer stops growing, if it covers at least so much log for each shard.
+    /// The amount of log per shard from which a buffer is flushed as soon as it stops growing.
     pub burst_bytes: u64,
     /// Commit times that the manifest holds itself; more become a time layer.
     pub recent_commits: usize,
@@ -57,19 +57,19 @@ pub struct PageServerConfig {
     pub block_cache_bytes: u64,
     /// How long a request waits for the log to reach it.
     pub wait_timeout: Duration,
-    /// Parts of one batch, of up to 64 pages, that are made at a time.
+    /// The number of parts of one batch that are reconstructed concurrently. A part has up to 64 pages.
     pub read_concurrency: usize,
-    /// How many requests are taken on, all shards of a process together.
+    /// The limits on admitted requests, over all shards of a process.
     pub admission: AdmissionSettings,
     /// When and how layers are rewritten.
     pub compaction: CompactionSettings,
     /// The retention that this server proposes for a database that has none. Shards never use it: they follow the stored policy.
     pub retention_options: RetentionOptions,
-    /// A shard with more bytes of pages has its branch split.
+    /// The size of a shard's pages above which its branch is split.
     pub split_bytes: u64,
     /// Wait between the end of a check of the whole shard and the next one.
     pub scrub_pause: Duration,
-    /// Bytes that such a check reads in a second.
+    /// The rate at which the scrubber reads, in bytes per second.
     pub scrub_bytes_per_second: u64,
     /// Places besides the local disk that may have sound copies of damaged layers.
     pub copies: Vec<Arc<dyn LayerCopies>>,

@@ -16,7 +16,8 @@ pub(crate) const WAKES_WITHIN: Duration = Duration::from_secs(10);
 /// The number of branches that are noted between two rounds of the agent. A request can name any number.
 const MAX_NOTED: usize = alluvium_logstore::state_machine::MAX_BRANCHES;
 
-/// See the module.
+/// A record of the branches that requests use on a page server. The agent uses it to detach the shards of unused
+/// branches, and to attach them again.
 #[derive(Default)]
 pub(crate) struct Demand {
     /// The branches that were used since the agent's last round.
@@ -32,7 +33,8 @@ fn has_shard_of(shards: &BTreeSet<ShardKey>, branch: BranchId) -> bool {
 }
 
 impl Demand {
-    /// Notes the use of a branch, which keeps its shards attached, and then does [`Demand::awake`].
+    /// Records the use of a branch, which keeps its shards attached. Then waits until none of its shards on this server
+    /// is dormant.
     pub async fn use_branch(&self, branch: BranchId) -> Result<(), PageError> {
         self.note_use(branch);
         self.awake(branch).await

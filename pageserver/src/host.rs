@@ -46,7 +46,7 @@ struct Served {
 pub struct PageHost {
     /// Settings common to all shards; branch and shard are set for each.
     config: PageServerConfig,
-    /// See [`PageServerConfig::first_generation`].
+    /// The lowest generation of the log's timeline. Manifests of earlier timelines count as absent.
     first_generation: RwLock<Generation>,
     caches: Caches,
     store: ObjectStore,
@@ -60,8 +60,8 @@ pub struct PageHost {
 }
 
 impl PageHost {
-    /// Serves nothing yet. `config` gives the limits: those of caches for all shards together, those of buffers for
-    /// all shards of a branch.
+    /// Creates a host without shards. The cache limits in `config` apply to all shards together, and the buffer limits
+    /// to all shards of a branch.
     pub fn new(config: PageServerConfig, store: ObjectStore, log: Arc<dyn LogClient>) -> PageHost {
         let caches = Caches::new(&config, &store);
         PageHost {
@@ -92,12 +92,12 @@ impl PageHost {
         self.config.retention_options
     }
 
-    /// Where layers are.
+    /// Returns the object store that holds the layers.
     pub fn store(&self) -> &ObjectStore {
         &self.store
     }
 
-    /// The log service, in the positions of its streams.
+    /// Returns the log client, which uses stream positions instead of branch LSNs.
     pub(crate) fn log(&self) -> &Arc<dyn LogClient> {
         &self.log
     }
@@ -128,7 +128,7 @@ impl PageHost {
         self.attach_failures.write().insert(key, reason);
     }
 
-    /// Forgets these reasons, but for the shards that are to be attached again.
+    /// Forgets the recorded attach failures, except for the shards that are to be attached again.
     pub(crate) fn keep_attach_failures(&self, is_wanted: impl Fn((BranchId, ShardId)) -> bool) {
         self.attach_failures.write().retain(|key, _| is_wanted(*key));
     }
@@ -208,8 +208,9 @@ impl PageHost {
         copies
     }
 
-    /// Holds the logs that a shard's history may still have to be read from, before an ancestor's manifest is looked at: the log
-    /// that continues it must not be trimmed meanwhile. Once the shard holds that log's part of its history, it lets it go.
+    /// Prevents trimming of the logs from which a shard may still have to read its history. Called before an ancestor's
+    /// manifest is read, so that the log that continues it is not trimmed meanwhile. The shard releases each log once
+    /// it has stored that part of its history.
     async fn hold_logs(
         &self,
         branch_history: &BranchHistory,
@@ -223,8 +224,9 @@ impl PageHost {
         Ok(())
     }
 
-    /// The same for a shard that begins with another one's layers, and for those that are split off from this one when it takes a
-    /// new layout: what these layers do not hold yet must not be trimmed from the branch's own log either.
+    /// Prevents trimming of the branch's own log during a split, because the inherited layers may not hold all of it
+    /// yet. This covers a shard that starts with another shard's layers, and the shards that are split off when this
+    /// shard takes a new layout.
     async fn hold_for_split(
         &self,
         branch_history: &BranchHistory,
@@ -262,12 +264,12 @@ impl PageHost {
         self.shards.read().get(&(branch, shard)).map(|served| served.server.config().layout)
     }
 
-    /// The log in the LSNs of a branch and those it comes from.
+    /// Returns a log client that uses the LSNs of a branch and its ancestors, instead of stream positions.
     pub(crate) fn log_of(&self, branch_history: &BranchHistory) -> Arc<dyn LogClient> {
         Arc::new(ShiftedLog::new(self.log.clone(), branch_history.begins()))
     }
 
-    /// Deletes what a branch has of its own in the object store, and its stream in the log.
+    /// Deletes a branch's own objects and its log stream.
     pub(crate) async fn sweep(
         &self,
         branch_history: &BranchHistory,
@@ -278,7 +280,7 @@ impl PageHost {
         self.log.drop_branch(branch_history.branch()).await.map_err(DirectoryError::Log)
     }
 
-    /// Lets the logs be trimmed that a branch's shards hold. Its own must have been fenced.
+    /// Allows trimming of the logs that a branch's shards hold. The branch's own log must have been fenced.
     pub(crate) async fn release_logs(
         &self,
         branch_history: &BranchHistory,
@@ -308,7 +310,7 @@ impl PageHost {
         found.map(|keys| !keys.is_empty()).map_err(DirectoryError::Store)
     }
 
-    /// Deletes what a branch has of its own in the object store.
+    /// Deletes a branch's own objects from the object store.
     pub(crate) async fn remove_objects(&self, branch: BranchId) -> Result<(), DirectoryError> {
         for key in branch_objects(&self.store, branch).await? {
             self.store.delete(&key).await?;
@@ -336,13 +338,13 @@ impl PageHost {
         self.shards.read().get(&(branch, shard)).map(|served| served.server.ingested())
     }
 
-    /// [`PageServer::check_record`] of a shard; `None` when it is not served here.
+    /// Returns the damage record to publish for a shard, or `None` if the shard is not served here.
     pub fn check_record(&self, branch: BranchId, shard: ShardId, stored: &str) -> Option<ShardCheck> {
         let server = self.served(branch, shard)?.server;
         (!server.is_lost()).then(|| server.check_record(stored))
     }
 
-    /// The branches with a shard here that is too large, and the layouts under which they are.
+    /// Returns the branches that have an oversized shard on this server, each with that shard's layout.
     pub(crate) fn too_large(&self) -> BTreeMap<BranchId, ShardLayout> {
         let shards = self.shards.read();
         let large = shards.iter().filter(|(_, served)| served.server.is_too_large());
@@ -380,7 +382,7 @@ impl PageHost {
     }
 }
 
-/// Keeps a log from being trimmed beyond where it begins now, in a consumer's name.
+/// Registers `consumer` at the current start of a log stream, which prevents further trimming.
 async fn hold(log: &dyn LogClient, branch: BranchId, stream: BranchId, consumer: &str) -> Result<(), StartError> {
     let held = async {
         let from = log.status(stream).await?.first_lsn;
@@ -394,7 +396,7 @@ async fn hold(log: &dyn LogClient, branch: BranchId, stream: BranchId, consumer:
     held.await.map_err(unavailable)
 }
 
-/// Splits requests by what `key` gives, asks each part, and puts the answers back in order.
+/// Groups requests by `key`, sends each group with `ask`, and returns the responses in the original order.
 pub(crate) async fn scatter<K, A>(
     requests: &[GetPage],
     key: impl Fn(&GetPage) -> K,
@@ -453,7 +455,7 @@ impl PageClient for PageHost {
         scatter(requests, holder, ask).await
     }
 
-    /// Of the shards that are served here.
+    /// Returns the combined status of the branch's shards on this server.
     async fn status(&self, branch: BranchId) -> Result<PageServerStatus, PageError> {
         self.demand.use_branch(branch).await?;
         let mut status: Option<PageServerStatus> = None;
@@ -496,7 +498,8 @@ impl PageClient for PageHost {
         self.caches.disk.as_ref()?.peek(key, object_bytes, range).await
     }
 
-    /// From the shard that has read furthest, of those that are served here and can answer.
+    /// Returns the commits around a moment. Among the local shards that can answer, it uses the shard that has read
+    /// furthest.
     async fn commit_at(&self, branch: BranchId, moment: Moment) -> Result<CommitAt, PageError> {
         // Listings ask this of every attached branch, so it does not count as use.
         self.demand.awake(branch).await?;

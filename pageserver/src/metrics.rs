@@ -2,15 +2,15 @@
 
 /// LSN up to which the log has been taken into memory.
 pub const INGESTED_LSN: &str = "alluvium_pageserver_ingested_lsn";
-/// Bytes of log that came to the shards: of a branch with several, only what is theirs.
+/// The bytes of log that shards have received. In a branch with several shards, each receives only its own records.
 pub const LOG_RECEIVED_BYTES: &str = "alluvium_pageserver_log_received_bytes_total";
 /// LSN up to which layers named by the manifest hold everything.
 pub const DURABLE_LSN: &str = "alluvium_pageserver_durable_lsn";
 /// Seconds from a request to its page.
 pub const GET_PAGE_SECONDS: &str = "alluvium_pageserver_get_page_seconds";
-/// Requests taken on that wait for the log or for a place, by priority.
+/// The admitted requests that wait for the log or for an execution slot, by priority.
 pub const REQUESTS_WAITING: &str = "alluvium_pageserver_requests_waiting";
-/// Requests whose page is being made, by priority.
+/// The requests whose page is being reconstructed, by priority.
 pub const REQUESTS_WORKING: &str = "alluvium_pageserver_requests_working";
 /// Requests turned away because too many waited, by priority.
 pub const REQUESTS_REFUSED: &str = "alluvium_pageserver_requests_refused_total";
@@ -18,13 +18,13 @@ pub const REQUESTS_REFUSED: &str = "alluvium_pageserver_requests_refused_total";
 pub const LAYERS_PER_READ: &str = "alluvium_pageserver_layers_per_read";
 /// Pages answered from the cache as they were.
 pub const PAGE_CACHE_HITS: &str = "alluvium_pageserver_page_cache_hits_total";
-/// Pages that had to be made.
+/// The pages that had to be reconstructed.
 pub const PAGE_CACHE_MISSES: &str = "alluvium_pageserver_page_cache_misses_total";
 /// Memory of records not yet in layers.
 pub const BUFFER_BYTES: &str = "alluvium_pageserver_buffer_bytes";
-/// Buffers set aside on local disk while the object store does not take layers.
+/// The buffers spilled to local disk while the object store rejects writes.
 pub const SPILLED_BUFFERS: &str = "alluvium_pageserver_spilled_buffers";
-/// Bytes of these.
+/// The size of the buffers spilled to local disk.
 pub const SPILLED_BYTES: &str = "alluvium_pageserver_spilled_bytes";
 /// Layers in the manifest.
 pub const LAYERS: &str = "alluvium_pageserver_layers";
@@ -42,9 +42,9 @@ pub const WRITTEN_BYTES: &str = "alluvium_pageserver_written_bytes_total";
 pub const COMPACTION_JOBS: &str = "alluvium_pageserver_compaction_jobs_total";
 /// Pauses of throttled rewrites, in microseconds.
 pub const COMPACTION_THROTTLED: &str = "alluvium_pageserver_compaction_throttled_us_total";
-/// Rewrites on offer to compactors, and those that one of them has.
+/// The compaction jobs that are offered to compactors or running on one.
 pub const COMPACTION_OFFERS: &str = "alluvium_pageserver_compaction_offers";
-/// Compactors that were heard of lately.
+/// The compactors that were heard from recently.
 pub const COMPACTORS: &str = "alluvium_pageserver_compactors";
 /// Jobs that a compactor ended, by outcome.
 pub const COMPACTOR_JOBS: &str = "alluvium_compactor_jobs_total";
@@ -58,7 +58,7 @@ pub const SCRUBBED_BYTES: &str = "alluvium_pageserver_scrubbed_bytes_total";
 pub const SCRUB_DAMAGES: &str = "alluvium_pageserver_scrub_damages_total";
 /// Damaged objects, by whether they were found or repaired.
 pub const DAMAGED_OBJECTS: &str = "alluvium_pageserver_damaged_objects_total";
-/// Damages of the cache on local disk that were mended from the object store.
+/// The corrupt entries of the disk cache that were repaired from the object store.
 pub const CACHE_REPAIRS: &str = "alluvium_pageserver_cache_repairs_total";
 /// Background work that failed and is repeated, by kind.
 pub const BACKGROUND_FAILURES: &str = "alluvium_pageserver_background_failures_total";

@@ -39,14 +39,15 @@ pub struct StartError {
 #[derive(Debug)]
 pub struct PageServer {
     shard: Arc<Shard>,
-    /// Cancelled first, so that nothing more comes in.
+    /// The task that reads the log. It is cancelled first, so that no more records arrive.
     ingest: Mutex<Option<JoinHandle<()>>>,
-    /// End by themselves once stopped. The flusher writes what is frozen before.
+    /// The other tasks, which exit by themselves once the server is stopped. The flusher first writes the frozen
+    /// buffers.
     others: Mutex<Vec<JoinHandle<()>>>,
 }
 
 impl PageServer {
-    /// [`PageServer::start_beside`] no others.
+    /// Starts a page server that shares its caches with no other shard.
     pub async fn start(
         config: PageServerConfig,
         store: ObjectStore,
@@ -111,7 +112,7 @@ impl PageServer {
         &self.shard
     }
 
-    /// Freezes what is in memory, so that it becomes a layer soon.
+    /// Closes the open record buffer, so that it is soon flushed to a layer.
     pub fn freeze(&self) {
         self.shard.freeze();
     }
@@ -122,17 +123,18 @@ impl PageServer {
         view.open().bytes() + view.frozen_bytes()
     }
 
-    /// Buffers set aside on local disk, until the object store takes layers again.
+    /// Returns the number of buffers that are spilled to local disk until the object store accepts writes again.
     pub fn spilled_buffers(&self) -> usize {
         self.shard.view().spilled().len()
     }
 
-    /// Layers that cannot be read while the object store is away: there is no room for them on local disk, or no time was yet.
+    /// Returns the number of layers that cannot be read during an object store outage. They do not fit on local disk,
+    /// or have not been copied yet.
     pub fn layers_not_local(&self) -> usize {
         self.shard.layers_not_local()
     }
 
-    /// Takes away what was set aside, as a damaged disk might.
+    /// Destroys the spilled buffers, to simulate a disk failure.
     #[cfg(test)]
     pub(crate) fn damage_spill(&self) {
         let view = self.shard.view();
@@ -145,7 +147,7 @@ impl PageServer {
         self.shard.is_lost()
     }
 
-    /// Log taken into memory.
+    /// Returns the LSN up to which the log has been read into memory.
     pub fn ingested(&self) -> Lsn {
         self.shard.ingested()
     }
@@ -154,7 +156,8 @@ impl PageServer {
         &self.shard.config
     }
 
-    /// Whether the log no longer has what comes after the layers: nothing newer can be answered, ever.
+    /// Returns whether the log no longer has the records that follow the layers. The shard can then never serve a newer
+    /// LSN.
     pub fn is_stranded(&self) -> bool {
         self.shard.is_stranded()
     }
@@ -186,7 +189,8 @@ impl PageServer {
         self.shard.findings.lasting()
     }
 
-    /// The shard's record in the directory as it is to be. The first call takes over `stored`, that of the owner before.
+    /// Returns the shard's damage record to publish in the directory. The first call adopts `stored`, the previous
+    /// owner's record.
     pub fn check_record(&self, stored: &str) -> ShardCheck {
         self.shard.note_manifest_repair();
         self.shard.findings.record(stored, self.config().clock.now().to_unix_us(), self.config().scrub_pause)
@@ -204,12 +208,12 @@ impl PageServer {
         repaired.map(|()| self.damage()).map_err(|reason| PageError::Unavailable { reason })
     }
 
-    /// How often damage of the cache on local disk was mended, by all shards that share it.
+    /// Returns how often corruption in the disk cache was repaired, over all shards that share the cache.
     pub fn cache_repairs(&self) -> u64 {
         self.shard.disk.as_ref().map_or(0, DiskCache::repairs)
     }
 
-    /// Checks the whole shard, past what the configuration says of its pace.
+    /// Checks the whole shard at the given read rate, instead of the configured rate.
     pub async fn scrub(&self, bytes_per_second: u64) -> Result<ScrubReport, PageError> {
         let shard = self.shard.clone();
         if let Ok(Err(error)) = tokio::spawn(async move { shard.verify_manifest().await }).await {
@@ -233,13 +237,13 @@ impl PageServer {
         self.shard.manifest().await
     }
 
-    /// Ends all tasks, after what was frozen has been written: the next start then has little log to read. It is as
-    /// safe, only slower, to be killed.
+    /// Stops all tasks after the frozen buffers have been flushed, so that the next start has little log to read.
+    /// Killing the server is equally safe, but makes that start slower.
     pub async fn shutdown(&self) {
         self.stop(true).await;
     }
 
-    /// The same. Without `flushes`, the records of the open buffer stay in the log only.
+    /// Stops all tasks. Without `flushes`, the records of the open buffer remain only in the log.
     pub(crate) async fn stop(&self, flushes: bool) {
         let ingest = self.ingest.lock().take();
         if let Some(ingest) = ingest {

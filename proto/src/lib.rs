@@ -25,7 +25,7 @@ pub mod compaction {
     tonic::include_proto!("alluvium.compaction.v1");
 }
 
-/// Computes among each other: `proto/analytics.proto`.
+/// Requests between computes: `proto/analytics.proto`.
 pub mod analytics {
     #![allow(missing_docs, clippy::all, clippy::pedantic)]
     tonic::include_proto!("alluvium.analytics.v1");

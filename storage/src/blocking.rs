@@ -10,7 +10,7 @@ pub fn runs_alone() -> bool {
     Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread
 }
 
-/// Runs `work` beside the runtime's tasks; `None` when it panicked or the runtime ends.
+/// Runs `work` off the async runtime. Returns `None` if it panicked or the runtime is shutting down.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
     if runs_alone() {
         return Some(work());

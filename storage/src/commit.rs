@@ -33,9 +33,9 @@ impl Moment {
 /// The commits on either side of a [`Moment`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Neighbours {
-    /// The last commit at or before it.
+    /// The last commit at or before the moment.
     pub at: Option<Commit>,
-    /// The first commit after it.
+    /// The first commit after the moment.
     pub next: Option<Commit>,
 }
 

@@ -93,7 +93,7 @@ identifier! {
 }
 
 impl Generation {
-    /// The bits above these are the timeline.
+    /// The bit position of the timeline, which occupies the high bits of a generation.
     const TIMELINE_SHIFT: u32 = 40;
 
     /// The lowest generation of a timeline. `salt` keeps apart the layer names of two restores from one backup.
@@ -122,7 +122,7 @@ pub struct LogPosition {
 pub struct TreeId(pub PageNo);
 
 impl TreeId {
-    /// No branch has this many pages.
+    /// The first id of temporary trees. No branch has this many pages.
     const FIRST_TEMPORARY: u64 = 1 << 62;
 
     /// The id of a tree that has no pages, and exists only for one session.
@@ -130,7 +130,7 @@ impl TreeId {
         Self(PageNo(Self::FIRST_TEMPORARY + number))
     }
 
-    /// See [`TreeId::temporary`].
+    /// Returns whether the tree is temporary: it has no pages, and exists only for one session.
     #[inline]
     pub fn is_temporary(self) -> bool {
         self.0.0 >= Self::FIRST_TEMPORARY

@@ -22,7 +22,7 @@ impl ShardLayout {
     /// Everything in one shard.
     pub const SINGLE: ShardLayout = ShardLayout { shards: 1, stripe_pages: STRIPE_PAGES };
 
-    /// `None` beyond the limits: 1 to [`MAX_SHARDS`] shards, at least one page in a stripe.
+    /// Creates a layout. Returns `None` unless it has 1 to [`MAX_SHARDS`] shards and at least one page in a stripe.
     pub fn new(shards: u32, stripe_pages: u32) -> Option<ShardLayout> {
         ((1..=MAX_SHARDS).contains(&shards) && stripe_pages > 0).then_some(ShardLayout { shards, stripe_pages })
     }
@@ -32,7 +32,7 @@ impl ShardLayout {
         self.shards
     }
 
-    /// Neighbouring pages that stay together.
+    /// Returns the number of consecutive pages that are placed in the same shard.
     pub fn stripe_pages(self) -> u32 {
         self.stripe_pages
     }
@@ -42,12 +42,13 @@ impl ShardLayout {
         (0..self.shards).map(|shard| ShardId(u64::from(shard)))
     }
 
-    /// With each shard cut in two: what shard `s` of `n` held is held by `s` and `s + n`. `None` beyond the limits.
+    /// Returns the layout in which each shard is split in two. The pages of shard `s` of `n` go to the shards `s` and
+    /// `s + n`. Returns `None` if that exceeds the limits.
     pub fn split(self) -> Option<ShardLayout> {
         ShardLayout::new(self.shards.checked_mul(2)?, self.stripe_pages)
     }
 
-    /// Whether this comes from another layout by splits, at least one.
+    /// Returns whether this layout results from splitting `other` one or more times.
     pub fn is_split_of(self, other: ShardLayout) -> bool {
         let mut shards = self.shards;
         while shards > other.shards && shards.is_multiple_of(2) {
@@ -56,7 +57,8 @@ impl ShardLayout {
         self != other && shards == other.shards && self.stripe_pages == other.stripe_pages
     }
 
-    /// The shards that one may come from by splits, the nearest first, with their layouts; not itself.
+    /// Returns the ancestors from which `shard` may have been split, nearest first, with their layouts. `shard` itself
+    /// is not included.
     pub fn origins(self, shard: ShardId) -> Vec<(ShardId, ShardLayout)> {
         let mut layout = self;
         let mut origins = Vec::new();
@@ -70,7 +72,7 @@ impl ShardLayout {
         origins
     }
 
-    /// The shards that may come from one by splits, or by none: itself among them.
+    /// Returns `shard` and all descendants that splits of it may produce.
     pub fn heirs(self, shard: ShardId) -> Vec<ShardId> {
         let comes = |heir: &ShardId| *heir == shard || self.origins(*heir).iter().any(|(origin, _)| *origin == shard);
         self.ids().filter(comes).collect()
@@ -85,7 +87,8 @@ impl ShardLayout {
     }
 }
 
-/// Neighbours far apart, all bits mixed: the finalizer of SplitMix64. Part of the format: it says where pages are.
+/// Hashes a stripe number with the finalizer of SplitMix64, so that adjacent stripes end up far apart. The function is
+/// part of the stored format, because it determines the placement of pages.
 fn scatter(stripe: u64) -> u64 {
     let mixed = (stripe ^ stripe >> 30).wrapping_mul(0xBF58_476D_1CE4_E5B9);
     let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94D0_49BB_1331_11EB);

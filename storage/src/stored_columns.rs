@@ -39,7 +39,7 @@ pub fn is_damaged(key: &str, mut bytes: &[u8]) -> bool {
     bytes.try_get_u32_le().ok().is_none_or(|crc| crc != crc_of(key, bytes))
 }
 
-/// The finding of an object that fails its checksum, once its copy is no longer used.
+/// Returns the damage report for an object that fails its checksum, once its columnar copy is no longer used.
 pub fn discarded(key: &str) -> Finding {
     Finding::repaired(key, ALTERED, "the columnar copy is discarded, and computes build it again from the rows")
 }

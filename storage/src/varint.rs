@@ -17,7 +17,7 @@ pub fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     out.push(value as u8);
 }
 
-/// Writes `value` at a place of `out`, which moves behind it. `None`: there is no room.
+/// Writes `value` at offset `at` of `out`, and advances `at`. Returns `None` if there is no room.
 #[inline(always)]
 pub fn put_varint_at(out: &mut [u8], at: &mut usize, mut value: u64) -> Option<()> {
     while value >= 0x80 {
@@ -48,7 +48,7 @@ impl<'a> Input<'a> {
         Self { rest: bytes }
     }
 
-    /// Not yet consumed.
+    /// Returns the bytes that have not been consumed.
     #[inline]
     pub fn rest(&self) -> &'a [u8] {
         self.rest

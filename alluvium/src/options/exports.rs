@@ -23,7 +23,7 @@ impl ExportArguments {
     }
 }
 
-/// The place of a path without links. Its last parts need not exist.
+/// Returns a path with its symbolic links resolved. Its last components need not exist.
 fn resolved(path: &Path) -> Option<PathBuf> {
     let path = std::path::absolute(path).ok()?;
     path.ancestors().find_map(|known| Some(known.canonicalize().ok()?.join(path.strip_prefix(known).ok()?)))

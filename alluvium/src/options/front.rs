@@ -100,7 +100,7 @@ struct SlotArguments {
 }
 
 impl FrontArguments {
-    /// Refuses what cannot work.
+    /// Fails if the options are invalid.
     pub fn check(&self) -> Result<(), CommandError> {
         if self.max_connections < 10 {
             return Err(command_error!("--max-connections must be at least 10"));

@@ -15,13 +15,13 @@ pub struct ZoneArguments {
 }
 
 impl ZoneArguments {
-    /// Its name; empty: none.
+    /// Returns the name of the zone, or an empty string for none.
     pub fn name(&self) -> &str {
         self.zone.as_deref().unwrap_or_default()
     }
 }
 
-/// An empty name is none: Kubernetes gives that for a label that a pod lacks.
+/// Checks the name of a zone. An empty name means no zone, because Kubernetes passes that for a label that a pod lacks.
 fn check_zone(text: &str) -> Result<String, CommandError> {
     if text.is_empty() { Ok(String::new()) } else { check_name(text) }
 }

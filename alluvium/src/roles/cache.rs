@@ -19,7 +19,8 @@ use tonic::transport::Server;
 
 use crate::options::zone::{ZoneArguments, check_name};
 
-/// Time that a node which stops tries to withdraw its record. Otherwise it counts as gone after two seconds.
+/// The time for which a stopping cache node tries to withdraw its record. If that fails, the node counts as gone after
+/// two seconds.
 const LEAVE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Settings of `alluvium cache`.

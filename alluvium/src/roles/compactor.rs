@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 
 /// Maximum memory of one compaction job, including uploads in flight.
 const JOB_MEMORY_BYTES: u64 = 64 << 20;
-/// After a signal, what jobs need to notice that they are to end, and to delete what they have begun.
+/// The time that jobs get after a signal to notice the shutdown, and to delete their unfinished output.
 const END_WITHIN: Duration = Duration::from_secs(10);
 
 /// Runs until Ctrl-C or SIGTERM.

@@ -149,9 +149,9 @@ impl ComputeArguments {
     }
 }
 
-/// A shorter one would stop reads for every pause of the network.
+/// The minimum value of `--log-silence`. A shorter limit would stop reads at every pause of the network.
 const LEAST_SILENCE: Duration = Duration::from_millis(50);
-/// An object store that takes longer is away, which keeps no compute from starting.
+/// The time after which the object store counts as unavailable. That does not prevent the compute from starting.
 const STORE_ANSWERS_WITHIN: Duration = Duration::from_secs(1);
 
 /// Runs until Ctrl-C or SIGTERM.
@@ -324,7 +324,7 @@ async fn serve(arguments: ComputeArguments) -> Result<(), CommandError> {
     Ok(())
 }
 
-/// Opens the object store. That it is away keeps no compute from starting.
+/// Opens the object store. An unavailable store does not prevent the compute from starting.
 fn open_without_waiting(s3: &S3Arguments, url: &str) -> Result<ObjectStore, CommandError> {
     let objects = s3.open(url)?;
     if let Some(key) = probe_key(url) {
@@ -338,7 +338,7 @@ fn open_without_waiting(s3: &S3Arguments, url: &str) -> Result<ObjectStore, Comm
     Ok(objects)
 }
 
-/// Says once where this compute is, when it is ready for its role or for being given one.
+/// Prints the compute's addresses once, when it is ready to serve its role or to be assigned one.
 async fn banner(mut node: watch::Receiver<Node>, address: SocketAddr, admin_address: SocketAddr) {
     let is_ready = |node: &Node| node.state.serves() || node.state == NodeState::Idle;
     let Ok(state) = node.wait_for(is_ready).await.map(|node| node.state) else { return };

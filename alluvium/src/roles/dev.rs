@@ -98,7 +98,7 @@ impl DevArguments {
     }
 }
 
-/// Less than this leaves no room for the pages that one transaction touches.
+/// The minimum memory of `alluvium dev`. Less leaves no room for the pages that one transaction touches.
 const LEAST_MEMORY_BYTES: u64 = 128 << 20;
 
 /// Runs until Ctrl-C or SIGTERM.

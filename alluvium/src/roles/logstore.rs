@@ -73,11 +73,11 @@ pub struct LogstoreArguments {
     zone: crate::options::zone::ZoneArguments,
 }
 
-/// A quarter of a segment takes the longest append that computes make.
+/// The minimum value of `--segment-size`. A quarter of a segment must hold the longest append that computes make.
 const LEAST_SEGMENT_BYTES: u64 = 32 << 20;
-/// Limit for the first answer of another node, at the start of a new one.
+/// The time for which a new log node waits for the first response of another node.
 const PEERS_ANSWER_WITHIN: Duration = Duration::from_secs(2);
-/// Limit for the check of the key, once a node has said that there is a leader.
+/// The timeout for the key check, once a node has reported that there is a leader.
 const LEADER_ANSWERS_WITHIN: Duration = Duration::from_secs(5);
 
 /// Runs until Ctrl-C or SIGTERM.
@@ -205,8 +205,8 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), CommandError> {
     ended
 }
 
-/// Refuses a new node whose key does not fit a cluster that runs, while its directory is still empty. If none answers now, this
-/// one stays blank until it finds a node whose key it has.
+/// Refuses a new node whose key does not match the running cluster, while the node's directory is still empty. If no
+/// peer responds now, the node stays blank until it finds a node whose key it has.
 async fn check_key_against_peers(
     encryption: &EncryptionArguments,
     token: &Secret,
@@ -223,7 +223,8 @@ async fn check_key_against_peers(
     timeout(LEADER_ANSWERS_WITHIN, encryption.check_against_log(&log)).await.unwrap_or(Ok(()))
 }
 
-/// The clock that page servers and backups compare with theirs. It guards the history if they restart during a jump of all clocks.
+/// Returns the log's wall clock, which page servers and backups compare with their own. It protects the history if
+/// those processes restart during a jump of all clocks.
 fn steady_clock() -> fn() -> u64 {
     static CLOCK: LazyLock<WallClock> = LazyLock::new(|| WallClock::default().steady());
     // Only jumps after the first reading are seen.

@@ -124,10 +124,11 @@ enum Role {
     Compactor,
 }
 
-/// Less than this leaves no room for buffers of a useful size.
+/// The minimum memory of a page server. Less leaves no room for buffers of a useful size.
 const LEAST_MEMORY_BYTES: u64 = 64 << 20;
 
-/// An idle primary asks for its branch every few seconds, and its shards must stay attached in between.
+/// The minimum value of `--dormant-after`. An idle primary asks for its branch every few seconds, and its shards must
+/// stay attached in between.
 const LEAST_DORMANT_AFTER: Duration = Duration::from_secs(5);
 
 /// Runs until Ctrl-C or SIGTERM.

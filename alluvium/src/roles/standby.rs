@@ -32,7 +32,7 @@ use crate::options::front::FrontArguments;
 
 /// The least memory of a compute and a page server together.
 const LEAST_MEMORY_BYTES: u64 = 128 << 20;
-/// The buffers that share `--replay-buffer`. A buffer is freed only when layers hold all of it.
+/// The number of buffers that share `--replay-buffer`. A buffer is freed only when layers hold all of its contents.
 const BUFFERS: usize = 16;
 
 /// Settings of `alluvium standby`.

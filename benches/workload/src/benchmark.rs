@@ -147,7 +147,7 @@ fn same_size(is_same: bool) -> Result<(), BenchmarkError> {
     }
 }
 
-/// TPC-C's tables, loaded if they are not there.
+/// Loads the TPC-C tables if they are missing, and returns the workload.
 async fn prepare(client: &Client, url: &str, orders: &Orders) -> Result<TpcC, BenchmarkError> {
     let full = Size::of(orders.warehouses);
     let items = full.items * orders.percent / 100;
@@ -164,7 +164,7 @@ async fn prepare(client: &Client, url: &str, orders: &Orders) -> Result<TpcC, Be
     Ok(TpcC { url: url.to_owned(), size, thinks: orders.thinks, pipelines: orders.pipelines, seed: 1 })
 }
 
-/// Runs clients, and tells every ten seconds how they get on.
+/// Runs the clients of a workload, and reports their progress every ten seconds.
 async fn drive<W: Workload>(workload: W, clients: u16, time: Duration, what: &str) -> Result<Outcome, BenchmarkError> {
     let mut second = 0;
     let progress = |count| {
@@ -176,7 +176,7 @@ async fn drive<W: Workload>(workload: W, clients: u16, time: Duration, what: &st
     driver::run(Arc::new(workload), clients.into(), time, progress).await.map_err(BenchmarkError::Server)
 }
 
-/// TPC-H's tables, loaded if they are not there.
+/// Loads the TPC-H tables if they are missing.
 async fn prepare_tpch(client: &Client, scale: f64) -> Result<(), BenchmarkError> {
     if !is_there(client, "tpch.lineitem").await? {
         println!("loading {scale} GB");

@@ -86,22 +86,22 @@ use copies::tables::{Storing, Tables};
 use execution::part::ColumnarPart;
 pub use fragments::{Fragment, Peer, Peers};
 
-/// Why a part of a plan is not run here.
+/// The reason why the columnar engine does not run a subplan.
 pub(crate) type Refusal = String;
 
 /// Resource limits of the engine.
 pub struct Limits {
     /// Memory for the columns of tables.
     pub memory_bytes: usize,
-    /// Local disk for the columns that do not fit there. The result of a part may take as much again.
+    /// The local disk space for columns that do not fit in memory. The result of a subplan may take as much again.
     pub disk_bytes: usize,
-    /// The directory for those columns.
+    /// The directory for the columns that spill to disk.
     pub directory: PathBuf,
     /// Memory for joins and groups, shared with the row engine.
     pub operator_memory: Arc<OperatorMemory>,
 }
 
-/// See the module.
+/// The columnar engine, which runs the scan-heavy parts of queries on columnar copies of tables.
 #[derive(Clone)]
 pub struct Columnar {
     tables: Arc<Tables>,
@@ -135,7 +135,7 @@ impl Columnar {
         Ok(Columnar { tables, workers, objects: objects.map(|(objects, _)| objects) })
     }
 
-    /// The store of a path; without one, 0A000 for `command`.
+    /// Returns the object store of a path. If there is none, fails with 0A000, naming `command`.
     fn objects_for(&self, command: &str, path: StorePath<'_>) -> alluvium_base::error::Result<ObjectStore> {
         let own = || self.objects.as_ref().map(|objects| objects.below(files::export::DIRECTORY));
         path.store.cloned().or_else(own).ok_or_else(|| {

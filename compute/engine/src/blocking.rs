@@ -57,10 +57,10 @@ pub fn block_on<F: Future<Output: Send> + Send>(runtime: &Handle, future: F) -> 
     if has_low_priority() { wait_for_task(runtime, future) } else { wait_here(runtime, future) }
 }
 
-/// A task that borrows from the waiting thread. It has ended when this has been dropped.
+/// A task that borrows from the waiting thread. The task has ended by the time this value has been dropped.
 struct BorrowingTask<'a> {
     runtime: &'a Handle,
-    /// `None` once the task has ended.
+    /// The task's join handle. `None` once the task has ended.
     handle: Option<JoinHandle<()>>,
 }
 
@@ -73,7 +73,7 @@ impl Drop for BorrowingTask<'_> {
     }
 }
 
-/// [`block_on`] with the future polled by the runtime's workers.
+/// Blocks on a future that the runtime's workers poll, until it completes or the statement is interrupted.
 fn wait_for_task<F: Future<Output: Send> + Send>(runtime: &Handle, future: F) -> Result<F::Output> {
     type Work<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
     let mut output = None;
@@ -93,7 +93,7 @@ fn wait_for_task<F: Future<Output: Send> + Send>(runtime: &Handle, future: F) ->
     output.ok_or_else(|| SqlError::new(SqlState::ADMIN_SHUTDOWN, "the server is shutting down"))
 }
 
-/// [`block_on`] with the future polled by the calling thread.
+/// Blocks on a future that the calling thread polls, until it completes or the statement is interrupted.
 fn wait_here<F: Future>(runtime: &Handle, future: F) -> Result<F::Output> {
     let Some(interrupt) = wait_interrupt() else {
         return Ok(blocking(|| threads::block_on(runtime, future)));

@@ -20,24 +20,24 @@ pub struct ComputeConfig {
     pub memory_bytes: usize,
     /// Uncommitted writes that one transaction may hold in memory; beyond it they go to disk.
     pub transaction_limit_bytes: usize,
-    /// The same of all transactions together.
+    /// The memory for the uncommitted writes of all transactions together. Further writes go to disk.
     pub transactions_limit_bytes: usize,
-    /// A directory for uncommitted writes that exceed their memory. Without one a transaction that does ends with
-    /// 54000.
+    /// The directory for uncommitted writes that exceed their memory limit. Without it, such a transaction fails with
+    /// SQLSTATE 54000.
     pub spill_directory: Option<PathBuf>,
-    /// The bound on the writes there.
+    /// The limit on the disk space of spilled writes.
     pub spill_bound: SpillBound,
     /// How far consumers of the log may fall behind before writers are slowed.
     pub backpressure: BackpressureConfig,
     /// A primary that has not heard from the log for longer answers no reads until it has. `None`: the log runs in the same
     /// process, and cannot go on without it.
     pub silence_limit: Option<Duration>,
-    /// A shorter limit of that kind, for a primary that standbys replace quickly. Statements wait once it is exceeded, but only
-    /// `silence_limit` counts as doubt.
+    /// A shorter limit on the time without contact with the log, for a primary that standbys replace quickly.
+    /// Statements wait once it is exceeded, but only exceeding `silence_limit` puts the primary's role in doubt.
     pub read_lease: Option<Duration>,
     /// Wall clock, for commit times.
     pub clock: WallClock,
-    /// The caches below its memory.
+    /// The settings of the caches below the compute's memory.
     pub tiers: TierConfig,
     /// Whether the process's gauges and totals are those of this compute.
     pub publishes_metrics: bool,
@@ -82,8 +82,9 @@ impl ComputeConfig {
 /// The disk space that uncommitted writes may take.
 #[derive(Clone, Copy, Debug)]
 pub enum SpillBound {
-    /// So many bytes for all transactions together; 54000 beyond.
+    /// A limit in bytes for all transactions together. Exceeding it raises SQLSTATE 54000.
     Total(u64),
-    /// For each transaction as much as stays free, which this function reads; 53100 beyond. The largest one is refused first.
+    /// Each transaction may use as much space as remains free, which the function measures. Exceeding that raises
+    /// SQLSTATE 53100, first in the largest transaction.
     Share(FreeBytes),
 }

@@ -9,8 +9,8 @@ use crossbeam_utils::CachePadded;
 
 use crate::sync::AtomicU64;
 
-/// Invariant: durable ≤ shipped ≤ sealed ≤ applied; none ever falls. Durable and shipped are group boundaries, the
-/// others are batch boundaries.
+/// The log positions that the parts of a compute share. They never decrease, and durable ≤ shipped ≤ sealed ≤ applied.
+/// The durable and shipped positions are group boundaries, and the others are batch boundaries.
 #[derive(Debug)]
 pub(crate) struct Positions {
     applied: CachePadded<AtomicU64>,
@@ -24,7 +24,7 @@ pub(crate) struct Positions {
 }
 
 impl Positions {
-    /// All at the end of the log as it was found.
+    /// Initializes all positions to the current end of the log.
     pub(crate) fn new(end: Lsn) -> Self {
         let at = || CachePadded::new(AtomicU64::new(end.0));
         Self { applied: at(), sealed: at(), shipped: at(), durable: at(), acknowledged: at(), failure: OnceLock::new() }
@@ -55,7 +55,7 @@ impl Positions {
         self.durable().max(Lsn(self.acknowledged.load(Ordering::Acquire)))
     }
 
-    /// By the sequencer's holder only, as the next.
+    /// Sets the applied LSN. For this method and the next, the caller must hold the sequencer lock.
     pub(crate) fn set_applied(&self, lsn: Lsn) {
         let before = self.applied();
         assert!(before <= lsn, "the applied LSN falls from {before} to {lsn}");
@@ -95,7 +95,7 @@ impl Positions {
         self.failure.get().cloned().map_or(Ok(()), Err)
     }
 
-    /// By the shipper only; `lsn` is the end of a sealed group.
+    /// Advances the durable LSN to `lsn`, which must be the end of a sealed group. Only the shipper may call this.
     pub(crate) fn raise_durable(&self, lsn: Lsn) {
         let sealed = self.sealed();
         assert!(lsn <= sealed, "{lsn} is durable, but page versions are sealed only up to {sealed}");

@@ -17,11 +17,12 @@ use crate::sync::AtomicU64;
 
 /// Slots of the first segment. Each further one has twice as many as the one before.
 const FIRST_SLOTS: usize = 64;
-/// More than fit into memory.
+/// The maximum number of slot segments, which is more than would fit into memory.
 const SEGMENTS: usize = 32;
 const UNUSED: u64 = u64::MAX;
 
-/// Each has its own reference count, because a common one would be contended.
+/// The slot of one snapshot registration. Each slot has its own reference count, because a shared count would be
+/// contended.
 type Slot = Arc<CachePadded<AtomicU64>>;
 
 thread_local! {
@@ -32,11 +33,11 @@ thread_local! {
 /// All registered snapshots.
 #[derive(Default)]
 pub(crate) struct Snapshots {
-    /// Made in order.
+    /// The slot segments, which are allocated in order.
     segments: [OnceLock<Box<[Slot]>>; SEGMENTS],
 }
 
-/// A transaction's place among the snapshots. Dropping it ends the registration.
+/// The registration of a transaction's snapshot, which ends when this value is dropped.
 pub(crate) struct Snapshot(Slot);
 
 /// The segment of a slot, and its position there.
@@ -51,7 +52,7 @@ fn stored(lsn: Lsn) -> u64 {
 }
 
 impl Snapshots {
-    /// A place, reading at `lsn` to begin with.
+    /// Registers a snapshot that initially reads at `lsn`.
     pub(crate) fn register(&self, lsn: Lsn) -> Snapshot {
         let claim = |(number, slot): (usize, &Slot)| {
             // A failed exchange would take the cache line from the slot's owner.

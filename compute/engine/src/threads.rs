@@ -55,7 +55,7 @@ pub(crate) fn sleep(pause: Duration) {
     }
 }
 
-/// Waits until notified, `longest` at most; or for less, without reason.
+/// Waits for a notification for at most `longest`. It may wake spuriously.
 pub(crate) fn wait_for<T>(wake: &Condvar, guard: &mut MutexGuard<'_, T>, longest: Duration) {
     match scheduler() {
         Some(scheduler) => MutexGuard::unlocked(guard, || scheduler.pause(longest)),
@@ -95,7 +95,8 @@ impl Thread {
         self.0.as_ref().map(|thread| thread.thread().clone())
     }
 
-    /// Waits until it has ended; a scheduled one ends when it goes on the next time. False if it panicked.
+    /// Waits until the thread has ended, and returns false if it panicked. A simulated thread ends when it is next
+    /// scheduled.
     pub(crate) fn join(self) -> bool {
         let Some(thread) = self.0 else { return true };
         // A thread cannot wait for itself: it ends right after.

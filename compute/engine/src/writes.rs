@@ -64,7 +64,7 @@ pub(crate) fn spill_failed(error: SpillError) -> SqlError {
     }
 }
 
-/// A key as runs have it, which hold all trees' writes: the tree first.
+/// Returns a key prefixed with its tree, as runs store it. A run holds the writes of all trees.
 pub(crate) fn spilled_key(tree: TreeId, key: &[u8]) -> Vec<u8> {
     let mut spilled = Vec::with_capacity(TREE_BYTES + key.len());
     spilled.extend_from_slice(&tree.0.0.to_be_bytes());
@@ -74,20 +74,21 @@ pub(crate) fn spilled_key(tree: TreeId, key: &[u8]) -> Vec<u8> {
 
 const TREE_BYTES: usize = 8;
 
-/// See the module. Never changes.
+/// An immutable view of all writes to one tree, in memory and in runs on disk.
 #[derive(Clone)]
 pub(crate) struct Writes {
     tree: TreeId,
-    /// The newest ones.
+    /// The newest writes.
     memory: Arc<TreeWrites>,
     /// Maps that an open statement keeps apart from `memory`, newest first. Newer than all runs.
     older: Vec<Arc<TreeWrites>>,
-    /// Oldest first.
+    /// The runs on disk, oldest first.
     runs: Vec<Arc<Run>>,
 }
 
 impl Writes {
-    /// `maps` come newest first. `None` if there is neither a map nor a run.
+    /// Combines in-memory maps, given newest first, with runs on disk. Returns `None` if there is neither a map nor a
+    /// run.
     #[inline]
     pub(crate) fn new(
         tree: TreeId,
@@ -103,33 +104,33 @@ impl Writes {
         Self { tree, memory: Arc::new(memory), older: Vec::new(), runs: Vec::new() }
     }
 
-    /// Where they go.
+    /// Returns the tree that the writes apply to.
     pub(crate) fn tree(&self) -> TreeId {
         self.tree
     }
 
-    /// All of them, if they are one map in memory.
+    /// Returns all writes, if they are in a single in-memory map.
     pub(crate) fn in_memory(&self) -> Option<&TreeWrites> {
         (self.runs.is_empty() && self.older.is_empty()).then_some(&self.memory)
     }
 
-    /// An upper bound of their number. Runs hold other trees, too.
+    /// Returns an upper bound on the number of writes. Runs also hold the writes of other trees.
     pub(crate) fn max_entries(&self) -> u64 {
         let in_memory = self.older.iter().chain([&self.memory]).map(|map| map.len() as u64);
         in_memory.chain(self.runs.iter().map(|run| run.entries())).sum()
     }
 
-    /// The approximate size of their runs, which hold other trees, too.
+    /// Returns the approximate size of the runs, which also hold the writes of other trees.
     pub(crate) fn disk_bytes(&self) -> usize {
         self.runs.iter().map(|run| run.disk_bytes()).sum()
     }
 
-    /// [`Writes::in_memory`], to be kept.
+    /// Returns a shared reference to all writes, if they are in a single in-memory map.
     pub(crate) fn shared(&self) -> Option<Arc<TreeWrites>> {
         self.in_memory().map(|_| self.memory.clone())
     }
 
-    /// Their keys, some of them several times, if nothing is on disk.
+    /// Returns the written keys, possibly with duplicates, if no write is on disk.
     pub(crate) fn keys_in_memory(&self) -> Option<Vec<Bytes>> {
         let keys = self.older.iter().chain([&self.memory]).flat_map(|map| map.keys());
         self.runs.is_empty().then(|| keys.map(|key| Bytes::copy_from_slice(key)).collect())
@@ -143,7 +144,8 @@ impl Writes {
         })
     }
 
-    /// Their keys as the log lists them, unless they are too many. The commit reports a run that cannot be read.
+    /// Returns the written keys in the form in which the log lists them, unless there are too many. An unreadable run
+    /// is reported by the commit.
     pub(crate) fn catalog_keys(&self) -> Option<CatalogKeys> {
         let mut cursor = self.cursor(Bound::Unbounded, Bound::Unbounded, true).ok()?;
         let mut keys = CatalogKeys::default();
@@ -222,12 +224,12 @@ pub(crate) struct WritesCursor {
 }
 
 impl WritesCursor {
-    /// The write at hand.
+    /// Returns the current write.
     pub(crate) fn peek(&self) -> Option<(&[u8], &Write)> {
         self.next.as_ref().map(|(key, write)| (&**key, write))
     }
 
-    /// Takes the write at hand and moves on.
+    /// Returns the current write and advances the cursor.
     pub(crate) fn pop(&mut self) -> Result<Option<(Box<[u8]>, Write)>> {
         let taken = self.next.take();
         self.find()?;
@@ -264,7 +266,7 @@ const TAKEN_AT_A_TIME: usize = 64;
 /// A position among the writes in memory.
 struct MemoryCursor {
     newest: MapCursor,
-    /// Newest first.
+    /// The cursors of the older maps, newest first.
     older: Vec<MapCursor>,
 }
 
@@ -295,7 +297,7 @@ struct MapCursor {
     lower: Bound<Box<[u8]>>,
     upper: Bound<Box<[u8]>>,
     forward: bool,
-    /// The next ones.
+    /// The next writes, which have already been read from the map.
     taken: VecDeque<(Box<[u8]>, Write)>,
 }
 
@@ -344,7 +346,7 @@ impl MapCursor {
     }
 }
 
-/// `BTreeMap::range` panics on ranges that are the wrong way round.
+/// Returns whether a key range is empty. `BTreeMap::range` would panic on an inverted range.
 fn is_empty(lower: &Bound<Box<[u8]>>, upper: &Bound<Box<[u8]>>) -> bool {
     match (lower, upper) {
         (Bound::Unbounded, _) | (_, Bound::Unbounded) => false,

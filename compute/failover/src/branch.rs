@@ -13,13 +13,13 @@ use crate::{Clients, NodeError};
 
 /// A branch of the directory.
 pub struct Branch {
-    /// Its number.
+    /// The branch's number.
     pub id: BranchId,
-    /// Its name when it was looked up.
+    /// The branch's name at the time of the lookup.
     pub name: String,
     directory: Directory,
     metadata: Arc<dyn MetadataClient>,
-    /// The log, in the branch's LSNs.
+    /// A log client that uses the branch's LSNs.
     pub log: Arc<dyn LogClient>,
 }
 
@@ -45,19 +45,21 @@ impl Branch {
         }
     }
 
-    /// Whether a restore in place has given it another name. A primary asks after it has taken its epoch, and before it serves.
+    /// Returns whether a restore in place has renamed the branch. A primary checks this after acquiring its epoch and
+    /// before serving clients.
     pub async fn is_renamed(&self) -> Result<bool, NodeError> {
         self.directory.is_renamed(self.id, &self.name).await.map_err(unknown)
     }
 
-    /// Whether a primary must not serve it: it has been renamed or deleted, or a switchover has stopped writes.
+    /// Returns whether a primary must not serve the branch, because it has been renamed or deleted, or a switchover has
+    /// stopped writes.
     pub async fn is_closed(&self) -> Result<bool, NodeError> {
         let (is_renamed, is_deleted, stop) =
             futures::join!(self.is_renamed(), self.directory.is_deleted(self.id), WriteStop::read(&*self.metadata));
         Ok(is_renamed? || is_deleted.map_err(unknown)? || stop.map_err(|error| unknown(error.into()))?.is_some())
     }
 
-    /// Resolves when [`Branch::is_renamed`] holds.
+    /// Resolves when a restore in place has renamed the branch.
     pub async fn renamed(&self) {
         self.directory.renamed(self.id, &self.name).await;
     }

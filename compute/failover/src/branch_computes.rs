@@ -24,15 +24,15 @@ use crate::{Branch, Clients, HostError};
 
 /// Interval at which running computes are compared with the directory.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// Limit for the page servers to serve a branch.
+/// The time that page servers get to start serving a branch.
 const START_TIMEOUT: Duration = Duration::from_secs(15);
-/// Limit for the sessions of a compute that stops, and then for its last commits.
+/// The time that a stopping compute waits for its sessions, and then again for its last commits.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
-/// A writer that has been silent for so long is gone. As the default of `--takeover-after`.
+/// The time without a heartbeat after which a writer counts as gone. It equals the default of `--takeover-after`.
 const WRITER_GONE_AFTER: Duration = Duration::from_millis(700);
 /// Interval of the waits for sessions and for a writer.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Logins in the queue for a start. Further ones wait to enter it.
+/// The capacity of the queue of logins that wait for a compute to start. Further logins wait to enter the queue.
 pub(crate) const MAX_QUEUED_LOGINS: usize = 64;
 
 /// The process that branch computes run in. Errors are messages for the client. All methods may block.
@@ -56,7 +56,7 @@ pub trait BranchHost: Send + Sync + 'static {
 /// Limits of the branch computes of one process.
 #[derive(Clone, Copy, Debug)]
 pub struct BranchLimits {
-    /// Computes that run at once.
+    /// The maximum number of branch computes that run at once.
     pub max_computes: usize,
     /// A compute without sessions stops after this time, or when another branch needs its place.
     pub idle_timeout: Duration,
@@ -84,9 +84,9 @@ struct Running<S> {
     name: String,
     compute: Arc<Compute>,
     server: Arc<S>,
-    /// The last time at which it was seen with a session.
+    /// The last time at which the compute was seen to have a session.
     used: Instant,
-    /// Its background work, which ends with it.
+    /// The compute's background tasks, which end with it.
     _tasks: JoinSet<()>,
 }
 

@@ -25,12 +25,13 @@ use crate::Host;
 
 /// Pause between two requests to the log.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// The same while the primary sends heartbeats and keeps its connections. The log forgets the silence of a primary if no request
-/// comes for twice this time.
+/// The pause between two requests to the log while the primary sends heartbeats and keeps its connections. The log
+/// forgets a primary's silence if it gets no request for twice this time.
 const CALM_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// A claim that has not led to a new epoch within this time may be replaced: its standby has probably failed.
 pub(crate) const CLAIM_TIMEOUT: Duration = Duration::from_secs(3);
-/// A port that takes no connection within this time counts as closed: the address of a container that has ended does not answer.
+/// The time after which a port that accepts no connection counts as closed. The address of a terminated container does
+/// not respond at all.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The reason why a standby took over.
@@ -45,7 +46,7 @@ pub enum Cause {
 }
 
 impl Cause {
-    /// Its label in metrics.
+    /// Returns the cause's label in metrics.
     pub fn name(self) -> &'static str {
         match self {
             Cause::Shutdown => "shutdown",
@@ -54,7 +55,7 @@ impl Cause {
         }
     }
 
-    /// A predicate of the former primary, for messages.
+    /// Returns a phrase for messages that says what happened to the former primary.
     pub fn describe(self) -> &'static str {
         match self {
             Cause::Shutdown => "had shut down",
@@ -67,11 +68,11 @@ impl Cause {
 /// The state of the primary's process, as far as its connections show it.
 #[derive(Clone)]
 enum Sighting {
-    /// A majority of the log has not reported a loss.
+    /// No majority of the log nodes has reported the loss of the primary's connections.
     Connected,
-    /// A majority of the log has lost its connections. It may be shutting down.
+    /// A majority of the log nodes has lost the primary's connections. The primary may be shutting down.
     Disconnected,
-    /// Its port is closed as well.
+    /// The primary's connections are lost, and its port is closed.
     Ended(Primary),
 }
 
@@ -90,8 +91,8 @@ impl<'a> Election<'a> {
         Election { metadata, branch, name, rival: None }
     }
 
-    /// Resolves when the branch has no primary and this node holds the claim to the next epoch. A primary that may be alive gets
-    /// `takeover_after`.
+    /// Resolves when the branch has no primary and this node holds the claim to the next epoch. A primary that may
+    /// still be alive must be silent for `takeover_after` first.
     pub(crate) async fn win(mut self, log: &dyn LogClient, host: &impl Host, takeover_after: Duration) -> Cause {
         let (report, mut ended) = watch::channel(Sighting::Connected);
         let losses = log.losses(self.branch);
@@ -162,7 +163,7 @@ impl<'a> Election<'a> {
     }
 }
 
-/// Keeps `ended` up to date with the log's losses and with probes of the primary's port.
+/// Keeps `ended` up to date, from the log's reports of lost connections and from probes of the primary's port.
 async fn find_ended(mut losses: Losses, host: &impl Host, ended: &watch::Sender<Sighting>) -> Infallible {
     let mut lost: Option<Primary> = None;
     loop {

@@ -7,16 +7,17 @@
 use alluvium_pagecache::page_list::PageList;
 use alluvium_storage::PageNo;
 
-/// Polls of one period.
+/// The number of polls in the period for which the primary must keep a page before a standby with full caches fetches
+/// it.
 pub(crate) const PERIOD_POLLS: u32 = 10;
 
-/// See the module.
+/// The policy that decides which of the primary's cached pages a standby fetches.
 #[derive(Default)]
 pub(crate) struct Follower {
     newest: PageList,
     /// The newest list has not been fetched whole.
     is_pending: bool,
-    /// The pages of all lists of this period.
+    /// The pages that have appeared in every list of this period.
     steady: PageList,
     /// A list has arrived in this period.
     has_changed: bool,
@@ -35,7 +36,7 @@ impl Follower {
         self.has_changed = true;
     }
 
-    /// The pages to fetch now. `is_full`: they would displace others.
+    /// Returns the pages to fetch now. `is_full` states that they would evict other pages.
     pub(crate) fn poll(&mut self, is_full: bool) -> Option<PageList> {
         if !self.is_pending {
             return None;

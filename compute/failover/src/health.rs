@@ -15,11 +15,11 @@ use tokio::time::timeout;
 
 use crate::Served;
 
-/// A tier that has not answered by then is left out.
+/// The timeout after which an unresponsive tier is left out of the health check.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
-/// A page server this far behind makes reads of new pages wait.
+/// The page server lag that is worth a warning, because it makes reads of new pages wait.
 const LAG_WARNING_BYTES: u64 = 256 << 20;
-/// A standby that is further behind would take long to take over.
+/// The maximum lag at which a standby counts as ready. With more lag, a takeover would be slow.
 pub(crate) const MAX_READY_LAG_BYTES: u64 = 64 << 20;
 
 /// The subjects of the problems that concern a whole tier.
@@ -35,7 +35,7 @@ pub struct Assessment {
     pub pages: Option<PageServerStatus>,
     /// Durable log that the page servers have not read.
     pub ingest_lag_bytes: u64,
-    /// Log that they have read and not stored in layers.
+    /// The amount of log that the page servers have read but not stored in layers.
     pub flush_lag_bytes: u64,
     /// The reasons why the process is unhealthy.
     pub problems: Vec<Problem>,
@@ -170,8 +170,8 @@ impl Assessment {
     }
 }
 
-/// Whether a rolling restart may go on to the next compute: this one serves its role, or is idle while the primary instance of `main`
-/// has all its nodes. The error says what it waits for.
+/// Checks whether a rolling restart may proceed to the next compute. This compute must serve its role, or be idle while
+/// the primary instance of `main` has all its nodes. The error says what is still missing.
 pub async fn check_ready(state: NodeState, lag_bytes: u64, computes: &Computes) -> Result<(), &'static str> {
     match state {
         NodeState::Starting => Err("starting"),

@@ -23,7 +23,7 @@ pub(crate) const RENEW_AFTER: Duration = Duration::from_secs(60);
 /// A change of the compute's lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
-    /// Take, move or renew it.
+    /// Take, move or renew the lease at this LSN.
     Lease(Lsn),
     Release,
 }
@@ -38,7 +38,8 @@ pub(crate) struct Policy {
 }
 
 impl Policy {
-    /// The change that the oldest snapshot in use calls for. It counts as made unless [`Policy::failed`] follows.
+    /// Returns the lease change that the oldest snapshot in use requires. The change is assumed to succeed unless
+    /// [`Policy::failed`] is called.
     pub(crate) fn observe(&mut self, oldest: Option<Lsn>, now: Instant) -> Option<Change> {
         self.oldest = oldest.map(|lsn| self.oldest.filter(|(known, _)| *known == lsn).unwrap_or((lsn, now)));
         let long = self.oldest.filter(|(_, since)| now - *since >= LEASE_AFTER).map(|(lsn, _)| lsn);

@@ -43,13 +43,14 @@ pub trait Host: Send + Sync + 'static {
 /// A front end that serves clients from one compute.
 #[async_trait]
 pub trait FrontEnd: Send + Sync + 'static {
-    /// The handle by which the rest of the process reaches it: see [`crate::Served::server`].
+    /// The handle through which the rest of the process reaches the front end. It is published as
+    /// [`crate::Served::server`].
     type Server: Clone + Send + Sync + 'static;
 
     /// A handle of this front end.
     fn server(&self) -> Self::Server;
 
-    /// Its client sessions.
+    /// Returns the state of the front end's client sessions.
     fn sessions(&self) -> Sessions;
 
     /// Closes the port and ends all sessions. Those in a transaction may finish it within `drain_timeout`. No session uses the
@@ -60,8 +61,8 @@ pub trait FrontEnd: Send + Sync + 'static {
 /// Client sessions of a front end, for idle detection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sessions {
-    /// At least one is open.
+    /// Whether at least one session is open.
     pub any_open: bool,
-    /// Changes with every new session, which reveals those that begin and end between two checks.
+    /// A counter that changes with every new session. It reveals sessions that begin and end between two checks.
     pub opened: u32,
 }

@@ -19,7 +19,7 @@ use crate::{Branch, Clients, ComputeNode, Host, NodeError};
 const READ_POOL: &str = "read-pool";
 /// How long the start waits for the replicas.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
-/// Interval at which it checks them.
+/// The interval at which the pool's start checks whether the replicas are ready.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The nodes of the pool, most of which may be idle. The default has none.

@@ -16,19 +16,20 @@ use tokio::time::{Instant, sleep};
 
 use crate::Clients;
 
-/// Pause between two looks at the log's end. A compute without commits makes no request.
+/// The interval between checks of the log's end. A compute without commits makes no request.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// A clock that is behind by less shortens the history by less than the grace of a lease.
+/// The amount by which this clock may be behind without action. A smaller error shortens the history by less than a
+/// lease's grace period.
 const TOLERANCE: Duration = Duration::from_secs(60);
 /// Interval at which the lease is extended while the clock stays behind. Leases count for this long after their end.
 const RENEW_AFTER: Duration = Duration::from_secs(60);
 
-/// The state of the comparison for one compute.
+/// The state of the check that protects a primary's history from early expiry while its clock is behind.
 pub(crate) struct Guard {
     clients: Clients,
     clock: WallClock,
     branch: BranchId,
-    /// The commits up to here are dated correctly, or are held.
+    /// The LSN up to which commits either have correct times or are protected by a lease.
     checked: Lsn,
     renewed: Option<Instant>,
 }
@@ -53,7 +54,7 @@ impl Guard {
         }
     }
 
-    /// Holds the commits up to `durable` if the clock is behind.
+    /// Protects the commits up to `durable` with a lease if the clock is behind.
     async fn check(&mut self, durable: Lsn) -> Result<(), DirectoryError> {
         if durable == self.checked {
             return Ok(());

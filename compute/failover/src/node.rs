@@ -24,7 +24,7 @@ const LEAVE_TIMEOUT: Duration = Duration::from_millis(500);
 pub struct Clients {
     /// The log service.
     pub log: Arc<dyn LogClient>,
-    /// Its metadata map.
+    /// The log service's metadata map.
     pub metadata: Arc<dyn MetadataClient>,
     /// The page servers.
     pub pages: Arc<dyn PageClient>,
@@ -33,11 +33,11 @@ pub struct Clients {
 /// The origin of a node's roles.
 #[derive(Clone, Debug)]
 pub enum RoleSource {
-    /// One role for the node's life. The node ends when it cannot go on in it.
+    /// A single role for the node's lifetime. The node exits if it cannot continue in that role.
     Fixed(Role),
     /// The slots that the node's agent claims. The node outlives every failure of a role.
     Pool {
-        /// Types of the instances whose slots it may claim.
+        /// The types of the instances whose slots the node may claim.
         takes: Vec<InstanceType>,
         /// Size of the primary instance, if this node is the one that creates it.
         primary_nodes: u32,
@@ -47,13 +47,14 @@ pub enum RoleSource {
 /// Settings of a node.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
-    /// Settings of its computes. The name is the node's name in the cluster; the branch is replaced by that of the role.
+    /// The settings of the node's computes. Their name is the node's name in the cluster, and their branch is replaced
+    /// by the role's branch.
     pub compute: ComputeConfig,
-    /// The origin of its roles.
+    /// The source of the node's roles.
     pub roles: RoleSource,
     /// Silence of the primary after which a standby stands for election.
     pub takeover_after: Duration,
-    /// Time that transactions in progress get when the node leaves a role in good order.
+    /// The time that running transactions get to finish when the node leaves a role gracefully.
     pub drain_timeout: Duration,
     /// The process runs nothing but this node. Only such a node checks that its name is unique, holds history leases, obeys an
     /// order to crash, and releases its slot when it stops.
@@ -61,15 +62,16 @@ pub struct NodeConfig {
 }
 
 pub struct ComputeNode<H: Host> {
-    /// The process around it.
+    /// The process that the node runs in.
     pub host: H,
-    /// Its clients of the other tiers.
+    /// The node's clients of the other tiers.
     pub clients: Clients,
-    /// Its settings.
+    /// The node's settings.
     pub config: NodeConfig,
-    /// Its record in the cluster's directory. The node sets the state and the obeyed order; the host sets the rest.
+    /// The node's record in the cluster's directory. The node sets the state and the obeyed order, and the host sets
+    /// the rest.
     pub record: watch::Sender<Node>,
-    /// Its state for the rest of the process.
+    /// The state that the node publishes to the rest of the process.
     pub served: watch::Sender<Served<<H::FrontEnd as FrontEnd>::Server>>,
 }
 

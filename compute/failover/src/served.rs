@@ -17,21 +17,22 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub struct Served<S> {
     pub branch: BranchId,
-    /// Its name; empty before the first role.
+    /// The branch's name. Empty before the node's first role.
     pub branch_name: String,
     /// The node's instance; empty for a fixed role.
     pub instance: String,
-    /// The log, in the branch's LSNs.
+    /// A log client that uses the branch's LSNs.
     pub log: Arc<dyn LogClient>,
     /// The compute, while one serves.
     pub compute: Option<Arc<Compute>>,
-    /// The front end of that compute.
+    /// The front end of the serving compute.
     pub server: Option<S>,
     /// The node is leaving its role: load balancers must send no more clients.
     pub is_draining: bool,
-    /// The compute starts at the next connection, or is starting for one: load balancers must send it here.
+    /// Whether the compute starts at the next connection, or is starting for one. Load balancers must still send
+    /// connections to this node.
     pub is_suspended: bool,
-    /// The reason of its promotion, if the compute was a standby.
+    /// The reason for the compute's promotion, if it was a standby.
     pub takeover: Option<Cause>,
 }
 
@@ -52,7 +53,7 @@ impl<S> Served<S> {
     }
 }
 
-/// The branch that is named `main`, through all restores in place.
+/// Returns a watch on the branch that is named `main`, which follows every restore in place.
 pub fn follow_main<S: Send + Sync + 'static>(clients: Clients) -> watch::Receiver<Served<S>> {
     let (served, receiver) = watch::channel(Served::new(MAIN_BRANCH, clients.log.clone()));
     tokio::spawn(async move {

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use crate::{Cause, Served};
 
-/// An operation that ended longer ago has not caused a takeover.
+/// The time after its end within which an operation can count as the cause of a takeover, in microseconds.
 const CAUSE_WITHIN_US: u64 = 1_000_000;
 
 /// Records an event whenever the node `name` becomes a primary, unless it resumes a suspended instance.

@@ -20,11 +20,11 @@ use crate::Clients;
 use crate::follower::Follower;
 
 const LISTS: &str = "volatile/pages-in-use/";
-/// Size of all lists together: a quarter of the metadata map.
+/// The total size limit of the published lists of cached pages. It is a quarter of the metadata map.
 const ALL_LISTS_BYTES: usize = 1 << 20;
 /// A list that would have less room than this is not published.
 const LEAST_LIST_BYTES: usize = 64;
-/// Least interval at which a list is published or read.
+/// The minimum interval at which a list of cached pages is published or read.
 const INTERVAL: Duration = Duration::from_secs(2);
 /// Longer lists are published and read less often, so that they take at most this rate.
 const BYTES_PER_SECOND: u32 = 32 << 10;
@@ -41,7 +41,8 @@ fn pause_after(bytes: usize) -> Duration {
     INTERVAL + Duration::from_secs(bytes as u64) / BYTES_PER_SECOND
 }
 
-/// Works for as long as `compute` serves. `database` is the log's identity before the compute opened.
+/// Runs the background work for a compute's caches for as long as it serves. `database` is the log's identity from
+/// before the compute opened.
 pub(crate) async fn run(compute: Arc<Compute>, clients: Clients, config: ComputeConfig, database: Option<String>) {
     let refresh_routes = async {
         // A primary does so whenever it asks how far the page servers are.
@@ -67,7 +68,8 @@ pub(crate) async fn run(compute: Arc<Compute>, clients: Clients, config: Compute
     tokio::join!(refresh_routes, caches);
 }
 
-/// The identity, if the log still has it. Then no restore lies between it and the compute's state.
+/// Returns `database` if the log still has that identity. No restore has then happened between reading the identity and
+/// opening the compute.
 async fn confirmed(database: Option<String>, metadata: &Arc<dyn MetadataClient>) -> Option<String> {
     let database = database?;
     loop {

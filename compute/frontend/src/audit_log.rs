@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 const ACTIONS: &str = "audit.log";
 const REFUSED_LOGINS: &str = "refused.log";
-/// Rotated files of each kind, `NAME.1` being the newest.
+/// The number of rotated files that are kept of each kind. `NAME.1` is the newest.
 const KEPT_FILES: u32 = 9;
 
 /// The treatment of logins and DDL while the audit log cannot be written.
@@ -56,7 +56,7 @@ impl AuditFiles {
         Arc::new(OfBranch(self.clone(), branch.to_owned()))
     }
 
-    /// Opened for each record, so a collector may move or delete a file at any time.
+    /// Opens an audit file. This happens for each record, so a collector may move or delete a file at any time.
     fn file(&self, name: &str) -> std::io::Result<File> {
         OpenOptions::new().append(true).create(true).mode(0o600).open(self.directory.join(name))
     }

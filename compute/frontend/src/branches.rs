@@ -23,7 +23,7 @@ use crate::ColumnarLimits;
 use crate::process::{ComputeProcess, ServerSettings};
 
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
-/// Less than this leaves no room for the pages that one transaction touches.
+/// The minimum memory of a branch's compute. Less leaves no room for the pages that one transaction touches.
 const MIN_MEMORY_BYTES: u64 = 64 << 20;
 
 /// Settings of all branch computes of a process.
@@ -54,7 +54,8 @@ struct SqlHost {
     process: Arc<ComputeProcess>,
     settings: BranchSettings,
     running: Mutex<HashMap<BranchId, Running>>,
-    /// The memory of the branch on which indexes are verified. With less than `main` has, it would measure other plans.
+    /// The extra memory of the branch on which indexes are verified. With less memory than `main` has, the verification
+    /// would measure different plans.
     trial: Mutex<Option<(BranchId, Extra)>>,
 }
 
@@ -136,7 +137,7 @@ pub struct Branches {
 }
 
 impl Branches {
-    /// Begins without any compute.
+    /// Starts hosting other branches, initially without any compute.
     pub fn start(process: Arc<ComputeProcess>, settings: BranchSettings) -> Arc<Branches> {
         let clients = process.node.clients.clone();
         let max_computes = process.settings.branch_computes;

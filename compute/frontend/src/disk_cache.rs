@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 use alluvium_pagecache::disk::CacheDisk;
 use alluvium_storage::local_cache::{Disk, LocalFile};
 
-/// The path of the file.
+/// The path of a compute's disk cache file.
 #[derive(Debug)]
 pub struct LocalDisk(PathBuf);
 
 impl LocalDisk {
-    /// The place in a directory. The file of an earlier process is removed.
+    /// Chooses the path of the cache file in a directory, and removes the file of an earlier process.
     pub fn new(directory: &Path) -> LocalDisk {
         let disk = LocalDisk(directory.join("page-cache"));
         // `create` reports what stands in the way.

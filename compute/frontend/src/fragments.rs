@@ -21,11 +21,11 @@ use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic::{Request, Response, Status};
 
-/// Batches that are ready and not sent yet.
+/// The maximum number of batches that are buffered until they are sent.
 const READY_BATCHES: usize = 2;
 
-/// Listens for other computes; returns the bound address. `address`: to listen at; none: any port of `ip`, or of this machine alone where
-/// the cluster has no secret.
+/// Listens for other computes at `address`, and returns the bound address. The default is any free port of `ip`, or of
+/// loopback if the cluster has no secret.
 pub fn listen(
     address: Option<SocketAddr>,
     ip: IpAddr,
@@ -52,7 +52,7 @@ pub fn listen(
     })
 }
 
-/// The service.
+/// The service that runs query fragments for other computes.
 struct Fragments {
     served: watch::Receiver<Served>,
 }

@@ -60,7 +60,8 @@ pub struct PostgresHost {
     pub temporary: PathBuf,
     /// Memory of the hash tables of all statements together.
     pub operator_memory_bytes: u64,
-    /// Settings of the computes that the primary of `main` starts for other branches; none: it never is that primary.
+    /// The settings of the computes that the primary of `main` starts for other branches. `None` if this node never
+    /// becomes that primary.
     pub branches: Option<BranchSettings>,
 }
 
@@ -148,7 +149,7 @@ impl Host for PostgresHost {
         super::probe::is_closed(tokio::net::lookup_host(address), patience).await
     }
 
-    /// Only the server log is flushed, and no other process is told.
+    /// Ends the process abruptly. Only the server log is flushed, and no other process is notified.
     fn crash(&self) -> ! {
         tracing::warn!("crashing because of an injected fault");
         alluvium_process::server_log::flush();

@@ -27,7 +27,7 @@ pub struct ReplicaSettings {
     pub process: Arc<ComputeProcess>,
     /// The address for read-only clients.
     pub listen: SocketAddr,
-    /// Memory of each.
+    /// The memory of each replica.
     pub memory_bytes: u64,
     /// The bound on uncommitted writes on disk.
     pub spill_bound: SpillBound,

@@ -21,28 +21,28 @@ use tonic::transport::Channel;
 
 /// Least time between two reads of the cluster's list of nodes.
 const ASK_EVERY: Duration = Duration::from_secs(1);
-/// Most that a batch of groups takes, bytes.
+/// The maximum size of a batch of groups, in bytes.
 const LARGEST_BATCH: usize = 256 << 20;
 
 type Client = AnalyticsServiceClient<InterceptedService<Channel, SecretSender>>;
 
-/// The read replicas of a branch, but for this one.
+/// The read replicas of a branch, except for this compute.
 pub struct Peers {
     pub computes: Computes,
     pub branch: BranchId,
-    /// Where this compute runs fragments itself.
+    /// The address at which this compute runs fragments.
     pub own_address: String,
     pub secret: Secret,
     pub known: Mutex<Known>,
 }
 
-/// The read replicas as of the last read of that list, and connections to them.
+/// The read replicas as of the last read of the cluster's node list, and the connections to them.
 #[derive(Default)]
 pub struct Known {
     asked: Option<Instant>,
-    /// Name and address.
+    /// The name and the address of each replica.
     nodes: Vec<(String, String)>,
-    /// By address.
+    /// The clients of the replicas, by address.
     clients: HashMap<String, Client>,
 }
 

@@ -10,13 +10,15 @@ use futures::stream::FuturesUnordered;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// The resolver's text for a name that does not exist, which is all that the standard library passes on of its code.
+/// Returns the resolver's message for a name that does not exist. The standard library exposes only this text, and not
+/// the error code.
 fn unknown_name() -> String {
     // SAFETY: the call returns a constant string.
     unsafe { CStr::from_ptr(libc::gai_strerror(libc::EAI_NONAME)) }.to_string_lossy().into_owned()
 }
 
-/// See [`alluvium_failover::Host::is_closed`].
+/// Returns whether another node's port is closed: its name does not exist, or it accepts no connection within
+/// `patience`. The time for `lookup` is not counted, and a failure of the resolver does not count as closed.
 pub(super) async fn is_closed(
     lookup: impl Future<Output = io::Result<impl Iterator<Item = SocketAddr>>>,
     patience: Duration,

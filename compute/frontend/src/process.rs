@@ -25,7 +25,7 @@ pub struct ComputeProcess {
     pub settings: FrontSettings,
     /// The store for columnar copies of tables.
     pub objects: Option<ObjectStore>,
-    /// The credential that the cluster's processes show each other.
+    /// The credential that the cluster's processes present to each other.
     pub secret: Secret,
     /// The running computes, as the console sees them.
     pub observatory: Arc<Observatory>,

@@ -18,26 +18,28 @@ use metrics::{counter, gauge};
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
-/// Limit of the publication of a loan, which is repeated after each reading.
+/// The timeout for publishing the memory that is requested from cache nodes. The publication is repeated after each
+/// measurement.
 const LOAN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// See the module.
+/// Applies the memory size that an operator requests for a compute. With `--min-memory`, it also applies the decisions
+/// of a `Sizer`.
 pub struct Resizer {
     pub directory: MemoryDirectory,
     pub metadata: Arc<dyn MetadataClient>,
     /// The settings of the node's computes at the size with which the process started.
     pub compute: ComputeConfig,
-    /// Memory of all hash tables at that size.
+    /// The memory of all hash tables at the size with which the process started.
     pub operator_memory_bytes: u64,
     /// `--min-memory`.
     pub least_bytes: Option<u64>,
-    /// Its `memory_bytes` is the operator's size.
+    /// The node's published record. Its `memory_bytes` is the size that the operator has requested.
     pub record: watch::Sender<Node>,
     pub served: watch::Receiver<Served>,
 }
 
 impl Resizer {
-    /// Works without end.
+    /// Applies changes of the memory size, and never returns.
     pub async fn run(self) {
         let first_bytes = self.record.borrow().memory_bytes;
         self.apply(first_bytes, first_bytes);

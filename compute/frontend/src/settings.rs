@@ -39,7 +39,7 @@ pub struct FrontSettings {
 }
 
 impl FrontSettings {
-    /// The password that postgres begins with.
+    /// Returns the initial password of the role `postgres`.
     pub(crate) fn initial_password(&self) -> Result<Option<String>, CommandError> {
         let password = match &self.initial_password_file {
             Some(path) => std::fs::read_to_string(path)

@@ -16,7 +16,7 @@ use crate::{Environment, Node, since_1970};
 /// `snapshot_too_old`
 const SNAPSHOT_TOO_OLD: SqlState = SqlState::new("72000");
 
-/// See the module.
+/// The history of a compute's branch, for `alluvium.as_of` and `pg_create_restore_point`.
 pub struct BranchHistory {
     storage: Arc<Storage>,
     /// The branch's number, which a restore in place does not change.
@@ -36,7 +36,8 @@ impl BranchHistory {
         }
     }
 
-    /// The error for a time without a state: 72000 if it lies before the window of restore.
+    /// Returns the error for a time at which no state can be read. It is 72000 if the time lies before the retention
+    /// window.
     async fn explain(&self, time_us: u64, refusal: Refusal) -> SqlError {
         let Ok(branch) = self.storage.branch(&self.branch).await else { return failed(refusal) };
         let earliest_us = self.storage.earliest_time_us(&branch).await.filter(|earliest_us| time_us < *earliest_us);

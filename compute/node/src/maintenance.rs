@@ -12,12 +12,14 @@ use crate::environment::{Environment, Task};
 
 /// The pause between two rounds of ANALYZE.
 const ANALYZE_PAUSE: Duration = Duration::from_secs(1);
-/// The pause after a round of steps that has left no work. The steps of writers are checked at least this often.
+/// The pause after a round of vector index maintenance that has left no work. The maintenance steps of writers are
+/// checked at least this often.
 const STEP_PAUSE: Duration = Duration::from_millis(500);
 /// The time between two checks of a running round.
 const SUPERVISION_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Runs until it is dropped. The rounds that are running then are interrupted.
+/// The background tasks for automatic ANALYZE and vector index maintenance. Dropping them interrupts the running
+/// rounds.
 pub struct MaintenanceTasks {
     analyzer: Arc<AutoAnalyzer>,
     stepper: Arc<VectorStepper>,

@@ -79,7 +79,8 @@ impl InLogService {
         answer.map_err(unavailable)?.map_err(unavailable)
     }
 
-    /// Such a compute has no slots: those in the backups belong to the first region, and it can store none.
+    /// Returns whether this compute is a regional standby, which has no replication slots. The slots in the backups
+    /// belong to the first region, and the standby cannot store its own.
     fn is_regional_standby(&self) -> bool {
         self.clients.log.backup_age(self.branch).is_some()
     }

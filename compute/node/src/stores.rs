@@ -15,10 +15,11 @@ use tokio::runtime::Handle;
 
 use crate::{Environment, Node};
 
-/// Clients that are kept, with their connections.
+/// The maximum number of object store clients that are cached, with their connections.
 const MAX_CLIENTS: usize = 16;
 
-/// See the module.
+/// The named stores of the cluster, for COPY. Each statement reads the store's record again, so a removal takes effect
+/// at once.
 pub struct ClusterStores {
     storage: Storage,
     clients: Mutex<ClientCache>,

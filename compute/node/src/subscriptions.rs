@@ -13,11 +13,12 @@ use tokio::runtime::Handle;
 
 use crate::{Environment, JoinedTimeline, Node};
 
-/// See the module.
+/// The services that a server's subscriptions need: the identity of its store and branch, and connections to the
+/// sources.
 pub struct BranchSubscriptions {
     directory: Directory,
     branch: BranchId,
-    /// Read when a subscription first needs it.
+    /// The server's store and branch, which are read when a subscription first needs them.
     home: OnceLock<SubscriptionHome>,
     runtime: Handle,
     timeline: JoinedTimeline,

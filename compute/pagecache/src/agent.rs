@@ -15,21 +15,22 @@ use crate::node::CacheNode;
 
 /// The record is rewritten when the used memory has changed by this part (1/n) of the size: each change costs the log a write.
 const WORTH_TELLING: u64 = 32;
-/// A node that has been absent for so long leaves its share of the loans to the others. A new leader of the log finds all absent for
-/// a moment.
+/// The absence after which other nodes take over a node's share of the memory lent to computes. A new log leader
+/// briefly sees all nodes as absent.
 const LENDS_NOTHING_AFTER: Duration = Duration::from_secs(2);
 /// The record of a node that has been absent for so long is removed.
 const FORGET_AFTER: Duration = Duration::from_secs(600);
 
-/// The agent of one node.
+/// A cache node's cluster agent. It sends heartbeats, publishes the node's record, and applies the size that an
+/// operator requests.
 pub struct CacheAgent {
     /// The cluster's directory.
     pub directory: MemoryDirectory,
     /// The node's name.
     pub name: String,
-    /// Its record at the start.
+    /// The node's initial record.
     pub record: CacheRecord,
-    /// Its pages.
+    /// The node's cached pages.
     pub node: Arc<CacheNode>,
 }
 

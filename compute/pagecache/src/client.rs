@@ -18,18 +18,19 @@ pub const MAX_CHANGES_PER_RENEWAL: usize = 100_000;
 #[error("cache node unavailable: {0}")]
 pub struct CacheUnavailable(pub String);
 
-/// The pages that have changed in a stretch of the durable log. The entries of all other pages are extended to its end.
-///
-/// A compute knows nothing of the time before its start, so only entries that are valid through its start can answer it.
+/// The pages that have changed in a range of the durable log. The cache entries of all other pages become valid through
+/// the end of that range. A compute knows nothing about changes before its start, so it can only use entries that are
+/// valid through its start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Renewal {
-    /// The stretch is `(since, through]`.
+    /// The start of the LSN range `(since, through]`.
     pub since: Lsn,
-    /// A durable LSN.
+    /// The end of the LSN range. It must be durable.
     pub through: Lsn,
     /// The page numbers that this renewal covers.
     pub pages: Range<u64>,
-    /// Every covered page with a record in the stretch, in ascending order, with an LSN not below its last such record.
+    /// The covered pages that have a record in the LSN range, in ascending order. Each comes with an upper bound on the
+    /// LSN of its last such record.
     pub changed: Vec<(PageNo, Lsn)>,
 }
 
@@ -59,7 +60,7 @@ pub trait CacheClient: Send + Sync {
     async fn get(&self, space: Keyspace, requests: &[GetPage]) -> Result<Vec<Option<PageImage>>, CacheUnavailable>;
     /// Offers at most [`MAX_PAGES_PER_PUT`] pages.
     async fn put(&self, space: Keyspace, pages: Vec<CachedPage>) -> Result<(), CacheUnavailable>;
-    /// Extends entries.
+    /// Extends the validity of the entries of unchanged pages.
     async fn renew(&self, space: Keyspace, renewal: Renewal) -> Result<(), CacheUnavailable>;
     /// The end of the last renewal; `None` before the first.
     async fn renewed_through(&self, space: Keyspace) -> Result<Option<Lsn>, CacheUnavailable>;

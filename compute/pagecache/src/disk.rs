@@ -23,7 +23,7 @@ const GROW_AGAIN_AFTER: Duration = Duration::from_secs(600);
 /// Pages written before their writeback is started: 512 KiB, like PostgreSQL's `bgwriter_flush_after`.
 const WRITEBACK_PAGES: usize = 64;
 
-/// The place of a disk cache: a local directory, or a simulated one.
+/// The storage of a disk cache: a local directory, or a simulated one.
 pub trait CacheDisk: Debug + Send + Sync {
     /// A new, empty file in place of the previous one.
     fn create(&self) -> io::Result<Box<dyn Disk>>;
@@ -32,15 +32,15 @@ pub trait CacheDisk: Debug + Send + Sync {
 /// Settings of a disk cache.
 #[derive(Clone, Debug)]
 pub struct DiskCacheConfig {
-    /// Its place.
+    /// The storage that holds the cache file.
     pub disk: Arc<dyn CacheDisk>,
-    /// Largest size of its file.
+    /// The maximum size of the cache file.
     pub capacity_bytes: u64,
 }
 
 /// A page that the index has, to be passed to [`DiskCache::read`].
 pub struct Found {
-    /// Its number.
+    /// The page number.
     pub page: PageNo,
     /// LSN of the page's last record.
     pub page_lsn: Lsn,
@@ -56,7 +56,7 @@ enum Content {
 struct Queue {
     /// Versions that the file does not have yet. Readers are answered from here.
     unwritten: HashMap<PageNo, (Validity, Bytes)>,
-    /// Their pages in order of arrival, except the one that is being written.
+    /// The unwritten pages in order of arrival, except the page that is being written.
     order: VecDeque<PageNo>,
     /// Pages written since writeback was last started.
     dirty_pages: usize,
@@ -68,9 +68,9 @@ struct Queue {
 /// Counters of a disk cache.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskStatus {
-    /// Size of the pages that it holds.
+    /// The size of the cached pages.
     pub used_bytes: u64,
-    /// Size up to which it grows: less than configured after a failed write.
+    /// The size up to which the cache grows. It is below the configured size after a failed write.
     pub capacity_bytes: u64,
     /// Pages written.
     pub writes: u64,
@@ -80,7 +80,8 @@ pub struct DiskStatus {
     pub errors: u64,
 }
 
-/// See the module.
+/// A compute's page cache on local disk. Writes go through a bounded queue, which drops pages when the disk is too
+/// slow.
 pub struct DiskCache {
     pages: LocalCache<u64, Validity>,
     queue: Mutex<Queue>,
@@ -104,7 +105,8 @@ impl DiskCache {
         validity.answers(request).then_some(Found { page: request.page, page_lsn: validity.page_lsn, content })
     }
 
-    /// Fills `bytes` with those that were offered. False is a miss, and leaves them unspecified. Blocks for one read of the file.
+    /// Reads a cached page into `bytes`, blocking for one read of the file. Returns false on a miss, and `bytes` are
+    /// then unspecified.
     pub fn read(&self, found: &Found, bytes: &mut [u8; PAGE_SIZE_BYTES]) -> bool {
         match &found.content {
             Content::Queued(queued) => bytes.copy_from_slice(queued),
@@ -113,7 +115,8 @@ impl DiskCache {
         true
     }
 
-    /// [`LocalCache::read_ahead`]. False, and does nothing, while reads do not wait for the device.
+    /// Lets the device read several entries in parallel, through [`LocalCache::read_ahead`]. Returns false and does
+    /// nothing for a single entry, or while reads do not wait for the device.
     pub fn read_ahead(&self, entries: &[Found]) -> bool {
         let written = |found: &Found| if let Content::Written(at) = found.content { Some(at) } else { None };
         let is_useful = entries.len() > 1 && self.pages.disk.is_cold();
@@ -203,12 +206,12 @@ impl DiskCache {
         false
     }
 
-    /// At most `limit` of the pages that it holds, the more valuable first.
+    /// Returns at most `limit` of the cached pages, the most valuable first.
     pub fn pages(&self, limit: usize) -> Vec<PageNo> {
         self.pages.keys(limit).into_iter().map(PageNo).collect()
     }
 
-    /// Its counters.
+    /// Returns the cache's counters.
     pub fn status(&self) -> DiskStatus {
         let queue = self.queue.lock();
         let (written_bytes, capacity_bytes) = self.pages.usage();

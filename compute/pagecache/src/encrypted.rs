@@ -14,7 +14,7 @@ use async_trait::async_trait;
 use crate::client::{CacheClient, CacheUnavailable, Renewal};
 use crate::entry::{CachedPage, Keyspace, mix};
 
-/// See the module.
+/// A client that encrypts pages, so that the cache node sees only ciphertext and needs no key.
 pub struct EncryptedClient {
     node: Arc<dyn CacheClient>,
     master: Fingerprint,

@@ -16,7 +16,8 @@ pub struct Validity {
 }
 
 impl Validity {
-    /// Whether the bytes are those that the request asks for: the two intervals without records touch or overlap.
+    /// Returns whether this page version satisfies a request. It does if its interval without records touches or
+    /// overlaps that of the request.
     pub fn answers(self, request: &GetPage) -> bool {
         self.page_lsn <= request.at && self.valid_through >= request.not_modified_since.min(request.at)
     }
@@ -33,9 +34,9 @@ impl Validity {
 /// A version of a page.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CachedPage {
-    /// Its number.
+    /// The page number.
     pub page: PageNo,
-    /// The LSNs at which it holds.
+    /// The LSN range in which this version is valid.
     pub validity: Validity,
     /// The sealed page.
     pub bytes: Bytes,

@@ -24,7 +24,7 @@ use crate::client::{CacheClient, CacheUnavailable, Renewal};
 use crate::entry::{CachedPage, Keyspace, Validity};
 use crate::node::CacheNode;
 
-/// Limit of a read. Callers have turned to the page servers long before.
+/// The timeout of a read. Callers fall back to the page servers long before it expires.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The services of a node. They refuse callers without the cluster's secret.

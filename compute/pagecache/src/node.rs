@@ -25,14 +25,15 @@ const MAX_KEYSPACES: usize = 16_384;
 
 type Partition = Replacement<(Keyspace, PageNo), (Validity, Content)>;
 
-/// The bytes of an entry. An encrypted page is a little longer than a page: in one piece, the allocator would round it up by a quarter.
+/// The bytes of a cache entry. An encrypted page is slightly longer than a page, so a single allocation would be
+/// rounded up by a quarter.
 struct Content {
     page: Bytes,
     rest: Box<[u8]>,
 }
 
 impl Content {
-    /// A copy: a slice would keep its whole message in memory.
+    /// Copies the bytes, because a slice would keep the whole message in memory.
     fn new(bytes: &[u8]) -> Content {
         let (page, rest) = bytes.split_at(bytes.len().min(PAGE_SIZE_BYTES));
         Content { page: Bytes::copy_from_slice(page), rest: rest.into() }
@@ -43,7 +44,7 @@ impl Content {
     }
 }
 
-/// See the module.
+/// The pages in the memory of one `alluvium cache` process.
 pub struct CacheNode {
     partitions: Vec<Mutex<Partition>>,
     capacity_pages: AtomicU64,
@@ -64,7 +65,7 @@ impl CacheNode {
         }
     }
 
-    /// Changes the memory that it lends, and evicts what no longer fits.
+    /// Changes the memory that the node lends, and evicts the pages that no longer fit.
     pub fn resize(&self, memory_bytes: u64) {
         self.capacity_pages.store(memory_bytes / ENTRY_BYTES, Ordering::Relaxed);
         for (number, partition) in (0..).zip(&self.partitions) {
@@ -90,12 +91,12 @@ impl CacheNode {
         &self.partitions[(page.0 % PARTITIONS) as usize]
     }
 
-    /// Memory of the pages that it holds.
+    /// Returns the memory used by the cached pages.
     pub fn used_bytes(&self) -> u64 {
         self.partitions.iter().map(|partition| partition.lock().count() as u64 * ENTRY_BYTES).sum()
     }
 
-    /// Requests answered with a page, and without.
+    /// Returns the numbers of cache hits and misses.
     pub fn hits_and_misses(&self) -> (u64, u64) {
         (self.hits.load(Ordering::Relaxed), self.misses.load(Ordering::Relaxed))
     }
@@ -121,7 +122,7 @@ impl CacheNode {
         partition.insert((space, page), (validity, Content::new(&bytes)));
     }
 
-    /// Takes time in proportion to the number of entries.
+    /// Extends the validity of entries according to a renewal. The time is proportional to the number of entries.
     pub(crate) fn extend(&self, space: Keyspace, renewal: &Renewal) {
         let changed: HashMap<PageNo, Lsn> = renewal.changed.iter().copied().collect();
         for partition in &self.partitions {

@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 /// Version written.
 pub const VERSION: u8 = 1;
-/// Most pages of either part: 32 GiB.
+/// The maximum number of pages in the memory part or the disk part of a list (32 GiB).
 pub const MAX_LISTED_PAGES: usize = 1 << 22;
 /// Longest encoding of a run, and the bytes that end a list.
 const SLACK_BYTES: usize = 20 + 6;
@@ -20,9 +20,9 @@ const SLACK_BYTES: usize = 20 + 6;
 /// The pages that a compute has cached. Both parts ascend.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PageList {
-    /// Pages in its memory.
+    /// The pages in the compute's memory.
     pub memory: Vec<PageNo>,
-    /// Pages that are only in its disk cache.
+    /// The pages that are only in the compute's disk cache.
     pub disk: Vec<PageNo>,
 }
 

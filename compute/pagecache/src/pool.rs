@@ -20,7 +20,7 @@ use crate::entry::{Keyspace, hash_text, mix};
 
 /// Interval at which the directory is read.
 const REFRESH_EVERY: Duration = Duration::from_millis(500);
-/// A member stays for so long without heartbeats, which a new leader of the log has not received yet.
+/// The time for which a node remains a member without heartbeats, because a new log leader has not received any yet.
 const ABSENCE_GRACE: Duration = Duration::from_secs(1);
 
 /// Makes a client of the cache node at an address, which connects when it is first used.
@@ -46,7 +46,7 @@ struct Member {
     link: Arc<Link>,
     seed: u64,
     weight: f64,
-    /// Reads and offers go to it: it is in the process's zone, or no node is.
+    /// Whether reads and offered pages go to this node. They do if it is in this process's zone, or if no node is.
     is_near: bool,
 }
 
@@ -80,7 +80,7 @@ impl Members {
     }
 }
 
-/// See the module.
+/// The cache nodes that one process knows, and the assignment of pages to them.
 pub struct CachePool {
     connect: Box<Connect>,
     zone: String,
@@ -144,7 +144,7 @@ impl CachePool {
         *self.members.write() = Arc::new(members);
     }
 
-    /// Keeps the members up to date, without end. While the log is away they stay as they are.
+    /// Keeps the list of members up to date, and never returns. The list stays unchanged while the log is unavailable.
     pub async fn follow(self: Arc<Self>, directory: MemoryDirectory) {
         let mut seen: BTreeMap<String, Instant> = BTreeMap::new();
         loop {

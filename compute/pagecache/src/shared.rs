@@ -24,15 +24,16 @@ const TIME_PER_PAGE: Duration = Duration::from_micros(40);
 const QUEUE_PAGES: usize = 2048;
 /// Time for which offers gather before they are sent.
 const GATHER_FOR: Duration = Duration::from_millis(5);
-/// Limit of an offer or a question.
+/// The timeout for offering pages to a node, or for querying its state.
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
-/// Limit of a renewal, which visits every entry of the node.
+/// The timeout of a renewal, which visits every entry of the node.
 const RENEW_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The answer to a request for a page.
 pub type Answer = Result<PageImage, PageError>;
 
-/// See the module.
+/// A compute's client for one branch's pages on the cache nodes. It makes hedged reads, offers pages and renews
+/// entries.
 pub struct SharedCache {
     pool: Arc<CachePool>,
     space: Keyspace,
@@ -49,7 +50,7 @@ async fn call<T>(link: &Link, limit: Duration, call: impl Future<Output = Result
 }
 
 impl SharedCache {
-    /// For a compute with room for `memory_pages` in its own memory.
+    /// Creates the client for a compute that has room for `memory_pages` in its own memory.
     pub fn new(pool: Arc<CachePool>, space: Keyspace, memory_pages: usize) -> SharedCache {
         let known = (0..4 * memory_pages.max(1)).map(|_| AtomicU32::new(0)).collect();
         SharedCache { pool, space, queue: Mutex::default(), queued: Notify::new(), known }

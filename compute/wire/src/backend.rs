@@ -76,7 +76,7 @@ pub fn authentication_md5(out: &mut Vec<u8>, salt: [u8; 4]) {
     });
 }
 
-/// AuthenticationSASL with the one mechanism offered.
+/// Appends AuthenticationSASL, which offers SCRAM-SHA-256. With `binds`, it also offers SCRAM-SHA-256-PLUS.
 pub fn authentication_sasl(out: &mut Vec<u8>, binds: bool) {
     message(out, b'R', |out| {
         out.put_u32(10);
@@ -120,7 +120,7 @@ pub fn backend_key_data(out: &mut Vec<u8>, process: u32, secret: u32) {
     });
 }
 
-/// NegotiateProtocolVersion: 3.0 is what we speak; options not understood are named.
+/// Appends NegotiateProtocolVersion, which announces protocol 3.0 and lists the unrecognized options.
 pub fn negotiate_protocol_version(out: &mut Vec<u8>, unknown_options: &[String]) {
     message(out, b'v', |out| {
         out.put_u32(3 << 16);
@@ -147,7 +147,8 @@ pub fn parameter_description(out: &mut Vec<u8>, types: &[DataType]) {
     });
 }
 
-/// RowDescription. `formats` as in Bind: none is all text, one is for all. 22P05 for a name that the client's encoding lacks.
+/// Appends RowDescription. As in Bind, empty `formats` mean text for all columns, and a single format applies to all.
+/// Fails with 22P05 for a name that the client's encoding cannot represent.
 pub fn row_description(
     out: &mut Vec<u8>,
     columns: &[OutputColumn],
@@ -173,7 +174,7 @@ pub fn row_description(
     Ok(())
 }
 
-/// Turns the one DataRow of one column that `out` has from `start` on into a FunctionCallResponse, which lacks the count of columns.
+/// Turns the single-column DataRow at `start` in `out` into a FunctionCallResponse, which has no column count.
 pub fn row_to_function_result(out: &mut Vec<u8>, start: usize) -> Result<()> {
     let [b'D', _, _, _, _, 0, 1, ..] = out[start..] else { return Err(SqlError::internal("a function has no result")) };
     out[start] = b'V';

@@ -20,9 +20,9 @@ use crate::proxy::proxy_header;
 use crate::startup::{CANCEL_REQUEST, SSL_REQUEST, Startup};
 use crate::tls::Tls;
 
-/// The start-up option, which is also a read-only setting.
+/// The start-up option that selects a branch. It is also a read-only setting.
 pub(crate) const BRANCH_SETTING: &str = "alluvium.branch";
-/// Limit for reaching another compute.
+/// The timeout for connecting to another compute.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The branches that can be reached through a port besides its own.
@@ -48,7 +48,7 @@ pub enum Destination {
 
 /// The SQL server of a branch whose compute runs in this process.
 pub struct Hosted {
-    /// Its sessions and catalogs.
+    /// The branch's sessions and catalogs.
     pub server: Arc<Server>,
     is_closed: AtomicBool,
 }
@@ -59,13 +59,14 @@ impl Hosted {
         Hosted { server, is_closed: AtomicBool::new(false) }
     }
 
-    /// Terminates its sessions, and refuses those that are still being opened.
+    /// Terminates the server's sessions, and refuses those that are still being opened.
     pub fn close(&self) {
         self.is_closed.store(true, Ordering::SeqCst);
         self.server.activity.terminate_all();
     }
 
-    /// To be called after a session has entered: either [`Hosted::close`] has seen the session, or this fails with 57P03.
+    /// Fails with 57P03 if the server has been closed. Call this after a session has registered, so that either
+    /// [`Hosted::close`] sees the session or this check fails.
     pub(crate) fn check_open(&self) -> Result<(), SqlError> {
         match self.is_closed.load(Ordering::SeqCst) {
             true => Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, "the branch's compute is stopping: connect again")),
@@ -74,7 +75,7 @@ impl Hosted {
     }
 }
 
-/// Removes the option from a start-up packet, and returns its last value.
+/// Removes `alluvium.branch` from a start-up packet, and returns its last value.
 pub(crate) fn take_option(startup: &mut Startup) -> Option<String> {
     let options = startup.settings.extract_if(.., |(name, _)| name.eq_ignore_ascii_case(BRANCH_SETTING));
     options.map(|(_, value)| value).reduce(|_, later| later)
@@ -135,7 +136,8 @@ impl Relay {
     }
 }
 
-/// Passes a cancel request to all destinations: it names no branch, and only its own session knows the secret.
+/// Forwards a cancel request to all destinations, because the request names no branch. Only the intended session
+/// matches the secret.
 pub(crate) async fn cancel(destinations: Vec<Destination>, client: SocketAddr, process: u32, secret: u32) {
     let body = [CANCEL_REQUEST, process, secret].map(u32::to_be_bytes).concat();
     for destination in destinations {

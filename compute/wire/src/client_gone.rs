@@ -18,10 +18,12 @@ use parking_lot::Mutex;
 
 use super::socket::Socket;
 
-/// Between two looks. A client is noticed within two of them: within a second, or 1.4 s with thousands of sessions.
+/// The interval between checks for disconnected clients. A disconnect is noticed within two checks: within a second, or
+/// 1.4 s with thousands of sessions.
 const PERIOD: Duration = Duration::from_millis(250);
 
-/// The pause before the next look at so many sessions. It grows beyond a thousand, so that waiting costs little.
+/// Returns the pause before the next check of this many sessions. It grows beyond a thousand sessions, to keep the
+/// checks cheap.
 pub(super) fn pause(usual: Duration, sessions: usize) -> Duration {
     (Duration::from_micros(200) * sessions as u32).clamp(usual, Duration::from_millis(700))
 }
@@ -30,14 +32,15 @@ pub(super) fn pause(usual: Duration, sessions: usize) -> Duration {
 pub(super) struct Watched {
     pub(super) socket: Arc<Socket>,
     pub(super) interrupt: Arc<Interrupt>,
-    /// [`IDLE`], or the place where it is running something. It does not read its socket then.
+    /// [`IDLE`], or the kind of thread on which the session is running work. A running session does not read its
+    /// socket.
     state: AtomicU8,
 }
 
 const IDLE: u8 = 0;
 const OFF_WORKER: u8 = 1;
 const ON_WORKER: u8 = 2;
-/// As [`ON_WORKER`], since the last call of [`Watched::stays_on_worker`] or before.
+/// The state of a session that has been [`ON_WORKER`] at least since the last call of [`Watched::stays_on_worker`].
 const SEEN_ON_WORKER: u8 = 3;
 
 impl Watched {
@@ -56,7 +59,7 @@ impl Watched {
     }
 }
 
-/// Held while a statement runs.
+/// A guard that marks a session as running a statement.
 pub(super) struct Running<'w>(Option<&'w Watched>);
 
 impl Drop for Running<'_> {
@@ -75,14 +78,14 @@ pub(super) fn running(watched: Option<&Arc<Watched>>, is_on_worker: bool) -> Run
     Running(watched.map(|watched| &**watched))
 }
 
-/// All sessions. As many as there may be connections.
+/// All sessions that are watched for a disconnect. The connection limit bounds their number.
 #[derive(Default)]
 pub(super) struct Watchers {
     sessions: Mutex<Vec<Weak<Watched>>>,
 }
 
 impl Watchers {
-    /// Watches a session until the answer is dropped.
+    /// Watches a session until the returned value is dropped.
     pub(super) fn add(&self, socket: Arc<Socket>, interrupt: Arc<Interrupt>) -> Arc<Watched> {
         let watched = Arc::new(Watched { socket, interrupt, state: AtomicU8::new(IDLE) });
         self.sessions.lock().push(Arc::downgrade(&watched));
@@ -94,7 +97,7 @@ impl Watchers {
         self.sessions.lock().iter().filter_map(Weak::upgrade).collect()
     }
 
-    /// Looks, for ever.
+    /// Checks for disconnected clients periodically, and never returns.
     pub(super) async fn watch(&self) {
         loop {
             let sessions = self.sessions.lock().len();

@@ -27,7 +27,7 @@ pub enum Malformed {
     /// An unknown message type.
     #[error("invalid frontend message type {0}")]
     UnknownType(u8),
-    /// Text in another encoding than UTF-8; the first offending bytes.
+    /// Text that is not valid UTF-8. Holds the first offending bytes.
     #[error("invalid byte sequence for encoding \"UTF8\": {0}")]
     NotUtf8(String),
 }
@@ -58,7 +58,7 @@ pub enum Frontend<'a> {
     CopyData(&'a [u8]),
     CopyFail(&'a str),
     CopyDone,
-    /// Password, SASLInitialResponse or SASLResponse: told apart by where the exchange is.
+    /// PasswordMessage, SASLInitialResponse or SASLResponse. The state of the exchange determines which it is.
     Password(&'a [u8]),
     Flush,
     Sync,
@@ -71,7 +71,7 @@ pub enum Frontend<'a> {
 #[allow(missing_docs)]
 pub struct FunctionCall<'a> {
     pub oid: u32,
-    /// As [`Bind::parameter_formats`].
+    /// The formats of the arguments, interpreted like [`Bind::parameter_formats`].
     pub formats: Vec<Format>,
     pub arguments: Vec<Option<&'a [u8]>>,
     pub result_format: Format,
@@ -83,14 +83,15 @@ pub struct FunctionCall<'a> {
 pub struct Bind<'a> {
     pub portal: &'a str,
     pub statement: &'a str,
-    /// None: all text. One: for all. Else one a parameter.
+    /// The formats of the parameters. An empty list means text for all, and a single format applies to all. Otherwise
+    /// there is one for each parameter.
     pub parameter_formats: Vec<Format>,
     pub parameters: Vec<Option<&'a [u8]>>,
-    /// As `parameter_formats`, for result columns.
+    /// The formats of the result columns, interpreted like `parameter_formats`.
     pub result_formats: Vec<Format>,
 }
 
-/// Statement or portal.
+/// The target of a message: a prepared statement or a portal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum Target {
@@ -110,8 +111,9 @@ pub fn longest_body_bytes(message_type: u8, authenticated: bool) -> usize {
     }
 }
 
-/// The length of a value that is longer than any row may be, in a Bind message of which only the beginning has arrived:
-/// it is refused by its announcement, before it takes memory. As text a `bytea` is twice as long as it is.
+/// Searches the beginning of a Bind message for a value that is longer than any row may be, and returns its length.
+/// Such a value is refused by its declared length, before it takes memory. The limit allows for a `bytea` being twice
+/// as long in text form.
 pub fn oversize_value(begun: &[u8]) -> Option<usize> {
     let mut fields = Fields { rest: begun };
     for _portal_and_statement in 0..2 {
@@ -238,7 +240,8 @@ impl<'a> Fields<'a> {
         utf8(text)
     }
 
-    /// A number of elements, each at least two bytes long: no vector outgrows its frame.
+    /// Reads an element count. Each element takes at least two bytes, so a count that cannot fit in the frame is
+    /// refused.
     fn count(&mut self) -> Result<usize, Malformed> {
         let count = usize::from(self.u16()?);
         if count * 2 > self.rest.len() + 2 { Err(Malformed::Short) } else { Ok(count) }
@@ -281,7 +284,7 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// The bytes as text, or which bytes are not UTF-8, as Postgres words it.
+/// Converts bytes to text. The error names the bytes that are not UTF-8, in PostgreSQL's wording.
 pub fn utf8(bytes: &[u8]) -> Result<&str, Malformed> {
     std::str::from_utf8(bytes).map_err(|error| {
         let start = error.valid_up_to();

@@ -24,27 +24,30 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::backend;
 use super::limits::OUTPUT_FLUSH_BYTES;
 
-/// The interval at which a release is repeated while the socket is full, or while notices wait for a commit.
+/// The interval at which sending the buffered responses is retried while the socket is full, or while notices wait for
+/// a commit.
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
-/// See the module. Writes follow the held answers.
+/// A client's stream, with the finished responses of a pipeline that have not been written yet. Later writes follow the
+/// buffered responses.
 pub struct BufferedResponses<S>(Arc<Mutex<State<S>>>);
 
 struct State<S> {
     stream: S,
     session: Arc<SessionContext>,
-    /// The wait of a write that has found that the session may not answer yet.
+    /// The future on which a write waits until the session's responses may be sent.
     waiting: Option<Pin<Box<dyn Future<Output = Result<(), SqlError>> + Send>>>,
     held: Vec<u8>,
     /// Whether answers have been held since the stream was last flushed.
     is_holding: bool,
-    /// Whether a task repeats the release.
+    /// Whether a task is retrying to send the buffered responses.
     is_retrying: bool,
     /// The waker of the connection's last write that had to wait. The stream keeps only one, so a release polls with this one.
     waker: Waker,
     /// The client's encoding, while the connection has lent its output.
     running: Option<Encoding>,
-    /// That output. At other times it is empty, and keeps its allocation.
+    /// The connection's unwritten output, while it is lent for sending notices. At other times the buffer is empty, and
+    /// keeps its allocation.
     lent: Vec<u8>,
 }
 
@@ -93,8 +96,8 @@ impl<S: AsyncWrite + Unpin> State<S> {
         true
     }
 
-    /// Takes over the notices of the running statement behind the lent output, if there is room. Returns false if they
-    /// must wait for a commit.
+    /// Buffers the notices of the running statement after the lent output, if there is room. Returns false if they must
+    /// wait for a commit.
     fn hold_notices(&mut self) -> bool {
         let Some(encoding) = self.running.filter(|_| self.held.len() < OUTPUT_FLUSH_BYTES) else { return true };
         let Some(notices) = self.session.take_notices_that_may_leave() else { return false };
@@ -132,7 +135,8 @@ impl<S: AsyncWrite + Unpin + Send + 'static> BufferedResponses<S> {
         Self(Arc::new(Mutex::new(state)))
     }
 
-    /// Takes over finished answers, unless they would exceed the size of a write or may not leave yet. Returns whether it has.
+    /// Buffers finished responses, unless they would exceed the size of a write or may not be sent yet. Returns whether
+    /// they were buffered.
     pub fn hold(&self, answers: &mut Vec<u8>) -> bool {
         let mut state = self.0.lock();
         let is_taken = state.held.len() + answers.len() < OUTPUT_FLUSH_BYTES && state.session.may_answer();

@@ -22,7 +22,8 @@ pub struct Hooks {
 }
 
 impl Hooks {
-    /// `release_answers` is called whenever the session is about to wait or to run long.
+    /// Creates the hooks of a session. `release_answers` is called whenever the session is about to wait or to run
+    /// long.
     pub fn new(
         interrupt: Arc<Interrupt>,
         watched: Option<Arc<Watched>>,
@@ -79,7 +80,7 @@ impl Hooks {
     }
 }
 
-/// A panic costs its connection, not the server: the client gets XX000 as a FATAL error.
+/// Runs work and catches a panic, which then ends only its connection. The client gets XX000 as a FATAL error.
 fn guarded<T>(has_panicked: &AtomicBool, work: impl FnOnce() -> Result<T>) -> Result<T> {
     std::panic::catch_unwind(std::panic::AssertUnwindSafe(work)).unwrap_or_else(|panic| {
         has_panicked.store(true, Ordering::Relaxed);

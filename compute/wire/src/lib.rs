@@ -84,18 +84,18 @@ pub use trusted_proxies::{InvalidProxy, TrustedProxy};
 /// The policy of a listener without access rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Authentication {
-    /// Every role from a loopback address, whatever it says; others by SCRAM-SHA-256.
+    /// Clients on loopback may log in as any role without a password. Other clients must use SCRAM-SHA-256.
     TrustLoopback,
     /// SCRAM-SHA-256 for all.
     ScramSha256,
 }
 
-/// How the front end serves.
+/// The configuration of the PostgreSQL front end.
 #[derive(Clone)]
 pub struct WireConfig {
-    /// Connections at once.
+    /// The maximum number of concurrent connections.
     pub max_connections: usize,
-    /// Of these, kept free for superusers.
+    /// The part of `max_connections` that is reserved for superusers.
     pub reserved_connections: usize,
     pub authentication: Authentication,
     /// The access rules, which replace `authentication`.
@@ -114,7 +114,7 @@ pub struct WireConfig {
     pub trusted_proxies: Vec<TrustedProxy>,
     /// Name of the branch that is served. A connection whose PROXY header names another one is refused.
     pub branch: String,
-    /// The branches that a client can ask for instead; none: it is refused.
+    /// The other branches that a client can ask for. With `None`, such requests are refused.
     pub other_branches: Option<Arc<dyn OtherBranches>>,
 }
 
@@ -137,11 +137,11 @@ impl Default for WireConfig {
     }
 }
 
-/// Connections that are being opened at once. One more costs the oldest of them its slot: a flood of connections
-/// that say nothing must not keep those out that do.
+/// The maximum number of connections in start-up. A further connection displaces the oldest, so that a flood of silent
+/// connections cannot lock out real clients.
 const OPENING_CONNECTIONS: usize = 500;
 
-/// Between two looks at the transactions that are to end.
+/// The interval at which open transactions are polled while the server drains.
 const DRAIN_PAUSE: Duration = Duration::from_millis(20);
 
 struct Front {
@@ -171,10 +171,10 @@ struct Openings {
     queue: Mutex<VecDeque<Arc<Notify>>>,
 }
 
-/// A slot among them, given back when dropped.
+/// A slot among the connections in start-up. Dropping it frees the slot.
 struct Opened<'a> {
     openings: &'a Openings,
-    /// Tells that the slot has gone to another.
+    /// Notified when the slot has been given to a newer connection.
     displaced: Arc<Notify>,
 }
 
@@ -216,8 +216,8 @@ impl Drop for Slot<'_> {
     }
 }
 
-/// Serves connections until `stop` names a time. Transactions in progress may then end within it; all other sessions end at
-/// once. The future is boxed so that it is compiled in this crate, and not in each caller.
+/// Serves connections until `stop` gives a grace period. Transactions in progress may finish within that period, and
+/// all other sessions end at once. The future is boxed so that it is compiled in this crate, and not in each caller.
 pub fn serve(
     listener: TcpListener,
     server: Arc<Server>,
@@ -274,7 +274,7 @@ async fn accept(
     front.end_connections(connections, patience).await;
 }
 
-/// Resolves when `stop` names a time, or when its sender is gone.
+/// Resolves when `stop` gives a grace period, or when its sender is dropped.
 async fn asked_to_stop(stop: &mut watch::Receiver<Option<Duration>>) -> Duration {
     stop.wait_for(Option::is_some).await.ok().and_then(|patience| *patience).unwrap_or_default()
 }
@@ -363,7 +363,8 @@ impl Front {
         }
     }
 
-    /// From the first byte to an authenticated session, with what has to be written first.
+    /// Runs the start-up of a connection, from its first byte to an authenticated session. The result includes the
+    /// messages that must be written first.
     async fn open(
         &self,
         stream: &mut Stream,
@@ -490,7 +491,7 @@ impl Front {
         Ok(Some(Admitted::Session(out, session, (slot, hosted))))
     }
 
-    /// The way to a branch that a connection asks for; none for the port's own.
+    /// Returns the access to the branch that a connection asks for, or `None` if that is the port's own branch.
     fn other_branches(&self, branch: &str) -> Result<Option<&dyn OtherBranches>, SqlError> {
         match &self.config.other_branches {
             _ if branch == self.config.branch => Ok(None),

@@ -2,15 +2,18 @@
 
 use std::time::Duration;
 
-/// Start-up packet, as in Postgres.
+/// The maximum size of a start-up packet, as in PostgreSQL.
 pub const STARTUP_PACKET_BYTES: usize = 10_000;
-/// Any message before authentication has ended (Postgres' `PG_MAX_AUTH_TOKEN_LENGTH` is of this order).
+/// The maximum size of any message before authentication has ended. PostgreSQL's `PG_MAX_AUTH_TOKEN_LENGTH` is of the
+/// same order.
 pub const AUTHENTICATION_MESSAGE_BYTES: usize = 16 * 1024;
-/// Messages that carry no user data.
+/// The maximum size of a message that carries no user data.
 pub const SMALL_MESSAGE_BYTES: usize = 64 * 1024;
-/// Messages that carry statements or values: a value may have 256 MiB, and be written as hexadecimal.
+/// The maximum size of a message that carries statements or values. A value may have 256 MiB, and be written in
+/// hexadecimal.
 pub const LARGE_MESSAGE_BYTES: usize = 640 * 1024 * 1024;
-/// While more than this is missing of a Bind message, its values are looked at by their announced lengths.
+/// While more than this many bytes of a Bind message are still missing, its values are checked by their declared
+/// lengths.
 pub const LARGE_VALUE_BYTES: usize = 16 * 1024 * 1024;
 /// Time to authenticate.
 pub const AUTHENTICATION_TIMEOUT: Duration = Duration::from_secs(60);
@@ -23,10 +26,10 @@ pub const IDLE_BUFFER_BYTES: usize = 32 * 1024;
 
 const _: () = assert!(STARTUP_PACKET_BYTES < AUTHENTICATION_MESSAGE_BYTES);
 const _: () = assert!(OUTPUT_FLUSH_BYTES < LARGE_MESSAGE_BYTES);
-/// A query string of so many bytes is parsed in well under a millisecond.
+/// The length up to which a query string is parsed in well under a millisecond.
 pub const QUICK_TEXT_BYTES: usize = 2 << 10;
-/// Messages that a connection works off before others have their turn.
+/// The number of messages that a connection processes before it yields to others.
 pub const MESSAGES_BEFORE_YIELD: u32 = 16;
 
-/// How often a write that the client does not take checks whether its session is to end.
+/// The interval at which a blocked write checks whether its session has been terminated.
 pub const END_CHECK: std::time::Duration = std::time::Duration::from_millis(250);

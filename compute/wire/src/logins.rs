@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use alluvium_base::error::SqlError;
 use alluvium_session::{AuditEvent, AuditRecord, Server};
 
-/// Names come from a client that has not authenticated. Real ones are not longer.
+/// The maximum logged length of a name from an unauthenticated client. Valid names are never longer.
 const MAX_NAME_BYTES: usize = 63;
 const MAX_MESSAGE_BYTES: usize = 256;
 
@@ -59,7 +59,8 @@ pub(crate) fn count_accepted() {
     metrics::counter!("alluvium_logins_total", "outcome" => "accepted").increment(1);
 }
 
-/// Counts an error that a session's client is told, by the class of its SQLSTATE. RAISE can name any class, so the set is fixed.
+/// Counts an error that is sent to a client, by the class of its SQLSTATE. The set of counted classes is fixed, because
+/// RAISE can name any class.
 pub(crate) fn count_error(error: &SqlError) {
     const CLASSES: [&str; 17] =
         ["08", "0A", "22", "23", "25", "28", "3D", "40", "42", "53", "54", "55", "57", "58", "72", "P0", "XX"];

@@ -13,35 +13,36 @@ use tokio::io::AsyncRead;
 
 use super::startup::{OpeningError, fill};
 
-/// Longest rest: addresses, and what else proxies tell.
+/// The maximum length of the variable part of a PROXY header, which holds the addresses and the optional fields.
 const MAX_REST_BYTES: usize = 4096;
 
 /// Type of the optional field PP2_TYPE_UNIQUE_ID, the one that every HAProxy since 2.2 can fill with a text.
 const UNIQUE_ID: u8 = 5;
-/// Prefix of that field when it names a branch.
+/// The prefix of the field PP2_TYPE_UNIQUE_ID when it names a branch.
 const BRANCH_PREFIX: &[u8] = b"alluvium-branch=";
-/// Type of an empty field, from the range for applications: the client is not to be trusted for its address.
+/// The type of an empty field which says that the client must not be trusted because of its address. The type is from
+/// the range for applications.
 const NEEDS_PASSWORD: u8 = 0xE0;
 
 /// The origin of a connection.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Origin {
-    /// The client's address. A proxy that connects for a health check has its own.
+    /// The client's address. For a proxy's health check, this is the proxy's own address.
     pub client: SocketAddr,
     /// The branch that the proxy's address belongs to, if its header names one.
     branch: Option<String>,
     /// Both the peer and the client that its header names are on loopback, and the header does not ask for a password.
     pub is_local: bool,
-    /// The address is the client's own, and a rule with the method `trust` may go by it.
+    /// Whether the address is the client's own, so that a rule with the method `trust` may rely on it.
     pub may_be_trusted: bool,
 }
 
 /// The treatment of one peer.
 #[derive(Clone, Copy)]
 pub struct Policy {
-    /// The address in its header is believed.
+    /// Whether the client address in the peer's PROXY header is trusted.
     pub is_trusted: bool,
-    /// A connection without a believed header is refused.
+    /// Whether a connection without a trusted PROXY header is refused.
     pub is_required: bool,
 }
 

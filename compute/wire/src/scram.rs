@@ -29,7 +29,7 @@ impl Verifier {
     }
 }
 
-/// A message that does not follow the protocol; what is wrong with it.
+/// The error for a message that does not follow the SCRAM protocol, with a description of the fault.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Malformed(pub &'static str);
 
@@ -38,7 +38,7 @@ pub struct Exchange {
     verifier: Verifier,
     /// The GS2 header and channel binding data, which the client's final message repeats.
     header: Vec<u8>,
-    /// The rest of its first message.
+    /// The client's first message without the GS2 header.
     first: String,
     /// Both sides' nonces.
     nonce: String,
@@ -47,8 +47,9 @@ pub struct Exchange {
 }
 
 impl Exchange {
-    /// Answers the client's first message. `server_nonce` must be random, printable and without a comma. `binding` names the
-    /// server's certificate where that was offered; `binds` says that the client has chosen it.
+    /// Responds to the client's first message. `server_nonce` must be random, printable and without a comma. `binding`
+    /// identifies the server's certificate if channel binding was offered. `binds` says whether the client has chosen
+    /// channel binding.
     pub fn begin(
         message: &[u8],
         verifier: Verifier,
@@ -86,7 +87,7 @@ impl Exchange {
         Ok(Exchange { verifier, header, first: first.to_owned(), nonce, server_first })
     }
 
-    /// Checks the client's last message. The server's last one, or `None` when the password is wrong.
+    /// Checks the client's final message. Returns the server's final message, or `None` if the password is wrong.
     pub fn finish(&self, message: &[u8]) -> Result<Option<String>, Malformed> {
         let message = std::str::from_utf8(message).map_err(|_| Malformed("it is not UTF-8"))?;
         let (unproved, proof) = message.rsplit_once(",p=").ok_or(Malformed("the proof is missing"))?;
@@ -111,7 +112,7 @@ impl Exchange {
     }
 }
 
-/// Compares in a time that does not tell where the first difference is.
+/// Compares two byte strings in a time that does not reveal the position of the first difference.
 pub fn same(one: &[u8], other: &[u8]) -> bool {
     one.len() == other.len() && one.iter().zip(other).fold(0, |sum, (a, b)| sum | (a ^ b)) == 0
 }

@@ -23,9 +23,10 @@ const PEER_CLOSED: libc::c_short = libc::POLLRDHUP;
 #[cfg(not(target_os = "linux"))]
 const PEER_CLOSED: libc::c_short = libc::POLLHUP;
 
-/// See the module.
+/// A client's non-blocking TCP socket, for which either the runtime or the connection's own thread waits.
 pub(super) struct Socket {
-    /// It is declared first, so that the registration ends before the descriptor is closed.
+    /// The party that waits for the socket. This field is declared first, so that the registration ends before the
+    /// descriptor is closed.
     waiter: Mutex<Waiter>,
     stream: TcpStream,
 }
@@ -71,7 +72,8 @@ impl Socket {
         matches!(*self.waiter.lock(), Waiter::Thread { awaited, .. } if awaited != 0)
     }
 
-    /// Waits until such a read or write can continue, until `other` has input, or for `longest`. Returns whether the socket is ready.
+    /// Waits until a read or write that returned `Pending` can continue, until `other` has input, or for at most
+    /// `longest`. Returns whether the socket is ready.
     pub(super) fn wait(&self, other: BorrowedFd<'_>, longest: Duration) -> bool {
         let events = match &mut *self.waiter.lock() {
             Waiter::Thread { awaited, .. } => std::mem::take(awaited),
@@ -86,7 +88,7 @@ impl Socket {
         is_ready
     }
 
-    /// Tells for each socket whether its client has closed its side, also behind input that has not been read.
+    /// Returns for each socket whether its client has closed its side, even if unread input remains.
     pub(super) fn are_closed<'a>(sockets: impl Iterator<Item = &'a Socket>) -> Vec<bool> {
         let mut requests: Vec<_> = sockets.map(|socket| request(socket.as_fd(), PEER_CLOSED)).collect();
         poll(&mut requests, Duration::ZERO);

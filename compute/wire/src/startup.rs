@@ -14,17 +14,17 @@ pub const CANCEL_REQUEST: u32 = 80_877_102;
 /// The first request of a connection.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Opening {
-    /// A session.
+    /// A request for a session.
     Startup(Startup),
-    /// To cancel another session's statement.
+    /// A request to cancel another session's statement.
     Cancel {
         /// Process number of the session.
         process: u32,
         secret: u32,
     },
-    /// Encryption. It has been told that it gets it.
+    /// A request for encryption, which the server has already accepted.
     Encryption,
-    /// Nothing: it was closed.
+    /// The connection was closed without a request.
     Closed,
 }
 
@@ -41,7 +41,7 @@ pub struct Startup {
     pub unknown_options: Vec<String>,
     /// Minor protocol version asked for.
     pub minor_version: u16,
-    /// Whether it has `replication=database`.
+    /// Whether the packet has `replication=database`.
     pub is_replication: bool,
     /// The packet as it was sent, without its length.
     pub packet: Vec<u8>,
@@ -50,7 +50,7 @@ pub struct Startup {
 /// Why a connection ends before its session begins.
 #[derive(Debug)]
 pub enum OpeningError {
-    /// The client is told.
+    /// An error to report to the client.
     Tell(SqlError),
     /// The client has gone.
     Io(std::io::Error),
@@ -72,7 +72,7 @@ pub fn violation(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::PROTOCOL_VIOLATION, message)
 }
 
-/// Reads until the client has said what it wants. Encryption that is not offered is declined (`N`).
+/// Reads the client's first request. Encryption that is not offered is declined with `N`.
 pub async fn open<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut S,
     input: &mut BytesMut,

@@ -26,7 +26,7 @@ pub struct Tls {
     acceptor: TlsAcceptor,
     /// SHA-256 of the certificate, in hexadecimal.
     fingerprint: String,
-    /// Hash of the certificate, where the standard says which one.
+    /// The hash of the certificate for channel binding, if the standard defines the hash function to use.
     binding: Option<Vec<u8>>,
     verifies_clients: bool,
 }
@@ -34,14 +34,14 @@ pub struct Tls {
 /// The authorities whose client certificates are valid, as PEM.
 #[derive(Clone, Copy)]
 pub struct ClientAuthority<'a> {
-    /// Their own certificates.
+    /// The certificates of the authorities.
     pub certificates: &'a [u8],
-    /// Their revocation lists. If given, every issuer in a client's chain needs one.
+    /// The revocation lists of the authorities. If they are given, every issuer in a client's chain needs a list.
     pub revocations: Option<&'a [u8]>,
 }
 
 impl ClientAuthority<'_> {
-    /// A client may show no certificate, but one that it shows must be valid.
+    /// Builds the verifier for client certificates. A certificate is optional, but must be valid if it is presented.
     fn verifier(self) -> Result<Arc<dyn ClientCertVerifier>, Box<dyn std::error::Error + Send + Sync>> {
         let mut roots = RootCertStore::empty();
         for certificate in CertificateDer::pem_slice_iter(self.certificates) {
@@ -59,8 +59,8 @@ impl ClientAuthority<'_> {
 }
 
 impl Tls {
-    /// Of a chain of certificates, the server's first, and its private key, both as PEM. Says what is wrong with them. Clients are
-    /// asked for a certificate only if there is an authority for them.
+    /// Loads a certificate chain, the server's certificate first, and its private key, both as PEM. An error describes
+    /// what is wrong with them. Clients are asked for a certificate only if `clients` gives an authority.
     pub fn new(
         certificates: &[u8],
         key: &[u8],
@@ -82,7 +82,7 @@ impl Tls {
         Ok(Tls { acceptor: Arc::new(config).into(), fingerprint, binding, verifies_clients: clients.is_some() })
     }
 
-    /// The name of the certificate, for [`pinned_connector`].
+    /// Returns the certificate's fingerprint, for [`pinned_connector`].
     pub fn fingerprint(&self) -> &str {
         &self.fingerprint
     }
@@ -97,7 +97,7 @@ impl Tls {
         pinned_connector(&self.fingerprint).connect(ServerName::from(socket.peer_addr()?.ip()), socket).await
     }
 
-    /// The acceptor for a connection that does not begin with Postgres' own question for TLS.
+    /// Returns the acceptor for a connection that does not begin with PostgreSQL's SSLRequest.
     pub fn acceptor(&self) -> TlsAcceptor {
         self.acceptor.clone()
     }
@@ -165,12 +165,12 @@ pub(super) enum Stream {
     Encrypted(Box<TlsStream<ClientStream>>, Option<Vec<u8>>),
     /// A connection of a [`crate::MemoryListener`].
     Memory(tokio::io::DuplexStream),
-    /// It was lost while it was being encrypted.
+    /// The connection was lost during the TLS handshake.
     Lost,
 }
 
 impl Stream {
-    /// Encrypts it, as the client has asked.
+    /// Runs the TLS handshake that the client has requested.
     pub(super) async fn encrypt(&mut self, tls: &Tls) -> io::Result<()> {
         let Stream::Plain(plain) = std::mem::replace(self, Stream::Lost) else {
             return Err(io::ErrorKind::InvalidInput.into());
@@ -204,7 +204,7 @@ impl Stream {
         Some(Encryption { version, cipher: cipher.replace("TLS13_", "TLS_"), bits, certificate })
     }
 
-    /// The connection itself.
+    /// Returns the underlying TCP stream.
     pub(super) fn socket(&self) -> Option<&ClientStream> {
         match self {
             Stream::Plain(plain) => Some(plain),

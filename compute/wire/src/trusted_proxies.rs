@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 /// Interval at which host names are resolved. A container gets another address when it is recreated.
 const RESOLVE_EVERY: Duration = Duration::from_secs(2);
 
-/// One entry of the list.
+/// An entry in the list of peers whose PROXY header is trusted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TrustedProxy {
     /// A network, or a single address.
@@ -34,7 +34,7 @@ impl FromStr for TrustedProxy {
     }
 }
 
-/// The list, with the present addresses of its host names.
+/// The list of trusted proxies, with the current addresses of its host names.
 #[derive(Debug, Default)]
 pub(crate) struct TrustedProxies {
     entries: Vec<(TrustedProxy, Mutex<Vec<IpAddr>>)>,

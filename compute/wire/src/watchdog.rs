@@ -14,9 +14,10 @@ use tokio::runtime::Handle;
 
 use super::client_gone::{Watchers, pause};
 
-/// The time between two rounds. Work is handed over after one to two of them.
+/// The interval between rounds of the watchdog. Long-running work hands over its runtime worker after one to two
+/// intervals.
 const PERIOD: Duration = Duration::from_millis(100);
-/// The same with thousands of sessions, or with none.
+/// The interval between rounds of the watchdog with thousands of sessions, or with none.
 const LONGEST_PERIOD: Duration = Duration::from_millis(400);
 /// Rounds between two reports of a shortage of memory.
 const SHORTAGE_ROUNDS: u64 = 5;
@@ -44,7 +45,7 @@ pub(super) fn start(watchers: Weak<Watchers>) -> std::io::Result<()> {
     alluvium_base::thread::Thread::spawn(builder, watch).map(drop)
 }
 
-/// Returns the number of sessions.
+/// Runs one round of the watchdog, and returns the number of sessions.
 fn round(watchers: &Watchers, runtime: &Handle) -> usize {
     let sessions = watchers.sessions();
     for session in sessions.iter().filter(|session| session.stays_on_worker()) {

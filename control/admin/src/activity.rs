@@ -13,13 +13,13 @@ use alluvium_transport::secret::Secret;
 use crate::observed::listed_text;
 use crate::status_token;
 
-/// Statements, and tables, that are told.
+/// The number of statements, and of tables, that the status reports.
 const SHOWN: usize = 5;
 const MAX_TEXT_CHARACTERS: usize = 200;
-/// A status is some kilobytes long.
+/// The size limit for a status response. A status is normally a few kilobytes long.
 const MAX_STATUS_BYTES: usize = 1 << 20;
 
-/// Of a compute's clients.
+/// Returns the activity of a compute's clients.
 pub fn of(server: &Arc<Server>) -> ActivityStatus {
     let mut statements = server.statement_totals();
     let calls: i64 = statements.iter().map(|found| found.calls).sum();

@@ -31,9 +31,9 @@ use crate::{Observatory, observed};
 
 /// The time between two checks of a running advisor.
 const SUPERVISION_INTERVAL: Duration = Duration::from_millis(100);
-/// The statements that are shown with one index.
+/// The maximum number of statements that are shown with one index.
 const MAX_SHOWN_STATEMENTS: usize = 10;
-/// The unneeded indexes of one answer.
+/// The maximum number of unneeded indexes in one response.
 const MAX_UNNEEDED: usize = 2000;
 
 /// The keys of a process. The first one encrypts.
@@ -52,7 +52,7 @@ impl Keys {
         LessSafeKey::new(UnboundKey::new(&CHACHA20_POLY1305, &key).expect("the key has 32 bytes"))
     }
 
-    /// Base64 of the nonce and the ciphertext.
+    /// Encrypts bytes, and returns the nonce and the ciphertext in Base64.
     #[expect(clippy::disallowed_methods, reason = "a nonce must not repeat")]
     fn seal(&self, mut bytes: Vec<u8>) -> String {
         let nonce: [u8; NONCE_LEN] = rand::random();
@@ -75,7 +75,7 @@ impl Keys {
         })
     }
 
-    /// The sum of some sealed workloads, and the number of those that cannot be opened.
+    /// Decrypts and merges workloads. Also returns the number of workloads that could not be decrypted.
     fn merge(&self, sealed: &[String]) -> (Workload, u64) {
         let mut sum = Workload::default();
         let mut unreadable = 0;
@@ -88,7 +88,8 @@ impl Keys {
         (sum, unreadable)
     }
 
-    /// The ID of an index. It is keyed, or the constants of a definition could be guessed from it.
+    /// Returns the ID of an index. The ID is a keyed hash, so that the constants of the definition cannot be guessed
+    /// from it.
     fn id_of(&self, definition: &str) -> String {
         hmac(&self.0[0], &[b"index:", definition.as_bytes()])[..5].iter().map(|byte| format!("{byte:02x}")).collect()
     }
@@ -102,7 +103,7 @@ fn thread_cpu_us() -> i64 {
     time.tv_sec * 1_000_000 + time.tv_nsec / 1000
 }
 
-/// Stops an advisor whose request has gone.
+/// A guard that stops an advisor when its request is abandoned.
 struct StopOnDrop(Arc<Advisor>);
 
 impl Drop for StopOnDrop {
@@ -175,7 +176,8 @@ async fn respond(
     }
 }
 
-/// The sealed workload of some computes, without its quickest statements if it exceeds `max_bytes`.
+/// Returns the encrypted workload of some computes. If it exceeds `max_bytes`, the statements with the least time are
+/// left out.
 fn export(keys: &Keys, servers: &[Arc<Server>], database: &str, max_bytes: usize) -> Result<Value, SqlError> {
     if servers.is_empty() {
         return Ok(Value::Null);

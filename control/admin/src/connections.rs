@@ -46,11 +46,11 @@ pub(super) fn spawn(listener: impl Listener<Addr = SocketAddr>, router: Router, 
 /// The state of a connection.
 struct State {
     peer: SocketAddr,
-    /// Its start, or its last response.
+    /// The time of the connection's last response, or of its start.
     answered: Mutex<Instant>,
     is_busy: AtomicBool,
     is_closed: AtomicBool,
-    /// The task that serves it.
+    /// The waker of the task that serves the connection.
     task: AtomicWaker,
 }
 
@@ -74,7 +74,7 @@ impl<L: Listener<Addr = SocketAddr>> Connected<IncomingStream<'_, Bounded<L>>> f
     }
 }
 
-/// Marks the connection as busy while the handler runs, and does not wait for the request's body.
+/// Marks the connection as busy while the handler runs, except while the handler waits for the request's body.
 async fn track(ConnectInfo(Caller(state)): ConnectInfo<Caller>, request: Request, next: Next) -> Response {
     state.is_busy.store(true, Ordering::Release);
     let mut request = request.map(|body| {
@@ -113,7 +113,8 @@ impl<L> Bounded<L> {
         });
     }
 
-    /// False if the limit is reached and all connections are busy.
+    /// Closes the longest idle connection if the limit is reached. Returns false if the limit is reached and all
+    /// connections are busy.
     fn make_room(&mut self) -> bool {
         if self.open.len() < self.bounds.connections {
             return true;

@@ -25,7 +25,7 @@ use tokio::time::timeout;
 use crate::status::Tiers;
 use crate::{Observatory, node_api, observed, sql_transport};
 
-/// A tier that takes longer is left out of an inspection. The status names it.
+/// The time after which a tier that has not responded is left out of an inspection. The status names such a tier.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
 /// PostgreSQL's GSSENCRequest: a server declines it with one byte, and begins no session.
@@ -33,7 +33,7 @@ const GSS_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xD2, 0x16, 0x30];
 
 /// The place of the other tiers.
 pub enum Reach {
-    /// They are other processes. `log_id` is the value of `--cluster-id`.
+    /// The tiers are other processes. `log_id` is the value of `--cluster-id`.
     Remote { cluster: Cluster, log_id: Option<String> },
     /// They run in this process, with this log node and these computes.
     Local { log: Weak<LogStore>, observatory: Arc<Observatory> },

@@ -17,7 +17,8 @@ use crate::Observatory;
 /// The longest wait for an earlier request.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// The flows of one branch, or of all. It may wait for pages and for the log service.
+/// Returns the subscriptions, slots, jobs and imports of one branch, or of all branches. It may wait for pages and for
+/// the log service.
 pub fn of_branch(observatory: &Observatory, branch: Option<&str>) -> Result<Vec<Flow>> {
     let busy =
         || SqlError::new(SqlState::OBJECT_IN_USE, "an earlier request for the state of replication is still waiting");
@@ -35,7 +36,8 @@ pub fn of_branch(observatory: &Observatory, branch: Option<&str>) -> Result<Vec<
     Ok(flows)
 }
 
-/// Detached flows have stopped only if `is_main`. Another branch is meant to have copies that do not run.
+/// Returns the subscriptions, slots, jobs and imports of one server. Detached ones are reported as stopped only if
+/// `is_main`, because other branches are meant to have copies that do not run.
 fn of_server(server: &Server, is_main: bool) -> Result<Vec<Flow>> {
     let names: HashMap<u32, String> = alluvium_inspection::database_names(server)?.into_iter().collect();
     let database = |oid: u32| names.get(&oid).cloned().unwrap_or_else(|| oid.to_string());

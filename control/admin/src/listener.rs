@@ -24,8 +24,8 @@ use tokio_rustls::TlsAcceptor;
 use super::connections::{BOUNDS, spawn};
 
 const HEALTH_CHECKS: [&str; 5] = ["/healthz", "/readyz", "/primary", "/replica", "/read-only"];
-/// Connections that wait for their first byte or their handshake. A further one ends the oldest, so that silent callers cannot
-/// hold up health checks.
+/// The maximum number of connections that wait for their first byte or their handshake. A further connection closes the
+/// oldest, so that silent callers cannot delay health checks.
 const MAX_HANDSHAKES: usize = 256;
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
 /// After an accept that failed: descriptors may have run out.
@@ -34,7 +34,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// A certificate, and each one that replaces it.
 pub type Certificate = watch::Receiver<Arc<alluvium_wire::Tls>>;
 
-/// A socket, and the certificate that it shows.
+/// A listening socket, and the certificate that it presents.
 pub enum Port {
     /// No TLS.
     Plain(TcpListener),
@@ -67,7 +67,7 @@ impl Port {
     }
 }
 
-/// Passes each connection to `router` or to its health checks alone, by its first byte.
+/// Dispatches each connection by its first byte, either to the whole `router` or only to its health checks.
 fn sort(
     listener: TcpListener,
     router: Router,
@@ -134,7 +134,7 @@ trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
-/// The connections of one kind.
+/// A listener that yields the connections which `sort` has dispatched to one router.
 struct Sorted(mpsc::Receiver<(Box<dyn Stream>, SocketAddr)>);
 
 impl Listener for Sorted {

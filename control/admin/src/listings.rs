@@ -11,7 +11,7 @@ use alluvium_syntax::StatementText;
 
 use super::observed::{Observed, listed_text};
 
-/// Roles in an answer.
+/// The maximum number of roles in a response.
 const MAX_ROLES: usize = 10_000;
 
 /// The roles that are not predefined, and all databases, by name.
@@ -48,7 +48,8 @@ pub fn roles(observed: &Observed) -> Result<Roles> {
     Ok(Roles { roles: roles.collect(), role_count: all.len() as u64, databases })
 }
 
-/// The newest plans of a statement, given by its database and text. Without one, the newest changes of all, without their texts.
+/// Returns the newest plans of a statement, given by its database and text. Without a statement, returns the newest
+/// plan changes of all statements, without the plan texts.
 pub fn plans(computes: &[Arc<Observed>], statement: Option<&(String, String)>) -> Result<Vec<Plan>> {
     let time = |time_us: i64| time_text((time_us + shell::POSTGRES_EPOCH_US).unsigned_abs());
     let id = |id: i64| id.to_string();

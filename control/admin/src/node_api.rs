@@ -25,7 +25,8 @@ fn signature(token: &str, body: &[u8]) -> String {
     alluvium_base::scram::base64(&alluvium_base::scram::hmac(token.as_bytes(), &[b"node:", body]))
 }
 
-/// The route. In a cluster without a token, `access` (that of the port) decides.
+/// Returns the route on which a compute answers the questions of a control process. In a cluster without a token, the
+/// port's `access` decides who may call it.
 pub fn router(observatory: Arc<Observatory>, secret: Secret, access: Access) -> Router {
     let handler = move |headers: HeaderMap, body: Bytes| async move {
         let signer = |token: &str| Token::unnamed(&signature(token, &body), Scope::Read);

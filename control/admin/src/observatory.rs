@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use crate::observed::Observed;
 use crate::sampler;
 
-/// A control process that restarts gets this much history back.
+/// The length of the history that a compute process keeps. A control process that restarts gets this much history back.
 const HISTORY_SECONDS: u64 = 3600;
 const HISTORY_BYTES: usize = 8 << 20;
 

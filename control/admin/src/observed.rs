@@ -35,17 +35,18 @@ const SEARCH_FOR: Duration = Duration::from_secs(2);
 
 /// A compute with its sessions.
 pub struct Observed {
-    /// Name of its branch.
+    /// The name of the compute's branch.
     pub branch: Arc<str>,
-    /// Its name in the console.
+    /// The compute's name in the console.
     pub node: Arc<str>,
     pub compute: Arc<Compute>,
     pub server: Arc<Server>,
-    /// The branches that its port leads to.
+    /// The other branches that clients can reach through the compute's port.
     pub other_branches: Option<Arc<dyn OtherBranches>>,
 }
 
-/// A statement as the admin API lists it: on one line, and without its values. No scope of a token may see those.
+/// Formats a statement for the admin API: on one line, and without its values. No token scope allows the values to be
+/// seen.
 pub fn listed_text(text: &StatementText) -> String {
     statement_text(&text.show(Disclosure::WithoutValues))
 }
@@ -85,7 +86,8 @@ async fn host(observatory: &Observatory, question: &Question) -> Result<Option<A
     host_branch(observatory, branch).await
 }
 
-/// The same for any branch.
+/// Starts the compute of a branch, if this process is responsible for hosting it. The compute runs while the result is
+/// held.
 pub(super) async fn host_branch(observatory: &Observatory, branch: &str) -> Result<Option<Arc<Hosted>>, SqlError> {
     let others = observatory
         .computes()

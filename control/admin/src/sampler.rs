@@ -16,12 +16,14 @@ use crate::Observatory;
 use crate::observed::{Observed, listed_text, wait_name};
 
 const SAMPLE_EVERY: Duration = Duration::from_millis(250);
-/// With thousands of running statements, samples are further apart: by this time for each, up to [`LONGEST_PAUSE`].
+/// The sampling pause for each running statement, which spaces samples out when thousands are running. The total is at
+/// most `LONGEST_PAUSE`.
 const PAUSE_PER_STATEMENT: Duration = Duration::from_micros(200);
 const LONGEST_PAUSE: Duration = Duration::from_millis(900);
-/// A sample stands for the time since the last one, up to this. A process that was stopped has no load to report for that time.
+/// The maximum time that one sample represents. A sample covers the time since the previous one, but a process that was
+/// stopped has no load to report for that time.
 const MAX_SAMPLE_SECONDS: f64 = 1.0;
-/// Entries with a text in each list of an interval.
+/// The maximum number of named entries in each list of a history interval.
 const MAX_ENTRIES: usize = 16;
 /// The length at which the name of an application is cut, as in PostgreSQL.
 const MAX_NAME_BYTES: usize = 63;
@@ -32,9 +34,10 @@ struct Sampled {
     observed: Weak<Observed>,
     /// Seconds by database, statement and wait event, since the last interval.
     load: HashMap<(String, String, String), f64>,
-    /// The same by a property of the sessions, its value and the wait event.
+    /// The seconds since the last interval, by session property, the property's value, and wait event.
     shares: HashMap<(Dimension, String, String), f64>,
-    /// The counters at the end of the last interval. Statements are by role, database and id: calls, rows and milliseconds.
+    /// The calls, rows and milliseconds of each statement at the end of the last interval, by role, database and ID.
+    /// The fields below hold the other counters at that time.
     statements: HashMap<(u32, u32, i64), (i64, i64, f64)>,
     transactions: TransactionCounts,
     durable_lsn: u64,
@@ -136,7 +139,7 @@ impl Sampled {
         Sampled { observed: Arc::downgrade(observed), durable_lsn, page_reads, ..Sampled::default() }
     }
 
-    /// Returns the number of running statements.
+    /// Samples the running statements of a compute, and returns their number.
     fn sample(&mut self, observed: &Observed, seconds: f64) -> u32 {
         let statements = alluvium_inspection::running_statements(&observed.server);
         let count = statements.len() as u32;

@@ -10,7 +10,7 @@ use async_trait::async_trait;
 
 use crate::status::Tiers;
 
-/// The status of the replica, and the follower's.
+/// The status source of a regional standby, which combines the status of the replica and of the backup follower.
 pub struct StandbyTiers {
     /// The replica.
     pub tiers: Tiers,
@@ -28,7 +28,8 @@ impl StatusSource for StandbyTiers {
         self.tiers.lag_bytes() + self.follower.status().replay_bytes
     }
 
-    /// A problem of the follower leaves the process healthy: its reads go on, and a restart would only lose its caches.
+    /// Returns the status of the regional standby. A problem in following the backups leaves the process healthy,
+    /// because reads continue and a restart would only lose the caches.
     async fn status(&self) -> ClusterStatus {
         let mut status = self.tiers.status().await;
         let found = self.follower.status();

@@ -30,12 +30,12 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 /// The time that the working set of the status covers.
 const WORKING_SET_WINDOW: Duration = Duration::from_secs(300);
 
-/// The branch that a process tells about.
+/// The branch whose status a process reports.
 pub type Served = alluvium_failover::Served<Arc<Server>>;
 
 /// The tiers that a process runs or connects to.
 pub struct Tiers {
-    /// A compute changes its role, and its branch with it.
+    /// The branch that is currently served. It can change when a compute changes its role.
     pub served: watch::Receiver<Served>,
     pub pages: Option<Arc<dyn PageClient>>,
     /// The problems reported by the page server in this process.
@@ -45,7 +45,7 @@ pub struct Tiers {
 }
 
 impl Tiers {
-    /// Of a process that has no compute.
+    /// Returns the tiers of a process that has no compute.
     pub fn without_compute(log: Arc<dyn LogClient>) -> Tiers {
         let served = Served::new(MAIN_BRANCH, log);
         Tiers { served: watch::Sender::new(served).subscribe(), pages: None, page_problems: None, computes: None }

@@ -70,7 +70,8 @@ enum InvalidSelector {
 }
 
 impl Selector {
-    /// An unknown parameter is an error: ignoring a misspelled one would select the computes of another branch.
+    /// Parses a query string. An unknown parameter is an error, because ignoring a misspelled one would select the
+    /// computes of another branch.
     fn parse(query: &str) -> Result<Selector, InvalidSelector> {
         let mut selector = Selector { branch: None, instance: None, max_lag_bytes: u64::MAX };
         for part in query.split('&').filter(|part| !part.is_empty()) {
@@ -99,8 +100,8 @@ impl Selector {
     }
 }
 
-/// For load balancers: 200 if the query selects the compute and it has one of the roles now, 404 if it is about to leave, else
-/// 503. The paths are those of Patroni.
+/// Handles a load balancer's role check, on the same paths as Patroni. Returns 200 if the query selects the compute and
+/// the compute has an accepted role. Returns 404 if the compute is about to leave, and 503 otherwise.
 async fn role(
     State(shared): State<Shared>,
     uri: Uri,
@@ -151,7 +152,7 @@ fn bytes(text: &str) -> Option<u64> {
     number.parse::<u64>().ok()?.checked_mul(1 << shift)
 }
 
-/// Where every tier stands.
+/// Returns the status of every tier.
 async fn status(State(shared): State<Shared>, headers: HeaderMap) -> Response {
     let mut status = shared.source.status().await;
     if shared.access.check(&headers, Scope::Read).is_err() {

@@ -6,10 +6,12 @@
 
 use axum::http::{HeaderMap, StatusCode};
 
-/// For example `UP 2/3; name=writes/compute1; node=lb; weight=1/2; scur=13/22; qcur=0`.
+/// The header in which HAProxy sends its view of a server, for example `UP 2/3; name=writes/compute1; node=lb;
+/// weight=1/2; scur=13/22; qcur=0`.
 const STATE_HEADER: &str = "x-haproxy-server-state";
 
-/// The status for a check that primaries pass; `is_exclusive`: replicas do not.
+/// Returns the response to a load balancer's check while this primary does not know whether it has been replaced. The
+/// check accepts primaries. `is_exclusive` means that it does not accept replicas.
 pub(crate) fn in_doubt(headers: &HeaderMap, is_exclusive: bool, is_overdue: bool) -> StatusCode {
     match headers.get(STATE_HEADER).and_then(|state| has_other_server(state.to_str().ok()?)) {
         Some(false) => StatusCode::OK,
@@ -21,7 +23,8 @@ pub(crate) fn in_doubt(headers: &HeaderMap, is_exclusive: bool, is_overdue: bool
     }
 }
 
-/// Whether another server of the backend is up. `weight` is this server's, and the sum of those that take connections.
+/// Returns whether another server of the HAProxy backend is up. The field `weight` holds this server's weight, and the
+/// total weight of the servers that accept connections.
 fn has_other_server(state: &str) -> Option<bool> {
     let (own, total) = state.split(';').find_map(|field| field.trim().strip_prefix("weight="))?.split_once('/')?;
     let own = own.parse::<u32>().ok()?;

@@ -12,7 +12,7 @@ pub struct ClusterStatus {
     pub version: String,
     /// True when reads and writes are served.
     pub healthy: bool,
-    /// Why it is not, or what will become a problem: one sentence each. Empty when all is well.
+    /// The reasons why the cluster is unhealthy, and impending problems, one sentence each. Empty when all is well.
     pub reasons: Vec<String>,
     /// Those of the reasons that concern a branch's tiers, with the kinds and subjects by which another process recognizes them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -35,15 +35,15 @@ pub struct ClusterStatus {
 pub struct RegionalStandbyStatus {
     /// `starting`, `following`, `stalled` or `promoted`.
     pub state: String,
-    /// The number of the newest backup that it has read.
+    /// The number of the newest backup that the standby has read.
     pub backup: Option<u64>,
     /// The commits that were acknowledged before this time have been replayed (RFC 3339).
     pub recovery_time: Option<String>,
-    /// The age of the oldest commit that it may lack. It also grows while the first region is idle.
+    /// The age of the oldest commit that the standby may lack. This age also grows while the first region is idle.
     pub lag_seconds: Option<f64>,
     /// Whether the lag was measured without wall clocks. Otherwise it is an estimate, which `alluvium.max_lag` does not accept.
     pub lag_is_measured: bool,
-    /// Log of that backup that has not been replayed, in bytes.
+    /// The log of the newest backup read that has not been replayed yet, in bytes.
     pub replay_bytes: u64,
 }
 
@@ -51,15 +51,15 @@ pub struct RegionalStandbyStatus {
 pub struct ComputeStatus {
     /// `PRIMARY` or `READ_POOL`.
     pub role: String,
-    /// The branch it serves.
+    /// The branch that the compute serves.
     pub branch: u64,
     /// End of the last commit applied in memory.
     pub applied_lsn: String,
     /// End of the last group handed to the log.
     pub sealed_lsn: String,
-    /// End of what the log has confirmed: what new snapshots read.
+    /// The end of the log that is confirmed as durable. New snapshots read at this LSN.
     pub durable_lsn: String,
-    /// Applied and not confirmed, in bytes.
+    /// The log that has been applied but not yet confirmed as durable, in bytes.
     pub unconfirmed_bytes: u64,
     /// Log consumers so far behind that writers are slowed. Empty when there are none.
     pub limits: Vec<LimitStatus>,
@@ -72,13 +72,13 @@ pub struct ComputeStatus {
 /// Pages read, by the tier that had them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PageReadsStatus {
-    /// From the compute's memory.
+    /// Pages read from the compute's memory.
     pub memory: u64,
-    /// From its local disk.
+    /// Pages read from the compute's local disk.
     pub disk: u64,
-    /// From cache nodes.
+    /// Pages read from cache nodes.
     pub cache_node: u64,
-    /// From page servers.
+    /// Pages read from page servers.
     pub page_server: u64,
 }
 
@@ -89,7 +89,8 @@ pub struct ActivityStatus {
     pub clients: usize,
     /// Transactions that have ended since the compute took its role.
     pub transactions: u64,
-    /// Statements that have been run since then. Those of statistics that were forgotten do not count.
+    /// The number of statements run since the compute took its role. Statements whose statistics were discarded are not
+    /// counted.
     pub statements: u64,
     /// The statements that have taken the most time, with literals left out.
     pub slowest: Vec<StatementStatus>,
@@ -100,21 +101,21 @@ pub struct ActivityStatus {
 /// A table that queries read by column, from memory.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ColumnarStatus {
-    /// Its name.
+    /// The name of the table.
     pub table: String,
     /// Columns that queries have asked for.
     pub columns: usize,
     pub rows: usize,
-    /// Memory that it takes.
+    /// The memory that the columnar copy takes.
     pub bytes: usize,
 }
 
 /// Execution statistics of a statement.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct StatementStatus {
-    /// Its text, cut at 200 characters.
+    /// The statement's text, truncated to 200 characters.
     pub text: String,
-    /// How often it has run.
+    /// The number of executions.
     pub calls: u64,
     /// Time of an execution, in milliseconds.
     pub mean_ms: f64,
@@ -125,13 +126,13 @@ pub struct StatementStatus {
 /// A log consumer that slows writers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LimitStatus {
-    /// Its name.
+    /// The name of the consumer.
     pub component: String,
-    /// Of what it is behind.
+    /// The work in which the consumer is behind.
     pub reason: String,
-    /// How far, in bytes.
+    /// The consumer's lag, in bytes.
     pub lag_bytes: u64,
-    /// How far it should be at most.
+    /// The lag that the consumer should not exceed, in bytes.
     pub limit_bytes: u64,
     /// For how long a writer waits for each MiB that it appends.
     pub delay_ms_per_mib: u64,
@@ -140,7 +141,7 @@ pub struct LimitStatus {
 /// The log of the branch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogStatus {
-    /// The highest writer generation granted.
+    /// The highest writer epoch that has been granted.
     pub epoch: u64,
     /// First LSN that can still be read.
     pub first_lsn: String,
@@ -153,15 +154,15 @@ pub struct LogStatus {
 /// The page server of the branch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PageServerStatus {
-    /// End of the log that it has read.
+    /// The end of the log that the page server has read.
     pub ingested_lsn: String,
     /// Everything below is in layers on the object store.
     pub durable_lsn: String,
     /// Oldest LSN that can be read.
     pub horizon_lsn: String,
-    /// Durable in the log and not yet read by it, in bytes.
+    /// The durable log that the page server has not read yet, in bytes.
     pub ingest_lag_bytes: u64,
-    /// Read and not yet on the object store, in bytes of log.
+    /// The log that the page server has read but not yet written to the object store, in bytes.
     pub flush_lag_bytes: u64,
     /// Layers that the manifest names.
     pub layers: u64,
@@ -170,20 +171,21 @@ pub struct PageServerStatus {
 /// The role of a compute, as clients see it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// Reads and writes.
+    /// The compute serves reads and writes.
     Primary,
-    /// Reads and writes, once the log has confirmed that it is still the primary. Statements wait meanwhile.
+    /// The compute serves reads and writes once the log has confirmed that it is still the primary. Statements wait
+    /// meanwhile.
     InDoubt {
         /// Statements have begun to give up waiting.
         is_overdue: bool,
     },
-    /// Reads.
+    /// The compute serves only reads.
     Replica,
-    /// Only work in progress continues. It will end soon.
+    /// The compute only continues work in progress, and will stop soon.
     Draining,
-    /// Reads and writes, once a client has connected.
+    /// The compute is suspended. It serves reads and writes once a client has connected.
     Suspended,
-    /// Nothing: there is none, or it does not answer.
+    /// There is no compute, or it does not respond.
     None,
 }
 

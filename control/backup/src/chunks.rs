@@ -17,10 +17,10 @@ use crate::copy::{SMALL_REQUESTS, concurrently};
 use crate::descriptor::{frame, sound_copy, unframe};
 use crate::error::BackupError;
 
-/// The least, the mean and the greatest size of a chunk. A descriptor up to the greatest is stored whole.
+/// The minimum, average and maximum size of a chunk. A descriptor up to the maximum size is stored whole.
 const CHUNK_BYTES: [usize; 3] = [16 << 10, 64 << 10, 256 << 10];
 const HASH_BYTES: usize = 32;
-/// Bytes of the inline chunks of one descriptor.
+/// The maximum total size of the inline chunks of one descriptor.
 const MAX_INLINE_BYTES: usize = 1 << 20;
 
 /// The contents of chunks, by their keys.
@@ -33,9 +33,9 @@ fn chunk_key(hash: &[u8]) -> String {
 /// The keys of the chunks of a descriptor.
 #[derive(Default)]
 pub(crate) struct ChunkKeys {
-    /// Those that have objects of their own.
+    /// The keys of the chunks that are stored as separate objects.
     pub(crate) stored: HashSet<String>,
-    /// Those that get objects of their own when the next descriptor has them.
+    /// The keys of the inline chunks. Such a chunk becomes a separate object if the next descriptor contains it too.
     pub(crate) inline: HashSet<String>,
 }
 
@@ -108,12 +108,12 @@ async fn read_chunk(store: &ObjectStore, key: &str) -> Result<Bytes, BackupError
     sound_chunk(key, &store.get(key).await?).ok_or_else(|| BackupError::damaged(key, "it fails its checksum"))
 }
 
-/// The copy in a chunk's object that has the hash in its key.
+/// Returns the copy within a chunk's object whose hash matches the key.
 pub(crate) fn sound_chunk(key: &str, object: &Bytes) -> Option<Bytes> {
     duplicated::sound_copy(object, |copy| chunk_key(&Sha256::digest(copy)) == key)
 }
 
-/// The keys of the objects of the chunks that the frame in a descriptor's own object names.
+/// Returns the object keys of the chunks that a descriptor refers to. `frame` comes from the descriptor's own object.
 pub(crate) fn keys(key: &str, frame: Bytes) -> Result<Vec<String>, BackupError> {
     let (mut keys, inline) = unpack(key, frame)?.unwrap_or_default();
     keys.retain(|key| !inline.contains_key(key));

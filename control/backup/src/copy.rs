@@ -7,14 +7,14 @@ use futures::{StreamExt, TryStreamExt, stream};
 
 use crate::error::BackupError;
 
-/// Requests for a few bytes that are under way at a time.
+/// The maximum number of concurrent small requests.
 pub(crate) const SMALL_REQUESTS: usize = 32;
-/// Objects that are copied at a time. Each holds up to about 24 MiB.
+/// The number of objects that are copied concurrently. Each copy holds up to about 24 MiB.
 pub(crate) const COPIES: usize = 3;
 /// Bytes of one read.
 const READ_BYTES: u64 = 4 << 20;
 
-/// How far an operation is, for another task to show.
+/// The progress of an operation, for another task to display.
 #[derive(Debug, Default)]
 pub struct Progress {
     done_bytes: AtomicU64,
@@ -37,7 +37,7 @@ impl Progress {
     }
 }
 
-/// Runs up to `limit` futures at a time, and answers in their order. Ends at the first error.
+/// Runs up to `limit` futures at a time, and returns their results in order. Stops at the first error.
 pub(crate) async fn concurrently<T, F: Future<Output = Result<T, BackupError>>>(
     limit: usize,
     futures: Vec<F>,
@@ -45,12 +45,12 @@ pub(crate) async fn concurrently<T, F: Future<Output = Result<T, BackupError>>>(
     stream::iter(futures).buffered(limit).try_collect().await
 }
 
-/// An object as it must be.
+/// The expected properties of an object.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Expected<'a> {
     pub(crate) key: &'a str,
     pub(crate) size_bytes: u64,
-    /// Its CRC-32, if that is known.
+    /// The object's CRC-32, if it is known.
     pub(crate) crc: Option<u32>,
 }
 

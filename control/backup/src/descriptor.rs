@@ -29,10 +29,11 @@ pub(crate) struct StoredObject {
     pub(crate) size_bytes: u64,
     /// CRC-32 of the whole object.
     pub(crate) crc: u32,
-    /// For a piece: its stream, its first position and its end.
+    /// The stream, start position and end position, if the object is a piece of the log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) piece: Option<(u64, u64, u64)>,
-    /// A layer that was damaged when it was copied. A later backup replaces the copy, so its checksum does not last.
+    /// Whether the object is a layer that was damaged when it was copied. A later backup replaces the copy, so its
+    /// checksum may change.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_damaged: bool,
 }
@@ -43,10 +44,10 @@ impl StoredObject {
     }
 }
 
-/// See the module.
+/// The description of a backup: its image, and every object that belongs to it, with size and checksum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Descriptor {
-    /// Its entry in the catalog, from which a lost catalog is rebuilt.
+    /// The backup's entry in the catalog, from which a lost catalog is rebuilt.
     pub(crate) record: BackupRecord,
     pub(crate) image: Image,
     pub(crate) objects: Vec<StoredObject>,
@@ -102,7 +103,7 @@ pub(crate) fn frame(key: &str, parts: impl IntoIterator<Item = Bytes>) -> Bytes 
     buffer.into()
 }
 
-/// A frame that passes its checksum, of an object that holds it twice.
+/// Returns a copy of a frame that passes its checksum, from an object that holds the frame twice.
 pub(crate) fn sound_copy(key: &str, object: &Bytes) -> Result<Bytes, BackupError> {
     let is_sound =
         |copy: &[u8]| copy.split_last_chunk().is_some_and(|(rest, crc)| checksum(key, rest).to_le_bytes() == *crc);

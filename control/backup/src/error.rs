@@ -9,7 +9,7 @@ use alluvium_storage::object::{ObjectError, SwapError};
 /// Why a restore or a backup did not complete.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BackupError {
-    /// Repeat it: a store or the log did not answer.
+    /// A store or the log did not respond. The caller should retry.
     #[error("{0}")]
     Unavailable(String),
     /// Tell the operator: something that is needed is missing or damaged. The text names the object.

@@ -39,7 +39,7 @@ const EXPIRY_MARGIN: Duration = Duration::from_secs(24 * 60 * 60);
 pub struct Renewal {
     /// The identity that the new log and its store share.
     pub identity: Uuid,
-    /// Names the new archive, and the new log if it comes from a backup.
+    /// The ID of the new archive. It also identifies the new log if the restore comes from a backup.
     pub archive: u64,
     /// The caller's wall clock.
     pub now: WallTime,

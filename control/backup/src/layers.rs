@@ -14,10 +14,11 @@ use crate::log_source::range_with;
 /// The most log that a backup holds in place of layers that are still being copied. A restore and a regional standby must replay it.
 pub(crate) const MAX_DEFERRED_BYTES: u64 = 64 << 20;
 
-/// For each layer its copy, and whether that was written now.
+/// The result of copying each layer, and whether the copy was newly written.
 pub(crate) type Copied = Vec<(Result<StoredObject, BackupError>, bool)>;
 
-/// Copies layers, each given with whether the target may have it already. One that is missing does not keep the others from being copied.
+/// Copies layers. The flag of each layer says whether the target may have it already. A missing layer does not keep the
+/// others from being copied.
 pub(crate) async fn copy(
     layers: &[(LayerDescriptor, bool)],
     source: &ObjectStore,
@@ -42,8 +43,8 @@ pub(crate) async fn copy(
     concurrently(COPIES, copies).await
 }
 
-/// Whether the manifests of `earlier`, none of which was cut back, make an image with the point of `fresh`. That is the image of a
-/// cluster whose page servers have stood still.
+/// Returns whether the manifests of `earlier` form a usable image with the recovery point of `fresh`, as if the page
+/// servers had made no progress. None of those manifests may have been truncated to its point.
 pub(crate) async fn can_stand_in(earlier: &Image, fresh: &Image) -> Result<bool, BackupError> {
     if earlier.point.lineage != fresh.point.lineage
         || earlier.snapshot().await?.branches != fresh.snapshot().await?.branches
@@ -81,7 +82,7 @@ impl BackgroundCopy {
         self.task.is_finished()
     }
 
-    /// Waits for its end.
+    /// Waits for the copy to finish.
     pub(crate) async fn finish(mut self) -> (Image, Result<Copied, BackupError>) {
         let copied = (&mut self.task).await;
         (self.image.clone(), copied.unwrap_or_else(|error| Err(BackupError::Unavailable(error.to_string()))))

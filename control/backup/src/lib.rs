@@ -96,7 +96,7 @@ pub struct Stores {
 }
 
 impl Stores {
-    /// Of a database that has everything in one store.
+    /// Returns the stores of a database that keeps everything in one object store.
     pub fn single(store: ObjectStore) -> Stores {
         Stores { objects: store.clone(), archive: store }
     }

@@ -10,8 +10,9 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
 
-/// A state in memory. It has one writer. A swap keeps the version of a value, so that the unchanged records of two backups are
-/// equal and share their chunks. Other values that are written get the state's index.
+/// The metadata map of a log state in memory, with a single writer. A compare-and-swap keeps the version of a value, so
+/// that the unchanged records of two backups are equal and share their chunks. Other written values get the state's
+/// index as their version.
 pub(crate) struct MemoryMetadata(Mutex<LogState>);
 
 impl MemoryMetadata {

@@ -6,43 +6,45 @@ use alluvium_logstore::archive::RecoveryPosition;
 use alluvium_logstore::time::WallTime;
 use serde::{Deserialize, Serialize};
 
-/// Branches that a record names. The catalog has all records, and each backup and each standby reads it.
+/// The maximum number of branches that a record names. The catalog holds all records, and every backup and every
+/// standby reads it.
 pub(crate) const MAX_NAMED_BRANCHES: usize = 100;
 
 /// The way in which a backup was made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum BackupKind {
-    /// By a command. It is kept for the whole retention.
+    /// The backup was made by a command. It is kept for the whole retention period.
     OnDemand,
-    /// As one of a series that follows the archive.
+    /// The backup is one of a series that follows the archive.
     Continuous,
 }
 
 /// A backup as the catalog lists it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupRecord {
-    /// Its number, never used again in this store.
+    /// The backup's number, which is never reused in this store.
     pub id: u64,
-    /// How it was made.
+    /// The way in which the backup was made.
     pub kind: BackupKind,
-    /// The place of its recovery point in the log.
+    /// The position of the backup's recovery point in the log.
     pub position: RecoveryPosition,
-    /// The time from which its retention counts: the later of its writer's clock and the log's.
+    /// The start of the backup's retention period: the later of the writer's clock and the log's clock.
     pub created: WallTime,
-    /// It has the commits that were acknowledged before the log's clock showed this time.
+    /// The backup contains the commits that were acknowledged before this time on the log's clock.
     pub recovery_time: WallTime,
-    /// It has the commits that were acknowledged up to this long before it took its number. `None` if its writer has not measured that.
+    /// The backup contains all commits that were acknowledged at least this long before it was assigned its number.
+    /// `None` if the writer has not measured the lag.
     pub lag: Option<Duration>,
-    /// Bytes of all its objects.
+    /// The total size of the backup's objects.
     pub size_bytes: u64,
-    /// Bytes that were copied for it. It shares the rest with earlier backups.
+    /// The bytes that were copied for this backup. It shares the rest with earlier backups.
     pub copied_bytes: u64,
-    /// Number of its objects.
+    /// The number of objects in the backup.
     pub objects: u64,
-    /// Names of its first hundred branches.
+    /// The names of the first hundred branches in the backup.
     pub branches: Vec<String>,
-    /// Number of all its branches.
+    /// The total number of branches in the backup.
     pub branch_count: u64,
 }
 
@@ -53,8 +55,9 @@ impl BackupRecord {
     }
 }
 
-/// The time from `then` to `now` if the clocks were right. `None` if `then` is the later one, so that they were not.
-/// It serves reports and schedules, which a wrong clock makes early or late. It must choose no backup and delete none.
+/// Returns the time from `then` to `now`, assuming correct clocks, or `None` if `then` is later. Use it only for
+/// reports and schedules, which a wrong clock merely makes early or late. It must not be used to choose or delete a
+/// backup.
 pub(crate) fn apparent_age(then: WallTime, now: WallTime) -> Option<Duration> {
     now.to_unix_us().checked_sub(then.to_unix_us()).map(Duration::from_micros)
 }

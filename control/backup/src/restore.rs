@@ -27,9 +27,9 @@ use crate::memory_metadata::MemoryMetadata;
 use crate::region::handover;
 use crate::verify::verify_suspects;
 
-/// Attempts to read a consistent image, or to fence, beside a cluster that still runs.
+/// The maximum number of attempts to read a consistent image, or to fence, while the old cluster is still running.
 const ATTEMPTS: usize = 5;
-/// Unused branch numbers in a row after which no later branch is looked for. Deleted branches leave gaps.
+/// The search for later branches stops after this many consecutive unused branch numbers. Deleted branches leave gaps.
 const UNUSED_NUMBERS: u64 = 8;
 
 /// The origin of a restored database.
@@ -43,7 +43,8 @@ pub enum Source {
     OwnBackup(u64),
     /// A backup in another store, by default the newest. It is copied to the target, which must be empty.
     Backup(BackupStore, Option<u64>),
-    /// The same without copying layers: the target reads them from the backup, by [`ObjectStore::with_fallback`].
+    /// A backup in another store, by default the newest, whose layers are not copied. The target reads them from the
+    /// backup through [`ObjectStore::with_fallback`].
     View(BackupStore, Option<u64>),
     /// The objects and the log of a stopped `alluvium dev`. They are copied to the target, which must be empty.
     Directory(ObjectStore, Arc<Survivor>),
@@ -52,10 +53,10 @@ pub enum Source {
 /// A branch after the restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BranchSummary {
-    /// Its number.
+    /// The number of the branch.
     pub branch: BranchId,
     pub name: String,
-    /// The end of its log.
+    /// The end of the branch's log.
     pub end_lsn: Lsn,
     /// The primary's clock at its last commit, if that is known.
     pub last_commit: Option<WallTime>,
@@ -72,14 +73,14 @@ pub struct Summary {
     pub backup: Option<u64>,
     /// The target ceases to be a store of backups.
     pub consumes_backups: bool,
-    /// It completes a switchover, so replication slots, subscriptions and jobs go on.
+    /// Whether the restore completes a switchover, so that replication slots, subscriptions and jobs continue.
     pub continues_flows: bool,
     /// The log of the surviving node reaches further than the archive.
     pub uses_survivor: bool,
     /// A restore has completed before, and no log has begun with it yet. There is nothing to do.
     pub is_complete: bool,
     pub branches: Vec<BranchSummary>,
-    /// Branches that were made after that time, and are deleted.
+    /// The branches that were created after `time`. The restore deletes them.
     pub lost_branches: Vec<BranchId>,
     /// Bytes of layers that are copied.
     pub copied_bytes: u64,
@@ -112,7 +113,7 @@ pub struct Restore {
     steps: Steps,
     /// The store's fence when the plan was made. Every attempt to restore raises it.
     fence: u32,
-    /// The plan of the restore. Beside a cluster that still runs, [`Restore::run`] may keep more.
+    /// The plan of the restore. If the old cluster is still running, [`Restore::run`] may keep more.
     pub summary: Summary,
 }
 
@@ -121,7 +122,8 @@ fn refused<T>(reason: &str) -> Result<T, BackupError> {
 }
 
 impl Restore {
-    /// Reads and checks what a restore of `target` needs; of layers, only those that are known as damaged. Changes nothing.
+    /// Reads and checks what a restore of `target` needs, and changes nothing. Layers are read only if they are known
+    /// to have been damaged.
     pub fn plan(target: Stores, source: Source) -> BoxFuture<'static, Result<Restore, BackupError>> {
         Box::pin(async move {
             let found = RecoveryObject::read(&target.archive).await?;
@@ -185,7 +187,8 @@ impl Restore {
         }
     }
 
-    /// `copies`: whether layers are copied; `None` if the target is the store of the backups.
+    /// Plans a restore from a backup. `copies` says whether layers are copied, and is `None` if the target is the
+    /// backup store itself.
     async fn of_backup(
         target: Stores,
         found: Option<(RecoveryObject, Versioned)>,
@@ -539,7 +542,8 @@ async fn delete_leftovers(store: &ObjectStore, image: &Image, lost: &[BranchId])
     concurrently(SMALL_REQUESTS, deletions).await.map(drop)
 }
 
-/// Copies the layers that an interrupted attempt has not. An object appears only once it is whole and checked.
+/// Copies the layers, skipping those that an interrupted attempt has already copied. An object appears only once it is
+/// complete and checked.
 async fn copy_layers(
     image: &Image,
     checksums: &BTreeMap<String, u32>,

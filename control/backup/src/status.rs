@@ -52,7 +52,8 @@ async fn are_archived(metadata: &dyn MetadataClient, ends: &[(BranchId, Lsn)]) -
     Ok(true)
 }
 
-/// Asks the log. `now` only tightens the bound of a lag that is within its limit.
+/// Reads the status of the archive from the log service. `now` only tightens the bound of a lag that is within its
+/// limit.
 pub async fn archive_status(
     log: &dyn LogClient,
     metadata: &dyn MetadataClient,
@@ -115,9 +116,10 @@ pub async fn refuse_running_log(metadata: &dyn MetadataClient) -> Result<(), Bac
     }
 }
 
-/// Fails unless a log node says that it knows no leader, and none says otherwise. Silence proves nothing: the route, the
-/// addresses or the certificates may be wrong. `is_known`: the caller holds a stopped node of this log, so none has to answer.
-/// `ask` tells whether the node at an address knows a leader; `None`: it accepts no connection.
+/// Fails unless at least one log node reports that it knows no leader, and no node reports a leader. Silence proves
+/// nothing, because the route, the addresses or the certificates may be wrong. With `is_known`, the caller holds a
+/// stopped node of this log, so no node has to respond. `ask` returns whether the node at an address knows a leader, or
+/// `None` if it accepts no connection.
 pub async fn confirm_no_leader<F: Future<Output = Option<Result<bool, LogError>>>>(
     addresses: &[String],
     mut is_known: bool,

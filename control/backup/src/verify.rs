@@ -10,7 +10,7 @@ use crate::descriptor::Descriptor;
 use crate::error::BackupError;
 use crate::record::BackupRecord;
 
-/// Damaged objects that an error names.
+/// The maximum number of damaged objects that an error names.
 const MAX_NAMED: usize = 20;
 
 /// Reads all objects that a restore of a backup needs, by default of the newest. The error names those that are missing or damaged, and the

@@ -42,14 +42,15 @@ use crate::region::LagMeter;
 use crate::scrub::publish;
 use crate::{Stores, chunks, layers};
 
-/// Images that one backup tries.
+/// The maximum number of attempts at one backup, each with a new image.
 const MAX_ROUNDS: usize = 64;
 /// The same object must be missing in so many rounds in a row to count as lost.
 const ROUNDS_UNTIL_LOST: usize = 3;
-/// Between two rounds.
+/// The pause between two attempts at a backup.
 const ROUND_PAUSE: Duration = Duration::from_millis(200);
-/// Between two garbage collections of a continuous backup. An object goes at the second one that finds it unneeded, so a reader
-/// without a lease, such as a regional standby, has at least this long for a backup that has just been replaced.
+/// The interval between garbage collections of a continuous backup. An object is deleted by the second collection that
+/// finds it unneeded. A reader without a lease, such as a regional standby, therefore has at least this long to read a
+/// backup that has just been replaced.
 pub(crate) const COLLECT_EVERY: Duration = Duration::from_secs(600);
 /// The most log that a backup copies for a regional standby alone. Beyond it the standby starts again from the layers.
 pub(crate) const MAX_BRIDGE_BYTES: u64 = 128 << 20;
@@ -57,17 +58,17 @@ pub(crate) const MAX_BRIDGE_BYTES: u64 = 128 << 20;
 /// The objects that the store of backups is known to have.
 #[derive(Default)]
 struct Inventory {
-    /// [`Catalog::deletions`] when it was taken.
+    /// The value of [`Catalog::deletions`] when the inventory was taken.
     deletions: u64,
-    /// With their checksums.
+    /// The objects whose checksums are known, by key.
     known: HashMap<String, StoredObject>,
-    /// Left by a backup that did not complete, or part of an older one.
+    /// The keys of objects that an incomplete backup has left, or that belong to an older backup.
     others: HashSet<String>,
     /// The chunks of the newest descriptor.
     chunks: ChunkKeys,
     /// The lineage of the newest backup, and the ends of its streams.
     ends: (Lineage, BTreeMap<BranchId, Lsn>),
-    /// Layers for a later backup.
+    /// The background copy of layers for a later backup.
     copying: Option<BackgroundCopy>,
     /// `known` was emptied for [`MORE_SUSPECTS`], and no backup has completed since.
     is_rechecking: bool,
@@ -81,7 +82,7 @@ pub struct BackupWriter {
     meter: Option<Arc<LagMeter>>,
     /// The retention of a database that has none yet.
     initial_retention: Duration,
-    /// False for the last backups before a promotion.
+    /// Whether the writer expires old backups. It is false for the last backups before a promotion.
     expires: bool,
     /// The backups that the last run has expired.
     expired: Vec<u64>,
@@ -94,12 +95,12 @@ pub struct BackupWriter {
     /// The last garbage collection, and the unneeded objects that it left.
     collected: Option<(Instant, HashSet<String>)>,
     references: References,
-    /// The damage that has failed the backups since the last complete one. It has one event.
+    /// The damage that has made backups fail since the last complete backup. Only one event is recorded for it.
     reported: Option<String>,
 }
 
 impl BackupWriter {
-    /// Backups that are older than the database's retention expire when a new one is complete.
+    /// Creates a writer. Backups that are older than the database's retention expire when a new backup is complete.
     pub fn new(source: Stores, backups: BackupStore) -> BackupWriter {
         BackupWriter {
             source,
@@ -119,22 +120,23 @@ impl BackupWriter {
         }
     }
 
-    /// The same writer with the source's log, which it asks to repair the damaged pieces of the archive that it meets.
+    /// Sets the source's log, which the writer asks to repair the damaged archive pieces that it finds.
     pub fn with_log(self, log: Arc<dyn MetadataClient>) -> BackupWriter {
         BackupWriter { log: Some(log), ..self }
     }
 
-    /// The same writer with a running meter, which gives each backup its [`BackupRecord::lag`].
+    /// Sets a running meter, which supplies the [`BackupRecord::lag`] of each backup.
     pub fn with_meter(self, meter: Arc<LagMeter>) -> BackupWriter {
         BackupWriter { meter: Some(meter), ..self }
     }
 
-    /// The same writer with the value of `--backup-retention`. It has no effect on a database that has a retention.
+    /// Sets the value of `--backup-retention`. It has no effect on a database that already has a retention.
     pub fn with_initial_retention(self, period: Option<Duration>) -> BackupWriter {
         BackupWriter { initial_retention: period.unwrap_or(self.initial_retention), ..self }
     }
 
-    /// The same writer for the last backups before a promotion. It expires none, and its first garbage collection is not due at once.
+    /// Configures the writer for the last backups before a promotion. It then expires no backups, and its first garbage
+    /// collection is not due at once.
     pub(crate) fn for_promotion(self) -> BackupWriter {
         BackupWriter { expires: false, collected: Some((Instant::now(), HashSet::new())), ..self }
     }
@@ -236,7 +238,8 @@ impl BackupWriter {
         }
     }
 
-    /// One image. `None`: objects were deleted from the store of backups at its start or meanwhile.
+    /// Makes one attempt at a backup, with one image. Returns `None` if objects were being deleted from the backup
+    /// store at the start of the attempt or during it.
     async fn round(
         &mut self,
         kind: BackupKind,
@@ -431,7 +434,8 @@ fn ends_of(point: &RecoveryPoint) -> (Lineage, BTreeMap<BranchId, Lsn>) {
     (point.lineage, point.state.streams.iter().map(|(stream, found)| (*stream, found.end_lsn)).collect())
 }
 
-/// An object of the newest backup that has gone missing, or was damaged, is not in the inventory, so it is copied again.
+/// Lists the objects of the backup store. An object of the newest backup that is missing or was damaged is left out, so
+/// that it is copied again.
 async fn take_inventory(backups: &BackupStore, catalog: &Catalog) -> Result<Inventory, BackupError> {
     let mut inventory = Inventory { deletions: catalog.deletions, ..Inventory::default() };
     for prefix in ["branches", "log"] {
@@ -476,7 +480,8 @@ impl Copier<'_> {
         counter!("alluvium_backup_copied_bytes_total").increment(bytes);
     }
 
-    /// [`find_piece`] in the source. The log is asked to write a damaged or missing piece again.
+    /// Reads the log piece that holds `position` from the source's archive. The log is asked to rewrite a damaged or
+    /// missing piece.
     async fn piece(
         &self,
         stream: BranchId,
@@ -499,8 +504,9 @@ impl Copier<'_> {
         Ok(piece)
     }
 
-    /// Copies the log between the end of the backup before and `from`, which layers already hold, and returns where the backup's log
-    /// begins. A regional standby that lacks it must drop its sessions and its cache. A restore does not need it, so it may be missing.
+    /// Copies the log from the end of the previous backup up to `from`, although layers already cover it. Returns the
+    /// LSN at which the backup's log begins. Without this log, a regional standby must drop its sessions and its cache.
+    /// A restore does not need it, so it may be missing.
     async fn bridge(&mut self, point: &RecoveryPoint, stream: BranchId, from: Lsn) -> Result<Lsn, BackupError> {
         let (lineage, ends) = &self.inventory.ends;
         let before = ends.get(&stream).copied().unwrap_or(Lsn::ZERO);
@@ -566,8 +572,9 @@ impl Copier<'_> {
         missing.map(|layer| (layer.clone(), self.inventory.others.contains(&layer.key()))).collect()
     }
 
-    /// The manifests of `base`, if a backup of `fresh` can use them instead of waiting for new layers. Those are then copied in the
-    /// background, unless `is_rewound`: a manifest that was cut back to its point fits no later one.
+    /// Returns the manifests of `base`, if a backup of `fresh` can use them instead of waiting for new layers. The new
+    /// layers are then copied in the background. That copy is skipped if `is_rewound`, because a manifest that was
+    /// truncated to its recovery point fits no later point.
     async fn defer_layers(
         &mut self,
         base: &mut Option<Image>,
@@ -592,7 +599,8 @@ impl Copier<'_> {
         Ok(Some(base.manifests.clone()))
     }
 
-    /// Waits for the background copy, and returns its image if all layers were copied. The next backup meets a failure again itself.
+    /// Waits for the background copy, and returns its image if all layers were copied. Errors are ignored, because the
+    /// next backup encounters them again.
     async fn finish_background_copy(&mut self) -> Option<Image> {
         let (image, copied) = self.inventory.copying.take()?.finish().await;
         self.note_layers(copied.ok()?).await.ok().map(|()| image)

@@ -29,21 +29,21 @@ use crate::{Refusal, Storage, log_keys};
 const PREFIX: &str = "volatile/keys/";
 const QUESTION: &str = "volatile/keys/question";
 const HOSTS: &str = "volatile/keys/hosts/";
-/// With more records than this, a process that publishes one removes those of processes that have ended.
+/// The number of records beyond which a publishing process removes the records of processes that have ended.
 const MANY_HOSTS: usize = 64;
-/// The pause after a failure of the log, and after a write, which may set off those of other processes.
+/// The pause after a failure of the log, and after a write, which may trigger writes by other processes.
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// The keys of one process.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostKeys {
-    /// The last question that it has answered.
+    /// The number of the last request to reread its keys that the process has answered.
     pub question: u64,
-    /// The fingerprints of the master keys in its key text, in their order.
+    /// The fingerprints of the master keys in the process's key text, in their order.
     pub masters: Vec<String>,
-    /// The key rings that it uses, by their places, each with the fingerprint of the master key that wraps it.
+    /// The key rings that the process uses, by location, each with the fingerprint of the master key that wraps it.
     pub rings: BTreeMap<String, String>,
-    /// Why it cannot read its key text, or open one of those rings.
+    /// The reason why the process cannot read its key text or open one of its key rings.
     pub failure: Option<String>,
 }
 
@@ -64,7 +64,7 @@ impl HostKeys {
 /// The key text and the key rings of this process.
 #[async_trait]
 pub trait KeyHost: Send + Sync {
-    /// The interval at which the key text is read without a question.
+    /// Returns the interval at which the key text is reread without a request.
     fn read_every(&self) -> Duration;
 
     /// Reads the key text, and returns the fingerprints of its keys.
@@ -129,15 +129,15 @@ impl Storage {
     }
 }
 
-/// The part of one process.
+/// The task that publishes the key fingerprints of one process.
 pub struct Publisher<'a> {
     /// The log, which knows the running processes.
     pub log: &'a dyn LogClient,
-    /// Its metadata map.
+    /// The metadata map of the log service.
     pub metadata: &'a dyn MetadataClient,
     /// The tier and the name of this process.
     pub process: Process,
-    /// Its keys.
+    /// The keys of this process.
     pub host: &'a dyn KeyHost,
 }
 
@@ -196,7 +196,8 @@ impl Publisher<'_> {
         HostKeys { failure, ..keys }
     }
 
-    /// Removes the records of processes that have ended, if there are many. One that runs after all publishes its record again.
+    /// Removes the records of processes that have ended, if there are many. A process that is in fact still running
+    /// publishes its record again.
     async fn remove_ended(&self, state: &MetadataSnapshot, own_key: &str) -> Result<(), Refusal> {
         if state.values.len() <= MANY_HOSTS {
             return Ok(());

@@ -27,15 +27,16 @@ const ROTATION: &str = "volatile/log-keys/rotation";
 const NODES: &str = "volatile/log-keys/nodes/";
 /// Interval at which a log node repeats a round that the log has not answered.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// The same until it has a record: the computes of a new cluster wait for one.
+/// The retry interval until the log node has published a record. It is short because the computes of a new cluster wait
+/// for such a record.
 const FIRST_LOOK_EVERY: Duration = Duration::from_millis(100);
-/// The same after a rotation has failed: each attempt may run the operator's command.
+/// The retry interval after a rotation has failed. It is long because each attempt may run the operator's key command.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
-/// A request to all log nodes.
+/// A request to all log nodes to rotate their key rings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rotation {
-    /// Differs from that of every earlier request.
+    /// An ID that differs from the ID of every earlier request.
     pub id: u64,
     /// The fingerprint of the master key that is to wrap the rings.
     pub master: String,
@@ -44,13 +45,13 @@ pub struct Rotation {
 /// The record of a log node that has a key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogKeys {
-    /// The fingerprint of the master key that wraps its ring.
+    /// The fingerprint of the master key that wraps the node's key ring.
     pub master: String,
     /// The number of the data key that encrypts.
     pub data_key: u32,
-    /// The last [`Rotation`] that it has followed.
+    /// The ID of the last [`Rotation`] that the node has carried out.
     pub rotation: Option<u64>,
-    /// Why it has not followed the newest one.
+    /// The reason why the node has not carried out the newest rotation.
     pub problem: Option<String>,
 }
 
@@ -70,11 +71,11 @@ pub async fn request(metadata: &dyn MetadataClient, rotation: &Rotation) -> Resu
     change(metadata, ROTATION, |_| Some(rotation.clone())).await
 }
 
-/// The part of one log node.
+/// The task that publishes one log node's key record and carries out its key rotations.
 pub struct Follower {
     /// The node's number.
     pub node: u64,
-    /// Its ring, which has been read.
+    /// The node's key ring, which has already been read.
     pub ring: Arc<KeyRing>,
     /// The keys that the ring was opened with.
     pub masters: MasterKeys,
@@ -102,7 +103,8 @@ impl Follower {
         }
     }
 
-    /// `record` outlives a failure to publish it, so that a rotation is not repeated.
+    /// Carries out a pending rotation, and publishes the node's record. `record` survives a failure to publish it, so
+    /// that a rotation is not repeated.
     async fn round(&self, record: &mut Option<LogKeys>, members: &[u64]) -> Result<(), Refusal> {
         let metadata = &*self.metadata;
         let published = load(&*self.metadata).await?;

@@ -16,7 +16,8 @@ use crate::health::{Health, MISSING, Problem, ProblemKind, Process, Tier};
 use crate::log_zones::LogZone;
 use crate::{Refusal, RefusalKind, Storage, log_zones};
 
-/// Longer than it takes the log's leader to hear from all nodes.
+/// The delay before silent log nodes are checked again. It is longer than the log's leader takes to hear from all
+/// nodes.
 const SILENT_FOR: Duration = Duration::from_millis(250);
 /// Interval at which a follower's commit index is read while it catches up.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -33,8 +34,8 @@ pub struct ArchivedLog {
     pub durable: Lsn,
 }
 
-/// The status of a branch's log. A live log node is taken for silent for an instant now and then, so only those count that are
-/// silent twice.
+/// Returns the status of a branch's log. A live log node occasionally appears silent for an instant, so a node is
+/// reported as silent only if two checks agree.
 pub async fn log_status(log: &dyn LogClient, branch: BranchId) -> Result<BranchStatus, LogError> {
     let first = log.status(branch).await?;
     if first.silent_nodes.is_empty() {

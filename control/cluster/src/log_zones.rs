@@ -12,7 +12,7 @@ use crate::instances::operation::Refusal;
 use crate::metadata::{change, decode};
 
 const PREFIX: &str = "volatile/log-zones/";
-/// Interval at which a log node publishes its zone, and the same until it has succeeded.
+/// The interval at which a log node publishes its zone. `RETRY_AFTER` applies until it has succeeded.
 const PUBLISH_EVERY: Duration = Duration::from_secs(30);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 

@@ -8,15 +8,15 @@ use serde::de::DeserializeOwned;
 use crate::instances::operation::{Operation, Refusal, RefusalKind};
 use crate::instances::plan::Snapshot;
 
-/// All that this crate has in the metadata map.
+/// The common prefix of the metadata keys of instances, slots, nodes and operations.
 pub(crate) const ALL: &str = "compute/";
 pub(crate) const INSTANCES: &str = "compute/instances/";
-/// The key keeps an earlier name, which existing clusters have stored.
+/// The prefix of the keys of instance slots. It keeps an earlier name, which existing clusters have stored.
 pub(crate) const SLOTS: &str = "compute/places/";
 pub(crate) const NODES: &str = "compute/nodes/";
 pub(crate) const OPERATIONS: &str = "compute/operations/";
 
-/// Trials of a change that others make impossible meanwhile.
+/// The maximum number of attempts at a change that conflicts with concurrent changes.
 const TRIALS: usize = 16;
 
 impl From<LogError> for Refusal {

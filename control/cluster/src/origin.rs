@@ -22,7 +22,7 @@ pub struct Origin {
     pub store: String,
     /// The [`Lineage::timeline`].
     pub timeline: u32,
-    /// A number that tells apart two restores with that timeline.
+    /// A number that distinguishes two restores with the same timeline.
     pub restore: u64,
 }
 

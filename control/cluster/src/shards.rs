@@ -11,17 +11,17 @@ use crate::{Refusal, RefusalKind, Storage};
 /// The page servers of one shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShardPlacement {
-    /// The name of its branch.
+    /// The name of the shard's branch.
     pub branch: String,
-    /// Its number.
+    /// The number of the shard.
     pub shard: u64,
-    /// The page server that it is assigned to; empty: none.
+    /// The page server to which the shard is assigned, or empty if there is none.
     pub owner: String,
-    /// The page server that it moves to; empty: none.
+    /// The page server to which the shard is moving, or empty if there is none.
     pub moving_to: String,
     /// The page servers with a read-only copy.
     pub secondaries: Vec<String>,
-    /// Its branch is unused, and no page server has it attached.
+    /// Whether the shard's branch is unused, and no page server has the shard attached.
     pub is_dormant: bool,
 }
 

@@ -27,7 +27,7 @@ use crate::metadata::{INSTANCES, decode};
 
 /// How long a change waits until page servers or computes have followed it.
 pub(crate) const FOLLOWED_WITHIN: Duration = Duration::from_secs(10);
-/// Interval at which it asks them.
+/// The interval at which page servers or computes are polled until they have followed a change.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// How long a listing waits for the page servers.
 const WINDOW_WITHIN: Duration = Duration::from_secs(1);
@@ -45,19 +45,21 @@ pub enum Source {
 pub struct BranchStatus {
     pub number: u64,
     pub name: String,
-    /// The name of the branch that it comes from, and the LSN at which it leaves that; none also if that has been deleted.
+    /// The name of the parent branch, and the LSN of the branch point. It is also `None` if the parent has been
+    /// deleted.
     pub parent: Option<(String, Lsn)>,
-    /// Wall clock when it was made, in microseconds since 1970 UTC; 0 of the first one.
+    /// The creation time, in microseconds since 1970 UTC. It is 0 for the first branch.
     pub created_us: u64,
-    /// The time of the last commit that it inherits, in microseconds since 1970 UTC; none if it was made of the present state.
+    /// The time of the last commit that the branch inherits, in microseconds since 1970 UTC. It is `None` if the branch
+    /// was created from its parent's current state.
     pub commit_us: Option<u64>,
-    /// It is being deleted.
+    /// Whether the branch is being deleted.
     pub deleting: bool,
-    /// The time at which it is deleted; none: never.
+    /// The time at which the branch is deleted, or `None` for never.
     pub expires: Option<WallTime>,
-    /// It cannot be deleted or restored in place, and does not expire.
+    /// Whether the branch is protected against deletion, restore in place and expiry.
     pub is_protected: bool,
-    /// Its own retention; none: that of the database.
+    /// The branch's own retention, or `None` if the retention of the database applies.
     pub retention: Option<Retention>,
 }
 
@@ -69,7 +71,7 @@ pub struct Storage {
     pub(crate) pages: Arc<dyn PageClient>,
     pub(crate) branches: Branches,
     pub(crate) clock: WallClock,
-    /// The last beat of each page server, and when it was first seen.
+    /// The last heartbeat of each page server, and the time at which that heartbeat was first seen.
     beats: Mutex<HashMap<String, (u64, Instant)>>,
     /// The page server runs in this process, and sends no heartbeats.
     pub(crate) is_one_process: bool,
@@ -113,7 +115,8 @@ fn shown(found: &Snapshot, expiries: &BTreeMap<BranchId, WallTime>, record: &Bra
 }
 
 impl Storage {
-    /// Of the cluster that a log service belongs to. `clock` gives microseconds since 1970 UTC.
+    /// Creates a handle for the storage of the cluster that a log service belongs to. `clock` returns microseconds
+    /// since 1970 UTC.
     pub fn new(
         log: Arc<dyn LogClient>,
         metadata: Arc<dyn MetadataClient>,
@@ -133,7 +136,8 @@ impl Storage {
         }
     }
 
-    /// The same where all tiers run in one process. The log has no other clock there, so the monotonic clock guards against jumps.
+    /// Marks all tiers as running in one process. The log then has no independent clock, so the monotonic clock guards
+    /// against jumps.
     pub fn of_one_process(self) -> Storage {
         Storage { is_one_process: true, clock: self.clock.clone().steady(), ..self }
     }
@@ -199,12 +203,14 @@ impl Storage {
         }
     }
 
-    /// The beginning of a branch's window of restore, in microseconds since 1970 UTC; none while page servers do not tell it.
+    /// Returns the earliest time to which a branch can be restored, in microseconds since 1970 UTC. Returns `None`
+    /// while page servers do not report it.
     pub async fn earliest_time_us(&self, branch: &BranchStatus) -> Option<u64> {
         self.earliest_commit_us(BranchId(branch.number)).await
     }
 
-    /// Listings ask this of all branches, so it neither wakes a dormant branch nor counts as its use.
+    /// Returns the time of a branch's earliest readable commit. Listings call this for all branches, so it neither
+    /// wakes a dormant branch nor counts as a use of the branch.
     pub(crate) async fn earliest_commit_us(&self, branch: BranchId) -> Option<u64> {
         let earliest = async {
             let found = self.directory.load().await.ok()?;
@@ -225,7 +231,8 @@ impl Storage {
         timeout(WINDOW_WITHIN, earliest).await.ok()?
     }
 
-    /// A problem if a branch has commits that are dated ahead of the clock. Page servers that do not answer are another one.
+    /// Returns a problem if a branch has commits that are dated ahead of the clock. Page servers that do not respond
+    /// are reported separately.
     pub async fn clock_problem(&self, branch: &BranchRecord) -> Option<Problem> {
         let last = self.pages.commit_at(branch.branch, Moment::Lsn(Lsn::MAX));
         let ahead_us = timeout(WINDOW_WITHIN, last).await.ok()?.ok()?.latest_us.saturating_sub(self.now().to_unix_us());

@@ -12,22 +12,22 @@ use crate::metadata::{change, decode, encode};
 use crate::storage::Storage;
 
 const STORES: &str = "stores/";
-/// The length of a name in SQL.
+/// The maximum length of a store's name, which is that of an SQL identifier.
 const MAX_NAME_BYTES: usize = 63;
-/// Records of a cluster. Those of removed stores give way to new ones.
+/// The maximum number of store records in a cluster. Records of removed stores are evicted to make room for new ones.
 const MAX_STORES: usize = 64;
-/// The size of a store's address and credentials.
+/// The maximum size of a store's address and credentials.
 const MAX_BUCKET_BYTES: usize = 8 << 10;
 
 /// The record of a named store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NamedStore {
-    /// Its name, unique in the cluster.
+    /// The name of the store, which is unique in the cluster.
     pub name: String,
-    /// The time of its creation, in microseconds since 1970 UTC. It differs from that of any earlier store of this name, so
-    /// privileges refer to it.
+    /// The creation time, in microseconds since 1970 UTC. Privileges refer to this time, because it distinguishes the
+    /// store from any earlier store of the same name.
     pub created_us: u64,
-    /// `None`: it has been removed.
+    /// The store's bucket, or `None` if the store has been removed.
     pub bucket: Option<Bucket>,
 }
 

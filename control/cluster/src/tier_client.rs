@@ -15,7 +15,8 @@ pub trait TierClient: Send + Sync {
     /// Makes the log node at an address a member, or without an address removes it.
     async fn change_log_member(&self, node: u64, address: Option<&str>) -> Result<(), Refusal>;
 
-    /// The compactors that have lately asked the page server at an address for work, and its jobs.
+    /// Returns the compactors that have recently asked the page server at `address` for work, and that page server's
+    /// jobs.
     async fn compaction(&self, address: &str) -> Result<(Vec<CompactorInfo>, Vec<QueuedJobStatus>), Refusal>;
 }
 

@@ -10,10 +10,10 @@ use bytes::Bytes;
 use futures::StreamExt;
 use tokio::time::sleep;
 
-/// It is volatile, so the database that is restored from a backup does not have it.
+/// The metadata key of the write stop. It is volatile, so a database that is restored from a backup does not have it.
 const KEY: &str = "volatile/write-stop";
 const REVOCABLE: &[u8] = b"revocable";
-/// The URL of the store that the database moves to follows this.
+/// The prefix of the value of a final write stop. The URL of the store to which the database moves follows it.
 const FINAL: &[u8] = b"final ";
 /// The pause before the log is asked again.
 const ASK_AGAIN: Duration = Duration::from_millis(250);
@@ -40,8 +40,9 @@ impl WriteStop {
         WriteStop::read(metadata).await?.ok_or_else(revoked)
     }
 
-    /// Makes it final for the move to the store at the URL `target`. False if it has changed since it was read, because writes may have
-    /// been accepted meanwhile. False too if it is final for another store, because a database has only one successor.
+    /// Makes the write stop final for the move to the store at the URL `target`. Returns false if the stop has changed
+    /// since it was read, because writes may have been accepted meanwhile. Also returns false if it is final for
+    /// another store, because a database has only one successor.
     pub async fn finalize(self, metadata: &dyn MetadataClient, target: &str) -> Result<bool, LogError> {
         let value = Bytes::from([FINAL, target.trim_end_matches('/').as_bytes()].concat());
         if self.is_final {
@@ -50,7 +51,7 @@ impl WriteStop {
         self.swap(metadata, Some(value)).await
     }
 
-    /// Lets primaries start again. False if it is final, or has changed since it was read.
+    /// Lets primaries start again. Returns false if the write stop is final, or has changed since it was read.
     pub async fn revoke(self, metadata: &dyn MetadataClient) -> Result<bool, LogError> {
         Ok(!self.is_final && self.swap(metadata, None).await?)
     }

@@ -30,9 +30,9 @@ use crate::response::decode;
 
 /// The admin port of `alluvium dev`.
 const DEFAULT_API: &str = "http://127.0.0.1:8432";
-/// Longer than any request waits for the tiers.
+/// The timeout for a response. It is longer than any request waits for the tiers.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
-/// The same for requests that read the whole database.
+/// The timeout for requests that read the whole database.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3600);
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
@@ -88,7 +88,7 @@ pub struct ApiArguments {
 pub struct Http {
     pub url: Url,
     client: Client,
-    /// Read for each request, since a rotation replaces it.
+    /// The file with the API token. It is read for each request, since a rotation replaces it.
     token_file: Option<PathBuf>,
 }
 
@@ -136,13 +136,14 @@ enum Transport {
 /// A client of the admin API, and the form of a command's output.
 pub struct Api {
     transport: Transport,
-    /// `/v1/clusters/NAME`
+    /// The path of the cluster's resource: `/v1/clusters/NAME`.
     cluster: String,
     pub output: Output,
 }
 
 impl ApiArguments {
-    /// The options of a command. Of `--api` and `--log`, one on the command line overrides the other in the environment.
+    /// Reads the connection options of a command. If one of `--api` and `--log` is on the command line, it overrides
+    /// the other in the environment.
     pub fn of(matches: &ArgMatches) -> Result<ApiArguments, CommandError> {
         let mut arguments = ApiArguments::from_arg_matches(matches)?;
         arguments.http.api.take_if(|_| matches.value_source("log") > matches.value_source("api"));
@@ -154,7 +155,8 @@ impl ApiArguments {
         self.http.api.is_some() || !self.log.is_empty()
     }
 
-    /// Uses `path` as `--token-file`, unless that names a token which is in `accepted`, the text of a file for `--tokens`.
+    /// Uses `path` as `--token-file`, unless the given token file holds a token that is listed in `accepted`.
+    /// `accepted` is the text of a file for `--tokens`.
     pub fn or_token_file(&mut self, path: &Path, accepted: &str) -> Result<(), CommandError> {
         let given = self.http.token_file.as_deref().map(tokens::read).transpose()?;
         if given.is_none_or(|token| !accepted.contains(&tokens::sha256(token.trim()))) {
@@ -170,7 +172,7 @@ impl ApiArguments {
             .transpose()
     }
 
-    /// A client. Over HTTP it asks for the cluster's name first.
+    /// Creates a client. Over HTTP, it first asks for the cluster's name.
     pub async fn connect(&self, output: Output) -> Result<Api, CommandError> {
         if self.http.api.is_none()
             && let Some(cluster) = self.cluster()?

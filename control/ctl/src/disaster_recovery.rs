@@ -119,7 +119,7 @@ pub fn time(time: WallTime) -> String {
         .map_or_else(|error| error.to_string(), |time| format!("{time:.3}"))
 }
 
-/// The log in a data directory, which stays locked for as long as the first value lives.
+/// Opens the log in a data directory. The directory stays locked as long as the returned `DataDirectory` lives.
 async fn open_log(
     directory: &Path,
     encryption: &EncryptionArguments,
@@ -132,7 +132,7 @@ async fn open_log(
     Ok((locked, Arc::new(Survivor::open(&directory.join("log"), keys)?)))
 }
 
-/// How the source is reached, and its key.
+/// Returns the options for reaching the source store, including its key.
 fn source_options(arguments: &RecoveryArguments) -> Result<S3Arguments, CommandError> {
     let s3 = arguments.backup_s3.or(&arguments.stores.s3);
     if arguments.from_key_file.is_none() && !arguments.from_unencrypted {
@@ -162,7 +162,7 @@ async fn check_log_is_down(arguments: &RecoveryArguments) -> Result<(), CommandE
     confirmed.map_err(|reason| command_error!("{reason}. Nothing was changed."))
 }
 
-/// Has `alluvium control` recover from its own store.
+/// Asks `alluvium control` to recover from its own store.
 async fn through_api(arguments: &RecoveryArguments, output: Output) -> Result<(), CommandError> {
     let api = Api::over_http(&arguments.http, output)?;
     let request = async |confirm: bool| {
@@ -190,7 +190,7 @@ async fn through_api(arguments: &RecoveryArguments, output: Output) -> Result<()
     Ok(())
 }
 
-/// Plans, asks, and restores. `ALLUVIUM_API` counts only if no store is given.
+/// Plans the recovery, asks for confirmation, and restores. `ALLUVIUM_API` is used only if no store is given.
 pub async fn run(arguments: RecoveryArguments, matches: &ArgMatches, output: Output) -> Result<(), CommandError> {
     let is_explicit = |option: &str| matches.value_source(option) == Some(ValueSource::CommandLine);
     if is_explicit("api") || (matches.contains_id("api") && arguments.stores.store.is_none()) {
@@ -210,7 +210,7 @@ pub async fn run(arguments: RecoveryArguments, matches: &ArgMatches, output: Out
     lease.during(recover(arguments, &from, output)).await
 }
 
-/// [`run`] on the stores themselves. `from` are the options of the source.
+/// Runs the recovery directly on the stores. `from` holds the options of the source.
 async fn recover(arguments: RecoveryArguments, from: &S3Arguments, output: Output) -> Result<(), CommandError> {
     let log = match arguments.survivor.as_deref().or(arguments.from_dev.as_deref()) {
         Some(directory) => Some(open_log(directory, &from.encryption).await?),

@@ -27,7 +27,7 @@ use crate::output::{Output, row, table};
 
 /// The time that `status` gives the running processes to answer. A key command may take half of it.
 const HOSTS_ANSWER_WITHIN: Duration = Duration::from_secs(60);
-/// Between two looks at the log nodes.
+/// The interval at which the log nodes are polled.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 /// Settings of `alluvium ctl encryption`.
@@ -94,7 +94,8 @@ struct HostReport {
     problem: Option<String>,
 }
 
-/// The rings that this process reaches itself, with their places. All are opened before any is changed.
+/// Opens the key rings that this process can reach directly, and returns them with their locations. All are opened
+/// before any is changed.
 async fn open_rings(arguments: &EncryptionCommandArguments) -> Result<Vec<(String, Arc<KeyRing>)>, CommandError> {
     let s3 = &arguments.stores.s3;
     let mut rings = Vec::new();
@@ -135,8 +136,9 @@ fn problem(record: Option<&LogKeys>, rotation: Option<&Rotation>) -> Option<Stri
     record.problem.clone().or_else(|| rotation.is_some_and(is_behind).then(|| "it has not rotated its ring".to_owned()))
 }
 
-/// Has every running process read its key text. Returns their keys when all have answered, or after `wait`, each with the reason why the
-/// process could not start with them. `next_master` is a key that they must have as well.
+/// Asks every running process to reread its key text, and waits until all have responded or `wait` has passed. Returns
+/// the keys of each process, with any reason why it could not start with them. `next_master` is a further key that the
+/// processes must have.
 async fn ask_hosts(
     cluster: &Cluster,
     next_master: Option<&String>,
@@ -183,7 +185,8 @@ fn left_out(hosts: &[HostReport], master: &str) -> BTreeSet<String> {
     rings.filter(|(_, wrapped_by)| *wrapped_by != master).map(|(place, _)| place.clone()).collect()
 }
 
-/// Shows or rotates. Fails if a running process lacks a key, or if a log node is not encrypted or has not followed.
+/// Shows or rotates the key rings. Fails if a running process lacks a key, or if a log node is not encrypted or has not
+/// carried out the rotation.
 pub async fn run(arguments: EncryptionCommandArguments, output: Output) -> Result<(), CommandError> {
     let masters = arguments.stores.s3.encryption.masters()?;
     let master =

@@ -201,7 +201,8 @@ pub fn arrange(ctl: Command) -> Command {
     })
 }
 
-/// Runs one command. `matches` are those of `ctl`. Ends silently when the reader of its output does: `alluvium ctl … | head -1`.
+/// Runs one command. `matches` holds the parsed arguments of `ctl`. The process ends silently when its output pipe is
+/// closed, as in `alluvium ctl … | head -1`.
 pub fn run(arguments: CtlArguments, matches: &ArgMatches) -> Result<(), CommandError> {
     end_with_the_reader();
     let user = std::env::var("USER").map(|user| format!(" of user {user}")).unwrap_or_default();

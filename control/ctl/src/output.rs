@@ -11,7 +11,7 @@ use clap::Args;
 use serde::Serialize;
 use serde_json::Value;
 
-/// Between two lines about progress.
+/// The interval between progress messages.
 const PROGRESS_EVERY: Duration = Duration::from_secs(2);
 
 /// The form of a command's output.
@@ -126,7 +126,8 @@ pub struct Consent {
 }
 
 impl Consent {
-    /// [`Consent::confirm`] for commands that scripts run routinely: without a terminal it agrees.
+    /// Asks for confirmation like `Consent::confirm`, but proceeds if there is no terminal. This is for commands that
+    /// scripts run routinely.
     pub fn confirm_at_terminal(self, question: &str) -> Result<(), CommandError> {
         if std::io::stdin().is_terminal() { self.confirm(question) } else { Ok(()) }
     }

@@ -150,7 +150,7 @@ fn unchanged(error: impl std::fmt::Display) -> CommandError {
     command_error!("{error}. Nothing was changed.")
 }
 
-/// `work`, which fails after `limit`.
+/// Runs `work`, and fails if it takes longer than `limit`.
 async fn within<T>(limit: Duration, work: impl Future<Output = Result<T, BackupError>>) -> Result<T, BackupError> {
     timeout(limit, work).await.unwrap_or_else(|_| Err(BackupError::Unavailable(format!("timed out after {limit:?}"))))
 }
@@ -166,7 +166,8 @@ fn promoted_before(output: Output) {
     output.finish(&json!({ "done": true }));
 }
 
-/// Runs a promotion, and prints the state that the new cluster begins with. For `least`, see [`Promotion::run`].
+/// Runs a promotion, and prints the state that the new cluster begins with. The promotion is refused if a log stream of
+/// the backup ends earlier than in `least`.
 async fn complete(promotion: Promotion, least: &LogState, output: Output) -> Result<(), CommandError> {
     let summary = promotion.run(least, renewal(), &Progress::default()).await.map_err(|error| match error {
         BackupError::Refused(reason) => CommandError::new(reason),

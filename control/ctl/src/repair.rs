@@ -47,7 +47,7 @@ struct BranchReport {
     error: Option<String>,
 }
 
-/// Repairs. Fails if damage is left.
+/// Runs `alluvium ctl repair`. Fails if damage remains.
 pub async fn run(arguments: RepairArguments, api: &Api) -> Result<(), CommandError> {
     let branches = match &arguments.branch {
         Some(branch) => vec![branch.clone()],

@@ -21,7 +21,7 @@ pub struct CertificatesArguments {
     hosts: Vec<String>,
 }
 
-/// Makes certificates for trials.
+/// Generates certificates for evaluation setups.
 pub fn certificates(
     CertificatesArguments { directory, mut hosts }: CertificatesArguments,
     output: Output,

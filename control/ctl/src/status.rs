@@ -16,7 +16,7 @@ use super::{instance, memory};
 use crate::api::{Api, HttpArguments, short_name, zone_suffix};
 use crate::output::{Output, cell};
 
-/// A process that takes longer is unhealthy.
+/// The time after which a process that has not responded counts as unhealthy.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Settings of `alluvium ctl health`.
@@ -98,7 +98,8 @@ pub async fn run(api: &Api) -> Result<(), CommandError> {
     Ok(())
 }
 
-/// One entry for each shard that has answered. The usage of a dormant shard comes from its record, and says nothing about its owner.
+/// Returns the owner of each shard that has responded. Dormant shards are left out, because their usage comes from a
+/// stored record and says nothing about the owner.
 fn owners_of_answering_shards(shards: &Shards, storage: &ClusterStorage) -> Vec<String> {
     let dormant = shards.shards.iter().filter(|shard| shard.dormant);
     let dormant: BTreeSet<_> = dormant.map(|shard| (&shard.branch, shard.shard)).collect();

@@ -145,7 +145,7 @@ pub(super) fn refuse_with_subcommand(options: &[&str], matches: &ArgMatches) -> 
     Ok(())
 }
 
-/// An interrupt that the signals for ending a process raise.
+/// Returns an interrupt that is raised by termination signals.
 fn interrupt_at_signals(pauses_writes: bool) -> Result<Arc<Interrupt>, CommandError> {
     let interrupt = Arc::new(Interrupt::default());
     let mut kinds = vec![SignalKind::interrupt(), SignalKind::terminate()];

@@ -5,7 +5,7 @@ use alluvium_replication::client::ConnectionString;
 
 use crate::failure;
 
-/// A database and a role. Certificates and keys are named by their files, as for libpq.
+/// The connection string for a database and a role. Certificates and keys are given as file names, as for libpq.
 #[derive(Clone)]
 pub struct Address(ConnectionString);
 
@@ -48,8 +48,9 @@ impl Address {
         Self::parse(&format!("{} {route}", self.with("application_name", "").for_libpq()))
     }
 
-    /// The address for a subscription of PostgreSQL. Its worker sends no status while it runs a statement, so a timeout would end
-    /// every attempt at a long one. TCP's keepalives detect a subscriber that has vanished.
+    /// Returns the address for a PostgreSQL subscription, with the sender timeout disabled. The subscription's worker
+    /// sends no status while it runs a statement, so a timeout would end every attempt at a long statement. TCP
+    /// keepalives detect a subscriber that has vanished.
     pub(crate) fn without_sender_timeout(&self) -> Self {
         const SETTINGS: &str = "-c wal_sender_timeout=0 -c tcp_keepalives_idle=30 -c tcp_keepalives_interval=5";
         self.with("options", format!("{SETTINGS} {}", self.get("options").unwrap_or_default()).trim_end())
@@ -60,7 +61,8 @@ impl Address {
         self.0.reveal()
     }
 
-    /// The string for our own client, which takes the contents of files.
+    /// Returns the connection string for Alluvium's own client, with the contents of certificate and key files in place
+    /// of their names.
     pub(crate) fn for_client(&self) -> Result<ConnectionString> {
         let mut string = self.0.clone();
         for keyword in ["sslrootcert", "sslcert", "sslkey"] {

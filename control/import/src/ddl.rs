@@ -24,8 +24,9 @@ pub(crate) fn start_capturing(source: &mut Server) -> Result<()> {
     if has_trusted_schema(source)? { Ok(()) } else { source.run(include_str!("sql/capture_ddl.sql")) }
 }
 
-/// Fails unless all roles that can alter the source's tables are trusted. The DDL of another one would stop the way back.
-/// The target's roles with CREATEROLE must be named too, since they can make themselves members of a trusted one.
+/// Fails unless all roles that can alter the source's tables are trusted. DDL by an untrusted role would stop reverse
+/// replication. The target's roles with CREATEROLE must be named too, since they can make themselves members of a
+/// trusted role.
 pub(crate) fn require_trusted_owners(
     source: &mut Server,
     target: &mut Server,
@@ -65,7 +66,8 @@ pub(crate) fn start_executing(source: &mut Server, subscription: &str, trusted: 
     ))
 }
 
-/// Drops the schema, unless another publication of the target needs it. Tables of the source get back their replica identities.
+/// Drops the schema `alluvium`, unless another publication of the target needs it. Tables of the source get back their
+/// replica identities.
 pub(crate) fn remove(server: &mut Server) -> Result<()> {
     let side = server.side;
     match side {

@@ -12,9 +12,9 @@ use crate::{Address, failure, fence};
 /// The statements that define one object.
 #[derive(Default)]
 pub struct Definition {
-    /// The type of object in the words of `pg_dump`; empty if it is not from there.
+    /// The object type as `pg_dump` names it. It is empty if the definition does not come from `pg_dump`.
     pub kind: String,
-    /// Its type and name. No other definition of a dump has the same.
+    /// The object's type and name, which are unique within a dump.
     pub label: String,
     /// The owner of the object, or of the table that it is a part of. Extensions, casts, roles and jobs have none.
     pub owner: Option<String>,
@@ -23,8 +23,9 @@ pub struct Definition {
 }
 
 impl Definition {
-    /// The statements for the target. A definition can call its owner's functions, which must not get the rights of the importing
-    /// role. Those rights still permit the statements, because an owner need not be able to create its objects.
+    /// Returns the statements for the target. A definition can call its owner's functions, which must not get the
+    /// privileges of the importing role. The statements themselves are still authorized by that role, because an owner
+    /// may lack the privilege to create its objects.
     pub(crate) fn script(&self) -> String {
         let Some(owner) = &self.owner else { return self.sql.clone() };
         format!("SET alluvium.ddl_owner = {};\n{};\nRESET alluvium.ddl_owner", escape_literal(owner), self.sql)
@@ -38,7 +39,8 @@ impl Definition {
         ["INDEX", "CONSTRAINT"].contains(&self.kind.as_str())
     }
 
-    /// Whether it would slow the copy down, or refuse rows that the source has.
+    /// Returns whether the object is created after the copy, because it would slow the copy down or reject rows that
+    /// the source has.
     pub(crate) fn follows_copy(&self) -> bool {
         let kinds = ["INDEX ATTACH", "CHECK CONSTRAINT", "FK CONSTRAINT", "TRIGGER", "EVENT TRIGGER"];
         // Adding a primary key rewrites the table, and changes find their rows by the replica identity.

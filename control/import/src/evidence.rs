@@ -16,9 +16,9 @@ use crate::{dump, fence};
 /// The state of a table on both sides, apart from its rows.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Stamp {
-    /// A hash of the versions of its columns and their types.
+    /// A hash of the versions of the table's columns and their types.
     definition: String,
-    /// The numbers of its files.
+    /// The numbers of the table's data files.
     files: String,
     /// A hash of the counts of the events that may have affected any table.
     incidents: String,
@@ -31,15 +31,16 @@ pub(crate) type Stamps = BTreeMap<String, Stamp>;
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Doubt {
-    /// It has not been compared since its copy, or since a schema change was accepted.
+    /// The table has not been compared since its copy, or since a schema change was accepted.
     Unverified,
-    /// Its last comparison has found differences, or its rows are being replaced.
+    /// The table's last comparison found differences, or its rows are being replaced.
     Differs,
-    /// DDL has changed it on one of the sides.
+    /// DDL has changed the table on one of the sides.
     Altered,
     /// The stream may have lost a change, or a session has written past the fence.
     Disturbed,
-    /// Only its file is new, as after TRUNCATE or VACUUM FULL. Applications do that routinely, so a switch compares such a table itself.
+    /// Only the table's data file is new, as after TRUNCATE or VACUUM FULL. Applications do that routinely, so a
+    /// cutover or rollback compares such a table itself.
     NewFile,
 }
 
@@ -61,11 +62,11 @@ pub(crate) type Doubts = BTreeMap<String, Doubt>;
 #[derive(Serialize, Deserialize)]
 struct Record {
     stamp: Stamp,
-    /// `None` if the rows were equal under this stamp.
+    /// The reason why the table may differ, or `None` if its rows were equal under this stamp.
     doubt: Option<Doubt>,
 }
 
-/// The records of the tables of one stream.
+/// The verification state of each table of one stream.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Evidence(BTreeMap<String, Record>);
 
@@ -143,7 +144,8 @@ fn versions(server: &mut Server, stream: &str) -> Result<BTreeMap<String, Versio
     rows.iter().map(|row| Ok((row.parse(0)?, Version { definition: row.parse(1)?, file: row.parse(2)? }))).collect()
 }
 
-/// An error of the subscription counts, because the user may have resolved it by skipping a transaction.
+/// Returns a hash of the counts of events that may have affected any table. Subscription errors are included, because
+/// the user may have resolved one by skipping a transaction.
 fn incidents(stream: &mut Stream<'_>) -> Result<String> {
     let Stream { name, from, to, .. } = stream;
     let version = row_version(from);

@@ -38,7 +38,7 @@ fn define(body: &str, comment: &str) -> String {
     )
 }
 
-/// Creates the schema of the import `name`, with an open fence. A database has room for one.
+/// Creates the schema of the import `name`, with its write fence open. A database can have only one such schema.
 pub(crate) fn create(server: &mut Server, name: &str) -> Result<()> {
     let function = define("", "NULL");
     server.run(&format!(
@@ -73,7 +73,8 @@ pub(crate) fn gaps(server: &mut Server) -> Result<BTreeSet<String>> {
     )))
 }
 
-/// Gives every table its trigger. Each gets a transaction of its own, which cannot deadlock with the application.
+/// Adds the write fence's trigger to every table. Each table gets its own transaction, which cannot deadlock with the
+/// application.
 pub(crate) fn add_triggers(server: &mut Server) -> Result<()> {
     for table in gaps(server)? {
         let ddl = format!(
@@ -128,7 +129,7 @@ pub(crate) fn reopen(server: &mut Server) -> Result<()> {
     Ok(())
 }
 
-/// Ends the application's sessions, as far as our role may. Those of replication stay.
+/// Terminates the application's sessions, as far as the importing role is allowed to. Replication sessions remain.
 pub(crate) fn end_sessions(server: &mut Server) -> Result<()> {
     server.run(
         "DO $$DECLARE process int; BEGIN

@@ -18,22 +18,22 @@ pub(crate) fn with_relations(query: &str) -> String {
 pub(crate) struct Column {
     type_name: String,
     pub is_generated: bool,
-    /// Whether it is in the primary key.
+    /// Whether the column is part of the primary key.
     pub is_key: bool,
 }
 
 #[derive(PartialEq, Eq)]
 pub(crate) struct Relation {
-    /// Its `relkind`.
+    /// The relation's `relkind`.
     kind: char,
-    /// The tables that show its rows too, because it is their partition or child.
+    /// The tables that also show this relation's rows, because it is their partition or child.
     parents: BTreeSet<String>,
     /// The columns by their quoted names. Their order in the table may differ between the sides.
     columns: BTreeMap<String, Column>,
 }
 
 impl Relation {
-    /// Some of its columns, as a list in SQL.
+    /// Returns the columns that `includes` accepts, as an SQL list.
     pub fn list(&self, includes: impl Fn(&Column) -> bool) -> String {
         let chosen = self.columns.iter().filter(|(_, column)| includes(column));
         chosen.map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ")
@@ -113,11 +113,11 @@ impl Layout {
 /// The properties of a table of the source that decide how its rows can be moved.
 pub(crate) struct SourceTable {
     pub name: String,
-    /// The reason why its changes cannot be streamed under any replica identity that we could give it.
+    /// The reason why the table's changes cannot be streamed under any replica identity that the import could give it.
     pub obstacle: Option<String>,
-    /// Set if it has no replica identity: whether its setting is DEFAULT.
+    /// `Some` if the table has no replica identity. The value says whether its REPLICA IDENTITY setting is DEFAULT.
     pub missing_identity: Option<bool>,
-    /// Whether a foreign key of a logged table refers to it.
+    /// Whether a foreign key of a logged table refers to this table.
     pub is_referenced: bool,
     pub estimated_rows: u64,
 }

@@ -77,13 +77,14 @@ impl std::fmt::Display for Direction {
 
 /// The environment of a command.
 pub struct Context {
-    /// It decides which side is Alluvium. The role there must be a superuser.
+    /// The direction of the move, which determines the side that is Alluvium. The role on that side must be a
+    /// superuser.
     pub direction: Direction,
     /// The database that is moved.
     pub source: Address,
     /// The new database.
     pub target: Address,
-    /// Raising it makes the command fail at its next wait.
+    /// The command's interrupt. Raising it makes the command fail at its next wait.
     pub interrupt: Arc<Interrupt>,
     /// The receiver of messages about progress.
     pub report: fn(&str),

@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-/// The time between two lines.
+/// The interval between progress messages.
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// The source of lines about the progress of one step.
 pub struct Meter {
-    /// The text of an amount.
+    /// The function that formats an amount.
     unit: fn(u64) -> String,
     /// The first sample. Work that was done before it does not count for the rate.
     first: Option<(Instant, u64)>,

@@ -40,11 +40,11 @@ const REQUIRE_ONLY: &str = "
 /// The way in which a table of PostgreSQL is queried.
 #[derive(PartialEq, Eq)]
 enum Access {
-    /// Its owner is trusted.
+    /// The table is queried directly, because its owner is trusted.
     Direct,
-    /// The query runs in this function of its owner.
+    /// The query runs in the named function, which belongs to the table's owner.
     AsOwner(String),
-    /// Its owner cannot run the query, so its definitions are locked and inspected first.
+    /// The table's owner cannot run the query, so the table's definitions are locked and inspected first.
     Locked,
 }
 

@@ -22,21 +22,21 @@ const ATTRIBUTES: &str = "(SELECT string_agg(CASE WHEN is_set THEN word ELSE 'NO
         (rolcanlogin, 'LOGIN'), (rolreplication, 'REPLICATION'), (rolbypassrls, 'BYPASSRLS')) a (is_set, word))
     || ' CONNECTION LIMIT ' || rolconnlimit";
 
-/// The record of a definition.
+/// The record of a role or database property that has been applied.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Applied {
-    /// The hash of its statements; empty while it is unknown whether they have committed.
+    /// The hash of the definition's statements. It is empty while it is unknown whether they have committed.
     hash: String,
-    /// The statements that take it back.
+    /// The statements that undo the definition.
     undo: String,
-    /// The roles that it is about.
+    /// The roles that the definition concerns.
     roles: Vec<String>,
 }
 
-/// The present definitions of the source.
+/// The source's current roles, memberships and database properties.
 #[derive(Default)]
 pub(crate) struct Globals {
-    /// In the order in which they are applied. Several may have one label.
+    /// The definitions in the order in which they are applied. Several may share a label.
     pub definitions: Vec<Definition>,
     /// Warnings about the roles that will differ.
     pub findings: Vec<Finding>,
@@ -44,7 +44,8 @@ pub(crate) struct Globals {
 }
 
 impl Globals {
-    /// Reads them for the database of `target`. `address` is that of the source, and `applied` has the earlier ones by label.
+    /// Reads the source's roles and database properties, as definitions for the database of `target`. `address` is the
+    /// source's address. `applied` holds the previously applied definitions by label.
     pub fn read(
         source: &mut Server,
         target: &mut Server,
@@ -199,7 +200,8 @@ fn require_no_promotion(source: &mut Server, target: &mut Server, member: &str, 
     Ok(())
 }
 
-/// Replaces the `old` definitions with the labels `changed`, in one transaction. One whose successor is refused stays.
+/// Replaces the `old` definitions whose labels are in `changed`, in one transaction. A definition stays if its
+/// replacement is refused.
 fn apply(
     context: &Context,
     server: &mut Server,

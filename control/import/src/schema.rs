@@ -52,8 +52,8 @@ pub(crate) fn check_owners(
     Ok(findings)
 }
 
-/// The roles of the source whose code may run with any rights. The user of the command has the rights of both importing roles, and
-/// that of a managed service is often an ordinary `postgres`.
+/// Returns the roles of the source whose code may run with any privileges. The user of the command has the privileges
+/// of both importing roles. On a managed service, the importing role is often an ordinary role named `postgres`.
 fn administrators(source: &mut Server) -> Result<BTreeSet<String>> {
     source.names("SELECT rolname FROM pg_roles WHERE rolsuper OR rolname = current_user")
 }
@@ -80,7 +80,8 @@ pub(crate) fn check_authors(source: &mut Server, target: &mut Server, trusted: &
     Ok(findings)
 }
 
-/// Tries all definitions in an open transaction, and notes in the plan which of them are late or refused.
+/// Tries all definitions in an open transaction. Records in the plan which of them are refused, and which are created
+/// after the copy.
 pub(crate) fn try_all(scratch: &mut Server, definitions: &[Definition], plan: &mut Plan) -> Result<Vec<Finding>> {
     let mut findings = Vec::new();
     for is_late in [false, true] {

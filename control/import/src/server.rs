@@ -30,7 +30,7 @@ const UNLOGGED: [&str; 6] = [
 
 /// The time that a lock, a slot or the end of a session is waited for.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
-/// The time between two looks at a condition that writers may be waiting for.
+/// The interval between polls of a condition that writers may be waiting for.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The longest time for which a request for a table's lock holds up the application.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(200);
@@ -57,13 +57,13 @@ impl Side {
     }
 }
 
-/// See the module.
+/// A session at the source or the target, with settings that no default of a role or database can disturb.
 pub(crate) struct Server {
     client: Client,
     address: Address,
     interrupt: Arc<Interrupt>,
     pub side: Side,
-    /// Whether it is Alluvium rather than PostgreSQL.
+    /// Whether the server is Alluvium rather than PostgreSQL.
     pub is_alluvium: bool,
     /// The major version.
     pub version: u32,
@@ -222,7 +222,7 @@ impl Server {
         self.begin_on_busy_table(table, &format!("{ddl}; COMMIT"))
     }
 
-    /// Begins a transaction with statements that lock such a table.
+    /// Begins a transaction with statements that lock a table which the application is using.
     pub fn begin_on_busy_table(&mut self, table: &str, statements: &str) -> Result<()> {
         // The first lock blocks no reader or writer, and is awaited for long enough to cancel an autovacuum.
         let script = format!(

@@ -55,11 +55,11 @@ impl std::fmt::Display for Step {
 pub(crate) struct Plan {
     /// The source's system identifier, and the OID of its database.
     pub source_identity: String,
-    /// The identity of the target of an export. That of an import needs none, because it holds the state.
+    /// The identity of the target of an export. The target of an import needs none, because it holds the state.
     pub target_identity: Option<String>,
     /// The options of CREATE DATABASE; `None` if the database must survive an abort.
     pub database_options: Option<String>,
-    /// The labels of the definitions that follow the copy.
+    /// The labels of the definitions that are created after the rows have been copied.
     pub late: BTreeSet<String>,
     /// The labels of the definitions that are not imported.
     pub refused: BTreeSet<String>,
@@ -71,13 +71,13 @@ pub(crate) struct Plan {
     pub identities: BTreeMap<String, bool>,
     /// A hash of each definition of the source, by label.
     pub definitions: BTreeMap<String, String>,
-    /// The knowledge about the rows of the tables that the target follows.
+    /// The verification state of the tables that are replicated to the target.
     pub evidence: Evidence,
-    /// The same for the way back.
+    /// The verification state of the tables that are replicated back to the source.
     pub way_back_evidence: Evidence,
     /// The roles and the properties of the database that the target has been given, by label.
     pub globals: BTreeMap<String, Applied>,
-    /// Those that the target had at the cutover, if there is a way back.
+    /// The roles and database properties that the target had at the cutover, if there is reverse replication.
     pub target_globals: BTreeMap<String, Applied>,
     /// Whether the source follows the target after the cutover.
     pub has_way_back: bool,
@@ -90,13 +90,13 @@ pub(crate) struct Plan {
 /// The session in [`STATE_DATABASE`]. It ignores the command's interrupt, so that it can record the failure.
 pub(crate) struct Registry {
     pub server: Server,
-    /// It names the table.
+    /// The direction of the move, which selects the table `imports` or `exports`.
     direction: Direction,
     /// The name of the moved database on this server, as a literal.
     key: String,
 }
 
-/// A row of the table.
+/// The stored state of one import or export: a row of `imports` or `exports`.
 pub(crate) struct State {
     pub registry: Registry,
     pub name: String,
@@ -165,7 +165,8 @@ impl Registry {
         Ok(registry)
     }
 
-    /// Takes the lock. It waits briefly, for the session of a command that has just been killed.
+    /// Takes the import's lock. It waits briefly, in case the session of a command that has just been killed still
+    /// holds the lock.
     pub fn locked(mut self) -> Result<Self> {
         let lock = format!("SELECT pg_advisory_lock(hashtextextended({}, 0))", self.key);
         match self.server.run(&format!("BEGIN; SET LOCAL lock_timeout = '2s'; {lock}; COMMIT")) {
@@ -273,7 +274,8 @@ impl State {
         server.run(&format!("UPDATE public.{direction}s SET {assignments}, updated_at = now() WHERE database = {key}"))
     }
 
-    /// Runs `work` in a session of the target outside its database, which can so be created or dropped.
+    /// Runs `work` in a session on the target server outside the moved database, so that `work` can create or drop that
+    /// database.
     pub fn beside_target<T>(&mut self, context: &Context, work: impl FnOnce(&mut Registry) -> Result<T>) -> Result<T> {
         let Some(identity) = &self.plan.target_identity else { return work(&mut self.registry) };
         let mut target = Registry::without_state(context)?;

@@ -17,11 +17,12 @@ use crate::{Address, Context, failure, now};
 pub(crate) const ERROR_TEXT: &str = "nullif(concat_ws('; ', error_message, error_detail, 'table ' || error_table,
     'key ' || error_key, 'position ' || error_lsn), '')";
 
-/// Writes are paused once the subscriber needs less than this to catch up, or after so many rounds.
+/// Writes are paused once the subscriber needs less than this time to catch up, or after `MAX_ROUNDS` rounds.
 const SMALL_LAG: Duration = Duration::from_millis(200);
 const MAX_ROUNDS: usize = 10;
 
-/// See the module.
+/// The publication, slot and subscription that carry the changes of one side to the other. All three have the same
+/// name.
 pub(crate) struct Stream<'a> {
     pub context: &'a Context,
     pub name: String,
@@ -85,7 +86,8 @@ impl Stream<'_> {
         self.to.run(&format!("CREATE SUBSCRIPTION {name} CONNECTION {connection} PUBLICATION {name} WITH ({options})"))
     }
 
-    /// The tables whose changes it carries. A table that was dropped and created again is not among them.
+    /// Returns the tables whose changes the stream carries. A table that was dropped and created again is not among
+    /// them.
     pub fn tables(&mut self) -> Result<BTreeSet<String>> {
         let name = &self.name;
         let published = self.from.names(&with_relations(&format!(
@@ -217,7 +219,7 @@ impl Stream<'_> {
         Ok(())
     }
 
-    /// Drops all of it that exists.
+    /// Drops the stream's subscription, slot and publication, as far as they exist.
     pub fn remove(&mut self) -> Result<()> {
         unsubscribe(self.to, &self.name)?;
         unpublish(self.from, &self.name)
@@ -265,7 +267,7 @@ pub(crate) fn unsubscribe(subscriber: &mut Server, name: &str) -> Result<()> {
     Ok(())
 }
 
-/// Drops a slot and its publication, and the role that reads those of the target.
+/// Drops a slot and its publication, and the role that was created to read them, if there is one.
 pub(crate) fn unpublish(publisher: &mut Server, name: &str) -> Result<()> {
     drop_slot(publisher, name)?;
     publisher.run(&format!("DROP PUBLICATION IF EXISTS {name}, {name}_limits"))?;

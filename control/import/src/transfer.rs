@@ -12,9 +12,9 @@ use crate::server::Server;
 use crate::stream::Stream;
 use crate::{failure, reading};
 
-/// The sequences of one transaction, each of which takes a lock.
+/// The number of sequences that are handled in one transaction. Each takes a lock.
 const SEQUENCES_PER_BATCH: usize = 500;
-/// The rows that are gathered for one write to the socket.
+/// The bytes of rows that are buffered for one write to the socket.
 const COPY_BYTES: usize = 64 << 10;
 
 /// Copies the positions of the sequences that differ.
@@ -103,8 +103,9 @@ pub(crate) fn replace_rows(from: Option<&mut Server>, to: &mut Server, name: &st
     to.run(&after)
 }
 
-/// Keeps a name from passing to another role's table until the transaction ends. The lock of a table does not keep its schema from being
-/// renamed. A change of that schema's privileges does, so its owner is granted one that owners have by default.
+/// Keeps a table's name from passing to another role's table until the transaction ends. A table lock does not prevent
+/// a rename of the schema, but a change of the schema's privileges does. The schema's owner is therefore granted a
+/// privilege that owners have by default.
 fn pin_name(server: &mut Server, table: &str) -> Result<()> {
     // GRANT only warns if the importing role lacks the rights of the schema's owner.
     let renamers = server.names(&format!(

@@ -14,11 +14,11 @@ use futures::future::BoxFuture;
 use crate::encryption::{check_if_reachable, has_log};
 use crate::store::{S3Arguments, probe_key};
 
-/// Between two warnings.
+/// The interval between warnings that the log's leader is not archiving.
 const REMINDER: Duration = Duration::from_secs(60);
 /// Log that page servers have stored stays in the archive for this long, for backups that are under way.
 const RETENTION_DELAY: Duration = Duration::from_secs(120);
-/// Longest pause of the archiver while the store is away.
+/// The maximum backoff of the archiver while the store is unavailable.
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 const LEAST_LAG: Duration = Duration::from_millis(100);
 /// A process that stops waits this long for the last commits to be archived.
@@ -51,12 +51,13 @@ impl StoreOptions {
         Ok(Stores { archive: archive.unwrap_or_else(|| objects.clone()), objects })
     }
 
-    /// Opens the stores without asking them anything; `None` without `--store`.
+    /// Opens the stores without sending any request. Returns `None` without `--store`.
     pub fn open(&self) -> Result<Option<Stores>, CommandError> {
         self.store.as_ref().map(|url| self.with_archive(self.s3.open(url)?)).transpose()
     }
 
-    /// The same for a process that may write to them later.
+    /// Opens the stores for a process that may write to them later, and checks them in the background. Returns `None`
+    /// without `--store`.
     pub fn open_without_waiting(&self) -> Result<Option<Stores>, CommandError> {
         let Some(stores) = self.open()? else { return Ok(None) };
         for (url, store) in [(&self.store, &stores.objects), (&self.archive, &stores.archive)] {
@@ -98,8 +99,8 @@ pub struct ArchiveArguments {
 }
 
 impl ArchiveArguments {
-    /// The archive's settings. `local` is the URL of the store of a process that was given none. The store is not asked anything
-    /// yet: while it is away, log nodes run without it.
+    /// Returns the archive's settings. `local` is the URL of the store to use if the options name none. No request is
+    /// sent yet, because log nodes keep running while the store is unavailable.
     pub fn archive(&self, local: Option<&str>) -> Result<Option<Archive>, CommandError> {
         let StoreOptions { store, archive, s3 } = &self.stores;
         let Some(url) = archive.as_deref().or(store.as_deref()).or(local).filter(|_| !self.no_archive) else {
@@ -136,12 +137,13 @@ pub struct Archive {
 }
 
 impl Archive {
-    /// Its store.
+    /// Returns the archive's object store.
     pub fn store(&self) -> &ObjectStore {
         &self.config.store
     }
 
-    /// Refuses a wrong key before the log in `directory` is begun with it. A log that exists has a ring of its own for that.
+    /// Refuses a wrong key before a new log in `directory` is created with it. An existing log is checked against its
+    /// own key ring.
     pub async fn check_key_of_new_log(&self, directory: &Path) -> Result<(), CommandError> {
         if has_log(directory) { Ok(()) } else { check_if_reachable(self.store()).await }
     }
@@ -165,14 +167,16 @@ pub fn read_from(store: &LogStore, archive: Option<&Archive>) {
     }
 }
 
-/// Starts archiving at once, until the result is dropped. That resolves only when the archive cannot be used, with the reason.
+/// Starts archiving at once, and continues until the returned future is dropped. The future resolves, with the reason,
+/// only if the archive cannot be used.
 pub fn start(store: &LogStore, archive: Option<Archive>) -> BoxFuture<'_, CommandError> {
     let Some(Archive { url, config }) = archive else { return Box::pin(watch_for_an_archive(store)) };
     let mut archiver = Archiver::start(store, config);
     Box::pin(async move { command_error!("archiving WAL to {url}: {}", archiver.ended().await) })
 }
 
-/// Without an archiver on the leader the log of a cluster that has an archive grows until it reaches its budget.
+/// Warns periodically if the cluster has an archive, but this node leads the log without archiving. The log then grows
+/// until it reaches its budget.
 async fn watch_for_an_archive(store: &LogStore) -> CommandError {
     let metadata = store.metadata();
     loop {

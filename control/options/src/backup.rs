@@ -37,7 +37,7 @@ pub struct BackupS3Arguments {
 }
 
 impl BackupS3Arguments {
-    /// These options, and for the rest those of the database's store.
+    /// Returns these options, with the missing ones taken from the database's store.
     pub fn or(&self, store: &S3Arguments) -> S3Arguments {
         let either = |own: &Option<String>, other: &Option<String>| {
             own.clone().or(other.clone()).filter(|text| !text.is_empty())
@@ -90,7 +90,7 @@ pub struct BackupArguments {
     standby_address: Vec<String>,
 }
 
-/// Opens a store of backups for reading: nothing is asked or written.
+/// Opens a backup store for reading, without sending any request.
 pub fn open_backups(s3: &S3Arguments, url: &str) -> Result<BackupStore, CommandError> {
     Ok(BackupStore::new(s3.open(url)?, renewal().archive))
 }
@@ -103,8 +103,8 @@ impl BackupTarget {
 }
 
 impl BackupArguments {
-    /// The service of a process that knows the database's `stores`. A continuous backup starts at once. A store of backups that is
-    /// away keeps no process from starting.
+    /// Starts the backup service of a process that knows the database's `stores`. A continuous backup starts at once.
+    /// An unavailable backup store does not prevent the process from starting.
     pub fn serve(
         &self,
         log: Arc<dyn LogClient>,
@@ -150,7 +150,7 @@ impl BackupArguments {
 /// Opens backups in a child process, which reads the key anew, and whose tiers share neither memory nor metrics with this one's.
 struct ChildInspector {
     backups: Option<(String, S3Arguments, KeyCheck)>,
-    /// `None`: the log is in this process.
+    /// The cluster of the log service, or `None` if the log runs in this process.
     cluster: Option<Cluster>,
 }
 
@@ -191,7 +191,7 @@ impl Inspector for ChildInspector {
         key_check.run(is_forced).await
     }
 
-    /// The metrics need no token, so none is sent to another region.
+    /// Fetches the metrics of a process. They need no token, so none is sent to another region.
     async fn fetch_metrics(&self, address: &str) -> Result<String, BackupError> {
         let unavailable = |error: http::HttpError| BackupError::Unavailable(error.to_string());
         let secret = self.cluster.as_ref().map(|cluster| cluster.secret.clone()).unwrap_or_default();

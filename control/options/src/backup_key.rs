@@ -13,9 +13,9 @@ use tokio::time::Instant;
 
 use crate::encryption::EncryptionArguments;
 
-/// The time for which a key that has opened the store is trusted to do so, unless its file changes.
+/// The time for which a successful key check is cached, unless the key file changes.
 const PASS_LASTS: Duration = Duration::from_secs(3600);
-/// The same for a failure, which a rotation by another process can end.
+/// The time for which a failed key check is cached. A rotation by another process can resolve the failure.
 const FAILURE_LASTS: Duration = Duration::from_secs(30);
 
 /// The last attempt to open the key ring.
@@ -27,7 +27,7 @@ struct Attempt {
     outcome: Result<(), BackupError>,
 }
 
-/// See the module.
+/// A check that the master key, freshly read from its file or command, still opens the backup store.
 pub struct KeyCheck {
     encryption: EncryptionArguments,
     url: String,
@@ -41,8 +41,9 @@ impl KeyCheck {
         KeyCheck { encryption, url: url.to_owned(), store, last: Mutex::default() }
     }
 
-    /// See [`alluvium_backup::Inspector::check_key`]. A key file is read at each call. A key command, which may be a paid request, and
-    /// the store are asked only when the last answer has run out.
+    /// Checks that the current master key opens the key ring of the backup store. A key file is read at each call. The
+    /// store and a key command, which may be a paid request, are used only if `is_forced` or if the cached result is no
+    /// longer valid.
     pub async fn run(&self, is_forced: bool) -> Result<(), BackupError> {
         let is_recent =
             |last: &Attempt| last.at.elapsed() < if last.outcome.is_ok() { PASS_LASTS } else { FAILURE_LASTS };

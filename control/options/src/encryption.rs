@@ -24,13 +24,15 @@ const MAX_TEXT_BYTES: u64 = 64 << 10;
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval at which a process reads the key ring of a place that it writes to, to encrypt with the newest data key.
 const REFRESH_EVERY: Duration = Duration::from_secs(10);
-/// The same for a store that it does not write to. The read repairs a damaged copy of the ring.
+/// The interval at which a process reads the key ring of a store that it does not write to. The read repairs a damaged
+/// copy of the ring.
 const IDLE_REFRESH_EVERY: Duration = Duration::from_secs(3600);
-/// A store that takes longer to show its ring is away. The key is then checked at its first use.
+/// The timeout for reading a store's key ring. After it, the store counts as unavailable, and the key is checked at its
+/// first use.
 const STORE_ANSWERS_WITHIN: Duration = Duration::from_secs(1);
-/// Pause between two questions to a log that has not published its keys.
+/// The interval at which a log that has not published its keys is polled.
 const ASK_LOG_EVERY: Duration = Duration::from_millis(50);
-/// Further pause after a question that the log has not answered.
+/// The additional pause after a request that the log has not answered.
 const LOG_RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// The source of the master keys. An empty variable names none.
@@ -67,7 +69,7 @@ fn read_file(path: &str) -> Result<String, CommandError> {
     std::fs::File::open(path).and_then(read_bounded).with_context(|| format!("cannot read {path}"))
 }
 
-/// The output of a command. No error quotes either of them.
+/// Runs a command, and returns its output. Errors quote neither the command nor its output.
 fn run_command(command: &str, timeout: Duration) -> Result<String, CommandError> {
     let failed = |error: std::io::Error| command_error!("cannot run the key command: {error}");
     let started = Command::new("sh").args(["-c", command]).stdin(Stdio::null()).stdout(Stdio::piped()).spawn();
@@ -96,7 +98,8 @@ impl EncryptionArguments {
         EncryptionArguments { encryption_key_file: path, ..EncryptionArguments::default() }
     }
 
-    /// The master keys, which the first call reads. From then on a process that has any encrypts its local files.
+    /// Returns the master keys, which the first call reads. From then on, a process that has master keys encrypts its
+    /// local files.
     pub fn masters(&self) -> Result<Option<MasterKeys>, CommandError> {
         let load = || {
             let masters = self.read_masters().context("cannot load the encryption key")?;
@@ -126,7 +129,7 @@ impl EncryptionArguments {
         }
     }
 
-    /// The same options, whose [`EncryptionArguments::masters`] reads the keys anew.
+    /// Returns a copy of the options for which `EncryptionArguments::masters` reads the keys again.
     pub fn unread(&self) -> EncryptionArguments {
         EncryptionArguments { loaded: Arc::default(), ..self.clone() }
     }
@@ -187,8 +190,8 @@ impl EncryptionArguments {
         })
     }
 
-    /// Refuses a key that is wrong, missing or not expected in the cluster of `log`. A process may have no store that would tell.
-    /// It waits for as long as the log does not answer.
+    /// Refuses a key that is wrong, missing or not expected in the cluster of `log`. A process may have no store
+    /// against which to check the key. Waits for as long as the log does not respond.
     pub async fn check_against_log(&self, log: &RemoteLog) -> Result<(), CommandError> {
         let own = self.masters()?.map(|masters| masters.fingerprints());
         loop {
@@ -233,7 +236,7 @@ pub fn has_log(directory: &Path) -> bool {
     entries.any(|entry| entry.file_name().to_str().and_then(parse_file_name).is_some())
 }
 
-/// Refuses a key that is wrong for a store, in a process that must start while the store is away.
+/// Refuses a key that is wrong for a store, in a process that must start even if the store is unavailable.
 pub async fn check_if_reachable(store: &ObjectStore) -> Result<(), CommandError> {
     match tokio::time::timeout(STORE_ANSWERS_WITHIN, store.check_key()).await {
         Ok(Err(refusal @ ObjectError::Url { .. })) => Err(refusal.into()),
@@ -241,7 +244,8 @@ pub async fn check_if_reachable(store: &ObjectStore) -> Result<(), CommandError>
     }
 }
 
-/// Has a ring read before writes, and at least once in `interval`, for as long as it is in use.
+/// Keeps a key ring up to date while it is in use. The ring is reread before writes, and at least once in each
+/// `interval`.
 fn follow(ring: &Arc<KeyRing>, interval: Duration) {
     let ring = Arc::downgrade(ring);
     tokio::spawn(async move {

@@ -19,7 +19,8 @@ use super::encryption::EncryptionArguments;
 const READ_FILE_EVERY: Duration = Duration::from_secs(10);
 /// The interval at which a key command is run. A key management service charges for each call.
 const RUN_COMMAND_EVERY: Duration = Duration::from_secs(60 * 60);
-/// A store that takes longer to show its ring is away. The ring then counts as it was last seen.
+/// The timeout for reading a store's key ring. After it, the store counts as unavailable, and the last known state of
+/// the ring is used.
 const STORE_ANSWERS_WITHIN: Duration = Duration::from_secs(5);
 
 /// The key rings that a process has opened, with their places. Clones share them.

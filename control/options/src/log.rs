@@ -48,7 +48,8 @@ pub struct SecretOptions {
 type CertificateFiles = [Vec<u8>; 3];
 
 impl SecretOptions {
-    /// Reads the secret. A process that listens at `addresses` may do without only if all of them are on loopback.
+    /// Reads the cluster secret. A process that listens at `addresses` may run without a secret only if all of them are
+    /// on loopback.
     pub fn read(&self, addresses: &[String]) -> Result<Secret, CommandError> {
         let secret = self.read_token(addresses)?;
         match self.certificates()? {
@@ -103,7 +104,7 @@ fn read_secret(path: &Path) -> Result<Secret, CommandError> {
     Ok(secret)
 }
 
-/// Host of `host:port`, when it is a loopback address or `localhost`.
+/// Returns whether the host in `host:port` is a loopback address or `localhost`.
 fn is_loopback(address: &str) -> bool {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']');

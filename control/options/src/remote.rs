@@ -18,7 +18,7 @@ pub struct ClusterArguments {
 }
 
 impl ClusterArguments {
-    /// For a command whose `--log` is optional.
+    /// Builds the arguments for a command whose `--log` is optional.
     pub fn new(log: Vec<String>, secret: SecretOptions) -> ClusterArguments {
         ClusterArguments { log, secret }
     }

@@ -18,9 +18,10 @@ use crate::encryption::EncryptionArguments;
 /// Attempts of [`S3Arguments::check_in_background`], and the pause between them.
 const CHECKS: (usize, Duration) = (120, Duration::from_secs(5));
 
-/// A store that has not passed its check by then is taken to be away, and the process starts without it.
+/// The time after which a store that has not passed its check counts as unavailable. The process then starts without
+/// it.
 const CHECKED_WITHIN: Duration = Duration::from_secs(2);
-/// The pause between two checks of a store that is away.
+/// The interval between checks of an unavailable store.
 const CHECK_AGAIN_AFTER: Duration = Duration::from_millis(500);
 
 /// The failure of a store's check.
@@ -74,7 +75,8 @@ impl StoreArguments {
         self.s3.open_checked(&self.store).await
     }
 
-    /// Opens a store that may be away, and returns the rest of its check. The store must not be used before that has passed.
+    /// Opens a store that may be unavailable, and also returns its pending check. The store must not be used before
+    /// that check has passed.
     pub async fn open_through_outage(&self) -> Result<(ObjectStore, StoreCheck), CommandError> {
         let store = self.s3.open(&self.store)?;
         let check = self.s3.clone().check_when_reachable(self.store.clone(), store.clone());
@@ -88,14 +90,14 @@ impl StoreArguments {
     }
 }
 
-/// Below which conditional PUT is to be tried out, for a store where that must be done.
+/// Returns a random key under which to test conditional PUT, if the store needs that test.
 pub fn probe_key(url: &str) -> Option<String> {
     #[expect(clippy::disallowed_methods, reason = "a key that nobody else uses")]
     is_bucket_url(url).then(|| format!("probe/{:032x}", rand::random::<u128>()))
 }
 
 impl S3Arguments {
-    /// Opens a store without asking it anything. To be called within a tokio runtime.
+    /// Opens a store without sending any request. Call this within a tokio runtime.
     pub fn open(&self, url: &str) -> Result<ObjectStore, CommandError> {
         self.encryption.protect(url, self.connect(url)?)
     }
@@ -124,7 +126,8 @@ impl S3Arguments {
         self.check(url, &store).await.map(|()| store).map_err(|unusable| unusable.reason)
     }
 
-    /// The same check for a process that must start while the store is away. A failure is a warning.
+    /// Runs the check of `open_checked` in the background, for a process that must start even if the store is
+    /// unavailable. A failure is logged as a warning.
     pub fn check_in_background(&self, url: &str, store: ObjectStore) {
         let s3 = self.clone();
         let url = url.to_owned();
@@ -209,7 +212,8 @@ pub fn read_credentials(path: &Path) -> Result<String, CommandError> {
     std::fs::read_to_string(path).with_context(|| format!("cannot read the credentials in {}", path.display()))
 }
 
-/// Variables by which Amazon's tools find credentials. Any of them is enough here: what is wrong with it is told when it is used.
+/// The environment variables through which Amazon's tools find credentials. Any one of them is accepted here, and a bad
+/// value is reported when it is used.
 const CREDENTIAL_VARIABLES: [&str; 5] = [
     "AWS_ACCESS_KEY_ID",
     "AWS_WEB_IDENTITY_TOKEN_FILE",

@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
-/// The lowest limit of this process's control groups and their ancestors. `files` are its names in versions 1 and 2, and `groups` is
-/// the text of `/proc/self/cgroup`. A container may see its own group as the root, which is among the ancestors.
+/// Returns the lowest limit among this process's control groups and their ancestors. `files` holds the names of the
+/// limit's file in cgroup versions 1 and 2. `groups` is the text of `/proc/self/cgroup`. A container may see its own
+/// group as the root, which counts as an ancestor.
 pub fn lowest_limit(groups: &str, root: &Path, controller: &str, files: [&str; 2]) -> Option<u64> {
     let limits = groups.lines().filter_map(|line| {
         let (controllers, group) = line.split_once(':')?.1.split_once(':')?;

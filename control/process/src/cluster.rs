@@ -17,9 +17,9 @@ use async_trait::async_trait;
 
 use crate::{CommandError, Context, shell};
 
-/// A page server answers questions about jobs at once.
+/// The timeout for requests about compaction jobs, which a page server answers immediately.
 const JOBS_TIMEOUT: Duration = Duration::from_secs(3);
-/// A batch of pages that gets no answer for this long counts as unanswered. Longer than a page server waits for the log.
+/// The timeout for a batch of pages. It is longer than a page server waits for the log.
 const PAGES_TIMEOUT: Duration = Duration::from_secs(35);
 /// A log node that takes no connection within this time is down.
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
@@ -53,7 +53,8 @@ impl Cluster {
         Operator::new(id.to_owned(), self.secret.clone(), self.log.clone())
     }
 
-    /// Fails unless the log is known to be down. For `is_known`, see [`alluvium_backup::confirm_no_leader`].
+    /// Fails unless the log is known to be down. With `is_known`, the caller holds a stopped node of this log, so no
+    /// node has to respond.
     pub async fn confirm_no_leader(&self, is_known: bool) -> Result<(), CommandError> {
         alluvium_backup::refuse_running_log(&*self.log()?).await?;
         let observer = &self.log_operator("");
@@ -64,7 +65,8 @@ impl Cluster {
         alluvium_backup::confirm_no_leader(&self.log, is_known, ask).await.map_err(CommandError::from)
     }
 
-    /// The same for a writer. It prefers the log node on its own machine as the leader, if there is one.
+    /// Returns a client of the log service for a writer. It prefers the log node `near` as the leader, or else the node
+    /// on its own machine, if there is one.
     pub fn log_of_writer(&self, near: Option<&str>) -> Result<Arc<RemoteLog>, CommandError> {
         self.open_log(near.map(str::to_owned).or_else(|| on_this_machine(&self.log)).unwrap_or_default(), true)
     }
@@ -88,13 +90,13 @@ impl Cluster {
         }
     }
 
-    /// The jobs of one page server.
+    /// Returns a client for the compaction jobs of one page server.
     pub fn jobs(&self, address: &str) -> Result<Arc<dyn JobSource>, CommandError> {
         let channel = self.secret.channel(&shell::endpoint(address, "a page server")?);
         Ok(Arc::new(GrpcJobs::new(channel, &self.secret, JOBS_TIMEOUT)))
     }
 
-    /// One page server.
+    /// Returns a client for one page server.
     pub fn page_server(&self, address: &str) -> Result<GrpcPageClient, CommandError> {
         let channel = self.secret.channel(&shell::endpoint(address, "a page server")?);
         Ok(GrpcPageClient::new(channel, &self.secret, PAGES_TIMEOUT))
@@ -123,7 +125,7 @@ fn on_this_machine(addresses: &[String]) -> Option<String> {
     local.next().is_none().then(|| first.clone())
 }
 
-/// A page server that gave an address which is none.
+/// The client for a page server that has published an invalid address.
 struct Unreachable(CommandError);
 
 impl Unreachable {

@@ -47,14 +47,14 @@ impl DataDirectory {
         Ok(Self { path: path.to_owned(), _lock: lock })
     }
 
-    /// A directory inside, created if need be.
+    /// Returns a subdirectory, which is created if it is missing.
     pub fn sub(&self, name: &str) -> Result<PathBuf, CommandError> {
         let path = self.path.join(name);
         std::fs::create_dir_all(&path).with_context(|| format!("cannot create {}", path.display()))?;
         std::path::absolute(&path).with_context(|| format!("cannot resolve {}", path.display()))
     }
 
-    /// The same without what an earlier process has left in it.
+    /// Returns an empty subdirectory. Anything that an earlier process has left in it is removed.
     pub fn emptied(&self, name: &str) -> Result<PathBuf, CommandError> {
         let path = self.sub(name)?;
         let failed = |error: std::io::Error| command_error!("cannot empty {}: {error}", path.display());

@@ -27,8 +27,8 @@ pub enum HttpError {
     },
 }
 
-/// Requests carry tokens, so they go to the named address only. Each has a connection of its own: a pooled one may lead to a
-/// process that has been replaced.
+/// Returns the builder for HTTP clients. Requests carry tokens, so they go only to the named address. Each request has
+/// its own connection, because a pooled connection may lead to a process that has been replaced.
 fn builder() -> ClientBuilder {
     // Fails only if it is installed already.
     let _ = rustls::crypto::ring::default_provider().install_default();

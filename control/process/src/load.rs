@@ -7,10 +7,10 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 const LOOK_EVERY: Duration = Duration::from_secs(2);
-/// Others are told of changes only: each costs the log a write.
+/// The smallest change of the CPU load that is published. Each update costs a write to the log.
 const WORTH_TELLING: f64 = 0.1;
 
-/// Time that all threads of this process have worked.
+/// Returns the CPU time of all threads of this process.
 pub fn worked() -> Duration {
     // SAFETY: all zeros is a valid value of this structure of numbers.
     let mut usage: libc::rusage = unsafe { std::mem::zeroed() };

@@ -16,7 +16,8 @@ use uuid::Uuid;
 
 use crate::{CommandError, Context};
 
-/// Starts it, and returns once the branch `main` is served. The task ends only with a reason to stop the process.
+/// Starts the page server, and returns once the branch `main` is served. The returned task ends only with a reason to
+/// stop the process.
 pub fn start<'a>(
     config: PageServerConfig,
     objects: &'a ObjectStore,

@@ -6,15 +6,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use super::cgroup;
 use crate::{CommandError, size};
 
-/// The sum of all [`Extra`].
+/// The total size of all `Extra` reservations.
 static EXTRA_BYTES: AtomicU64 = AtomicU64::new(0);
 
-/// `--memory` of a process that runs statements.
+/// Parses `--memory` for a process that runs statements.
 pub fn parse(text: &str) -> Result<u64, CommandError> {
     parse_or(text, 1 << 30)
 }
 
-/// `--memory` of a page server.
+/// Parses `--memory` for a page server.
 pub fn parse_for_pages(text: &str) -> Result<u64, CommandError> {
     parse_or(text, 512 << 20)
 }
@@ -35,7 +35,7 @@ fn own_container_limit() -> Option<u64> {
 pub struct Extra(u64);
 
 impl Extra {
-    /// Takes as much as there is, up to `memory_bytes`, the value of `--memory`.
+    /// Reserves as much spare memory as there is, up to `memory_bytes`, the value of `--memory`.
     pub fn take(memory_bytes: u64) -> Self {
         let info = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
         let line = info.lines().find_map(|line| line.strip_prefix("MemAvailable:"));
@@ -57,7 +57,8 @@ impl Drop for Extra {
     }
 }
 
-/// The part of `reachable_bytes` that a further compute can have. Each size needs half as much again, as with `auto`.
+/// Returns the part of `reachable_bytes` that a further compute can have. Each memory size needs 50% of headroom, as
+/// with `auto`.
 fn spare_bytes(memory_bytes: u64, reachable_bytes: u64, taken_bytes: u64) -> u64 {
     (reachable_bytes / 3 * 2).saturating_sub(memory_bytes).min(memory_bytes).saturating_sub(taken_bytes)
 }
@@ -69,7 +70,7 @@ fn container_limit(groups: &str, root: &Path) -> Option<u64> {
     limit.filter(|bytes: &u64| *bytes < 1 << 60)
 }
 
-/// Makes statements fail that would take the process beyond so many bytes.
+/// Makes statements fail if they would take the process beyond `memory_bytes`.
 pub fn limit_statements(memory_bytes: u64) {
     alluvium_base::memory::set_limit(memory_bytes, || {
         Some(resident_bytes()?.saturating_sub(EXTRA_BYTES.load(Ordering::Relaxed)))

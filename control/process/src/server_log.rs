@@ -18,7 +18,7 @@ use tracing_subscriber::EnvFilter;
 
 use crate::{CommandError, command_error};
 
-/// A queue of this size is full. The writer holds at most one more.
+/// The size at which the queue of log lines is full. The writer holds at most one more such queue.
 const QUEUE_LIMIT_BYTES: usize = 4 << 20;
 /// The longest wait in [`flush`].
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -30,7 +30,7 @@ static IS_JSON: AtomicBool = AtomicBool::new(false);
 
 struct Queue {
     text: Vec<u8>,
-    /// Lines that would have followed `text`.
+    /// The number of lines that were dropped after `text`.
     dropped_lines: u64,
     is_writing: bool,
 }
@@ -136,7 +136,7 @@ pub fn banner_line(line: std::fmt::Arguments<'_>) {
     let _ = writeln!(std::io::stdout(), "{line}");
 }
 
-/// [`banner_line`] with the arguments of `println!`.
+/// Writes a line of a banner, with the same arguments as `println!`.
 #[macro_export]
 macro_rules! say {
     ($($argument:tt)*) => { $crate::server_log::banner_line(format_args!($($argument)*)) };

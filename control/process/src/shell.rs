@@ -24,7 +24,7 @@ pub const POSTGRES_EPOCH_US: i64 = 946_684_800_000_000;
 /// The default cluster name.
 pub const CLUSTER: &str = "main";
 
-/// A connection between tiers that does not come about in this time counts as failed.
+/// The timeout for establishing a connection between tiers.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// HTTP/2 flow control: a batch of pages, 8 MiB, must arrive without waiting for a window update.
 const RECEIVE_WINDOW_BYTES: u32 = 16 << 20;
@@ -38,8 +38,8 @@ pub fn run<F: Future<Output = Result<(), CommandError>>>(blocking_threads: usize
     run_with(std::thread::available_parallelism().map_or(1, usize::from), blocking_threads, work)
 }
 
-/// The same with so many workers: a tier whose work is done by threads of its own needs few, and each that sleeps costs a
-/// wake-up.
+/// Runs a subcommand to its end on a runtime with `workers` workers. A tier that does its work on its own threads needs
+/// few workers, and each sleeping worker costs a wake-up.
 pub fn run_with<F: Future<Output = Result<(), CommandError>>>(
     workers: usize,
     blocking_threads: usize,
@@ -79,8 +79,8 @@ pub fn check_memory(memory_bytes: u64, least_bytes: u64) -> Result<(), CommandEr
     Ok(())
 }
 
-/// How calls to the object store are repeated: six trials, about six seconds in all; half of each pause is random, so that
-/// clients do not retry in step.
+/// Returns the retry policy for the object store: six attempts, about six seconds in all. Half of each pause is random,
+/// so that clients do not retry in step.
 pub fn retry_policy() -> RetryPolicy {
     RetryPolicy::new(6, |retry| {
         let longest_ms = 100u64 << retry.min(6);
@@ -104,7 +104,8 @@ pub fn clock_since_1970() -> u64 {
     u64::try_from(now.tv_sec).unwrap_or(0) * 1_000_000 + u64::try_from(now.tv_nsec).unwrap_or(0) / 1000
 }
 
-/// Listens, or says which option to change. The returned address has the assigned port in place of 0.
+/// Listens at an address. An error names the option to change. The returned address has the assigned port in place
+/// of 0.
 pub async fn bind(address: SocketAddr, option: &str) -> Result<(TcpListener, SocketAddr), CommandError> {
     let listener = TcpListener::bind(address).await.map_err(|error| match error.kind() {
         std::io::ErrorKind::AddrInUse => {
@@ -134,13 +135,13 @@ fn host_name() -> Option<String> {
     Some(std::ffi::CStr::from_bytes_until_nul(&name).ok()?.to_string_lossy().into_owned())
 }
 
-/// How others reach a process that listens at an address.
+/// Returns the address at which other processes reach a process that listens at `address`.
 pub fn reachable(address: SocketAddr) -> String {
     if address.ip().is_unspecified() { own_name(address) } else { address.to_string() }
 }
 
-/// Takes an address without listening at it: connections are refused until [`listen_at`] does. Others of this process may
-/// share it, if all of them say so.
+/// Binds an address without listening, so that connections are refused until `listen_at` is called. Other sockets of
+/// this process may share the address, if all of them ask for that.
 pub fn reserve(address: SocketAddr) -> Result<(TcpSocket, SocketAddr), CommandError> {
     let cannot = |error| command_error!("cannot use {address}: {error}");
     // Another process could share it, too, and would get some of the connections.
@@ -149,7 +150,8 @@ pub fn reserve(address: SocketAddr) -> Result<(TcpSocket, SocketAddr), CommandEr
     Ok((socket, address))
 }
 
-/// Listens at an address that this process has already had. Of a shared one, each connection goes to one listener.
+/// Listens at an address that this process has bound before. If the address is shared, each connection goes to one of
+/// its listeners.
 pub fn listen_at(address: SocketAddr, is_shared: bool) -> Result<TcpListener, CommandError> {
     let listening = socket_at(address, is_shared).and_then(|socket| socket.listen(1024));
     listening.with_context(|| format!("cannot listen on {address}"))
@@ -177,20 +179,21 @@ pub fn endpoint(address: &str, option: &str) -> Result<Endpoint, CommandError> {
         .keep_alive_while_idle(true))
 }
 
-/// Ctrl-C and SIGTERM. None is lost that comes between this value's making and the call that waits for it.
+/// A listener for Ctrl-C and SIGTERM. No signal is lost between the creation of this value and the call that waits for
+/// the signal.
 pub struct Signals {
     interrupt: Signal,
     terminate: Signal,
 }
 
 impl Signals {
-    /// From here on the process no longer ends by itself when it gets one.
+    /// Installs the signal handlers. From then on, these signals no longer end the process by themselves.
     pub fn listen() -> Result<Signals, CommandError> {
         let listen = |kind| signal(kind).context("cannot listen for signals");
         Ok(Signals { interrupt: listen(SignalKind::interrupt())?, terminate: listen(SignalKind::terminate())? })
     }
 
-    /// Waits for one, and tells which it was.
+    /// Waits for a signal, and returns its name.
     pub async fn next(&mut self) -> &'static str {
         tokio::select! {
             _ = self.interrupt.recv() => "interrupt",

@@ -8,20 +8,23 @@ use std::path::Path;
 use super::cgroup;
 use crate::{CommandError, command_error};
 
-/// The threads of a compute beside those of its connections, and again those of the process.
+/// The number of threads that each compute needs besides those of its connections. The process itself needs as many
+/// again.
 const SPARE_THREADS: usize = 64;
-/// One of the runtime, and one for a large read or an import.
+/// The number of threads for each connection: one of the runtime, and one for a large read or an import.
 const THREADS_PER_CONNECTION: usize = 2;
 /// The sessions of a primary that have no connection: 16 jobs, and 64 subscriptions that each copy two tables.
 const WORKER_SESSIONS: usize = 16 + 64 * 2;
-/// A subscription also keeps its own thread during its copies.
+/// The number of threads for the sessions without a connection. A subscription also keeps its own thread during its
+/// copies.
 const WORKER_THREADS: usize = WORKER_SESSIONS * THREADS_PER_CONNECTION + 64;
 
 /// The lowest limit, with its name.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Limit(u64, &'static str);
 
-/// Refuses so many computes in this process, each with `max_connections`, if they may need more threads than the system allows.
+/// Fails if this number of computes, each with `max_connections`, may need more threads than the system allows the
+/// process.
 pub fn check(computes: u32, max_connections: usize) -> Result<(), CommandError> {
     let read = |path| std::fs::read_to_string(path).unwrap_or_default();
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
@@ -39,7 +42,8 @@ pub fn check(computes: u32, max_connections: usize) -> Result<(), CommandError> 
     }
 }
 
-/// `limits` and `groups` are the texts of `/proc/self/limits` and `/proc/self/cgroup`.
+/// Returns the lowest limit on threads. `limits` and `groups` are the texts of `/proc/self/limits` and
+/// `/proc/self/cgroup`.
 fn lowest_limit(limits: &str, groups: &str, root: &Path) -> Option<Limit> {
     let of_user = limits
         .lines()

@@ -20,7 +20,7 @@ use crate::{CommandError, Context, command_error};
 /// Interval at which a file of tokens is read. Mounted secrets change without a signal.
 const READ_EVERY: Duration = Duration::from_millis(500);
 const LEAST_TOKEN_BYTES: usize = 16;
-/// A rotation needs two.
+/// The maximum number of tokens in a file. A rotation needs two.
 const MAX_TOKENS: usize = 4;
 /// The line before each token in a file that has several.
 const MARKER: &str = "--- token ---";
@@ -112,7 +112,7 @@ pub fn report(log: Arc<RemoteLog>, tier: &'static str, name: String, secret: Sec
     });
 }
 
-/// [`report`] for `alluvium dev`, whose log has no other clock.
+/// Lists `alluvium dev` in `alluvium ctl processes`, like `report`. Its log has no separate clock to compare with.
 pub fn report_dev(log: Arc<dyn LogClient>) {
     actor::name_process("dev".to_owned());
     tokio::spawn(async move { processes::report(&*log, || described("dev", "dev", &Secret::default())).await });

@@ -40,7 +40,8 @@ use crate::node::Read;
 /// Branches that are archived concurrently. A recovery point waits for all of them.
 const BRANCHES_AT_ONCE: usize = 4;
 
-/// The task that archives. Dropping it stops it; what is under way is repeated by the next leader.
+/// The handle of the archiver task. Dropping the handle stops the task, and the next leader repeats any unfinished
+/// work.
 pub struct Archiver {
     task: JoinHandle<String>,
 }
@@ -52,7 +53,7 @@ impl Archiver {
         Archiver::start_with((*store.local_client()).clone(), config)
     }
 
-    /// The same for the node that a client belongs to.
+    /// Starts the archiver for the node that the client `log` belongs to.
     pub(crate) fn start_with(log: LocalClient, config: ArchiveConfig) -> Archiver {
         log.set_archive(config.store.clone());
         let work = Work::new(log.clone(), config.clone());
@@ -71,8 +72,8 @@ impl Archiver {
         Archiver { task }
     }
 
-    /// Archives everything that is committed, once, if `store` leads. For the end of a log's only node, when its archiver has
-    /// stopped.
+    /// Archives everything that is committed, in one pass, if `store` is the leader. Used at the shutdown of a
+    /// single-node log, after its archiver has stopped.
     pub async fn catch_up(store: &LogStore, config: ArchiveConfig) -> Result<(), ArchiveRoundError> {
         Work::new((*store.local_client()).clone(), config).round().await
     }
@@ -117,11 +118,11 @@ impl Metrics {
 struct Work {
     log: LocalClient,
     config: ArchiveConfig,
-    /// Which archive, once the store was seen to hold it.
+    /// The archive's id, once the store is confirmed to hold that archive.
     archive: Option<ArchiveId>,
     probed: bool,
     is_fence_checked: bool,
-    /// Probes begun.
+    /// The number of conditional PUT probes started.
     probes: u64,
     /// The positions that this process has reported as a consumer.
     reported: Mutex<BTreeMap<BranchId, Lsn>>,
@@ -130,7 +131,7 @@ struct Work {
     metrics: Metrics,
 }
 
-/// A range as it stands in the map.
+/// An archived range as recorded in the metadata map.
 #[derive(Clone, Copy)]
 struct Known {
     range: ArchivedRange,
@@ -153,7 +154,7 @@ impl Work {
         }
     }
 
-    /// Returns why there will be no archive.
+    /// Runs the archiver until it cannot continue, and returns the reason.
     async fn run(mut self) -> String {
         let mut failures: u32 = 0;
         loop {
@@ -190,7 +191,7 @@ impl Work {
         self.config.pause.saturating_mul(1 << failures.min(16)).min(self.config.longest_pause)
     }
 
-    /// Everything that can be archived now.
+    /// Archives everything that can be archived now.
     async fn round(&mut self) -> Result<(), ArchiveRoundError> {
         self.probe().await?;
         let view = self.log.read(Read::View).await?;
@@ -269,7 +270,8 @@ impl Work {
         futures::future::try_join_all(deletions).await.map(drop)
     }
 
-    /// Tries conditional PUT once: two nodes that both believe to lead must not both create a piece.
+    /// Checks once that the store honours conditional PUT. Otherwise two nodes that both act as leader could create the
+    /// same archive piece.
     async fn probe(&mut self) -> Result<(), ArchiveRoundError> {
         let Some(key) = self.config.probe_key.as_ref().filter(|_| !self.probed) else { return Ok(()) };
         // What an earlier one has left, or what takes effect late, must not be taken for a store that breaks its word.
@@ -377,7 +379,7 @@ impl Work {
         Ok(known.range)
     }
 
-    /// Makes a piece, or finds that one that starts there exists: returns where it ends.
+    /// Writes an archive piece, unless a piece with the same start LSN exists. Returns the end LSN of the stored piece.
     async fn create(&self, archive: ArchiveId, piece: &Piece) -> Result<Lsn, ArchiveRoundError> {
         let branch = piece.branch;
         let start = piece.start_lsn();
@@ -438,7 +440,7 @@ impl Work {
         }
     }
 
-    /// Lets the log be trimmed.
+    /// Reports the archive's progress as a consumer, so that the log can be trimmed.
     async fn report(&self, branch: BranchId, end: Lsn) -> Result<(), ArchiveRoundError> {
         if self.reported.lock().get(&branch) == Some(&end) {
             return Ok(());

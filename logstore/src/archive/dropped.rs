@@ -13,7 +13,8 @@ use crate::client::local::LocalClient;
 /// Pieces that one call deletes, all at the same time. The archiver's next round waits for them.
 const PIECES_AT_ONCE: usize = 64;
 
-/// Deletes some pieces of a branch, and with the last of them its range, which has `version`.
+/// Deletes some archive pieces of a dropped branch. After the last piece, it also deletes the branch's range record,
+/// which must have `version`.
 pub(super) async fn delete_dropped(
     log: &LocalClient,
     config: &ArchiveConfig,

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use super::ArchiveConfig;
 
-/// A write is sent again after this share of [`ArchiveConfig::max_lag`].
+/// The divisor of [`ArchiveConfig::max_lag`] that gives the delay before a write is hedged.
 const HEDGES_IN_MAX_LAG: u32 = 5;
-/// Ordinary requests are not doubled, however short the allowed lag is.
+/// The minimum delay before a request is hedged, so that ordinary requests are not duplicated however short the allowed
+/// lag is.
 const LEAST_PATIENCE: Duration = Duration::from_millis(500);
 
-/// Makes a request, and the same once more if it is late. The first answer counts.
-///
-/// Conditional writes of the same bytes may overlap: one takes effect, and the other finds its bytes when it reads them back.
+/// Sends a request, and sends it again if the response is late. Returns the first response. Conditional writes of the
+/// same bytes may safely overlap: one takes effect, and the other finds its own bytes when it reads the object back.
 pub(super) async fn hedged<F: Future>(config: &ArchiveConfig, request: impl Fn() -> F) -> F::Output {
     let mut first = std::pin::pin!(request());
     let patience = (config.max_lag / HEDGES_IN_MAX_LAG).max(LEAST_PATIENCE);

@@ -63,21 +63,21 @@ use crate::cluster::members::Members;
 pub const ARCHIVE_CONSUMER: &str = "archive";
 /// Metadata key that exists while the log is archived: names the archive.
 pub const ARCHIVE_KEY: &str = "log/archive";
-/// Where in the metadata map it stands how far the archive of each branch reaches.
+/// The prefix of the metadata keys that record the archived range of each branch.
 pub const RANGE_PREFIX: &str = "log/archive/";
 
-/// Log bytes of a piece: it is closed once it holds this much.
+/// The amount of log at which a piece (one object of the archive) is closed.
 pub const PIECE_BYTES: usize = 8 << 20;
-/// Pieces are grouped in folders by this many bytes of the stream, which bounds what one LIST gives.
+/// The base-2 logarithm of the amount of log whose pieces share a folder. This bounds the result of one LIST request.
 const STRETCH_BITS: u32 = 30;
 
 /// Settings of the archive.
 #[derive(Clone, Debug)]
 pub struct ArchiveConfig {
-    /// Where the objects are. What it acknowledges is durable.
+    /// The object store that holds the archive. Its acknowledged writes must be durable.
     pub store: ObjectStore,
-    /// Names the archive if it is this node that begins it: drawn at random by the caller, since no two logs may share
-    /// one.
+    /// The id that the archive gets if this node creates it. The caller chooses it at random, because no two logs may
+    /// share an id.
     pub new_id: u64,
     /// Retention: pieces further behind the end than this are deleted once no consumer needs them. `None` keeps
     /// everything.
@@ -90,10 +90,10 @@ pub struct ArchiveConfig {
     pub excluded: &'static [&'static str],
     /// Wall clock in microseconds since 1970 UTC. It only labels recovery points, which [`RecoveryPosition`] orders.
     pub clock: fn() -> u64,
-    /// Below this key conditional PUT is tried out before anything is archived. `None` for a store that is known to honour
-    /// it.
+    /// The key prefix under which conditional PUT is tested before anything is archived. `None` for a store that is
+    /// known to support it.
     pub probe_key: Option<String>,
-    /// Between two looks at whether there is something to archive.
+    /// The interval between checks for log to archive.
     pub pause: Duration,
     /// Longest pause while the object store does not answer.
     pub longest_pause: Duration,
@@ -143,7 +143,7 @@ pub fn piece_key(archive: ArchiveId, branch: BranchId, start_lsn: Lsn) -> String
     format!("{}/{:016x}", stretch_folder(archive, branch, start_lsn.0 >> STRETCH_BITS), start_lsn.0)
 }
 
-/// Start of the piece that an object is, by its key.
+/// Parses the start LSN of an archive piece from its object key.
 pub fn parse_piece_key(key: &str) -> Option<Lsn> {
     let (_, name) = key.rsplit_once('/')?;
     if name.len() != 16 {
@@ -152,8 +152,8 @@ pub fn parse_piece_key(key: &str) -> Option<Lsn> {
     u64::from_str_radix(name, 16).ok().map(Lsn)
 }
 
-/// Gives the archive up: the log is trimmed without it from now on. No node may archive any more, or it begins a new one.
-/// The objects stay.
+/// Abandons the archive, so that it no longer holds back the trimming of the log. Its objects are kept. No node may
+/// still be archiving, or that node starts a new archive.
 pub async fn give_up(log: &dyn LogClient, metadata: &dyn MetadataClient) -> Result<(), LogError> {
     // The ranges last: a repetition finds them again. `ARCHIVE_KEY` is a prefix of all keys.
     if let Some(noted) = metadata.get(ARCHIVE_KEY).await? {
@@ -167,7 +167,8 @@ pub async fn give_up(log: &dyn LogClient, metadata: &dyn MetadataClient) -> Resu
     Ok(())
 }
 
-/// Begins a log of one node that was opened without peers and is still blank: with the state of a restore, if `archive` has one.
+/// Bootstraps a single-node log that was opened without peers and is still blank. The log starts from a restored state
+/// if `archive` has one.
 pub async fn begin_alone(log: &LogStore, archive: Option<&ObjectStore>) -> Result<(), BeginError> {
     if log.view().await?.is_blank {
         let restored = match archive {

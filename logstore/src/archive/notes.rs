@@ -32,9 +32,10 @@ const WHAT: &str = "archive metadata";
 /// The identity of a log across restores.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Lineage {
-    /// Random. A restore from a backup draws a new one; a restore from the store's own archive keeps it.
+    /// The log's random id. A restore from a backup generates a new id, while a restore from the store's own archive
+    /// keeps it.
     pub log: u64,
-    /// Zero at first. Each attempt to restore takes a higher one.
+    /// The timeline number. It starts at zero, and each restore attempt takes a higher number.
     pub timeline: u32,
     /// The restoring process's clock at the last restore; the default without one.
     pub restored: WallTime,
@@ -74,16 +75,17 @@ impl Lineage {
 /// The newest recovery point.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RecoveryPointRecord {
-    /// It has the metadata values whose versions are at most this.
+    /// The Raft index of the recovery point. The point includes the metadata values with versions up to this index.
     pub index: u64,
-    /// Its [`super::RecoveryPoint::time`].
+    /// The wall clock time of the recovery point, as in [`super::RecoveryPoint::time`].
     pub time: WallTime,
     /// The archiver's [`super::ArchiveConfig::max_lag`] in microseconds.
     pub max_lag_us: u64,
 }
 
 impl RecoveryPointRecord {
-    /// `None` if the log is not archived; the default while it has no point yet.
+    /// Reads the record of the newest recovery point. Returns `None` if the log is not archived, and the default record
+    /// if there is no recovery point yet.
     pub async fn read(metadata: &dyn MetadataClient) -> Result<Option<RecoveryPointRecord>, LogError> {
         if metadata.get(ARCHIVE_KEY).await?.is_none() {
             return Ok(None);
@@ -102,7 +104,7 @@ impl RecoveryPointRecord {
     }
 }
 
-/// Present while the archive is further behind than it may be.
+/// A metadata record that exists while the archive's lag exceeds its limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ArchiveLagRecord {
     /// The age of the oldest change that is not archived, by the leader's monotonic clock. It is renewed when it has grown by a tenth.
@@ -112,7 +114,7 @@ pub struct ArchiveLagRecord {
 }
 
 impl ArchiveLagRecord {
-    /// `None` while the archive keeps up, and once it has been given up.
+    /// Reads the lag record. Returns `None` if the archive is keeping up or has been abandoned.
     pub async fn read(metadata: &dyn MetadataClient) -> Result<Option<ArchiveLagRecord>, LogError> {
         if metadata.get(ARCHIVE_KEY).await?.is_none() {
             return Ok(None);
@@ -138,7 +140,7 @@ pub async fn recoverable_end(metadata: &dyn MetadataClient, branch: BranchId) ->
     Ok(Some(read(metadata, &end_key(branch), decode_end).await?.unwrap_or(Lsn::ZERO)))
 }
 
-/// [`recoverable_end`] of all streams that have one, by one request.
+/// Returns, with one request, the LSN that a restore would at least reach in each stream that has such an LSN.
 pub async fn recoverable_ends(metadata: &dyn MetadataClient) -> Result<BTreeMap<BranchId, Lsn>, LogError> {
     let prefix = format!("{POINT_KEY}/");
     let mut ends = BTreeMap::new();

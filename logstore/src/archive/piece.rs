@@ -21,10 +21,11 @@ const MAGIC: [u8; 4] = *b"ALAP";
 const VERSION: u8 = 1;
 const HEADER_BYTES: usize = 40;
 const GROUP_BYTES: usize = 12;
-/// Longest piece, header included: it is closed at some MiB, but its last group may be as long as an append may be.
+/// The maximum size of an archive piece, including its header. A piece is closed at a few MiB, but its last group may
+/// have the maximum append size.
 pub const MAX_PIECE_BYTES: usize = 128 << 20;
 
-/// See the module. The groups are contiguous, and there is at least one.
+/// One object of the archive. It holds one or more contiguous groups of a branch's log, as they were committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Piece {
     /// The stream's branch.
@@ -33,10 +34,10 @@ pub struct Piece {
     pub chunks: Vec<LogChunk>,
 }
 
-/// Bytes that are not the piece that was asked for.
+/// The reason why an object is not the requested archive piece.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PieceError {
-    /// Not the beginning of a piece, or cut short.
+    /// The object does not begin like a piece, or is truncated.
     #[error("invalid WAL archive file: {0}")]
     Malformed(&'static str),
     /// Written by a newer version of this program.
@@ -48,12 +49,12 @@ pub enum PieceError {
 }
 
 impl Piece {
-    /// Where it starts.
+    /// Returns the LSN at which the piece starts.
     pub fn start_lsn(&self) -> Lsn {
         self.chunks.first().expect("a piece holds a group").start_lsn
     }
 
-    /// Where it ends: where the next one starts.
+    /// Returns the LSN at which the piece ends and the next piece starts.
     pub fn end_lsn(&self) -> Lsn {
         let last = self.chunks.last().expect("a piece holds a group");
         last.start_lsn.advance(last.bytes.len() as u64)

@@ -19,7 +19,7 @@ use crate::wire::{Malformed, get_u8, get_u64, put_u64};
 
 const VERSION: u8 = 1;
 
-/// Tells archives apart: no two logs have the same.
+/// The id of an archive. No two logs have the same archive id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ArchiveId(pub u64);
 
@@ -54,7 +54,7 @@ fn begin(bytes: &mut Bytes) -> Result<ArchiveId, Malformed> {
 /// The archived part of a branch's stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ArchivedRange {
-    /// Which archive.
+    /// The archive that holds the range.
     pub archive: ArchiveId,
     /// A piece starts here, unless the range is empty.
     pub begin: Lsn,
@@ -96,7 +96,7 @@ pub fn archived_ranges(
     })
 }
 
-/// The range among metadata entries that are one branch's.
+/// Returns the archived range in the metadata entries of a single branch.
 pub(crate) fn archived_range(entries: &[(String, MetadataValue)]) -> Result<Option<ArchivedRange>, LogError> {
     let found = archived_ranges(entries).next().transpose();
     found.map(|found| found.map(|(_, range, _)| range)).map_err(|error| LogError::Corrupt { reason: error.to_string() })

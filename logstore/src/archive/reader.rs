@@ -10,12 +10,12 @@ use super::{
 use crate::client::local::LocalClient;
 use crate::client::{LogChunk, LogError, MetadataClient};
 
-/// Reads one branch.
+/// A reader of one branch's archived log.
 pub(crate) struct ArchiveReader {
     store: ObjectStore,
     log: LocalClient,
     branch: BranchId,
-    /// A piece starts here: where the last one that was read ends.
+    /// The start LSN of the next piece, which is the end of the piece read last.
     next: Option<Lsn>,
 }
 
@@ -29,7 +29,8 @@ impl ArchiveReader {
         self.range(position).await.map(|_| ())
     }
 
-    /// The groups of the piece that holds `position`, from the one that holds it on.
+    /// Reads the archive piece that contains `position`. Returns its groups, starting with the group that contains
+    /// `position`.
     pub(crate) async fn read(&mut self, position: Lsn) -> Result<Vec<LogChunk>, LogError> {
         let mut range = self.range(position).await?;
         let mut hint = self.next;
@@ -54,8 +55,9 @@ impl ArchiveReader {
         Ok(piece.chunks.into_iter().filter(ends_after).collect())
     }
 
-    /// The range, as this node has applied it, if that says what has become of `position`. What is no longer in the log is archived,
-    /// but a node that has begun with a snapshot, or has just started again, may not have applied yet that it is.
+    /// Returns the archived range from this node's applied state, if that state accounts for `position`. Trimmed log is
+    /// always archived. But a node that has just restarted, or has started from a snapshot, may not have applied that
+    /// update yet.
     async fn range(&self, position: Lsn) -> Result<ArchivedRange, LogError> {
         match self.log.archived(self.branch).await? {
             Some(range) if position < range.end => self.reaches(position, Some(range)),
@@ -63,8 +65,9 @@ impl ArchiveReader {
         }
     }
 
-    /// The range as a majority knows it. A node that is behind cannot tell what has dropped out, or was never archived, from what is
-    /// lost: its reader is sent to the others, of whom the leader can.
+    /// Returns the archived range as confirmed by a quorum. A lagging node cannot distinguish lost log from log that
+    /// has expired or was never archived. Its reader is therefore redirected to the other nodes, where the leader can
+    /// decide.
     async fn newest_range(&self, position: Lsn) -> Result<ArchivedRange, LogError> {
         let key = range_key(self.branch);
         let found = self.log.get(&key).await.map_err(|error| match error {
@@ -97,7 +100,7 @@ pub enum ReadError {
     /// The object is not there.
     #[error("object {0:?} of the WAL archive is missing")]
     Missing(String),
-    /// The store does not answer, or not for us.
+    /// The object store does not respond, or denies access.
     #[error(transparent)]
     Object(ObjectError),
     /// The object is not the piece that it should be.
@@ -147,7 +150,8 @@ pub async fn find_piece(
     walk_to(store, branch, range, position, hint).await.map_err(|(_, error)| error)
 }
 
-/// [`find_piece`], whose error comes with the start of the piece that could not be read.
+/// Reads the archive piece that contains `position`. An error includes the start LSN of the piece that could not be
+/// read.
 pub(super) async fn walk_to(
     store: &ObjectStore,
     branch: BranchId,
@@ -172,7 +176,8 @@ pub(super) async fn walk_to(
     }
 }
 
-/// The last piece that is listed as starting at or before `position`. A short cut: what is not listed may be there.
+/// Finds the last listed piece that starts at or before `position`. This is only a shortcut, because a listing may omit
+/// existing pieces.
 async fn listed_before(
     store: &ObjectStore,
     branch: BranchId,

@@ -31,12 +31,13 @@ use crate::findings::report;
 use crate::node::Read;
 use crate::time::WallTime;
 
-/// Points within [`ArchiveConfig::max_lag`]. The rest of the lag is for slow requests and a change of the leader.
+/// The number of recovery points written per [`ArchiveConfig::max_lag`]. The remaining time allows for slow requests
+/// and a leader change.
 const POINTS_IN_MAX_LAG: u32 = 3;
 /// Longest reason in an [`ArchiveLagRecord`], in characters.
 const MAX_REASON: usize = 500;
 
-/// A state, and when it was read.
+/// A state of the log, and the time at which it was read.
 pub(super) struct Sample {
     pub(super) state: LogState,
     time: WallTime,
@@ -50,19 +51,20 @@ impl Sample {
         Ok(Sample { state: log.read(|reply| Read::State(config.excluded, reply)).await?, time, at })
     }
 
-    /// An empty log has no point: it must not take a store away from the log that the store belongs to.
+    /// Returns whether the sample needs no new recovery point, given the `archived` state. An empty log never needs
+    /// one, because it must not take over a store that belongs to another log.
     fn is_covered_by(&self, archived: Option<&LogState>) -> bool {
         let is_empty = self.state.streams.values().all(|stream| stream.end_lsn == Lsn::ZERO);
         is_empty || archived.is_some_and(|archived| self.state.has_contents_of(archived))
     }
 }
 
-/// Shared by the recorder and [`measure_lag`].
+/// The archiver's progress, shared by the recorder and [`measure_lag`].
 #[derive(Default)]
 pub(super) struct Progress {
-    /// The state of the newest point.
+    /// The log state in the newest recovery point.
     archived: Option<LogState>,
-    /// Everything that was committed before this is in a point. `None` on a follower.
+    /// The time before which all commits are covered by a recovery point. `None` on a follower.
     covered_at: Option<Instant>,
     /// Why the last round failed.
     pub(super) failure: Option<String>,
@@ -71,18 +73,18 @@ pub(super) struct Progress {
 /// The recovery object as it was last read or written.
 struct Stored {
     lineage: Lineage,
-    /// `None` if it is missing or unreadable.
+    /// The decoded recovery object. `None` if it is missing or unreadable.
     object: Option<RecoveryObject>,
     version: Option<Versioned>,
-    /// The index of the last point. The next one must have a higher one.
+    /// The Raft index of the last recovery point. The next point must have a higher index.
     index: u64,
-    /// Its damage, which the next point repairs.
+    /// The damage of the stored object, which the next recovery point repairs.
     fault: Option<&'static str>,
 }
 
-/// The part of a leader's archiver that writes points.
+/// The part of a leader's archiver that writes recovery points.
 pub(super) struct Recorder {
-    /// `None`: to be read.
+    /// The cached recovery object. `None` if it must be read from the store.
     stored: Option<Stored>,
     written_at: Option<Instant>,
     is_noted: bool,
@@ -100,7 +102,7 @@ impl Recorder {
         self.written_at = None;
     }
 
-    /// Whether `sample` is to become a point.
+    /// Returns whether `sample` should be written as a recovery point.
     pub(super) fn is_due(&self, sample: &Sample, config: &ArchiveConfig) -> bool {
         if self.stored.as_ref().is_some_and(|stored| stored.fault.is_some()) {
             return true;
@@ -170,7 +172,8 @@ impl Recorder {
     }
 }
 
-/// Reads the lineage, which begins with the log's first archive, and the object, which must be of that lineage.
+/// Reads the log's lineage and the recovery object, which must belong to that lineage. The lineage begins with the
+/// log's first archive.
 async fn load(log: &LocalClient, config: &ArchiveConfig, archive: ArchiveId) -> Result<Stored, ArchiveRoundError> {
     if log.get(LINEAGE_KEY).await?.is_none() {
         let first = Lineage { log: archive.0, ..Lineage::default() };
@@ -225,7 +228,8 @@ fn refuse_fenced(found: &RecoveryObject, own: Lineage) -> Result<(), ArchiveRoun
     )))
 }
 
-/// The check of the fence at the start of any node. One without a majority never leads, and would keep the restored cluster from beginning.
+/// Checks whether a restore has fenced this log. Every node does so at startup, because a node without a quorum never
+/// becomes leader, and would keep the restored cluster from starting.
 pub(super) async fn check_fence(log: &LocalClient, config: &ArchiveConfig) -> Result<(), ArchiveRoundError> {
     let noted = log.read(|reply| Read::Snapshot(LINEAGE_KEY.to_owned(), reply)).await?.values;
     let Some((_, noted)) = noted.into_iter().next() else { return Ok(()) };
@@ -234,7 +238,7 @@ pub(super) async fn check_fence(log: &LocalClient, config: &ArchiveConfig) -> Re
     stored.map_or(Ok(()), |(found, _)| refuse_fenced(&found, Lineage::decode(noted.bytes)?))
 }
 
-/// Tells the other tiers of a point. Notes never go back.
+/// Publishes a recovery point to the other tiers through the metadata map. The published values never move backwards.
 async fn write_notes(
     log: &LocalClient,
     config: &ArchiveConfig,
@@ -270,7 +274,8 @@ async fn write_notes(
     Ok(())
 }
 
-/// Keeps the metric of the lag and the [`ArchiveLagRecord`] current, without end. It runs beside the rounds, which a store can hold up.
+/// Keeps the lag metric and the [`ArchiveLagRecord`] up to date, and never returns. It runs separately from the
+/// archiver's rounds, which the object store can block.
 pub(super) async fn measure_lag(log: LocalClient, config: ArchiveConfig, progress: Arc<Mutex<Progress>>) {
     let lag_seconds = gauge!("alluvium_log_archive_lag_seconds");
     gauge!("alluvium_log_archive_max_lag_seconds").set(config.max_lag.as_secs_f64());

@@ -65,7 +65,7 @@ impl LogState {
         self.streams.get(&branch).map_or(Lsn::ZERO, |stream| stream.end_lsn)
     }
 
-    /// Whether the two differ in index and term at most.
+    /// Returns whether two states are equal apart from their index and term.
     pub(super) fn has_contents_of(&self, other: &LogState) -> bool {
         self.streams == other.streams && self.metadata == other.metadata
     }
@@ -78,17 +78,19 @@ impl LogState {
 /// A state from which a log can begin again.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecoveryPoint {
-    /// The log that it is of.
+    /// The identity of the log that the recovery point belongs to.
     pub lineage: Lineage,
-    /// The clock of the log's leader at the state, which includes every commit that was acknowledged before.
+    /// The log leader's wall clock when the state was read. The state includes every commit that was acknowledged
+    /// earlier.
     pub time: WallTime,
     pub state: LogState,
-    /// The pieces of each stream. They reach at least to its end; the oldest may have been dropped since.
+    /// The archived range of each stream. It extends at least to the stream's end, but its oldest pieces may have been
+    /// deleted since.
     pub ranges: BTreeMap<BranchId, ArchivedRange>,
 }
 
 impl RecoveryPoint {
-    /// Its place among the points of its log.
+    /// Returns the position of this recovery point among the points of its log.
     pub fn position(&self) -> RecoveryPosition {
         RecoveryPosition { timeline: self.lineage.timeline, index: self.state.index }
     }
@@ -97,16 +99,16 @@ impl RecoveryPoint {
 /// The order of the recovery points of one log, and of their backups. The greater one is the newer one, whatever the clocks have shown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct RecoveryPosition {
-    /// [`Lineage::timeline`].
+    /// The timeline of the recovery point.
     pub timeline: u32,
-    /// [`LogState::index`].
+    /// The Raft index of the recovery point's state.
     pub index: u64,
 }
 
-/// The use that a store is in.
+/// The current use of an object store: archive, restore target or backup store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
-    /// A log is archived to it.
+    /// A log is being archived to the store.
     Live,
     /// A restore from the store's own point has begun. The number tells concurrent attempts apart.
     Restoring(u64),
@@ -116,14 +118,14 @@ pub enum Stage {
     Prepared,
     /// The log node with this Raft id begins the log.
     Claimed(u64),
-    /// It holds backups of the point's log. The point has no state.
+    /// The store holds backups of the recovery point's log. The point itself has no state.
     Backup,
 }
 
 /// Contents of [`RECOVERY_OBJECT`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecoveryObject {
-    /// The use that the store is in.
+    /// The current use of the store.
     pub stage: Stage,
     /// Logs of earlier timelines than this are fenced.
     pub fence: u32,
@@ -150,7 +152,8 @@ pub(super) fn fence_key(timeline: u32) -> String {
     format!("log/fences/{timeline}")
 }
 
-/// Records that the fence is about to be raised to `timeline`. From then on the log before it replaces no unreadable recovery point.
+/// Records that the fence is about to be raised to `timeline`. From then on, the log of the previous timeline does not
+/// overwrite an unreadable recovery point.
 pub async fn mark_fence(store: &ObjectStore, timeline: u32) -> Result<(), ObjectError> {
     store.put(&fence_key(timeline), Bytes::from_static(b"fence")).await
 }
@@ -250,8 +253,9 @@ impl RecoveryObject {
     }
 }
 
-/// The state that a blank log begins with: `None` beside a store without a database, else that of a completed restore, which
-/// `claimant` (a Raft id) takes for itself. An error tells the operator why the log must not begin yet.
+/// Returns the initial state of a blank log, or `None` if the store holds no database. The state is that of a completed
+/// restore, and is claimed for the Raft id `claimant`. An error explains to the operator why the log must not start
+/// yet.
 pub async fn starting_state(store: &ObjectStore, claimant: u64) -> Result<Option<LogState>, BeginError> {
     let found = RecoveryObject::read(store).await.map_err(BeginError::Unreadable)?;
     let Some((found, version)) = found else { return Ok(None) };

@@ -15,9 +15,10 @@ use crate::cluster::identity::node_id;
 use crate::node::Read;
 use crate::store::Request;
 
-/// The beginning of the note of such a leader.
+/// The prefix of the lag reason that a leader publishes when it cannot reach the object store.
 pub(super) const UNREACHABLE: &str = "the log's leader cannot reach the object store";
-/// A store that takes longer for one byte is not reached. Also the distance of two trials.
+/// The timeout of a one-byte read, after which the store counts as unreachable. It is also the interval between
+/// attempts.
 pub(super) const REACHED_WITHIN: Duration = Duration::from_secs(2);
 
 /// Whether the store answers a read.
@@ -37,7 +38,7 @@ async fn leader_in_need(log: &LocalClient) -> Option<(u64, u32)> {
     ArchiveLagRecord::decode(noted.bytes).ok()?.reason.starts_with(UNREACHABLE).then_some((view.term, rank as u32))
 }
 
-/// The follower's part, without end.
+/// Takes over leadership whenever this follower can reach the object store and the leader cannot. Never returns.
 pub(super) async fn relieve_leader(log: LocalClient, config: ArchiveConfig) {
     loop {
         sleep(REACHED_WITHIN).await;

@@ -14,7 +14,7 @@ use crate::client::local::LocalClient;
 use crate::client::{LogError, MetadataClient, SwapOutcome};
 use crate::wire::{get_u64, put_u64};
 
-/// The request: branch u64 · position u64, or [`CHECK`].
+/// The metadata key of the repair request. Its value is a branch and a position (each a `u64`), or [`CHECK`].
 const REQUEST_KEY: &str = "log/repair";
 const CHECK: &[u8] = b"check";
 const POLL: Duration = Duration::from_millis(100);
@@ -49,8 +49,8 @@ async fn send(metadata: &dyn MetadataClient, request: Vec<u8>) -> Result<(), Log
     Ok(())
 }
 
-/// Serves the request, if there is one. It is removed also after a failure, which must not hold up later rounds. Returns whether
-/// it is that of [`request_check`], which is left to the caller.
+/// Serves the pending repair request, if any. The request is removed even after a failure, so that it does not block
+/// later rounds. Returns true for a request from [`request_check`], which the caller must handle.
 pub(super) async fn serve_request(
     log: &LocalClient,
     config: &ArchiveConfig,

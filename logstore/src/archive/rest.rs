@@ -6,7 +6,7 @@ use crate::client::local::LocalClient;
 /// The prefix of the archive's own keys. Recovery points leave them out, but they hold its ranges and the requests to it.
 const OWN_KEYS: &str = "log/";
 
-/// The knowledge of one task whether its last round has left it anything to do.
+/// The idle state of an archive task, which lets it skip its rounds while nothing changes.
 #[derive(Default)]
 pub(super) struct Rest {
     /// The Raft term and the last change at the beginning of the last round.

@@ -19,7 +19,7 @@ use crate::client::local::LocalClient;
 use crate::client::{MetadataClient, SwapOutcome};
 use crate::node::Read;
 
-/// Listing is worth it when this share of the retention could go.
+/// The fraction (1/n) of the retention size that must be deletable before pieces are listed.
 const SLACK: u64 = 8;
 
 /// Deletes old pieces while the node leads, without end.
@@ -51,11 +51,11 @@ struct Retention {
     is_waiting: bool,
 }
 
-/// The progress of a branch's consumers, seen with [`ArchiveConfig::retention_delay`].
+/// The progress of a branch's consumers, delayed by [`ArchiveConfig::retention_delay`].
 struct Passed {
     /// The position that all consumers had passed at some time.
     seen: (Lsn, Instant),
-    /// One that they passed longer ago than the delay.
+    /// A position that all consumers passed longer ago than the retention delay.
     settled: Lsn,
     /// The pieces before this have been looked for. An idle branch is not listed again.
     listed: Lsn,
@@ -101,7 +101,7 @@ impl Retention {
         Ok(())
     }
 
-    /// The position before which pieces may go; `None` if nothing may, or too little to be worth it.
+    /// Returns the LSN before which pieces may be deleted, or `None` if there is nothing or too little to delete.
     async fn unneeded_until(
         &mut self,
         branch: BranchId,

@@ -10,16 +10,16 @@ use futures::stream::BoxStream;
 use super::{ArchiveConfig, Piece};
 use crate::client::{LogChunk, LogError};
 
-/// Charged for a group beside its bytes, so that tiny ones do not make a piece with millions of them.
+/// The overhead charged for each group in addition to its bytes, so that a piece cannot hold millions of tiny groups.
 const GROUP_OVERHEAD_BYTES: usize = 64;
 
 /// Why a round ended early.
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveRoundError {
-    /// The log does not answer or this node does not lead any more: the next round will see.
+    /// The log does not respond, or this node is no longer the leader. The next round checks again.
     #[error("{0}")]
     Log(LogError),
-    /// The object store does not do its work, or holds what it should not.
+    /// The object store has failed, or has unexpected contents.
     #[error("{0}")]
     Store(String),
     /// The node must stop: the store breaks its contract, or a restore has fenced this log.
@@ -45,7 +45,8 @@ impl From<crate::wire::Malformed> for ArchiveRoundError {
     }
 }
 
-/// Takes the groups of one piece from a subscription that stands at the start of `wanted`, whose end is that of a group.
+/// Reads the groups of one archive piece from a subscription that is positioned at the start of `wanted`. `wanted` must
+/// end at a group boundary.
 pub(super) async fn next_piece(
     groups: &mut BoxStream<'static, Result<LogChunk, LogError>>,
     branch: BranchId,

@@ -16,14 +16,14 @@ use crate::client::filter::{Pieces, StreamFilter, StreamPiece};
 use crate::client::{BranchStatus, EpochGrant, LogChunk, LogClient, LogError, StatusCaller, StreamLengths};
 use crate::liveness::attachments::{Losses, Primary};
 
-/// A log seen in the LSNs of branches.
+/// A log client that translates between stream positions and the LSNs of branches that do not begin at zero.
 pub struct ShiftedLog {
     inner: Arc<dyn LogClient>,
     begins: HashMap<BranchId, Lsn>,
 }
 
 impl ShiftedLog {
-    /// `begins`: where branches begin. Those that are not named begin at zero.
+    /// Wraps a log client. `begins` gives the first LSN of each branch, and unlisted branches begin at zero.
     pub fn new(inner: Arc<dyn LogClient>, begins: impl IntoIterator<Item = (BranchId, Lsn)>) -> ShiftedLog {
         ShiftedLog { inner, begins: begins.into_iter().collect() }
     }
@@ -33,7 +33,7 @@ impl ShiftedLog {
     }
 }
 
-/// An LSN before `begin` counts as `begin`; [`Lsn::MAX`] is unchanged.
+/// Converts a branch LSN to a stream position. An LSN before `begin` counts as `begin`, and [`Lsn::MAX`] is unchanged.
 fn position(begin: Lsn, lsn: Lsn) -> Lsn {
     if lsn == Lsn::MAX { lsn } else { Lsn(lsn.0.saturating_sub(begin.0)) }
 }

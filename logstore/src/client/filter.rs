@@ -15,43 +15,43 @@ use crate::client::{LogChunk, LogError};
 
 /// Longest filter.
 pub const MAX_FILTER_BYTES: usize = 1024;
-/// Bytes of log that readers had no use for, and that were not sent.
+/// The metric that counts the log bytes that filters have kept from being sent.
 const OMITTED_BYTES: &str = "alluvium_log_filter_omitted_bytes_total";
-/// Chunks from this length on are filtered beside the runtime's other tasks.
+/// The size from which a chunk is filtered off the async runtime.
 const LONG_CHUNK_BYTES: usize = 128 << 10;
 
 /// A subscriber's filter on a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamFilter {
-    /// For the [`Filtering`] that understands it. At most [`MAX_FILTER_BYTES`].
+    /// The encoded filter, which a [`Filtering`] implementation interprets. It has at most [`MAX_FILTER_BYTES`].
     pub bytes: Bytes,
     /// LSN of the stream's first byte: what the filter sees as LSN is this plus the position in the stream.
     pub base_lsn: Lsn,
 }
 
-/// A stretch of a stream, of which only what is wanted is here.
+/// A range of a stream, reduced to the data that passed a filter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FilteredChunk {
-    /// LSN of the stretch's first byte.
+    /// The LSN of the range's first byte.
     pub start_lsn: Lsn,
-    /// LSN after its last byte; higher than the first.
+    /// The LSN after the range's last byte. It is greater than `start_lsn`.
     pub end_lsn: Lsn,
-    /// The epoch it was appended under.
+    /// The epoch in which the range was appended.
     pub epoch: Epoch,
-    /// As the [`Filtering`] has made them: how much they are says nothing of how long the stretch is.
+    /// The output of the [`Filtering`] implementation. Its length is unrelated to the length of the LSN range.
     pub bytes: Bytes,
 }
 
 /// A piece of a filtered subscription. Pieces follow each other without a gap.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StreamPiece {
-    /// As it was appended.
+    /// An unfiltered chunk, as it was appended.
     Whole(LogChunk),
     Filtered(FilteredChunk),
 }
 
 impl StreamPiece {
-    /// LSN after its last byte.
+    /// Returns the LSN after the piece's last byte.
     pub fn end_lsn(&self) -> Lsn {
         match self {
             StreamPiece::Whole(chunk) => chunk.start_lsn.advance(chunk.bytes.len() as u64),
@@ -59,7 +59,7 @@ impl StreamPiece {
         }
     }
 
-    /// Bytes that travel.
+    /// Returns the number of bytes that are sent to the subscriber.
     pub fn sent_bytes(&self) -> usize {
         match self {
             StreamPiece::Whole(chunk) => chunk.bytes.len(),
@@ -67,7 +67,7 @@ impl StreamPiece {
         }
     }
 
-    /// The same with positions counted otherwise.
+    /// Returns the piece with its LSNs translated by `shown`.
     pub(crate) fn moved(self, shown: impl Fn(Lsn) -> Lsn) -> StreamPiece {
         match self {
             StreamPiece::Whole(chunk) => StreamPiece::Whole(LogChunk { start_lsn: shown(chunk.start_lsn), ..chunk }),
@@ -80,10 +80,10 @@ impl StreamPiece {
     }
 }
 
-/// Understands what streams hold, and what readers want of them.
+/// An interpreter of stream contents and of subscribers' filters.
 pub trait Filtering: Send + Sync {
-    /// A filter for one subscription that begins at `from_lsn`. `None`: such filters are not known here. An error: it
-    /// cannot be one.
+    /// Creates the filter of a subscription that begins at `from_lsn`. Returns `None` if this kind of filter is not
+    /// supported, and an error if `filter` is malformed.
     fn begin(&self, filter: &[u8], from_lsn: Lsn) -> Result<Option<Box<dyn ChunkFilter>>, String>;
 }
 
@@ -96,7 +96,7 @@ pub trait ChunkFilter: Send {
 /// A subscription with a filter.
 pub type Pieces = BoxStream<'static, Result<StreamPiece, LogError>>;
 
-/// Everything, for a filter that is not understood.
+/// Passes all chunks through unfiltered. Used when a filter is not supported.
 pub fn unfiltered(chunks: BoxStream<'static, Result<LogChunk, LogError>>) -> Pieces {
     chunks.map(|chunk| chunk.map(StreamPiece::Whole)).boxed()
 }

@@ -29,11 +29,11 @@ use crate::state_machine::Outcome;
 use crate::state_machine::command::Command;
 use crate::store::{Inbox, PERMIT_BYTES, Request, gone};
 
-/// [`LogClient`] within the process.
+/// A [`LogClient`] for a log node in the same process.
 #[derive(Clone)]
 pub(crate) struct LocalClient {
     pub(crate) inbox: Arc<Inbox>,
-    /// Absent for a node that is driven step by step.
+    /// The node, which the client may run on its own thread. Absent if the node is driven step by step.
     pub(crate) node: Weak<SharedNode>,
     pub(crate) committed_tail: Arc<CommittedTail>,
     pub(crate) segments: Arc<SegmentSet>,
@@ -53,8 +53,8 @@ impl LocalClient {
         }
     }
 
-    /// Queues a command now if there is room, so that calls are queued in the order in which they were made; else when
-    /// there is room.
+    /// Queues a command. If the queue has room, this happens immediately, which preserves the order of calls. Otherwise
+    /// the command waits for room.
     pub(crate) fn propose(&self, command: Command, bytes: usize) -> BoxFuture<'_, Result<Outcome, LogError>> {
         // An oversize request is refused by the node; here it must only fit into the queue.
         let permits = ((bytes.min(self.inbox.queue_bytes)) / PERMIT_BYTES).max(1) as u32;
@@ -89,7 +89,7 @@ impl LocalClient {
     }
 }
 
-/// For clients in other processes: see [`crate::history`].
+/// Rollback detection for clients in other processes, as described in [`crate::history`].
 impl LocalClient {
     /// The last command that this node has applied. It covers every answer that was given before the call.
     pub(crate) fn applied(&self) -> Option<LogPosition> {
@@ -101,7 +101,8 @@ impl LocalClient {
         seen.is_none_or(|seen| self.committed_tail.history().contains(seen))
     }
 
-    /// Succeeds if this node has applied what a client has seen. Only the leader tells a rollback from lag, after a linearizable read.
+    /// Succeeds if this node has applied the position that a client has seen. Only the leader can distinguish a
+    /// rollback from lag, after a linearizable read.
     pub(crate) async fn check_applied(&self, seen: Option<LogPosition>) -> Result<(), LogError> {
         let Some(position) = seen.filter(|_| !self.has_applied(seen)) else { return Ok(()) };
         self.read(|reply| Read::Get(String::new(), reply)).await?;
@@ -120,8 +121,8 @@ impl LocalClient {
         Err(LogError::RolledBack { reason })
     }
 
-    /// [`LocalClient::applied`] for a message of a stream. A node that lags within the term of `seen` may serve it: it has a prefix of
-    /// the client's history.
+    /// Returns the last applied position, for a message of a stream. A node that lags within the term of `seen` may
+    /// still serve the stream, because it has a prefix of the client's history.
     pub(crate) async fn applied_beside(&self, seen: Option<LogPosition>) -> Result<Option<LogPosition>, LogError> {
         let applied = self.applied();
         if applied.zip(seen).is_some_and(|(applied, seen)| applied.term_id == seen.term_id) {
@@ -136,9 +137,9 @@ impl LocalClient {
     }
 }
 
-/// For the archive.
+/// Methods that the archive uses.
 impl LocalClient {
-    /// From now on subscriptions read from this archive what is no longer in the log. Only the first call counts.
+    /// Sets the archive from which subscriptions read log that has been trimmed. Only the first call has an effect.
     pub(crate) fn set_archive(&self, archive: ObjectStore) {
         let _ = self.archive.set(archive);
     }
@@ -150,8 +151,8 @@ impl LocalClient {
         archived_range(&found)
     }
 
-    /// Where each branch's stream ended when the segment that is being written was begun: before it lies in segments that
-    /// are complete.
+    /// Returns the end of each branch's stream at the start of the active segment. All earlier log lies in complete
+    /// segments.
     pub(crate) fn sealed(&self) -> Result<Vec<(BranchId, Lsn)>, LogError> {
         let Some(active) = self.segments.all().pop() else { return Ok(Vec::new()) };
         let head = self.segments.head(&active).map_err(|error| to_log_error(&error))?;

@@ -20,7 +20,7 @@ use crate::liveness::attachments::{Losses, Primary};
 /// The right to write, and where to begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochGrant {
-    /// Ours until another writer acquires a higher one.
+    /// The granted epoch. It is valid until another writer acquires a higher epoch.
     pub epoch: Epoch,
     /// End of the stream; the first append starts here.
     pub end_lsn: Lsn,
@@ -40,12 +40,13 @@ pub struct BranchStatus {
     pub consumers: Vec<(String, Lsn)>,
     /// For how long the log has heard nothing from the holder of the epoch. `None` where that is not observed.
     pub writer_silence: Option<Duration>,
-    /// For at least so long the log has confirmed no epoch below `epoch`, except to a primary that has shut down since.
+    /// A lower bound on the time since the log last confirmed an epoch below `epoch`. Confirmations to a primary that
+    /// has since shut down are not counted.
     pub predecessor_silence: Duration,
-    /// The branch's read replicas that have reported of late.
+    /// The branch's read replicas that have reported recently.
     pub replicas: Vec<ReplicaStatus>,
-    /// Addresses of log nodes that the leader has heard nothing from in the last moments. One that lives may be among them for an
-    /// instant.
+    /// The addresses of the log nodes that the leader has not heard from recently. A healthy node may be listed
+    /// briefly.
     pub silent_nodes: Vec<String>,
     /// Addresses of log nodes whose disks are full.
     pub full_nodes: Vec<String>,
@@ -57,27 +58,27 @@ pub type StreamLengths = BTreeMap<BranchId, u64>;
 /// The status that a read replica reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaReport {
-    /// Its name among the branch's replicas: the address at which it serves clients.
+    /// The replica's name, which is the address at which it serves clients.
     pub name: String,
-    /// End of what it has applied.
+    /// The LSN up to which the replica has applied the log.
     pub applied_lsn: Lsn,
-    /// How long it takes until what is durable is applied.
+    /// The time that the replica takes to apply log after it has become durable.
     pub lag: Duration,
 }
 
 /// A read replica as the log knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaStatus {
-    /// Its last report.
+    /// The replica's last report.
     pub report: ReplicaReport,
-    /// How long ago that was.
+    /// The time since the replica's last report.
     pub silence: Duration,
 }
 
 /// The caller of a status request. For computes the request is their heartbeat.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum StatusCaller {
-    /// No compute.
+    /// A caller that is not a compute.
     #[default]
     Other,
     /// The primary: the holder of an epoch.
@@ -95,7 +96,7 @@ pub enum StatusCaller {
 pub struct LogChunk {
     /// LSN of the first byte.
     pub start_lsn: Lsn,
-    /// The epoch it was appended under.
+    /// The epoch in which the chunk was appended.
     pub epoch: Epoch,
     /// Whole batches (or parts of one that is continued).
     pub bytes: Bytes,
@@ -110,7 +111,8 @@ pub enum LogError {
          (epoch {current}); the WAL ends at {end_lsn}"
     )]
     Fenced { branch: BranchId, epoch: Epoch, current: Epoch, end_lsn: Lsn },
-    /// Resend from `end_lsn`. If it lies past the group and the epoch is ours, the group is in.
+    /// The append does not start at the end of the stream. Resend from `end_lsn`. If `end_lsn` is past the group and
+    /// the caller still holds the epoch, the group is already in the log.
     #[error("cannot write WAL at {start_lsn}: the WAL of branch {branch} ends at {end_lsn}")]
     Gap { branch: BranchId, start_lsn: Lsn, end_lsn: Lsn },
     /// Read from `first_lsn`, or rebuild from pages: what was asked for is no longer in the log.
@@ -119,7 +121,8 @@ pub enum LogError {
     /// Send smaller pieces.
     #[error("WAL write of {bytes} bytes to branch {branch} exceeds the limit of {limit_bytes} bytes")]
     TooLarge { branch: BranchId, bytes: usize, limit_bytes: usize },
-    /// Ask the leader; nothing was done. Only between nodes and their clients: [`crate::grpc::RemoteLog`] follows it.
+    /// This node is not the leader, and did nothing. Retry at the leader. Only direct clients of a node see this error,
+    /// because [`crate::grpc::RemoteLog`] follows the redirect.
     #[error("this log node is not the leader; leader: {}", leader.as_deref().unwrap_or("none is known"))]
     NotLeader {
         /// Where the leader listens, as far as the node knows.
@@ -147,7 +150,7 @@ pub enum LogError {
 /// A value of the metadata map.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetadataValue {
-    /// Grows with every change of any key; never used twice.
+    /// The value's version. Versions increase with every change of any key, and are never reused.
     pub version: u64,
     /// The value.
     pub bytes: Bytes,
@@ -193,14 +196,16 @@ pub trait MetadataClient: Send + Sync {
     /// All keys that begin with `prefix`, in order.
     async fn list(&self, prefix: &str) -> Result<Vec<(String, MetadataValue)>, LogError>;
 
-    /// [`MetadataClient::list`] for a caller that has kept the answer with the cursor `since`. It is as linearizable, and its cost
-    /// follows the number of changes. A map that does not remember all changes since that cursor answers with all keys.
+    /// Returns the changes to the keys with `prefix` since the cursor of an earlier response. It is linearizable like
+    /// [`MetadataClient::list`], and its cost is proportional to the number of changes. If the map no longer has all
+    /// changes since that cursor, it returns all keys.
     async fn changes(&self, prefix: &str, _since: Option<LogPosition>) -> Result<MetadataChanges, LogError> {
         Ok(MetadataChanges { values: self.list(prefix).await?, ..MetadataChanges::default() })
     }
 
-    /// The keys with `prefix`, now and whenever they change, without end. States never go back, but quick changes may be
-    /// seen as one, and a state may be older than what [`MetadataClient::get`] shows.
+    /// Returns an endless stream of snapshots of the keys with `prefix`: one now, and one after each change. Snapshots
+    /// never move backwards, but rapid changes may be coalesced. A snapshot may be older than the result of
+    /// [`MetadataClient::get`].
     async fn watch(&self, prefix: &str) -> Result<BoxStream<'static, Result<MetadataSnapshot, LogError>>, LogError>;
 
     /// The wall clock of a log node in microseconds since 1970 UTC, for callers that must not rely on their own alone. `None` if it
@@ -235,16 +240,17 @@ pub trait LogClient: Send + Sync {
         false
     }
 
-    /// Committed chunks from `from_lsn` (a group's boundary or inside one: the first chunk may begin earlier),
-    /// then new ones as they become durable, without end. Bounded buffering: a slow reader slows only itself.
+    /// Returns an endless stream of the committed chunks from `from_lsn` on, including new chunks as they become
+    /// durable. If `from_lsn` lies inside a group, the first chunk may begin earlier. Buffering is bounded, and a slow
+    /// reader delays only itself.
     async fn subscribe(
         &self,
         branch: BranchId,
         from_lsn: Lsn,
     ) -> Result<BoxStream<'static, Result<LogChunk, LogError>>, LogError>;
 
-    /// The same for a reader that wants only some of it: where it costs something to send the rest, it is left out. What comes
-    /// says of each piece whether it is whole. `from_lsn` is where a batch, or a part of one, begins.
+    /// Subscribes to the part of a branch's log that passes `filter`. The rest is omitted only where sending it has a
+    /// cost, so each piece states whether it was filtered. `from_lsn` must be the start of a batch or of a batch part.
     async fn subscribe_filtered(
         &self,
         branch: BranchId,
@@ -258,7 +264,7 @@ pub trait LogClient: Send + Sync {
     /// State of a branch; zeros for one that was never written.
     async fn status(&self, branch: BranchId) -> Result<BranchStatus, LogError>;
 
-    /// [`LogClient::status`] for a compute, which shows the log that it lives.
+    /// Returns the state of a branch, and serves as the heartbeat of the calling compute.
     async fn status_for(&self, branch: BranchId, asker: &StatusCaller) -> Result<BranchStatus, LogError> {
         let _ = asker;
         self.status(branch).await
@@ -270,7 +276,8 @@ pub trait LogClient: Send + Sync {
         std::future::pending().await
     }
 
-    /// The primary whose connections of [`LogClient::attach`] a majority of the nodes has lost. The stream has no end.
+    /// Returns an endless stream that reports a primary when a majority of the nodes has lost its [`LogClient::attach`]
+    /// connections.
     fn losses(&self, _branch: BranchId) -> Losses {
         futures::stream::pending().boxed()
     }
@@ -283,9 +290,9 @@ pub trait LogClient: Send + Sync {
     /// The durable lengths of all streams: one request, however many branches the caller follows.
     async fn stream_lengths(&self) -> Result<StreamLengths, LogError>;
 
-    /// Tells that `consumer` (a shard, the archiver, …) holds everything below `durable_lsn` elsewhere. The
-    /// log may be trimmed below the minimum over all consumers; a branch without consumers is never trimmed.
-    /// [`Lsn::MAX`] forgets the consumer.
+    /// Reports that `consumer`, such as a shard or the archiver, has stored everything below `durable_lsn` elsewhere.
+    /// The log may be trimmed below the minimum over all consumers. A branch without consumers is never trimmed.
+    /// [`Lsn::MAX`] removes the consumer.
     async fn report_consumer(&self, branch: BranchId, consumer: &str, durable_lsn: Lsn) -> Result<(), LogError>;
 
     /// Removes a deleted branch's stream, with its consumers and its archive. The number cannot be used again. May be repeated.

@@ -26,9 +26,9 @@ struct Subscription {
     stopped: watch::Receiver<Option<LogError>>,
     position: Lsn,
     buffered: VecDeque<LogChunk>,
-    /// Kept while the reader is behind what memory holds.
+    /// The cursor in the segment files. It is kept while the reader is behind the chunks in memory.
     cursor: Option<BranchCursor>,
-    /// Where that is found which is no longer in the log.
+    /// The archive reader, for log that has been trimmed.
     archive: Option<ArchiveReader>,
     ended: bool,
 }
@@ -149,7 +149,8 @@ impl Subscription {
 }
 
 impl Subscription {
-    /// Damage of the node's own file: the archive may hold what was there. Else the reader asks another node.
+    /// Tries to read from the archive after finding corruption in the node's own file. If that fails, the subscriber
+    /// must use another node.
     async fn read_damaged(&mut self, error: LogError) -> Result<(), LogError> {
         let archive = self.archive.as_mut().filter(|_| matches!(error, LogError::Corrupt { .. }));
         let Some(archive) = archive else { return Err(error) };

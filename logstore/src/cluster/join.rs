@@ -13,7 +13,7 @@ use crate::node::ClusterView;
 pub struct PeerAnswer {
     /// Raft's id of the peer.
     pub raft_id: u64,
-    /// It has neither a log nor a vote.
+    /// Whether the peer has neither a log nor a recorded vote.
     pub is_blank: bool,
 }
 
@@ -66,14 +66,15 @@ pub fn enter(
 /// The leader's decision on a node that asks to join.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Admission {
-    /// It is what is known of it.
+    /// The node's incarnation and address are already recorded.
     Known,
-    /// Note its incarnation and address in the place of this one.
+    /// The node's incarnation and address must be recorded in place of this Raft id.
     Note(u64),
 }
 
-/// Decides about a node that presents `raft_id`. One that is blank replaces the member's earlier incarnation, whose disk
-/// is gone; one that is not blank and not the member's was itself replaced.
+/// Decides whether to admit a node that presents `raft_id`. A blank node replaces the member's earlier incarnation,
+/// whose disk is gone. A node that has a log but is not the member's current incarnation has been replaced, and is
+/// rejected.
 pub fn admit(view: &ClusterView, raft_id: u64, address: &str, is_blank: bool) -> Result<Admission, LogError> {
     let node = node_id(raft_id);
     if !view.is_leader {

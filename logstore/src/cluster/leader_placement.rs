@@ -9,7 +9,7 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-/// Streams that are remembered; those beyond count as being nowhere.
+/// The maximum number of append streams that are tracked. Further streams count as having no location.
 const MAX_STREAMS: usize = 1024;
 
 /// Write volume on this node, by the writer's location. Shared by the streams and the node's thread.
@@ -18,20 +18,21 @@ pub struct Writers {
     streams: Mutex<Vec<(String, Weak<AtomicU64>)>>,
 }
 
-/// One stream's count.
+/// The byte counter of one append stream.
 pub struct Writer {
     bytes: Arc<AtomicU64>,
 }
 
 impl Writer {
-    /// So much was sent.
+    /// Records that the writer has sent `bytes`.
     pub fn wrote(&self, bytes: usize) {
         self.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 }
 
 impl Writers {
-    /// A stream from beside the node that listens at `near`; empty: from beside none.
+    /// Registers an append stream whose writer is colocated with the node at the address `near`. `near` is empty if
+    /// there is no such node.
     pub fn register(&self, near: &str) -> Writer {
         let bytes = Arc::new(AtomicU64::new(0));
         let mut streams = self.streams.lock();
@@ -42,7 +43,8 @@ impl Writers {
         Writer { bytes }
     }
 
-    /// Beside which node more than half of what came since the last call was written.
+    /// Returns the address of the node whose colocated writers have sent more than half of the bytes since the last
+    /// call.
     pub fn majority(&self) -> Option<String> {
         let mut by_place = BTreeMap::<String, u64>::new();
         for (near, bytes) in &*self.streams.lock() {

@@ -8,7 +8,7 @@ use crate::client::LogError;
 use crate::cluster::identity::{MAX_NODE_ID, node_id};
 use crate::wire::{Malformed, get_length, get_string, get_u64, put_bytes, put_u64};
 
-/// Nodes of one cluster.
+/// The maximum number of nodes in a log cluster.
 pub const MAX_MEMBERS: usize = 16;
 /// Longest address of a node.
 pub const MAX_ADDRESS_BYTES: usize = 256;
@@ -18,9 +18,9 @@ pub const MAX_CLUSTER_BYTES: usize = 64;
 /// One node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Member {
-    /// Its present incarnation; zero while it has not yet presented itself.
+    /// The Raft id of the node's current incarnation. Zero until the node has introduced itself.
     pub raft_id: u64,
-    /// Where it listens, `host:port`.
+    /// The node's listen address, as `host:port`.
     pub address: String,
 }
 
@@ -34,16 +34,16 @@ pub struct Members {
 /// The next step towards the wanted membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Add it without a vote, or take its vote away.
+    /// Add the node as a learner, or demote it to one.
     Learner(u64),
-    /// Give it a vote.
+    /// Make the node a voter.
     Voter(u64),
-    /// Forget it.
+    /// Remove the node from Raft's membership.
     Remove(u64),
 }
 
 impl Members {
-    /// A new cluster's.
+    /// Creates the membership of a new cluster.
     pub fn new(cluster: String, nodes: BTreeMap<u64, Member>) -> Members {
         Members { cluster, nodes }
     }
@@ -58,7 +58,8 @@ impl Members {
         &self.nodes
     }
 
-    /// Adds a node, or changes its incarnation or address, if it is `expected` (`None`: it is not there).
+    /// Adds a node, or changes its incarnation or address, provided that its current incarnation is `expected`. `None`
+    /// expects that the node is absent.
     pub(crate) fn set(&mut self, node: u64, expected: Option<u64>, member: &Member) -> Result<(), LogError> {
         let invalid = |reason: String| Err(LogError::Invalid { reason });
         if node == 0 || node > MAX_NODE_ID || (member.raft_id != 0 && node_id(member.raft_id) != node) {
@@ -93,9 +94,9 @@ impl Members {
         Ok(())
     }
 
-    /// The next changes to Raft's membership, most urgent first. New nodes come first, without a vote. A voter that is
-    /// to go loses its vote before it is removed: at once if it is silent, since a majority must do without it anyway,
-    /// and else only after its successors have theirs.
+    /// Returns the next changes to Raft's membership, most urgent first. New nodes are added first, as learners. A
+    /// departing voter is demoted before it is removed. An unresponsive voter is demoted immediately, because the
+    /// quorum must do without it anyway. Any other voter is demoted only after its successors have become voters.
     pub fn next_steps(
         &self,
         voters: &BTreeSet<u64>,

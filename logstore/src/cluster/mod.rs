@@ -43,28 +43,29 @@ use crate::store::{LogStore, LogStoreConfig, OpenError};
 use crate::stream::{Credentials, PeerTransport, incoming};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
-/// Between attempts to get in.
+/// The pause between attempts to join the cluster.
 const JOIN_PAUSE: Duration = Duration::from_millis(200);
-/// Between checks whether this node is still wanted.
+/// The interval between checks that this node is still a member.
 const CHECK_PAUSE: Duration = Duration::from_secs(5);
-/// The reason why a node is not in yet is logged this often, however long an attempt takes.
+/// The interval at which a node logs why it has not joined yet, however long an attempt takes.
 const REMIND_EVERY: Duration = Duration::from_secs(10);
 
 /// Settings of a member.
 #[derive(Clone)]
 pub struct MemberConfig {
-    /// The store's; its `peers` are empty.
+    /// The settings of the log store. Their `peers` list is empty.
     pub store: LogStoreConfig,
     /// Name of the cluster, its secret, and this node's number.
     pub credentials: Credentials,
-    /// Where the nodes listen, by number, this one included: those that begin the cluster, or some of those that
-    /// make it up.
+    /// The listen addresses of nodes by number, including this node. These are either the nodes that bootstrap the
+    /// cluster, or some of its current members.
     pub peers: BTreeMap<u64, String>,
-    /// Understands filters of subscriptions; without it these carry everything.
+    /// The interpreter of subscription filters. Without it, subscriptions are unfiltered.
     pub filtering: Option<Arc<dyn Filtering>>,
     /// The wall clock in microseconds since 1970 UTC, which the node only passes on to its clients.
     pub clock: Option<fn() -> u64>,
-    /// The store that the log is archived to. Beside one that holds a database, a cluster begins only with the state of a restore.
+    /// The store that the log is archived to. If it already holds a database, a cluster can only be bootstrapped from a
+    /// restored state.
     pub archive: Option<ObjectStore>,
 }
 
@@ -160,7 +161,7 @@ impl LogMember {
         }
     }
 
-    /// Stops in good order. Blocks.
+    /// Shuts the node down gracefully. The call blocks.
     pub fn shutdown(&self) {
         self.joining.abort();
         self.store.shutdown();
@@ -222,7 +223,8 @@ struct Joining {
 }
 
 impl Joining {
-    /// Gets this node in, and then watches that it stays in. Returns why it may not.
+    /// Joins the cluster, and then keeps checking that this node is still a member. Returns the reason if the node is
+    /// rejected.
     async fn run(self) -> String {
         let mut reminder = Reminder::default();
         loop {
@@ -248,7 +250,7 @@ impl Joining {
         }
     }
 
-    /// The way in of a node without a log.
+    /// Bootstraps or joins the cluster, for a node without a log.
     async fn enter(&self, store: &LogStore, view: &ClusterView) -> Result<(), LogError> {
         let others = self.peers.iter().filter(|(node, _)| **node != self.node);
         let asked = others.map(|(&node, address)| async move {

@@ -15,11 +15,11 @@ pub trait Transport: Send {
     fn send(&mut self, message: Message);
     /// Called once, on the node's own thread, with its runtime. What was sent before waits, or is lost.
     fn start(&mut self, _runtime: &Handle) {}
-    /// The cluster consists of these nodes now.
+    /// Updates the transport's list of cluster members.
     fn set_members(&mut self, _members: &Members) {}
 }
 
-/// For a cluster of one.
+/// The transport of a single-node cluster.
 pub struct NoPeers;
 
 impl Transport for NoPeers {

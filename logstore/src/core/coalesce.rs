@@ -2,8 +2,8 @@
 
 use raft::eraftpb::{Message, MessageType};
 
-/// Joins messages that are on their way to the same node, in order: appends that continue each other, up to `limit_bytes`,
-/// and acknowledgements, of which the last covers those before it.
+/// Merges messages to the same node, preserving their order. Consecutive appends are merged up to `limit_bytes`. Of
+/// several acknowledgements, the last covers the earlier ones.
 pub(super) fn coalesce(messages: Vec<Message>, limit_bytes: u64) -> Vec<Message> {
     if messages.len() < 2 {
         return messages;
@@ -45,7 +45,7 @@ pub(super) fn continues(first: &Message, second: &Message, limit_bytes: u64) -> 
         && bytes(first) + bytes(second) <= limit_bytes
 }
 
-/// The second acknowledgement says all that the first one does.
+/// Returns whether the second acknowledgement makes the first redundant.
 fn covers(first: &Message, second: &Message) -> bool {
     first.get_msg_type() == MessageType::MsgAppendResponse
         && !first.reject
@@ -74,7 +74,7 @@ mod tests {
         message
     }
 
-    /// (to, index, entries, commit) of what comes out.
+    /// Checks the receiver, index, entry count and commit index of each coalesced message.
     fn check(messages: Vec<Message>, expected: &[(u64, u64, usize, u64)]) {
         let joined = coalesce(messages, 1_000);
         let shown: Vec<_> = joined.iter().map(|it| (it.to, it.index, it.entries.len(), it.commit)).collect();

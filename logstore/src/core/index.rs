@@ -27,11 +27,11 @@ pub struct FetchRequest {
     pub(super) context: GetEntriesContext,
 }
 
-/// See the module.
+/// The in-memory storage for raft-rs: the terms of the whole log, and its recent entries.
 pub struct LogIndex {
     hard_state: HardState,
     conf_state: ConfState,
-    /// From `first_index - 1` on.
+    /// The terms of the entries from `first_index - 1` on.
     terms: TermRuns,
     tail: VecDeque<Entry>,
     tail_bytes: usize,
@@ -223,9 +223,9 @@ impl Storage for LogIndex {
         Ok(self.terms.last_index())
     }
 
-    /// The log's beginning, from which on the receiver is sent every entry: so it holds the same bytes as the other nodes.
-    /// It may have become a member later than that. Then it is named as a learner ahead of the entry that adds it:
-    /// Raft does not take a snapshot that does not know its receiver, and a learner counts in no majority.
+    /// Returns the snapshot at the start of the log. The receiver is then sent every later entry, so it holds the same
+    /// bytes as the other nodes. If the receiver joined after the snapshot, it is added to the snapshot as a learner.
+    /// Raft rejects a snapshot that does not list its receiver, and a learner does not count towards a quorum.
     fn snapshot(&self, request_index: u64, to: u64) -> raft::Result<Snapshot> {
         if self.snapshot.get_metadata().index < request_index {
             return Err(StorageError::SnapshotTemporarilyUnavailable.into());

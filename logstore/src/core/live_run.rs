@@ -7,7 +7,7 @@ use raft::eraftpb::{Message, MessageType};
 
 #[derive(Default)]
 pub(crate) struct LiveRun {
-    /// `None` after a start, until a command of a running leader is applied.
+    /// The id of the current run of terms. `None` after startup, until a command of a running leader is applied.
     pub(crate) id: Option<u32>,
 }
 
@@ -20,14 +20,14 @@ impl LiveRun {
         self.id.map_or(0, |id| u64::from(id) + 1)
     }
 
-    /// Names the run in an outgoing vote, in a field that elections do not use.
+    /// Adds the id of the current run of terms to an outgoing vote, in a field that elections do not use.
     pub(super) fn mark(&self, message: &mut Message) {
         if is_vote(message) {
             message.reject_hint = self.encoded();
         }
     }
 
-    /// Leaves the run if a message to this candidate is a vote from outside it.
+    /// Forgets the current run of terms if this candidate receives a vote from a node outside that run.
     pub(super) fn count(&mut self, message: &Message) {
         if is_vote(message) && message.reject_hint != self.encoded() {
             self.id = None;

@@ -34,7 +34,8 @@ pub use terms::TermRuns;
 
 use crate::cluster::members::Step;
 
-/// An election that does not wait for the timeout begins within so many ticks, so that nodes rarely begin one together.
+/// The maximum delay, in ticks, of an election that does not wait for the timeout. The delay makes simultaneous
+/// elections rare.
 const HURRIED_TICKS: usize = 4;
 
 /// Bounds and timing, in ticks.
@@ -75,25 +76,26 @@ pub enum ProposeError {
 /// The host's next actions, in this order.
 #[derive(Debug, Default)]
 pub struct Work {
-    /// Its place in the order of all work.
+    /// The sequence number of this unit of work.
     pub number: u64,
-    /// To be sent at once.
+    /// The messages to send immediately.
     pub messages: Vec<Message>,
-    /// Replaces the whole log and state machine.
+    /// A snapshot that replaces the whole log and state machine.
     pub snapshot: Option<Snapshot>,
-    /// To be durable together with the entries.
+    /// The hard state to persist together with the entries.
     pub hard_state: Option<HardState>,
-    /// To be appended to the log.
+    /// The entries to append to the log.
     pub entries: Vec<Entry>,
     /// False when a lost hard state would do no harm (only its commit index moved).
     pub must_sync: bool,
-    /// To be applied.
+    /// The committed entries to apply.
     pub committed: Vec<Entry>,
     /// Reads confirmed: their context, and the index that must have been applied before they are answered.
     pub reads: Vec<(Vec<u8>, u64)>,
 }
 
-/// See the module.
+/// The Raft core, which does no I/O. The host feeds it messages, ticks and proposals, and performs the work that
+/// `ready` returns.
 pub struct Core {
     node: RawNode<LogIndex>,
     outstanding: Option<Outstanding>,
@@ -102,11 +104,11 @@ pub struct Core {
     election_ticks: usize,
     election_choice: u64,
     max_message_bytes: u64,
-    /// The followers were told that this is committed, or soon will be.
+    /// The commit index that has been sent to the followers, or soon will be.
     told_commit: u64,
     quorum_first: QuorumFirst,
     pub(crate) live_run: live_run::LiveRun,
-    /// Appends that were held long enough.
+    /// The delayed appends that are now due to be sent.
     released: Vec<Message>,
     /// Term, role and leader when the election timeout was last drawn.
     timeout_for: (u64, u8, u64),
@@ -119,17 +121,17 @@ pub struct PeerProgress {
     /// Raft's id of the peer.
     pub raft_id: u64,
     pub votes: bool,
-    /// It holds the log up to this index.
+    /// The index up to which the peer holds the log.
     pub matched_index: u64,
-    /// It was heard from within the last election timeout.
+    /// Whether the peer was heard from within the last election timeout.
     pub is_active: bool,
-    /// It takes entries as they come, rather than a snapshot or probes.
+    /// Whether the peer receives entries as they are appended, as opposed to probes or a snapshot.
     pub replicates: bool,
-    /// It is being sent a snapshot.
+    /// Whether a snapshot is being sent to the peer.
     pub awaits_snapshot: bool,
 }
 
-/// A ready that has been handed out and is not written yet.
+/// A raft-rs `Ready` that has been passed to the host and is not written yet.
 struct Outstanding {
     ready: Ready,
     entries: Vec<Entry>,
@@ -185,7 +187,7 @@ impl Core {
         self.timeout_ticks = self.election_ticks + ((mixed ^ (mixed >> 31)) % self.election_ticks as u64) as usize;
     }
 
-    /// Puts our own choice in the place of what raft-rs has drawn.
+    /// Replaces the randomized election timeout of raft-rs with the core's own choice.
     fn set_timeout(&mut self) {
         let raft = &self.node.raft;
         let now = (raft.term, raft.state as u8, raft.leader_id);
@@ -197,7 +199,7 @@ impl Core {
         self.node.raft.set_randomized_election_timeout(self.timeout_ticks);
     }
 
-    /// Time passes.
+    /// Advances Raft's clock by one tick.
     pub fn tick(&mut self) {
         self.release();
         self.node.tick();
@@ -224,8 +226,8 @@ impl Core {
         taken
     }
 
-    /// Proposes an entry. The answer names it for ever: if another term's entry is committed at this index, the
-    /// proposal was lost.
+    /// Proposes an entry, and returns the index and term that identify it. The proposal is lost if an entry of another
+    /// term is committed at that index.
     pub fn propose(&mut self, context: Bytes, data: Bytes) -> Result<(u64, u64), ProposeError> {
         if self.node.raft.state != StateRole::Leader {
             return Err(ProposeError::NotLeader { leader: self.leader() });
@@ -247,8 +249,8 @@ impl Core {
         self.node.read_index(context);
     }
 
-    /// So many followers make a majority with this leader, if it can do without the others: none, when one of them is behind,
-    /// joins, or is about to lead.
+    /// Returns how many followers this leader needs for a quorum, if appends to the others may be delayed. Returns
+    /// `None` while a follower is lagging, joining, or about to become leader.
     fn needed_followers(&self) -> Option<usize> {
         let raft = &self.node.raft;
         let followers = raft.prs().iter().filter(|(id, _)| **id != raft.id);
@@ -265,8 +267,8 @@ impl Core {
         can.then_some(needed)
     }
 
-    /// Work to do, if any. `is_quick`: this node's own disk is, so that it counts for a majority. The work must go through
-    /// [`Core::written`] before anything else is asked of the core.
+    /// Returns the host's next work, if any. `is_quick` states that this node's own disk is fast enough to count on for
+    /// a quorum. [`Core::written`] must be called for the work before any other call to the core.
     pub fn ready(&mut self, is_quick: bool) -> Option<Work> {
         assert!(self.outstanding.is_none(), "the previous Raft batch has not been persisted");
         if !self.node.has_ready() {
@@ -323,7 +325,8 @@ impl Core {
         self.node.advance_append_async(ready);
     }
 
-    /// All work up to `number` is durable. Returns what may be sent now; what may be applied comes with the next work.
+    /// Records that all work up to `number` is durable, and returns the messages that may now be sent. Entries that may
+    /// now be applied come with the next work.
     pub fn persisted(&mut self, number: u64) -> Vec<Message> {
         self.node.on_persist_ready(number);
         let mut messages = Vec::new();
@@ -333,8 +336,8 @@ impl Core {
         coalesce(messages, self.max_message_bytes)
     }
 
-    /// Appends are held for followers, or more is committed than they were told and the next append may not come soon:
-    /// [`Core::tell_followers`] is due in a while.
+    /// Returns whether [`Core::tell_followers`] must be called soon. This is the case if appends are being delayed, or
+    /// if the followers have an outdated commit index and the next append may not come soon.
     pub fn owes_followers(&self) -> bool {
         self.quorum_first.holds() || self.owes_commit()
     }
@@ -343,7 +346,7 @@ impl Core {
         self.is_leader() && self.told_commit < self.committed_index() && self.node.raft.prs().iter().count() > 1
     }
 
-    /// Lets go what was held for followers; if nothing else `is_coming`, tells all of them what is committed.
+    /// Releases the delayed appends. Unless another append `is_coming`, also sends the commit index to all followers.
     pub fn tell_followers(&mut self, is_coming: bool) {
         self.release();
         if !is_coming && self.owes_commit() {
@@ -358,7 +361,7 @@ impl Core {
         }
     }
 
-    /// To be sent at once, before the next work's messages.
+    /// Takes the released appends. They must be sent immediately, before the messages of the next work.
     pub fn take_released(&mut self) -> Vec<Message> {
         std::mem::take(&mut self.released)
     }
@@ -444,8 +447,9 @@ impl Core {
         self.node.mut_store().set_fetched(Vec::new());
     }
 
-    /// A message to `peer` could not be delivered. If that leads, its process has probably ended: an election begins soon. It
-    /// comes to nothing while a majority still hears from the leader, because nodes are asked first whether they would vote.
+    /// Reports that a message to `peer` could not be delivered. If the peer is the leader, its process has probably
+    /// exited, so an election starts soon. Pre-vote keeps that election from succeeding while a majority still hears
+    /// from the leader.
     pub fn report_unreachable(&mut self, peer: u64) {
         let raft = &mut self.node.raft;
         if raft.state == StateRole::Follower && raft.leader_id == peer && raft.promotable() {

@@ -13,26 +13,27 @@ use raft::eraftpb::{Message, MessageType};
 
 use super::coalesce::continues;
 
-/// One in so many rounds of appends is a race.
+/// The interval, in rounds of appends, at which an append goes to all followers to find the fastest ones.
 const RACE_EVERY: u32 = 64;
 
-/// See the module. Followers are named by Raft's ids.
+/// A policy that sends appends immediately to the followers that a quorum needs, and delays and merges them for the
+/// others. Followers are identified by their Raft ids.
 #[derive(Default)]
 pub(super) struct QuorumFirst {
-    /// So many followers make a majority with the leader.
+    /// The number of followers that form a majority with the leader.
     needed: usize,
-    /// They get appends at once; as long as these are not as many as needed, all do.
+    /// The followers that get appends immediately. While there are fewer than `needed`, all followers do.
     prompt: Vec<u64>,
     race: Option<Race>,
     rounds: u32,
-    /// One message for each of the others at most.
+    /// The delayed messages, at most one for each follower that is not in `prompt`.
     held: Vec<Message>,
 }
 
-/// An append that went to all.
+/// An append that was sent to all followers, to find the fastest ones.
 struct Race {
     index: u64,
-    /// The followers that have acknowledged it, in this order.
+    /// The followers that have acknowledged the append, in order of arrival.
     first: Vec<u64>,
 }
 
@@ -41,8 +42,8 @@ fn last_index(message: &Message) -> Option<u64> {
 }
 
 impl QuorumFirst {
-    /// Answers which messages go out now. `needed`: followers that a majority needs, or none if nothing may be held. Held messages
-    /// are joined up to `limit_bytes`.
+    /// Returns the messages to send now, and delays the others. `needed` is the number of followers that a quorum
+    /// needs, or `None` if nothing may be delayed. Delayed messages are merged up to `limit_bytes`.
     pub(super) fn pass(&mut self, messages: Vec<Message>, needed: Option<usize>, limit_bytes: u64) -> Vec<Message> {
         let Some(needed) = needed else {
             let mut all = std::mem::take(self).held;
@@ -100,8 +101,8 @@ impl QuorumFirst {
         !self.held.is_empty()
     }
 
-    /// Releases the held messages. If their entries are still not `committed`, all followers are
-    /// needed until a race tells which.
+    /// Releases the delayed messages. If their entries are still not `committed`, all followers get appends immediately
+    /// until the fastest ones have been determined again.
     pub(super) fn release(&mut self, committed: u64) -> Vec<Message> {
         let waited = self.held.iter().filter_map(|held| held.entries.first()).map(|entry| entry.index).min();
         if waited.is_some_and(|index| index > committed) {
@@ -133,7 +134,7 @@ mod tests {
         followers.iter().map(|follower| append(*follower)).collect()
     }
 
-    /// (to, first index, last index) of what goes out.
+    /// Returns the receiver, first index and last index of each message.
     fn shown(mut messages: Vec<Message>) -> Vec<(u64, u64, u64)> {
         messages.sort_by_key(|message| message.to);
         messages.iter().map(|message| (message.to, message.index + 1, last_index(message).unwrap_or(0))).collect()
@@ -143,7 +144,7 @@ mod tests {
         shown(quorum_first.pass(appends(followers, index), Some(followers.len() / 2), LIMIT_BYTES))
     }
 
-    /// Of followers 2 and 3, the second acknowledges first.
+    /// Returns a state in which follower 3 has acknowledged before follower 2.
     fn third_is_prompt() -> QuorumFirst {
         let mut quorum_first = QuorumFirst::default();
         assert_eq!(pass(&mut quorum_first, &[2, 3], 5), [(2, 5, 5), (3, 5, 5)]);

@@ -3,7 +3,7 @@
 use crate::wire::{Malformed, get_length, get_u64, put_u64};
 use bytes::Bytes;
 
-/// Each election adds at most one run; trimming removes them again.
+/// The maximum number of runs of entries with the same term. Each election adds at most one, and trimming removes them.
 const MAX_RUNS: usize = 1 << 20;
 
 /// Terms of the indices `first..=last`. Since an index and a term name one entry for ever, this also tells which of

@@ -12,16 +12,18 @@ use std::os::unix::fs::FileExt;
 
 /// An alignment that every device accepts.
 const BLOCK_BYTES: usize = 4096;
-/// The mirrored part of a file. It is read once for as much as is written.
+/// The size of the part of a file that is mirrored in memory. The window is read once each time this much has been
+/// written.
 const WINDOW_BYTES: usize = 64 << 10;
 
-/// A file's second handle, and the part of it that is mirrored. One writer at a time.
+/// A second handle of a file, for direct I/O, with a window of the file mirrored in memory. It supports one writer at a
+/// time.
 pub(super) struct DirectWriter {
     file: File,
-    /// Longer than the window by a block: it begins where memory is aligned.
+    /// The buffer of the window. It is one block longer than the window, which starts at an aligned address.
     memory: Vec<u8>,
     aligned: usize,
-    /// Where in the file the window is; nowhere at first, and after others have written there.
+    /// The file offset of the window. `None` initially, and after another handle has written to that range.
     begin: Option<u64>,
 }
 
@@ -44,13 +46,14 @@ impl DirectWriter {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    /// Others have written there.
+    /// Invalidates the window if it overlaps a range that another handle has written.
     pub(super) fn forget(&mut self, written: Range<u64>) {
         let overlaps = |begin: u64| written.start < begin + WINDOW_BYTES as u64 && begin < written.end;
         self.begin = self.begin.filter(|begin| !overlaps(*begin));
     }
 
-    /// Writes past the page cache; false: this is nothing for a direct write, and nothing was done. `file` is the first handle.
+    /// Writes with direct I/O, bypassing the OS page cache. Returns false and does nothing if the write is unsuitable
+    /// for direct I/O. `file` is the ordinary handle.
     pub(super) fn write_at(&mut self, file: &File, offset: u64, bytes: &[u8]) -> io::Result<bool> {
         let block = BLOCK_BYTES as u64;
         let first = offset / block * block;

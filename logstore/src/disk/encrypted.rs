@@ -12,7 +12,7 @@ struct WithKeys {
     keys: DataKeys,
 }
 
-/// The same disk for a log that is encrypted with `keys`, if there are any. Their ring must have been read.
+/// Attaches the keys of an encrypted log, if any, to a disk. Their key ring must have been read.
 pub fn with_keys(disk: Arc<dyn Disk>, keys: Option<DataKeys>) -> Arc<dyn Disk> {
     match keys {
         Some(keys) => Arc::new(WithKeys { disk, keys }),

@@ -14,7 +14,8 @@ use super::{Disk, DiskFile};
 
 const LOCK_FILE: &str = "LOCK";
 const FILL_BLOCK_BYTES: usize = 1 << 20;
-/// A file system that discards freed blocks holds up other writes meanwhile: for tens of milliseconds, if they are a whole segment.
+/// The amount of a file's space that is freed in one step. A file system that discards freed blocks stalls other writes
+/// meanwhile, for tens of milliseconds in the case of a whole segment.
 const RELEASE_STEP_BYTES: u64 = 2 << 20;
 
 /// A local directory. Holds an exclusive lock on it until it is closed.
@@ -149,7 +150,7 @@ struct LocalFile {
     direct: Mutex<Direct>,
 }
 
-/// Of a file that may never be written to: opened when it first is.
+/// The state of a file's direct I/O handle. It is opened on the first write, because the file may never be written.
 enum Direct {
     Unopened,
     Open(DirectWriter),
@@ -161,7 +162,7 @@ impl LocalFile {
         Arc::new(LocalFile { file, direct: Mutex::new(Direct::Unopened) })
     }
 
-    /// False: this way is closed, or not for these bytes.
+    /// Tries to write with direct I/O. Returns false if that is unsupported, or unsuitable for this write.
     fn write_direct(&self, offset: u64, bytes: &[u8]) -> io::Result<bool> {
         let mut direct = self.direct.lock();
         if matches!(*direct, Direct::Unopened) {

@@ -32,7 +32,7 @@ struct State {
     crashed: bool,
     fail_next_sync: bool,
     capacity_bytes: Option<u64>,
-    /// Handles of an earlier life must not write to the disk after the restart.
+    /// The number of the current process lifetime. Handles from before a restart must not write to the disk.
     life: u64,
 }
 
@@ -103,12 +103,12 @@ impl SimulatedDisk {
         self.state.lock().operations
     }
 
-    /// Memory that its files take. That of removed files is never freed.
+    /// Returns the memory that the disk's files use. The memory of removed files is never freed.
     pub fn memory_bytes(&self) -> usize {
         self.state.lock().files.iter().map(|file| file.durable.capacity() + file.current.capacity()).sum()
     }
 
-    /// Syncs of files so far, over all lives.
+    /// Returns the number of file syncs so far, across all restarts.
     pub fn syncs(&self) -> u64 {
         self.state.lock().syncs
     }
@@ -202,7 +202,7 @@ impl SimulatedDisk {
         }
     }
 
-    /// Cuts a file, as a file system does that has lost the rest: silently and durably.
+    /// Truncates a file silently and durably, to simulate a file system that has lost its end.
     pub fn cut(&self, name: &str, length: usize) {
         let mut state = self.state.lock();
         let file = *state.names.get(name).expect("the test names an existing file");

@@ -13,9 +13,10 @@ use super::convert::{from_primary, to_primary};
 use super::endpoints::{Endpoints, NodeClient};
 use crate::liveness::attachments::{Losses, Primary, of_majority};
 
-/// Far less than a read lease, so that a primary is back before a standby may act on the loss.
+/// The initial delay before reconnecting. It is far shorter than a read lease, so that a primary reconnects before a
+/// standby may act on the loss.
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
-/// For a node that is down, or too old to know these calls.
+/// The maximum delay before reconnecting. It is reached for a node that is down, or too old to support these calls.
 const LAST_PAUSE: Duration = Duration::from_secs(1);
 
 /// Exponential backoff, which begins anew after a call that has lasted.
@@ -39,7 +40,8 @@ impl Backoff {
     }
 }
 
-/// See [`crate::client::LogClient::attach`].
+/// Keeps a connection from the primary to every log node until the future is dropped. Implements
+/// [`crate::client::LogClient::attach`].
 pub(super) async fn attach(endpoints: &Endpoints, branch: BranchId, primary: Primary) {
     let request = &wire::AttachRequest { branch: branch.0, primary: Some(to_primary(primary)) };
     let hold = |(_, mut client): (String, NodeClient)| async move {
@@ -55,7 +57,8 @@ pub(super) async fn attach(endpoints: &Endpoints, branch: BranchId, primary: Pri
     join_all(endpoints.all().into_iter().map(hold)).await;
 }
 
-/// See [`crate::client::LogClient::losses`].
+/// Returns a stream that reports a primary when a majority of the nodes has lost its connections. Implements
+/// [`crate::client::LogClient::losses`].
 pub(super) fn losses(endpoints: &Endpoints, branch: BranchId) -> Losses {
     let of_node = |(_, client)| {
         let watcher = Watcher { client, branch, stream: None, backoff: Backoff::new() };
@@ -64,7 +67,7 @@ pub(super) fn losses(endpoints: &Endpoints, branch: BranchId) -> Losses {
     of_majority(endpoints.all().into_iter().map(of_node).collect())
 }
 
-/// The reports of one node.
+/// A watch on one node's reports of lost primaries.
 struct Watcher {
     client: NodeClient,
     branch: BranchId,
@@ -73,7 +76,7 @@ struct Watcher {
 }
 
 impl Watcher {
-    /// A node that cannot be reached reports no loss.
+    /// Returns the node's next report of a lost primary. An unreachable node counts as reporting no loss.
     async fn next(&mut self) -> Option<Primary> {
         if self.stream.is_none() {
             self.backoff.wait().await;

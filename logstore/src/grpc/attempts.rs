@@ -6,14 +6,14 @@ use tokio::time::Instant;
 
 use crate::client::LogError;
 
-/// See the module.
+/// Retry backoff with a deadline.
 pub(super) struct Attempts {
-    /// How long nothing may succeed.
+    /// The time for which attempts may keep failing.
     pub(super) patience: Duration,
     first_pause: Duration,
     last_pause: Duration,
     pause: Duration,
-    /// None between a success and the next attempt.
+    /// The deadline of the current series of attempts. `None` between a success and the next attempt.
     deadline: Option<Instant>,
 }
 
@@ -22,18 +22,18 @@ impl Attempts {
         Attempts { patience, first_pause, last_pause, pause: first_pause, deadline: None }
     }
 
-    /// When the attempts that begin now, or have begun, are over.
+    /// Returns the deadline of the current series of attempts, and starts a series if there is none.
     pub(super) fn deadline(&mut self) -> Instant {
         let patience = self.patience;
         *self.deadline.get_or_insert_with(|| Instant::now() + patience)
     }
 
-    /// An attempt has succeeded: later ones have all the time again.
+    /// Records a success, which resets the deadline for later attempts.
     pub(super) fn succeeded(&mut self) {
         (self.deadline, self.pause) = (None, self.first_pause);
     }
 
-    /// A pause after an attempt that failed with `error`; that error, if there is no time for another one.
+    /// Waits after an attempt that failed with `error`. Returns that error if no time is left for another attempt.
     pub(super) async fn pause(&mut self, error: LogError) -> Result<(), LogError> {
         if Instant::now() + self.pause >= self.deadline() {
             return Err(error);

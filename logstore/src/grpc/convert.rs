@@ -108,7 +108,7 @@ pub(super) fn from_primary(primary: alluvium_proto::logstore::Primary) -> Primar
     Primary { epoch: Epoch(primary.epoch), lease: Duration::from_millis(primary.lease_ms), address: primary.address }
 }
 
-/// A call that came to no answer.
+/// Returns the error for a gRPC call that got no response.
 pub(super) fn unavailable(status: &tonic::Status) -> LogError {
     LogError::Unavailable { reason: format!("{}: {}", status.code(), status.message()) }
 }
@@ -146,7 +146,7 @@ pub(super) fn to_value(key: String, value: MetadataValue) -> alluvium_proto::log
     alluvium_proto::logstore::MetadataValue { key, version: value.version, bytes: value.bytes }
 }
 
-/// The same back.
+/// Converts a wire message to a metadata key and value.
 pub(super) fn from_value(value: alluvium_proto::logstore::MetadataValue) -> (String, MetadataValue) {
     (value.key, MetadataValue { version: value.version, bytes: value.bytes })
 }

@@ -17,7 +17,8 @@ use super::versions::{Versioned, telling};
 use crate::client::LogError;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// A node that has stopped without closing its connections is noticed after the sum of these.
+/// The interval of keep-alive pings. A node that stops without closing its connections is detected after this interval
+/// plus `KEEP_ALIVE_TIMEOUT`.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A node that has failed a subscription is tried last for so long. If its machine is lost, each attempt costs a timeout.
@@ -26,7 +27,7 @@ const AVOID_FOR: Duration = Duration::from_secs(10);
 /// A client of one node.
 pub(super) type NodeClient = LogServiceClient<InterceptedService<Versioned<Channel>, SecretSender>>;
 
-/// See the module.
+/// The log nodes that a client knows, and the presumed leader among them.
 pub(super) struct Endpoints {
     known: Mutex<Known>,
     /// Which node the next subscription begins with: readers spread over the nodes.
@@ -39,7 +40,7 @@ pub(super) struct Endpoints {
 struct Known {
     addresses: Vec<String>,
     clients: BTreeMap<String, NodeClient>,
-    /// Believed to lead.
+    /// The index of the presumed leader.
     current: usize,
     /// The node that has failed a subscription last, and when.
     failed: Option<(String, Instant)>,
@@ -61,7 +62,7 @@ fn connect(address: &str, secret: &Secret) -> Result<NodeClient, LogError> {
 }
 
 impl Endpoints {
-    /// To be called within a tokio runtime; connects when first used.
+    /// Creates the endpoints, which connect on first use. Must be called within a tokio runtime.
     pub(super) fn new(addresses: Vec<String>, secret: Secret, seen: Seen) -> Result<Endpoints, LogError> {
         if addresses.is_empty() {
             return Err(LogError::Invalid { reason: "no address of a log node was given".to_owned() });
@@ -82,14 +83,14 @@ impl Endpoints {
         (address, client)
     }
 
-    /// Where that node listens.
+    /// Returns the address of the presumed leader.
     pub(super) fn current_address(&self) -> String {
         let known = self.known.lock();
         known.addresses[known.current].clone()
     }
 
-    /// `address` does not lead: asks `leader` from now on, or the next node if none is named. Does nothing if another
-    /// call has already moved on.
+    /// Records that the node at `address` is not the leader. Later requests go to `leader`, or to the next node if none
+    /// is given. Does nothing if another call has already switched nodes.
     pub(super) fn move_on(&self, address: &str, leader: Option<&str>) {
         let mut known = self.known.lock();
         if known.addresses[known.current] != address {
@@ -119,7 +120,8 @@ impl Endpoints {
         self.known.lock().failed = Some((address.to_owned(), Instant::now()));
     }
 
-    /// All nodes, beginning with another one each time. One that is avoided comes last.
+    /// Returns all nodes, starting with a different node each time. A node that has recently failed a subscription
+    /// comes last.
     pub(super) fn readers(&self) -> Vec<(String, NodeClient)> {
         let known = self.known.lock();
         let first = self.next_reader.fetch_add(1, Ordering::Relaxed);

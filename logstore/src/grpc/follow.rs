@@ -17,7 +17,7 @@ use crate::client::{LogChunk, LogError};
 
 pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(20);
 pub(super) const LAST_PAUSE: Duration = Duration::from_millis(500);
-/// A stream that stood this long counts as a success, also if nothing was written meanwhile.
+/// The time after which an open stream counts as a success, even if nothing was written meanwhile.
 const STOOD: Duration = Duration::from_secs(5);
 
 struct Follower {
@@ -29,7 +29,7 @@ struct Follower {
     stream: Option<Streaming<wire::SubscribeResponse>>,
     /// The node that the stream comes from.
     address: String,
-    /// The position that the request for the stream has named.
+    /// The last seen log position that was sent with the request for the stream.
     named: Option<LogPosition>,
     connected: Instant,
     ended: bool,
@@ -69,7 +69,8 @@ pub(super) async fn follow(
 }
 
 impl Follower {
-    /// Finds a node that takes the subscription. One that has trimmed the position may only be younger than others.
+    /// Finds a node that accepts the subscription. A node that lacks the position may just be newer than the others, so
+    /// they are tried too.
     async fn connect(&mut self) -> Result<(), LogError> {
         let deadline = self.attempts.deadline();
         loop {

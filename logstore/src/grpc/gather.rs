@@ -10,15 +10,15 @@ use tokio::time::Instant;
 
 use crate::client::{LogChunk, LogError};
 
-/// Between two messages to a reader that is up to date. What it delays is a read of a page that changed this recently and that
-/// the compute has already let go.
+/// The pause between two messages to a reader that is up to date. It only delays the read of a page that changed this
+/// recently and that the compute has already evicted.
 const PAUSE: Duration = Duration::from_millis(10);
-/// Chunks are joined up to about this size; a reader that gets so much has no pause.
+/// The approximate size up to which chunks are merged. No pause follows a message of this size.
 const LIMIT_BYTES: usize = 256 << 10;
 
 type Chunks = BoxStream<'static, Result<LogChunk, LogError>>;
 
-/// The same log in fewer chunks. They begin and end where chunks of `chunks` do.
+/// Merges a stream of chunks into fewer, larger chunks. Each begins and ends at a boundary of the original chunks.
 pub(super) fn gather(chunks: Chunks) -> impl Stream<Item = Result<LogChunk, LogError>> + Send + 'static {
     let state = (Box::pin(chunks.peekable()), None::<Instant>);
     unfold(state, |(mut chunks, not_before)| async move {
@@ -35,7 +35,7 @@ pub(super) fn gather(chunks: Chunks) -> impl Stream<Item = Result<LogChunk, LogE
     })
 }
 
-/// `first` with those after it that are there already and continue it.
+/// Merges `first` with the following chunks that have already arrived and continue it.
 fn joined(first: LogChunk, chunks: &mut Peekable<Chunks>) -> LogChunk {
     let mut bytes: Option<BytesMut> = None;
     let mut length = first.bytes.len();
@@ -71,7 +71,7 @@ mod tests {
         Ok(LogChunk { start_lsn: Lsn(start), epoch: Epoch(epoch), bytes: Bytes::from(vec![epoch as u8; length]) })
     }
 
-    /// (start, epoch, length) of what comes out of chunks that are all there.
+    /// Checks the start, epoch and length of each merged chunk, when all input is available at once.
     async fn check(chunks: Vec<Result<LogChunk, LogError>>, expected: &[(u64, u64, usize)]) {
         let gathered: Vec<_> = gather(futures::stream::iter(chunks).boxed()).collect().await;
         let shown: Vec<_> = gathered

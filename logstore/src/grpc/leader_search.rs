@@ -12,13 +12,14 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::endpoints::{Endpoints, NodeClient};
 
-/// Wait of a call before the search begins.
+/// The time that a call waits before the search for another leader begins.
 const SUSPECT_AFTER: Duration = Duration::from_millis(200);
 /// Pause between two rounds.
 const ROUND_PAUSE: Duration = Duration::from_millis(50);
-/// Limit of a round: another node may be silent, too.
+/// The timeout of one search round, because another node may be unresponsive too.
 const ROUND_TIMEOUT: Duration = Duration::from_millis(500);
-/// Time that the suspect gets beyond what the leader took. Both may be one node under two addresses.
+/// The extra time that the suspect node gets to respond after the leader has responded. The two may be the same node
+/// under different addresses.
 const LAST_CHANCE: Duration = Duration::from_millis(25);
 
 /// The last node that was found replaced, and when. The lock lets one search run at a time.
@@ -26,7 +27,8 @@ const LAST_CHANCE: Duration = Duration::from_millis(25);
 pub(super) struct LeaderSearch(Mutex<Option<(String, Instant)>>);
 
 impl LeaderSearch {
-    /// Resolves when the node at `suspect` is silent and another one leads. The client then asks that one.
+    /// Resolves when the node at `suspect` is unresponsive and another node is the leader. The client then uses that
+    /// leader.
     pub(super) async fn replaced(&self, endpoints: &Endpoints, suspect: &str) {
         let began = Instant::now();
         sleep(SUSPECT_AFTER).await;

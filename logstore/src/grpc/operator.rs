@@ -10,26 +10,26 @@ use crate::client::LogError;
 use crate::cluster::{ask_view, peer_client};
 use crate::stream::Credentials;
 
-/// How often, and after which pause, a removal is repeated whose node has to let another one lead first.
+/// The number of attempts to remove a node that must first transfer its leadership.
 const HAND_OVER_ATTEMPTS: usize = 100;
 const HAND_OVER_PAUSE: Duration = Duration::from_millis(50);
-/// A live node is taken for silent for an instant now and then, so a refused removal is tried so many times more.
+/// The number of retries of a refused removal. A healthy node occasionally appears unresponsive for an instant.
 const REFUSALS_REPEATED: u32 = 8;
 
 /// A node as its cluster's leader sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeStatus {
-    /// The operators' number.
+    /// The number by which operators identify the node.
     pub node_id: u64,
-    /// Where it listens.
+    /// The node's listen address.
     pub address: String,
     /// `leader`, `voter`, `learner`, or `absent` while it is not in Raft's membership.
     pub role: &'static str,
-    /// Its incarnation: changes when the node loses its disk.
+    /// The node's incarnation, which changes when the node loses its disk.
     pub incarnation: u64,
-    /// Entries it lacks of the leader's log.
+    /// The number of entries by which the node lags behind the leader.
     pub lag_entries: u64,
-    /// It was heard from within the last election timeout.
+    /// Whether the node was heard from within the last election timeout.
     pub is_active: bool,
 }
 
@@ -48,19 +48,19 @@ pub struct ClusterStatus {
     pub nodes: Vec<NodeStatus>,
 }
 
-/// A cluster's operator.
+/// A client for administrative requests to a log cluster.
 pub struct Operator {
     credentials: Credentials,
     addresses: Vec<String>,
 }
 
 impl Operator {
-    /// Speaks to the cluster through the nodes at `addresses`; some of them are enough.
+    /// Creates a client that reaches the cluster through the nodes at `addresses`. A subset of the nodes is enough.
     pub fn new(cluster: String, token: Secret, addresses: Vec<String>) -> Operator {
         Operator { credentials: Credentials { cluster, token, node_id: 0, keys: None }, addresses }
     }
 
-    /// The leader's view.
+    /// Returns the cluster's status according to its leader.
     pub async fn status(&self) -> Result<ClusterStatus, LogError> {
         let (_, view) = self.leader().await?;
         let status = |member: wire::Member| {
@@ -101,7 +101,8 @@ impl Operator {
         finished(peer_client(&leader, &self.credentials.token)?.add_member(request).await)
     }
 
-    /// Removes a node. It loses its vote first, and before that its leadership. Refused unless the others are a live majority.
+    /// Removes a node. The node first gives up its leadership and then its vote. The request is refused unless the
+    /// other nodes form a live majority.
     pub async fn remove(&self, node_id: u64) -> Result<(), LogError> {
         let mut hands_over = false;
         let mut refusals = 0;

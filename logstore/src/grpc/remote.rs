@@ -36,7 +36,7 @@ use crate::history::witness_value;
 use crate::liveness::attachments::{Losses, Primary};
 use crate::stream::{Append, AppendStream, Queued, Writer};
 
-/// See [`RemoteConfig::patience`].
+/// The default time for which a call looks for a node that can answer it.
 const DEFAULT_PATIENCE: Duration = Duration::from_secs(10);
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
 const LAST_PAUSE: Duration = Duration::from_millis(200);
@@ -45,20 +45,21 @@ const REPLACED: &str = "it does not answer, and another node leads";
 
 /// How a log service is reached.
 pub struct RemoteConfig {
-    /// Where its nodes listen (`host:port`); some of them are enough.
+    /// The addresses (`host:port`) of the log nodes. A subset of the nodes is enough.
     pub addresses: Vec<String>,
     /// How long a call looks for a node that can answer it.
     pub patience: Duration,
-    /// A writer's: where the log node on its machine listens, which will lead if most is written there. Empty: there is none.
+    /// The address of the log node on a writer's machine, or empty if there is none. That node becomes the leader if
+    /// most writes come from its machine.
     pub near: String,
-    /// The cluster's.
+    /// The cluster's secret.
     pub secret: Secret,
-    /// Whether a log that lacks an earlier answer is refused ([`crate::history`]): for a process that keeps state derived from the log.
-    /// Other clients continue with a restored log.
+    /// Whether the client rejects a log that lacks a position from an earlier response ([`crate::history`]). This is
+    /// for processes that keep state derived from the log. Other clients continue with a restored log.
     pub detects_rollback: bool,
-    /// For a writer that detects a rollback: the metadata key in which another client accepts a run ([`witness_value`]). In a new
-    /// run, appends are confirmed only after that: the log may be a copy that lacks nothing which this client has seen. Ordinary
-    /// elections cause no wait.
+    /// The metadata key in which another client accepts a new run of Raft terms ([`witness_value`]). It is used by a
+    /// writer that detects rollbacks. In a new run, appends are confirmed only after that acceptance, because the log
+    /// may be an old copy that has everything this client has seen. Ordinary elections cause no wait.
     pub witness_key: Option<&'static str>,
 }
 
@@ -91,7 +92,8 @@ struct Shared {
     next_request: AtomicU64,
     writer: Writer,
     appends: Mutex<Option<AppendStream>>,
-    /// Starts of appends whose outcome is open: an append that comes before its predecessor waits for it.
+    /// The start positions of the appends whose outcome is not yet known. An append that arrives before its predecessor
+    /// waits for it.
     open_appends: Mutex<BTreeSet<(BranchId, Epoch, Lsn)>>,
 }
 
@@ -99,7 +101,7 @@ struct Shared {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Repeat {
     Always,
-    /// Only after a node has said that it did nothing.
+    /// Retry only if a node has reported that it did nothing.
     IfRefused,
 }
 
@@ -110,7 +112,7 @@ impl RemoteLog {
         RemoteLog::open(RemoteConfig::new(addresses))
     }
 
-    /// The same with other settings than the usual ones.
+    /// Creates a client with the given settings.
     pub fn open(config: RemoteConfig) -> Result<RemoteLog, LogError> {
         let RemoteConfig { addresses, patience, near, secret, detects_rollback, witness_key } = config;
         let seen = if detects_rollback { Seen::tracking() } else { Seen::default() };
@@ -490,7 +492,7 @@ impl MetadataClient for RemoteLog {
     }
 }
 
-/// Keeps an append among the open ones until its future is gone.
+/// A guard that keeps an append in the set of unresolved appends until its future is dropped.
 struct OpenAppend {
     shared: Arc<Shared>,
     position: (BranchId, Epoch, Lsn),

@@ -8,25 +8,26 @@ use parking_lot::Mutex;
 use crate::client::LogError;
 use crate::history::run_id;
 
-/// Shared by all calls and streams of one client. All answers that it has accepted belong to one history, which ends at this position.
-/// The default tracks nothing and accepts every answer.
+/// The newest log position that a client has seen, shared by all its calls and streams. All accepted responses belong
+/// to one history, which ends at this position. The default value tracks nothing and accepts every response.
 #[derive(Clone, Default)]
 pub(crate) struct Seen(Option<Arc<Mutex<Positions>>>);
 
 #[derive(Default)]
 struct Positions {
     newest: Option<LogPosition>,
-    /// The first answer of a new run, until a witness has accepted that run.
+    /// The position of the first response in a new run of terms, until another client (the witness) has accepted that
+    /// run.
     unwitnessed: Option<LogPosition>,
 }
 
 impl Seen {
-    /// For a client that detects a rollback.
+    /// Returns a value that tracks positions, for a client that detects rollbacks.
     pub(crate) fn tracking() -> Seen {
         Seen(Some(Arc::default()))
     }
 
-    /// The position that the next request names.
+    /// Returns the position to send with the next request.
     pub(crate) fn get(&self) -> Option<LogPosition> {
         self.0.as_ref()?.lock().newest
     }
@@ -43,8 +44,9 @@ impl Seen {
         }
     }
 
-    /// Records an answer at `answered` to a request that named `named`. An answer of another term is known to continue the history
-    /// only if nothing newer was seen since the request. Otherwise it counts as lost, and the repeated request decides.
+    /// Records a response at the position `answered` to a request that carried `named`. A response from another term is
+    /// known to continue the history only if nothing newer was seen since the request. Otherwise it is treated as lost,
+    /// and the request must be retried.
     pub(crate) fn accept(&self, named: Option<LogPosition>, answered: Option<LogPosition>) -> Result<(), LogError> {
         let Some(seen) = &self.0 else { return Ok(()) };
         let Positions { newest: seen, unwitnessed } = &mut *seen.lock();

@@ -23,7 +23,7 @@ use crate::liveness::attachments::{Attachments, MAX_ADDRESS_BYTES};
 /// Serves a log and its metadata map.
 pub struct LogServer {
     log: Arc<LocalClient>,
-    /// Understands filters of subscriptions.
+    /// The interpreter of subscription filters.
     filtering: Option<Arc<dyn Filtering>>,
     clock: Option<fn() -> u64>,
     attachments: Attachments,
@@ -31,8 +31,8 @@ pub struct LogServer {
 }
 
 impl LogServer {
-    /// A tonic service, to be added to a server. It leaves out appends: see [`crate::stream::incoming`]. With `filtering`,
-    /// subscriptions carry only what is wanted. `clock` is only passed on: see [`MetadataClient::remote_time_us`].
+    /// Returns a tonic service to add to a server. It does not serve appends, which use [`crate::stream::incoming`].
+    /// `filtering` enables filtered subscriptions. `clock` is only used to answer [`MetadataClient::remote_time_us`].
     pub fn service(
         store: &LogStore,
         filtering: Option<Arc<dyn Filtering>>,
@@ -54,7 +54,8 @@ impl LogServer {
         Ok((work.await?, self.log.applied().map(to_position)))
     }
 
-    /// The same for each item of a stream.
+    /// Pairs each item of a stream with a position that covers it, or fails if the log lacks the position that the
+    /// client has seen.
     fn checked_items<T: Send + 'static>(
         &self,
         seen: Option<wire::Position>,

@@ -20,12 +20,12 @@ type Interceptor = fn(Request<()>) -> Result<Request<()>, Status>;
 /// A client or a service whose calls pass [`tell`] or [`check`].
 pub type Versioned<T> = InterceptedService<T, Interceptor>;
 
-/// The client's side.
+/// Wraps a client's channel so that each call sends the supported protocol versions.
 pub(super) fn telling<T>(channel: T) -> Versioned<T> {
     InterceptedService::new(channel, tell)
 }
 
-/// The node's side.
+/// Wraps a node's service so that the protocol versions of each call are checked.
 pub(super) fn checking<T>(service: T) -> Versioned<T> {
     InterceptedService::new(service, check)
 }

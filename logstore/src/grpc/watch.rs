@@ -19,7 +19,7 @@ struct Watcher {
     prefix: String,
     attempts: Attempts,
     stream: Option<Streaming<wire::WatchResponse>>,
-    /// The position that the request for the stream has named.
+    /// The last seen log position that was sent with the request for the stream.
     named: Option<LogPosition>,
     last: Option<MetadataSnapshot>,
     ended: bool,

@@ -17,24 +17,26 @@ const MAX_LOST: usize = 256;
 /// Longest address of a primary.
 pub const MAX_ADDRESS_BYTES: usize = 512;
 
-/// The holder of a branch's epoch, by its own account.
+/// A primary, as it describes itself to the log nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Primary {
-    /// Its epoch.
+    /// The epoch that the primary holds.
     pub epoch: Epoch,
-    /// For how long after a heartbeat it starts statements.
+    /// The time after a heartbeat during which the primary may start statements.
     pub lease: Duration,
-    /// A port that is open for as long as its process lives: host:port.
+    /// An address (`host:port`) that stays open for as long as the primary's process runs.
     pub address: String,
 }
 
-/// The primary whose connection is lost, or none: now, and after every change.
+/// A stream that yields the primary whose connection is lost, or `None`. It yields the current state, and then every
+/// change.
 pub type Losses = BoxStream<'static, Option<Primary>>;
 
 /// The newest primary of a branch.
 struct Attached {
     primary: Primary,
-    /// Its open connections. A new one may come before the end of the old one is noticed.
+    /// The number of the primary's open connections. A new connection may arrive before the end of the old one is
+    /// detected.
     connections: usize,
     changed: Instant,
 }
@@ -43,7 +45,7 @@ struct Attached {
 #[derive(Clone, Default)]
 pub struct Attachments(Arc<watch::Sender<BTreeMap<BranchId, Attached>>>);
 
-/// One connection; it is lost when this is dropped.
+/// A guard for one connection of a primary. The connection counts as lost when the guard is dropped.
 pub struct Attachment {
     attachments: Attachments,
     branch: BranchId,
@@ -51,7 +53,7 @@ pub struct Attachment {
 }
 
 impl Attachments {
-    /// Records a connection. One of a replaced primary has no effect.
+    /// Records a primary's connection. The connection of a replaced primary has no effect.
     pub fn attach(&self, branch: BranchId, primary: Primary) -> Attachment {
         let epoch = primary.epoch;
         self.0.send_modify(|branches| match branches.get_mut(&branch) {

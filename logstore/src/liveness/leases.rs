@@ -13,23 +13,23 @@ use tokio::time::Instant;
 
 use crate::client::StatusCaller;
 
-/// Older heartbeats are forgotten, and no longer silence is reported.
+/// The time for which heartbeats are remembered. It is also the longest silence that is reported.
 const REMEMBERED_FOR: Duration = Duration::from_secs(60);
 
 /// The heartbeats of one branch.
 struct Heartbeats {
-    /// The highest epoch that has sent one.
+    /// The highest epoch that has sent a heartbeat.
     epoch: Epoch,
-    /// Its holder has ended its sessions, and so needs its lease no more.
+    /// Whether the holder of `epoch` has ended its sessions, and so no longer needs its lease.
     has_left: bool,
-    /// Arrival of its last one.
+    /// The arrival time of the last heartbeat of `epoch`.
     newest: Instant,
-    /// Arrival of the last one of any lower epoch.
+    /// The arrival time of the last heartbeat of any lower epoch.
     earlier: Option<Instant>,
 }
 
 impl Heartbeats {
-    /// Arrival of the last one that may have renewed a lease, of all epochs.
+    /// Returns the arrival time of the last heartbeat of any epoch that may have renewed a lease.
     fn last(&self) -> Option<Instant> {
         self.earlier.max((!self.has_left).then_some(self.newest))
     }
@@ -42,7 +42,7 @@ struct State {
     term: Option<(Option<u64>, Instant)>,
 }
 
-/// See the module.
+/// A record of when the log may last have renewed the read lease of a replaced primary.
 #[derive(Default)]
 pub(crate) struct Leases(Mutex<State>);
 

@@ -10,11 +10,12 @@ use tokio::time::Instant;
 
 use crate::client::{BranchStatus, ReplicaReport, ReplicaStatus, StatusCaller};
 
-/// A node that was asked nothing for so long was not the leader meanwhile, and cannot know what the writer did.
+/// The time without requests after which a node assumes that it was not the leader, and so cannot know what the writer
+/// did meanwhile.
 const UNOBSERVED_AFTER: Duration = Duration::from_millis(500);
-/// A replica that says nothing for so long is gone.
+/// The time without a report after which a replica counts as gone.
 const GONE_AFTER: Duration = Duration::from_secs(10);
-/// Replicas remembered of a branch.
+/// The maximum number of replicas that are tracked for a branch.
 const MAX_REPLICAS: usize = 1000;
 /// The silence reported of a primary that has shut down.
 pub const HAS_LEFT: Duration = Duration::from_secs(3600);
@@ -25,15 +26,15 @@ struct Seen {
     epoch: Epoch,
     /// Last heartbeat of the epoch's holder.
     heard: Instant,
-    /// It has announced that it shuts down.
+    /// Whether the primary has announced its shutdown.
     has_left: bool,
     /// Last status request of any caller.
     asked: Instant,
-    /// By name, with the time of the report.
+    /// The last report of each replica and its time, by replica name.
     replicas: BTreeMap<String, (ReplicaReport, Instant)>,
 }
 
-/// See the module.
+/// The computes of each branch, as known from their status requests.
 #[derive(Default)]
 pub(crate) struct Participants(Mutex<HashMap<BranchId, Seen>>);
 

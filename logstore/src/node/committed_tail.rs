@@ -14,10 +14,10 @@ use super::journal::Journal;
 use crate::client::{LogChunk, LogError};
 use crate::history::History;
 
-/// Charged for a chunk beside its bytes.
+/// The memory overhead charged for each chunk in addition to its bytes.
 const CHUNK_OVERHEAD_BYTES: usize = 128;
 
-/// One branch.
+/// The durable end and the most recent chunks of one branch.
 pub(crate) struct BranchTail {
     chunks: Mutex<Chunks>,
     durable: watch::Sender<Lsn>,
@@ -63,7 +63,7 @@ impl BranchTail {
     }
 }
 
-/// All branches.
+/// The durable ends and the most recent chunks of all branches, as published to readers.
 pub(crate) struct CommittedTail {
     branches: RwLock<HashMap<BranchId, Arc<BranchTail>>>,
     recent_bytes: AtomicUsize,
@@ -182,12 +182,12 @@ impl CommittedTail {
         *self.leader.lock() = (known, address);
     }
 
-    /// See [`CommittedTail::set_leader`].
+    /// Returns whether a leader is known, and its address.
     pub(crate) fn leader(&self) -> (bool, Option<String>) {
         self.leader.lock().clone()
     }
 
-    /// Nothing will be published any more; readers are told why.
+    /// Ends publishing, and reports `reason` to the readers.
     pub(crate) fn stop(&self, reason: LogError) {
         self.stopped.send_if_modified(|stopped| {
             let first = stopped.is_none();

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 /// The number of changes of keys that are remembered.
 pub(crate) const MAX_CHANGES: usize = 4096;
 
-/// The changes that one node has applied lately. All indexes are those of Raft's entries.
+/// The changes that one node has applied recently. All indexes are Raft entry indexes.
 #[derive(Default)]
 pub(crate) struct Journal {
     /// The journal has every change after this index.

@@ -17,18 +17,19 @@ use crate::segment::{Checkpoint, StoreError};
 use crate::state_machine::StateMachine;
 use crate::state_machine::command::Command;
 
-/// A new node gets its vote when it lacks at most this many entries: so near the end that it keeps up.
+/// The maximum lag, in entries, at which a new node counts as caught up and becomes a voter.
 const CAUGHT_UP_ENTRIES: u64 = 256;
 /// A snapshot that was not confirmed within this many election timeouts is taken for lost.
 const SNAPSHOT_TIMEOUTS: usize = 5;
-/// So many slow writes in a row make a leader hand over.
+/// The number of consecutive slow writes after which a leader transfers leadership.
 const SLOW_WRITES: u32 = 5;
-/// Election timeouts between two such hand-overs, so that slow disks everywhere do not make leaders come and go.
+/// The number of election timeouts between two leadership transfers, so that leadership does not flap when all disks
+/// are slow.
 const KEEPS_LEAD_TIMEOUTS: u32 = 30;
-/// A new leader leads for so many election timeouts before it looks where the writers are.
+/// The number of election timeouts that a new leader waits before it considers moving leadership closer to the writers.
 const LEADS_FIRST_TIMEOUTS: u32 = 5;
-/// Index and term of the state that a cluster begins with. Not zero, so that a node without any log needs a snapshot:
-/// the first members are in no entry.
+/// The index and term of a cluster's initial state. It is not zero, so that a node without a log is sent a snapshot. No
+/// entry lists the initial members.
 const FIRST: u64 = 1;
 
 /// A node's view of its cluster: for status, and for nodes that want to join. Not linearizable.
@@ -46,13 +47,13 @@ pub struct ClusterView {
     pub is_blank: bool,
     /// This node's disk is full.
     pub disk_is_full: bool,
-    /// Wanted members.
+    /// The desired membership.
     pub members: Members,
     /// Raft's members that vote.
     pub voters: Vec<u64>,
-    /// Raft's members that do not.
+    /// The Raft members that do not vote.
     pub learners: Vec<u64>,
-    /// The log begins behind this index.
+    /// The index after which the log begins.
     pub start_index: u64,
     /// Last index in this node's log.
     pub last_index: u64,
@@ -88,13 +89,15 @@ impl Node {
         index.terms().last_index() == 0 && self.core.term() == 0 && index.conf_state().get_voters().is_empty()
     }
 
-    /// Begins a cluster: this node's log starts with all `members` as voters. Only when each of them has said that it
-    /// is blank; the others then learn of it as followers do. False if this node is not blank.
+    /// Bootstraps a cluster by starting this node's log with all `members` as voters. Every member must have reported
+    /// that it is blank. The other members then learn of the cluster as followers. Returns false if this node is not
+    /// blank.
     pub fn bootstrap(&mut self, members: Members, transport: &mut dyn Transport) -> Result<bool, StoreError> {
         self.bootstrap_from(members, None, transport)
     }
 
-    /// The same for a cluster that continues `restored`, if that is given. Without `members` this node is the only voter.
+    /// Bootstraps a cluster that continues from `restored`, if given. If `members` is empty, this node is the only
+    /// voter.
     pub fn bootstrap_from(
         &mut self,
         members: Members,
@@ -149,9 +152,9 @@ impl Node {
         self.log.hard_state().commit >= self.membership_index
     }
 
-    /// Puts an entry behind a change of the membership, if none has come by itself: nodes write down what is committed only with the
-    /// next entry. If a cluster at rest had one disk less and its other nodes started again, these would look for a majority among the
-    /// members from before the change, and perhaps not find it.
+    /// Appends an entry after a membership change if no other entry has followed, because nodes persist the commit
+    /// index only with the next entry. Otherwise, if an idle cluster lost a disk and its other nodes restarted, they
+    /// would seek a quorum in the old membership and might not find one.
     fn follow_membership(&mut self) {
         let bytes = self.log.entry_bytes(0, 0);
         if self.log.ensure_room(self.unwritten_bytes + bytes).is_ok()
@@ -212,8 +215,8 @@ impl Node {
         }
     }
 
-    /// The last sync took this long. A leader whose disk has become slow would slow every commit, though
-    /// a majority has disks that do not: it hands over to a follower that is up to date.
+    /// Records the duration of the last sync. A leader with a slow disk transfers leadership to an up-to-date follower.
+    /// It would otherwise slow every commit, even if a majority has fast disks.
     pub fn synced_in(&mut self, us: u64) {
         self.took(us);
         let ms = us / 1000;
@@ -231,8 +234,8 @@ impl Node {
         }
     }
 
-    /// Most of what is appended comes from beside the node that listens at `address`: if that is a follower which is up to
-    /// date, it leads from now on, and the writers' way to the leader is short.
+    /// Transfers leadership to the node at `address`, if it is an up-to-date follower. Called when most appends come
+    /// from that node's machine, to shorten the writers' path to the leader.
     pub fn lead_near(&mut self, address: &str) {
         let settled = LEADS_FIRST_TIMEOUTS * self.config.core.election_ticks as u32;
         if !self.core.is_leader() || self.led_ticks < settled || self.keeps_lead_ticks > 0 {
@@ -285,8 +288,8 @@ impl Node {
         Some(successor)
     }
 
-    /// The refusal of a removal that would stop the log. A removed node is not spoken to any more, so the others must be a majority
-    /// of the present voters to commit the loss of its vote.
+    /// Returns an error if the command removes a node without which the log would stop. A removed node gets no more
+    /// messages, so the others must be a majority of the current voters to commit its demotion.
     pub(super) fn refuses_removal(&self, command: &Command) -> Option<LogError> {
         let Command::RemoveMember { node_id: going } = command else { return None };
         let members = self.machine.members().nodes();
@@ -303,8 +306,9 @@ impl Node {
         (voters.contains(&removed) && live * 2 <= all).then_some(LogError::Invalid { reason })
     }
 
-    /// The leader itself is to be removed: it hands over first, and the next leader notes it. Its followers do not answer a leader that
-    /// is no member any more, so that nothing would be committed until they elect another. What the caller is told.
+    /// Transfers leadership if the command removes the leader itself, and returns the error for the caller. The next
+    /// leader records the removal. Followers ignore a leader that is no longer a member, so nothing would be committed
+    /// until the next election.
     pub(super) fn leaves_first(&mut self, command: &Command) -> Option<LogError> {
         let Command::RemoveMember { node_id: going } = command else { return None };
         let is_own = *going == node_id(self.raft_id()) && self.machine.members().nodes().contains_key(going);
@@ -319,7 +323,8 @@ impl Node {
         Some(LogError::NotLeader { leader: address.map(|member| member.address.clone()) })
     }
 
-    /// Raft waits for the answer to a snapshot without end, and any message may be lost.
+    /// Treats snapshots that remain unacknowledged as lost. Raft would wait for the response forever, and any message
+    /// may be lost.
     pub(super) fn expire_snapshots(&mut self) {
         let limit = SNAPSHOT_TIMEOUTS * self.config.core.election_ticks;
         let waiting: Vec<u64> =

@@ -5,7 +5,7 @@ use std::time::Instant;
 use alluvium_storage::{BranchId, Lsn};
 use metrics::{Gauge, Histogram, gauge, histogram};
 
-/// Handles, made once.
+/// The metric handles of a log node, created once.
 pub(crate) struct NodeMetrics {
     sync_seconds: Histogram,
     group_entries: Histogram,
@@ -45,7 +45,7 @@ impl NodeMetrics {
         self.sync_seconds.record(started.elapsed().as_secs_f64());
     }
 
-    /// The same, with a time measured elsewhere.
+    /// Records a completed sync whose duration was measured elsewhere.
     pub(crate) fn synced_in(&self, us: u64) {
         self.sync_seconds.record(us as f64 / 1e6);
     }
@@ -76,7 +76,7 @@ impl NodeMetrics {
         self.disk_full.set(f64::from(u8::from(is_full)));
     }
 
-    /// Role and size.
+    /// Records the node's role, term and disk usage.
     pub(crate) fn state(&self, leads: bool, term: u64, disk_bytes: u64) {
         self.leader.set(f64::from(u8::from(leads)));
         self.term.set(term as f64);

@@ -62,58 +62,59 @@ pub struct NodeConfig {
     pub max_append_bytes: usize,
     /// Recent chunks kept for subscribers, in all.
     pub recent_bytes: usize,
-    /// Never trim.
+    /// Whether trimming of the log is disabled.
     pub retain_all: bool,
     /// Trimming leaves at least this much.
     pub retention_bytes: u64,
     /// Appends are refused while the segments are larger than this.
     pub budget_bytes: u64,
-    /// A leader whose writes take this long, several in a row, hands over.
+    /// The duration from which a write counts as slow. A leader transfers leadership after several consecutive slow
+    /// writes.
     pub slow_write_ms: u64,
 }
 
 /// Where a proposal's outcome goes.
 pub type Reply = oneshot::Sender<Result<Outcome, LogError>>;
 
-/// See the module.
+/// One log node, which combines the Raft core, the state machine and the segment files. It has no thread of its own.
 pub struct Node {
     config: NodeConfig,
     core: Core,
     machine: StateMachine,
     log: SegmentLog,
     committed_tail: Arc<CommittedTail>,
-    /// Proposals by the index they were given, with the term that makes it theirs.
+    /// The pending proposals by Raft index, each with the term in which it was proposed.
     proposals: BTreeMap<u64, (u64, Reply)>,
     reads: Reads,
-    /// Proposed, and not yet written.
+    /// The size of the proposals that have not been written yet.
     unwritten_bytes: u64,
-    /// The disk failed while room was looked for, or has lost something: the next [`Node::run`] ends the node.
+    /// A disk failure while reserving space, or a detected loss of data. The next [`Node::run`] stops the node.
     failed: Option<StoreError>,
     /// The log begins after this index.
     start_index: u64,
-    /// There may be something to trim once the segment that has begun counts.
+    /// Whether trimming must be tried again once the head of the new segment is durable.
     trims_later: bool,
     was_leader: bool,
     /// The leader that was last published, with its term.
     published_leader: Option<(u64, Option<u64>)>,
     /// For how many ticks each peer has been waiting for a snapshot.
     snapshot_ticks: BTreeMap<u64, usize>,
-    /// Reads old entries for followers; without it this thread does.
+    /// The queue of the thread that reads old entries for followers. Without it, the node's thread reads them.
     reader: Option<SyncSender<FetchRequest>>,
-    /// First indices of what the reader has not answered yet.
+    /// The first index of each fetch request that the reader thread has not answered yet.
     fetching: BTreeSet<u64>,
     /// Syncs, and what waits for them.
     syncs: Syncs,
     space: Space,
-    /// Writes in a row that took long.
+    /// The number of consecutive slow writes.
     slow_writes: u32,
     /// Ticks until leadership may be handed over again.
     keeps_lead_ticks: u32,
-    /// Ticks since this node leads.
+    /// The number of ticks since this node became the leader.
     led_ticks: u32,
     /// The last change of the membership that was applied.
     membership_index: u64,
-    /// This node leads, and has proposed nothing since it applied that change.
+    /// Whether this node is the leader and has proposed nothing since it applied the last membership change.
     owes_entry: bool,
     /// The last term in which this node has proposed a command. The first one carries the id of the term.
     named_term: u64,
@@ -253,7 +254,7 @@ impl Node {
         (self.log.segment_capacity_bytes() / 2).min(self.config.core.max_uncommitted_bytes / 2)
     }
 
-    /// Time passes.
+    /// Advances the node's clock by one tick.
     pub fn tick(&mut self) -> Result<(), StoreError> {
         self.core.tick();
         self.keeps_lead_ticks = self.keeps_lead_ticks.saturating_sub(1);
@@ -522,8 +523,8 @@ impl Node {
         Ok(())
     }
 
-    /// An entry whose checksum matched but which makes no sense was written by another version: stop, or this node's
-    /// state would part from the others'.
+    /// Decodes the command in an entry. An undecodable entry with a valid checksum was written by another version. The
+    /// node must then stop, or its state would diverge from the other nodes.
     fn decode(&mut self, entry: &Entry) -> Result<Option<Command>, StoreError> {
         let failed = |reason: String| StoreError::Io {
             location: format!("log entry {}", entry.index),
@@ -538,7 +539,7 @@ impl Node {
         Command::decode(entry.context.clone(), entry.data.clone()).map_err(|error| failed(error.to_string()))
     }
 
-    /// Entries that left memory and that a follower still needs.
+    /// Fetches the entries that a follower still needs and that are no longer in memory.
     fn fetch_for_followers(&mut self) -> Result<(), StoreError> {
         for request in self.core.take_fetches() {
             match &self.reader {
@@ -573,7 +574,7 @@ impl Node {
         Ok(())
     }
 
-    /// Replaces everything by what a leader sent.
+    /// Replaces the log and the state machine with a snapshot from the leader.
     fn install(&mut self, snapshot: &Checkpoint, hard_state: raft::eraftpb::HardState) -> Result<(), StoreError> {
         self.machine = StateMachine::decode(snapshot.machine.clone()).map_err(|error| StoreError::Io {
             location: "snapshot from the leader".into(),
@@ -643,12 +644,13 @@ impl Node {
         Ok(())
     }
 
-    /// There is something that followers have not been sent, and should be in a while.
+    /// Returns whether delayed appends or a new commit index must be sent to followers soon.
     pub fn owes_followers(&self) -> bool {
         self.core.owes_followers()
     }
 
-    /// Sends it; `is_coming`: there is more for them to come at once. To be followed by [`Node::run`].
+    /// Releases delayed appends and, unless another append `is_coming`, sends the commit index to the followers. Must
+    /// be followed by [`Node::run`].
     pub fn tell_followers(&mut self, is_coming: bool) {
         self.core.tell_followers(is_coming);
     }
@@ -661,7 +663,7 @@ impl Node {
         self.reads.fail(error);
     }
 
-    /// Stops in good order.
+    /// Shuts the node down gracefully.
     pub fn close(&mut self) -> Result<(), StoreError> {
         let stopped = unavailable("the log node is shutting down");
         self.fail_pending(&stopped);

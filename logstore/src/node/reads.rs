@@ -23,7 +23,7 @@ pub enum Read {
     Changes(String, Option<LogPosition>, oneshot::Sender<Result<MetadataChanges, LogError>>),
     /// A branch's readers, and how far each has got. Not linearizable: answered at once, by any node.
     Consumers(BranchId, oneshot::Sender<Result<BTreeMap<String, Lsn>, LogError>>),
-    /// Not linearizable: answered at once, by any node.
+    /// The node's view of its cluster. This read is not linearizable: any node answers it immediately.
     View(oneshot::Sender<Result<ClusterView, LogError>>),
     /// Metadata keys with a prefix as this node has applied them. Not linearizable: answered at once, by any node.
     Snapshot(String, oneshot::Sender<Result<MetadataSnapshot, LogError>>),
@@ -66,17 +66,17 @@ impl Read {
 /// A read that waits.
 struct Waiting {
     read: Read,
-    /// At which tick Raft was asked last. `None`: not yet, as it would drop the question.
+    /// The tick of the last ReadIndex request. `None` if no request has been made yet, because Raft would drop it.
     asked: Option<u64>,
 }
 
-/// The reads that wait. Their number is bounded by the callers', who each wait for one.
+/// The pending reads. Their number is bounded, because each caller waits for one read at a time.
 #[derive(Default)]
 pub(super) struct Reads {
     waiting: BTreeMap<u64, Waiting>,
-    /// Those of which Raft was not asked yet.
+    /// The ids of the reads that have no ReadIndex request yet.
     unasked: Vec<u64>,
-    /// Index that must be applied, and read, of those that were confirmed.
+    /// The confirmed reads, each as the index that must be applied first and the read's id.
     confirmed: Vec<(u64, u64)>,
     next: u64,
     ticks: u64,
@@ -92,8 +92,8 @@ impl Reads {
     }
 }
 
-/// The context that Raft returns with a confirmed read. Each question about a read has its own, and the answer to any
-/// of them will do: all were asked after the read had come.
+/// Builds the context that Raft returns with a confirmed read. Each ReadIndex request for a read has its own context. A
+/// response to any of them is valid, because all were made after the read arrived.
 fn context(id: u64, tick: u64) -> Vec<u8> {
     [id.to_le_bytes(), tick.to_le_bytes()].concat()
 }
@@ -131,7 +131,8 @@ impl Node {
         self.reads.unasked.push(id);
     }
 
-    /// Asks again where no question is under way. Before a leader has committed something in its term, Raft drops questions silently.
+    /// Makes ReadIndex requests for the reads that have none in flight. Raft silently drops such requests until the
+    /// leader has committed an entry in its term.
     pub(super) fn ask_for_reads(&mut self) {
         if self.reads.unasked.is_empty() || !self.core.has_committed_in_term() {
             return;
@@ -145,9 +146,10 @@ impl Node {
         }
     }
 
-    /// Time passes for the leader. Raft repeats its newest question with each heartbeat, and a majority's answer to one answers those
-    /// before it. So asking again is for what got lost on an unlikely way, such as a member's removal that left one node, and must
-    /// not be what an answer that takes longer than a tick is lost by.
+    /// Counts a tick on the leader, and schedules a retry of the ReadIndex requests that are older than an election
+    /// timeout. Raft repeats its newest request with each heartbeat, and a quorum for that request also confirms
+    /// earlier ones. So retries only cover rare losses, such as a removal that leaves one node. A retry must not
+    /// discard a response that takes longer than a tick.
     pub(super) fn ask_again(&mut self) {
         self.reads.ticks += 1;
         let reads = &mut self.reads;

@@ -13,7 +13,8 @@ use crate::segment::StoreError;
 use crate::state_machine::Outcome;
 use crate::state_machine::command::Command;
 
-/// See the module. The lock's holder takes the node out while it runs it, so that a panic or a stop leaves none behind.
+/// A node that a client in the same process may run while the log's thread is idle. The lock holder takes the node out
+/// while running it, so that no node remains after a panic or a stop.
 #[derive(Default)]
 pub(crate) struct SharedNode(pub(crate) Mutex<Option<Box<Running>>>);
 
@@ -26,7 +27,8 @@ pub(crate) struct Running {
 }
 
 impl SharedNode {
-    /// See [`crate::client::LogClient::append_now`]. Returns the duration of an append that is durable.
+    /// Writes and syncs an append on the calling thread, for [`crate::client::LogClient::append_now`]. Returns the
+    /// duration if the append is durable.
     pub(crate) fn append(&self, command: &Command) -> Option<Duration> {
         let mut slot = self.0.try_lock()?;
         let mut running = slot.take_if(|running| running.failure.is_none() && running.node.commits_at_once())?;
@@ -47,7 +49,8 @@ impl SharedNode {
 }
 
 impl Node {
-    /// Whether ticks have next to nothing to do: the node leads a cluster of one, and its disk has room and all that was written.
+    /// Returns whether ticks have almost no work to do. This holds for the leader of a single-node cluster whose disk
+    /// has space and holds all writes.
     pub(crate) fn is_at_rest(&self) -> bool {
         let members = self.core.index().conf_state();
         let is_alone = members.get_voters() == [self.raft_id()] && self.machine.members().nodes().len() <= 1;

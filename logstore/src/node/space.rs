@@ -18,9 +18,11 @@ use crate::state_machine::command::Command;
 
 /// Room that only the log's own housekeeping may use, so that a full disk does not keep it from being trimmed.
 const HEADROOM_BYTES: u64 = 64 << 10;
-/// The part of it that is kept for terms, votes and commit indexes: these cannot be refused, and a failed write ends the node.
+/// The part of `HEADROOM_BYTES` that is reserved for terms, votes and commit indexes. These writes cannot be refused,
+/// and a failed write stops the node.
 const RAFT_RESERVE_BYTES: u64 = 8 << 10;
-/// Election timeouts between two attempts to hand over. An attempt that fails holds proposals up for one.
+/// The number of election timeouts between two attempts to transfer leadership. A failed attempt blocks proposals for
+/// one election timeout.
 const RETRY_TIMEOUTS: u64 = 2;
 
 /// The state of a node's disk, numbered as it is sent.
@@ -38,7 +40,7 @@ enum Level {
 #[derive(Default)]
 pub(super) struct Space {
     own: Level,
-    /// Reports of the last election timeout by Raft's id, each with its tick.
+    /// The disk states that followers have reported within the last election timeout, by Raft id, each with its tick.
     followers: BTreeMap<u64, (Level, u64)>,
     ticks: u64,
     /// The tick before which no hand-over is attempted.
@@ -56,14 +58,14 @@ impl Space {
         self.followers.get(&peer).is_some_and(|(level, _)| *level != Level::Free)
     }
 
-    /// Adds this node's report to an outgoing message.
+    /// Adds this node's disk state to an outgoing message.
     pub(super) fn report(&self, message: &mut Message) {
         if message.get_msg_type() == MessageType::MsgHeartbeatResponse {
             message.reject_hint = self.own as u64;
         }
     }
 
-    /// Takes the report of an incoming message.
+    /// Records the disk state that a follower reports in an incoming message.
     pub(super) fn note(&mut self, message: &Message) {
         if message.get_msg_type() == MessageType::MsgHeartbeatResponse {
             let level = match message.reject_hint {
@@ -77,7 +79,7 @@ impl Space {
 }
 
 impl Node {
-    /// A tick has passed.
+    /// Checks the disk space. Called on each tick.
     pub(super) fn watch_space(&mut self) {
         let now = self.space.ticks;
         let timeout = self.config.core.election_ticks as u64;
@@ -175,8 +177,8 @@ impl Node {
         }
     }
 
-    /// A full disk is waited for. One that fails ends the node, as at any write: it would go on to vote and to answer heartbeats, and
-    /// take nothing.
+    /// Handles a failure to reserve space. The node waits if the disk is full. Any other error stops the node, which
+    /// would otherwise keep voting and answering heartbeats without accepting entries.
     fn room_missing(&mut self, error: StoreError, level: Level) {
         if matches!(error, StoreError::NoSpace { .. }) {
             self.set_level(level);

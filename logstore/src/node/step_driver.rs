@@ -13,14 +13,14 @@ use crate::node::Node;
 use crate::state_machine::command::Command;
 use crate::store::{Inbox, Request};
 
-/// Requests of one node's own process: those wait here until the driver hands them over.
+/// A queue of in-process requests to a node. They wait until the driver passes them to the node.
 pub struct StepDriver {
     inbox: Arc<Inbox>,
     client: Arc<LocalClient>,
 }
 
 impl StepDriver {
-    /// Of `node`. Clients wait while requests of more than `queue_bytes` do.
+    /// Creates a driver for `node`. Clients wait while more than `queue_bytes` of requests are queued.
     pub fn new(node: &Node, queue_bytes: usize) -> StepDriver {
         let inbox = Arc::new(Inbox::new(queue_bytes));
         let committed_tail = node.committed_tail().clone();
@@ -68,8 +68,9 @@ impl StepDriver {
         !self.inbox.is_empty()
     }
 
-    /// Hands what waits to the node, to be followed by [`Node::run`]. `admits` is asked before each command; at the first that it
-    /// refuses, that and all others are dropped, as when the process ends there, and the answer is false.
+    /// Passes the queued requests to the node. Must be followed by [`Node::run`]. `admits` is called before each
+    /// command. If it returns false, that command and all remaining ones are dropped, as if the process had exited, and
+    /// the result is false.
     pub fn serve(&self, node: &mut Node, mut admits: impl FnMut(&Command) -> bool) -> bool {
         for request in self.inbox.take_all() {
             match request {
@@ -87,7 +88,7 @@ impl StepDriver {
         true
     }
 
-    /// The node is gone: calls fail with that.
+    /// Marks the node as stopped, so that calls fail.
     pub fn close(&self) {
         self.inbox.close();
     }

@@ -16,13 +16,13 @@ use super::Node;
 use crate::cluster::transport::Transport;
 use crate::segment::{StoreError, Unsynced};
 
-/// After a sync that took so long, the next is done beside the node's own thread.
+/// The duration of a single sync after which the next sync is moved off the node's thread.
 const SLOW_SYNC_US: u64 = 10_000;
-/// So it is after many in a row that took longer than this: a busy machine makes some of any disk's syncs slow, and to hand them
-/// over costs more than it saves.
+/// The duration that many consecutive syncs must reach before syncs are moved off the node's thread. A busy machine
+/// makes some syncs slow on any disk, and offloading those costs more than it saves.
 const QUICK_SYNC_US: u64 = 1_000;
 const SYNCS_IN_A_ROW: u32 = 16;
-/// A write of this size is synced beside the node however quick the last ones were: heartbeats must not wait for a load.
+/// The size from which a write is always synced off the node's thread, so that heartbeats do not wait for a bulk load.
 const LARGE_WRITE_BYTES: u64 = 256 << 10;
 /// The end mark gets a sync of its own when nothing was written for so many ticks.
 const END_MARK_TICKS: u32 = 20;
@@ -32,15 +32,15 @@ const MAX_AHEAD_BYTES: u64 = 32 << 20;
 /// A sync for another thread: [`Unsynced::sync`], and then [`Node::synced`].
 pub struct SyncRequest {
     pub unsynced: Unsynced,
-    /// The work that is durable then.
+    /// The number of the last unit of work that the sync makes durable.
     number: u64,
 }
 
 /// Work that was written and waits for a sync.
 struct Waiting {
-    /// The work that wrote.
+    /// The number of the unit of work that made the write.
     number: u64,
-    /// The last work that is durable when it is: later work may have written nothing.
+    /// The last unit of work that becomes durable with this write. Later work may have written nothing.
     until: u64,
     /// The last entry, if this node led when it wrote it.
     led_index: Option<u64>,
@@ -48,14 +48,14 @@ struct Waiting {
     is_settled: bool,
 }
 
-/// See the module.
+/// The sync state of a node: which thread syncs, and which work waits for a sync.
 #[derive(Default)]
 pub(super) struct Syncs {
     waiting: VecDeque<Waiting>,
-    /// Syncs while the disk is slow; without it the caller's thread always does.
+    /// The queue of the thread that syncs while the disk is slow. Without it, the caller's thread always syncs.
     syncer: Option<SyncSender<SyncRequest>>,
     is_under_way: bool,
-    /// So many of the last syncs were not quick.
+    /// The number of consecutive syncs that took at least `QUICK_SYNC_US`.
     not_quick: u32,
     /// The disk counts as slow.
     is_slow: bool,
@@ -78,7 +78,8 @@ impl Node {
         self.syncs.syncer = Some(syncer);
     }
 
-    /// Syncs so far that this thread has done itself: the caller measures them, and tells by [`Node::synced_in`].
+    /// Returns the number of syncs that this thread has done itself. The caller times them, and reports the durations
+    /// with [`Node::synced_in`].
     pub fn syncs(&self) -> u64 {
         self.syncs.completed
     }
@@ -90,7 +91,7 @@ impl Node {
         syncs.is_slow = us >= SLOW_SYNC_US || syncs.not_quick >= SYNCS_IN_A_ROW;
     }
 
-    /// Work has appended something that must be durable before it settles.
+    /// Records that a unit of work has appended data, which must be durable before the work is acknowledged.
     pub(super) fn wrote(
         &mut self,
         number: u64,
@@ -117,7 +118,7 @@ impl Node {
         Ok(())
     }
 
-    /// Work that wrote nothing settles with what was written before it.
+    /// Acknowledges a unit of work that wrote nothing, together with the writes that precede it.
     pub(super) fn settle_after_writes(&mut self, number: u64, transport: &mut dyn Transport) {
         match self.syncs.waiting.back_mut() {
             // The messages of this work may acknowledge entries that are still being synced.
@@ -135,8 +136,8 @@ impl Node {
         outcome
     }
 
-    /// A tick has passed: the log's end mark says what is durable now, and becomes so with the next group, or by itself if none
-    /// comes for a while.
+    /// Updates the mark of the log's durable end after a tick. The mark becomes durable with the next group, or gets
+    /// its own sync if no group arrives for a while.
     pub(super) fn write_end_mark(&mut self) -> Result<(), StoreError> {
         let is_news = self.log.mark()?;
         let is_idle = self.syncs.waiting.is_empty() && !self.syncs.is_under_way;
@@ -152,7 +153,7 @@ impl Node {
         Ok(())
     }
 
-    /// Everything is replaced: what was written before needs no sync any more.
+    /// Forgets the writes that wait for a sync, because the whole log is being replaced.
     pub(super) fn forget_unsynced(&mut self) {
         self.syncs.waiting.clear();
     }
@@ -163,7 +164,7 @@ impl Node {
         }
     }
 
-    /// Has what was written synced, if nothing is being synced already.
+    /// Requests a sync of the written data, unless a sync is already in progress.
     pub(super) fn begin_sync(&mut self) {
         let Some(last) = self.syncs.waiting.back() else { return };
         let Some(syncer) = self.syncs.syncer.as_ref().filter(|_| !self.syncs.is_under_way) else { return };

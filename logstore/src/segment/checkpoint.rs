@@ -49,7 +49,7 @@ impl Checkpoint {
         Ok(Checkpoint { index, term, terms, conf_state, machine: payload })
     }
 
-    /// The same as a Raft snapshot.
+    /// Converts the checkpoint to a Raft snapshot.
     pub fn to_snapshot(&self) -> Snapshot {
         let mut snapshot = Snapshot { data: self.machine.clone(), ..Snapshot::default() };
         let metadata = snapshot.mut_metadata();

@@ -22,7 +22,7 @@
 /// A sector is written whole or not at all.
 const SECTOR_BYTES: u64 = 512;
 const PLACES: u64 = 2;
-/// More than a disk is given to write at a time.
+/// The maximum gap reserved between a segment's records and its end marks. It exceeds the size of a single disk write.
 const MAX_DISTANCE_BYTES: u64 = 1 << 20;
 
 /// Where the marks of a segment of this length begin.

@@ -47,12 +47,13 @@ pub enum RecordKind {
     Checkpoint = 6,
     /// Last record of a segment that is complete; index = the last entry written.
     Seal = 7,
-    /// Says only, by its `synced` field, what was durable. Stands behind the others, or at the segment's end (`end_marks.rs`).
+    /// A record that only states, in its `synced` field, how much was durable. It follows the other records, or lies at
+    /// the segment's end (`end_marks.rs`).
     Mark = 8,
 }
 
 impl RecordKind {
-    /// Whether an encrypted log encrypts it. The other kinds hold only Raft's numbers.
+    /// Returns whether an encrypted log encrypts records of this kind. The other kinds hold only Raft's numbers.
     pub fn has_data(self) -> bool {
         matches!(self, RecordKind::Entry | RecordKind::ConfChange | RecordKind::ConfChangeV2 | RecordKind::Checkpoint)
     }
@@ -158,7 +159,8 @@ pub fn put_record(
     put_stored(buffer, sequence, kind as u8, position, synced_bytes, payload);
 }
 
-/// The same with an encrypted payload, which is [`alluvium_storage::encryption::SEAL_BYTES`] longer.
+/// Appends a record with an encrypted payload. Encryption adds [`alluvium_storage::encryption::SEAL_BYTES`] to its
+/// size.
 pub fn put_encrypted_record(
     buffer: &mut Vec<u8>,
     sequence: u64,
@@ -177,7 +179,7 @@ fn sealed_name(sequence: u64, kind: RecordKind, position: RecordPosition) -> [[u
     [sequence, kind as u64, position.index, position.term].map(u64::to_le_bytes)
 }
 
-/// `payload` appends the stored payload.
+/// Appends a record, and calls `payload` to append the payload in its stored form.
 fn put_stored(
     buffer: &mut Vec<u8>,
     sequence: u64,

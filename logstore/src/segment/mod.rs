@@ -64,7 +64,7 @@ pub enum StoreError {
         /// The log's directory.
         location: String,
         file: String,
-        /// Where in the file.
+        /// The offset of the corruption in the file.
         offset: u64,
         reason: String,
     },
@@ -73,7 +73,7 @@ pub enum StoreError {
     Version {
         /// The log's directory.
         location: String,
-        /// The version of its state machine.
+        /// The format version of the log's state machine.
         version: u8,
     },
     /// The key is wrong or missing. The log was left unchanged.

@@ -23,7 +23,7 @@ use crate::state_machine::{self, StateMachine};
 
 /// The state recovered from the files.
 pub struct Recovered {
-    /// Ready to append.
+    /// The segment log, ready for appends.
     pub log: SegmentLog,
     /// State as of the last checkpoint; `tail` is not applied to it yet.
     pub checkpoint: Checkpoint,
@@ -37,7 +37,7 @@ pub struct Recovered {
     pub start: Checkpoint,
     /// Bytes cut off as a torn tail.
     pub torn_bytes: u64,
-    /// The node and cluster that the log belongs to.
+    /// The Raft id of the node that the log belongs to.
     pub raft_id: u64,
 }
 
@@ -47,8 +47,8 @@ struct Scan {
     tail: VecDeque<(Entry, Location)>,
     terms: TermRuns,
     hard_state: HardState,
-    /// The commit index when the newest entry was written. What a hard state says beyond that may be meant of entries
-    /// that were written behind it and torn off, in place of older ones that are still there.
+    /// The commit index at the time the newest entry was written. A higher index in a hard state may refer to later
+    /// entries that were lost in a torn write, while the older entries that they replaced are still present.
     committed: u64,
     since_checkpoint_bytes: u64,
     sealed: bool,
@@ -127,8 +127,8 @@ impl SegmentLog {
     }
 }
 
-/// A last segment without a head was not begun when the machine stopped, unless something was durable behind it. True if
-/// there was one.
+/// Drops the last segment if it has no head, which means that it was not yet in use at the crash. This does not apply
+/// if data after the head was durable. Returns whether a segment was dropped.
 fn drop_unfinished(disk: &Arc<dyn Disk>, segments: &mut Vec<Arc<Segment>>) -> Result<bool, StoreError> {
     let Some(last) = segments.last() else { return Ok(false) };
     let mut reader = last.reader_at(0);
@@ -157,8 +157,8 @@ fn drop_unfinished(disk: &Arc<dyn Disk>, segments: &mut Vec<Arc<Segment>>) -> Re
     Ok(true)
 }
 
-/// The last segment may have begun before the end of the one before it was durable; then nothing in it has counted yet, and
-/// if that end was lost, it goes. Returns how many bytes went.
+/// Drops the last segment if the end of the previous segment was lost. A segment may be started before that end is
+/// durable, and nothing in it counts as durable until then. Returns the number of bytes dropped.
 fn drop_unsettled(disk: &Arc<dyn Disk>, segments: &mut Vec<Arc<Segment>>) -> Result<u64, StoreError> {
     let [.., before, last] = &segments[..] else { return Ok(0) };
     let io = |doing| StoreError::io(&**disk, doing);
@@ -180,7 +180,7 @@ fn drop_unsettled(disk: &Arc<dyn Disk>, segments: &mut Vec<Arc<Segment>>) -> Res
     Ok(bytes)
 }
 
-/// Everything up to the seal is there.
+/// Returns whether a segment has all its records, up to the seal record.
 fn is_complete(disk: &Arc<dyn Disk>, segment: &Segment) -> Result<bool, StoreError> {
     let mut records = segment.reader_at(0);
     loop {
@@ -196,7 +196,8 @@ fn is_complete(disk: &Arc<dyn Disk>, segment: &Segment) -> Result<bool, StoreErr
     }
 }
 
-/// A checksum that matches says that this was written so, by a newer version or under another key.
+/// Fails if an unreadable record has a valid checksum. Such a record was written by a newer version or with another
+/// key.
 fn refuse_newer(disk: &Arc<dyn Disk>, sequence: u64, offset: u64, damage: Damage) -> Result<(), StoreError> {
     match damage {
         Damage::Version(_) | Damage::Kind(_) | Damage::Key(_) => {
@@ -206,7 +207,7 @@ fn refuse_newer(disk: &Arc<dyn Disk>, sequence: u64, offset: u64, damage: Damage
     }
 }
 
-/// An invalid record may be cut off only if nothing behind it says that it had been durable.
+/// Checks that an invalid record may be truncated as a torn write. No later record may show that it was durable.
 fn check_torn(disk: &Arc<dyn Disk>, segment: &Segment, offset: u64, damage: Damage) -> Result<(), StoreError> {
     let mut reader = segment.reader_at(offset + RECORD_ALIGNMENT_BYTES as u64);
     let io = StoreError::io(&**disk, "reading a segment");
@@ -219,7 +220,8 @@ fn check_torn(disk: &Arc<dyn Disk>, segment: &Segment, offset: u64, damage: Dama
     Ok(())
 }
 
-/// A snapshot from a leader replaced everything before the segment that says so. Returns the log's owner.
+/// Removes the segments that a snapshot from a leader has replaced, which precede the segment that records the restart.
+/// Returns the log's owner.
 fn remove_before_restart(
     disk: &Arc<dyn Disk>,
     config: &SegmentConfig,
@@ -257,7 +259,7 @@ fn read_error(disk: &Arc<dyn Disk>, segment: &Segment, stop: ReadStop) -> StoreE
     }
 }
 
-/// An empty log.
+/// Creates an empty log.
 fn begin(
     disk: Arc<dyn Disk>,
     config: SegmentConfig,
@@ -379,8 +381,8 @@ fn recover(
     })
 }
 
-/// Removes what lies behind the last valid record, so that it can never follow a new one, and makes everything that
-/// was read durable: the process may have died between a write and its fsync.
+/// Erases the bytes after the last valid record, so that they can never follow a new record. Also syncs everything that
+/// was read, because the process may have died between a write and its fsync.
 fn erase_tail(disk: &Arc<dyn Disk>, segment: &Segment, scan: &Scan) -> Result<u64, StoreError> {
     let io = |doing| StoreError::io(&**disk, doing);
     // The end mark stays: what it says is still true.
@@ -503,8 +505,9 @@ impl Scan {
         Ok(())
     }
 
-    /// `is_last`: the entry was written after the checkpoint that the scan began with. One in a segment before may
-    /// have been replaced before that checkpoint was written, and then does not fit to it; its replacement follows.
+    /// Adds an entry to the scan. `is_last` means that it was written after the checkpoint at which the scan began. An
+    /// entry in an earlier segment may conflict with that checkpoint if it had already been replaced. Its replacement
+    /// then follows.
     fn entry(&mut self, entry: Entry, location: Location, is_last: bool) -> Result<(), String> {
         let index = entry.index;
         let term = entry.term;

@@ -74,7 +74,7 @@ impl RecordReader {
         }
     }
 
-    /// [`RecordReader::next`] without decryption.
+    /// Reads the record at the current offset without decrypting it, and moves past it.
     fn next_stored(&mut self) -> Result<Record, ReadStop> {
         let offset = self.offset;
         let damaged = |damage| ReadStop::Damaged { offset, damage };

@@ -18,14 +18,14 @@ use crate::state_machine::StateMachine;
 /// An accepted append whose place is remembered, so that a reader need not scan from the segment's beginning.
 #[derive(Clone, Copy, Debug)]
 pub struct Mark {
-    /// The branch it belongs to.
+    /// The branch of the append.
     pub branch: BranchId,
     /// Where the group starts in the stream.
     pub start_lsn: Lsn,
     pub epoch: Epoch,
-    /// Its Raft index.
+    /// The Raft index of the append.
     pub index: u64,
-    /// Its record in the segment.
+    /// The offset of the append's record in the segment.
     pub offset: u64,
 }
 
@@ -79,7 +79,7 @@ impl Segment {
         Arc::new(Segment { sequence, length_bytes, file, keys: disk.keys().cloned(), head, marks: Mutex::default() })
     }
 
-    /// Its place in the order of segments.
+    /// Returns the segment's sequence number.
     pub fn sequence(&self) -> u64 {
         self.sequence
     }

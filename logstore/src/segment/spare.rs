@@ -16,7 +16,7 @@ use crate::disk::{Disk, DiskFile};
 /// Name of the file while it is made.
 pub(super) const SPARE_NAME: &str = "spare";
 
-/// A file that is made or to be made.
+/// A segment file that is being preallocated, or is about to be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Next {
     sequence: u64,
@@ -25,7 +25,7 @@ struct Next {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    /// None is being made.
+    /// No file is being preallocated.
     Absent,
     Wanted(Next),
     Making,
@@ -36,9 +36,9 @@ struct Shared {
     state: State,
     /// [`Spare::serve`] has ended, apart from a file that may still be under way.
     closed: bool,
-    /// The disk failed, for another reason than that it is full: no retry, which might only seem to succeed.
+    /// A disk error other than lack of space. It is not retried, because a retry might only appear to succeed.
     failed: Option<String>,
-    /// The last attempt found no space. A quota shows in no other way.
+    /// Whether the last attempt failed for lack of space. An exceeded quota cannot be detected in any other way.
     was_refused: bool,
     /// Removed segments whose space is not free yet, oldest first. No file is made while there are any, so the log's size bounds them.
     retired: Vec<Arc<dyn DiskFile>>,
@@ -50,7 +50,7 @@ fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-/// At most one prepared file.
+/// The preallocator of segment files. It holds at most one prepared file.
 pub struct Spare {
     disk: Arc<dyn Disk>,
     length_bytes: u64,
@@ -59,8 +59,8 @@ pub struct Spare {
 }
 
 impl Spare {
-    /// Files of `length_bytes`, or longer ones where what is to be written needs it. With `background`, a thread is expected
-    /// to run [`Spare::serve`]; else the writer makes them itself.
+    /// Creates a preallocator for files of `length_bytes`, or longer files if a write needs them. With `background`, a
+    /// thread must run [`Spare::serve`]. Otherwise the writer creates the files itself.
     pub fn new(disk: Arc<dyn Disk>, length_bytes: u64, background: bool) -> Arc<Spare> {
         let shared = Mutex::new(Shared {
             state: State::Absent,
@@ -144,7 +144,7 @@ impl Spare {
         }
     }
 
-    /// Whether the disk has no space for the next file, or next to none beside it.
+    /// Returns whether the disk has no space for the next segment file, or almost none in addition to it.
     pub(super) fn disk_is_full(&self) -> bool {
         let shared = self.shared.lock();
         let needed_bytes = if shared.state == State::Absent { self.length_bytes } else { self.length_bytes / 64 };
@@ -167,7 +167,8 @@ impl Spare {
         Err(StoreError::io(&*self.disk, "preparing a segment")(io::Error::other(reason.clone())))
     }
 
-    /// Returns the length of this segment's file, with room for `needed_bytes`, when it is there; makes it now unless that is under way.
+    /// Ensures that the file of segment `sequence` exists with room for `needed_bytes`, and returns its length. Creates
+    /// the file now, unless that is already in progress.
     pub(super) fn ensure(&self, sequence: u64, needed_bytes: u64) -> Result<u64, StoreError> {
         let mut shared = self.shared.lock();
         // Also after the end: two threads that fill one file with zeros would destroy what the first of them to be done writes.
@@ -199,7 +200,7 @@ impl Spare {
         Ok(length_bytes)
     }
 
-    /// Gives the file away, and returns its length.
+    /// Hands the prepared file over to the caller, and returns its length.
     pub(super) fn take(&self, sequence: u64, needed_bytes: u64) -> Result<u64, StoreError> {
         let length_bytes = self.ensure(sequence, needed_bytes)?;
         self.shared.lock().state = State::Absent;

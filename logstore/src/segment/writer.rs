@@ -20,9 +20,9 @@ use super::{StoreError, end_marks, file_name};
 use crate::disk::{Disk, DiskFile};
 use crate::state_machine::StateMachine;
 
-/// Kept free behind a segment's entries for its seal.
+/// The space reserved after a segment's entries for its seal record.
 const RESERVED_BYTES: u64 = 4 * RECORD_HEADER_BYTES as u64;
-/// A branch's appends are marked about this often.
+/// The approximate distance between the appends of a branch whose file positions are remembered.
 const MARK_EVERY_BYTES: u64 = 256 << 10;
 /// Header flag: nothing before this segment belongs to the log.
 pub(super) const FLAG_RESTARTED: u8 = 1;
@@ -32,7 +32,7 @@ pub(super) const FLAG_RESTARTED: u8 = 1;
 pub struct Location {
     /// Raft index.
     pub index: u64,
-    /// Segment.
+    /// The sequence number of the segment.
     pub sequence: u64,
     /// Offset of the record.
     pub offset: u64,
@@ -47,16 +47,16 @@ pub(super) struct Before {
 /// Sizes, and the log's owner.
 #[derive(Clone, Copy, Debug)]
 pub struct SegmentConfig {
-    /// Size of segment files that are begun from now on, unless what is written needs more. Those that exist keep theirs.
+    /// The size of new segment files, unless a write needs more. Existing files keep their size.
     pub segment_bytes: u64,
     /// A checkpoint is written this often, which bounds what is read again at a start.
     pub checkpoint_every_bytes: u64,
-    /// Raft's id of the node, for a log that is begun; one that exists has it in every header, and only the node's
-    /// number must agree.
+    /// The node's Raft id, used when a new log is created. An existing log has its id in every segment header, and only
+    /// the node number must match.
     pub raft_id: u64,
 }
 
-/// See the module.
+/// The single writer of the segment files.
 pub struct SegmentLog {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) set: Arc<SegmentSet>,
@@ -79,7 +79,7 @@ pub struct SegmentLog {
     pub(super) marks: BTreeMap<BranchId, (u64, Lsn)>,
     /// The end mark says that this much of the active segment was durable.
     pub(super) marked_bytes: u64,
-    /// The same, of a end mark that is durable itself.
+    /// The durable length of the active segment, according to the last end mark that is itself durable.
     pub(super) end_marked_bytes: u64,
     /// Marks written so far.
     pub(super) marks_written: u64,
@@ -95,7 +95,8 @@ pub struct Unsynced {
 }
 
 impl Unsynced {
-    /// Makes it durable, on any thread. A failure ends the node: see [`DiskFile::sync`].
+    /// Makes the pending writes durable. May be called on any thread. A failure must stop the node, as
+    /// [`DiskFile::sync`] explains.
     pub fn sync(&self) -> std::io::Result<()> {
         if let Some(before) = &self.before {
             before.sync()?;
@@ -115,14 +116,15 @@ impl SegmentLog {
         end_marks::room(self.active.length_bytes()).saturating_sub(used)
     }
 
-    /// A segment's overhead beyond its entries. Its checkpoint may have grown since the active one's.
+    /// Returns the space that a segment needs in addition to its entries. A new segment's checkpoint may be larger than
+    /// that of the active segment.
     fn beside_entries_bytes(&self) -> u64 {
         RESERVED_BYTES + 2 * self.head_bytes + 4096
     }
 
-    /// Makes sure that entries of `bytes` in total, framing included, can be written: by a longer segment than usual if need be,
-    /// as a leader with larger ones may send what does not fit into ours. With [`StoreError::NoSpace`] nothing has happened,
-    /// and it may be asked again.
+    /// Ensures that entries of `bytes` in total, including framing, can be written. It uses an oversized segment if
+    /// necessary, because the leader's segments may be larger. After [`StoreError::NoSpace`] nothing has changed, and
+    /// the call may be retried.
     pub fn ensure_room(&self, bytes: u64) -> Result<(), StoreError> {
         if bytes <= self.remaining_bytes() {
             return Ok(());
@@ -210,7 +212,7 @@ impl SegmentLog {
         Unsynced { before, file, sequence, written_bytes, marked_bytes }
     }
 
-    /// It is durable now, or the node must stop.
+    /// Records the outcome of a sync. After an error the node must stop.
     pub fn synced(&mut self, unsynced: &Unsynced, outcome: std::io::Result<()>) -> Result<(), StoreError> {
         outcome.map_err(StoreError::io(&*self.disk, "syncing a segment"))?;
         // What was asked for before the active segment began says nothing of the end of the one before.
@@ -234,12 +236,14 @@ impl SegmentLog {
         before_bytes + self.written_bytes - self.synced_bytes
     }
 
-    /// A segment has begun and does not count yet: the log would not be found again without the segments before it.
+    /// Returns whether the head of a new segment is not yet durable. Until it is, recovery needs the preceding
+    /// segments.
     pub fn is_changing(&self) -> bool {
         self.synced_bytes < self.head_bytes
     }
 
-    /// Has the end mark say what is durable by now; true if that is news. Costs no sync: see `end_marks.rs`.
+    /// Writes an end mark for the data that is now durable. Returns true if the mark has advanced. The mark is not
+    /// synced (see `end_marks.rs`).
     pub fn mark(&mut self) -> Result<bool, StoreError> {
         if self.synced_bytes <= self.marked_bytes {
             return Ok(false);
@@ -264,8 +268,9 @@ impl SegmentLog {
         Ok(())
     }
 
-    /// This node has acknowledged entry `index`, as others know, and does not have it. Returns what ends the node. It will not
-    /// start again on these files either: until it has heard from a leader, it would vote as if it had never had the entry.
+    /// Handles the loss of entry `index`, which other nodes know this node has acknowledged. Returns the error that
+    /// stops the node. The node also refuses to restart with these files, because until it heard from a leader it would
+    /// vote as if it had never had the entry.
     pub fn condemn(&mut self, index: u64) -> StoreError {
         let end = self.written_bytes;
         let condemned = self.put_mark(end + 1).and_then(|()| self.sync());

@@ -15,7 +15,8 @@ pub const MAX_KEY_BYTES: usize = 1024;
 pub const MAX_VALUE_BYTES: usize = 256 << 10;
 
 const VERSION: u8 = 1;
-/// The start of a context that names its term: the term's id follows, and then the command's own context.
+/// The prefix of an entry context that carries a term id. It is followed by that id, and then by the command's own
+/// context.
 const NAMES_TERM: [u8; 2] = [VERSION, 8];
 
 /// The context of a leader's first command, which names its term: see [`crate::history`].

@@ -8,10 +8,11 @@ use bytes::Bytes;
 use crate::state_machine::MAX_BRANCHES;
 use crate::wire::{Malformed, get_length, get_u64, put_u64};
 
-/// Ranges are separated by branches that exist, and by numbers that were never used. Beyond this many, the lowest is forgotten.
+/// The maximum number of ranges of dropped branches. Beyond it, the lowest range is forgotten. Ranges are separated by
+/// existing branches and by numbers that were never used.
 const MAX_RANGES: usize = 2 * MAX_BRANCHES;
 
-/// A set of branch numbers, as ranges: the first of each, and its last.
+/// A set of branch numbers, stored as a map from the first to the last number of each range.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct DroppedBranches(BTreeMap<u64, u64>);
 

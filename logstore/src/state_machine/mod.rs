@@ -21,9 +21,10 @@ use crate::wire::{Malformed, get_bytes, get_length, get_string, get_u8, get_u64,
 
 /// Branches that one log cluster serves at a time. Bounds a checkpoint's size.
 pub const MAX_BRANCHES: usize = 16_384;
-/// Consumers of one branch: its shards, the archive, and the shards of new descendants until their first flush.
+/// The maximum number of consumers of one branch. They are its shards, the archive, and the shards of new descendants
+/// until their first flush.
 pub const MAX_CONSUMERS: usize = 16_384;
-/// Sum of key and value bytes in the metadata map.
+/// The maximum total size of the keys and values in the metadata map.
 pub const MAX_METADATA_BYTES: usize = 4 << 20;
 
 /// The first byte of the encoding. No other version is read.
@@ -40,7 +41,7 @@ pub struct BranchState {
     pub consumers: BTreeMap<String, Lsn>,
 }
 
-/// The whole state.
+/// The replicated state of the log service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StateMachine {
     applied_index: u64,
@@ -55,7 +56,7 @@ pub struct StateMachine {
 /// The result of applying a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The group is in; the stream now ends here.
+    /// The group was appended, and the stream now ends at `end_lsn`.
     Appended { end_lsn: Lsn },
     /// A new epoch was granted.
     Granted(EpochGrant),
@@ -106,8 +107,8 @@ impl StateMachine {
         self.branches.iter().map(|(&id, state)| (id, state))
     }
 
-    /// Below this a branch's log is not needed: min(archived, every reader's position). Zero while it has no reader, and
-    /// while there is an archive that does not hold anything of it yet.
+    /// Returns the LSN below which a branch's log may be trimmed: the minimum over the archive and all readers. Returns
+    /// zero while the branch has no reader, or while an archive exists that holds nothing of the branch yet.
     pub fn trim_floor(&self, state: &BranchState) -> Lsn {
         let is_archive = |name: &String| name == ARCHIVE_CONSUMER;
         let readers = state.consumers.iter().filter(|(name, _)| !is_archive(name)).map(|(_, position)| *position).min();

@@ -25,13 +25,13 @@ use super::{CLIENT_VERSIONS, CONNECT_TIMEOUT, HELLO_TIMEOUT, open};
 use crate::client::LogError;
 use crate::grpc::{Seen, from_failure, from_position, to_position};
 
-/// Appends that are not answered yet hold this much together; more wait for their turn.
+/// The maximum total size of unanswered appends. Further appends wait.
 const IN_FLIGHT_BYTES: usize = 64 << 20;
-/// An append counts for at least this much.
+/// The minimum size that an append is charged against the in-flight limit.
 const LEAST_BYTES: usize = 4 << 10;
-/// While appends wait, the node is asked this often whether it lives.
+/// The interval at which the node is pinged while appends are waiting.
 const PING_EVERY: Duration = Duration::from_secs(1);
-/// It does not, when nothing has come for so long, and a large append has not moved.
+/// The time after which the node counts as dead if nothing has been received and no large append has made progress.
 const SILENCE: Duration = Duration::from_secs(3);
 
 type Outcome = Result<Lsn, LogError>;
@@ -53,19 +53,20 @@ impl Append {
 /// The identity that a writer presents.
 #[derive(Clone, Default)]
 pub(crate) struct Writer {
-    /// Where the log node on its machine listens; empty if there is none.
+    /// The address of the log node on the writer's machine. Empty if there is none.
     pub(crate) near: String,
-    /// The cluster's.
+    /// The cluster's secret.
     pub(crate) secret: Secret,
-    /// The newest position that its client has seen.
+    /// The newest log position that the writer's client has seen.
     pub(crate) seen: Seen,
 }
 
-/// See the module.
+/// A writer's connection to one log node, with its in-flight appends. When it ends, the outcome of every unanswered
+/// append is reported as unknown.
 #[derive(Clone)]
 pub(crate) struct AppendStream {
     shared: Arc<Shared>,
-    /// Each caller that waits for an answer holds one, too.
+    /// A handle that keeps the connection's task alive. Each caller that waits for a response also holds one.
     _task: Arc<Task>,
 }
 
@@ -83,7 +84,7 @@ struct Shared {
     seen: Seen,
     state: Mutex<State>,
     room: Arc<Semaphore>,
-    /// There is something that only the task can do.
+    /// The signal that wakes the connection's task for work that only it can do.
     help: Notify,
 }
 
@@ -93,7 +94,7 @@ struct State {
     waiting: HashMap<u64, (oneshot::Sender<Outcome>, Option<LogPosition>, OwnedSemaphorePermit)>,
     /// Set when the connection ends; pending appends then get no response.
     ended: Option<LogError>,
-    /// When the socket last took some of what it had not taken at once: a large append is on its way.
+    /// The last time that the socket accepted buffered bytes, which shows that a large append is making progress.
     moved: Instant,
 }
 
@@ -101,7 +102,7 @@ struct State {
 pub(crate) struct Queued {
     stream: AppendStream,
     request_id: u64,
-    /// There was no room for it yet.
+    /// The append and its reply channel, if the queue had no room for it yet.
     unsent: Option<(Append, oneshot::Sender<Outcome>)>,
     outcome: oneshot::Receiver<Outcome>,
 }
@@ -242,7 +243,7 @@ impl Shared {
         }
     }
 
-    /// Writes what the socket has not taken at once.
+    /// Writes the buffered bytes that the socket did not accept immediately.
     async fn help(&self, write: &WriteHalf) -> std::io::Result<()> {
         loop {
             let all_written = {
@@ -262,7 +263,7 @@ impl Shared {
         }
     }
 
-    /// Hands out answers.
+    /// Reads responses and delivers them to the waiting callers.
     async fn receive(&self, read: ReadHalf) -> std::io::Result<()> {
         let mut frames = FrameReader::new(read, MAX_PAYLOAD_BYTES);
         let mut look = tokio::time::interval(PING_EVERY);

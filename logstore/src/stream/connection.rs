@@ -35,7 +35,7 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Serves it to its end. To be called on the thread of the node.
+    /// Serves the connection until it closes. Must be called on the node's thread.
     pub(crate) async fn serve(self, client: Arc<LocalClient>, writers: Arc<Writers>) {
         if let Err(error) = self.run(&client, &writers).await {
             tracing::debug!(%error, "an incoming connection to this log node was closed");
@@ -93,7 +93,7 @@ impl Connection {
     }
 }
 
-/// Raft's messages from node `sender`.
+/// Receives Raft messages from the node `sender`.
 async fn serve_peer(client: &LocalClient, mut frames: FrameReader<ReadHalf>, sender: u64) -> std::io::Result<()> {
     while let Some((kind, payload)) = frames.next().await? {
         if kind != Kind::Raft {
@@ -117,8 +117,8 @@ fn put_answer(answers: &mut Vec<u8>, client: &LocalClient, request_id: u64, outc
     put_message(answers, Kind::Answer, &wire::AppendResponse { request_id, end_lsn, failure, position });
 }
 
-/// Takes appends in order, lets them run side by side, and answers each when it is durable. Ends when the writer has gone;
-/// what it sent by then goes on.
+/// Accepts appends in order, runs them concurrently, and answers each when it is durable. Returns when the writer
+/// disconnects. Appends that were already received still proceed.
 async fn serve_writer(
     client: &Arc<LocalClient>,
     mut frames: FrameReader<ReadHalf>,

@@ -6,13 +6,13 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// Longest payload: an append at its limit, or a snapshot, with room for its framing.
 pub(super) const MAX_PAYLOAD_BYTES: usize = crate::grpc::MAX_MESSAGE_BYTES;
-/// Before the sender is known.
+/// The maximum payload size before the sender has been identified.
 pub(super) const MAX_HELLO_BYTES: usize = 16 << 10;
 const HEADER_BYTES: usize = 8;
-/// Read at a time, at least.
+/// The minimum size of one read from the socket.
 const READ_BYTES: usize = 64 << 10;
-/// Payloads up to this size get memory of their own: the log keeps the last groups for a while, and one of some hundred bytes would
-/// hold the whole buffer that it came in.
+/// The size up to which payloads are copied out of the read buffer. The log keeps recent groups in memory, and a small
+/// group would otherwise pin the whole buffer.
 const COPIED_BYTES: usize = 8 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,9 +28,9 @@ pub(super) enum Kind {
     Append = 4,
     /// `AppendResponse`.
     Answer = 5,
-    /// Nothing; asks for a [`Kind::Pong`].
+    /// A request for a [`Kind::Pong`]. It has no payload.
     Ping = 6,
-    /// Nothing.
+    /// The response to a ping. It has no payload.
     Pong = 7,
 }
 
@@ -46,7 +46,8 @@ fn invalid(reason: impl Into<String>) -> std::io::Error {
     std::io::Error::new(std::io::ErrorKind::InvalidData, reason.into())
 }
 
-/// Adds a frame, whose payload `write` adds, to `buffer`. Takes it back when it cannot be written or is too long.
+/// Appends a frame to `buffer`, and calls `write` to append its payload. Removes the frame again if the payload cannot
+/// be written or is too long.
 pub(super) fn put_frame(buffer: &mut Vec<u8>, kind: Kind, write: impl FnOnce(&mut Vec<u8>) -> bool) -> bool {
     let start = buffer.len();
     buffer.extend_from_slice(&[0; HEADER_BYTES]);
@@ -63,7 +64,7 @@ pub(super) fn put_frame(buffer: &mut Vec<u8>, kind: Kind, write: impl FnOnce(&mu
     true
 }
 
-/// [`put_frame`] of a message.
+/// Appends a frame whose payload is an encoded message.
 pub(super) fn put_message(buffer: &mut Vec<u8>, kind: Kind, message: &impl Message) -> bool {
     buffer.reserve(HEADER_BYTES + 1 + message.encoded_len());
     put_frame(buffer, kind, |buffer| message.encode(buffer).is_ok())
@@ -74,7 +75,7 @@ pub(super) fn decode<M: Message + Default>(payload: Bytes) -> std::io::Result<M>
     M::decode(payload).map_err(|error| invalid(format!("cannot decode a log service message: {error}")))
 }
 
-/// Cuts what comes into frames.
+/// A reader that splits a byte stream into frames.
 pub(super) struct FrameReader<R> {
     from: R,
     buffer: BytesMut,
@@ -120,7 +121,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Ok(Some((kind, body)))
     }
 
-    /// Waits until more has come; false at the end of the stream. Nothing is lost when the wait is given up.
+    /// Waits for more bytes. Returns false at the end of the stream. This method is cancel safe.
     pub(super) async fn fill(&mut self) -> std::io::Result<bool> {
         self.buffer.reserve(READ_BYTES.min(self.limit_bytes + HEADER_BYTES + 1));
         let count = self.from.read_buf(&mut self.buffer).await?;
@@ -130,7 +131,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Ok(count > 0)
     }
 
-    /// The next frame; none at the end of the stream. Nothing is lost when the wait is given up.
+    /// Returns the next frame, or `None` at the end of the stream. This method is cancel safe.
     pub(super) async fn next(&mut self) -> std::io::Result<Option<(Kind, Bytes)>> {
         loop {
             if let Some(frame) = self.buffered()? {

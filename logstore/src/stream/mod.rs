@@ -41,9 +41,9 @@ pub use versions::{CLIENT_VERSIONS, PEER_VERSIONS};
 
 use crate::LogStore;
 
-/// The first bytes of a connection. The first byte is none that HTTP/2 begins with, the last one is the version.
+/// The first bytes of a connection. The first byte distinguishes it from HTTP/2, and the last byte is the version.
 const PREFACE: [u8; 8] = [FRAMES_MARKER, b'A', b'L', b'V', b'L', b'O', b'G', 1];
-/// For the first bytes, and for the hello and its answer.
+/// The timeout for a connection's preface, and for the hello message and its response.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time after which unacknowledged data breaks the connection.
@@ -52,8 +52,8 @@ const UNACKNOWLEDGED: Duration = Duration::from_secs(4);
 /// An idle connection is probed after this.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
 
-/// The incoming connections of a log node. The store itself serves those of writers, and of nodes that know
-/// `credentials`, as long as it runs. Ends with the stream that it returns. To be called within a tokio runtime.
+/// Accepts the connections of a log node until the returned stream is dropped. While the store runs, it serves the
+/// connections of writers, and of nodes that present `credentials`. Must be called within a tokio runtime.
 pub fn incoming(listener: TcpListener, store: &LogStore, credentials: Option<Credentials>) -> Incoming {
     let adopt = store.adopter();
     let tls = credentials.as_ref().and_then(|own| own.token.tls().cloned());
@@ -74,7 +74,7 @@ async fn open(address: &str, secret: &Secret) -> std::io::Result<TierStream> {
     }
 }
 
-/// Small frames go at once, and a machine that has vanished is noticed.
+/// Configures a socket to send small frames immediately, and to detect a dead peer.
 fn prepare(stream: &TcpStream) -> std::io::Result<()> {
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);

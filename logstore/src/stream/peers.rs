@@ -31,14 +31,14 @@ use crate::cluster::identity::node_id;
 use crate::cluster::members::Members;
 use crate::cluster::transport::Transport;
 
-/// No message is added to so many bytes that wait for a peer.
+/// The size of a peer's send queue at which no more messages are added.
 const QUEUE_BYTES: usize = 64 << 20;
-/// For messages.
+/// The name of the peer protocol in error messages.
 const PEER_PROTOCOL: &str = "protocol between log nodes";
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const LAST_PAUSE: Duration = Duration::from_secs(1);
 
-/// Told which of Raft's ids cannot be reached.
+/// A callback that receives the Raft id of an unreachable peer.
 pub type Unreachable = Arc<dyn Fn(u64) + Send + Sync>;
 
 /// This node's identity, as presented to peers.
@@ -57,7 +57,7 @@ pub struct Credentials {
 /// The keys of a node whose log is encrypted.
 #[derive(Clone, Debug)]
 pub struct NodeKeys {
-    /// The ring beside its log, which has been read.
+    /// The key ring that is stored next to the node's log. It has already been read.
     pub ring: Arc<KeyRing>,
     /// The keys that the ring was opened with.
     pub masters: MasterKeys,
@@ -80,8 +80,8 @@ impl Credentials {
         Some(self.keys.as_ref()?.ring.status()?.master.0)
     }
 
-    /// Checks that this node has the [`Credentials::master_key`] of a peer. Only a blank node must: a member has opened its own
-    /// ring, and may be a rotation behind.
+    /// Checks that this node has the [`Credentials::master_key`] of a peer. This is required only of a blank node. A
+    /// member has already opened its own ring, and may be one rotation behind.
     pub(crate) fn check_master_key(&self, of_peer: Option<u64>) -> Result<(), String> {
         match self.keys.as_ref().zip(of_peer.map(Fingerprint)) {
             Some((own, needed)) if !own.masters.fingerprints().contains(&needed) => Err(format!(
@@ -137,18 +137,18 @@ impl Drop for Peer {
     }
 }
 
-/// Between who sends and the peer's task.
+/// The state shared between the senders of messages and a peer's task.
 #[derive(Default)]
 struct Outgoing {
     queue: Mutex<Queue>,
-    /// There is something that only the task can do: connect, wait for room in the socket, find out what broke.
+    /// The signal that wakes the peer's task to connect, to wait for a writable socket, or to diagnose a failure.
     help: Notify,
 }
 
 #[derive(Default)]
 struct Queue {
     buffer: SendBuffer,
-    /// Raft's id of whom the last message was for.
+    /// The Raft id of the last message's receiver.
     to: u64,
 }
 
@@ -247,7 +247,7 @@ impl Sender {
         }
     }
 
-    /// Sends until the connection breaks; false if it never stood.
+    /// Sends messages until the connection breaks. Returns false if it was never established.
     async fn stream(&self) -> bool {
         let connection = match tokio::time::timeout(CONNECT_TIMEOUT + HELLO_TIMEOUT, self.connect()).await {
             Ok(Ok(connection)) => connection,
@@ -278,7 +278,7 @@ impl Sender {
         true
     }
 
-    /// Writes what the socket has not taken at once, until it takes nothing more.
+    /// Writes the buffered bytes that the socket did not accept immediately. Returns only when the connection fails.
     async fn write(&self, connection: &WriteHalf) -> std::io::Result<()> {
         loop {
             let all_written = self.outgoing.queue.lock().buffer.write()?;
@@ -299,7 +299,8 @@ impl Sender {
     }
 }
 
-/// Says who we are; [`std::io::ErrorKind::PermissionDenied`] when we are not wanted.
+/// Performs the handshake that identifies this side. Fails with [`std::io::ErrorKind::PermissionDenied`] if the other
+/// side rejects it.
 pub(super) async fn greet(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     hello: &wire::StreamHello,
@@ -326,7 +327,7 @@ pub(super) async fn greet(
         .map_err(|reason| std::io::Error::new(std::io::ErrorKind::PermissionDenied, reason))
 }
 
-/// Resolves when the other side, which has nothing to say, has gone.
+/// Resolves when the peer, which sends nothing on this connection, has closed it.
 async fn end(mut connection: ReadHalf) {
     let _ = connection.read(&mut [0]).await;
 }

@@ -6,13 +6,14 @@ use std::sync::Arc;
 use alluvium_transport::tls::WriteHalf;
 use tokio::sync::Notify;
 
-/// Room that an empty buffer keeps.
+/// The capacity that an empty buffer retains.
 const KEPT_BYTES: usize = 1 << 20;
 
-/// See the module. Frames wait in it while there is no connection.
+/// A buffer of outgoing frames. The caller writes as much as the socket accepts, and the connection's task writes the
+/// rest. Frames also wait here while there is no connection.
 #[derive(Default)]
 pub(super) struct SendBuffer {
-    /// The socket has taken the first `written_bytes` of them.
+    /// The encoded frames. The first `written_bytes` have been written to the socket.
     frames: Vec<u8>,
     written_bytes: usize,
     connection: Option<Arc<WriteHalf>>,
@@ -38,7 +39,8 @@ impl SendBuffer {
         self.clear();
     }
 
-    /// Forgets what waits. Only without a connection: the other side must not get half a frame.
+    /// Discards the buffered frames. Allowed only without a connection, because the peer must not receive a partial
+    /// frame.
     pub(super) fn clear(&mut self) {
         assert!(self.connection.is_none(), "a frame may have been sent in part");
         self.emptied();
@@ -50,8 +52,8 @@ impl SendBuffer {
         self.written_bytes = 0;
     }
 
-    /// Lets go of what the socket has taken, once that is half of the buffer: one that is never empty must not grow for ever,
-    /// and each byte is moved less than once.
+    /// Removes the written bytes once they make up half of the buffer. This keeps a buffer that never drains from
+    /// growing forever, and moves each byte less than once on average.
     fn forget_written(&mut self) {
         if self.written_bytes >= self.frames.len().div_ceil(2) {
             self.frames.drain(..self.written_bytes);
@@ -59,8 +61,8 @@ impl SendBuffer {
         }
     }
 
-    /// Adds what `put` writes, and sends it if nothing waits before it; asks for `help` if the task has to. False if `put`
-    /// has written nothing.
+    /// Appends the bytes that `put` writes, and sends them if nothing is queued ahead. Notifies `help` if the
+    /// connection's task must send them. Returns false if `put` wrote nothing.
     pub(super) fn add(&mut self, help: &Notify, put: impl FnOnce(&mut Vec<u8>) -> bool) -> bool {
         let was_empty = self.is_empty();
         if !put(&mut self.frames) {

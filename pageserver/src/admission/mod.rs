@@ -27,11 +27,11 @@ const PRIORITIES: usize = Priority::ALL.len();
 /// Limits of requests, for each priority in the order of [`Priority::ALL`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AdmissionSettings {
-    /// In work at a time, all priorities together.
+    /// The maximum number of running requests, over all priorities.
     pub most_working: usize,
-    /// In work at a time.
+    /// The maximum number of running requests of each priority.
     pub working: [usize; PRIORITIES],
-    /// Waiting for the log or for a place.
+    /// The maximum number of requests of each priority that wait for the log or for an execution slot.
     pub waiting: [usize; PRIORITIES],
 }
 
@@ -43,22 +43,22 @@ impl Default for AdmissionSettings {
     }
 }
 
-/// The request was not taken on: too many wait already.
+/// The error for a request that is rejected because too many requests are waiting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{waiting} requests of {} priority are already queued", priority.name())]
 pub struct Overloaded {
-    /// Of the request.
+    /// The priority of the rejected request.
     pub priority: Priority,
-    /// As many as may.
+    /// The number of waiting requests, which has reached its limit.
     pub waiting: usize,
 }
 
 #[derive(Debug, Default)]
 struct Class {
     working: usize,
-    /// Taken on and not in work.
+    /// The number of requests that are admitted but not running.
     waiting: usize,
-    /// Ready to begin, by ticket, oldest first.
+    /// The requests that are ready to run, by ticket number, oldest first.
     queue: BTreeMap<u64, oneshot::Sender<()>>,
 }
 
@@ -80,7 +80,7 @@ struct Shared {
     meters: [Meters; PRIORITIES],
 }
 
-/// The door of one process. Cheap to clone.
+/// The admission control for the page requests of one process. Cheap to clone.
 #[derive(Clone)]
 pub struct Admission {
     shared: Arc<Shared>,
@@ -116,7 +116,7 @@ impl State {
 }
 
 impl Admission {
-    /// No request is admitted.
+    /// Creates an admission controller that has no requests yet.
     pub fn new(settings: AdmissionSettings) -> Admission {
         let meters = Priority::ALL.map(|priority| Meters {
             waiting: metrics::gauge!(names::REQUESTS_WAITING, "priority" => priority.name()),
@@ -126,7 +126,7 @@ impl Admission {
         Admission { shared: Arc::new(Shared { settings, state: Mutex::default(), meters }) }
     }
 
-    /// Takes a request on, or refuses it.
+    /// Admits or rejects a request.
     pub fn enter(&self, priority: Priority) -> Result<Waiting, Overloaded> {
         let class = priority.index();
         let mut state = self.shared.state.lock();
@@ -138,7 +138,7 @@ impl Admission {
         Ok(Waiting { shared: self.shared.clone(), class, began: false })
     }
 
-    /// Shows in the metrics what is going on.
+    /// Publishes the current request counts as metrics.
     pub fn report(&self) {
         let state = self.shared.state.lock();
         for (class, meters) in state.classes.iter().zip(&self.shared.meters) {
@@ -148,11 +148,11 @@ impl Admission {
     }
 }
 
-/// A request that was taken on. Dropping it gives its place up.
+/// An admitted request that is not running yet. Dropping it releases its place.
 pub struct Waiting {
     shared: Arc<Shared>,
     class: usize,
-    /// It counts as in work, and the [`Working`] has to take it off.
+    /// Whether the request counts as running. [`Working`] must then release its slot.
     began: bool,
 }
 
@@ -164,7 +164,7 @@ impl Drop for Waiting {
     }
 }
 
-/// In the queue; leaves it when dropped.
+/// A guard that removes a request from the queue when dropped.
 struct Queued<'a> {
     waiting: &'a mut Waiting,
     ticket: u64,
@@ -188,7 +188,7 @@ impl Drop for Queued<'_> {
 }
 
 impl Waiting {
-    /// Waits for a place and begins.
+    /// Waits for an execution slot, and marks the request as running.
     pub async fn begin(mut self) -> Working {
         let shared = self.shared.clone();
         let class = self.class;
@@ -216,7 +216,7 @@ impl Waiting {
     }
 }
 
-/// A request in work. Dropping it makes room for the next.
+/// A running request. Dropping it frees its slot for the next request.
 pub struct Working {
     shared: Arc<Shared>,
     class: usize,

@@ -10,7 +10,7 @@ const OPEN_FOR: Duration = Duration::from_secs(1);
 /// A server counts as slow after hedged reads have overtaken it so many times in a row.
 const MAX_LATE_READS: u32 = 3;
 
-/// The state of one server.
+/// The circuit breaker of one server. It keeps reads away from the server while that has failed or is slow.
 #[derive(Debug, Default)]
 pub struct CircuitBreaker(Mutex<State>);
 
@@ -41,7 +41,7 @@ impl CircuitBreaker {
         }
     }
 
-    /// Notes a failure. True for the first one since an answer.
+    /// Records a failure. Returns true for the first failure since the last successful response.
     pub fn failed(&self) -> bool {
         let mut state = self.0.lock();
         state.open_until = Some(Instant::now() + OPEN_FOR);

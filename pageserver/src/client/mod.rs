@@ -13,23 +13,23 @@ use crate::damage::Damage;
 use crate::damage::scrub::ScrubReport;
 use crate::shard::usage::ShardUsage;
 
-/// How urgent a request is. A page server that has much to do answers the urgent first, and turns the others away sooner.
+/// The urgency of a page request. A busy page server answers urgent requests first, and rejects the others sooner.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Priority {
-    /// A statement waits for it.
+    /// A statement is waiting for the page.
     #[default]
     Foreground,
-    /// A statement will probably want it soon.
+    /// A statement will probably need the page soon.
     Prefetch,
     /// Background work: checks and copies.
     Background,
 }
 
 impl Priority {
-    /// All, most urgent first.
+    /// All priorities, most urgent first.
     pub const ALL: [Priority; 3] = [Priority::Foreground, Priority::Prefetch, Priority::Background];
 
-    /// Its place in [`Priority::ALL`].
+    /// Returns the priority's index in [`Priority::ALL`].
     pub fn index(self) -> usize {
         match self {
             Priority::Foreground => 0,
@@ -38,7 +38,7 @@ impl Priority {
         }
     }
 
-    /// As metrics and messages name it.
+    /// Returns the priority's name in metrics and messages.
     pub fn name(self) -> &'static str {
         match self {
             Priority::Foreground => "foreground",
@@ -57,7 +57,7 @@ pub struct GetPage {
     /// The page is known to have no record in `(not_modified_since, at]`: the server need not wait for that
     /// log. Equal to `at` when nothing is known.
     pub not_modified_since: Lsn,
-    /// How urgent it is.
+    /// The urgency of the request.
     pub priority: Priority,
 }
 
@@ -66,14 +66,14 @@ pub struct GetPage {
 pub struct PageImage {
     /// The page, CRC filled in and checked by the receiver.
     pub bytes: Bytes,
-    /// LSN of its last record.
+    /// The LSN of the page's last record.
     pub page_lsn: Lsn,
 }
 
 /// Why a page was not given.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PageError {
-    /// Never written as of that LSN.
+    /// The page had not been written as of the requested LSN.
     #[error("page {page} does not exist as of LSN {at}")]
     NotFound { page: PageNo, at: Lsn },
     /// History below `horizon` has been dropped.
@@ -91,13 +91,14 @@ pub enum PageError {
     /// Retry, here or elsewhere.
     #[error("page server unavailable: {reason}")]
     Unavailable { reason: String },
-    /// Retry after a pause: the server has more requests than it takes on. Elsewhere is no better, the shard is served here.
+    /// The server has more requests than it admits. Retry at the same server after a pause, because the shard is served
+    /// there.
     #[error("page server overloaded: {reason}")]
     Overloaded { reason: String },
 }
 
 impl PageError {
-    /// Whether asking again, after a pause, may be answered.
+    /// Returns whether a retry after a pause may succeed.
     pub fn is_transient(&self) -> bool {
         match self {
             PageError::Behind { .. }
@@ -109,7 +110,7 @@ impl PageError {
     }
 }
 
-/// Where a branch's pages have got to.
+/// The progress of a branch's page servers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PageServerStatus {
     /// Log received and applied to memory.
@@ -120,12 +121,12 @@ pub struct PageServerStatus {
     pub horizon_lsn: Lsn,
     /// Layers in the manifest.
     pub layers: u64,
-    /// The object store does not take what is written: it is kept on local disk until it does.
+    /// Whether writes to the object store are failing. The data is kept on local disk until they succeed.
     pub store_fails: bool,
 }
 
 impl PageServerStatus {
-    /// Of this one's shards and another's together.
+    /// Combines the status of two sets of shards.
     #[must_use]
     pub fn beside(self, other: PageServerStatus) -> PageServerStatus {
         PageServerStatus {
@@ -138,14 +139,15 @@ impl PageServerStatus {
     }
 }
 
-/// The commits of a shard around a moment. It has read the log up to some place, without a gap.
+/// The commits on either side of a moment, according to one shard. The shard has read the log up to `read_lsn` without
+/// a gap.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CommitAt {
     /// The commit before `next`, or the last of all; `None`: history does not reach back so far.
     pub at: Option<Commit>,
     /// The first commit in the log that lies after the moment.
     pub next: Option<Commit>,
-    /// Other commits contradict the time of one of the two: a clock was set back.
+    /// Whether other commits contradict the time of `at` or `next`, because a clock was set back.
     pub is_doubtful: bool,
     /// The latest commit time that is kept, in microseconds since 1970 UTC.
     pub latest_us: u64,
@@ -154,7 +156,8 @@ pub struct CommitAt {
 }
 
 impl CommitAt {
-    /// Of two answers, that of the shard which has read further. Every shard has all commit times, so a failure of one is no loss.
+    /// Returns the response of the shard that has read further. Every shard has all commit times, so the failure of one
+    /// shard does not matter.
     pub fn better(one: Result<CommitAt, PageError>, other: Result<CommitAt, PageError>) -> Result<CommitAt, PageError> {
         match (one, other) {
             (Ok(one), Ok(other)) => Ok(if other.read_lsn > one.read_lsn { other } else { one }),
@@ -168,15 +171,16 @@ impl CommitAt {
 pub trait PageClient: Send + Sync {
     /// Answers every request, in order, each with its own status.
     async fn get_pages(&self, branch: BranchId, requests: &[GetPage]) -> Vec<Result<PageImage, PageError>>;
-    /// Progress.
+    /// Returns the progress of a branch's page servers.
     async fn status(&self, branch: BranchId) -> Result<PageServerStatus, PageError>;
     /// Looks up again which servers there are. Reads do so only after a failure, and would miss a new secondary.
     async fn refresh_routes(&self) {}
-    /// Checks a whole shard, reading at most so many bytes a second.
+    /// Checks a whole shard for damage, reading at most the given number of bytes per second.
     async fn scrub(&self, branch: BranchId, shard: ShardId, _pace: u64) -> Result<ScrubReport, PageError> {
         Err(PageError::NotServed { branch, shard })
     }
-    /// Has the owner of a shard read one of its pages. Returns how far it has received its log, which may be within a batch.
+    /// Makes the owner of a shard read one of its pages. Returns the LSN up to which the owner has received the log,
+    /// which may lie within a batch.
     async fn probe(&self, branch: BranchId, shard: ShardId) -> Result<Lsn, PageError> {
         Err(PageError::NotServed { branch, shard })
     }
@@ -188,7 +192,7 @@ pub trait PageClient: Send + Sync {
     async fn repair(&self, branch: BranchId, shard: ShardId) -> Result<Vec<Damage>, PageError> {
         Err(PageError::NotServed { branch, shard })
     }
-    /// A range of a layer's object of so many bytes, if one server has it on its local disk. Unchecked.
+    /// Reads a byte range of a layer's object, if a server has it on its local disk. The bytes are not verified.
     async fn read_local_copy(&self, _key: &str, _object_bytes: u64, _range: Range<u64>) -> Option<Bytes> {
         None
     }

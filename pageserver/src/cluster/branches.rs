@@ -18,7 +18,7 @@ use super::times::{CLOCKS_DIFFER_US, Located, find_commit, state_at};
 use crate::client::{PageClient, PageError};
 use crate::compaction::Retention;
 
-/// How long the commit time of a point that was given as an LSN is waited for. It is only shown.
+/// The timeout for looking up the commit time of a point that was given as an LSN. That time is only displayed.
 const COMMIT_TIME_WITHIN: Duration = Duration::from_secs(1);
 /// The time for which a request waits for a shard that is between two page servers.
 const SHARD_MOVES_WITHIN: Duration = Duration::from_secs(3);
@@ -30,10 +30,10 @@ const MAX_LEASE: Duration = Duration::from_secs(24 * 60 * 60);
 /// The name of the lease of [`Branches::hold_misdated`].
 const MISDATED_LEASE: &str = "clock-behind";
 
-/// Where a branch leaves its parent.
+/// The point in its parent's history at which a branch forks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BranchPoint {
-    /// At the end of what is durable.
+    /// The parent's current durable LSN.
     Now,
     /// At an LSN.
     At(Lsn),
@@ -41,13 +41,13 @@ pub enum BranchPoint {
     Time(u64),
 }
 
-/// A branch that is asked for.
+/// A request to create a branch.
 #[derive(Clone, Debug)]
 pub struct NewBranch<'a> {
     pub name: &'a str,
-    /// Name or number of its parent.
+    /// The name or number of the parent branch.
     pub parent: &'a str,
-    /// Where it leaves that.
+    /// The point at which the branch forks from its parent.
     pub point: BranchPoint,
     /// Wall clock, in microseconds since 1970 UTC.
     pub now_us: u64,
@@ -89,7 +89,7 @@ fn unanswered(error: PageError) -> DirectoryError {
     DirectoryError::Refused(format!("the page servers do not answer: {error}"))
 }
 
-/// The log in the LSNs of a branch and those it comes from.
+/// Returns a log client that uses the LSNs of a branch and its ancestors, instead of stream positions.
 pub fn log_of(
     snapshot: &Snapshot,
     branch: BranchId,
@@ -102,7 +102,7 @@ pub fn log_of(
 }
 
 impl Branches {
-    /// In a directory, of a log and its page servers.
+    /// Creates a branch manager from a directory, its log and its page servers.
     pub fn new(directory: Directory, log: Arc<dyn LogClient>, pages: Arc<dyn PageClient>) -> Branches {
         Branches { directory, log, pages }
     }
@@ -180,9 +180,9 @@ impl Branches {
         refused(format!("history of branch {} from before {horizon} was removed concurrently", parent.name))
     }
 
-    /// Undoes the making of a branch. Page servers may have begun to serve it: it is swept as a deleted one, or its manifests
-    /// would stay for ever, and name layers of its parent that are gone. Its name is free at once. Its parent, if that is being
-    /// deleted too, goes after it.
+    /// Undoes the creation of a branch, and frees its name immediately. Page servers may already serve the branch, so
+    /// it is cleaned up like a deleted branch. Otherwise its manifests would remain forever, and reference deleted
+    /// layers of its parent. If the parent is also being deleted, it is removed after this branch.
     async fn take_back(&self, branch: BranchId) -> Result<(), DirectoryError> {
         let undone = |found: Option<BranchRecord>| {
             let name = branch.to_string();
@@ -191,8 +191,8 @@ impl Branches {
         self.directory.change_branch(branch, &undone).await
     }
 
-    /// Holds an LSN of a branch until a time, under a name that one has for oneself: history from
-    /// there on stays readable. Again under the same name changes it.
+    /// Keeps a branch's history from `lsn` on readable until a given time. `name` must be unique to the caller. Another
+    /// call with the same name updates the lease.
     pub async fn lease(
         &self,
         name: &str,
@@ -208,7 +208,8 @@ impl Branches {
         self.hold(name, branch, lsn, until, clocks).await
     }
 
-    /// [`Branches::lease`] for any length of time. The caller keeps a record of it that operators can see.
+    /// Takes a lease like [`Branches::lease`], but without a limit on its duration. The caller must keep a record of it
+    /// that operators can see.
     pub async fn hold(
         &self,
         name: &str,
@@ -265,8 +266,9 @@ impl Branches {
         self.directory.change_lease(record.branch, name, &|_| Ok(None)).await
     }
 
-    /// Cuts each shard of a branch in two, and those of all branches that come from it: what a branch begins with is looked for by its
-    /// own shards. Nothing is copied; the parts begin where the shard is served, and move from there. Returns the new number.
+    /// Splits each shard of a branch in two, and returns the new number of shards. All descendants are split too,
+    /// because a branch looks up inherited data by its own shards. Nothing is copied. The new shards start on the
+    /// server of the original shard, and move from there.
     pub async fn split(&self, name: &str) -> Result<u32, DirectoryError> {
         let snapshot = self.directory.load().await?;
         let Some(record) = snapshot.branch(name) else { return refused(format!("there is no branch {name:?}")) };
@@ -284,7 +286,7 @@ impl Branches {
         Ok(layout.shards())
     }
 
-    /// Says how much of a branch's history is kept; `None`: as the database's policy says.
+    /// Sets the retention of a branch's history. `None` selects the database's policy.
     pub async fn retain(&self, name: &str, retention: Option<Retention>) -> Result<(), DirectoryError> {
         let snapshot = self.directory.load().await?;
         let Some(record) = snapshot.branch(name) else { return refused(format!("there is no branch {name:?}")) };
@@ -292,7 +294,7 @@ impl Branches {
         self.directory.change_branch(record.branch, &change).await
     }
 
-    /// Gives `new` the name of `old` and the other way round, and fences the primary of `old`.
+    /// Swaps the names of `old` and `new`, and fences the primary of `old`.
     pub async fn replace(&self, old: &BranchRecord, new: &BranchRecord) -> Result<(), DirectoryError> {
         let inherit = |found: BranchRecord| BranchRecord { retention: old.retention, ..found };
         self.directory.change_branch(new.branch, &|found| Ok(found.map(inherit))).await?;
@@ -363,14 +365,15 @@ impl Branches {
         Ok(Located { lsn, commit_us: commit.map(|commit| commit.time_us) })
     }
 
-    /// Deletes a branch for good. Page servers remove what it has of its own, as far as no descendant needs it.
+    /// Deletes a branch permanently. Page servers remove the branch's own objects, except those that descendants need.
     pub async fn delete(&self, name: &str) -> Result<(), DirectoryError> {
         let snapshot = self.directory.load().await?;
         let Some(record) = snapshot.branch(name) else { return refused(format!("there is no branch {name:?}")) };
         self.purge(&snapshot, record).await
     }
 
-    /// [`Branches::delete`] for a branch of `snapshot` that is live or in the trash. Refused if it has moved between the two since.
+    /// Permanently deletes a branch of `snapshot` that is live or in the trash. Fails if the branch has moved into or
+    /// out of the trash since.
     pub async fn purge(&self, snapshot: &Snapshot, record: &BranchRecord) -> Result<(), DirectoryError> {
         let branch = record.branch;
         if record.name == MAIN_NAME {

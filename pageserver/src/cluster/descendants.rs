@@ -18,25 +18,27 @@ use super::record::{BranchRecord, HorizonRecord};
 use crate::compaction::Retention;
 use crate::config::WallClock;
 
-/// Knows what must not be deleted although its branch needs it no longer.
+/// A source of limits on garbage collection: the data that must be kept although its own branch no longer needs it.
 #[async_trait]
 pub trait Descendants: fmt::Debug + Send + Sync {
-    /// Layers of a shard that are named by manifests of branches that come from it. `None` as long as that is not known:
-    /// nothing may be deleted then, and no history dropped.
+    /// Returns the layers of a shard that the manifests of descendant branches reference. Returns `None` while that is
+    /// unknown. Nothing may then be deleted, and no history dropped.
     async fn named(&self, branch: BranchId, shard: ShardId) -> Option<HashSet<LayerName>>;
     /// The history to keep for reasons other than child branches. `None` as long as that is not known, and so also while the
     /// database has no policy.
     async fn kept(&self, branch: BranchId) -> Option<Kept>;
-    /// The last result of [`Descendants::named`], if the heirs have not changed of late. Makes no request, and may be out of date.
+    /// Returns the last result of [`Descendants::named`] if the descendants have not changed recently. It makes no
+    /// request, so the result may be stale.
     fn named_of_late(&self, _branch: BranchId, _shard: ShardId) -> Option<HashSet<LayerName>> {
         None
     }
-    /// [`Descendants::kept`] without the recovery point, as it was of late. Makes no request, and may be out of date.
+    /// Returns a recent state of [`Descendants::kept`] that ignores the recovery point. It makes no request, so the
+    /// result may be stale.
     fn kept_of_late(&self, _branch: BranchId) -> Option<Kept> {
         None
     }
-    /// Publishes the horizon of a shard's owner, with its generation, for the creators of leases and branches to check.
-    /// False if that could not be told, or a later owner has told something: nothing may be dropped then.
+    /// Publishes a shard's horizon and its owner's generation, for the creators of leases and branches to check.
+    /// Returns false if that fails or a later owner has already published a horizon. No history may then be dropped.
     async fn tell_horizon(&self, branch: BranchId, shard: ShardId, generation: Generation, horizon: Lsn) -> bool;
     /// Publishes how many layers of other shards a shard's manifest names, after it has been written. False if that failed.
     async fn tell_inherited(&self, branch: BranchId, shard: ShardId, layers: u64) -> bool;
@@ -49,15 +51,16 @@ pub struct Kept {
     pub retention: Retention,
     /// The LSN and the end of each lease.
     pub leases: Vec<(Lsn, WallTime)>,
-    /// The wall clock of a log node, if that is another than this process's.
+    /// The wall clock of a log node, if that is not this process's own clock.
     pub log_time: Option<WallTime>,
 }
 
-/// A clock that is further ahead of a log node's is reported.
+/// The amount by which this clock may be ahead of a log node's clock before it is reported.
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(60);
 
 impl Kept {
-    /// The clocks by which history expires. One that is ahead must not drop the retention window.
+    /// Returns the clock readings by which history expires. A single clock that is ahead must not cause retained
+    /// history to be dropped.
     pub fn clocks(&self, own: &WallClock) -> TwoClocks {
         let Some(log_time) = self.log_time else { return own.alone() };
         // The comparison decides only whether a warning is logged.
@@ -77,15 +80,17 @@ impl Kept {
 pub struct RegisteredDescendants {
     directory: Directory,
     store: ObjectStore,
-    /// The last answer of [`Descendants::named`] for each shard, and the heirs that it was read from.
+    /// The last result of [`Descendants::named`] for each shard, and the descendant shards from which it was read.
     named: Mutex<BTreeMap<ShardKey, (DependentShards, HashSet<LayerName>)>>,
 }
 
-/// Shards that may name the layers of another, each with its entry of [`Snapshot::inherited`]. A manifest never gains layers of
-/// other shards. So names that were read from these stay sufficient, and are worth reading again only when this changes.
+/// The shards that may reference another shard's layers, each with its entry of [`Snapshot::inherited`]. A manifest
+/// never gains layers of other shards. So the references read from these shards remain sufficient, and need to be
+/// reread only when this list changes.
 pub(super) type DependentShards = Vec<(ShardKey, Option<u64>)>;
 
-/// The manifests of heirs; `None` unless all can be read. A shard that has never been served may still need everything.
+/// Reads the manifests of descendant shards. Returns `None` unless all can be read, because a shard that has never been
+/// served may still need every layer.
 pub(super) async fn manifests_of(store: &ObjectStore, heirs: &DependentShards) -> Option<Vec<Manifest>> {
     let mut manifests = Vec::new();
     for ((branch, shard), _) in heirs {
@@ -101,7 +106,7 @@ impl fmt::Debug for RegisteredDescendants {
 }
 
 impl RegisteredDescendants {
-    /// Of the branches in a directory, with their manifests in a store.
+    /// Creates a source that finds descendant branches in `directory` and reads their manifests from `store`.
     pub fn new(directory: Directory, store: ObjectStore) -> RegisteredDescendants {
         RegisteredDescendants { directory, store, named: Mutex::default() }
     }
@@ -112,8 +117,8 @@ impl RegisteredDescendants {
     }
 }
 
-/// Of a branch and those that come from it, the shards that begin with a shard's layers: the same one, and those that are split
-/// from it.
+/// Returns the shards of a branch and its descendants that inherit the layers of `shard`. These have the same shard
+/// number, or were split from it.
 pub(super) fn shards_that_come_from(snapshot: &Snapshot, branch: BranchId, shard: ShardId) -> DependentShards {
     let records = [branch].into_iter().chain(snapshot.heirs(branch)).filter_map(|heir| snapshot.branches.get(&heir));
     let of_branch = |record: &BranchRecord| {

@@ -32,62 +32,65 @@ pub(super) const DAMAGE: &str = "pages/damage/";
 pub(super) const DORMANT: &str = "pages/dormant/";
 pub(super) const NAMES: &str = "pages/names";
 pub(super) const POLICY: &str = "pages/policy";
-/// Metadata key of the identity.
+/// The metadata key of the identity that the log shares with its object store.
 pub(super) const STORE: &str = "pages/store";
 /// Metadata key of the reason why a server was refused. Servers that work remove it.
 pub(super) const REFUSAL: &str = "pages/refusal";
 pub(super) const NEXT_BRANCH: &str = "pages/next-branch";
-/// Trials of a change that others make impossible meanwhile.
+/// The maximum number of attempts at a change that conflicts with concurrent changes.
 const TRIALS: usize = 16;
 
 /// Why the directory could not be read or changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DirectoryError {
-    /// Retry, or tell the operator, as it says.
+    /// A log request failed. The inner error determines whether to retry or to report it to the operator.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// Tell the operator.
+    /// A directory record is unusable. Report this to the operator.
     #[error(transparent)]
     Record(#[from] RecordError),
-    /// Retry, or tell the operator, as it says.
+    /// An object store request failed. The inner error determines whether to retry or to report it to the operator.
     #[error(transparent)]
     Store(#[from] ObjectError),
-    /// Tell the user: the directory holds something else than the change needs.
+    /// The directory's state does not allow the change. Report this to the user.
     #[error("{0}")]
     Refused(String),
     /// Stop, and tell the operator: the log and the object store are not of one database, or the log is older.
     #[error("{0}")]
     Mismatch(String),
-    /// Retry: others keep changing it.
+    /// Other processes keep changing the record. Retry.
     #[error("too many concurrent updates of the cluster metadata of {0}")]
     Busy(String),
 }
 
-/// Everything at a moment. The maps that grow with the number of branches are shared between snapshots while they do not change.
+/// The whole directory of servers and branches at one moment. The maps that grow with the number of branches are shared
+/// between snapshots while they do not change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Snapshot {
-    /// By id.
+    /// The page servers, by id.
     pub servers: BTreeMap<String, ServerRecord>,
     /// The versions of the servers' records: the higher, the later its last heartbeat.
     pub heartbeat_versions: BTreeMap<String, u64>,
-    /// By server id; see [`Snapshot::zone_of`].
+    /// The zone records, by server id. [`Snapshot::zone_of`] returns only those of running processes.
     pub zones: BTreeMap<String, ZoneRecord>,
-    /// By number.
+    /// The branches, by number.
     pub branches: Arc<BTreeMap<BranchId, BranchRecord>>,
-    /// The same without the branches whose shards are all dormant. Work that is repeated every few seconds looks only at these.
+    /// The branches, except those whose shards are all dormant. Work that repeats every few seconds considers only
+    /// these.
     pub active: Arc<BTreeMap<BranchId, BranchRecord>>,
     /// The records of dormant shards. [`Snapshot::dormancy`] tells whether one still applies.
     pub dormant: Arc<BTreeMap<ShardKey, DormantShard>>,
-    /// By branch and name.
+    /// The leases, by branch and name.
     pub leases: Arc<BTreeMap<(BranchId, String), LeaseRecord>>,
-    /// By branch and shard.
+    /// The published horizons, by branch and shard.
     pub horizons: Arc<BTreeMap<ShardKey, HorizonRecord>>,
     /// How many layers of other shards each shard's manifest names. The number only falls, and tells those shards when to look for
     /// layers that they can delete.
     pub inherited: Arc<BTreeMap<ShardKey, u64>>,
     /// The text of each shard's [`crate::damage::ShardCheck`], by branch and shard.
     pub damage: Arc<BTreeMap<ShardKey, String>>,
-    /// Branches with smaller numbers were made once; zero while none was made by [`Directory::new_number`].
+    /// The number of the next branch. All lower numbers have been used. Zero until [`Directory::new_number`] has
+    /// allocated a number.
     pub next_branch: BranchId,
     /// The database's policy; `None` until the first page server has started.
     pub policy: Option<HistoryPolicy>,
@@ -98,7 +101,7 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// A branch and those it comes from; `None` when one of them is not there.
+    /// Returns a branch with its ancestors, or `None` if any of them is missing.
     pub fn branch_history(&self, branch: BranchId) -> Option<BranchHistory> {
         let mut chain = vec![self.branches.get(&branch)?];
         while let Some((parent, _)) = chain.last().expect("begun with one").parent {
@@ -116,15 +119,15 @@ impl Snapshot {
         Some(chain.iter().rev().fold(root, child))
     }
 
-    /// A branch by its name or number; not one that is being deleted.
+    /// Finds a branch by name or number, ignoring branches that are being deleted.
     pub fn branch(&self, name: &str) -> Option<&BranchRecord> {
         let by_name = self.branches.values().find(|record| record.name == name && record.is_live());
         let by_number = || self.branches.get(&BranchId(name.parse().ok()?)).filter(|record| record.is_live());
         by_name.or_else(by_number)
     }
 
-    /// Branches that come from this one, also those that are being deleted: as long as they are here, they may need its
-    /// layers, because a deletion can be taken back.
+    /// Returns the descendants of a branch, including those that are being deleted. These may still need the branch's
+    /// layers, because a deletion can be undone.
     pub fn heirs(&self, branch: BranchId) -> Vec<BranchId> {
         let comes_from = |record: &&BranchRecord| {
             let branch_history = self.branch_history(record.branch);
@@ -135,19 +138,21 @@ impl Snapshot {
         others.filter(comes_from).map(|record| record.branch).collect()
     }
 
-    /// From where on history of a branch is kept, as far as its shards' owners have told: some of what lies before may be gone, or
-    /// about to go.
+    /// Returns the LSN from which a branch's history is kept, as published by the owners of its shards. Earlier history
+    /// may be gone or about to be dropped.
     pub fn horizon(&self, branch: BranchId) -> Lsn {
         let told = self.horizons.range((branch, ShardId(0))..=(branch, ShardId(u64::MAX)));
         told.map(|(_, told)| told.lsn).max().unwrap_or(Lsn::ZERO)
     }
 
-    /// Whether there was a branch of a number, and is not any more. A directory that is empty because it was lost says so of none.
+    /// Returns whether a branch with this number once existed and has been removed. A directory that is empty because
+    /// it was lost returns false for every branch.
     pub fn is_gone(&self, branch: BranchId) -> bool {
         branch < self.next_branch && !self.branches.contains_key(&branch)
     }
 
-    /// Whether a branch, or one that it comes from, is being deleted or gone. No server begins to serve it then.
+    /// Returns whether a branch or one of its ancestors is being deleted or is gone. No server starts to serve such a
+    /// branch.
     pub fn is_doomed(&self, branch: BranchId) -> bool {
         let stays = |branch: &BranchId| self.branches.get(branch).is_some_and(|record| !record.deleting);
         !self
@@ -155,7 +160,7 @@ impl Snapshot {
             .is_some_and(|branch_history| branch_history.begins().iter().all(|(branch, _)| stays(branch)))
     }
 
-    /// Branches that come from this one and are there to stay.
+    /// Returns the descendants of a branch that are not being deleted.
     pub fn descendants(&self, branch: BranchId) -> Vec<BranchId> {
         let mut heirs = self.heirs(branch);
         heirs.retain(|heir| self.branches.get(heir).is_some_and(|record| !record.deleting));
@@ -167,22 +172,22 @@ impl Snapshot {
 #[derive(Clone)]
 pub struct Directory {
     pub(super) metadata: Arc<dyn MetadataClient>,
-    /// See [`Directory::recent`]. Clones share it.
+    /// The snapshot of the agent's last round. Clones share it.
     recent: Arc<parking_lot::Mutex<Option<Arc<Snapshot>>>>,
     /// The result of the last read, to which the next one applies the changes. Clones share it.
     mirror: Arc<parking_lot::Mutex<Mirror>>,
 }
 
-/// A change to a record: what it becomes (`None`: it goes), or why not.
+/// A function that computes a record's new value, or rejects the change. A result of `None` deletes the record.
 type Change<'a, T> = &'a (dyn Fn(Option<T>) -> Result<Option<T>, DirectoryError> + Send + Sync);
 
 impl Directory {
-    /// In a metadata map.
+    /// Creates a client of the directory that is stored in a metadata map.
     pub fn new(metadata: Arc<dyn MetadataClient>) -> Directory {
         Directory { metadata, recent: Arc::default(), mirror: Arc::default() }
     }
 
-    /// [`Directory::load`] for the rounds of an agent. The result is kept for [`Directory::recent`].
+    /// Reads the directory for an agent's round, and caches the result for [`Directory::recent`].
     pub(super) async fn load_shared(&self) -> Result<Arc<Snapshot>, DirectoryError> {
         let snapshot = Arc::new(self.load().await?);
         *self.recent.lock() = Some(snapshot.clone());
@@ -219,19 +224,19 @@ impl Directory {
         Ok(self.metadata.list("").await?.iter().map(|(key, value)| key.len() + value.bytes.len()).sum())
     }
 
-    /// Changes a server's record. The change may be asked for several times.
+    /// Updates a server's record. `change` may be called several times.
     pub async fn change_server(&self, id: &str, change: Change<'_, ServerRecord>) -> Result<(), DirectoryError> {
         let decode = |bytes: &Bytes| ServerRecord::decode(bytes);
         self.change(&format!("{SERVERS}{id}"), &decode, &|record| record.encode(), change).await
     }
 
-    /// Changes the record of a server's zone. The change may be asked for several times.
+    /// Updates the record of a server's zone. `change` may be called several times.
     pub async fn change_zone(&self, id: &str, change: Change<'_, ZoneRecord>) -> Result<(), DirectoryError> {
         let decode = |bytes: &Bytes| ZoneRecord::decode(bytes);
         self.change(&format!("{ZONES}{id}"), &decode, &|record| record.encode(), change).await
     }
 
-    /// Changes a branch's record. The change may be asked for several times.
+    /// Updates a branch's record. `change` may be called several times.
     pub async fn change_branch(
         &self,
         branch: BranchId,
@@ -241,7 +246,7 @@ impl Directory {
         self.change(&format!("{BRANCHES}{branch}"), &decode, &|record| record.encode(), change).await
     }
 
-    /// Takes a branch's deletion back, unless it has gone too far for that.
+    /// Undoes the deletion of a branch, unless it has become irreversible.
     pub async fn keep_branch(&self, branch: BranchId) -> Result<(), DirectoryError> {
         let keep = |found: Option<BranchRecord>| {
             Ok(found.map(|found| BranchRecord { deleting: found.swept, hidden: found.retired, ..found }))
@@ -268,7 +273,7 @@ impl Directory {
         self.change_branch(branch, &|_| Ok(None)).await
     }
 
-    /// Changes a lease. The change may be asked for several times.
+    /// Updates a lease. `change` may be called several times.
     pub async fn change_lease(
         &self,
         branch: BranchId,
@@ -279,7 +284,8 @@ impl Directory {
         self.change(&format!("{LEASES}{branch}/{name}"), &decode, &|record| record.encode(), change).await
     }
 
-    /// Gives a branch a layout that comes from its own by splits. The parts begin where the shard that they come from is served.
+    /// Gives a branch a layout that is a split of its current layout. Each new shard starts on the server of the shard
+    /// from which it is split.
     pub async fn split_branch(&self, branch: BranchId, layout: ShardLayout) -> Result<(), DirectoryError> {
         let change = |found: Option<BranchRecord>| {
             Ok(found.map(|mut found| {
@@ -297,7 +303,7 @@ impl Directory {
         self.change_branch(branch, &change).await
     }
 
-    /// Changes what is told of a shard's horizon. The change may be asked for several times.
+    /// Updates the published horizon of a shard. `change` may be called several times.
     pub async fn change_horizon(
         &self,
         branch: BranchId,
@@ -332,7 +338,7 @@ impl Directory {
         self.change(&key, &|bytes| decode_number(bytes), &|number| encode_number(*number), &|_| Ok(number)).await
     }
 
-    /// A number that no branch had before and none will have.
+    /// Allocates a branch number that has never been used and will not be allocated again.
     pub async fn new_number(&self, snapshot: &Snapshot) -> Result<BranchId, DirectoryError> {
         let unused = snapshot.branches.keys().max().map_or(BranchId(1), |last| BranchId(last.0 + 1));
         let taken = parking_lot::Mutex::new(BranchId(0));

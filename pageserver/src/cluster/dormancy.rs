@@ -24,17 +24,17 @@ use crate::shard::usage::ShardUsage;
 /// The record of a dormant shard. It says when the shard must wake, and answers the questions of listings, which must not wake it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DormantShard {
-    /// The number of shards of its branch. The record does not apply after a split.
+    /// The number of shards in the branch. The record does not apply after a split.
     pub shards: u32,
     /// A checksum of the directory's records that decide what the shard may delete.
     pub basis: u32,
     /// The length of the branch's own stream, all of which the shard has read.
     pub stream_bytes: u64,
-    /// The time at which it has history to remove, or layers to check.
+    /// The time at which the shard has history to remove or layers to check.
     pub due: WallTime,
     /// The time of the oldest commit that can be read, in microseconds since 1970 UTC.
     pub earliest_commit_us: Option<u64>,
-    /// The space that it takes.
+    /// The space that the shard uses.
     pub usage: ShardUsage,
 }
 
@@ -59,14 +59,14 @@ impl Snapshot {
         self.dormant.range((branch, ShardId(0))..=(branch, ShardId(u64::MAX))).map(|(key, _)| *key)
     }
 
-    /// Computes [`Snapshot::active`].
+    /// Returns the branches whose shards are not all dormant.
     pub(super) fn find_active(&self) -> BTreeMap<BranchId, BranchRecord> {
         let is_active =
             |record: &&BranchRecord| record.layout.ids().any(|shard| self.dormancy((record.branch, shard)).is_none());
         self.branches.values().filter(is_active).map(|record| (record.branch, record.clone())).collect()
     }
 
-    /// Computes [`DormantShard::basis`] for a shard with this usage.
+    /// Returns a checksum of the directory records that determine what a shard with this usage may delete.
     pub(super) fn basis_of(&self, key: ShardKey, usage: &ShardUsage) -> u32 {
         let (branch, shard) = key;
         let mut hasher = crc32fast::Hasher::new();

@@ -15,7 +15,7 @@ use crate::metrics as names;
 const USUAL_TIMES: u32 = 3;
 const SOONEST: Duration = Duration::from_millis(5);
 const LATEST: Duration = Duration::from_millis(60);
-/// Addition for each page of the read.
+/// The time added to the hedging delay for each page of the read.
 const TIME_PER_PAGE: Duration = Duration::from_micros(100);
 
 type Answers = Vec<Result<PageImage, PageError>>;
@@ -24,11 +24,11 @@ type Answers = Vec<Result<PageImage, PageError>>;
 pub(super) struct Connection {
     pub client: Arc<dyn PageClient>,
     breaker: CircuitBreaker,
-    /// Moving average of the latency of its reads.
+    /// The moving average of the server's read latency.
     usual_us: AtomicU64,
 }
 
-/// Whether the other server would say the same.
+/// Returns whether a response is final, because the shard's other server would give the same response.
 fn is_final(answer: &Result<PageImage, PageError>) -> bool {
     matches!(answer, Ok(_) | Err(PageError::NotFound { .. } | PageError::BelowHorizon { .. }))
 }

@@ -22,7 +22,7 @@ use super::record::{
 /// The directory at one position of the log. A clone is cheap.
 #[derive(Clone, Default)]
 pub(super) struct Mirror {
-    /// The position; `None` before the first read.
+    /// The log position of this copy. `None` before the first read.
     pub cursor: Option<LogPosition>,
     pub snapshot: Snapshot,
     /// The records of the branches as they are stored. Those of the snapshot have `names` applied.

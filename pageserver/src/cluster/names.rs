@@ -26,7 +26,7 @@ impl Snapshot {
 }
 
 impl Directory {
-    /// [`Snapshot::main_branch`] as of now.
+    /// Reads the directory and returns the branch that is now named `main`.
     pub async fn main_branch(&self) -> Result<BranchId, DirectoryError> {
         Ok(self.load().await?.main_branch())
     }
@@ -82,7 +82,7 @@ impl Directory {
         Ok(decode_names(&found.bytes)?.get(&branch).is_some_and(|now| now != name))
     }
 
-    /// Resolves when [`Directory::is_renamed`] holds. Waits through outages of the log service.
+    /// Resolves when the branch no longer has `name`. Keeps waiting through outages of the log service.
     pub async fn renamed(&self, branch: BranchId, name: &str) {
         loop {
             if let Ok(mut states) = self.metadata.watch(NAMES).await {

@@ -10,7 +10,7 @@ use super::record::{BranchRecord, Placement};
 /// A shard of a branch.
 pub type ShardKey = (BranchId, ShardId);
 
-/// Something to be done by the server that decides.
+/// A shard placement action that a server has decided to perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Attach a shard that no live server has, and then become its owner.
@@ -30,13 +30,13 @@ pub enum Step {
 /// A server's view of the cluster.
 #[derive(Clone, Copy, Debug)]
 pub struct PlacementView<'a> {
-    /// Its id.
+    /// This server's id.
     pub me: &'a str,
-    /// Servers that live, itself included.
+    /// The live servers, including this server.
     pub alive: &'a BTreeSet<String>,
     /// The branches. Those whose shards are all dormant may be left out.
     pub branches: &'a BTreeMap<BranchId, BranchRecord>,
-    /// The dormant shards of these branches. No server attaches, claims or counts them.
+    /// The dormant shards of `branches`. No server attaches, claims or counts them.
     pub dormant: &'a BTreeSet<ShardKey>,
     /// The attached shards, and whether each was lost to another owner.
     pub attached: &'a BTreeMap<ShardKey, bool>,

@@ -20,11 +20,11 @@ use super::directory::{Directory, DirectoryError, POLICY, Snapshot};
 use super::record::MAIN_BRANCH;
 use crate::compaction::Retention;
 
-/// The options of each server that has some. They describe a process, so they are not archived.
+/// The key prefix of each server's retention options. They describe a process, so they are not archived.
 const OPTIONS: &str = "volatile/retention-options/";
 const WEEK: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
-/// How long a database keeps what users may want back.
+/// The periods for which a database keeps its history and its deleted branches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HistoryPolicy {
     /// The history of each branch that has no retention of its own.
@@ -47,7 +47,8 @@ pub enum PolicyOrigin {
 }
 
 impl HistoryPolicy {
-    /// The policy of a new database. It has no distance in the log, which would keep the history of an idle database for ever.
+    /// The policy of a new database. It has no retention by log size, because that would keep the history of an idle
+    /// database forever.
     pub const DEFAULT: HistoryPolicy = HistoryPolicy {
         retention: Retention { bytes: 0, time_us: WEEK.as_secs() * 1_000_000 },
         keep_deleted: WEEK,
@@ -58,9 +59,9 @@ impl HistoryPolicy {
 /// The parts of a retention that a command line gives.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RetentionOptions {
-    /// See [`Retention::bytes`].
+    /// The retention by log size, in bytes.
     pub bytes: Option<u64>,
-    /// See [`Retention::time_us`].
+    /// The retention by time, in microseconds.
     pub time_us: Option<u64>,
 }
 
@@ -102,7 +103,7 @@ impl Snapshot {
 }
 
 impl Directory {
-    /// Changes the policy. The change may be asked for several times.
+    /// Updates the policy. `change` may be called several times.
     pub async fn change_policy(
         &self,
         change: impl Fn(Option<HistoryPolicy>) -> HistoryPolicy + Send + Sync,

@@ -46,9 +46,9 @@ pub const MAIN_NAME: &str = "main";
 pub struct Identity {
     /// Name that no other server has.
     pub id: String,
-    /// Where it answers computes.
+    /// The address at which the server serves computes.
     pub address: String,
-    /// Of this process.
+    /// The unique id of this process.
     pub incarnation: Uuid,
 }
 
@@ -58,9 +58,9 @@ impl Identity {
     }
 }
 
-/// Version written.
+/// The format version in which records other than branch records are written.
 pub const VERSION: u8 = 1;
-/// Version of branches written.
+/// The format version in which branch records are written.
 pub const BRANCH_VERSION: u8 = 3;
 /// Longest name of a server or a branch, and longest address.
 pub const MAX_TEXT_BYTES: usize = 255;
@@ -68,11 +68,11 @@ pub const MAX_TEXT_BYTES: usize = 255;
 /// A running server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerRecord {
-    /// Of the process: a server that is started again under its old name is another one.
+    /// The id of the server's process. It changes when a server restarts under the same name.
     pub incarnation: Uuid,
-    /// Goes up while the server lives.
+    /// The heartbeat counter, which increases while the server runs.
     pub beat: u64,
-    /// Where it answers computes: host:port.
+    /// The address (`host:port`) at which the server serves computes.
     pub address: String,
 }
 
@@ -82,13 +82,13 @@ pub const MAX_SECONDARIES: usize = 4096;
 /// The zone of a running server. It is apart from [`ServerRecord`], which older programs read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ZoneRecord {
-    /// The process that published it. The record of an earlier process means nothing.
+    /// The process that published this record. The record of an earlier process is ignored.
     pub incarnation: Uuid,
     /// The zone's name.
     pub zone: String,
     /// Whether the server keeps secondaries of shards in other zones.
     pub takes_secondaries: bool,
-    /// Its secondaries that have caught up.
+    /// The server's secondaries that have caught up.
     pub secondaries: BTreeSet<(BranchId, ShardId)>,
 }
 
@@ -104,35 +104,39 @@ pub struct Placement {
 /// A branch and the servers of its shards.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BranchRecord {
-    /// Its number, never used again.
+    /// The branch's number, which is never reused.
     pub branch: BranchId,
-    /// Its name, for people.
+    /// The branch's user-visible name.
     pub name: String,
-    /// The branch it comes from, and the LSN at which it leaves that.
+    /// The parent branch, and the LSN at which this branch forks from it.
     pub parent: Option<(BranchId, Lsn)>,
-    /// Wall clock at its creation, in microseconds since 1970 UTC.
+    /// The branch's creation time, in microseconds since 1970 UTC.
     pub created_us: u64,
-    /// The time of the last commit that it inherits, in microseconds since 1970 UTC, if that was looked up.
+    /// The time of the last commit that the branch inherits, in microseconds since 1970 UTC, if it was looked up.
     pub commit_us: Option<u64>,
-    /// How its pages are distributed.
+    /// The distribution of the branch's pages over shards.
     pub layout: ShardLayout,
-    /// Not to be used any more; its own objects are being deleted.
+    /// Whether the branch's own objects are being deleted. The branch must then no longer be used.
     pub deleting: bool,
-    /// Its objects may be gone already: a deletion that has come so far is not taken back. Only together with `deleting`.
+    /// Whether the deletion is irreversible, because the branch's objects may already be gone. Set only together with
+    /// `deleting`.
     pub swept: bool,
-    /// Deleted as far as users can tell, and still an ancestor of other branches: see `agent/retire.rs`.
+    /// Whether the branch appears deleted to users, but is still an ancestor of other branches (see `agent/retire.rs`).
     pub hidden: bool,
-    /// It is not served, and holds only the layers that descendants name. Not taken back. Only together with `hidden`.
+    /// Whether the branch is no longer served, and holds only the layers that descendants reference. This is
+    /// irreversible, and set only together with `hidden`.
     pub retired: bool,
-    /// Its parent was removed, and `parent` names an earlier ancestor. The LSN is still that at which this branch begins.
+    /// Whether the branch's parent was removed, so that `parent` names an earlier ancestor. The LSN in `parent` is
+    /// still the start of this branch.
     pub spliced: bool,
-    /// A user has deleted it, and could bring it back at first: see [`BranchRecord::is_in_trash`].
+    /// The user's deletion of the branch, if it was initially reversible. [`BranchRecord::is_in_trash`] returns whether
+    /// it still is.
     pub trashed: Option<Trashed>,
-    /// It cannot be deleted or restored in place, and does not expire.
+    /// Whether the branch is protected against deletion, restore in place and expiry.
     pub is_protected: bool,
-    /// How much of its history is kept; `None`: as the database's policy says.
+    /// The retention of the branch's history. `None` selects the database's policy.
     pub retention: Option<Retention>,
-    /// One for each shard.
+    /// The placement of each shard.
     pub placements: Vec<Placement>,
 }
 
@@ -145,21 +149,21 @@ pub struct Trashed {
     pub name: String,
 }
 
-/// A reader's right to an LSN for a time: history from there on is kept.
+/// A lease, which keeps the history from an LSN on until it expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseRecord {
     /// Oldest LSN that is read.
     pub lsn: Lsn,
-    /// Its end.
+    /// The lease's expiry time.
     pub until: WallTime,
 }
 
-/// From where on an owner of a shard keeps history, told before it drops what lies below.
+/// The LSN from which a shard's owner keeps history. The owner publishes it before dropping older history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HorizonRecord {
-    /// Of the owner that tells it: a later one knows better.
+    /// The generation of the publishing owner. A later generation takes precedence.
     pub generation: Generation,
-    /// Nothing before this can be relied on.
+    /// The horizon. History before this LSN may be gone.
     pub lsn: Lsn,
 }
 
@@ -265,7 +269,7 @@ pub fn decode_names(bytes: &[u8]) -> Result<BTreeMap<BranchId, String>, RecordEr
 }
 
 impl LeaseRecord {
-    /// As it is stored.
+    /// Serializes the lease for the metadata map.
     pub fn encode(&self) -> Bytes {
         let mut bytes = BytesMut::new();
         bytes.put_slice(&[VERSION, b'L']);
@@ -284,7 +288,7 @@ impl LeaseRecord {
 }
 
 impl HistoryPolicy {
-    /// As it is stored.
+    /// Serializes the policy for the metadata map.
     pub fn encode(&self) -> Bytes {
         let mut bytes = BytesMut::new();
         bytes.put_slice(&[VERSION, b'P', self.origin as u8]);
@@ -311,7 +315,7 @@ impl HistoryPolicy {
 }
 
 impl RetentionOptions {
-    /// As it is stored.
+    /// Serializes the options for the metadata map.
     pub fn encode(&self) -> Bytes {
         let mut bytes = BytesMut::new();
         bytes.put_slice(&[VERSION, b'O']);
@@ -331,7 +335,7 @@ impl RetentionOptions {
 }
 
 impl DormantShard {
-    /// As it is stored.
+    /// Serializes the record for the metadata map.
     pub fn encode(&self) -> Bytes {
         let mut bytes = BytesMut::new();
         bytes.put_slice(&[VERSION, b'D']);
@@ -373,7 +377,7 @@ impl DormantShard {
 }
 
 impl HorizonRecord {
-    /// As it is stored.
+    /// Serializes the record for the metadata map.
     pub fn encode(&self) -> Bytes {
         let mut bytes = BytesMut::new();
         bytes.put_slice(&[VERSION, b'H']);
@@ -392,7 +396,7 @@ impl HorizonRecord {
 }
 
 impl ServerRecord {
-    /// As it is stored.
+    /// Serializes the record for the metadata map.
     pub fn encode(&self) -> Bytes {
         let mut bytes = BytesMut::new();
         bytes.put_slice(&[VERSION, b'S']);
@@ -413,7 +417,7 @@ impl ServerRecord {
 }
 
 impl ZoneRecord {
-    /// As it is stored.
+    /// Serializes the record for the metadata map.
     pub fn encode(&self) -> Bytes {
         let mut bytes = BytesMut::new();
         bytes.put_slice(&[VERSION, b'Z']);
@@ -444,7 +448,7 @@ impl ZoneRecord {
 }
 
 impl BranchRecord {
-    /// Of a branch whose shards have no server yet.
+    /// Creates the record of a branch whose shards have no server yet.
     pub fn new(branch: BranchId, name: &str, layout: ShardLayout) -> BranchRecord {
         BranchRecord {
             branch,
@@ -465,22 +469,23 @@ impl BranchRecord {
         }
     }
 
-    /// Whether it exists for users.
+    /// Returns whether the branch is visible to users.
     pub fn is_live(&self) -> bool {
         !self.deleting && !self.hidden && self.trashed.is_none()
     }
 
-    /// Whether it is deleted and can be brought back. Page servers and backups treat it like a live branch.
+    /// Returns whether the branch is deleted but can still be recovered. Page servers and backups treat it like a live
+    /// branch.
     pub fn is_in_trash(&self) -> bool {
         !self.deleting && !self.hidden && self.trashed.is_some()
     }
 
-    /// Whether page servers attach its shards.
+    /// Returns whether page servers attach the branch's shards.
     pub fn is_served(&self) -> bool {
         !self.deleting && !self.retired
     }
 
-    /// Whether it has given up its name, which leaves it its number as one.
+    /// Returns whether the branch has released its name, so that its number serves as its name.
     pub fn is_unnamed(&self) -> bool {
         self.name.parse() == Ok(self.branch.0)
     }
@@ -490,7 +495,7 @@ impl BranchRecord {
         usize::try_from(shard.0).ok().and_then(|shard| self.placements.get(shard))
     }
 
-    /// The same, to be changed.
+    /// Returns a mutable reference to a shard's placement.
     pub fn placement_mut(&mut self, shard: ShardId) -> Option<&mut Placement> {
         usize::try_from(shard.0).ok().and_then(|shard| self.placements.get_mut(shard))
     }
@@ -500,7 +505,7 @@ impl BranchRecord {
         self.layout.ids().zip(&self.placements)
     }
 
-    /// As it is stored.
+    /// Serializes the record for the metadata map.
     pub fn encode(&self) -> Bytes {
         let mut bytes = BytesMut::new();
         assert!(self.deleting || !self.swept, "branch {} is marked as removed but is in use", self.branch);

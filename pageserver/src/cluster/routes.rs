@@ -24,14 +24,14 @@ use crate::demand::WAKES_WITHIN;
 use crate::host::scatter;
 use crate::shard::usage::ShardUsage;
 
-/// A request without an answer for so long is looked at again: its shard may be served elsewhere by now.
+/// The time after which the route of an unanswered request is checked again, because its shard may have moved.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// The directory is read at most this often.
 const REFRESH_DISTANCE: Duration = Duration::from_millis(50);
-/// Trials of a batch before its failure is told. The caller waits and asks again.
+/// The number of attempts at a batch before its failure is returned. The caller then waits and retries.
 const TRIALS: usize = 3;
 
-/// A server that takes longer to read from its disk is passed over.
+/// The timeout of a read from a server's local disk, after which that server is skipped.
 const LOCAL_COPY_WITHIN: Duration = Duration::from_secs(2);
 
 /// Makes a client of the page server at an address.
@@ -60,18 +60,18 @@ impl Route {
 #[derive(Default)]
 struct Known {
     snapshot: Arc<Snapshot>,
-    /// The routes of the branches that have been asked for since.
+    /// The routes of the branches that have been requested since the last refresh.
     routes: HashMap<BranchId, Arc<Route>>,
 }
 
-/// Page servers of any number of branches.
+/// A client of the page servers of any number of branches, which it finds through the directory.
 pub struct RoutedPages {
     directory: Directory,
     connect: Box<Connect>,
     /// The zone of this process; empty: none.
     zone: String,
     known: RwLock<Known>,
-    /// Clients by address; those no longer named go with the next refresh.
+    /// The clients by address. A refresh removes the addresses that the directory no longer lists.
     clients: RwLock<HashMap<String, Arc<Connection>>>,
     refreshed: tokio::sync::Mutex<Option<Instant>>,
 }
@@ -85,7 +85,8 @@ fn wants_elsewhere(answer: &Result<PageImage, PageError>) -> bool {
 }
 
 impl RoutedPages {
-    /// `connect` should give lazy clients: it is called for whatever the directory names.
+    /// Creates a routing client. `connect` should return lazy clients, because it is called for any address in the
+    /// directory.
     pub fn new(
         directory: Directory,
         connect: impl Fn(&str) -> Arc<dyn PageClient> + Send + Sync + 'static,
@@ -123,8 +124,8 @@ impl RoutedPages {
         Ok(())
     }
 
-    /// [`RoutedPages::refresh`] for a request that needs the shards of a branch. If they are dormant, it wakes them and waits for them.
-    /// Their owners would do the same, but may have left the cluster since.
+    /// Refreshes the routes for a request to a branch. If the branch's shards are dormant, wakes them and waits for
+    /// them. Their owners would do the same, but may have left the cluster.
     async fn refresh_and_wake(&self, branch: BranchId) -> Result<(), PageError> {
         self.refresh().await?;
         let snapshot = self.known.read().snapshot.clone();
@@ -221,7 +222,7 @@ impl RoutedPages {
         }
     }
 
-    /// Asks each shard for its pages, as they are distributed now: a split may have changed that.
+    /// Requests each page from its shard according to the current layout, which a split may have changed.
     async fn ask_all(&self, branch: BranchId, requests: &[GetPage]) -> Vec<Result<PageImage, PageError>> {
         let layout = match self.route(branch).await {
             Ok(route) => route.layout,
@@ -230,7 +231,7 @@ impl RoutedPages {
         scatter(requests, |request| layout.shard_of(request.page), |shard, part| self.ask(branch, shard, part)).await
     }
 
-    /// Asks the servers of one shard for its pages; gives up once they are other servers.
+    /// Requests pages from the servers of one shard. Gives up when the shard moves to other servers.
     async fn ask(&self, branch: BranchId, shard: ShardId, part: Vec<GetPage>) -> Vec<Result<PageImage, PageError>> {
         let failed = |error: PageError| vec![Err(error); part.len()];
         let route = match self.route(branch).await {

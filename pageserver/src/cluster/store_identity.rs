@@ -44,7 +44,7 @@ const BRANCHES_AT_ONCE: usize = 16;
 /// Commits wait this long at most for the store after a restart of the log: they must not depend on it.
 const CHECK_RUN_WITHIN: Duration = Duration::from_secs(2);
 
-/// The object that has the identity in its name.
+/// Returns the key of the object whose name contains the database's identity.
 pub fn identity_key(identity: &str) -> String {
     format!("identity/{identity}")
 }
@@ -52,8 +52,9 @@ pub fn identity_key(identity: &str) -> String {
 /// Suffix of the key of an object that marks an identity as replaced by a restore.
 pub const SUPERSEDED: &str = "-superseded";
 
-/// Whether a store in which [`CURRENT`] has the content `current` is that of `identity`. If that object is missing or damaged, the
-/// one that has the identity in its name decides, unless a restore has replaced that identity.
+/// Returns whether the store belongs to `identity`, given the contents `current` of its [`CURRENT`] object. If that
+/// object is missing or corrupt, the object named after the identity decides, unless a restore has replaced that
+/// identity.
 pub async fn is_paired(store: &ObjectStore, current: Option<&[u8]>, identity: &str) -> Result<bool, ObjectError> {
     match current {
         Some(current) if current == identity.as_bytes() => Ok(true),
@@ -66,7 +67,8 @@ pub async fn is_paired(store: &ObjectStore, current: Option<&[u8]>, identity: &s
     }
 }
 
-/// Identities are random, so one that differs in a single byte is a damaged copy.
+/// Returns whether `stored` is a different identity. Identities are random, so a value that differs in a single byte is
+/// just a corrupt copy.
 fn is_other_identity(stored: &[u8], identity: &str) -> bool {
     Uuid::try_parse_ascii(stored).is_ok()
         && (stored.len() != identity.len() || stored.iter().zip(identity.bytes()).filter(|(a, b)| *a != b).count() > 1)
@@ -313,7 +315,8 @@ impl Directory {
         Ok(())
     }
 
-    /// [`Directory::join_store`] for a process that only helps page servers: false while there is no server yet.
+    /// Checks that `store` belongs to this log, for a process that only assists page servers. Returns false while no
+    /// page server has paired the two yet.
     pub async fn is_store(&self, store: &ObjectStore) -> Result<bool, DirectoryError> {
         match self.metadata.get(STORE).await? {
             Some(found) => self.find_store(store, &text(&found.bytes)).await.map(|()| true),
@@ -329,7 +332,7 @@ impl Directory {
         }
     }
 
-    /// Records the identity of the cluster's store; answers what is recorded in the end.
+    /// Records the identity of the cluster's object store. Returns the identity that is finally recorded.
     async fn record_store(&self, store: &ObjectStore, new: &str) -> Result<String, DirectoryError> {
         if let Some(found) = self.metadata.get(STORE).await? {
             return Ok(text(&found.bytes));

@@ -17,9 +17,10 @@ const LOOK_AGAIN: Duration = Duration::from_millis(10);
 /// A state of a branch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Located {
-    /// Its position in the log.
+    /// The LSN of the state.
     pub lsn: Lsn,
-    /// The time of the commit that made it, in microseconds since 1970 UTC. Always known for a state that was given by a time.
+    /// The time of the commit that produced the state, in microseconds since 1970 UTC. It is always known if the state
+    /// was specified by time.
     pub commit_us: Option<u64>,
 }
 
@@ -48,7 +49,7 @@ pub async fn find_commit(
     }
 }
 
-/// The state at the time that gave `found`, in the branch `name` whose history begins at `horizon`.
+/// Resolves the result `found` of a lookup by time to a state of the branch `name`, whose history begins at `horizon`.
 pub(super) fn state_at(found: CommitAt, name: &str, horizon: Lsn, now_us: u64) -> Result<Located, DirectoryError> {
     let CommitAt { at, next, is_doubtful, .. } = found;
     let not_kept = || DirectoryError::Refused(format!("history of branch {name} from before that time is not kept"));

@@ -18,7 +18,8 @@ use crate::host::PageHost;
 use crate::metrics as names;
 use crate::shard::secondary::Secondary;
 
-/// A secondary that has not started by then is tried again in the next round: the agent has other work.
+/// The timeout for starting a secondary. The start is then retried in the next round, so that the agent can do other
+/// work.
 const START_WITHIN: Duration = Duration::from_secs(2);
 
 impl Snapshot {

@@ -45,7 +45,8 @@ pub(crate) struct StoredTimes {
 }
 
 impl StoredTimes {
-    /// Appends one probe for each stretch. Reads only the layers that span the moment or a branch point.
+    /// Appends one search result for each sequence of commits with ascending times. Reads only the layers that span the
+    /// moment or a branch point.
     async fn probe(&self, reader: &LayerReader, moment: Moment, probes: &mut Vec<Probe>) -> Result<(), LayerError> {
         for layer in &self.layers {
             let first = layer.first_commit();

@@ -6,7 +6,7 @@ use alluvium_storage::Lsn;
 use alluvium_storage::layer::{LayerDescriptor, LayerId};
 use alluvium_storage::manifest::Manifest;
 
-/// Time layers of one level that become one of the next.
+/// The number of time layers of one level that are merged into one layer of the next level.
 const MERGED_TOGETHER: usize = 8;
 /// No merge makes a larger time layer. This bounds its work, and the search for an LSN in its result.
 const MAX_MERGED_BYTES: u64 = 16 << 20;

@@ -6,7 +6,7 @@ use alluvium_storage::commit::{Commit, Moment, Neighbours};
 use super::CLOCKS_DIFFER_US;
 use crate::client::CommitAt;
 
-/// The result of searching one stretch for a moment.
+/// The result of searching for a moment in one sequence of commits with ascending times.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Probe {
     pub first: Commit,
@@ -14,7 +14,8 @@ pub(crate) struct Probe {
     pub found: Neighbours,
 }
 
-/// One probe for each stretch of `commits`, which are in the order of the log.
+/// Searches `commits`, which must be in log order, for a moment. Returns one result for each sequence with ascending
+/// times.
 pub(crate) fn probe_commits(commits: &[Commit], moment: Moment) -> impl Iterator<Item = Probe> {
     stretches(commits).map(move |stretch| Probe {
         first: stretch[0],
@@ -23,7 +24,7 @@ pub(crate) fn probe_commits(commits: &[Commit], moment: Moment) -> impl Iterator
     })
 }
 
-/// Cuts commits where their times go back.
+/// Splits `commits` wherever the commit time goes backwards.
 pub(super) fn stretches(commits: &[Commit]) -> impl Iterator<Item = &[Commit]> {
     commits.chunk_by(|one, next| one.time_us <= next.time_us)
 }

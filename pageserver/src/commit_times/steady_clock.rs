@@ -55,7 +55,7 @@ impl Offsets {
 }
 
 impl WallClock {
-    /// This clock without its jumps ahead of the last day. It is never later than this one.
+    /// Returns a clock that ignores this clock's forward jumps of the last day. It is never ahead of this clock.
     #[must_use]
     pub fn steady(self) -> WallClock {
         let began = Instant::now();

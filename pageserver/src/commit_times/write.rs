@@ -8,11 +8,12 @@ use super::StoredTimes;
 use super::search::stretches;
 use crate::compaction::{ALL_PAGES, JobContext, JobError, LsnRange};
 
-/// Commits between two pauses for other tasks.
+/// The number of commits that are processed before yielding to other tasks.
 const COMMITS_AT_ONCE: usize = 1 << 14;
 
 impl StoredTimes {
-    /// Stores commits, which are in the order of the log: as one layer for each stretch, unless there are at most `most_recent`.
+    /// Stores commit times, which must be in log order. Writes one layer for each sequence with ascending times, unless
+    /// there are at most `most_recent` commits.
     pub async fn write(
         context: &JobContext<'_>,
         commits: Vec<Commit>,
@@ -50,7 +51,7 @@ impl StoredTimes {
     }
 }
 
-/// One time layer of those that `plan_merge` has chosen.
+/// Merges the time layers that `plan_merge` has chosen into one layer.
 pub(crate) async fn merge(
     context: &JobContext<'_>,
     layers: &[LayerDescriptor],

@@ -21,18 +21,19 @@ use super::plan::{ALL_PAGES, Job, JobKind, floors, image_job_at, runs_of};
 use super::tiling::{Tile, Tiling};
 use super::{CompactionSettings, Retention};
 
-/// Passes in the length of a window. History outlasts the window by at most one step, and a tile that is written all the time is
-/// rewritten once in each.
+/// The number of expiry passes per retention window. History outlasts the window by at most one step. A page range that
+/// is written constantly is rewritten once per step.
 pub(crate) const STEPS: u64 = 8;
 /// The shortest step, and the least age of a cutoff, in microseconds. Older snapshots have leases.
 const MIN_STEP_US: u64 = 5_000_000;
-/// Tiles of one job. Each may add runs, and each run takes memory.
+/// The maximum number of tiles (page ranges with one image) in a job. Each tile may add runs of layers, and each run
+/// takes memory.
 const MAX_JOB_TILES: usize = 64;
 /// A tile is small if its image has less than this part (1/n) of a layer's target size.
 const SMALL_TILE: u64 = 8;
 
 impl Retention {
-    /// The time between two passes, in microseconds.
+    /// Returns the time between two expiry passes, in microseconds.
     pub fn step_us(&self) -> u64 {
         (self.time_us / STEPS).max(MIN_STEP_US)
     }
@@ -44,7 +45,7 @@ impl Retention {
         window_us.saturating_add(now_us.saturating_sub(window_us).wrapping_add(phase % step_us) % step_us)
     }
 
-    /// The highest cutoff that the distance in the log allows.
+    /// Returns the highest expiry cutoff that the retention by log size allows.
     pub fn cutoff_by_bytes(&self, durable_lsn: Lsn) -> Lsn {
         let kept_from = durable_lsn.0.saturating_sub(self.bytes);
         Lsn(kept_from - kept_from % (self.bytes / STEPS).max(1))

@@ -31,9 +31,9 @@ fn has_own_page(job: &Job, hole: &Hole) -> bool {
 /// The holes of an image that is being made, page after page.
 #[derive(Debug, Default)]
 pub(super) struct ImageHoles {
-    /// Their pages are still to come, or lost so far.
+    /// The holes whose pages have either not been reached yet, or have all been lost so far.
     open: Vec<Hole>,
-    /// They end before a page that was made.
+    /// The holes that end before a page that was reconstructed.
     closed: Vec<Hole>,
 }
 
@@ -42,7 +42,8 @@ impl ImageHoles {
         self.open.extend(holes);
     }
 
-    /// Whether a page is known, given the LSN of the last record that initializes it. If so, it is taken out of the holes.
+    /// Returns whether a page can be reconstructed, given the LSN of the last record that initializes it. If so,
+    /// removes the page from the holes.
     pub fn settle(&mut self, page: PageNo, initialized: Option<Lsn>) -> bool {
         let loses = |hole: &Hole| hole.pages().contains(&page) && initialized.is_none_or(|lsn| lsn <= hole.end_lsn);
         if self.open.iter().any(loses) {
@@ -55,7 +56,7 @@ impl ImageHoles {
         true
     }
 
-    /// After the last page.
+    /// Finalizes the remaining holes after the last page.
     pub fn finish(&mut self) {
         self.closed.append(&mut self.open);
     }

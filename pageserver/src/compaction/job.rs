@@ -25,28 +25,28 @@ pub(crate) struct LsnRange {
 }
 
 pub struct JobContext<'a> {
-    /// Where layers go.
+    /// The object store to which new layers are written.
     pub store: &'a ObjectStore,
     /// The local disk cache that new layers are written through to.
     pub disk: Option<&'a alluvium_storage::layer::DiskCache>,
-    /// Where layers come from.
+    /// The reader of the input layers.
     pub reader: &'a LayerReader,
     pub branch: BranchId,
     pub shard: ShardId,
-    /// See [`super::CompactionSettings::layer_target_bytes`].
+    /// The target size of a layer. A layer is closed at the first page boundary after this size.
     pub layer_target_bytes: u64,
-    /// Names never used before.
+    /// A function that returns a layer name that was never used before.
     pub next_name: &'a (dyn Fn() -> LayerName + Send + Sync),
-    /// Asked between pages: give up?
+    /// A function that returns whether the job should be abandoned. It is called between pages.
     pub stopped: &'a (dyn Fn() -> bool + Send + Sync),
-    /// `None`: the job runs at full speed.
+    /// The job's throttle. `None` lets the job run at full speed.
     pub throttle: Option<&'a Throttle>,
 }
 
-/// Why a job made nothing.
+/// The reason why a compaction job failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JobError {
-    /// Repeat it, unless a layer is damaged.
+    /// A layer could not be read or written. Retry the job, unless a layer is damaged.
     #[error(transparent)]
     Layer(#[from] LayerError),
     /// XX001: records and pages do not fit each other.
@@ -61,7 +61,7 @@ pub enum JobError {
 }
 
 impl JobContext<'_> {
-    /// Writes a run.
+    /// Returns a writer for a run of output layers.
     pub(crate) fn writer(
         &self,
         kind: LayerKind,
@@ -81,7 +81,8 @@ impl JobContext<'_> {
         if (self.stopped)() { Err(JobError::Stopped) } else { Ok(()) }
     }
 
-    /// The same between two pages of a rewrite, after the throttle's pause.
+    /// Pauses as the throttle requires, and then fails if the job should be abandoned. Called between two pages of a
+    /// rewrite.
     async fn between_pages(&self) -> Result<(), JobError> {
         if let Some(throttle) = self.throttle {
             throttle.pace().await;
@@ -90,19 +91,19 @@ impl JobContext<'_> {
     }
 }
 
-/// Layers of one run, each as far as its pages are wanted, read one after another.
+/// A sequential scan over the layers of one run, limited to the wanted pages of each layer.
 pub(super) struct RunScan<'a> {
     reader: &'a LayerReader,
     layers: std::vec::IntoIter<(&'a LayerDescriptor, RangeInclusive<PageNo>)>,
     scan: Option<LayerScan>,
     /// The branch that wrote the layer being read.
     branch: BranchId,
-    /// The holes that were passed and not taken.
+    /// The holes that the scan has passed and the caller has not yet taken.
     holes: Vec<Hole>,
 }
 
 impl<'a> RunScan<'a> {
-    /// At its first entry.
+    /// Opens the scan, positioned at its first entry.
     pub(super) async fn new(
         reader: &'a LayerReader,
         layers: impl Iterator<Item = (&'a LayerDescriptor, RangeInclusive<PageNo>)>,
@@ -114,12 +115,12 @@ impl<'a> RunScan<'a> {
         Ok(run)
     }
 
-    /// The entry at hand; none at the end.
+    /// Returns the current entry, or `None` at the end.
     pub(super) fn head(&self) -> Option<(PageNo, Lsn, &[u8])> {
         self.scan.as_ref()?.head()
     }
 
-    /// Goes on, if that takes no waiting; false otherwise.
+    /// Advances to the next entry if that needs no waiting. Returns false otherwise.
     fn step(&mut self) -> Result<bool, LayerError> {
         self.scan.as_mut().map_or(Ok(false), LayerScan::step)
     }
@@ -140,13 +141,14 @@ impl<'a> RunScan<'a> {
     }
 }
 
-/// Several runs in one order: by page, then LSN, then as within the run. (A run may have records on both sides of another's:
-/// what lay between was not needed when it was merged.) Without what lies below the floors.
+/// A merge of several runs of layers, ordered by page, then LSN, then position within the run. Records below the job's
+/// floors are skipped. A run may have records on both sides of another run's records, which were not needed when it was
+/// merged.
 pub(super) struct MergedScan<'a> {
-    /// Few: the least is found by looking at each.
+    /// The input scans. There are few, so a linear search finds the smallest entry.
     runs: Vec<RunScan<'a>>,
     job: &'a Job,
-    /// The run whose entry is at hand.
+    /// The index of the run that holds the current entry.
     least: Option<usize>,
     /// The first entry of the other runs: as long as the least run stays below it, they need no comparison.
     next: Option<(PageNo, Lsn, usize)>,
@@ -162,7 +164,7 @@ enum Above {
 }
 
 impl<'a> MergedScan<'a> {
-    /// At its first entry.
+    /// Opens the merged scan, positioned at its first entry.
     pub(super) async fn new(reader: &'a LayerReader, job: &'a Job) -> Result<MergedScan<'a>, LayerError> {
         let mut runs = Vec::with_capacity(job.runs.len());
         for layers in &job.runs {
@@ -186,7 +188,7 @@ impl<'a> MergedScan<'a> {
         }
     }
 
-    /// Whether the entry at hand is still needed; true at the end.
+    /// Returns whether the current entry is still needed. Returns true at the end of the scan.
     fn is_needed(&mut self) -> bool {
         let Some((page, lsn)) = self.head().map(|(page, lsn, _)| (page, lsn)) else { return true };
         if self.wanted.0 != page {
@@ -217,7 +219,8 @@ impl<'a> MergedScan<'a> {
         self.next = next;
     }
 
-    /// Goes on to the next needed entry as far as that takes no waiting. False: [`MergedScan::advance`] does the rest.
+    /// Advances towards the next needed entry without waiting. Returns false if [`MergedScan::advance`] must complete
+    /// the step.
     fn try_advance(&mut self) -> Result<bool, LayerError> {
         loop {
             let Some(least) = self.least else { return Ok(true) };
@@ -239,7 +242,7 @@ impl<'a> MergedScan<'a> {
         if self.try_advance()? { Ok(()) } else { self.advance_further().await }
     }
 
-    /// After [`MergedScan::try_advance`] had to stop: fetches what the least run goes on with.
+    /// Fetches more data for the current run, after [`MergedScan::try_advance`] had to stop.
     async fn advance_further(&mut self) -> Result<(), LayerError> {
         loop {
             if let Some(least) = self.least {
@@ -252,13 +255,13 @@ impl<'a> MergedScan<'a> {
         }
     }
 
-    /// The entry at hand; none at the end.
+    /// Returns the current entry, or `None` at the end.
     pub(super) fn head(&self) -> Option<(PageNo, Lsn, &[u8])> {
         self.runs[self.least?].head()
     }
 
-    /// The entry at hand and some of those that follow it, of the same page. They count as passed then: to be followed by
-    /// [`MergedScan::advance`].
+    /// Consumes and returns the current entry, together with some following entries of the same page. Must be followed
+    /// by [`MergedScan::advance`].
     fn piece(&mut self) -> Option<(PageNo, PageEntries<'_>)> {
         let least = self.least?;
         let page = self.head_page()?;
@@ -269,7 +272,7 @@ impl<'a> MergedScan<'a> {
         Some((page, self.runs[least].scan.as_mut()?.piece(up_to)?))
     }
 
-    /// The holes that were passed since the last call. These include all that begin below the page at hand.
+    /// Returns the holes passed since the last call. They include all holes that begin below the current page.
     fn take_holes(&mut self) -> Vec<Hole> {
         needed(self.job, self.runs.iter_mut().flat_map(|run| run.holes.drain(..)).collect())
     }
@@ -279,8 +282,8 @@ impl<'a> MergedScan<'a> {
     }
 }
 
-/// Does work beside the runtime's tasks. Rewriting is mostly computation: on a thread of its own it leaves the runtime's to
-/// readers. On a runtime with one thread it runs in place.
+/// Runs work on a separate thread. Compaction is mostly computation, so this leaves the runtime's threads to readers.
+/// On a single-threaded runtime the work runs in place.
 pub async fn apart<T, F>(work: impl FnOnce() -> F + Send + 'static) -> Result<T, JobError>
 where
     F: Future<Output = Result<T, JobError>>,
@@ -325,7 +328,7 @@ async fn merge_runs(context: &JobContext<'_>, job: &Job) -> Result<Vec<LayerDesc
     Ok(writer.finish().await?)
 }
 
-/// The pages of an image job as of its end, one after another.
+/// An iterator over the pages of an image job, reconstructed as of the job's end LSN.
 pub struct ReconstructedPages<'a> {
     branch: BranchId,
     job: &'a Job,
@@ -335,7 +338,7 @@ pub struct ReconstructedPages<'a> {
 }
 
 impl<'a> ReconstructedPages<'a> {
-    /// Before the first.
+    /// Opens the iterator, positioned before the first page.
     pub async fn new(
         reader: &'a LayerReader,
         branch: BranchId,
@@ -352,7 +355,8 @@ impl<'a> ReconstructedPages<'a> {
         })
     }
 
-    /// The next page, sealed by the branch, with its LSN; none at the end. Pages in holes are left out.
+    /// Returns the next page with its LSN, checksummed for the branch, or `None` at the end. Pages in holes are
+    /// skipped.
     pub async fn next(&mut self) -> Result<Option<(PageNo, Lsn, Bytes)>, JobError> {
         loop {
             while self.images.head().is_some_and(|(page, ..)| !self.job.holds(page)) {
@@ -387,7 +391,7 @@ impl<'a> ReconstructedPages<'a> {
         self.holes.add(std::mem::take(&mut self.images.holes));
     }
 
-    /// Applies all records of the page at hand. Also gives the LSN of the last one that initializes it.
+    /// Applies all records of the current page. Also returns the LSN of the last record that initializes the page.
     async fn replay(&mut self, page: PageNo) -> Result<(Result<(Bytes, Lsn), ReplayError>, Option<Lsn>), LayerError> {
         let base = self.images.head().filter(|(old, ..)| *old == page);
         // As it is, unless an ancestor sealed it or it is the header of a free page.

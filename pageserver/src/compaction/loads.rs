@@ -6,7 +6,8 @@ use super::plan::TileLoad;
 use super::tiling::Tile;
 use crate::layer_map::LayerMap;
 
-/// Of all tiles, in page order. Reads the indexes of the live layers that span several tiles.
+/// Returns the amount of delta records above the image of each tile, in page order. Reads the indexes of the live
+/// layers that span several tiles.
 pub async fn tile_loads(reader: &LayerReader, map: &LayerMap) -> Result<Vec<TileLoad>, LayerError> {
     let tiling = map.tiling();
     let empty = |tile: &Tile| TileLoad { tile: tile.clone(), record_bytes: 0, runs: 0 };

@@ -53,13 +53,14 @@ pub use tiling::{Tile, Tiling};
 /// When and how layers are rewritten.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CompactionSettings {
-    /// Runs of records that are left beside each other; one more, and some are merged.
+    /// The number of runs of delta layers that may coexist. One more run triggers a merge.
     pub run_places: usize,
-    /// Runs above an image that are worth a new one.
+    /// The number of runs of delta layers above an image that justifies a new image.
     pub run_trigger: usize,
-    /// Images are made once records since the last ones have this share of the images' size: 4 means a quarter.
+    /// The fraction (1/n) of an image's size that newer records must reach before a new image is made. A value of 4
+    /// means a quarter.
     pub image_ratio: u64,
-    /// Images are made of neighbouring tiles together up to this much: others wait for their turn meanwhile.
+    /// The size up to which adjacent tiles are combined in one image job. Other tiles wait while the job runs.
     pub image_job_bytes: u64,
     /// Flushes wait while a read may touch this many runs of records.
     pub max_depth: usize,
@@ -72,12 +73,12 @@ pub struct CompactionSettings {
     pub retention: Retention,
 }
 
-/// How long old LSNs stay readable: as long as either of the two asks for.
+/// The extent of the history that stays readable. An LSN is kept as long as either limit requires it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
-    /// Distance in the log.
+    /// The retention by log size, in bytes.
     pub bytes: u64,
-    /// Time since something newer was committed, in microseconds.
+    /// The time for which a state is kept after a newer commit, in microseconds.
     pub time_us: u64,
 }
 

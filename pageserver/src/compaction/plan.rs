@@ -18,13 +18,14 @@ pub const ALL_PAGES: RangeInclusive<PageNo> = PageNo(0)..=PageNo(u64::MAX);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JobKind {
-    /// One run of records out of several, which it replaces.
+    /// A merge of several runs of delta layers into one run, which replaces them.
     Merge,
-    /// Images at the records' end. They replace nothing: history stays until it is dropped.
+    /// The creation of image layers at the end LSN of the records. They replace nothing, and history stays until it is
+    /// dropped.
     Image,
 }
 
-/// Records of some pages that are not needed any more.
+/// An LSN up to which the records of a page range are no longer needed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Floor {
     pub first_page: PageNo,
@@ -34,10 +35,10 @@ pub struct Floor {
     pub lsn: Lsn,
 }
 
-/// A rewrite to be done.
+/// A compaction job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Job {
-    /// Records or images.
+    /// Whether the job merges delta layers or creates images.
     pub kind: JobKind,
     /// The pages whose records are rewritten.
     pub pages: RangeInclusive<PageNo>,
@@ -47,13 +48,14 @@ pub struct Job {
     pub base: Vec<Tile>,
     /// The floors below which records are omitted, sorted by page.
     pub floors: Vec<Floor>,
-    /// The shard and how pages are distributed: what layers from before a split hold of other shards' pages is left out.
+    /// The shard and its layout. Pages of other shards, which layers from before a split contain, are omitted from the
+    /// output.
     pub holds: (ShardId, ShardLayout),
     /// The records lie above this.
     pub start_lsn: Lsn,
     /// The records lie at or below this.
     pub end_lsn: Lsn,
-    /// Of the layers that are made.
+    /// The level of the output layers.
     pub level: u8,
 }
 
@@ -66,13 +68,13 @@ impl Job {
         }
     }
 
-    /// Whether a page is of the shard.
+    /// Returns whether a page belongs to the job's shard.
     pub fn holds(&self, page: PageNo) -> bool {
         let (shard, layout) = self.holds;
         layout.shard_of(page) == shard
     }
 
-    /// Layers that it reads.
+    /// Returns the layers that the job reads.
     pub fn reads(&self) -> impl Iterator<Item = LayerId> {
         let images = self.base.iter().filter_map(|tile| tile.image.as_ref());
         self.runs.iter().flatten().chain(images).map(LayerDescriptor::id)
@@ -81,9 +83,9 @@ impl Job {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Garbage {
-    /// No LSN below this can be asked for afterwards.
+    /// The new horizon. No lower LSN can be read afterwards.
     pub horizon: Lsn,
-    /// Layers that only answered for LSNs below it.
+    /// The layers that are needed only for LSNs below the new horizon.
     pub layers: HashSet<LayerId>,
 }
 
@@ -92,9 +94,9 @@ pub struct Garbage {
 pub struct TileLoad {
     /// The pages and their image.
     pub tile: Tile,
-    /// Stored bytes of records above that, roughly.
+    /// The approximate stored size of the records above the tile's image.
     pub record_bytes: u64,
-    /// Runs that these are in.
+    /// The number of runs that hold records above the tile's image.
     pub runs: usize,
 }
 
@@ -175,11 +177,11 @@ pub fn plan_merge(map: &LayerMap, settings: &CompactionSettings, busy: &HashSet<
     })
 }
 
-/// A run is merged with newer ones only if these have at least one part in so many of its bytes.
+/// The fraction (1/n) of a run's size that newer runs must reach before it is merged with them.
 const MERGE_RATIO: u64 = 8;
 
-/// Images to be made: of those parts of the page space whose records have become as much as the pages themselves. So images
-/// cost no more than `1 / image_ratio` bytes for each byte of records, however large the database is.
+/// Plans images for the page ranges whose records have reached `1 / image_ratio` of the size of their image. So at most
+/// `image_ratio` bytes of images are rewritten for each byte of records, however large the database is.
 pub fn plan_images(manifest: &Manifest, settings: &CompactionSettings, loads: &[TileLoad]) -> Option<Job> {
     let due = |load: &TileLoad| {
         let enough = load.runs >= settings.run_trigger || load.record_bytes >= settings.layer_target_bytes;
@@ -220,12 +222,13 @@ pub fn plan_images(manifest: &Manifest, settings: &CompactionSettings, loads: &[
     Some(job)
 }
 
-/// The job that makes neighbouring tiles anew; none if there are none.
+/// Returns the job that creates new images for adjacent tiles, or `None` if `tiles` is empty.
 pub fn image_job(manifest: &Manifest, tiles: Vec<Tile>) -> Option<Job> {
     image_job_at(manifest, tiles, manifest.durable_lsn)
 }
 
-/// The same as of an LSN, for tiles of images at or below it.
+/// Returns the job that creates images of adjacent tiles as of `at`. The tiles' existing images must be at or below
+/// `at`.
 pub(super) fn image_job_at(manifest: &Manifest, tiles: Vec<Tile>, at: Lsn) -> Option<Job> {
     let first_page = tiles.first()?.first_page;
     let last_page = tiles.last()?.last_page;
@@ -248,12 +251,11 @@ pub(super) fn image_job_at(manifest: &Manifest, tiles: Vec<Tile>, at: Lsn) -> Op
     })
 }
 
-/// Leases count for so long after their end: clocks differ.
+/// The time for which a lease is still honoured after its expiry, to allow for clock skew.
 const LEASE_GRACE: Duration = Duration::from_secs(60);
 
-/// Oldest LSN that must stay readable, of what is durable now. The wall clock decides how much is kept, never what is right.
-///
-/// The retention is given as a distance in the log, and as the LSN that its time keeps according to the commit times.
+/// Returns the oldest durable LSN that must stay readable. The retention is given as a log size, and as the LSN that
+/// the retention time corresponds to. The wall clock affects only how much is kept, never correctness.
 pub fn keep_from(manifest: &Manifest, bytes: u64, by_time: Lsn, leases: &[(Lsn, WallTime)], clocks: TwoClocks) -> Lsn {
     let by_bytes = Lsn(manifest.durable_lsn.0.saturating_sub(bytes));
     let held = leases.iter().filter(|(_, until)| !clocks.have_reached(until.after(LEASE_GRACE)));

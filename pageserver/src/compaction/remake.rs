@@ -23,8 +23,8 @@ pub fn remake_image(manifest: &Manifest, image: &LayerDescriptor) -> Option<Job>
     Some(Job { level: image.level, ..image_job_at(manifest, base, at)? })
 }
 
-/// Writes a layer of records again, with the records that one source's holes lack. `holes` are those, at least one. None, and
-/// nothing is written, while the source has no sound copy of them.
+/// Rewrites a delta layer with the records that are missing in `holes`. There must be at least one hole, and all must
+/// have the same source layer. Returns `None` and writes nothing if the source has no intact copy of those records.
 pub async fn fill_holes(
     context: &JobContext<'_>,
     layer: &LayerDescriptor,

@@ -13,15 +13,15 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::metrics as names;
 
-/// Work between two pauses.
+/// The time for which a throttled job works between two pauses.
 const SLICE: Duration = Duration::from_millis(4);
-/// The most that one slice is charged. Longer ones have waited for the object store.
+/// The maximum time that is charged for one slice of work. A longer slice has waited for the object store.
 const LONGEST_SLICE: Duration = Duration::from_millis(25);
 /// All throttled jobs of a process together work for this part (1/n) of the time.
 const WORK_SHARE: u32 = 5;
 /// The log's rate is measured over one to two times this.
 const RATE_WINDOW: Duration = Duration::from_secs(1);
-/// A faster log counts as a bulk load.
+/// The log write rate above which the workload counts as a bulk load.
 const BULK_BYTES_PER_SECOND: f64 = (4 << 20) as f64;
 
 /// The time until which the throttled jobs of a process have used their share. Cheap to clone.
@@ -31,7 +31,7 @@ pub(crate) struct ThrottleBudget(Arc<Mutex<Option<Instant>>>);
 /// The state of a shard that decides whether its jobs are throttled.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Demand {
-    /// End of the log that it has read.
+    /// The LSN up to which the shard has read the log.
     pub ingested: Lsn,
     /// Whether merges lag behind flushes.
     pub merges_lag: bool,

@@ -12,7 +12,7 @@ pub struct Tile {
     pub first_page: PageNo,
     /// Last of the pages, inclusive.
     pub last_page: PageNo,
-    /// The image; `None`: there is none, and only records tell of these pages.
+    /// The tile's image layer. `None` if the pages exist only as delta records.
     pub image: Option<LayerDescriptor>,
 }
 
@@ -22,12 +22,12 @@ impl Tile {
         self.image.as_ref().map(|image| image.end_lsn)
     }
 
-    /// Size of the image, which may also speak for other tiles.
+    /// Returns the size of the tile's image layer, which may also cover other tiles.
     pub fn image_bytes(&self) -> u64 {
         self.image.as_ref().map_or(0, |image| image.size_bytes)
     }
 
-    /// Whether reading the newest state of some page takes a layer of records.
+    /// Returns whether a delta layer is needed to read the newest state of any page of the tile.
     pub fn needs(&self, records: &LayerDescriptor) -> bool {
         records.overlaps(self.first_page, self.last_page) && self.lsn().is_none_or(|lsn| lsn < records.visible_lsn)
     }
@@ -36,12 +36,12 @@ impl Tile {
 /// The page space, cut where the newest image changes: every page lies in one tile.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tiling {
-    /// In page order, without gaps.
+    /// The tiles in page order, without gaps.
     tiles: Vec<Tile>,
 }
 
 impl Tiling {
-    /// By the newest images at or below `up_to`.
+    /// Divides the page space by the newest images at or below `up_to`.
     pub fn new(layers: &LayerSet, up_to: Lsn) -> Tiling {
         let mut images: Vec<_> =
             layers.iter().filter(|layer| layer.kind == LayerKind::Image && layer.end_lsn <= up_to).collect();
@@ -85,19 +85,19 @@ impl Tiling {
         &self.tiles[from..to]
     }
 
-    /// Whether reading the newest state of some page takes a layer of records.
+    /// Returns whether a delta layer is needed to read the newest state of any page.
     pub fn needs(&self, records: &LayerDescriptor) -> bool {
         self.overlapping(records.first_page, records.last_page).iter().any(|tile| tile.needs(records))
     }
 
-    /// Whether newer images speak for all pages of an image.
+    /// Returns whether newer images cover all pages of an image layer.
     pub fn supersedes(&self, image: &LayerDescriptor) -> bool {
         let newer = |tile: &Tile| tile.lsn().is_some_and(|lsn| lsn > image.end_lsn);
         self.overlapping(image.first_page, image.last_page).iter().all(newer)
     }
 
-    /// Layers of records that reading the newest state of a page takes, at most, among all pages. Layers of a run have
-    /// no page in common.
+    /// Returns the maximum number of delta layers needed to read the newest state of any page. The layers of one run
+    /// have no page in common.
     pub fn depth(&self, layers: &LayerSet) -> usize {
         let mut runs: Vec<BTreeSet<(Lsn, Lsn)>> = vec![BTreeSet::new(); self.tiles.len()];
         for layer in layers.iter().filter(|layer| layer.kind == LayerKind::Delta) {

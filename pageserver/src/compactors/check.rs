@@ -15,7 +15,8 @@ use alluvium_storage::layer::{LayerDescriptor, LayerKind};
 use super::Assignment;
 use crate::compaction::{Floor, JobKind};
 
-/// Says what is wrong, if anything is. Whether the objects are what their descriptors say, their footers tell.
+/// Validates the descriptors of a compactor's output against its job. The objects themselves are checked separately, by
+/// their footers.
 pub fn check(assignment: &Assignment, layers: &[LayerDescriptor]) -> Result<(), String> {
     let job = &assignment.job;
     let lease = assignment.lease;

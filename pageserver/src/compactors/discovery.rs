@@ -12,30 +12,30 @@ use tokio::time::Instant;
 use super::{Assignment, CompactorInfo, JobSource, JobSources, LeaseId, QueuedJobStatus, SourceError};
 use crate::cluster::directory::{Directory, DirectoryError};
 
-/// How often the directory is looked at.
+/// The interval at which the directory is polled.
 const LOOK: Duration = Duration::from_secs(2);
-/// A server that did not answer is left alone for so long.
+/// The time for which a server that did not respond gets no requests.
 const LEFT_ALONE: Duration = Duration::from_secs(5);
 
-/// Makes a client of the page server at an address, or says why that cannot be one.
+/// A function that creates a client of the page server at an address, or explains why the address is invalid.
 type Connect = dyn Fn(&str) -> Result<Arc<dyn JobSource>, SourceError> + Send + Sync;
 
 /// The page servers that the directory names.
 pub struct Discovery {
     directory: Directory,
     connect: Box<Connect>,
-    /// By address.
+    /// The known page servers, by address.
     servers: Mutex<BTreeMap<String, Arc<Server>>>,
 }
 
-/// A page server, and until when it is left alone.
+/// A page server, and the time until which it gets no requests.
 struct Server {
     client: Arc<dyn JobSource>,
     not_before: Mutex<Option<Instant>>,
 }
 
 impl Discovery {
-    /// Knows no server yet.
+    /// Creates a discovery service with an empty list of servers.
     pub fn new(
         directory: Directory,
         connect: impl Fn(&str) -> Result<Arc<dyn JobSource>, SourceError> + Send + Sync + 'static,
@@ -43,7 +43,7 @@ impl Discovery {
         Arc::new(Discovery { directory, connect: Box::new(connect), servers: Mutex::default() })
     }
 
-    /// Looks once.
+    /// Updates the list of servers from the directory once.
     pub async fn look(&self) -> Result<(), DirectoryError> {
         let found = self.directory.load().await?;
         let mut servers = self.servers.lock();
@@ -63,7 +63,7 @@ impl Discovery {
         Ok(())
     }
 
-    /// Looks again and again, for ever. While the directory cannot be read, those known are asked.
+    /// Polls the directory forever. While it cannot be read, the known servers remain in use.
     pub async fn keep_looking(self: Arc<Self>) {
         loop {
             if let Err(error) = self.look().await {

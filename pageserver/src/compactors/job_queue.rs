@@ -14,25 +14,25 @@ use super::{Assignment, CompactorInfo, JobSource, LeaseId, QueuedJobStatus, Sour
 use crate::compaction::JobKind;
 use crate::metrics as names;
 
-/// A worker that says nothing for so long has lost its job.
+/// The time after which a worker that has not renewed its lease loses its job.
 pub const LEASE: Duration = Duration::from_secs(5);
-/// A worker that was heard of this lately is about.
+/// The time for which a worker counts as available after it was last heard from.
 const ABOUT: Duration = Duration::from_secs(3);
-/// A job that no worker takes in this time is done by the server itself: the workers have more to do than they can.
+/// The time after which the server itself runs a job that no worker has taken, because the workers are overloaded.
 const OFFERED_FOR: Duration = Duration::from_secs(5);
-/// Workers that are remembered. More get no jobs.
+/// The maximum number of workers that are tracked. Further workers get no jobs.
 const MAX_WORKERS: usize = 1024;
 
-/// How a job came back.
+/// The outcome of offering a job to the compactors.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Handed {
-    /// Layers, said to be durable.
+    /// The worker has produced these layers, and reports them as durable.
     Done(Vec<LayerDescriptor>),
-    /// The worker could not do it.
+    /// The worker could not complete the job.
     Failed(String),
     /// The worker has not been heard of for too long.
     Lost,
-    /// No worker took it.
+    /// No worker took the job.
     Nobody,
 }
 
@@ -52,7 +52,7 @@ struct Offer {
 #[derive(Default)]
 struct State {
     offers: BTreeMap<LeaseId, Offer>,
-    /// When each was last heard of.
+    /// The time at which each worker was last heard from.
     workers: BTreeMap<String, Instant>,
 }
 
@@ -74,7 +74,7 @@ impl State {
         true
     }
 
-    /// Those about: idle, or at work.
+    /// Returns the number of live workers, idle or busy.
     fn about(&self, now: Instant) -> usize {
         let leased = |name: &str| {
             let has = |offer: &Offer| matches!(&offer.stage, Stage::Leased { worker, until } if worker == name && now < *until);
@@ -84,7 +84,8 @@ impl State {
     }
 }
 
-/// Jobs of all shards of a process, on offer to any worker. As many as the shards' own tasks wait for, so few.
+/// The compaction jobs that all shards of a process offer to workers. The queue stays short, because a shard's task
+/// waits for each job.
 #[derive(Default)]
 pub struct JobQueue {
     state: Mutex<State>,
@@ -109,8 +110,8 @@ impl Drop for Withdrawal<'_> {
 }
 
 impl JobQueue {
-    /// Offers a job and waits for what becomes of it. Dropping the future takes the job back: what a worker still makes of it
-    /// is not wanted.
+    /// Offers a job to the workers and waits for the outcome. Dropping the future withdraws the job, and any later
+    /// result is discarded.
     pub async fn hand_over(&self, assignment: Assignment) -> Handed {
         let lease = assignment.lease;
         let since = Instant::now();
@@ -147,7 +148,7 @@ impl JobQueue {
         }
     }
 
-    /// Tells the gauges.
+    /// Updates the queue's gauges.
     pub fn report(&self) {
         let (about, open, leased) = {
             let state = self.state.lock();

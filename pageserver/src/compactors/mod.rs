@@ -40,15 +40,15 @@ use crate::compaction::Job;
 
 /// The job format version. A worker gets no jobs from a server with another version.
 pub const VERSION: u32 = 1;
-/// Layers that one job may write.
+/// The maximum number of layers that one job may write.
 pub const NAMES_OF_LEASE: u64 = 1 << 20;
 
-/// Which job of which owner: no other lease ever has the same.
+/// The unique id of a job's lease. It identifies both the shard's owner and the job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LeaseId {
     pub branch: BranchId,
     pub shard: ShardId,
-    /// The first of the names that are the lease's alone.
+    /// The first of the layer names that are reserved for the lease.
     pub first_name: LayerName,
 }
 
@@ -58,58 +58,58 @@ impl fmt::Display for LeaseId {
     }
 }
 
-/// A job as it is handed over.
+/// A compaction job as it is sent to a worker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Assignment {
-    /// Its shard.
+    /// The job's lease, which also identifies its shard.
     pub lease: LeaseId,
     pub job: Job,
-    /// See [`crate::compaction::CompactionSettings::layer_target_bytes`].
+    /// The target size of a layer. A layer is closed at the first page boundary after this size.
     pub layer_target_bytes: u64,
-    /// How many names, from the lease's first on, layers may have.
+    /// The number of layer names reserved for the job, starting at the lease's first name.
     pub names: u64,
 }
 
 impl Assignment {
-    /// The names of its layers, by number.
+    /// Returns the name of the job's output layer with the given number.
     pub fn name(&self, number: u64) -> Option<LayerName> {
         let first = self.lease.first_name;
         (number < self.names).then_some(LayerName { sequence: first.sequence + number, ..first })
     }
 
-    /// Whether a layer may have that name.
+    /// Returns whether a layer name is reserved for this job.
     pub fn owns(&self, name: LayerName) -> bool {
         let first = self.lease.first_name;
         let numbers = first.sequence..first.sequence.saturating_add(self.names);
         name.generation == first.generation && numbers.contains(&name.sequence)
     }
 
-    /// Bytes of the layers that it reads.
+    /// Returns the size of the layers that the job reads.
     pub fn input_bytes(&self) -> u64 {
         let images = self.job.base.iter().filter_map(|tile| tile.image.as_ref());
         self.job.runs.iter().flatten().chain(images).map(|layer| layer.size_bytes).sum()
     }
 }
 
-/// A worker that was heard of.
+/// A compaction worker that has contacted the server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CompactorInfo {
     pub name: String,
-    /// Since then, in milliseconds.
+    /// The time since the worker was last heard from, in milliseconds.
     pub silent_ms: u64,
 }
 
 /// A job on offer or under way.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueuedJobStatus {
-    /// Which.
+    /// The lease that identifies the job.
     pub lease: LeaseId,
     pub kind: crate::compaction::JobKind,
-    /// Of the layers that it reads.
+    /// The size of the layers that the job reads.
     pub input_bytes: u64,
-    /// Since it was offered, in milliseconds.
+    /// The time since the job was offered, in milliseconds.
     pub age_ms: u64,
-    /// The worker that has it; empty: none yet.
+    /// The worker that has taken the job. Empty if none has yet.
     pub worker: String,
 }
 
@@ -123,9 +123,10 @@ pub struct SourceError(pub String);
 pub trait JobSource: Send + Sync {
     /// A job, if there is one.
     async fn take(&self, worker: &str) -> Result<Option<Assignment>, SourceError>;
-    /// Says that a job is still worked on; false: give up, its result is not wanted any more.
+    /// Renews a job's lease. Returns false if the result is no longer wanted, so the worker should abandon the job.
     async fn renew(&self, lease: LeaseId) -> Result<bool, SourceError>;
-    /// Hands over durable layers, or the reason why there are none; false: they are no longer awaited.
+    /// Delivers a job's durable layers, or the reason for its failure. Returns false if the result is no longer
+    /// awaited.
     async fn finish(&self, lease: LeaseId, outcome: Result<Vec<LayerDescriptor>, String>) -> Result<bool, SourceError>;
     /// The workers, and the jobs.
     async fn list(&self) -> Result<(Vec<CompactorInfo>, Vec<QueuedJobStatus>), SourceError>;

@@ -21,7 +21,7 @@ const IDLE: Duration = Duration::from_millis(250);
 const AFTER_FAILURE: Duration = Duration::from_secs(1);
 /// How often a lease is renewed.
 const RENEW: Duration = Duration::from_secs(1);
-/// How often a finished job is handed back before it is given up.
+/// The maximum number of attempts to deliver a job's result.
 const FINISH_TRIALS: usize = 4;
 /// Memory for layers' indexes.
 const INDEX_BYTES: u64 = 32 << 20;
@@ -41,14 +41,14 @@ pub struct Worker {
 }
 
 impl Worker {
-    /// With a name that tells it apart, and the object store that the page servers have.
+    /// Creates a worker with a unique name. `store` must be the object store that the page servers use.
     pub fn new(name: String, store: ObjectStore) -> Worker {
         let reader = LayerReader::new(store.clone(), LayerCache::new(0, INDEX_BYTES));
         Worker { name, store, reader, running: AtomicU64::new(0) }
     }
 
-    /// Does jobs until told to stop; the one at hand is given up then. `slot` tells the runs of one worker apart: they begin
-    /// with different servers.
+    /// Runs jobs until `stop` is set, and then abandons the current job. `slot` distinguishes concurrent calls on one
+    /// worker, so that they start with different servers.
     pub fn run(
         self: Arc<Self>,
         slot: usize,
@@ -81,7 +81,8 @@ impl Worker {
         })
     }
 
-    /// Asks one server, and does what it has; false: nothing. An error has been told already.
+    /// Requests a job from one server and runs it. Returns false if there was none. A returned error has already been
+    /// reported.
     pub async fn work_once(&self, source: &dyn JobSource, stop: watch::Receiver<bool>) -> Result<bool, SourceError> {
         let Some(assignment) = source.take(&self.name).await? else { return Ok(false) };
         let lease = assignment.lease;

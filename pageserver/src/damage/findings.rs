@@ -25,10 +25,11 @@ const MAX_PUBLISHED: usize = 16;
 /// Repairs in the record, and the time for which they stay there, so that a monitor can record their events.
 const MAX_REPAIRS: usize = 8;
 const REPAIRS_KEPT_US: u64 = 600_000_000;
-/// A place of copies that takes longer has none.
+/// The timeout after which a source of layer copies is treated as having none.
 const COPY_WITHIN: Duration = Duration::from_secs(5);
 
-/// Shared by the shard's reader, its repair task, its scrubber and the agent that publishes it.
+/// The suspected and confirmed damage of one shard. It is shared by the shard's reader, its repair task, its scrubber,
+/// and the agent that publishes the damage.
 #[derive(Debug)]
 pub(crate) struct Findings {
     store: ObjectStore,
@@ -45,11 +46,11 @@ pub(crate) struct Findings {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Keys of layers.
+    /// The keys of the layers that wait for an inspection.
     suspects: BTreeSet<String>,
-    /// By the key of their layer.
+    /// The unrepaired damage, by the key of the affected layer.
     lasting: BTreeMap<String, Vec<Damage>>,
-    /// With the time of their repair, oldest first.
+    /// The repaired damage with the time of each repair, oldest first.
     repaired: VecDeque<(u64, Damage)>,
     scrub: Option<ScrubPosition>,
     is_resumed: bool,
@@ -79,7 +80,8 @@ impl Findings {
         }
     }
 
-    /// Counts the reads that have met damage. Work during which it stays the same has made no hole.
+    /// Returns the number of reads that have encountered damage. Work during which this number is unchanged has created
+    /// no hole.
     pub fn suspicions(&self) -> u64 {
         self.suspicions.load(Ordering::Acquire)
     }
@@ -122,7 +124,7 @@ impl Findings {
         }
     }
 
-    /// Whether a layer has holes that this object left. It is then kept, for a repair by hand.
+    /// Returns whether the damage of `object` has left holes in a layer. The object is then kept for manual repair.
     pub fn is_source(&self, object: &str) -> bool {
         self.state.lock().lasting.values().flatten().any(|damage| damage.object == object)
     }
@@ -174,8 +176,8 @@ impl Findings {
         self.state.lock().scrub = Some(position);
     }
 
-    /// The shard's record as it is to be. The first call takes over `stored`, the record of the owner before; without a position
-    /// there, the scrubber begins after `scrub_pause`.
+    /// Returns the damage record to publish for the shard. The first call adopts `stored`, the previous owner's record.
+    /// If that has no scrubber position, the scrubber starts after `scrub_pause`.
     pub fn record(&self, stored: &str, now_us: u64, scrub_pause: Duration) -> ShardCheck {
         let mut state = self.state.lock();
         if !std::mem::replace(&mut state.is_resumed, true) {
@@ -207,7 +209,7 @@ impl Findings {
 }
 
 impl ScrubPosition {
-    /// The wait that begins now.
+    /// Returns the position of a scrubber that waits for `pause`, starting now.
     pub(crate) fn after(now_us: u64, pause: Duration) -> ScrubPosition {
         ScrubPosition::Wait(now_us.saturating_add(u64::try_from(pause.as_micros()).unwrap_or(u64::MAX)))
     }

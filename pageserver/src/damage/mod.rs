@@ -35,7 +35,7 @@ pub async fn branch_objects(store: &ObjectStore, branch: BranchId) -> Result<Vec
 /// A place that may have copies of layers.
 #[async_trait]
 pub trait LayerCopies: Send + Sync {
-    /// A range of a layer from each copy that has it. Unchecked.
+    /// Returns a byte range of a layer from each copy that has it. The bytes are not verified.
     async fn ranges(&self, layer: &LayerDescriptor, range: Range<u64>) -> Vec<Bytes>;
 }
 

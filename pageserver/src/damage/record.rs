@@ -13,7 +13,7 @@ use std::ops::RangeInclusive;
 use alluvium_storage::PageNo;
 use alluvium_storage::layer::{Inspection, LayerDescriptor, LayerKind};
 
-/// Ranges of pages in a finding. More are joined with the last.
+/// The maximum number of page ranges in a finding. Further ranges are merged into the last.
 const MAX_RANGES: usize = 8;
 /// Longest description of a fault, in characters.
 const MAX_FAULT: usize = 160;
@@ -21,7 +21,7 @@ const MAX_FAULT: usize = 160;
 /// One damaged object, as it affects one layer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Damage {
-    /// Wall clock at its discovery, in microseconds since 1970 UTC.
+    /// The time at which the damage was found, in microseconds since 1970 UTC.
     pub found_us: u64,
     /// Key of the manifest's layer that has the damage. Empty for records and pages that do not fit each other.
     pub layer: String,
@@ -29,13 +29,13 @@ pub struct Damage {
     pub object: String,
     /// The pages that may be affected, in order.
     pub pages: Vec<RangeInclusive<PageNo>>,
-    /// The fault, for people.
+    /// A human-readable description of the fault.
     pub fault: String,
-    /// The way in which it was repaired; none while it lasts.
+    /// A description of the repair. `None` while the damage is unrepaired.
     pub remedy: Option<String>,
 }
 
-/// The place at which a shard's scrubber goes on.
+/// The position at which a shard's scrubber resumes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ScrubPosition {
     /// The next pass begins at this wall clock, in microseconds since 1970 UTC.
@@ -46,12 +46,12 @@ pub enum ScrubPosition {
     Pages(PageNo),
 }
 
-/// The record of one shard.
+/// The record of a shard's damage and of its scrubber's position.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ShardCheck {
     /// The scrubber's position, once it has one.
     pub scrub: Option<ScrubPosition>,
-    /// The damage that lasts, then that which was repaired lately.
+    /// The unrepaired damage, followed by recently repaired damage.
     pub damage: Vec<Damage>,
 }
 
@@ -111,7 +111,7 @@ impl Damage {
     }
 }
 
-/// At most [`MAX_RANGES`] ranges that cover these.
+/// Returns at most [`MAX_RANGES`] ranges that cover all of `ranges`.
 fn joined(mut ranges: Vec<RangeInclusive<PageNo>>) -> Vec<RangeInclusive<PageNo>> {
     ranges.sort_by_key(|range| *range.start());
     let mut joined: Vec<RangeInclusive<PageNo>> = Vec::new();

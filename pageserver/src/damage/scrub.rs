@@ -28,9 +28,9 @@ const MAX_LISTED: usize = 100;
 pub struct ScrubReport {
     /// Layers read.
     pub layers: u64,
-    /// Bytes of these.
+    /// The size of the layers read.
     pub bytes: u64,
-    /// Pages made and compared.
+    /// The number of pages reconstructed and compared.
     pub pages: u64,
     /// Damages found.
     pub damages: u64,
@@ -48,7 +48,7 @@ impl ScrubReport {
         }
     }
 
-    /// Of this shard and another's together.
+    /// Adds the report of another shard to this report.
     pub fn add(&mut self, other: ScrubReport) {
         self.layers += other.layers;
         self.bytes += other.bytes;
@@ -72,7 +72,7 @@ pub(crate) async fn scrub(shard: &Shard, bytes_per_second: u64) -> Result<ScrubR
     Ok(report)
 }
 
-/// Checks the shard from a position on, and tells each position that it reaches.
+/// Checks the shard from the position `from` on, and reports its progress to `reached`.
 pub(crate) async fn check_shard(
     shard: &Shard,
     bytes_per_second: u64,
@@ -145,7 +145,7 @@ async fn check_columns(shard: &Shard, bytes_per_second: u64, report: &mut ScrubR
     Ok(())
 }
 
-/// Waits as long as reading so much may take.
+/// Waits for the time that reading `bytes` takes at the given rate.
 async fn pace(shard: &Shard, bytes: u64, bytes_per_second: u64) -> Result<(), PageError> {
     metrics::counter!(names::SCRUBBED_BYTES).increment(bytes);
     shard.pause(Duration::from_secs_f64(bytes as f64 / bytes_per_second.max(1) as f64)).await;
@@ -155,7 +155,7 @@ async fn pace(shard: &Shard, bytes: u64, bytes_per_second: u64) -> Result<(), Pa
     Ok(())
 }
 
-/// One layer by itself.
+/// Checks a single layer in isolation.
 async fn check_layer(shard: &Shard, layer: &LayerDescriptor) -> Result<(), LayerError> {
     let reader = shard.reader.uncached();
     let damaged = |reason: String| LayerError::Damaged {
@@ -206,7 +206,7 @@ async fn check_layer(shard: &Shard, layer: &LayerDescriptor) -> Result<(), Layer
     Ok(())
 }
 
-/// The pages of the tile that `first_page` lies in, from there on. Returns where the next one begins.
+/// Checks the pages from `first_page` to the end of its tile. Returns the first page of the next tile.
 async fn check_tile(
     shard: &Shard,
     first_page: PageNo,

@@ -42,7 +42,7 @@ struct Link {
     waiting: Waiting,
 }
 
-/// Takes its requests off the waiting ones, also when the caller gave up.
+/// A guard that removes its requests from the pending set, even if the caller has given up.
 struct Registration<'a> {
     waiting: &'a Waiting,
     request_id: u64,
@@ -69,8 +69,8 @@ fn unavailable(reason: impl std::fmt::Display) -> PageError {
 }
 
 impl GrpcPageClient {
-    /// Over a channel, which may be lazy, with the cluster's secret. A batch that gets no answer within `timeout` is
-    /// unavailable; it should be longer than the page server's own wait for the log.
+    /// Creates a client on a channel, which may be lazy, with the cluster's secret. A batch without a response within
+    /// `timeout` fails as unavailable. `timeout` should exceed the page server's own wait for the log.
     pub fn new(channel: Channel, secret: &Secret, timeout: Duration) -> GrpcPageClient {
         GrpcPageClient {
             client: PageServiceClient::new(secret.shown_by(channel)),
@@ -152,7 +152,7 @@ impl PageClient for GrpcPageClient {
         futures::future::join_all(batches).await.into_iter().flatten().collect()
     }
 
-    /// Waits as long as it takes.
+    /// Checks a whole shard. The call has no timeout.
     async fn scrub(&self, branch: BranchId, shard: ShardId, pace: u64) -> Result<ScrubReport, PageError> {
         let request = ScrubRequest { branch: branch.0, shard: shard.0, bytes_per_second: pace };
         let answer = self.client.clone().scrub(request).await.map_err(|status| unavailable(status.message()))?;
@@ -160,7 +160,7 @@ impl PageClient for GrpcPageClient {
         Ok(ScrubReport { layers, bytes, pages, damages, damaged })
     }
 
-    /// Waits as long as it takes.
+    /// Tries to repair a shard's known damage. The call has no timeout.
     async fn repair(&self, branch: BranchId, shard: ShardId) -> Result<Vec<Damage>, PageError> {
         let request = RepairRequest { branch: branch.0, shard: shard.0 };
         let answer = self.client.clone().repair(request).await.map_err(|status| unavailable(status.message()))?;

@@ -20,9 +20,9 @@ use tonic::{Request, Response, Status};
 use crate::compaction::{Floor, Job, JobKind, Tile};
 use crate::compactors::{Assignment, CompactorInfo, JobSource, LeaseId, QueuedJobStatus, SourceError, VERSION};
 
-/// A job names every layer that it reads: more than a manifest can hold there cannot be.
+/// The maximum message size. A job lists every layer that it reads, and these cannot exceed what a manifest holds.
 const MAX_MESSAGE_BYTES: usize = 64 << 20;
-/// Of a worker's name, and of a reason.
+/// The maximum length of a worker's name and of a failure reason.
 const MAX_TEXT_BYTES: usize = 1024;
 
 /// The reason why a message is invalid.
@@ -131,7 +131,7 @@ pub struct JobService {
 }
 
 impl JobService {
-    /// To be added to a server of the caller's making.
+    /// Returns the gRPC service, which the caller adds to its server.
     pub fn new(jobs: Arc<dyn JobSource>) -> CompactionServiceServer<JobService> {
         CompactionServiceServer::new(JobService { jobs }).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
@@ -212,7 +212,8 @@ pub struct GrpcJobs {
 }
 
 impl GrpcJobs {
-    /// Over a channel, which may be lazy, with the cluster's secret. A call that gets no answer within `timeout` has failed.
+    /// Creates a client on a channel, which may be lazy, with the cluster's secret. A call fails if it gets no response
+    /// within `timeout`.
     pub fn new(channel: Channel, secret: &Secret, timeout: Duration) -> GrpcJobs {
         let client =
             CompactionServiceClient::new(secret.shown_by(channel)).max_decoding_message_size(MAX_MESSAGE_BYTES);

@@ -22,11 +22,12 @@ use crate::damage::ShardCheck;
 use crate::damage::scrub::ScrubReport;
 use crate::shard::usage::ShardUsage;
 
-/// Pages of one stream taken on and not yet answered, by the message's most urgent priority: the answers of a client that
-/// does not read take no more memory than that. Beyond it, messages are answered as overloaded, so that those of little
-/// urgency never hold up the urgent behind them.
+/// The maximum number of admitted but unanswered pages of one stream, by the highest priority in each message. This
+/// bounds the memory of responses to a client that does not read. Further messages are rejected as overloaded, so that
+/// low-priority messages never block urgent ones behind them.
 const PAGES_IN_FLIGHT: [usize; Priority::ALL.len()] = [4096, 1024, 512];
-/// Messages of one stream worked on at a time: never fewer than the pages above.
+/// The number of messages of one stream that are processed concurrently. It is never below the total of
+/// `PAGES_IN_FLIGHT`.
 const MESSAGES_IN_FLIGHT: usize = PAGES_IN_FLIGHT[0] + PAGES_IN_FLIGHT[1] + PAGES_IN_FLIGHT[2];
 
 /// A message with more pages gets a task of its own: it then neither delays single pages nor is limited to one core.
@@ -41,7 +42,7 @@ struct InFlight {
     pages: [AtomicUsize; Priority::ALL.len()],
 }
 
-/// A message's share of them, given back when it is answered or its stream ends.
+/// A message's share of its stream's in-flight pages. It is released when the message is answered or the stream ends.
 struct Share {
     stream: Arc<InFlight>,
     class: usize,
@@ -68,19 +69,19 @@ impl Drop for Share {
     }
 }
 
-/// Answers gRPC calls from pages that a client in the same process gets.
+/// A gRPC service that serves pages from an in-process client.
 pub struct PageService {
     pages: Arc<dyn PageClient>,
 }
 
 impl PageService {
-    /// To be added to a server of the caller's making.
+    /// Returns the gRPC service, which the caller adds to its server.
     pub fn new(pages: Arc<dyn PageClient>) -> PageServiceServer<PageService> {
         PageServiceServer::new(PageService { pages })
     }
 }
 
-/// Takes a message on at once, in the order in which they come; answers it later.
+/// Admits a message immediately, in order of arrival, and returns a future for its response.
 fn take_on(
     pages: Arc<dyn PageClient>,
     stream: &Arc<InFlight>,

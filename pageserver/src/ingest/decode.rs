@@ -5,20 +5,20 @@ use alluvium_storage::batch::{Batch, BatchDecoder, BatchError, FilteredLog};
 use alluvium_storage::{Lsn, PageNo};
 use smallvec::SmallVec;
 
-/// Batches taken together: no more than this many, and none after so much log.
+/// The maximum number of batches that are decoded together. `ENOUGH_BYTES` of log also end the group.
 const MAX_BATCHES: usize = 64;
 const ENOUGH_BYTES: u64 = 64 << 10;
-/// Records of a batch that take no memory of their own on the way.
+/// The number of a batch's records that can be collected without a heap allocation.
 const FEW_RECORDS: usize = 16;
 
-/// A transaction's records, as far as they are wanted.
+/// The records of one transaction for the selected pages.
 #[derive(Clone, Copy, Debug)]
 pub struct PageBatch<'a> {
-    /// LSN of every page it touches.
+    /// The end LSN of the batch, which becomes the LSN of every page that it changes.
     pub end_lsn: Lsn,
-    /// Wall clock at its commit, in microseconds since 1970 UTC.
+    /// The commit time, in microseconds since 1970 UTC.
     pub commit_time_us: u64,
-    /// In log order, each as layers keep it.
+    /// The records in log order, each encoded as layers store it.
     pub records: &'a [(PageNo, &'a [u8])],
 }
 
@@ -29,7 +29,7 @@ pub struct LogDecoder {
 }
 
 impl LogDecoder {
-    /// From the end of a batch.
+    /// Creates a decoder that starts at `from_lsn`, which must be the end of a batch.
     pub fn new(from_lsn: Lsn) -> LogDecoder {
         LogDecoder { batches: BatchDecoder::new(from_lsn) }
     }
@@ -44,8 +44,9 @@ impl LogDecoder {
         }
     }
 
-    /// Gives the next whole batches up to an LSN to `take`, of whose records only those of the pages to `keep`. False when there are no
-    /// more. On an error, what came before it has been taken, and nothing of its own batch.
+    /// Passes the next complete batches up to `until` to `take`, with only the records of the pages that `keep`
+    /// selects. Returns false when there are no more. After an error, all earlier batches have been passed, but no part
+    /// of the failing batch.
     pub fn next_batches(
         &mut self,
         keep: impl Fn(PageNo) -> bool,
@@ -70,10 +71,11 @@ impl LogDecoder {
     }
 }
 
-/// Records that stand one after another, with their pages.
+/// A list of encoded records, each with its page number.
 type Records<'a> = SmallVec<[(PageNo, &'a [u8]); FEW_RECORDS]>;
 
-/// Takes a batch's records of the pages to `keep`. Into a place of the caller's: as an answer they would be copied for each transaction.
+/// Collects the batch's records for the pages that `keep` selects into `wanted`. An output parameter avoids a copy for
+/// each transaction.
 fn take_wanted<'a>(
     batch: &'a Batch,
     keep: impl Fn(PageNo) -> bool,

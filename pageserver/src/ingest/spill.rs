@@ -27,14 +27,15 @@ pub(crate) struct SpillSpace {
 }
 
 impl SpillSpace {
-    /// Below the directory of the cache; `None` without one, or when nothing may be set aside.
+    /// Creates the spill space below the cache directory. Returns `None` if there is no such directory or spilling is
+    /// disabled.
     pub fn new(config: &PageServerConfig) -> Option<SpillSpace> {
         let directory = config.cache_dir.as_ref()?.join("spill");
         let limit_bytes = config.spill_disk_bytes;
         (limit_bytes > 0).then(|| SpillSpace { directory, limit_bytes, used_bytes: Arc::default() })
     }
 
-    /// Room for a buffer; `None`: there is none now.
+    /// Reserves space for a buffer. Returns `None` if there is not enough now.
     pub fn reserve(&self, bytes: u64) -> Option<Room> {
         let more = |used: u64| used.checked_add(bytes).filter(|sum| *sum <= self.limit_bytes);
         let used = self.used_bytes.clone();
@@ -43,7 +44,7 @@ impl SpillSpace {
     }
 }
 
-/// Room that is taken, given back when this is dropped.
+/// A reservation of spill space, which is released when dropped.
 #[derive(Debug)]
 pub(crate) struct Room {
     used: Arc<AtomicU64>,
@@ -51,7 +52,7 @@ pub(crate) struct Room {
 }
 
 impl Room {
-    /// Gives back what is not needed.
+    /// Releases the unneeded part of the reservation.
     fn shrink(&mut self, bytes: u64) {
         let spare = self.bytes.saturating_sub(bytes);
         self.used.fetch_sub(spare, Ordering::Relaxed);
@@ -65,7 +66,7 @@ impl Drop for Room {
     }
 }
 
-/// Where one shard sets buffers aside.
+/// The local storage to which one shard spills its buffers.
 #[derive(Debug)]
 pub(crate) struct Spill {
     pub space: SpillSpace,
@@ -75,7 +76,7 @@ pub(crate) struct Spill {
 }
 
 impl Spill {
-    /// Empty.
+    /// Creates empty spill storage for a shard.
     pub fn new(space: SpillSpace, cache: LayerCache) -> Spill {
         let scratch = Scratch::new(space.directory.clone());
         let store = scratch.store();
@@ -107,7 +108,7 @@ impl Spill {
     }
 }
 
-/// A buffer set aside. Its room is given back with its last reader.
+/// A buffer that was spilled to local disk. Its space is released when its last reader ends.
 #[derive(Debug)]
 pub(crate) struct SpilledBuffer {
     start_lsn: Lsn,
@@ -119,32 +120,32 @@ pub(crate) struct SpilledBuffer {
 }
 
 impl SpilledBuffer {
-    /// Records lie above this.
+    /// Returns the exclusive lower bound of the records' LSNs.
     pub fn start_lsn(&self) -> Lsn {
         self.start_lsn
     }
 
-    /// Records lie at or below this.
+    /// Returns the inclusive upper bound of the records' LSNs.
     pub fn end_lsn(&self) -> Lsn {
         self.end_lsn
     }
 
-    /// Its commit times.
+    /// Returns the buffer's commit times.
     pub fn times(&self) -> &StoredTimes {
         &self.times
     }
 
-    /// One run; none if it holds no record.
+    /// Returns the buffer's layers, which form one run. Empty if the buffer has no records.
     pub fn layers(&self) -> &[LayerDescriptor] {
         &self.layers
     }
 
-    /// Room that it takes.
+    /// Returns the spill space that the buffer uses.
     pub fn bytes(&self) -> u64 {
         self.room.bytes
     }
 
-    /// Whether it has records with `above < LSN ≤ up_to`.
+    /// Returns whether the buffer has records with `above < LSN ≤ up_to`.
     pub fn concerns(&self, above: Option<Lsn>, up_to: Lsn) -> bool {
         self.start_lsn < up_to && above.is_none_or(|above| self.end_lsn > above)
     }
@@ -156,8 +157,8 @@ impl Drop for SpilledBuffer {
     }
 }
 
-/// Whether reading what was set aside failed for good: only the log has it now. (Of writing to the object store it is never told
-/// that an object is missing.)
+/// Returns whether an error means that a spilled buffer is permanently unreadable, so that only the log has its
+/// records. A missing object implies this, because writes to the object store never report one.
 pub(crate) fn is_gone(error: &JobError) -> bool {
     match error {
         JobError::Layer(LayerError::Object(error)) => matches!(error, ObjectError::NotFound { .. }),

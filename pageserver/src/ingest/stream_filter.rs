@@ -10,7 +10,7 @@ use alluvium_storage::{Lsn, ShardId};
 /// Every layout's filter fits.
 const _: () = assert!(alluvium_storage::batch::MAX_FILTER_BYTES <= alluvium_logstore::client::filter::MAX_FILTER_BYTES);
 
-/// The records of a shard's pages; `None` where these are all.
+/// Returns the log filter for a shard's pages, or `None` if the shard holds all pages.
 pub fn filter_of(layout: ShardLayout, shard: ShardId) -> Option<StreamFilter> {
     let wanted = || PageFilter::new(layout, [shard]).encode();
     (layout.shards() > 1).then(|| StreamFilter { bytes: wanted(), base_lsn: Lsn::ZERO })

@@ -13,7 +13,7 @@ const FRESH_FOR: Duration = Duration::from_secs(16);
 
 type Answer = (Instant, Result<StreamLengths, LogError>);
 
-/// See the module. Cheap to clone.
+/// The lengths of the log's streams, fetched once for all idle shards of a process. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SharedLengths(Arc<Mutex<Option<Answer>>>);
 

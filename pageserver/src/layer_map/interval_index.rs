@@ -5,7 +5,8 @@ use std::sync::Arc;
 use alluvium_storage::layer::LayerDescriptor;
 use alluvium_storage::{Lsn, PageNo};
 
-/// Immutable. Each layer is listed in O(log n) nodes, and a lookup visits as many.
+/// An immutable segment tree of layers by page range. Each layer is listed in O(log n) nodes, and a lookup visits O(log
+/// n) nodes.
 #[derive(Debug)]
 pub(super) struct IntervalIndex {
     /// First pages of the elementary intervals, ascending from zero. The leaf of interval `i` is node `starts.len() + i`, and the

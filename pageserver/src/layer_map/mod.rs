@@ -19,14 +19,14 @@ use alluvium_storage::{Lsn, PageNo, ShardId};
 use self::interval_index::IntervalIndex;
 use crate::compaction::{Tiling, runs_of};
 
-/// See the module. Immutable: a change makes a new one.
+/// An immutable index of a manifest's layers by page and LSN. A change creates a new map.
 #[derive(Clone, Debug)]
 pub struct LayerMap {
     layers: LayerSet,
     settled: Arc<Settled>,
-    /// Oldest first.
+    /// The runs of delta layers that reads of the newest state need, oldest first.
     live: Vec<Arc<Run>>,
-    /// In the order of the log.
+    /// The time layers, in log order.
     times: Arc<[LayerDescriptor]>,
     holds: (ShardId, ShardLayout),
     durable_lsn: Lsn,
@@ -36,7 +36,7 @@ pub struct LayerMap {
 /// The images, and the delta layers that only reads of older states need.
 #[derive(Debug)]
 struct Settled {
-    /// Has these layers, among others.
+    /// A layer set that contains these images and old delta layers, among others.
     layers: LayerSet,
     tiling: Tiling,
     /// The image of each tile.
@@ -53,11 +53,11 @@ struct History {
 /// Delta layers of one LSN range without a page in common.
 #[derive(Debug)]
 pub struct Run {
-    /// In page order; at least one.
+    /// The run's layers in page order. There is at least one.
     pub layers: Vec<Arc<LayerDescriptor>>,
-    /// Their size.
+    /// The total size of the run's layers.
     pub bytes: u64,
-    /// Their highest level.
+    /// The highest level of the run's layers.
     pub level: u8,
 }
 
@@ -68,7 +68,7 @@ impl Run {
         Arc::new(Run { layers: layers.into_iter().map(Arc::new).collect(), bytes, level })
     }
 
-    /// Its records lie above the first LSN, and at or below the second.
+    /// Returns the exclusive lower bound and the inclusive upper bound of the run's LSNs.
     pub fn lsns(&self) -> (Lsn, Lsn) {
         (self.layers[0].start_lsn, self.layers[0].visible_lsn)
     }
@@ -81,11 +81,11 @@ impl Run {
 /// The layers to read for a page.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReadPlan {
-    /// The page as of this layer's LSN, or no page at all.
+    /// The image layer that holds the base version of the page, if there is one.
     pub image: Option<Arc<LayerDescriptor>>,
     /// Whether a known version of the page replaces the image.
     pub from_known: bool,
-    /// Records after that, oldest layer first.
+    /// The delta layers with records after the base version, oldest first.
     pub deltas: Vec<Arc<LayerDescriptor>>,
 }
 
@@ -106,7 +106,7 @@ impl Settled {
 }
 
 impl LayerMap {
-    /// Of a manifest. Takes O(n log n) for n layers.
+    /// Builds the map of a manifest, in O(n log n) time for n layers.
     pub fn new(manifest: &Manifest) -> LayerMap {
         let tiling = Tiling::new(&manifest.layers, Lsn::MAX);
         let images = tiling.tiles().iter().map(|tile| tile.image.clone().map(Arc::new)).collect();
@@ -123,7 +123,8 @@ impl LayerMap {
         }
     }
 
-    /// Of a later manifest of the same shard. After a flush or a merge this takes time in proportion to the change.
+    /// Builds the map of a later manifest of the same shard. After a flush or a merge, the time is proportional to the
+    /// change.
     #[must_use]
     pub fn updated(&self, manifest: &Manifest) -> LayerMap {
         let is_time = |layer: &&LayerDescriptor| layer.kind == LayerKind::Times;
@@ -157,7 +158,7 @@ impl LayerMap {
         }
     }
 
-    /// Everything at or below is in the layers.
+    /// Returns the LSN up to which all records are stored in layers.
     pub fn durable_lsn(&self) -> Lsn {
         self.durable_lsn
     }
@@ -187,7 +188,7 @@ impl LayerMap {
         &self.settled.tiling
     }
 
-    /// The runs that reading the newest state of some page takes, oldest first.
+    /// Returns the runs of delta layers that are needed to read the newest state of any page, oldest first.
     pub fn live_runs(&self) -> &[Arc<Run>] {
         &self.live
     }
@@ -204,8 +205,8 @@ impl LayerMap {
         PageNo(ends.chain(self.tiling().tiles().last().map(|tile| tile.first_page.0)).max().unwrap_or(0))
     }
 
-    /// Layers to read for `page` as of `at`. What is known of it as of `known` serves as the base if no newer image
-    /// does: records between the two may be gone, and would be more to read in any case.
+    /// Returns the layers to read for `page` as of `at`. A version that the caller has as of `known` is the base,
+    /// unless there is a newer image. The records between the two may be gone, and would mean more reading anyway.
     pub fn plan(&self, page: PageNo, at: Lsn, known: Option<Lsn>) -> ReadPlan {
         let newest = self.settled.images[self.tiling().position(page)].as_ref();
         let history = newest.is_some_and(|image| image.end_lsn > at).then(|| self.settled.history());

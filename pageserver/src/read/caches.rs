@@ -27,7 +27,8 @@ pub struct Caches {
 }
 
 impl Caches {
-    /// With the limits of a configuration, for the layers of `store`. A directory that cannot be used costs speed only.
+    /// Creates the caches for the layers of `store`, with the limits of `config`. An unusable cache directory only
+    /// costs performance.
     pub fn new(config: &PageServerConfig, store: &ObjectStore) -> Caches {
         let disk = config.cache_dir.as_ref().and_then(|directory| {
             let opened = DiskCache::open(directory, config.cache_disk_bytes).map(|disk| disk.for_store(store));

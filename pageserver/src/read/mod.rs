@@ -27,37 +27,40 @@ use crate::ingest::spill::is_gone;
 use crate::shard::Shard;
 use crate::shard::version::ShardVersion;
 
-/// Layers may be replaced and deleted under a read; it then begins anew with the layers of that moment.
+/// The maximum number of attempts at a read. A read restarts with the current layers if its layers are replaced and
+/// deleted meanwhile.
 const READ_TRIALS: usize = 4;
-/// Pages made together: as many as a stripe has. Their blocks are in memory at the same time.
+/// The number of pages that are reconstructed together, equal to the size of a stripe. Their blocks are in memory at
+/// the same time.
 const PAGES_TOGETHER: usize = 64;
 
 type Answer = Result<PageImage, PageError>;
 
-/// A page on its way: what is at hand, and what its layers are asked for.
+/// A page that is being reconstructed: the data collected so far, and the data still to be read from layers.
 struct Making {
-    /// Place of its answer.
+    /// The index of the page's response.
     number: usize,
     page: PageNo,
     at: Lsn,
     /// The LSN up to which the reconstructed page is valid.
     known_until: Lsn,
     base: Option<(BranchId, Bytes)>,
-    /// LSN of `base` if it came from the cache of pages and is used as it is when nothing follows.
+    /// The page's bytes and LSN, if the base version came from the page cache. They are used unchanged if no record
+    /// follows.
     cached: Option<(Bytes, Lsn)>,
-    /// From buffers, those set aside included; all above those of layers.
+    /// The records from in-memory and spilled buffers. All are newer than the records from layers.
     records: Vec<(Lsn, Bytes)>,
-    /// From layers.
+    /// The records from layers.
     older: Vec<(Lsn, Bytes)>,
     /// Records of layers at or below this are in the base already.
     from: Option<Lsn>,
-    /// Where records that it may need are missing.
+    /// The ranges of lost records that the page may need.
     holes: Vec<Hole>,
     layers: usize,
 }
 
 impl Shard {
-    /// Pages as of LSNs, sealed, each with its own status, in order.
+    /// Returns the requested page versions with their checksums, in order. Each request has its own result.
     pub async fn get_pages(&self, requests: &[GetPage]) -> Vec<Answer> {
         // By page, so that neighbours share blocks; and the urgent do not wait with others.
         let mut order: Vec<usize> = (0..requests.len()).collect();
@@ -92,13 +95,14 @@ impl Shard {
         answers
     }
 
-    /// A page for the server's own purposes: neither held up nor counted as requests are.
+    /// Reads a page for the server's own use. The read bypasses admission control and is not counted as a request.
     pub async fn own_page(&self, request: GetPage) -> Answer {
         self.wait_for_log(&[request], &[0]).await;
         self.make_pages(&[request], &[0]).await.pop().expect("one answer for one request").1
     }
 
-    /// A page as it was before a buffer, or later, and how far what it holds is known. `None`: it cannot be made.
+    /// Returns a version of a page from the start of `buffer` or later, and the LSN up to which it is valid. Returns
+    /// `None` if the page cannot be reconstructed.
     pub async fn page_before(&self, page: PageNo, buffer: &RecordBuffer) -> Option<(Bytes, Lsn)> {
         let at = buffer.start_lsn();
         let cached = self.pages.get(self.config.branch, page, buffer.end_lsn());
@@ -109,12 +113,12 @@ impl Shard {
         Some((self.own_page(before).await.ok()?.bytes, at))
     }
 
-    /// Keeps a page that was made as of an LSN.
+    /// Caches a page that was reconstructed as of `at`.
     pub fn keep_page_at(&self, page: PageNo, at: Lsn, bytes: Bytes, page_lsn: Lsn) {
         self.pages.keep(self.config.branch, page, CachedPage { bytes, page_lsn, known_until: at });
     }
 
-    /// Until the log is here that the requests need, but not beyond patience.
+    /// Waits, up to a timeout, until the log that the requests need has been ingested.
     async fn wait_for_log(&self, requests: &[GetPage], part: &[usize]) {
         let held = part.iter().map(|&number| &requests[number]).filter(|request| self.holds(request.page));
         let Some(needed) = held.map(needed_log).max().filter(|needed| self.ingested() < *needed) else { return };
@@ -155,7 +159,8 @@ impl Shard {
         }
     }
 
-    /// The answer to a request that no layer is needed for, or what there is and what is missing.
+    /// Starts to reconstruct a page. Returns the response if no layer is needed, and otherwise the state of the
+    /// reconstruction.
     fn begin_page(
         &self,
         view: &ShardVersion,
@@ -213,7 +218,8 @@ impl Shard {
         })
     }
 
-    /// An error concerns the layers of this view; answers stand beside it.
+    /// Reconstructs the pages of some requests from `view`. An outer error concerns the view's layers, and each
+    /// response has its own status.
     async fn make_with(
         &self,
         view: &ShardVersion,
@@ -238,7 +244,8 @@ impl Shard {
         Ok(answers)
     }
 
-    /// Asks buffers that were set aside, newest first: pages that one of them sets up need nothing older, which may be away.
+    /// Reads records from the spilled buffers, newest first. A page that one of them initializes needs no older data,
+    /// which may be unavailable.
     async fn read_spilled(&self, view: &ShardVersion, making: &mut [Making]) -> Result<(), LayerError> {
         let Some(spill) = &self.spill else { return Ok(()) };
         let buffers = view.spilled().iter().rev();
@@ -354,7 +361,7 @@ impl Shard {
 }
 
 impl Making {
-    /// Takes what a buffer that was set aside has of it; all is older than what was taken before.
+    /// Adds the page's entries from a spilled buffer. They must be older than all entries added before.
     fn take_spilled(&mut self, entries: Vec<LayerEntry>) {
         self.layers += 1;
         let from = self.from;
@@ -369,7 +376,7 @@ impl Making {
         }
     }
 
-    /// Takes what a layer has of it.
+    /// Adds the page's entries from a layer.
     fn take(&mut self, layer: &LayerDescriptor, entries: Vec<LayerEntry>, holes: &[Hole]) {
         let is_in_base =
             |hole: &Hole| layer.kind == LayerKind::Delta && self.from.is_some_and(|from| hole.end_lsn <= from);
@@ -400,7 +407,7 @@ fn layer_failure(page: PageNo, error: &LayerError) -> PageError {
     }
 }
 
-/// Leaves out what the last record that sets a page up makes irrelevant; tells whether there was one.
+/// Drops the records before the last record that initializes the page. Returns whether there is such a record.
 fn drop_before_initializing(records: &mut Vec<(Lsn, Bytes)>) -> bool {
     let last = records.iter().rposition(|(_, bytes)| initializes_page(bytes));
     if let Some(last) = last {

@@ -7,15 +7,15 @@ use moka::sync::Cache;
 /// A page's state: right for every LSN in `[page_lsn, known_until]`, and a base for later ones.
 #[derive(Clone, Debug)]
 pub struct CachedPage {
-    /// Sealed.
+    /// The page's bytes, with their checksum.
     pub bytes: Bytes,
-    /// LSN of its last record.
+    /// The LSN of the page's last record.
     pub page_lsn: Lsn,
     /// No record lies in `(page_lsn, known_until]`.
     pub known_until: Lsn,
 }
 
-/// The newest state made of each page of each branch, below a limit of bytes.
+/// A size-limited cache of the newest reconstructed version of each page of each branch.
 #[derive(Clone, Debug)]
 pub struct PageCache {
     pages: Cache<(BranchId, PageNo), CachedPage>,
@@ -25,18 +25,18 @@ pub struct PageCache {
 const ENTRY_OVERHEAD_BYTES: usize = 160;
 
 impl PageCache {
-    /// Empty, with a limit.
+    /// Creates an empty cache with a size limit.
     pub fn new(limit_bytes: u64) -> PageCache {
         let weigh = |page: &CachedPage| u32::try_from(page.bytes.len() + ENTRY_OVERHEAD_BYTES).unwrap_or(u32::MAX);
         PageCache { pages: Cache::builder().max_capacity(limit_bytes).weigher(move |_, page| weigh(page)).build() }
     }
 
-    /// A state not newer than `at`.
+    /// Returns the cached version of a page, if it is not newer than `at`.
     pub fn get(&self, branch: BranchId, page: PageNo, at: Lsn) -> Option<CachedPage> {
         self.pages.get(&(branch, page)).filter(|cached| cached.page_lsn <= at)
     }
 
-    /// Keeps a state, unless a newer one is there: old versions are asked for once.
+    /// Caches a page version, unless a newer version is cached. Old versions are requested only once.
     pub fn keep(&self, branch: BranchId, page: PageNo, made: CachedPage) {
         let key = (branch, page);
         if self.pages.get(&key).is_none_or(|cached| cached.known_until < made.known_until) {

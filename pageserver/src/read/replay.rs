@@ -6,7 +6,7 @@ use alluvium_storage::record::{Record, RedoOp};
 use alluvium_storage::{BranchId, Lsn, PageNo};
 use bytes::Bytes;
 
-/// Why a page cannot be made.
+/// The reason why a page cannot be reconstructed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cannot reconstruct page {page}: {reason}")]
 pub struct ReplayError {
@@ -14,7 +14,7 @@ pub struct ReplayError {
     pub reason: String,
 }
 
-/// A record that sets a sealed page up as it is; `None` for bytes that cannot be told by one.
+/// Returns a full-page image record for a checksummed page, or `None` if no such record reproduces its bytes.
 pub fn image_record(branch: BranchId, page_no: PageNo, sealed: &[u8]) -> Option<Bytes> {
     let page = Page::open(sealed, branch, page_no).ok()?;
     let op = RedoOp::image_of(&page);
@@ -34,7 +34,7 @@ pub fn initializes_page(record: &[u8]) -> bool {
     Record::bytes_initialize_page(record)
 }
 
-/// A page on its way from an earlier state to a later one.
+/// A page to which redo records are being applied.
 pub struct Replay {
     branch: BranchId,
     page_no: PageNo,
@@ -42,7 +42,8 @@ pub struct Replay {
 }
 
 impl Replay {
-    /// Begins with a page sealed by a branch (this one or an ancestor), or with none.
+    /// Starts from `base`, if given. The base page is checksummed for the given branch, which is this branch or an
+    /// ancestor.
     pub fn new(branch: BranchId, page_no: PageNo, base: Option<(BranchId, &[u8])>) -> Result<Replay, ReplayError> {
         let page = match base {
             Some((sealed_by, bytes)) => Page::open_image_entry(bytes, sealed_by, page_no)
@@ -65,24 +66,25 @@ impl Replay {
         Ok(())
     }
 
-    /// The page, sealed, and the LSN of its last record.
+    /// Returns the page with its checksum, and the LSN of its last record.
     pub fn finish(self) -> (Bytes, Lsn) {
         (self.page.seal(self.branch, self.page_no), self.page.lsn())
     }
 }
 
-/// A page on its way through successive records, of which the first may be in it already, and any may set it up anew.
+/// A page to which successive records are being applied. The page may already contain the first records, and any record
+/// may initialize it again.
 pub struct CatchUp {
     branch: BranchId,
     page_no: PageNo,
-    /// None while it is not known what the page is.
+    /// The page being replayed. `None` while its contents are unknown.
     replay: Option<Replay>,
-    /// Up to here its records are in it.
+    /// The LSN up to which the page already contains its records.
     known_until: Lsn,
 }
 
 impl CatchUp {
-    /// Begins with a page sealed by the branch and how far what it holds is known, or with nothing.
+    /// Starts from `base`, if given: a page that is checksummed for the branch, and the LSN up to which it is valid.
     pub fn new(branch: BranchId, page_no: PageNo, base: Option<(Bytes, Lsn)>) -> CatchUp {
         let replay = base.as_ref().and_then(|(bytes, _)| Replay::new(branch, page_no, Some((branch, bytes))).ok());
         CatchUp { branch, page_no, replay, known_until: base.map_or(Lsn::ZERO, |(_, known_until)| known_until) }
@@ -99,7 +101,7 @@ impl CatchUp {
         }
     }
 
-    /// The page, sealed, and the LSN of its last record; `None` if it is not known.
+    /// Returns the page with its checksum and the LSN of its last record, or `None` if its contents are unknown.
     pub fn finish(self) -> Option<(Bytes, Lsn)> {
         self.replay.map(Replay::finish)
     }

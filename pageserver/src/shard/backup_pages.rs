@@ -32,7 +32,7 @@ use crate::tasks;
 /// The smallest buffer of a shard.
 const LEAST_BUFFER_BYTES: usize = 1 << 20;
 
-/// See the module. It writes nothing to the store.
+/// The pages of one branch, served from a backup store. Nothing is written to that store.
 pub struct BackupPages {
     config: PageServerConfig,
     caches: Caches,
@@ -41,7 +41,8 @@ pub struct BackupPages {
     served: RwLock<Option<Arc<Served>>>,
     /// The tasks of each shard: the reading of the log, and the copying of layers to local disk.
     tasks: tokio::sync::Mutex<BTreeMap<ShardId, (JoinSet<()>, JoinSet<()>)>>,
-    /// The highest answer of [`BackupPages::replayed`]. New shards begin at their manifests again.
+    /// The highest position that [`BackupPages::replayed`] has returned. It is kept because new shards start again at
+    /// their manifests.
     replayed: Mutex<(BranchId, Lsn)>,
 }
 
@@ -60,7 +61,8 @@ impl Served {
 }
 
 impl BackupPages {
-    /// Serves nothing yet. The limits of buffers in `config` are for all shards together. `log` counts in the positions of its streams.
+    /// Creates a page source without shards. The buffer limits in `config` apply to all shards together. `log` must use
+    /// stream positions.
     pub fn new(config: PageServerConfig, store: ObjectStore, log: Arc<dyn LogClient>) -> BackupPages {
         BackupPages {
             caches: Caches::new(&config, &store),
@@ -135,7 +137,8 @@ impl BackupPages {
     }
 }
 
-/// Shows a shard's readers a later manifest. If that reaches past the buffers, the log is read from there on.
+/// Publishes a later manifest to a shard's readers. If it extends past the buffers, the log is read from the manifest's
+/// end.
 async fn advance(shard: &Arc<Shard>, manifest: Manifest, ingest: &mut JoinSet<()>, log: &Arc<dyn LogClient>) {
     let known = shard.manifest().await;
     if manifest.durable_lsn < known.durable_lsn || manifest == known {
@@ -155,7 +158,8 @@ async fn advance(shard: &Arc<Shard>, manifest: Manifest, ingest: &mut JoinSet<()
     }
 }
 
-/// [`Shard::adopt`] with a whole new map: a layer that was cut back returns under the same name.
+/// Publishes a manifest like [`Shard::adopt`], but rebuilds the whole layer map. A layer that was cut back can reappear
+/// under the same name.
 fn adopt(shard: &Shard, manifest: Manifest) {
     let layers = LayerMap::new(&manifest);
     {

@@ -13,21 +13,22 @@ use crate::shard::error::{OwnerError, of_timeline};
 /// A store, and the lowest generation of the timeline whose manifests count.
 pub type Manifests<'a> = (&'a ObjectStore, Generation);
 
-/// A branch and those it comes from.
+/// A branch and its ancestors.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BranchHistory {
     branch: BranchId,
-    /// Oldest first, each with the LSN at which the next one leaves it.
+    /// The ancestors, oldest first, each with the LSN at which the next branch forks from it.
     ancestors: Vec<(BranchId, Lsn)>,
 }
 
 impl BranchHistory {
-    /// Of a branch without a parent.
+    /// Returns the history of a branch without a parent.
     pub fn root(branch: BranchId) -> BranchHistory {
         BranchHistory { branch, ancestors: Vec::new() }
     }
 
-    /// Of a branch that leaves this one at `branch_lsn`. What this one inherits from beyond that is no part of it.
+    /// Returns the history of a branch that forks from this branch at `branch_lsn`. Inherited history beyond that LSN
+    /// is excluded.
     #[must_use]
     pub fn child(&self, branch: BranchId, branch_lsn: Lsn) -> BranchHistory {
         let mut ancestors = self.ancestors.clone();
@@ -41,19 +42,19 @@ impl BranchHistory {
         self.branch
     }
 
-    /// Those it comes from, oldest first, each with the LSN up to which its history counts.
+    /// Returns the ancestors, oldest first, each with the LSN up to which its history is inherited.
     pub fn ancestors(&self) -> &[(BranchId, Lsn)] {
         &self.ancestors
     }
 
-    /// The branch and those it comes from, each with the LSN at which it begins.
+    /// Returns the branch and its ancestors, each with the LSN at which it begins.
     pub fn begins(&self) -> Vec<(BranchId, Lsn)> {
         let branches = self.ancestors.iter().map(|(branch, _)| *branch).chain([self.branch]);
         let begins = [Lsn::ZERO].into_iter().chain(self.ancestors.iter().map(|(_, until)| *until));
         branches.zip(begins).collect()
     }
 
-    /// The log that continues at `lsn`, and up to where it counts.
+    /// Returns the branch whose log continues this history at `lsn`, and the LSN up to which that log is inherited.
     pub fn stream_at(&self, lsn: Lsn) -> (BranchId, Option<Lsn>) {
         let ancestor = self.ancestors.iter().find(|(_, until)| lsn < *until);
         ancestor.map_or((self.branch, None), |(branch, until)| (*branch, Some(*until)))

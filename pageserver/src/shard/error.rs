@@ -24,7 +24,7 @@ pub enum OwnerError {
     /// The server stops, and it is not known whether the change was made.
     #[error("the update of a storage shard's file list (manifest) was cancelled")]
     Abandoned,
-    /// Tell the operator: what is stored cannot be used.
+    /// The stored manifest is unusable. Report this to the operator.
     #[error(transparent)]
     Manifest(#[from] ManifestError),
     /// The manifest belongs to another shard.
@@ -33,10 +33,12 @@ pub enum OwnerError {
     /// The branch point lies before what its parent keeps.
     #[error("cannot start the branch at LSN {branch_lsn}: history before {horizon} is no longer kept")]
     BelowHorizon { branch_lsn: Lsn, horizon: Lsn },
-    /// Pages would be looked for where they are not: tell the operator.
+    /// The stored shard layout is not the expected one, so pages would be looked up in the wrong shards. Report this to
+    /// the operator.
     #[error("storage is divided into shards as {found:?}, but {expected:?} was expected")]
     Layout { found: ShardLayout, expected: ShardLayout },
-    /// The log could not be compared with the layers, or lacks some of their commands: retry or stop, as it says.
+    /// The log could not be compared with the layers, or lacks some of their commands. The inner error determines
+    /// whether to retry or stop.
     #[error(transparent)]
     Log(#[from] LogError),
     /// The object store failed while the shard was being taken over. Retry.

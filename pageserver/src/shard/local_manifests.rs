@@ -18,10 +18,10 @@ use crate::cluster::plan::ShardKey;
 use crate::config::PageServerConfig;
 use crate::metrics as names;
 
-/// The copies may take one part in this many of the size of the layer cache, in addition to it.
+/// The fraction (1/n) of the layer cache's size that local copies of manifests may use, in addition to that cache.
 const CACHE_SHARE: u64 = 64;
 
-/// The copies of one process.
+/// One process's copies of manifests and of the key ring on local disk.
 #[derive(Debug)]
 pub(crate) struct LocalManifests {
     records: DiskRecords,

@@ -43,7 +43,7 @@ use crate::read::caches::Caches;
 use crate::read::meters::ReadMetrics;
 use crate::read::page_cache::PageCache;
 
-/// Shared by readers, the ingester, the flusher and the compactors.
+/// The state of a served shard, shared by its readers and by the tasks that ingest, flush and compact.
 #[derive(Debug)]
 pub(crate) struct Shard {
     pub config: PageServerConfig,
@@ -52,15 +52,15 @@ pub(crate) struct Shard {
     pub pages: PageCache,
     /// The cache of layers on local disk, shared by all shards.
     pub disk: Option<DiskCache>,
-    /// Where buffers are set aside while the object store does not take layers.
+    /// The local storage for buffers while the object store rejects writes.
     pub spill: Option<Spill>,
-    /// A buffer may have to be set aside.
+    /// The signal that a buffer may have to be spilled.
     pub spill_due: Notify,
-    /// The object store did not take what was last given to it.
+    /// Whether the last write to the object store failed.
     store_fails: AtomicBool,
-    /// It was told that there is no room to set buffers aside.
+    /// Whether the lack of spill space has already been reported.
     spill_is_full: AtomicBool,
-    /// Layers that the manifest named and local disk had no copy of, when that was last seen to.
+    /// The number of the manifest's layers that had no copy on local disk at the last check.
     layers_not_local: AtomicUsize,
     /// The last flush found merges unfinished.
     merges_lag: AtomicBool,
@@ -70,11 +70,12 @@ pub(crate) struct Shard {
     pub meters: ReadMetrics,
     prefix: String,
     labels: Vec<metrics::Label>,
-    /// The log knows this shard and its siblings as consumers, and the ancestors' logs have been let go.
+    /// Whether this shard and its siblings are registered as consumers of the log, and the ancestors' logs have been
+    /// released.
     pub registered: AtomicBool,
     /// A request needs log that may not have been read: a silent stream is to be checked soon.
     pub log_wanted: AtomicBool,
-    /// The log no longer has what comes after the layers.
+    /// Whether the log no longer has the records that follow the layers.
     stranded: AtomicBool,
     role: Role,
     /// The manifest that readers see.
@@ -82,12 +83,12 @@ pub(crate) struct Shard {
     pub local_manifests: Option<Arc<local_manifests::LocalManifests>>,
     /// A layer or a stretch of log was missing: a secondary must read the manifest again.
     pub manifest_due: Notify,
-    /// Held only to take or replace the `Arc`.
+    /// The current buffers and layers. The lock is held only to clone or replace the `Arc`.
     view: RwLock<Arc<ShardVersion>>,
     ingested: watch::Sender<Lsn>,
     /// The end of the log that has been decoded. It lies beyond `ingested` within a batch.
     pub received: AtomicU64,
-    /// Of the layers that this owner writes.
+    /// The sequence number of the next layer that this owner writes.
     next_sequence: AtomicU64,
     generation: Generation,
     /// A buffer was frozen.
@@ -99,15 +100,15 @@ pub(crate) struct Shard {
     /// Another page server owns the shard: nothing is written any more.
     lost: AtomicBool,
     stop: watch::Sender<bool>,
-    /// The directory has been told of the horizon by this owner.
+    /// Whether this owner has published the horizon in the directory.
     horizon_told: AtomicBool,
     /// The LSN to which the expiry wants the horizon to advance.
     cutoff: AtomicU64,
-    /// See [`Shard::expired_until`].
+    /// The cutoff LSN of this owner's last complete expiry pass.
     expired_until: AtomicU64,
-    /// See [`size_for_split`]; as last measured.
+    /// The last measured size of the shard, as [`size_for_split`] computes it for the decision to split.
     split_size_bytes: AtomicU64,
-    /// Names that were given away for jobs whose results are not wanted any more.
+    /// The layer names that were reserved for abandoned compaction jobs.
     strays: Mutex<Strays>,
     pub findings: Arc<Findings>,
 }
@@ -199,7 +200,7 @@ impl Shard {
         }
     }
 
-    /// Shows a secondary's readers a newer manifest, which ends within its buffers.
+    /// Publishes a newer manifest to a secondary's readers. The manifest must end within the secondary's buffers.
     pub fn adopt(&self, manifest: Manifest) {
         {
             let layers = self.view().layers().updated(&manifest);
@@ -233,8 +234,8 @@ impl Shard {
         self.view.read().clone()
     }
 
-    /// Takes the decoder's next batches up to an LSN into the open buffer. Answers whether there may be more, and the buffer's size.
-    /// Readers are to be told with [`Shard::announce_log`].
+    /// Inserts the decoder's next batches up to `until` into the open buffer. Returns whether there may be more, and
+    /// the buffer's size. The caller must notify readers with [`Shard::announce_log`].
     pub fn insert_next(&self, decoder: &mut LogDecoder, until: Option<Lsn>) -> Result<(bool, usize), BatchError> {
         // Held meanwhile: a buffer frozen between its being looked up and being filled could be written as a layer
         // without the batches.
@@ -243,7 +244,7 @@ impl Shard {
         Ok((more, view.open().bytes()))
     }
 
-    /// Tells readers what has been taken into the open buffer.
+    /// Notifies readers of the log that has been inserted into the open buffer.
     pub fn announce_log(&self) {
         let reached = self.view.read().open().end_lsn();
         self.ingested.send_if_modified(|ingested| {
@@ -253,7 +254,7 @@ impl Shard {
         });
     }
 
-    /// Nothing more comes at or below `lsn`.
+    /// Records that the shard has received all records up to `lsn`.
     pub fn advance(&self, lsn: Lsn) {
         let view = self.view.read();
         if view.open().end_lsn() < lsn {
@@ -267,12 +268,12 @@ impl Shard {
         self.config.layout.shard_of(page) == self.config.shard
     }
 
-    /// Whether the directory has been told of the horizon since the shard was taken over.
+    /// Returns whether the horizon has been published in the directory since the shard was taken over.
     pub fn horizon_told(&self) -> bool {
         self.horizon_told.load(Ordering::Relaxed)
     }
 
-    /// Notes that it has been.
+    /// Records that the horizon has been published in the directory.
     pub fn set_horizon_told(&self) {
         self.horizon_told.store(true, Ordering::Relaxed);
     }
@@ -289,7 +290,7 @@ impl Shard {
         }
     }
 
-    /// Of this owner.
+    /// Returns this owner's generation.
     pub fn generation(&self) -> Generation {
         self.generation
     }
@@ -304,7 +305,7 @@ impl Shard {
         self.labels.clone()
     }
 
-    /// Tells the shard's gauges where it stands.
+    /// Updates the shard's gauges.
     pub fn publish(&self) {
         let view = self.view();
         let held_bytes = view.open().bytes() + view.frozen_bytes();
@@ -312,7 +313,7 @@ impl Shard {
         self.set_spill_gauges(&view);
     }
 
-    /// Measures the space that the shard takes, and tells its gauges. Looks at all layers.
+    /// Measures the shard's space usage and updates its gauges. This visits all layers.
     pub async fn measure(&self) -> ShardUsage {
         let manifest = self.manifest().await;
         let map = self.view().layers().updated(&manifest);
@@ -342,18 +343,19 @@ impl Shard {
         metrics::gauge!(names::SPILLED_BYTES, self.labels()).set(spilled_bytes as f64);
     }
 
-    /// Whether the object store did not take what was last given to it.
+    /// Returns whether the last write to the object store failed.
     pub fn store_fails(&self) -> bool {
         self.store_fails.load(Ordering::Acquire)
     }
 
-    /// Notes that the object store does not take what it is given, or not in time.
+    /// Records that writes to the object store fail or are too slow.
     pub fn note_store_failure(&self) {
         self.store_fails.store(true, Ordering::Release);
         self.spill_due.notify_one();
     }
 
-    /// `work` with the object store, which fails when it takes longer than a page request may wait.
+    /// Runs `work` on the object store to completion. Marks the store as failing if the work takes longer than
+    /// `SLOW_STORE`.
     pub async fn in_time<T>(&self, work: impl Future<Output = T>) -> T {
         let mut work = std::pin::pin!(work);
         tokio::select! {
@@ -363,18 +365,18 @@ impl Shard {
         work.await
     }
 
-    /// Notes of how many layers local disk has no copy.
+    /// Records the number of layers without a copy on local disk.
     pub fn set_layers_not_local(&self, layers: usize) {
         self.layers_not_local.store(layers, Ordering::Relaxed);
         metrics::gauge!(names::LAYERS_NOT_LOCAL, self.labels()).set(layers as f64);
     }
 
-    /// Of how many layers there is no copy on local disk, as far as known.
+    /// Returns the last known number of layers without a copy on local disk.
     pub fn layers_not_local(&self) -> usize {
         self.layers_not_local.load(Ordering::Relaxed)
     }
 
-    /// Shows readers a buffer that has been set aside, and lets it go from memory.
+    /// Publishes a spilled buffer to readers, and releases its in-memory copy.
     pub fn show_spilled(&self, buffer: SpilledBuffer) {
         let begins = {
             let mut view = self.view.write();
@@ -393,7 +395,7 @@ impl Shard {
         self.announce_change();
     }
 
-    /// Says, once, that nothing more can be set aside.
+    /// Reports once that the spill space is full.
     pub fn note_full_spill(&self) {
         if !self.spill_is_full.swap(true, Ordering::Relaxed) {
             let branch = self.config.branch;
@@ -446,7 +448,7 @@ impl Shard {
         }
     }
 
-    /// Whether it is a read-only copy of another server's shard.
+    /// Returns whether this shard is a read-only copy of another server's shard.
     pub fn is_secondary(&self) -> bool {
         matches!(self.role, Role::Secondary)
     }
@@ -457,8 +459,8 @@ impl Shard {
         owner.is_current().await.unwrap_or(false)
     }
 
-    /// The log no longer has what comes after what was read. Either the shard has another owner, who holds it in layers,
-    /// or it is lost for good. An error: not known yet.
+    /// Handles the case that the log no longer has the shard's next records. Either another owner has stored them in
+    /// layers, or they are permanently lost. An error means that this could not be determined yet.
     pub async fn set_stranded(&self) -> Result<(), OwnerError> {
         let Role::Owner(owner) = &self.role else {
             self.manifest_due.notify_one();
@@ -470,7 +472,7 @@ impl Shard {
         Ok(())
     }
 
-    /// Whether the log no longer has what comes after the layers.
+    /// Returns whether the log no longer has the records that follow the layers.
     pub fn is_stranded(&self) -> bool {
         self.stranded.load(Ordering::Acquire)
     }
@@ -488,12 +490,12 @@ impl Shard {
         self.spill_due.notify_one();
     }
 
-    /// Log taken into memory.
+    /// Returns the LSN up to which the log has been read into memory.
     pub fn ingested(&self) -> Lsn {
         *self.ingested.borrow()
     }
 
-    /// Follows the log taken into memory.
+    /// Returns a watch on the LSN up to which the log has been read into memory.
     pub fn watch_ingested(&self) -> watch::Receiver<Lsn> {
         self.ingested.subscribe()
     }
@@ -524,8 +526,8 @@ impl Shard {
         self.changes.send_modify(|changes| *changes += 1);
     }
 
-    /// Marks layers that a job reads, until what is given is dropped: they are not deleted meanwhile, nor, if it is a merge,
-    /// merged otherwise.
+    /// Marks the layers that a job reads until the returned guard is dropped. They are not deleted meanwhile. If the
+    /// job is a merge, no other merge uses them.
     pub fn use_layers(&self, layers: impl Iterator<Item = LayerId>, merge: bool) -> LayersInUse {
         let layers: Vec<_> = layers.collect();
         self.in_use.lock().add(&layers, merge);
@@ -658,7 +660,7 @@ impl Shard {
         Throttle::new(self.throttle_budget.clone(), demand)
     }
 
-    /// Notes the runs that a flush finds. More than their places means that merges lag behind flushes.
+    /// Records the number of runs that a flush finds. More than `run_places` means that merges lag behind flushes.
     pub fn note_depth(&self, depth: usize) {
         self.merges_lag.store(depth > self.config.compaction.run_places, Ordering::Relaxed);
     }
@@ -668,7 +670,7 @@ impl Shard {
         LayerName { generation: self.generation, sequence: self.next_sequence.fetch_add(1, Ordering::Relaxed) }
     }
 
-    /// A job for a compactor, with names of its own.
+    /// Prepares a job for a compactor, and reserves layer names for it.
     pub fn assignment(&self, job: &Job) -> Assignment {
         let sequence = self.next_sequence.fetch_add(NAMES_OF_LEASE, Ordering::Relaxed);
         let first_name = LayerName { generation: self.generation, sequence };
@@ -680,7 +682,7 @@ impl Shard {
         }
     }
 
-    /// Layers of these names will never be part of the shard.
+    /// Records that layers with the names reserved for `assignment` will never be part of the shard.
     pub fn note_stray_names(&self, assignment: &Assignment) {
         let first = assignment.lease.first_name.sequence;
         let mut strays = self.strays.lock();
@@ -692,7 +694,7 @@ impl Shard {
         strays.sweeps_due = SWEEPS;
     }
 
-    /// Whether there may be strays that were not looked for; counts as having looked.
+    /// Returns whether a search for orphaned layers is due, and counts that search as done.
     pub fn begin_sweep(&self) -> bool {
         let mut strays = self.strays.lock();
         let due = strays.sweeps_due > 0;
@@ -700,7 +702,7 @@ impl Shard {
         due
     }
 
-    /// Looks for strays again, some time.
+    /// Schedules another search for orphaned layers.
     pub fn sweep_again(&self) {
         let mut strays = self.strays.lock();
         strays.sweeps_due = strays.sweeps_due.max(1);
@@ -716,8 +718,8 @@ impl Shard {
         format!("{}/layers", self.prefix)
     }
 
-    /// Whether a layer that the manifest does not name never will be named: it is an earlier owner's, or of a job whose
-    /// result is not wanted any more.
+    /// Returns whether a layer that is not in the manifest is orphaned for good. This holds for the layers of an
+    /// earlier owner or of an abandoned job.
     pub fn is_stray(&self, name: LayerName) -> bool {
         let lost = || self.strays.lock().names.iter().any(|names| names.contains(&name.sequence));
         name.generation < self.generation || (name.generation == self.generation && lost())
@@ -726,21 +728,21 @@ impl Shard {
 
 /// An upload slower than this counts as failed once buffers are waiting: clients wait 30 s for a page.
 const SLOW_STORE: Duration = Duration::from_secs(10);
-/// Strays are looked for twice: a worker that was slow or paused may write after the first time.
+/// The number of searches for orphaned layers. A slow or paused worker may still write after the first search.
 const SWEEPS: u32 = 2;
-/// Jobs whose names are remembered for that.
+/// The maximum number of abandoned jobs whose layer names are remembered for cleanup.
 const MAX_STRAY_RANGES: usize = 1024;
 
 #[derive(Debug)]
 struct Strays {
-    /// Of the generation, oldest first.
+    /// The ranges of layer sequence numbers of this generation's abandoned jobs, oldest first.
     names: VecDeque<Range<u64>>,
     sweeps_due: u32,
 }
 
 impl Drop for Shard {
-    /// A shard that is served elsewhere must not look as if it stood still here. Where it is served here again, its gauges
-    /// are set anew within half a second.
+    /// Clears the shard's gauges, so that a shard that has moved does not appear stalled here. If it is served here
+    /// again, they are set again within half a second.
     fn drop(&mut self) {
         // NaN ends a series.
         self.set_gauges(f64::NAN, f64::NAN, |_| f64::NAN);
@@ -755,7 +757,7 @@ impl Drop for Shard {
 #[derive(Debug, Default)]
 struct InUse {
     readers: HashMap<LayerId, usize>,
-    /// Of merges.
+    /// The layers that running merges read.
     merging: HashSet<LayerId>,
 }
 

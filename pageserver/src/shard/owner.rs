@@ -16,11 +16,12 @@ use uuid::Uuid;
 use crate::shard::branch_history::{self, BranchHistory};
 use crate::shard::error::{OwnerError, of_timeline};
 
-/// Generations that an owner skips when it begins with a kept version. The unreadable manifest may be of a later attempt to attach.
+/// The number of generations that an owner skips when it starts from a retained version of the manifest. The unreadable
+/// manifest may come from a later attempt to attach.
 const SKIPPED_GENERATIONS: u64 = 16;
-/// The sequence of an owner's first part. Its layers never reach it.
+/// The sequence number of an owner's first manifest part. The sequence numbers of layers never reach it.
 pub const FIRST_PART: u64 = 1 << 63;
-/// Repairs that wait to be reported. Further ones are only made.
+/// The maximum number of repairs that wait to be reported. Further repairs are made but not reported.
 pub(crate) const MAX_UNREPORTED: usize = 16;
 const REWRITTEN: &str = "its page server has rewritten it";
 
@@ -37,7 +38,7 @@ pub struct WriterIdentity {
 #[derive(Debug)]
 pub struct ManifestOwner {
     store: ObjectStore,
-    /// For reads, which do not wait for a change.
+    /// A separate handle for reading the manifest, so that reads do not wait for an update.
     reader: StoredManifest,
     generation: Generation,
     writer: Uuid,
@@ -177,7 +178,8 @@ impl ManifestOwner {
         damage.map(|damage| Finding::repaired(self.key(), &damage.to_string(), REWRITTEN))
     }
 
-    /// The manifest in `object` without its parts, or the newest kept version if it is damaged; and that damage.
+    /// Decodes the manifest in `object` without its parts. If the object is damaged, returns the newest retained
+    /// version together with the damage.
     async fn head_of(&self, object: &Versioned) -> Result<(Manifest, Option<ManifestError>), OwnerError> {
         match Head::decode(&object.bytes) {
             Err(damage @ ManifestError::Damaged(_)) => {
@@ -197,9 +199,10 @@ impl ManifestOwner {
         Ok(self.is_ours(&self.head_of(&object).await?.0))
     }
 
-    /// Compares the stored manifest with the one in memory, and rewrites the parts that differ. Returns whether the head or a
-    /// kept version is damaged, which the next calls of [`ManifestOwner::update`] repair. If the head is missing, that loses the shard,
-    /// whose branch may have been deleted. The next owner begins with the kept version.
+    /// Compares the stored manifest with the copy in memory, and rewrites the parts that differ. Returns whether the
+    /// head or a retained version is damaged, which later calls of [`ManifestOwner::update`] repair. If the head is
+    /// missing, this server gives up the shard, because its branch may have been deleted. The next owner then starts
+    /// from the retained version.
     pub async fn verify(&self) -> Result<bool, OwnerError> {
         let mut current = self.current.lock().await;
         let Some(object) = self.store.read_versioned(self.key()).await? else { return Ok(true) };
@@ -331,7 +334,7 @@ async fn has_layers(
     Ok(names.any(|name| name.generation.timeline() >= first.timeline()))
 }
 
-/// A manifest from before a split as that of the shard that keeps its number.
+/// Converts a manifest from before a split into the manifest of the shard that keeps its number.
 async fn split_in_place(store: &ObjectStore, manifest: Manifest, layout: ShardLayout) -> Result<Manifest, OwnerError> {
     if !layout.is_split_of(manifest.layout) {
         return Ok(manifest);
@@ -341,8 +344,9 @@ async fn split_in_place(store: &ObjectStore, manifest: Manifest, layout: ShardLa
     Ok(manifest.with_layout(layout))
 }
 
-/// Gives shards that come from one that is about to take a new layout their manifests, before it has its own, and the last of them
-/// first, as some may come from others: so a manifest with a layout means that all shards exist that come from this one under it.
+/// Writes the manifests of the shards that are split from a shard, before that shard takes the new layout. The last
+/// shard is written first, because some may descend from others. So a manifest with a layout implies that all shards
+/// split from it under that layout exist.
 async fn split_off(
     store: &ObjectStore,
     manifest: &Manifest,

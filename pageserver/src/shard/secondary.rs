@@ -28,7 +28,7 @@ use crate::tasks;
 
 /// Interval at which the manifest is read. The owner deletes a replaced layer 5 s after the change.
 const POLL_EVERY: Duration = Duration::from_secs(2);
-/// Least distance of two reads of the manifest.
+/// The minimum interval between two reads of the manifest.
 const POLL_DISTANCE: Duration = Duration::from_millis(200);
 /// After so long without a change, and with all log in layers, the manifest is read only on demand.
 const IDLE_AFTER: Duration = Duration::from_secs(30);
@@ -115,7 +115,8 @@ async fn follow(shard: Arc<Shard>, log: Arc<dyn LogClient>) {
     }
 }
 
-/// Shows new manifests to readers. Returns one that reaches past the buffers, or `None` when the shard no longer exists.
+/// Publishes new manifests to readers. Returns the first manifest that extends past the buffers, or `None` when the
+/// shard no longer exists.
 async fn follow_manifest(shard: &Shard, log: &dyn LogClient) -> Option<Manifest> {
     let mut changed_at = Instant::now();
     loop {

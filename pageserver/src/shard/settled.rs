@@ -16,12 +16,12 @@ use crate::compaction::has_expired_history;
 use crate::damage::ScrubPosition;
 use crate::tasks;
 
-/// A dormant shard is checked for damage once in the time of so many checks of an attached one.
+/// The factor by which the scrub interval of a dormant shard exceeds that of an attached shard.
 pub(crate) const SCRUB_PAUSES: u32 = 30;
 
 impl Shard {
-    /// The record with which the shard can become dormant, without its basis. `None` if the shard has work left, or if that is unknown.
-    /// `log` counts in the LSNs of the branch.
+    /// Returns the record with which the shard can become dormant, without its `basis` checksum. Returns `None` if the
+    /// shard has work left, or if that is unknown. `log` must use the branch's LSNs.
     pub async fn settled(&self, log: &dyn LogClient, kept: &Kept) -> Option<DormantShard> {
         let is_failing = self.is_lost() || self.is_stranded() || self.store_fails();
         let is_rewriting = !self.in_use.lock().readers.is_empty();
@@ -94,7 +94,7 @@ impl Shard {
         Lsn(self.expired_until.load(Ordering::Relaxed))
     }
 
-    /// Records a complete pass.
+    /// Records that an expiry pass up to `cutoff` has completed.
     pub fn set_expired_until(&self, cutoff: Lsn) {
         self.expired_until.store(cutoff.0, Ordering::Relaxed);
     }

@@ -24,15 +24,15 @@ use crate::server::PageServer;
 
 /// The sequence of the first buffer that a stand-in spills. The layers of an owner never reach it.
 const FIRST_SEQUENCE: u64 = 1 << 62;
-/// The sequences that each stand-in of a process has for itself.
+/// The number of layer sequence numbers reserved for each stand-in of a process.
 const SEQUENCES: u64 = 1 << 32;
 
 /// One stand-in. Dropping it stops it.
 pub(crate) struct StandIn {
     pub server: Arc<PageServer>,
-    /// The result of [`is_on_disk`] at its start.
+    /// Whether the manifest's layers were on local disk when the stand-in started, according to [`is_on_disk`].
     is_complete: bool,
-    /// The end of the log at its start.
+    /// The end of the log when the stand-in started.
     target: Lsn,
     /// Keeps the owner in this process from deleting the layers that the stand-in reads.
     held: OnceLock<LayersInUse>,
@@ -49,17 +49,19 @@ pub(crate) fn is_on_disk(manifest: &Manifest, caches: &Caches) -> bool {
 }
 
 impl StandIn {
-    /// Whether it can answer for all pages: it has the layers, and has caught up with the log.
+    /// Returns whether the stand-in can serve all pages: it has the layers, and has caught up with the log.
     pub fn is_ready(&self) -> bool {
         self.is_complete && !self.server.is_lost() && self.server.ingested() >= self.target
     }
 
-    /// Whether it answers more reads than a copy that can use the object store and has read the log up to `ingested`.
+    /// Returns whether the stand-in can serve more reads than a copy that can use the object store and has read the log
+    /// up to `ingested`.
     pub fn is_ahead_of(&self, ingested: Lsn) -> bool {
         self.is_complete && !self.server.is_lost() && self.server.ingested() > ingested
     }
 
-    /// Whether it is still needed beside the owner in this process. The owner keeps the stand-in's layers from then on.
+    /// Returns whether the stand-in is still needed in addition to the shard's owner in this process. From this call
+    /// on, the owner keeps the stand-in's layers.
     pub fn is_needed_beside(&self, owner: &PageServer, caches: &Caches) -> bool {
         let manifest = self.server.shard().shown_manifest();
         self.held.get_or_init(|| owner.shard().use_layers(manifest.layers.iter().map(|layer| layer.id()), false));
@@ -72,12 +74,13 @@ impl StandIn {
 #[derive(Default)]
 pub(crate) struct StandIns {
     running: RwLock<BTreeMap<ShardKey, Arc<StandIn>>>,
-    /// The number of those that were ever started.
+    /// The number of stand-ins ever started.
     started: AtomicU64,
 }
 
 impl StandIns {
-    /// Starts one at the end of a manifest's layers. The log must continue them, and ends at `target` now.
+    /// Starts a stand-in at the end of a manifest's layers. The log must continue from there, and currently ends at
+    /// `target`.
     pub fn start(
         &self,
         config: PageServerConfig,

@@ -12,24 +12,25 @@ use crate::layer_map::LayerMap;
 /// Sizes of a shard's layers, in bytes as stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ShardUsage {
-    /// The layers that reading the newest state takes.
+    /// The size of the layers that are needed to read the newest state.
     pub present_bytes: u64,
-    /// All other layers.
+    /// The size of the layers that are not needed to read the newest state.
     pub history_bytes: u64,
-    /// Of both, the layers that this branch has written.
+    /// The part of `present_bytes` and `history_bytes` that this branch has written itself.
     pub own_bytes: u64,
     /// The number of layers.
     pub layers: u64,
     /// Objects that wait for deletion, or that only other branches read.
     pub garbage_objects: u64,
-    /// Everything at or below is in the layers.
+    /// The LSN up to which all records are stored in layers.
     pub durable_lsn: Lsn,
     /// The oldest LSN that can be read.
     pub horizon_lsn: Lsn,
 }
 
 impl ShardUsage {
-    /// Of a manifest and its map. A layer from before a split counts in each shard that reads it.
+    /// Computes the usage from a manifest and its layer map. A layer from before a split counts in each shard that
+    /// reads it.
     pub fn of(manifest: &Manifest, map: &LayerMap) -> ShardUsage {
         let images = map.tiling().tiles().iter().filter_map(|tile| tile.image.as_ref());
         let deltas = map.live_runs().iter().flat_map(|run| run.layers.iter().map(|layer| &**layer));

@@ -17,19 +17,19 @@ use crate::layer_map::LayerMap;
 #[derive(Clone, Debug)]
 pub struct ShardVersion {
     open: Arc<RecordBuffer>,
-    /// Oldest first.
+    /// The in-memory buffers that wait to be flushed, oldest first.
     frozen: Vec<Arc<RecordBuffer>>,
-    /// Older than these, oldest first.
+    /// The buffers spilled to local disk, oldest first. All are older than the frozen buffers.
     spilled: Vec<Arc<SpilledBuffer>>,
     layers: Arc<LayerMap>,
     /// The commit times up to the layers' durable LSN.
     times: Arc<StoredTimes>,
-    /// See [`Manifest::dropped_time_us`].
+    /// The latest time of the commits that were dropped with their history, in microseconds since 1970 UTC.
     dropped_time_us: u64,
 }
 
 impl ShardVersion {
-    /// Of a shard just attached.
+    /// Creates the state of a newly attached shard.
     pub fn new(manifest: &Manifest) -> ShardVersion {
         ShardVersion::without_buffers(manifest, LayerMap::new(manifest))
     }
@@ -55,7 +55,7 @@ impl ShardVersion {
         self.frozen.first()
     }
 
-    /// Buffers set aside on local disk, oldest first. They are to be written as layers before those in memory.
+    /// Returns the buffers spilled to local disk, oldest first. They must be flushed before the buffers in memory.
     pub(crate) fn spilled(&self) -> &[Arc<SpilledBuffer>] {
         &self.spilled
     }
@@ -69,7 +69,7 @@ impl ShardVersion {
         &self.layers
     }
 
-    /// The open buffer frozen, and a new one in its place.
+    /// Returns a version in which the open buffer is frozen and a new buffer is open.
     #[must_use]
     pub fn frozen_open(&self) -> ShardVersion {
         let mut frozen = self.frozen.clone();
@@ -78,7 +78,8 @@ impl ShardVersion {
         ShardVersion { open: Arc::new(open), frozen, ..self.clone() }
     }
 
-    /// With a buffer that was set aside in place of the oldest frozen one. `None`: that has become a layer meanwhile.
+    /// Returns a version in which a spilled buffer replaces the oldest frozen buffer. Returns `None` if that buffer has
+    /// been flushed meanwhile.
     #[must_use]
     pub(crate) fn with_spilled(&self, buffer: SpilledBuffer) -> Option<ShardVersion> {
         let (oldest, frozen) = self.frozen.split_first()?;
@@ -90,7 +91,7 @@ impl ShardVersion {
         Some(ShardVersion { frozen: frozen.to_vec(), spilled, ..self.clone() })
     }
 
-    /// With the layers of a newer manifest, and without the buffers that it makes superfluous.
+    /// Returns a version with the layers of a newer manifest, and without the buffers that those layers cover.
     #[must_use]
     pub fn with_manifest(&self, manifest: &Manifest, layers: LayerMap) -> ShardVersion {
         let mut frozen = self.frozen.clone();
@@ -103,7 +104,8 @@ impl ShardVersion {
         ShardVersion { open: self.open.clone(), frozen, spilled, ..ShardVersion::without_buffers(manifest, layers) }
     }
 
-    /// The same for a secondary, whose buffers do not end where the owner's layers do.
+    /// Returns a secondary's version with the layers of a newer manifest, and without the buffers that those layers
+    /// cover. A secondary's buffers need not end where the owner's layers do.
     #[must_use]
     pub(crate) fn with_owners_manifest(&self, manifest: &Manifest, layers: LayerMap) -> ShardVersion {
         let durable_lsn = manifest.durable_lsn;
@@ -124,7 +126,7 @@ impl ShardVersion {
         &self.times
     }
 
-    /// See [`Manifest::dropped_time_us`].
+    /// Returns the latest time of the commits that were dropped with their history, in microseconds since 1970 UTC.
     pub fn dropped_time_us(&self) -> u64 {
         self.dropped_time_us
     }

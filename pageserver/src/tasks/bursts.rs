@@ -14,7 +14,7 @@ const STOPPED_BELOW: u64 = 64;
 
 /// The growth of a shard's open buffer.
 pub(super) struct Bursts {
-    /// A smaller buffer is replayed quickly, and never due.
+    /// The minimum buffer size for a flush at the end of a burst. A smaller buffer can be replayed quickly.
     least_bytes: u64,
     measured: Instant,
     bytes: u64,

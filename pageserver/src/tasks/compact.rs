@@ -16,17 +16,18 @@ use crate::compactors::{Assignment, Handed, check};
 use crate::metrics as names;
 use crate::shard::{LayersInUse, Shard, layer_bytes};
 
-/// Which rewrite a compactor looks for. Short merges must not wait behind long ones, nor either behind images.
+/// The kind of work that a compaction task looks for. Short merges must not wait behind long merges, and no merge
+/// behind images.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Compactor {
-    /// Runs of records into one.
+    /// Merges runs of delta layers into one run.
     Merges,
-    /// Records into images; then garbage.
+    /// Creates image layers, and then collects garbage.
     Images,
 }
 
 impl Compactor {
-    /// Those of a shard. While one merge takes long, another merges what comes meanwhile.
+    /// The compaction tasks of a shard. While one task runs a long merge, a second merges newly flushed layers.
     pub const ALL: [Compactor; 3] = [Compactor::Merges, Compactor::Merges, Compactor::Images];
 }
 
@@ -152,7 +153,7 @@ fn ended(by: &'static str, outcome: &'static str) {
     metrics::counter!(names::COMPACTION_JOBS, "by" => by, "outcome" => outcome).increment(1);
 }
 
-/// A job whose worker is gone is offered once more.
+/// The number of times that a job is offered to compactors if its worker disappears.
 const OFFERED_TIMES: usize = 2;
 
 /// Runs a job on a compactor; `None` if the server must run it itself.
@@ -187,7 +188,8 @@ async fn hand_over(shard: &Arc<Shard>, job: &Job) -> Result<Option<Vec<LayerDesc
     Ok(None)
 }
 
-/// Whether layers are what the job was to make, their objects what they are said to be, and some of their pages right.
+/// Verifies a compactor's output. The layers must match the job, the objects must match their descriptors, and a sample
+/// of pages must be correct.
 async fn checked(shard: &Shard, assignment: &Assignment, layers: &[LayerDescriptor]) -> Result<(), String> {
     check(assignment, layers)?;
     let stored = shard.reader.uncached();

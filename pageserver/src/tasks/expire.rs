@@ -21,23 +21,25 @@ use crate::compaction::{
 use crate::damage::Damage;
 use crate::shard::Shard;
 
-/// The least time between two looks at the cutoff.
+/// The minimum interval between two checks of the expiry cutoff.
 const CHECK_DISTANCE: Duration = Duration::from_secs(2);
-/// A pass may copy this many bytes of unchanged pages at once.
+/// The amount of unchanged pages that an expiry pass may copy without throttling.
 const BURST_BYTES: f64 = (256 << 20) as f64;
-/// Beyond that it copies at least this many a second.
+/// The minimum copy rate of an expiry pass beyond `BURST_BYTES`.
 const MIN_BYTES_PER_SECOND: f64 = (1 << 20) as f64;
-/// It also copies the whole shard within a step, but no faster than within this time.
+/// The minimum time over which the copying of a whole shard is spread. Otherwise an expiry pass is paced to copy the
+/// shard within one step.
 const MIN_PASS: Duration = Duration::from_secs(3600);
 
-/// A token bucket for the bytes of images that passes write. With a short window they would otherwise never rest.
+/// A token bucket for the image bytes that expiry passes write. With a short retention window, passes would otherwise
+/// run continuously.
 struct Budget {
     bytes: f64,
     refilled: Instant,
 }
 
 impl Budget {
-    /// Waits until earlier jobs are paid for.
+    /// Waits until the token bucket covers the bytes that earlier jobs wrote.
     async fn wait(&mut self, shard: &Shard, bytes_per_second: f64) {
         let earned = self.refilled.elapsed().as_secs_f64() * bytes_per_second;
         self.bytes = self.bytes.max((self.bytes + earned).min(BURST_BYTES));
@@ -113,8 +115,9 @@ async fn cutoff(shard: &Shard, manifest: &Manifest, kept: Option<Kept>) -> Optio
     Some((cutoff, Duration::from_micros(retention.step_us())))
 }
 
-/// The damaged objects whose holes a pass may put into images; `None` while one was found less than a window ago. Such an image
-/// has no history below it, so a sound copy that turns up later could not repair it.
+/// Returns the damaged objects whose holes an expiry pass may carry into images. Returns `None` if any damage was found
+/// less than a retention window ago. Such an image has no history below it, so an intact copy found later could not
+/// repair it.
 async fn given_up(shard: &Arc<Shard>, step: Duration) -> Result<Option<HashSet<String>>, JobError> {
     repair(shard, false).await?;
     let mut clocks = shard.config.clock.alone();
@@ -130,7 +133,8 @@ async fn given_up(shard: &Arc<Shard>, step: Duration) -> Result<Option<HashSet<S
     Ok(lasting.map(|damage| is_old(&damage).then_some(damage.object)).collect())
 }
 
-/// Steps 2 and 3 of a pass. `cutoff` is at or below the horizon. False if it waits for the repair of damage.
+/// Creates images at `cutoff`, and then removes the records at or below it. `cutoff` must be at or below the horizon.
+/// Returns false if the pass must wait for damage to be repaired.
 async fn pass(shard: &Arc<Shard>, cutoff: Lsn, budget: &mut Budget, step: Duration) -> Result<bool, JobError> {
     if given_up(shard, step).await?.is_none() {
         return Ok(false);

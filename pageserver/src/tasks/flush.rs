@@ -19,7 +19,7 @@ use crate::ingest::spill::{SpilledBuffer, is_gone};
 use crate::metrics as names;
 use crate::shard::{Shard, layer_bytes};
 
-/// Buffers set aside that become one run: one after another, they would wait for as many merges.
+/// The number of spilled buffers that are flushed as one run. If flushed one by one, each would wait for a merge.
 const SPILLED_TOGETHER: usize = 8;
 
 /// The next buffer to flush.
@@ -65,7 +65,7 @@ impl Oldest {
         }
     }
 
-    /// Stores its commit times together with the manifest's recent ones, which the result replaces.
+    /// Stores the buffer's commit times together with the manifest's recent commit times, which the result replaces.
     async fn write_times(&self, shard: &Shard) -> Result<StoredTimes, JobError> {
         let mut commits = shard.view().times().recent.clone();
         match (self, &shard.spill) {
@@ -84,7 +84,7 @@ impl Oldest {
     }
 }
 
-/// One run of buffers that follow each other.
+/// Returns the job that writes consecutive spilled buffers as one run of layers.
 fn upload(shard: &Shard, buffers: &[Arc<SpilledBuffer>]) -> Job {
     let layers = |buffer: &Arc<SpilledBuffer>| Some(buffer.layers().to_vec()).filter(|layers| !layers.is_empty());
     Job {
@@ -100,7 +100,8 @@ fn upload(shard: &Shard, buffers: &[Arc<SpilledBuffer>]) -> Job {
     }
 }
 
-/// Whether a read may touch as many runs as are allowed, and a merge will change that.
+/// Returns whether a flush must wait, because reads may already touch the maximum number of runs and a merge will
+/// reduce it.
 fn must_wait(shard: &Shard) -> bool {
     let view = shard.view();
     let settings = &shard.config.compaction;
@@ -111,7 +112,7 @@ fn must_wait(shard: &Shard) -> bool {
     !shard.stopping() && depth >= settings.max_depth && mergeable > settings.run_places
 }
 
-/// Writes frozen buffers as layers, oldest first, and tells the log what it need not keep.
+/// Writes frozen buffers as layers, oldest first, and reports the progress to the log so that it can be trimmed.
 pub(crate) async fn flush(shard: Arc<Shard>, log: Arc<dyn LogClient>) {
     let mut changes = shard.watch_changes();
     loop {
@@ -170,7 +171,8 @@ pub(crate) async fn flush(shard: Arc<Shard>, log: Arc<dyn LogClient>) {
     }
 }
 
-/// Moves the position in an idle shard's manifest to a later run, because the log can check only a bounded number of runs.
+/// Advances the log position in an idle shard's manifest to a later run of Raft terms. The log can check only a bounded
+/// number of such runs.
 async fn renew_position(shard: &Shard, position: Option<LogPosition>) {
     let Some(position) = position.filter(|_| !shard.is_lost()) else { return };
     let stored = shard.manifest().await.log_position;
@@ -180,7 +182,7 @@ async fn renew_position(shard: &Shard, position: Option<LogPosition>) {
     }
 }
 
-/// Tells the log what it need not keep for us.
+/// Reports to the log that this shard no longer needs it below `durable_lsn`.
 pub(crate) async fn report(shard: &Shard, log: &dyn LogClient, durable_lsn: Lsn) {
     // Repeated with the next flush anyway: until then the log keeps more than it has to.
     if let Err(error) = try_report(shard, log, durable_lsn).await {
@@ -196,7 +198,7 @@ pub(crate) fn consumer_name(stream: BranchId, branch: BranchId, shard: ShardId) 
     if stream == branch { format!("pageserver/{shard}") } else { format!("pageserver/{branch}/{shard}") }
 }
 
-/// [`report`] for a caller that needs the outcome.
+/// Reports the shard's durable LSN to the log, and returns any error.
 pub(crate) async fn try_report(shard: &Shard, log: &dyn LogClient, durable_lsn: Lsn) -> Result<(), LogError> {
     let config = &shard.config;
     let (stream, _) = config.branch_history.stream_at(durable_lsn);

@@ -19,13 +19,14 @@ use crate::damage::STAGED_PREFIX;
 use crate::shard::Shard;
 use crate::shard::error::OwnerError;
 
-/// Reads that still use replaced layers get this long before the layers are deleted; later ones begin anew.
+/// The grace period for reads that still use replaced layers, before those layers are deleted. Slower reads restart.
 const DELETE_DELAY: Duration = Duration::from_secs(5);
 
-/// Why strays were not deleted; it is only logged.
+/// The reason why orphaned layers were not deleted. It is only logged.
 type SweepError = Box<dyn std::error::Error + Send + Sync>;
 
-/// Takes layers off the manifest. Those of an ancestor, or of the shard that this one was split from, are theirs to delete.
+/// Removes layers from the manifest, and lists the shard's own layers as garbage. Layers inherited from an ancestor or
+/// through a split are deleted by the shard that wrote them.
 pub(super) fn discard(manifest: &mut Manifest, gone: &HashSet<LayerId>) {
     manifest.layers.remove(gone);
     let own = gone.iter().filter(|(branch, shard, _)| (*branch, *shard) == (manifest.branch, manifest.shard));
@@ -54,7 +55,7 @@ pub(super) async fn kept(shard: &Shard) -> Option<Kept> {
     }
 }
 
-/// [`kept`] without a request. It can show only that nothing is due.
+/// Returns a recent result of [`kept`] without making a request. It may only be used to conclude that nothing is due.
 pub(super) fn kept_of_late(shard: &Shard) -> Option<Kept> {
     shard.config.descendants.as_ref()?.kept_of_late(shard.config.branch)
 }
@@ -114,7 +115,8 @@ async fn tell_horizon(shard: &Shard, horizon: Lsn) -> bool {
     }
 }
 
-/// False while a branch may still be going to begin with what would be dropped. An error: it is not known what became of it.
+/// Drops history before `intended`, and returns whether any was dropped. Nothing is dropped while a branch may still be
+/// about to inherit it. After an error the outcome is unknown.
 async fn drop_history(shard: &Shard, intended: Lsn, clocks: TwoClocks) -> Result<bool, OwnerError> {
     if needed_elsewhere(shard).await.is_none() {
         return Ok(false);
@@ -136,8 +138,8 @@ async fn drop_history(shard: &Shard, intended: Lsn, clocks: TwoClocks) -> Result
     Ok(dropped)
 }
 
-/// Deletes what the manifest calls garbage, then takes it off the manifest; also what earlier owners and lost jobs wrote and
-/// no manifest ever named.
+/// Deletes the layers that the manifest lists as garbage, and then removes them from that list. Also deletes the
+/// orphaned layers of earlier owners and lost jobs, which no manifest ever listed.
 pub(crate) async fn delete_garbage(shard: Arc<Shard>, log: Arc<dyn LogClient>) {
     let mut swept: Option<Instant> = None;
     while !shard.stopping() && !shard.is_lost() {
@@ -193,8 +195,8 @@ pub(crate) async fn delete_garbage(shard: Arc<Shard>, log: Arc<dyn LogClient>) {
     }
 }
 
-/// Layers of earlier generations that the manifest does not name were never in it and cannot get in any more: their
-/// owner's next change to the manifest would fail. Nor can those of jobs whose leases are over.
+/// Deletes orphaned layers. An unlisted layer of an earlier generation can never enter the manifest, because its
+/// owner's next update would fail. The same holds for the layers of jobs whose leases have ended.
 async fn delete_strays(shard: &Shard, log: &dyn LogClient) -> Result<(), SweepError> {
     let manifest = shard.manifest().await;
     let whose = (manifest.branch, manifest.shard);

@@ -22,14 +22,16 @@ use crate::metrics as names;
 use crate::shard::Shard;
 use crate::shard::error::OwnerError;
 
-/// After so long without log it is asked whether there is any, and after as long again it is looked for elsewhere.
+/// The time without incoming log after which the shard checks whether there is more. After the same time again, it
+/// tries another source.
 const SILENCE: Duration = Duration::from_secs(2);
-/// While the answer is that there is none and no request waits for log, the pause between two such questions doubles up to this.
-/// From then on the shard asks only when the length of its stream has changed, which the process learns for all shards at once.
+/// The maximum interval between checks for new log. The interval doubles while there is no new log and no request waits
+/// for it. At the maximum, the shard checks only when its stream's length has changed, which the process polls for all
+/// shards at once.
 const IDLE_SILENCE: Duration = Duration::from_secs(32);
 
-/// Streams that were given up for their silence. A stream that comes from a slow archive is silent on every node, and each new one
-/// repeats the download. So the wait grows until the log that was owed has been read.
+/// A record of the subscriptions that were abandoned as stalled. A subscription that reads from a slow archive stalls
+/// on every node, and each new one repeats the download. So the timeout grows until the outstanding log has been read.
 #[derive(Default)]
 struct Stalls {
     count: u32,
@@ -78,7 +80,7 @@ enum StreamBroke {
     Stalled { read_until: Lsn, end: Lsn },
 }
 
-/// Reads one stream to its end: for ever, or up to where a descendant leaves it.
+/// Reads one log stream, either forever or up to the LSN at which a descendant forks from it.
 async fn ingest_stream(shard: &Shard, log: &dyn LogClient, stalls: &mut Stalls) -> Result<(), StreamBroke> {
     // What an earlier stream left in the buffer before it broke counts.
     shard.announce_log();
@@ -192,7 +194,7 @@ async fn ingest_stream(shard: &Shard, log: &dyn LogClient, stalls: &mut Stalls) 
     }
 }
 
-/// Memory is bounded here: while frozen buffers wait to be written, the log is not read.
+/// Waits until the frozen buffers are within their size limit. The log is not read meanwhile, which bounds memory.
 async fn wait_for_room(shard: &Shard) {
     let mut changes = shard.watch_changes();
     while shard.view().frozen_bytes() > shard.config.frozen_bytes && !shard.stopping() {

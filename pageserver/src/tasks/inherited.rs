@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::shard::Shard;
 
-/// Publishes the number whenever it changes.
+/// Publishes the number of other shards' layers in this shard's manifest whenever it changes.
 pub(crate) async fn tell_inherited(shard: Arc<Shard>) {
     let config = &shard.config;
     let mut changes = shard.watch_changes();

@@ -27,7 +27,8 @@ const THROTTLED_PART_BYTES: u64 = 2 << 20;
 /// The age at which a secondary copies a layer of appended pages.
 const SETTLE: Duration = Duration::from_secs(20);
 
-/// Copies layers that are about to be named, unless they are on local disk. What fails or finds no room costs only that the store is asked later.
+/// Copies layers to local disk before they are added to the manifest, unless they are already there. If a copy fails or
+/// does not fit, later reads just use the object store.
 pub(super) async fn copy_new(shard: &Shard, layers: &[LayerDescriptor], throttle: Option<&Throttle>) {
     for layer in layers {
         let mut copied = 0;
@@ -45,7 +46,7 @@ pub(super) async fn copy_new(shard: &Shard, layers: &[LayerDescriptor], throttle
     }
 }
 
-/// Copies whatever layers the manifest names, those first that the newest state of pages is made of.
+/// Copies the manifest's layers to local disk, starting with those that the newest page versions need.
 pub(crate) async fn copy_all(shard: Arc<Shard>) {
     if shard.disk.is_none() {
         return;
@@ -115,7 +116,7 @@ async fn copy_indexes(shard: &Shard, layers: &[LayerDescriptor]) {
     }
 }
 
-/// How many of the layers are on local disk now. The first are copied first.
+/// Copies layers to local disk in order until it is full. Returns how many of them are now on local disk.
 async fn copy_until_full(shard: &Shard, layers: &[LayerDescriptor]) -> Result<usize, LayerError> {
     let mut copied = 0;
     for layer in layers.iter().take_while(|_| !shard.stopping() && !shard.is_lost()) {

@@ -39,9 +39,10 @@ const AGE_CHECK: Duration = Duration::from_millis(500);
 
 /// How often the age of history is looked at.
 const AGING: Duration = Duration::from_secs(60);
-/// Work that looks at all layers is repeated after one change for each so many layers, so its cost for a change is constant.
+/// The divisor of the layer count that gives the number of changes after which work over all layers is repeated. This
+/// keeps the amortized cost of a change constant.
 const LAYERS_PER_CHANGE: u64 = 256;
-/// After fewer changes it is repeated this much later.
+/// The delay after which work over all layers is repeated, even if there were only a few changes.
 const REVIEW_WITHIN: Duration = Duration::from_secs(10);
 
 /// Waits until work that looks at all layers is due again; it began when `changes` had the value `seen`.
@@ -59,7 +60,7 @@ async fn next_review(shard: &Shard, changes: &mut watch::Receiver<u64>, seen: u6
     }
 }
 
-/// Work that failed, for the log line and the pause before the next trial.
+/// Logs the failure of background work, and pauses before the next attempt.
 pub(crate) async fn after_failure(shard: &Shard, work: &'static str, error: &(dyn std::fmt::Display + Sync)) {
     tracing::warn!(branch = %shard.config.branch, work, %error, "a page server background task failed; retrying");
     metrics::counter!(names::BACKGROUND_FAILURES, "work" => work).increment(1);

@@ -19,7 +19,7 @@ use crate::compaction::{JobError, apart, fill_holes, remake_image, run_job};
 use crate::damage::Damage;
 use crate::shard::Shard;
 
-/// Between two attempts to repair damage that lasts. Each reads the damaged layers.
+/// The interval between attempts to repair lasting damage. Each attempt reads the damaged layers.
 const RETRY_EVERY: Duration = Duration::from_secs(600);
 
 /// Repairs whenever a layer is suspected, and now and then while damage lasts.
@@ -80,7 +80,8 @@ pub(crate) async fn repair(shard: &Arc<Shard>, mut retries: bool) -> Result<(), 
     }
 }
 
-/// Whether something was repaired. An error means that the layer could not be inspected.
+/// Inspects and repairs one layer, and returns whether anything was repaired. An error means that the layer could not
+/// be inspected.
 async fn repair_layer(shard: &Arc<Shard>, layer: &LayerDescriptor) -> Result<bool, LayerError> {
     let _in_use = shard.use_layers([layer.id()].into_iter(), false);
     let mut found = match shard.reader.inspect(layer).await {
@@ -199,7 +200,7 @@ async fn replace(
     Ok(is_replaced)
 }
 
-/// Those of some new layers that have holes, with these.
+/// Returns the given new layers that have holes, each with its holes.
 pub(super) async fn holes_of(
     shard: &Shard,
     layers: &[LayerDescriptor],

@@ -7,10 +7,10 @@ use crate::damage::ScrubPosition;
 use crate::damage::scrub::{ScrubReport, check_shard};
 use crate::shard::Shard;
 
-/// Longest wait before a check that failed goes on.
+/// The maximum wait before a failed scrub resumes.
 const AFTER_FAILURE: Duration = Duration::from_secs(60);
 
-/// Checks, waits, and begins anew.
+/// Scrubs the shard repeatedly, with a pause between passes.
 pub(crate) async fn scrub_again_and_again(shard: Arc<Shard>) {
     let config = &shard.config;
     // A shard without a directory has no record.

@@ -11,15 +11,16 @@ use crate::ingest::buffer::RecordBuffer;
 use crate::ingest::spill::{Room, Spill};
 use crate::shard::Shard;
 
-/// So long is looked for what hot pages were before a buffer: most of it is at hand, and what is not may be away.
+/// The time limit for reading the versions of hot pages from before a buffer. Most are available locally, and the
+/// others may be unreachable.
 const IMAGES_TIME: Duration = Duration::from_secs(2);
-/// Room is given back by other shards, too.
+/// The interval between checks for free spill space, which other shards may release too.
 const ROOM_CHECK: Duration = Duration::from_secs(1);
-/// After a failure of the local disk: it is full, and will be for a while.
+/// The factor on the retry pause after a failure of the local disk, which is likely to stay full for a while.
 const DISK_PAUSES: u32 = 10;
 
-/// Sets the oldest buffers in memory aside whenever the object store fails and there are too many of them, and the
-/// following ones until all are in the object store: they cannot come before those.
+/// Spills the oldest in-memory buffers when the object store is failing and there are too many. Later buffers are
+/// spilled too until all are in the object store, because they cannot be flushed before the older buffers.
 pub(crate) async fn spill(shard: Arc<Shard>) {
     let Some(spill) = &shard.spill else { return };
     let mut changes = shard.watch_changes();
@@ -53,7 +54,7 @@ pub(crate) async fn spill(shard: Arc<Shard>) {
     }
 }
 
-/// The buffer to be set aside now.
+/// Returns the buffer that should be spilled now.
 fn due(shard: &Shard) -> Option<Arc<RecordBuffer>> {
     let view = shard.view();
     let goes_on = shard.store_fails() || !view.spilled().is_empty();

@@ -13,13 +13,15 @@ use parking_lot::Mutex;
 use socket2::{SockRef, Socket};
 use tokio::net::TcpStream;
 
-/// The connections of one port that have not been admitted. It must be well below a log node's limit on framed connections.
+/// The maximum number of unauthenticated connections on one port. It must be well below a log node's limit on framed
+/// connections.
 pub const MAX_WAITING: usize = if cfg!(test) { 8 } else { 256 };
 
 /// A second descriptor of a connection's socket, until the connection is admitted. It can end the connection whichever task serves it.
 type Handle = Mutex<Option<Socket>>;
 
-/// The place of one connection among the waiting ones. Clones share it, and the connection stays open while one exists.
+/// A connection's entry in the list of unauthenticated connections. Clones share the entry, and the connection stays
+/// open while any clone exists.
 #[derive(Clone)]
 pub struct Admission(Arc<Handle>);
 

@@ -23,7 +23,7 @@ use crate::tls::{HANDSHAKE, Protocol, TierStream, Tls};
 pub const FRAMES_MARKER: u8 = 0xA1;
 /// Limit for a connection's first byte and its TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
-/// After an accept that failed: descriptors may have run out.
+/// The pause after a failed accept, because file descriptors may have run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Connections for [`serve_calls`].
@@ -95,7 +95,8 @@ pub fn sorted(
     ReceiverStream::new(sorted)
 }
 
-/// Which protocol a connection speaks, by its first byte. With TLS, only encrypted ones are taken.
+/// Determines a connection's protocol from its first byte. If TLS is configured, only encrypted connections are
+/// accepted.
 async fn look_at(stream: TcpStream, tls: Option<&Tls>) -> Result<(TierStream, Protocol)> {
     let mut first = [0];
     if stream.peek(&mut first).await? == 0 {

@@ -27,9 +27,10 @@ use crate::admission::Admission;
 use crate::tls::{Protocol, Tls};
 use crate::versions::{Parties, SERVICE_VERSIONS, Versions};
 
-/// Takes any bytes, as the names of headers that end like this do.
+/// The gRPC header that carries the secret. The suffix `-bin` allows arbitrary bytes.
 const HEADER: &str = "cluster-secret-bin";
-/// The oldest and the newest of [`SERVICE_VERSIONS`], `1-1`. Without it, the client is older than the header.
+/// The gRPC header with the oldest and newest of [`SERVICE_VERSIONS`], such as `1-1`. A client that omits the header
+/// predates it.
 const VERSIONS_HEADER: &str = "service-versions";
 const SERVICE_AND_CALLER: Parties<'_> =
     Parties { own: "the server", other: "the caller", protocol: "protocol between tiers" };
@@ -40,15 +41,16 @@ static OWN_VERSIONS: LazyLock<MetadataValue<Ascii>> =
 /// The error for a wrong or missing secret.
 pub const MISMATCH: &str = "the cluster's secret does not match: all its processes need the same --cluster-token-file";
 
-/// See the module. The default one is empty: for clusters whose addresses are all on loopback.
+/// The secret that the processes of a cluster share. The default is empty, for clusters that use only loopback
+/// addresses.
 #[derive(Clone, Default)]
 pub struct Secret {
-    /// Shared by all clones.
+    /// The accepted tokens, shared by all clones.
     tokens: Arc<RwLock<Vec<Arc<str>>>>,
     tls: Option<Tls>,
 }
 
-/// Without the secret: it must not get into logs.
+/// Omits the secret, which must not appear in logs.
 impl fmt::Debug for Secret {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(if self.is_empty() { "none" } else { "hidden" })
@@ -63,19 +65,20 @@ impl Secret {
         secret
     }
 
-    /// Replaces the tokens of this secret and of all its clones. The first is shown, and all are accepted. Connections and streams
-    /// that are open stay so.
+    /// Replaces the tokens of this secret and of all its clones. The first token is presented to peers, and all are
+    /// accepted. Open connections and streams stay open.
     pub fn replace(&self, tokens: &[impl AsRef<str>]) {
         *self.tokens.write() =
             tokens.iter().map(AsRef::as_ref).filter(|token| !token.is_empty()).map(Arc::from).collect();
     }
 
-    /// The accepted tokens in clear text, the shown one first. They must not get into logs.
+    /// Returns the accepted tokens in clear text, starting with the token that is presented to peers. They must not
+    /// appear in logs.
     pub fn tokens(&self) -> Vec<Arc<str>> {
         self.tokens.read().clone()
     }
 
-    /// The same for processes that encrypt what they say to each other.
+    /// Adds the TLS settings with which the processes encrypt their connections.
     pub fn with_tls(self, tls: Tls) -> Secret {
         Secret { tls: Some(tls), ..self }
     }
@@ -85,7 +88,7 @@ impl Secret {
         self.tls.as_ref()
     }
 
-    /// Calls to `endpoint`; connects when first used, and again after each failure.
+    /// Returns a gRPC channel to `endpoint`. It connects on first use, and reconnects after each failure.
     pub fn channel(&self, endpoint: &Endpoint) -> Channel {
         let Some(tls) = self.tls.clone() else { return endpoint.connect_lazy() };
         let connector = tower::service_fn(move |uri: Uri| {
@@ -100,18 +103,18 @@ impl Secret {
         endpoint.connect_with_connector_lazy(connector)
     }
 
-    /// Whether there is none.
+    /// Returns whether no secret is set.
     pub fn is_empty(&self) -> bool {
         self.tokens.read().is_empty()
     }
 
-    /// The token that is shown now, in clear text. It must not get into logs.
+    /// Returns the token that is currently presented to peers, in clear text. It must not appear in logs.
     pub fn text(&self) -> Arc<str> {
         self.tokens.read().first().cloned().unwrap_or_default()
     }
 
-    /// Compares in a time that does not depend on where the texts differ. Without a secret of its own, a process takes
-    /// whatever is shown: its cluster may be getting one just now.
+    /// Returns whether `shown` is an accepted token. The comparison time does not depend on where the texts differ. A
+    /// process without a secret accepts anything, because its cluster may be introducing a secret.
     pub fn accepts(&self, shown: &[u8]) -> bool {
         let is_shown = |token: &Arc<str>| {
             let differences = shown.iter().zip(token.as_bytes()).fold(0, |seen, (a, b)| seen | (a ^ b));
@@ -121,12 +124,12 @@ impl Secret {
         tokens.is_empty() || tokens.iter().any(is_shown)
     }
 
-    /// A channel whose calls show the secret.
+    /// Wraps a channel so that its calls present the secret.
     pub fn shown_by<T>(&self, channel: T) -> InterceptedService<T, SecretSender> {
         InterceptedService::new(channel, SecretSender(self.clone()))
     }
 
-    /// A service that refuses calls which do not show it.
+    /// Wraps a service so that it rejects calls that do not present the secret.
     pub fn asked_by<T>(&self, service: T) -> InterceptedService<T, SecretVerifier> {
         InterceptedService::new(service, SecretVerifier(self.clone()))
     }

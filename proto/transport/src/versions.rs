@@ -9,13 +9,14 @@ use std::fmt;
 /// The versions of a protocol that a program speaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Versions {
-    /// The version that it writes, and the newest that it reads.
+    /// The version that the program writes, which is also the newest version that it reads.
     pub newest: u32,
-    /// The oldest that it reads.
+    /// The oldest version that the program reads.
     pub lowest: u32,
 }
 
-/// Between the clients and the servers of all gRPC services: pages, compaction jobs, query fragments and the log.
+/// The protocol versions between the clients and servers of all gRPC services: pages, compaction jobs, query fragments
+/// and the log.
 pub const SERVICE_VERSIONS: Versions = Versions { newest: 1, lowest: 1 };
 /// The version of a peer that names none: it predates this handshake.
 const UNTOLD: u32 = 1;
@@ -32,7 +33,7 @@ pub struct Parties<'a> {
 }
 
 impl Versions {
-    /// As they were told; zero: not at all.
+    /// Returns the versions that a peer has announced. Zero means that it announced none.
     pub fn told(newest: u32, lowest: u32) -> Versions {
         let told = |version: u32| if version == 0 { UNTOLD } else { version };
         Versions { newest: told(newest), lowest: told(lowest) }
@@ -44,7 +45,8 @@ impl Versions {
         Some(Versions::told(newest.parse().ok()?, lowest.parse().ok()?))
     }
 
-    /// Whether the two can talk; else which versions each speaks, and which of them is to be upgraded.
+    /// Checks that the two sides have a version in common. The error lists the versions of each side, and says which
+    /// side must be upgraded.
     pub fn check(self, other: Versions, parties: Parties<'_>) -> Result<(), String> {
         if other.newest >= self.lowest && other.lowest <= self.newest {
             return Ok(());

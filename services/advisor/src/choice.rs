@@ -18,26 +18,27 @@ use crate::hypothetical::{columns_of, index_size};
 use crate::queries::{Analysis, Outcome, STATEMENT_COST};
 use crate::workload::Workload;
 
-/// The indexes that are recommended at once.
+/// The maximum number of indexes that are recommended at once.
 const MAX_INDEXES: usize = 64;
-/// The rounds of adding and removing.
+/// The maximum number of rounds in which the search adds and removes indexes.
 const MAX_ROUNDS: usize = 3;
 /// The time of writing or removing one entry of an index.
 const ENTRY_WRITE_MS: f64 = 0.002;
-/// An index must save this share of the time that the queries with candidates still take.
+/// The minimum saving of an index, as a fraction of the remaining time of the queries that have candidate indexes.
 const MIN_GAIN_SHARE: f64 = 0.001;
-/// A change of a query's cost counts from this share on, and from the cost of some hundred rows.
+/// The smallest relative change of a query's cost that is significant. The change must also reach `MIN_CHANGE`, the
+/// cost of a few hundred rows.
 const MIN_CHANGE_SHARE: f64 = 0.1;
 const MIN_CHANGE: f64 = 5.0;
 
 /// The indexes that are worth creating.
 #[derive(Clone, Debug, Default)]
 pub struct Advice {
-    /// By descending gain.
+    /// The recommended indexes, by descending gain.
     pub missing: Vec<MissingIndex>,
     /// The statements that were planned.
     pub statements: usize,
-    /// Those that could not be planned.
+    /// The number of statements that could not be planned.
     pub skipped: usize,
 }
 
@@ -46,21 +47,23 @@ pub struct Advice {
 pub struct MissingIndex {
     /// The OID of its table.
     pub table: Oid,
-    /// The schema of that.
+    /// The schema of the table.
     pub schema: String,
-    /// The name of that.
+    /// The name of the table.
     pub table_name: String,
-    /// CREATE INDEX. An expression in it may have a literal or a parameter's value of a statement.
+    /// The CREATE INDEX statement. Its expressions may contain a literal or a parameter value from a recorded
+    /// statement.
     pub definition: StatementText,
-    /// The estimated time that it saves if all recommended indexes are built. Those of one plan share its gain equally.
+    /// The estimated time that the index saves if all recommended indexes are built. The indexes of one plan share that
+    /// plan's gain equally.
     pub gain_ms: f64,
-    /// That as a share of the workload's time.
+    /// The gain as a fraction of the workload's time.
     pub gain_share: f64,
-    /// The estimated time that it adds to writes.
+    /// The estimated time that the index adds to writes.
     pub write_ms: f64,
     /// The estimated size.
     pub bytes: u64,
-    /// By descending gain.
+    /// The statements whose plans would use the index, by descending gain.
     pub statements: Vec<HelpedStatement>,
 }
 
@@ -71,22 +74,22 @@ pub struct HelpedStatement {
     pub id: i64,
     /// Its text, as `pg_stat_statements` has it.
     pub text: StatementText,
-    /// Its executions.
+    /// The number of executions.
     pub calls: i64,
-    /// Its part of the index's gain.
+    /// The statement's part of the index's gain.
     pub gain_ms: f64,
 }
 
-/// Positions in [`Analysis::proposals`].
+/// A set of proposed indexes, as positions in `Analysis::proposals`.
 type Indexes = BTreeSet<usize>;
 
 struct Search<'a> {
     analysis: &'a Analysis<'a>,
-    /// For each query, the shortlisted proposals that begin like one of its own.
+    /// For each query, the shortlisted indexes that begin like one of the query's own candidates.
     relevant: Vec<Indexes>,
     /// The size of each shortlisted proposal, and the time that it adds to writes.
     prices: BTreeMap<usize, (IndexSize, f64)>,
-    /// By query and relevant indexes. `None`: planning has failed.
+    /// The cached planning outcomes, by query and relevant indexes. `None` means that planning failed.
     known: HashMap<(usize, Vec<usize>), Option<Outcome>>,
 }
 
@@ -118,7 +121,8 @@ fn begins_like(one: &Candidate, other: &Candidate) -> bool {
 }
 
 impl<'a> Search<'a> {
-    /// The search, and its moves: for each query its best and second best indexes, together, alone, and cut to their first keys.
+    /// Creates the search, and returns it with its moves, which are sets of indexes to try. For each query, these are
+    /// its best and its second best indexes: together, one by one, and shortened to their leading keys.
     fn new(analysis: &'a Analysis<'a>) -> Result<(Self, Vec<Indexes>)> {
         let candidate = |at: usize| &analysis.proposals[at].candidate;
         let mut moves = BTreeSet::new();
@@ -168,7 +172,8 @@ impl<'a> Search<'a> {
         Ok(costs.map_or(0.0, |(before, after)| saving(before, after)) * self.analysis.queries[query].ms_per_unit)
     }
 
-    /// The gain of adding indexes to `chosen`, less their writes, for each index that is new.
+    /// Returns the net gain of adding `more` to `chosen`, divided by the number of new indexes. The time that they add
+    /// to writes is subtracted.
     fn gain_ms(&mut self, chosen: &Indexes, more: &Indexes) -> Result<f64> {
         alluvium_base::supervision::poll()?;
         let new = more - chosen;
@@ -213,7 +218,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Removes the indexes that do not pay beside the others, the largest first.
+    /// Removes the indexes whose gain is too small given the others, the largest first.
     fn remove_needless(&mut self, chosen: &mut Indexes) -> Result<()> {
         let mut by_size: Vec<usize> = chosen.iter().copied().collect();
         by_size.sort_by_key(|at| std::cmp::Reverse(self.prices[at].0.bytes));

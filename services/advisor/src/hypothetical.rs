@@ -42,10 +42,11 @@ const DESCRIBED: &[&str] = &[
 /// The hypothetical and the hidden indexes of a session.
 #[derive(Clone, Default)]
 pub(crate) struct Hypothetical {
-    /// Each is followed by its parts, with the tables as they were at its creation.
+    /// The hypothetical indexes, each followed by the indexes of its partitions. The table definitions date from the
+    /// index's creation.
     indexes: Vec<Arc<[TableIndex]>>,
     hidden: Vec<Oid>,
-    /// The position in [`OIDS`] at which the search for a free one begins.
+    /// The position in `OIDS` at which the search for a free OID begins.
     next: u32,
 }
 
@@ -76,7 +77,8 @@ pub(crate) fn columns_of(index: &Index) -> impl Iterator<Item = usize> {
     keys.chain(index.include.iter().copied()).chain(index.definitions().flat_map(|definition| definition.columns()))
 }
 
-/// An index with its table as it is now, unless that has changed below it.
+/// Pairs a hypothetical index with the current definition of its table. Returns `None` if the table or a function of
+/// the index is gone, or one of the index's columns has changed.
 fn current(defined: &TableIndex, catalog: &Catalog) -> Option<TableIndex> {
     let table = catalog.table(defined.table.oid)?;
     let index = defined.index.as_ref()?;
@@ -98,13 +100,13 @@ impl Hypothetical {
         self.indexes.iter().find(|parts| parts[0].oid() == oid).map(|parts| &**parts)
     }
 
-    /// An index and those of its parts that are current.
+    /// Returns a hypothetical index together with those of its partition indexes that are still valid.
     fn current(&self, oid: Oid, catalog: &Catalog) -> Option<Vec<TableIndex>> {
         let parts = self.find(oid).filter(|parts| current(&parts[0], catalog).is_some())?;
         Some(parts.iter().filter_map(|part| current(part, catalog)).collect())
     }
 
-    /// 54000 if all are taken.
+    /// Returns an unused OID for a hypothetical index. Fails with 54000 if all are taken.
     fn free_oid(&mut self) -> Result<Oid> {
         let count = OIDS.end - OIDS.start;
         let mut oids = (0..count).map(|step| OIDS.start + (self.next + step) % count);
@@ -247,7 +249,7 @@ fn list_hypothetical(runner: &Runner, catalog: &Catalog, eval: &EvalContext) -> 
     indexes.iter().filter_map(|parts| current(&parts[0], catalog)).map(row).collect()
 }
 
-/// False if the OID is not that of an index, or is hidden already.
+/// Hides an index from EXPLAIN. Returns false if the OID does not belong to an index, or the index is already hidden.
 fn hide(runner: &Runner, oid: Oid, catalog: &Catalog) -> Result<bool> {
     if let Some(found) = catalog.index_by_oid(oid) {
         require_readable(&found.table, runner.context.role(), catalog)?;
@@ -278,7 +280,8 @@ pub(crate) fn index_size(runner: &Runner, parts: &[TableIndex], catalog: &Arc<Ca
     Ok(sum)
 }
 
-/// The lines of EXPLAIN with the session's hypothetical and hidden indexes; `None` if it has none, or they do not count.
+/// Returns the lines of EXPLAIN with the session's hypothetical and hidden indexes. Returns `None` if the session has
+/// none, or they do not apply, as in EXPLAIN ANALYZE.
 fn explain_hypothetical(
     runner: &Runner,
     state: &Hypothetical,

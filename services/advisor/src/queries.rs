@@ -22,21 +22,24 @@ use hashbrown::HashMap;
 use crate::hypothetical::create_index_of;
 use crate::workload::{RecordedStatement, TextSample, Workload};
 
-/// The cost of a statement besides its plan, and that of writing a row, in the planner's units.
+/// The fixed cost of a statement besides its plan, in the planner's units. `ROW_WRITE_COST` is the cost of writing a
+/// row.
 pub(crate) const STATEMENT_COST: f64 = 3.0;
 const ROW_WRITE_COST: f64 = 1.0;
-/// The foreign keys that are followed from one statement.
+/// The maximum number of foreign keys that are followed from one statement.
 const MAX_FOREIGN_KEYS: usize = 16;
-/// The candidates of a workload. Their OIDs are their positions plus one, and so below those of real indexes.
+/// The maximum number of candidate indexes for a workload. A candidate's OID is its position plus one, and so is below
+/// the OIDs of real indexes.
 const MAX_PROPOSALS: usize = 4096;
 
-/// The beginnings of the SQLSTATEs that say nothing about a statement: of connections, resources, shutdowns, I/O and damage.
+/// The SQLSTATE prefixes of errors that say nothing about a statement: connection failures, lack of resources,
+/// shutdowns, I/O errors and corruption.
 const ENVIRONMENT_ERRORS: [&str; 5] = ["08", "53", "57", "58", "XX001"];
 
 /// A sample that can be planned.
 pub(crate) struct BoundSample {
     pub bound: Bound,
-    /// `None`: the generic plan counts.
+    /// The parameter values. With `None`, the generic plan is used.
     values: Option<Vec<Datum>>,
     settings: Vec<(String, String)>,
 }
@@ -48,9 +51,9 @@ pub(crate) struct Query {
     pub is_of_foreign_key: bool,
     role: Oid,
     pub samples: Vec<BoundSample>,
-    /// The recorded time that one unit of its cost stands for.
+    /// The recorded time that corresponds to one unit of the query's cost.
     pub ms_per_unit: f64,
-    /// Its candidates, by position in [`Analysis::proposals`].
+    /// The query's candidate indexes, as positions in `Analysis::proposals`.
     pub proposals: Vec<usize>,
 }
 
@@ -67,23 +70,24 @@ pub(crate) struct Proposal {
 #[derive(Clone, Default)]
 pub(crate) struct Outcome {
     pub cost: f64,
-    /// The proposals that its plans use.
+    /// The proposed indexes that the query's plans use.
     pub used: Vec<usize>,
     writes: Vec<Write>,
 }
 
-/// See the module.
+/// The statements of a workload, each bound as its own role, and the indexes that are proposed for them.
 pub(crate) struct Analysis<'a> {
     pub runner: &'a Runner,
-    /// All plans and descriptors are of this one.
+    /// The catalog on which all plans and descriptors of the analysis are based.
     pub catalog: Arc<Catalog>,
     pub queries: Vec<Query>,
     pub proposals: Vec<Proposal>,
-    /// The changes of all executions. A statement that has run once is taken for a load, and left out.
+    /// The data changes of all executions. A statement that has run only once is assumed to be a data load, and is left
+    /// out.
     pub writes: Vec<Write>,
     /// The statements that can no longer be planned: their objects or privileges are gone.
     pub skipped: usize,
-    /// `None` for a candidate that CREATE INDEX refuses.
+    /// The position of each candidate among the proposals, or `None` if CREATE INDEX refuses the candidate.
     positions: HashMap<Candidate, Option<usize>>,
 }
 

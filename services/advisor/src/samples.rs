@@ -13,13 +13,14 @@ use parking_lot::Mutex;
 
 use crate::service::AdvisorService;
 
-/// The samples of one statement.
+/// The maximum number of samples of one statement.
 pub(crate) const MAX_SAMPLES: usize = EARLY_EXECUTIONS;
-/// The bytes of one sample. A larger one loses its values, and is left out if that is not enough.
+/// The maximum size of one sample. A larger sample loses its values, and is discarded if it is still too large.
 const MAX_SAMPLE_BYTES: usize = 16 << 10;
 /// Parts with locks of their own.
 const SHARDS: usize = 16;
-/// The bytes of each. Beyond them, half is forgotten: the quickest statements of the roles that have the most.
+/// The size limit of a shard. Beyond it, half of the contents is evicted, starting with the fastest statements of the
+/// roles that hold the most.
 const MAX_SHARD_BYTES: usize = 512 << 10;
 /// The age at which a sample gives way to a new one.
 const REPLACED_AFTER_US: i64 = 60_000_000;
@@ -32,9 +33,9 @@ pub(crate) struct Sample {
     /// The statement with its literals, or the PREPARE that has made it.
     pub text: StatementText,
     pub types: Vec<DataType>,
-    /// `None` if they were too large.
+    /// The parameter values, or `None` if they were too large.
     pub values: Option<Arc<[Datum]>>,
-    /// See [`alluvium_settings::Settings::for_replay`].
+    /// The settings that another session needs to interpret the statement in the same way, from `Settings::for_replay`.
     pub settings: Vec<(String, String)>,
     taken_us: i64,
     spent_us: i64,
@@ -47,7 +48,7 @@ pub(crate) struct Samples([Mutex<Shard>; SHARDS]);
 
 #[derive(Default)]
 struct Shard {
-    /// The oldest first.
+    /// The samples of each statement, oldest first.
     statements: HashMap<Key, Vec<Arc<Sample>>>,
     bytes: usize,
 }
@@ -83,7 +84,7 @@ impl Samples {
         }
     }
 
-    /// Those of one statement.
+    /// Returns the samples of one statement.
     pub(crate) fn of(&self, key: Key) -> Vec<Arc<Sample>> {
         self.shard(key).lock().statements.get(&key).cloned().unwrap_or_default()
     }

@@ -13,22 +13,22 @@ use alluvium_storage::page::PAGE_SIZE_BYTES;
 
 use crate::workload::Workload;
 
-/// An index that could be dropped. That of a partitioned table stands for its parts.
+/// An index that could be dropped. An index of a partitioned table also stands for the indexes of the partitions.
 #[derive(Clone, Debug)]
 pub struct UnneededIndex {
     /// Its OID.
     pub oid: Oid,
-    /// The schema of its table.
+    /// The schema of the table.
     pub schema: String,
-    /// The name of its table.
+    /// The name of the table.
     pub table_name: String,
     /// Its name.
     pub name: String,
     /// The name of an index that answers the same searches; `None` if it is listed because it is unused.
     pub covered_by: Option<String>,
-    /// Its scans.
+    /// The number of scans of the index.
     pub scans: u64,
-    /// Its estimated size.
+    /// The estimated size of the index.
     pub bytes: u64,
 }
 
@@ -78,7 +78,7 @@ pub(crate) fn unneeded_indexes(runner: &Runner, workload: &Workload) -> Result<V
     Ok(found)
 }
 
-/// The indexes that hold the entries of one: its parts, or else itself.
+/// Returns the indexes that store the entries of `index`: the indexes of its partitions, or else `index` itself.
 fn parts<'a>(table: &'a Table, index: &Index, catalog: &'a Catalog) -> Vec<&'a Arc<Index>> {
     let own = |leaf: &'a Table| match leaf.oid == table.oid {
         true => leaf.index(index.oid),
@@ -87,7 +87,7 @@ fn parts<'a>(table: &'a Table, index: &Index, catalog: &'a Catalog) -> Vec<&'a A
     catalog.sampled_tables(table).into_iter().filter_map(own).collect()
 }
 
-/// Whether DROP INDEX would remove it, and change no answer.
+/// Returns whether DROP INDEX would remove the index without changing any result.
 fn is_optional(found: &TableIndex) -> bool {
     found.index.as_ref().is_some_and(|index| {
         let enforces = index.unique || index.constraint || index.primary || index.is_exclusion();
@@ -95,7 +95,8 @@ fn is_optional(found: &TableIndex) -> bool {
     })
 }
 
-/// Of two that cover each other, the one that must stay or the older makes the other redundant.
+/// Returns whether `cover` makes `index` redundant. If two indexes cover each other, the one that must stay is kept, or
+/// else the older one.
 fn makes_redundant(cover: &TableIndex, index: &TableIndex) -> bool {
     covers(cover, index) && (!covers(index, cover) || !is_optional(cover) || cover.oid() < index.oid())
 }

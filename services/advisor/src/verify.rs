@@ -33,12 +33,14 @@ const ANALYSIS_TIMEOUT_US: i64 = 100_000_000;
 const BUILD_TIMEOUT_US: i64 = 3_600_000_000;
 /// The time for all runs of one sample.
 const SAMPLE_TIMEOUT_US: i64 = 30_000_000;
-/// The statements that are replayed: those with the greatest estimated gain.
+/// The maximum number of statements that are replayed. Those with the greatest estimated gain are chosen.
 const MAX_REPLAYED: usize = 20;
-/// A sample runs twice, and then until it has taken this long or has run so often.
+/// The measuring time of a sample. A sample runs twice, and then again until it has taken this long or has run
+/// `MAX_RUNS` times.
 const MEASURED_US: i64 = 100_000;
 const MAX_RUNS: usize = 10;
-/// The pauses in which columnar copies may be built: their length, and their number for one sample and for all.
+/// The length of one pause in which columnar copies may be built. `MAX_SAMPLE_PAUSES` limits the pauses of one sample,
+/// and `MAX_PAUSES` those of all samples.
 const PAUSE: Duration = Duration::from_millis(100);
 const MAX_SAMPLE_PAUSES: u32 = 50;
 const MAX_PAUSES: u32 = 300;
@@ -46,7 +48,7 @@ const MAX_PAUSES: u32 = 300;
 const STEP_PAUSE: Duration = Duration::from_micros(200);
 const MAX_STEP_PAUSES: usize = 500;
 
-/// One execution of a statement: the mean of its samples' quickest runs.
+/// The cost of one execution of a statement: the mean over the fastest run of each sample.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Measurement {
     /// The CPU time of all threads, given [`Advisor::with_thread_clock`]. Otherwise the elapsed time without the waits for pages.
@@ -62,16 +64,16 @@ pub struct VerifiedStatement {
     pub id: i64,
     /// Its text, as `pg_stat_statements` has it.
     pub text: StatementText,
-    /// Its recorded executions.
+    /// The number of recorded executions.
     pub calls: i64,
-    /// Without and with the indexes, or the reason why it was not measured.
+    /// The measurements without and with the indexes, or the reason why the statement was not measured.
     pub measured: std::result::Result<(Measurement, Measurement), String>,
 }
 
 /// The result of [`Advisor::verify`].
 #[derive(Clone, Debug, Default)]
 pub struct Verification {
-    /// By descending estimated gain.
+    /// The statements that the indexes are expected to help, by descending estimated gain.
     pub statements: Vec<VerifiedStatement>,
     /// The time of the builds.
     pub build_ms: f64,
@@ -90,19 +92,19 @@ pub struct Advisor {
 }
 
 impl Advisor {
-    /// 3D000 for an unknown database. May wait for pages.
+    /// Creates the advisor of a database. Fails with 3D000 for an unknown database. May wait for pages.
     pub fn new(server: Arc<Server>, database: &str) -> Result<Self> {
         let database = server.database_oid(database)?;
         let (running, is_stopped, pauses) = Default::default();
         Ok(Self { server, database, running, is_stopped, pauses, thread_cpu_us: None })
     }
 
-    /// The same with a clock of the calling thread's CPU time, which other work on the machine does not advance.
+    /// Sets a clock that reads the calling thread's CPU time, which other work on the machine does not advance.
     pub fn with_thread_clock(self, thread_cpu_us: fn() -> i64) -> Self {
         Self { thread_cpu_us: Some(thread_cpu_us), ..self }
     }
 
-    /// Ends a step that is beyond its time.
+    /// Interrupts a step that has exceeded its timeout.
     pub fn supervise(&self) {
         if let Some((interrupt, until_us)) = &*self.running.lock()
             && (self.is_stopped.load(Ordering::SeqCst) || (self.server.clock)() > *until_us)
@@ -191,7 +193,7 @@ impl Advisor {
         )
     }
 
-    /// Event triggers do not fire. The definition calls only built-in functions.
+    /// Builds an index without firing event triggers. The definition calls only built-in functions.
     fn build(&self, definition: &str) -> Result<()> {
         let built = self.in_session(BOOTSTRAP_ROLE_OID, BUILD_TIMEOUT_US, |session| {
             let parsed = parse_sample(definition)?;

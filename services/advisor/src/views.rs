@@ -18,7 +18,7 @@ fn visible_workload(runner: &Runner) -> Result<Workload> {
     workload_of(&runner.context.server, &catalog, |role| sees_all || catalog.acts_as(reader, role))
 }
 
-/// The part of those statements that it may see.
+/// Returns how much of the text of recorded statements the current role may see.
 fn disclosure(runner: &Runner) -> Result<Disclosure> {
     Ok(Disclosure::to_role(runner.context.catalog()?.is_superuser(runner.context.role())))
 }
@@ -63,7 +63,7 @@ pub(crate) fn unneeded_rows(runner: &Runner) -> Result<Vec<Row>> {
     Ok(unneeded_indexes(runner, &workload)?.into_iter().map(row).collect())
 }
 
-/// Parameters and settings are shown with the literals, or not at all.
+/// Returns one row for each visible sample. Parameter values and settings are shown only if literals may be shown.
 pub(crate) fn sample_rows(runner: &Runner) -> Result<Vec<Row>> {
     let disclosure = disclosure(runner)?;
     let shows_values = disclosure == Disclosure::Whole;

@@ -15,13 +15,13 @@ use serde::{Deserialize, Serialize};
 use crate::samples::{MAX_SAMPLES, Sample};
 use crate::service::AdvisorService;
 
-/// The statements of a workload: those that have taken the most time.
+/// The maximum number of statements in a workload. Those that have taken the most time are kept.
 const MAX_STATEMENTS: usize = 300;
 
 /// The use of one database on one or more computes. It holds values of statements, so it must not be shown or logged.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Workload {
-    /// By descending time.
+    /// The recorded statements, by descending time.
     pub(crate) statements: Vec<RecordedStatement>,
     /// The scans of each index that has any.
     pub(crate) scans: BTreeMap<Oid, u64>,
@@ -34,13 +34,13 @@ pub struct Workload {
 pub(crate) struct RecordedStatement {
     pub role: Oid,
     pub id: i64,
-    /// As `pg_stat_statements` has it.
+    /// The statement's text, as `pg_stat_statements` shows it.
     #[serde(with = "whole_text")]
     pub text: StatementText,
     pub calls: i64,
     pub rows: i64,
     pub total_us: i64,
-    /// At least one, and no two alike.
+    /// The sampled executions. There is at least one, and they are distinct.
     pub samples: Vec<TextSample>,
 }
 
@@ -54,7 +54,8 @@ pub(crate) struct TextSample {
     pub settings: Vec<(String, String)>,
 }
 
-/// The serialized form of a text. It is whole, because another compute plans the statement; a workload travels only encrypted.
+/// Serializes a statement's text without redaction, because another compute must plan the statement. A workload is only
+/// sent encrypted.
 mod whole_text {
     use alluvium_syntax::{Disclosure, StatementText};
     use serde::{Deserialize, Deserializer, Serializer};
@@ -69,7 +70,7 @@ mod whole_text {
 }
 
 impl TextSample {
-    /// A value whose type has been dropped has no text. The sample then has no values.
+    /// Converts a sample to text form. If the type of a value has been dropped, the result has no values.
     fn of(sample: &Sample, eval: &EvalContext) -> Self {
         let text = |(value, data_type): (&Datum, &DataType)| match value {
             Datum::Null => Some(None),
@@ -127,7 +128,7 @@ pub fn workload(server: &Server, database: &str) -> Result<Workload> {
     workload_of(server, &*server.catalogs.committed(server.database_oid(database)?)?, |_| true)
 }
 
-/// The same with the statements of some roles.
+/// Returns the workload of a database on this compute, limited to the statements of the roles that `has_role` accepts.
 pub(crate) fn workload_of(server: &Server, catalog: &Catalog, has_role: impl Fn(Oid) -> bool) -> Result<Workload> {
     let database = catalog.database_oid();
     let mut totals = server.statement_totals();

@@ -20,13 +20,13 @@ pub struct RunningStatement {
     pub database: String,
     /// The role that has logged in.
     pub role: String,
-    /// Its `application_name`.
+    /// The session's `application_name`.
     pub application: Arc<str>,
     /// `address:port` of the client; empty for a job.
     pub client: String,
     /// The beginning of the statement.
     pub text: StatementText,
-    /// Its wait event; `None` while it computes.
+    /// The session's wait event, or `None` if it is not waiting.
     pub wait: Option<Wait>,
 }
 
@@ -38,27 +38,27 @@ pub struct NamedLock {
     pub kind: String,
     /// Name of the relation, or the key of an advisory lock; empty for other objects.
     pub object: String,
-    /// Its mode, as in `pg_locks`.
+    /// The lock mode, as in `pg_locks`.
     pub mode: String,
     /// False while the session waits.
     pub granted: bool,
-    /// The processes that it waits for.
+    /// The processes that the session waits for.
     pub blocked_by: Vec<u32>,
 }
 
 /// The size of a table, estimated from the upper levels of its trees.
 pub struct TableSize {
     pub oid: u32,
-    /// Name of its schema.
+    /// The name of the table's schema.
     pub schema: String,
     pub name: String,
-    /// Name of its owner.
+    /// The name of the table's owner.
     pub owner: String,
     /// Number of rows.
     pub rows: u64,
     /// Bytes of the rows and long values. The primary key is the table itself.
     pub table_bytes: u64,
-    /// Bytes of the other indexes.
+    /// The size of the indexes other than the primary key.
     pub index_bytes: u64,
     /// All indexes, the primary key first.
     pub indexes: Vec<IndexSize>,
@@ -68,9 +68,9 @@ pub struct TableSize {
 pub struct IndexSize {
     pub oid: u32,
     pub name: String,
-    /// 0 for the primary key.
+    /// The size of the index. It is 0 for the primary key, which is the table itself.
     pub bytes: u64,
-    /// Whether it is unique or enforces an exclusion constraint.
+    /// Whether the index is unique or enforces an exclusion constraint.
     pub is_constraint: bool,
 }
 

@@ -35,9 +35,10 @@ pub use self::service::JobService;
 use self::status::Survey;
 pub use self::status::{JobStatus, job_statuses};
 
-/// Runs at the same time. Further ones wait, and the longest overdue goes first.
+/// The maximum number of concurrent job runs. Further runs wait, and the longest overdue starts first.
 pub const MAX_RUNS: usize = 16;
-/// Those of one role, whose long commands must not keep the jobs of all others waiting.
+/// The maximum number of concurrent runs of one role, so that its long commands do not delay the jobs of all other
+/// roles.
 pub const MAX_RUNS_OF_ROLE: usize = MAX_RUNS / 2;
 /// The pause after the tables could not be read or written.
 const RETRY_US: i64 = 2 * SECOND_US;
@@ -59,12 +60,12 @@ pub struct Scheduler {
     survey: Mutex<Survey>,
     /// Whether the last survey has read the jobs of every database.
     knows_jobs: AtomicBool,
-    /// By database and job. A run that was abandoned stays until its pause is over.
+    /// The runs in progress, by database and job. An abandoned run stays here until its retry delay is over.
     runs: Mutex<BTreeMap<(Oid, i64), Arc<RunControl>>>,
 }
 
 impl Scheduler {
-    /// One that has read no job yet.
+    /// Creates a scheduler that has not read any job yet.
     pub fn new(server: Arc<Server>) -> Self {
         Self {
             server,
@@ -110,7 +111,7 @@ impl Scheduler {
         !self.knows_jobs.load(Ordering::Acquire) || job_statuses(&self.server).iter().any(|job| job.due_us().is_some())
     }
 
-    /// Interrupts the runs, which the next primary completes. Later ticks begin none.
+    /// Interrupts the running jobs, which the next primary completes. Later ticks start no runs.
     pub fn stop(&self) {
         self.interrupt.raise(InterruptReason::Shutdown);
         self.runs.lock().values().for_each(|run| run.stop());

@@ -15,13 +15,13 @@ use parking_lot::Mutex;
 /// The part of a command that has committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Progress {
-    /// Some of its transactions.
+    /// Some of the command's transactions have committed.
     Partial,
-    /// All of it, with this message for its record.
+    /// The whole command has committed. Holds the message for the record of the run.
     Complete(String),
 }
 
-/// See the module.
+/// The record of a job run's progress, which commits together with the run's work.
 #[derive(Clone)]
 pub(crate) struct Receipt {
     tree: TreeId,
@@ -51,7 +51,7 @@ impl Receipt {
         }
     }
 
-    /// Adds it to a transaction, unless that has been read-only from its beginning.
+    /// Writes the receipt in a transaction, unless the transaction has been read-only from its beginning.
     pub(crate) fn write(&self, transaction: &Arc<dyn Transaction>) -> Result<()> {
         let was_read_only = transaction.options().read_only;
         transaction.set_read_only(false);

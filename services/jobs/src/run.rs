@@ -29,7 +29,8 @@ type Outcome = Result<String, String>;
 pub(crate) struct RunControl {
     /// The role of the job.
     pub role: String,
-    /// That of the start and the finish. A cancellation of the command must not keep its outcome from being recorded.
+    /// The interrupt for recording the start and the finish of the run. It is separate so that the outcome of a
+    /// cancelled command is still recorded.
     interrupt: Arc<Interrupt>,
     /// The session of the command.
     session: Mutex<Weak<SessionContext>>,
@@ -66,7 +67,7 @@ impl RunControl {
         }
     }
 
-    /// Ends the attempt without a finish.
+    /// Ends the attempt without recording the run as finished.
     pub fn stop(&self) {
         self.interrupt.raise(InterruptReason::Shutdown);
         if let Some(context) = self.session.lock().upgrade() {
@@ -100,7 +101,7 @@ impl JobRun {
         Self { server, job, control }
     }
 
-    /// Runs it to its end. It blocks, and needs the stack of a statement.
+    /// Runs the job to its end. The call blocks, and needs as much stack as a statement.
     pub fn run(self) {
         match self.attempt().and_then(|ended| ended.map_or(Ok(()), |ended| self.finish(&ended))) {
             Ok(()) => _ = self.control.over_at_us.set(i64::MIN),

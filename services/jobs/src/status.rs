@@ -16,7 +16,7 @@ use crate::service::JobService;
 use crate::tables::CronTables;
 use crate::{CLOCK_CORRECTION_US, RETRY_US, is_pausing};
 
-/// The texts are cut, because they stay in memory.
+/// The query that reads the jobs. It truncates the texts, because they stay in memory.
 const QUERY: &str = "SELECT jobid, left(jobname, 256), left(username, 64), left(database, 64), schedule, active, detached, \
     next_run, current_runid, succeeded, failed, last_end, left(last_error, 256), \
     (SELECT started_until FROM cron.job_state s WHERE s.jobid = j.jobid) FROM cron.job_status j ORDER BY jobid";
@@ -24,30 +24,30 @@ const QUERY: &str = "SELECT jobid, left(jobname, 256), left(username, 64), left(
 /// A row of `cron.job_status`. Times are in microseconds since 2000-01-01 UTC.
 #[derive(Clone, Debug)]
 pub struct JobStatus {
-    /// The database whose `cron.job` has it.
+    /// The database whose `cron.job` table contains the job.
     pub defined_in: Oid,
-    /// Unique in that database.
+    /// The job's ID, which is unique in the database that defines the job.
     pub id: i64,
     pub name: Option<String>,
-    /// The role that it runs as.
+    /// The role that the job runs as.
     pub role: String,
-    /// The database that it runs in.
+    /// The database that the job runs in.
     pub database: String,
     pub schedule: String,
     pub is_active: bool,
-    /// Whether it belongs to another copy of the database, and must be adopted to run here.
+    /// Whether the job belongs to another copy of the database, and must be adopted to run here.
     pub is_detached: bool,
-    /// The time of its next run, which is in the past while it is late.
+    /// The time of the job's next run. It is in the past while the job is overdue.
     pub next_run_us: Option<i64>,
     /// The number of the run that has started and not finished.
     pub current_run: Option<i64>,
-    /// The number of its runs that have succeeded.
+    /// The number of successful runs.
     pub succeeded: i64,
-    /// The number of its runs that have failed.
+    /// The number of failed runs.
     pub failed: i64,
-    /// The end of its last run.
+    /// The time at which the last run ended.
     pub last_end_us: Option<i64>,
-    /// The beginning of that run's error, which may quote data.
+    /// The beginning of the last run's error message, which may quote data.
     pub last_error: Option<String>,
     /// The time up to which all its runs have been started.
     started_until_us: Option<i64>,
@@ -104,7 +104,7 @@ pub fn job_statuses(server: &Server) -> Arc<Vec<JobStatus>> {
 pub(crate) struct Survey {
     /// The version of the schema at which the databases were listed.
     version: Option<u64>,
-    /// Those that have the extension.
+    /// The databases that have the extension `pg_cron`.
     databases: BTreeMap<Oid, DatabaseJobs>,
     pause: Pause,
 }
@@ -139,8 +139,8 @@ impl Pause {
 }
 
 impl Survey {
-    /// Reads what has changed. A database whose tables cannot be read keeps its jobs, and holds up no other.
-    /// Returns whether all could be read.
+    /// Reads the jobs that have changed, and returns whether all databases could be read. A database whose tables
+    /// cannot be read keeps its jobs, and does not delay the others.
     pub fn refresh(&mut self, server: &Arc<Server>, interrupt: &Arc<Interrupt>) -> bool {
         let version = server.store.schema_version();
         let mut has_changed = false;
@@ -171,7 +171,8 @@ impl Survey {
     }
 }
 
-/// Reads only the rows of extensions, so that the catalogs of unused databases stay unloaded.
+/// Returns the databases that have `pg_cron`. Reads only the rows of extensions, so that the catalogs of unused
+/// databases stay unloaded.
 fn databases_with_extension(server: &Server, interrupt: &Arc<Interrupt>) -> Result<Vec<Oid>> {
     interrupt.clear();
     let transaction = server.store.begin(TransactionOptions::default(), interrupt.clone())?;

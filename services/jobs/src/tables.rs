@@ -13,7 +13,7 @@ use alluvium_types::functions::extensions::cron::PG_CRON;
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use alluvium_types::{Datum, Row};
 
-/// A session of the bootstrap role, which runs no command of a job.
+/// The scheduler's own session in a database. It runs as the bootstrap role, and never runs a job's command.
 pub(crate) struct CronTables {
     pub session: Session,
 }
@@ -43,7 +43,7 @@ impl CronTables {
         })
     }
 
-    /// The rows of some statements; none if the extension has been dropped.
+    /// Runs statements and returns their rows. Returns no rows if the extension has been dropped.
     pub fn query(&mut self, statements: &str) -> Result<Vec<Row>> {
         let catalog = self.session.context().catalog()?;
         let mut rows = Collected(Vec::new());
@@ -63,7 +63,7 @@ impl CronTables {
     }
 }
 
-/// A text as a constant in a statement of that session, whose settings are the defaults.
+/// Quotes a text as a string constant for the scheduler's session, which has the default settings.
 pub(crate) fn literal(text: &str) -> String {
     format!("'{}'::text", text.replace('\0', "").replace('\'', "''"))
 }

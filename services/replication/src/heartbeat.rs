@@ -17,11 +17,12 @@ use crate::client::Client;
 use crate::now;
 use crate::worker::no_thread;
 
-/// The bounds of the time between two status updates. Within them, it is a quarter of the source's timeout.
+/// The minimum interval between status updates. The interval is a quarter of the source's timeout, clamped between this
+/// value and `MAX_INTERVAL`.
 const MIN_INTERVAL: Duration = Duration::from_millis(10);
 const MAX_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The connection of a stream, shared with the thread. Dropping it ends both.
+/// The connection of a replication stream, shared with a thread that sends status updates. Dropping it ends both.
 pub(crate) struct Heartbeat {
     link: Arc<Mutex<Link>>,
     /// The thread ends when it finds the link gone, at most one interval later.

@@ -13,12 +13,12 @@ use alluvium_types::Row;
 #[derive(Clone, Debug)]
 pub struct ImportStatus {
     pub database: String,
-    /// The name of its subscription.
+    /// The name of the import's subscription.
     pub name: String,
     pub step: String,
-    /// Whether its last command has failed.
+    /// Whether the import's last command failed.
     pub has_failed: bool,
-    /// Whether its last verification has found no difference.
+    /// Whether the import's last verification found no difference.
     pub is_verified: bool,
 }
 

@@ -14,17 +14,18 @@ use crate::client::copy_data;
 use crate::heartbeat::Heartbeat;
 use crate::now;
 
-/// A local transaction takes no further source transaction after this time, this many bytes, or this long a gap in the stream.
+/// The time after which a local transaction takes no further source transaction. It also stops after `GROUP_BYTES`, or
+/// at a gap of `GROUP_GAP` in the stream.
 const GROUP_TIME: Duration = Duration::from_millis(50);
 const GROUP_BYTES: usize = 4 << 20;
 const GROUP_GAP: Duration = Duration::from_millis(2);
-/// The longest wait before the interrupt and the hold are looked at again.
+/// The maximum wait between checks for an interrupt and for `alluvium_hold`.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The time between two commits that only advance the origin. Without them, idle tables would make the source keep all its log.
 const IDLE_COMMIT_INTERVAL: Duration = Duration::from_secs(10);
-/// The time between two looks at whether the source is silent. Each sends a status update.
+/// The interval between checks of whether the source is silent. Each check sends a status update.
 const STATUS_INTERVAL: Duration = Duration::from_secs(2);
-/// The number of these intervals without a byte from the source after which the connection is given up.
+/// The number of status intervals without a byte from the source after which the connection is abandoned.
 const MAX_SILENT_INTERVALS: u32 = 30;
 
 /// The source transactions of the open local transaction.

@@ -36,7 +36,8 @@ pub(crate) fn no_thread(error: std::io::Error) -> SqlError {
 #[derive(Default)]
 struct Retry {
     pause: Duration,
-    /// Source transactions up to this commit get a local transaction each, so that an error is that of exactly one.
+    /// The commit up to which each source transaction gets its own local transaction, so that an error can be
+    /// attributed to exactly one.
     singly_through: Lsn,
     /// The origin at the last transient error that has rolled back source transactions.
     interrupted_at: Option<Lsn>,
@@ -63,7 +64,7 @@ enum Task {
     Disable,
 }
 
-/// See the module.
+/// Runs one definition of a subscription, and retries after errors with an increasing backoff.
 pub(crate) struct Worker {
     server: Arc<Server>,
     pub subscription: Arc<Subscription>,
@@ -86,7 +87,7 @@ impl Worker {
         }
     }
 
-    /// Interrupts its sessions, and lets no other begin.
+    /// Interrupts the worker's sessions, and prevents new sessions from starting.
     pub fn stop(&self) {
         let mut sessions = self.sessions.lock();
         sessions.is_stopped = true;

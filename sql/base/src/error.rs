@@ -31,7 +31,7 @@ impl fmt::Debug for SqlState {
 
 macro_rules! states {
     ($($name:ident = $code:literal),* $(,)?) => {
-        /// The codes in use, named as in PostgreSQL's Appendix A.
+        /// The SQLSTATE codes in use, named as in PostgreSQL's Appendix A.
         #[allow(missing_docs)]
         impl SqlState {
             $(pub const $name: SqlState = SqlState::new($code);)*
@@ -225,7 +225,7 @@ pub struct ErrorFields {
     pub column: Option<String>,
     /// Constraint concerned.
     pub constraint: Option<String>,
-    /// The function of PostgreSQL that reports it, where drivers go by its name.
+    /// The name of the PostgreSQL function that reports this error. It is set where drivers depend on that name.
     pub routine: Option<&'static str>,
 }
 
@@ -254,33 +254,35 @@ impl SqlError {
         }))
     }
 
-    /// 0A000 for a prepared statement whose columns are others since. Drivers know it by its routine, and prepare again.
+    /// Creates error 0A000 for a prepared statement whose result columns have changed. Drivers recognize the error by
+    /// its routine field and prepare the statement again.
     #[cold]
     pub fn result_type_changed() -> Self {
         Self::new(SqlState::FEATURE_NOT_SUPPORTED, "cached plan must not change result type")
             .with_routine("RevalidateCachedQuery")
     }
 
-    /// Names the function of PostgreSQL that raises the error, where drivers decide by it.
+    /// Sets the name of the PostgreSQL function that raises the error, for errors that drivers recognize by that name.
     #[must_use]
     pub fn with_routine(mut self, routine: &'static str) -> Self {
         self.0.routine = Some(routine);
         self
     }
 
-    /// 0A000, naming the feature.
+    /// Creates error 0A000, with a message that names the unsupported feature.
     #[cold]
     pub fn unsupported(feature: impl fmt::Display) -> Self {
         Self::new(SqlState::FEATURE_NOT_SUPPORTED, format!("{feature} is not supported"))
     }
 
-    /// XX000: an invariant of ours did not hold. The message names what was found.
+    /// Creates error XX000 for a violated internal invariant. The message describes what was found.
     #[cold]
     pub fn internal(message: impl Into<String>) -> Self {
         Self::new(SqlState::INTERNAL_ERROR, message)
     }
 
-    /// The error of a statement's temporary file. Not a `From`: a second one would leave `?` undecided in many places.
+    /// Converts an error from a statement's temporary file. This is not a `From` implementation, because a second one
+    /// would make type inference for `?` ambiguous in many places.
     #[cold]
     pub fn of_spill(error: SpillError) -> Self {
         let state = match error {
@@ -308,7 +310,7 @@ impl SqlError {
         Self::new(state, error.to_string())
     }
 
-    /// All fields, for the wire.
+    /// Returns all fields of the error, for encoding in the wire protocol.
     pub fn fields(&self) -> &ErrorFields {
         &self.0
     }
@@ -395,7 +397,7 @@ impl SqlError {
         self
     }
 
-    /// Makes the error one of a nested statement: the client is shown `query` with a position in it.
+    /// Attributes the error to a nested statement. The client is shown `query` and a position in it.
     #[must_use]
     pub fn in_query(mut self, query: &str, position: u32) -> Self {
         self.0.internal_query = (query.len() <= MAX_FIELD_BYTES).then(|| (query.to_owned(), position));
@@ -409,10 +411,10 @@ impl SqlError {
         self
     }
 
-    /// Adds a line to the context, for a caller of those that it names already.
+    /// Appends a line for the next outer caller to the error's context.
     #[must_use]
     pub fn add_context(mut self, line: impl Into<String>) -> Self {
-        /// Length beyond which outer callers add nothing.
+        /// The context length beyond which no more lines are added for outer callers.
         const MAX_CONTEXT_BYTES: usize = 16 << 10;
         match &mut self.0.context {
             None => self.0.context = Some(bounded(line.into())),

@@ -12,9 +12,10 @@ use crate::store::SessionDependencies;
 use crate::usage::{CpuMeter, Usage};
 pub use crate::wait::Wait;
 
-/// A state of the flag below all reasons: the next poll examines the memory limit, and whether the statement is overdue.
+/// The state of the interrupt flag that makes the next poll check the memory limit and whether the statement is
+/// overdue. Its value is lower than that of every interrupt reason.
 const EXAMINE: u8 = 1;
-/// The statement is beyond the memory limit.
+/// The state of the interrupt flag when the statement has exceeded the memory limit.
 const OUT_OF_MEMORY: u8 = 2;
 
 /// Why a statement must stop.
@@ -33,14 +34,15 @@ pub enum InterruptReason {
     ClientGone = 7,
 }
 
-/// The database and the role of a session. They decide which sessions its turn as a serializable transaction may hold up.
+/// The database and role of a session. A serializable transaction that keeps failing gets a turn to run alone, and the
+/// login determines which other sessions that turn may delay.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Login {
     /// The OID of the database.
     pub database: u32,
     /// The OID of the login role.
     pub role: u32,
-    /// Whether that role is a superuser.
+    /// Whether the login role is a superuser.
     pub is_superuser: bool,
 }
 
@@ -57,7 +59,7 @@ pub enum Announcement {
 
 /// A session's interrupt flag. Cheap to poll; a lock wait registers a waker.
 pub struct Interrupt {
-    /// The session's process number; 0: it belongs to no session.
+    /// The session's process number, or 0 if the interrupt belongs to no session.
     process: u32,
     login: Mutex<Option<Login>>,
     reason: AtomicU8,
@@ -122,12 +124,12 @@ impl Drop for Waiting<'_> {
 }
 
 impl Interrupt {
-    /// That of a session.
+    /// Creates the interrupt of the session with the given process number.
     pub fn of_process(process: u32) -> Self {
         Self { process, ..Self::default() }
     }
 
-    /// The process number of its session; 0: it belongs to none.
+    /// Returns the session's process number, or 0 if the interrupt belongs to no session.
     pub fn process(&self) -> u32 {
         self.process
     }
@@ -231,8 +233,8 @@ impl Interrupt {
         }
     }
 
-    /// An interrupt for work on other threads, which is raised whenever this one is. It has no observer, because an announcement
-    /// concerns the thread of the connection.
+    /// Creates an interrupt for work on other threads, which is raised whenever `self` is raised. The new interrupt has
+    /// no observer, because announcements concern the connection's thread.
     pub(crate) fn delegate(&self, account: Arc<Account>) -> Arc<Self> {
         let delegate = Arc::new(Self { account, worker_cpu: self.worker_cpu.clone(), ..Self::default() });
         let mut delegates = self.delegates.lock();
@@ -245,14 +247,14 @@ impl Interrupt {
         delegate
     }
 
-    /// Wakes the session if it waits for its client: there may be something to tell it.
+    /// Wakes the session if it is waiting for its client, because there may be a message to deliver.
     pub fn wake_idle(&self) {
         if let Some(wake) = self.idle_waker.get() {
             wake();
         }
     }
 
-    /// Sets what wakes the session while it waits for its client. Once; later calls change nothing.
+    /// Sets the callback that wakes the session while it waits for its client. Only the first call has an effect.
     pub fn set_idle_waker(&self, waker: Box<dyn Fn() + Send + Sync>) {
         let _ = self.idle_waker.set(waker);
     }
@@ -274,7 +276,8 @@ impl Interrupt {
         }
     }
 
-    /// Forgets a raised interrupt, unless it is to end the session; the session calls it between statements.
+    /// Clears a pending interrupt, unless the interrupt terminates the session. The session calls this between
+    /// statements.
     pub fn clear(&self) {
         let cancel = |reason| (reason < InterruptReason::Shutdown as u8).then_some(0);
         let _ = self.reason.fetch_update(Ordering::AcqRel, Ordering::Acquire, cancel);
@@ -282,7 +285,7 @@ impl Interrupt {
         self.account.begin_statement();
     }
 
-    /// Lets a statement go on that has caught 53200, provided that it is within the memory limit again.
+    /// Lets a statement continue after it has caught error 53200, provided that it is within the memory limit again.
     pub fn recheck_memory(&self) {
         self.replace_state(OUT_OF_MEMORY, EXAMINE);
     }
@@ -301,7 +304,7 @@ impl Interrupt {
         self.reason.compare_exchange(from, to, Ordering::AcqRel, Ordering::Acquire).is_ok()
     }
 
-    /// The error to stop with, when one was raised. Poll in every loop over rows.
+    /// Returns an error if an interrupt is pending. Every loop over rows must call this.
     #[inline]
     pub fn check(&self) -> Result<()> {
         match self.reason.load(Ordering::Relaxed) {
@@ -348,8 +351,8 @@ impl Interrupt {
         SqlError::new(SqlState::TRANSACTION_TIMEOUT, "terminating connection due to transaction timeout")
     }
 
-    /// Sets what [`Interrupt::raise`] calls besides raising the flag. A waiter sets it, re-checks the
-    /// flag, waits, and takes it away again.
+    /// Sets the callback that [`Interrupt::raise`] calls in addition to setting the flag. A waiter sets the callback,
+    /// rechecks the flag, waits, and then removes the callback.
     pub fn set_waker(&self, waker: Option<Box<dyn Fn() + Send>>) {
         *self.waker.lock() = waker;
     }

@@ -19,7 +19,7 @@ impl Tier {
     /// All tiers, in the order of [`PageReads::pages`].
     pub const ALL: [Tier; 4] = [Tier::Memory, Tier::Disk, Tier::CacheNode, Tier::PageServer];
 
-    /// Its label in metrics.
+    /// Returns the tier's label in metrics.
     pub fn name(self) -> &'static str {
         match self {
             Tier::Memory => "memory",
@@ -35,7 +35,7 @@ impl Tier {
 pub struct PageReads {
     /// Pages by [`Tier`]. A page counts each time that it is used.
     pub pages: [u64; Tier::ALL.len()],
-    /// Waits for the network. Pages that are requested together share one.
+    /// The number of network round trips. Pages that are requested together share one round trip.
     pub round_trips: u64,
     /// Time spent waiting for pages that were not in memory, microseconds.
     pub wait_us: u64,
@@ -58,7 +58,7 @@ impl PageReads {
     }
 }
 
-/// [`PageReads`] as the counters of one thread.
+/// The [`PageReads`] counters of one thread.
 #[derive(Default)]
 pub struct ThreadReads {
     pub pages: [Cell<u64>; Tier::ALL.len()],
@@ -71,7 +71,7 @@ impl ThreadReads {
         Self { pages: [const { Cell::new(0) }; Tier::ALL.len()], round_trips: Cell::new(0), wait_us: Cell::new(0) }
     }
 
-    /// Their present values.
+    /// Returns the current values of the counters.
     #[inline]
     pub fn get(&self) -> PageReads {
         PageReads {

@@ -18,7 +18,7 @@ pub struct ScanMethods {
 }
 
 impl ScanMethods {
-    /// Whole tables, in no order.
+    /// The scan methods that allow only unordered scans of whole tables.
     pub const SEQUENTIAL: Self =
         Self { sequential: true, index: false, index_only: false, bitmap: false, tid: false, pruning: true };
 }
@@ -68,10 +68,11 @@ impl Default for OperatorMethods {
 /// Which statements another engine may run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EngineUse {
-    /// None.
+    /// The other engine runs no statements.
     Off,
-    /// Those that read much, once the tables' columns are in memory.
+    /// The other engine runs statements that read much data, once the tables' columns are in memory.
     On,
-    /// All that it can, also if the columns have to be read first. For tests and comparisons.
+    /// The other engine runs every statement that it can, even if the columns must be read first. This is meant for
+    /// tests and comparisons.
     Force,
 }

@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 /// No map below this size is pruned.
 const MIN_ENTRIES: usize = 256;
 
-/// A map is pruned whenever it has doubled. It then holds at most twice its live entries, at a constant cost for each insertion.
+/// A schedule that prunes a map whenever its size has doubled. The map then holds at most twice its live entries, at a
+/// constant amortized cost per insertion.
 #[derive(Debug, Default)]
 pub struct Pruning {
     /// Entries after the last pruning.
@@ -13,7 +14,8 @@ pub struct Pruning {
 }
 
 impl Pruning {
-    /// Whether the caller is to prune a map of so many entries now. Other callers are not asked to meanwhile.
+    /// Returns whether the caller should now prune a map with this number of entries. Other callers get false while it
+    /// does so.
     pub fn is_due(&self, entries: usize) -> bool {
         let claim = |kept: usize| (entries >= MIN_ENTRIES.max(2 * kept)).then_some(entries);
         self.kept.fetch_update(Ordering::Relaxed, Ordering::Relaxed, claim).is_ok()

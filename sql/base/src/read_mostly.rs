@@ -5,8 +5,8 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 
-/// See the module. A change, and also the drop, visits every thread that has ever read such a value. So it suits only
-/// state that lasts as long as a server.
+/// Shared state that is read without a lock and copied for each change. Changing or dropping it visits every thread
+/// that has ever read such a value. It is therefore suitable only for state that lives as long as the server.
 #[derive(Default)]
 pub struct ReadMostly<T> {
     current: ArcSwap<T>,

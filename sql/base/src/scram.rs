@@ -15,8 +15,8 @@ pub fn hmac(key: &[u8], parts: &[&[u8]]) -> [u8; 32] {
     parts.iter().fold(keyed, Mac::chain_update).finalize().into_bytes().into()
 }
 
-/// The hash that names a certificate: by the algorithm that it was signed with, SHA-256 for older ones. `None` for those that have no
-/// such algorithm.
+/// Returns the hash of a certificate for channel binding. It uses the hash algorithm of the certificate's signature, or
+/// SHA-256 in place of older algorithms. Returns `None` if the signature has no such algorithm.
 pub fn end_point(certificate: &[u8]) -> Option<Vec<u8>> {
     const RSA: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1];
     const ECDSA: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 3];
@@ -100,7 +100,7 @@ pub fn verifier(password: &str, salt: &[u8]) -> String {
     format!("SCRAM-SHA-256${ITERATIONS}:{}${}:{}", base64(salt), base64(&stored), base64(&server))
 }
 
-/// Whether a text is a verifier already: PASSWORD takes those as they are.
+/// Returns whether a text is already a SCRAM verifier. The PASSWORD clause stores a verifier unchanged.
 pub fn is_verifier(text: &str) -> bool {
     let Some(rest) = text.strip_prefix("SCRAM-SHA-256$") else { return false };
     let Some((head, keys)) = rest.split_once('$') else { return false };

@@ -28,15 +28,15 @@ pub const STACK_BYTES: usize = 2 * DEPTH_BYTES + DEPTH_BYTES / 4;
 /// The stack that stays free on a thread with less than [`DEPTH_BYTES`], for unguarded calls.
 const RESERVE_BYTES: usize = 256 << 10;
 
-/// Most that one level of a tree takes in any walk.
+/// The maximum stack space that any tree walk uses for one level.
 const LEVEL_BYTES: usize = FRAME_FACTOR << 10;
 
 /// Stack is charged in steps of this size, as optimised code would use it.
 const STEP_BYTES: usize = 1 << 20;
 
-/// The marks of one thread, as bytes of stack that remain.
+/// The stack thresholds of one thread, expressed in bytes of remaining stack.
 pub(crate) struct Depth {
-    /// The limit; 0 until the first check.
+    /// The minimum stack space that must remain, or 0 until the first check.
     floor: Cell<usize>,
     /// A check takes its slow path below this mark.
     mark: Cell<usize>,
@@ -93,7 +93,7 @@ impl Depth {
     }
 }
 
-/// 54001 when the stack is used up.
+/// Fails with 54001 when the stack is used up.
 #[inline]
 pub fn check() -> Result<()> {
     match stacker::remaining_stack() {
@@ -104,7 +104,7 @@ pub fn check() -> Result<()> {
     }
 }
 
-/// 54001 when the stack has no room to walk a tree of so many levels.
+/// Fails with 54001 if the stack has no room to walk a tree of depth `levels`.
 #[inline]
 pub fn room_for(levels: usize) -> Result<()> {
     let needed = |remaining| DEPTH.with(|depth| depth.floor(remaining)) + levels.saturating_mul(LEVEL_BYTES);

@@ -2,14 +2,15 @@
 
 use parking_lot::{Mutex, MutexGuard};
 
-/// Sessions whose process numbers differ by a multiple of this share a stripe.
+/// The number of stripes. Sessions whose process numbers differ by a multiple of this number share a stripe.
 const STRIPES: usize = 128;
 
 /// A value on cache lines of its own.
 #[repr(align(128))]
 struct Stripe<T>(Mutex<T>);
 
-/// See the module.
+/// State that is divided into stripes, so that each session changes it under a mutex that few other sessions use.
+/// Readers are rare and visit all stripes.
 pub struct Striped<T>(Box<[Stripe<T>]>);
 
 impl<T: Default> Default for Striped<T> {

@@ -12,7 +12,8 @@ use crate::page_reads::ThreadReads;
 use crate::stack::{self, Depth};
 
 thread_local! {
-    /// Null outside of [`supervise`]. Neither has a destructor, so the allocator may read them at any time.
+    /// The interrupt of this thread's statement, or null outside of [`supervise`]. Neither `CURRENT` nor `DEPTH` has a
+    /// destructor, so the allocator may read them at any time.
     static CURRENT: Cell<*const Interrupt> = const { Cell::new(std::ptr::null()) };
     pub(crate) static DEPTH: Depth = const { Depth::new() };
     /// The interrupt that ends waits for pages, memory and the log. It also applies to [`unsupervised`] work.
@@ -60,8 +61,9 @@ pub(crate) fn with_current<T>(read: impl FnOnce(&Interrupt) -> T) -> Option<T> {
     unsafe { CURRENT.get().as_ref() }.map(read)
 }
 
-/// The error to stop with, if this thread's statement was cancelled, has timed out or is beyond the memory limit. A loop whose
-/// time or memory is not linear in its input calls it in each round. The error repeats, so one that is ignored is only delayed.
+/// Returns an error if this thread's statement was cancelled, has timed out or exceeds the memory limit. A loop whose
+/// time or memory is not linear in its input must call this in each iteration. Later calls return the error again, so
+/// ignoring it only delays it.
 #[inline]
 pub fn poll() -> Result<()> {
     // SAFETY: as in `with_current`.
@@ -83,7 +85,7 @@ pub fn descend() -> Result<()> {
     poll()
 }
 
-/// Puts back what was in force before.
+/// A guard that restores the thread's previous wait interrupt when it is dropped.
 pub struct Scope(Option<Arc<Interrupt>>);
 
 impl Drop for Scope {
@@ -93,12 +95,12 @@ impl Drop for Scope {
     }
 }
 
-/// Waits of this thread end when `interrupt` is raised, until the scope is dropped.
+/// Makes this thread's waits end when `interrupt` is raised, until the returned scope is dropped.
 pub fn interruptible(interrupt: &Arc<Interrupt>) -> Scope {
     Scope(WAITS.with(|current| current.borrow_mut().replace(interrupt.clone())))
 }
 
-/// Waits of this thread are not interrupted, until the scope is dropped.
+/// Makes this thread's waits uninterruptible until the returned scope is dropped.
 pub fn shielded() -> Scope {
     Scope(WAITS.with(|current| current.borrow_mut().take()))
 }
@@ -117,12 +119,12 @@ pub fn wait_interrupt() -> Option<Arc<Interrupt>> {
 
 /// Iterator methods that [`poll`] before each item.
 pub trait Polled: Iterator + Sized {
-    /// [`Iterator::map`] into results.
+    /// Maps the items like [`Iterator::map`], polling for interrupts before each item.
     fn map_polled<T>(self, mut map: impl FnMut(Self::Item) -> T) -> impl Iterator<Item = Result<T>> {
         self.map(move |item| poll().map(|()| map(item)))
     }
 
-    /// [`Iterator::any`] with a test that can fail.
+    /// Returns whether any item passes a fallible test, polling for interrupts before each item.
     fn any_polled(self, mut test: impl FnMut(Self::Item) -> Result<bool>) -> Result<bool> {
         for item in self {
             poll()?;
@@ -133,7 +135,7 @@ pub trait Polled: Iterator + Sized {
         Ok(false)
     }
 
-    /// [`Iterator::all`] with a test that can fail.
+    /// Returns whether all items pass a fallible test, polling for interrupts before each item.
     fn all_polled(self, mut test: impl FnMut(Self::Item) -> Result<bool>) -> Result<bool> {
         Ok(!self.any_polled(|item| Ok(!test(item)?))?)
     }

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 
 /// The owner of a running thread. The thread runs on when this is dropped.
 pub struct Thread {
-    /// This is `None` only after the thread has been joined.
+    /// The thread's join handle. It is `None` only after the thread has been joined.
     handle: Option<JoinHandle<()>>,
     /// Whether the body has returned or panicked. The thread cannot end while another one holds the lock and the value is false.
     has_ended: Arc<Mutex<bool>>,

@@ -8,12 +8,13 @@ use alluvium_storage::TreeId;
 
 use crate::read_mostly::ReadMostly;
 
-/// A new counter copies one shard. The number is prime, because root pages are often evenly spaced.
+/// The number of shards of the counter map. Adding a counter copies one shard. The number is prime, because root pages
+/// are often evenly spaced.
 const SHARDS: usize = 127;
 
 type Shard = ReadMostly<BTreeMap<TreeId, Arc<AtomicU64>>>;
 
-/// See the module.
+/// A map with an atomic counter for each tree. Lookups take no lock.
 pub struct TreeCounters(Box<[Shard]>);
 
 impl Default for TreeCounters {

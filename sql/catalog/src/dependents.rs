@@ -46,7 +46,7 @@ pub enum Dependent {
 }
 
 impl Dependent {
-    /// The OID of the catalog row that holds it.
+    /// Returns the OID of the catalog row that holds the dependent object.
     pub fn row(self) -> Oid {
         use Dependent::*;
         match self {
@@ -130,7 +130,7 @@ impl Table {
         primary.chain(others).find(|(oid, _)| *oid == constraint).map(|(_, name)| name.as_str())
     }
 
-    /// The dependencies of its columns, checks, indexes and query.
+    /// Returns the dependencies of the table's columns, checks, indexes and query.
     pub fn edges(&self) -> Vec<Edge> {
         let mut edges = Vec::from_iter(self.of_type.map(|oid| (Dependent::Typed(self.oid), Dependency::Type(oid))));
         for (at, column) in self.live_columns() {
@@ -172,7 +172,7 @@ impl Table {
 }
 
 impl View {
-    /// The dependencies of its query.
+    /// Returns the dependencies of the view's query.
     pub fn edges(&self) -> Vec<Edge> {
         let mut edges = Vec::new();
         add(&mut edges, Dependent::Query(self.oid), [&self.query]);
@@ -185,7 +185,7 @@ impl View {
 }
 
 impl CustomType {
-    /// The dependencies of its attributes or its subtype, or of a domain's base type, default and checks.
+    /// Returns the dependencies of the type's attributes or subtype, or of a domain's base type, default and checks.
     pub fn edges(&self) -> Vec<Edge> {
         let domain = match &self.kind {
             CustomTypeKind::Domain(domain) => domain,

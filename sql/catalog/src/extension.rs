@@ -18,27 +18,27 @@ pub struct ExtensionMember {
     pub oid: Oid,
     /// The privileges at the end of the script. Dumps have only later changes.
     pub initial_privileges: Vec<Grant>,
-    /// Whether dumps have its rows or its position.
+    /// Whether dumps include the member's rows or its sequence position.
     pub is_dumped: bool,
 }
 
 impl Extension {
-    /// Its definition; `None` if this version of the server has no such extension.
+    /// Returns the extension's definition, or `None` if this server version has no such extension.
     pub fn definition(&self) -> Option<&'static AvailableExtension> {
         AvailableExtension::named(&self.name)
     }
 
-    /// Whether every database has it.
+    /// Returns whether every database has this extension.
     pub fn is_permanent(&self) -> bool {
         self.definition().is_some_and(|found| found.presence == Presence::Permanent)
     }
 
-    /// Whether it needs another extension.
+    /// Returns whether this extension requires `other`.
     pub fn requires(&self, other: &Extension) -> bool {
         self.definition().is_some_and(|found| found.requires.iter().any(|required| required.name == other.name))
     }
 
-    /// Whether its script has created an object.
+    /// Returns whether the extension's script created the object with this OID.
     pub fn has_member(&self, oid: Oid) -> bool {
         self.members.iter().any(|member| member.oid == oid)
     }
@@ -55,8 +55,8 @@ impl Catalog {
         self.extensions().find(|extension| extension.name == name)
     }
 
-    /// Whether the objects of an extension are found as if they were in `pg_catalog`, whether or not it has been created. So they
-    /// are in the empty catalog with which stored definitions are bound.
+    /// Returns whether an extension's objects are found as if they were in `pg_catalog`, whether or not the extension
+    /// has been created. This is the case in the empty catalog with which stored definitions are bound.
     fn has_implicitly(&self, extension: &str) -> bool {
         let database = self.database(self.database_oid());
         database.is_none()
@@ -95,8 +95,8 @@ impl Catalog {
         }
     }
 
-    /// Whether the name of a built-in type means it, with the schema that is written. Without a schema, the type of an extension is
-    /// found even off the search path, unless a user-defined type hides it.
+    /// Returns whether the name of a built-in type, with the schema as written, resolves to that type. Without a
+    /// schema, the type of an extension is found even off the search path, unless a user-defined type hides it.
     pub fn has_builtin_type(&self, schema: Option<&str>, data_type: DataType, search_path: &[String]) -> bool {
         let Some(extension) = data_type.extension() else { return true };
         let is_named = |own: Oid| match schema {

@@ -3,7 +3,7 @@
 use super::{Catalog, Database, Oid};
 
 impl Database {
-    /// The upper half of the lock keys of its objects, whose lower half is the OID.
+    /// Returns the upper half of the lock keys of the database's objects. The lower half is the object's OID.
     pub fn lock_space(&self) -> u64 {
         if self.shares_oids { u64::from(self.oid) << Oid::BITS } else { 0 }
     }

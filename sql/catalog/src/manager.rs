@@ -53,7 +53,7 @@ pub struct CatalogManager {
     cached: ReadMostly<HashMap<Oid, Arc<Catalog>>>,
     /// Held by the session of a replica that reads new statistics.
     reading_statistics: Mutex<()>,
-    /// One of these, chosen by the database's OID, is held while a catalog is brought up to date.
+    /// The mutexes that are held while a catalog is brought up to date. The database's OID selects the mutex.
     reading: [Mutex<()>; READING_STRIPES],
     oids: CatalogOids,
     large_object_oids: LargeObjectOids,
@@ -72,7 +72,8 @@ pub struct CatalogManager {
 #[derive(Default)]
 pub struct CatalogChanges {
     pub(super) rows: Vec<(Bytes, Option<Bytes>)>,
-    /// For each key, the position of its first row, and the charge of its largest one. ROLLBACK TO may bring any of them back.
+    /// For each key, the position of its first row version and the memory charge of its largest version. ROLLBACK TO
+    /// may restore any of the versions.
     charges: BTreeMap<Bytes, (usize, Arc<Charge>)>,
     oids: TakenOids,
     sequence_states: TakenStates,
@@ -86,21 +87,22 @@ pub struct CatalogChanges {
 
 /// A committed catalog with a transaction's changes on top.
 struct Merged {
-    /// The committed one.
+    /// The committed catalog.
     base: Arc<Catalog>,
     catalog: Arc<Catalog>,
-    /// How many of the transaction's changes it holds.
+    /// The number of the transaction's changes that the merged catalog includes.
     applied: usize,
 }
 
 impl CatalogChanges {
-    /// How many changes there are: take it at SAVEPOINT.
+    /// Returns the number of changes so far. SAVEPOINT records it as the mark to roll back to.
     pub fn mark(&self) -> usize {
         let taken = self.oids.count() + self.sequence_states.count();
         self.rows.len() + taken + self.temporary.as_ref().map_or(0, |temporary| temporary.changes())
     }
 
-    /// Forgets the changes after a mark, and returns the OIDs that they have taken. The store must have rolled them back.
+    /// Discards the changes after a mark, and releases the OIDs that they allocated. The store must already have rolled
+    /// back these changes.
     pub fn rollback_to(&mut self, mut mark: usize) {
         self.oids.rollback_to(mark);
         self.sequence_states.rollback_to(mark);
@@ -120,12 +122,12 @@ impl CatalogChanges {
         }
     }
 
-    /// The transaction goes on with the definitions of this catalog, whatever is committed meanwhile.
+    /// Makes the transaction keep using the definitions of this catalog, regardless of later commits.
     pub fn pin(&mut self, catalog: Arc<Catalog>) {
         self.pinned = Some(PinnedCatalog::new(catalog));
     }
 
-    /// The transaction reads the past, with this catalog.
+    /// Makes the transaction use this historical catalog to read a past state.
     pub fn pin_past(&mut self, catalog: Arc<PastCatalog>) {
         self.past = Some(catalog);
     }
@@ -371,7 +373,8 @@ impl CatalogManager {
         self.oids.reserve(&*self.store, catalog.counters(), &mut changes.oids)
     }
 
-    /// Makes them outlast its rollback too, because another transaction may commit objects with them.
+    /// Makes the transaction's OIDs survive both a restart and its rollback, because another transaction may commit
+    /// objects that use them.
     pub fn keep_oids(&self, catalog: &Catalog, changes: &mut CatalogChanges) -> Result<()> {
         changes.oids.keep();
         self.reserve_oids(catalog, changes)

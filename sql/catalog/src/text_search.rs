@@ -63,7 +63,7 @@ impl Catalog {
         found.is_some_and(|found| found.oid == object.oid)
     }
 
-    /// The result of `pg_ts_config_is_visible` and its kin; `None` if there is no such object.
+    /// Implements `pg_ts_config_is_visible` and similar functions. Returns `None` if there is no such object.
     pub(crate) fn text_search_visibility(&self, function: F, oid: Oid, search_path: &[String]) -> Option<bool> {
         let kind = match function {
             F::PgTsConfigIsVisible => TextSearchKind::Configuration,

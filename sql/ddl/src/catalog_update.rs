@@ -14,11 +14,11 @@ use crate::transaction::DdlTransaction;
 pub struct WritableColumn {
     pub catalog: &'static str,
     pub column: &'static str,
-    /// The name of its type.
+    /// The name of the column's type.
     pub data_type: &'static str,
     /// The columns that identify a row.
     pub keys: &'static [&'static str],
-    /// Changes the row of these keys to a value that is not NULL.
+    /// The function that sets the column to a non-NULL value in the row with the given keys.
     apply: Apply,
 }
 
@@ -82,7 +82,8 @@ fn lock_table(work: &mut DdlTransaction<'_>, table: Oid) -> Result<Option<Table>
     Ok(work.catalog.table(table).map(|found| Table::clone(found)))
 }
 
-/// No DDL marks a constraint NOT VALID. Rails does so after it has loaded fixtures, and then validates each foreign key.
+/// Marks a constraint NOT VALID, which no DDL statement can do. Rails does this after loading fixtures, and then
+/// validates each foreign key.
 fn set_validated(work: &mut DdlTransaction<'_>, keys: &[Datum], value: &Datum) -> Result<()> {
     let [Datum::Oid(table), Datum::Oid(constraint)] = *keys else { return Err(wrong_keys()) };
     if matches!(value, Datum::Bool(true)) {
@@ -98,7 +99,8 @@ fn set_validated(work: &mut DdlTransaction<'_>, keys: &[Datum], value: &Datum) -
     work.put_table(table)
 }
 
-/// Migrations clear `indisready` around a large UPDATE, and then REINDEX. Only a mark changes here, so the index stays right.
+/// Updates `indisready`, which migrations clear around a large UPDATE before they run REINDEX. Only the flag changes
+/// here, so the index stays correct.
 fn set_ready(work: &mut DdlTransaction<'_>, keys: &[Datum], value: &Datum) -> Result<()> {
     let [Datum::Oid(table), Datum::Oid(index)] = *keys else { return Err(wrong_keys()) };
     let Some(mut table) = lock_table(work, table)? else { return Ok(()) };
@@ -130,7 +132,8 @@ fn change_comment(work: &mut DdlTransaction<'_>, keys: &[Datum], value: &Datum) 
     work.put(Object::Comment { class, object, sub, text })
 }
 
-/// `pg_dump --clean` clears `datistemplate` before it drops a template.
+/// Applies an update of `pg_database` to a database. For example, `pg_dump --clean` clears `datistemplate` before it
+/// drops a template.
 fn change_database(work: &mut DdlTransaction<'_>, keys: &[Datum], change: impl FnOnce(&mut Database)) -> Result<()> {
     let [Datum::Oid(oid)] = *keys else { return Err(wrong_keys()) };
     work.catalog.database(oid).ok_or_else(|| SqlError::unsupported("changing template0"))?;

@@ -155,7 +155,8 @@ fn names_not_null(name: &str, given: &Option<String>, subject: &str) -> bool {
     given.as_ref().map_or_else(|| name.strip_suffix("_not_null") == Some(subject), |given| given == name)
 }
 
-/// Answers a comment on a constraint that `pg_constraint` does not show, as dumps of PostgreSQL 18 have them.
+/// Warns that a comment is discarded because `pg_constraint` does not show its constraint. Dumps from PostgreSQL 18
+/// contain such comments.
 fn not_kept(work: &DdlTransaction<'_>, name: &str) -> Result<()> {
     work.warning(format!("the comment on constraint \"{name}\" is not kept"));
     Ok(())

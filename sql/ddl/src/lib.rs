@@ -106,11 +106,11 @@ pub struct DdlContext<'a> {
     pub session_role: Oid,
     /// Effective search path, `$user` resolved. New objects go to its first existing schema.
     pub search_path: &'a [String],
-    /// Whether the setting names `pg_temp`. Otherwise the temporary schema is in the path for lookups only.
+    /// Whether `search_path` names `pg_temp`. Otherwise the temporary schema is in the path only for lookups.
     pub path_names_temporary: bool,
     /// The session's temporary objects.
     pub temporary: &'a TemporaryObjects,
-    /// For expressions.
+    /// The context for evaluating expressions.
     pub eval: &'a Arc<EvalContext>,
     /// Memory for sorts before they go to disk.
     pub work_mem_bytes: usize,
@@ -119,7 +119,7 @@ pub struct DdlContext<'a> {
     pub spill_space: Arc<SpillSpace>,
     /// Row ids of the store.
     pub row_ids: &'a Arc<RowIds>,
-    /// Takes notices, to be sent before the command tag.
+    /// The collected notices, which are sent before the command tag.
     pub notices: &'a Mutex<Vec<Notice>>,
     /// Fills bytes at random: salts of password verifiers.
     pub random: &'a (dyn Fn(&mut [u8]) + Send + Sync),
@@ -130,7 +130,7 @@ pub struct DdlContext<'a> {
 pub struct Notice {
     /// WARNING rather than NOTICE.
     pub warning: bool,
-    /// Its fields. The SQLSTATE is 00000 where nothing better fits.
+    /// The fields of the notice. The SQLSTATE is 00000 if no better code applies.
     pub error: SqlError,
 }
 
@@ -139,7 +139,8 @@ pub fn execute(statement: &Ddl, context: &DdlContext<'_>) -> Result<CommandTag> 
     execute_with(statement, "", None, context)
 }
 
-/// As [`execute`], with the text that errors point into and the variables of a routine. Only the query of CREATE TABLE AS sees those.
+/// Runs a DDL statement like [`execute`], with the source text for error positions and the variables of a routine. Only
+/// the query of CREATE TABLE AS sees the variables.
 pub fn execute_with(
     statement: &Ddl,
     source: &str,
@@ -149,7 +150,7 @@ pub fn execute_with(
     run(statement, source, variables, None, context)
 }
 
-/// As [`execute_with`], and returns the effects that event triggers can read.
+/// Runs a DDL statement like [`execute_with`], and returns the effects that event triggers can read.
 pub fn execute_journaled(
     statement: &Ddl,
     source: &str,

@@ -14,12 +14,12 @@ use super::transaction::{DdlTransaction, QualifiedName, duplicate_relation, qual
 /// Options of CREATE and ALTER SEQUENCE; what is `None` was not given.
 #[derive(Clone, Debug, Default)]
 pub(super) struct SequenceSpec {
-    /// Of an identity column's sequence.
+    /// The name of an identity column's sequence.
     pub name: Option<String>,
     pub data_type: Option<DataType>,
     pub start: Option<i64>,
     pub increment: Option<i64>,
-    /// `Some(None)`: NO MINVALUE.
+    /// The MINVALUE option. `Some(None)` means NO MINVALUE.
     pub min: Option<Option<i64>>,
     pub max: Option<Option<i64>>,
     pub cache: Option<i64>,
@@ -40,7 +40,7 @@ impl SequenceSpec {
     }
 }
 
-/// Sequences count in smallint, integer or bigint.
+/// Checks that the type of a sequence is smallint, integer or bigint.
 pub(super) fn sequence_type(data_type: DataType) -> Result<DataType> {
     match data_type.base {
         BaseType::Int2 | BaseType::Int4 | BaseType::Int8 if !data_type.array => Ok(data_type),
@@ -161,8 +161,8 @@ impl DdlTransaction<'_> {
         Ok(oid)
     }
 
-    /// A [`Sequence::state`] for a permanent sequence. A new sequence gives its `oid`, which serves unless an earlier sequence may have
-    /// left a position under it.
+    /// Chooses a [`Sequence::state`] for a permanent sequence. A new sequence passes its `oid`, which is used unless an
+    /// earlier sequence may have left a position under that number.
     pub fn new_sequence_state(&self, oid: Option<Oid>) -> Result<u64> {
         let manager = self.context.manager;
         manager.delete_abandoned_states(&self.catalog, self.context.transaction.interrupt())?;
@@ -232,7 +232,8 @@ impl DdlTransaction<'_> {
     }
 }
 
-/// Options in any order, as Postgres takes them, and what only ALTER and identity columns have.
+/// The options of a sequence, including those that only ALTER and identity columns have. As in PostgreSQL, they may be
+/// written in any order.
 #[derive(Default)]
 pub(super) struct Clauses {
     pub spec: SequenceSpec,
@@ -313,7 +314,7 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateSequence) 
     Ok(())
 }
 
-/// ALTER SEQUENCE; RENAME, OWNER TO and SET SCHEMA are every relation's.
+/// Runs ALTER SEQUENCE. RENAME, OWNER TO and SET SCHEMA are handled by the code common to all relations.
 pub(super) fn alter(work: &mut DdlTransaction<'_>, name: &QualifiedName, options: &[SequenceOption]) -> Result<()> {
     let sequence = work.lock_sequence(name)?;
     let clauses = Clauses::of_sequence(options)?;
@@ -347,8 +348,8 @@ impl DdlTransaction<'_> {
         }
     }
 
-    /// Applies options to a sequence. Its position goes on where it stands, or at `restart`; either way under
-    /// a new state, so that values that other sessions have cached by the old definition are not given out.
+    /// Applies options to a sequence, which continues from its current position or from `restart`. The sequence always
+    /// gets a new state, so that values that other sessions cached under the old definition are not used.
     pub fn redefine_sequence(
         &mut self,
         sequence: &Sequence,

@@ -11,18 +11,18 @@ use alluvium_syntax::ast::ObjectAction;
 use crate::drop::missing;
 use crate::transaction::DdlTransaction;
 
-/// The descriptor of such an object.
+/// The descriptor of a database object that belongs to no schema.
 pub(crate) trait Standalone: Clone {
-    /// Its kind in messages.
+    /// The name of the object kind in messages.
     const NOUN: &'static str;
-    /// Its system catalog, whose OID is also the space of its name locks.
+    /// The OID of the object's system catalog, which is also the name space for its name locks.
     const CLASS: Oid;
     fn by_name<'c>(catalog: &'c Catalog, name: &str) -> Option<&'c Arc<Self>>;
     fn by_oid(catalog: &Catalog, oid: Oid) -> Option<&Arc<Self>>;
     fn oid(&self) -> Oid;
     fn name(&self) -> &str;
     fn owner(&self) -> Oid;
-    /// Its row with another name and owner.
+    /// Returns the object's catalog row with another name and owner.
     fn changed(&self, name: &str, owner: Oid) -> Object;
 }
 
@@ -78,7 +78,7 @@ impl DdlTransaction<'_> {
         missing(self, if_exists, SqlState::UNDEFINED_OBJECT, T::NOUN, name).map(|()| None)
     }
 
-    /// The same for an object that must exist.
+    /// Locks and returns the named object, which must exist and belong to the current role.
     pub(crate) fn lock_standalone<T: Standalone>(&mut self, name: &str) -> Result<T> {
         Ok(self.find_standalone(name, false)?.expect("a missing object is an error"))
     }

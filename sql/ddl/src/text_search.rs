@@ -294,7 +294,7 @@ impl DdlTransaction<'_> {
         self.lock_text_search(kind, &name, TableLockMode::ShareUpdateExclusive)
     }
 
-    /// Writes an object whose name is new in its schema. 42710.
+    /// Writes an object under a name that is new in its schema. Fails with 42710 if the name is taken.
     pub fn put_under_new_name(&mut self, object: TextSearchObject) -> Result<()> {
         self.lock_name(object.schema, &object.name)?;
         if self.catalog.text_search_object_in(object.kind(), object.schema, &object.name).is_some() {
@@ -305,7 +305,8 @@ impl DdlTransaction<'_> {
         self.put(Object::TextSearch(object))
     }
 
-    /// The objects that pass a test, as targets of DROP, each with whether it goes as a member of an extension.
+    /// Returns the text search objects that pass a test, as DROP targets. Each is flagged if it is dropped as a member
+    /// of an extension.
     pub fn text_search_targets(&self, test: impl Fn(&TextSearchObject) -> bool) -> Vec<(Target, bool)> {
         let found = self.catalog.text_search_objects().filter(|object| test(object));
         found.map(|object| (Target::TextSearch(object.oid), object.extension.is_some())).collect()

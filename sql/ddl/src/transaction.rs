@@ -32,14 +32,14 @@ pub(super) struct DdlTransaction<'a> {
     pub variables: Option<alluvium_planner::binder::VariableValues<'a>>,
     /// The text that the positions in the statement refer to; empty without one.
     pub source: &'a str,
-    /// The record of its effects, if event triggers may read them.
+    /// The record of the statement's effects, if event triggers may read them.
     pub journal: Option<&'a RefCell<Journal>>,
     /// The kinds of objects that the statement has worked on so far.
     pub reach: Cell<Reach>,
     pub outcome: Outcome,
     /// The search path of a query that runs as another role than the statement.
     pub owner_search_path: Option<Vec<String>>,
-    /// Present while one statement changes the types of several columns.
+    /// The constraint checks that are deferred while one statement changes the types of several columns.
     pub deferred_rechecks: Option<super::tables::retyped::Rechecks>,
 }
 
@@ -182,7 +182,7 @@ impl<'a> DdlTransaction<'a> {
         Ok(())
     }
 
-    /// A new object begins with the default privileges of its owner, whatever statement makes it.
+    /// Gives a new object the default privileges of its owner, whichever statement creates it.
     fn add_initial_privileges(&self, object: &mut Object) -> Result<()> {
         let (known, kind, owner, schema, privileges) = match object {
             Object::Table(table) => {
@@ -305,14 +305,14 @@ impl<'a> DdlTransaction<'a> {
         self.lock_relation_if(name, mode, |_, _| Ok(()))
     }
 
-    /// The same for a relation of the current role.
+    /// Finds and locks a relation that the current role owns.
     pub fn lock_own_relation(&mut self, name: &QualifiedName, mode: TableLockMode) -> Result<Option<Relation>> {
         self.lock_relation_if(name, mode, |work, found| {
             work.require_owner(found.owner(), found.kind_name(), found.name())
         })
     }
 
-    /// The same for a relation that the current role may maintain; for an index, its table.
+    /// Finds and locks a relation that the current role may maintain. For an index, the privilege on its table counts.
     pub fn lock_maintained(&mut self, name: &QualifiedName, mode: TableLockMode) -> Result<Option<Relation>> {
         self.lock_relation_if(name, mode, |work, found| {
             let table = if let Relation::Index(index) = found { index.table.oid } else { found.oid() };
@@ -323,7 +323,8 @@ impl<'a> DdlTransaction<'a> {
         })
     }
 
-    /// The same where `check` agrees. It is asked before the lock: a role without rights must not hold up others.
+    /// Finds and locks a relation, if `check` accepts it. The check runs before the lock is taken, so that a role
+    /// without privileges cannot block other sessions.
     pub fn lock_relation_if(
         &mut self,
         name: &QualifiedName,
@@ -355,7 +356,7 @@ impl<'a> DdlTransaction<'a> {
         Ok(self.catalog.relation(name.schema.as_deref(), &name.name, self.context.search_path))
     }
 
-    /// 42501 unless the role may look into the schema that a name has.
+    /// Fails with 42501 unless the role has USAGE on the schema that qualifies a name.
     pub fn require_usage(&self, name: &QualifiedName) -> Result<()> {
         match name.schema.as_ref().and_then(|schema| self.catalog.schema_oid(schema)) {
             Some(schema) => self.catalog.require_schema_privilege(self.context.role, schema, Privilege::Usage),
@@ -390,7 +391,8 @@ impl<'a> DdlTransaction<'a> {
         schema.map_or(Ok(()), |schema| self.schema(&schema).map(drop))
     }
 
-    /// As [`Self::require_named_schema`], and 42501 unless the role may look into the schema.
+    /// Checks that a name's schema exists, like [`Self::require_named_schema`]. Also fails with 42501 unless the role
+    /// has USAGE on the schema.
     pub fn require_usable_schema(&self, name: &ast::QualifiedName) -> Result<()> {
         self.require_named_schema(name)?;
         self.require_usage(&qualified(name, self)?)
@@ -451,7 +453,7 @@ impl<'a> DdlTransaction<'a> {
             .ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, "the current role has been dropped"))
     }
 
-    /// The role of [`DdlContext::creator`].
+    /// Returns the role that owns new objects ([`DdlContext::creator`]).
     pub fn creator(&self) -> Result<Arc<Role>> {
         let role = self.catalog.role(self.context.creator).cloned();
         role.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, "the current role has been dropped"))
@@ -484,7 +486,8 @@ impl<'a> DdlTransaction<'a> {
         }
     }
 
-    /// [`Self::named_type`] for the definition of an object, which takes USAGE.
+    /// Resolves and locks a type for the definition of an object, like [`Self::named_type`]. It also requires USAGE on
+    /// the type.
     pub fn data_type(&mut self, name: &TypeName) -> Result<DataType> {
         let found = self.named_type(name)?;
         self.require_type_usage(found).map(|()| found)
@@ -516,7 +519,7 @@ impl<'a> DdlTransaction<'a> {
         }
     }
 
-    /// The type of a name, if users have made it.
+    /// Returns the type with this name, if it is user-defined.
     pub fn custom_type_of(&self, name: &TypeName) -> Option<DataType> {
         let built_in = existing_built_in_type(name, self.context.search_path, || Some(&*self.catalog)).is_ok();
         if built_in { None } else { self.catalog.type_of_syntax(name, self.context.search_path) }
@@ -545,7 +548,7 @@ impl DdlTransaction<'_> {
     }
 }
 
-/// 42P01.
+/// Returns the error for a relation that does not exist (42P01).
 pub(super) fn undefined_relation(name: &QualifiedName) -> SqlError {
     SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation \"{name}\" does not exist"))
 }
@@ -555,12 +558,12 @@ pub(super) fn system_relation(name: &str) -> SqlError {
     SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("permission denied: \"{name}\" is a system catalog"))
 }
 
-/// 42710.
+/// Returns the error for a type that already exists (42710).
 pub(super) fn duplicate_type(name: &str) -> SqlError {
     SqlError::new(SqlState::DUPLICATE_OBJECT, format!("type \"{name}\" already exists"))
 }
 
-/// 42P07.
+/// Returns the error for a relation that already exists (42P07).
 pub(super) fn duplicate_relation(name: &str) -> SqlError {
     SqlError::new(SqlState::DUPLICATE_TABLE, format!("relation \"{name}\" already exists"))
 }

@@ -15,9 +15,9 @@ use crate::slots::HeldSlot;
 /// One message of an output plugin.
 #[derive(Clone, Copy, Debug)]
 pub struct Record<'a> {
-    /// The position of its change, or the end of its commit.
+    /// The position of the message's change, or the end of its commit.
     pub lsn: Lsn,
-    /// The number of its transaction.
+    /// The id of the message's transaction.
     pub xid: u32,
     /// False if another record with this position follows. A stream then shows no position.
     pub is_last: bool,
@@ -44,7 +44,8 @@ pub enum Step {
     CaughtUp,
 }
 
-/// See the module. It must not be used after an error.
+/// A decoder that passes the commits of one database through an output plugin, one change at a time. It must not be
+/// used after an error.
 pub struct Decoder {
     reader: ChangeReader,
     plugin: Box<dyn Plugin>,
@@ -56,8 +57,8 @@ pub struct Decoder {
 }
 
 impl Decoder {
-    /// A decoder of the commits within `range` that the slot has not confirmed. 55000 for a lost slot, and the plugin's errors
-    /// for its options.
+    /// Creates a decoder for the commits in `range` that the slot has not confirmed. Fails with 55000 if the slot is
+    /// lost. The plugin may also reject its options.
     pub fn new(held: &HeldSlot, range: Range<Lsn>, options: &[PluginOption], eval: &EvalContext) -> Result<Self> {
         let slot = held.readable()?;
         let remaining = range.start.max(Lsn(slot.confirmed))..range.end;

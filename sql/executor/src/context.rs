@@ -21,39 +21,42 @@ use super::row_writer::references::References;
 use crate::table::{TableAccess, WriteContext, Written};
 use crate::tally::Tally;
 
-/// The rows that searches may read on a thread that other connections need. They take about a tenth of a millisecond.
+/// The maximum number of rows that searches may read on a thread shared with other connections. Reading them takes
+/// about a tenth of a millisecond.
 const MAX_QUICK_ROWS: u32 = 256;
 
-/// How many places of each kind a compiled plan has.
+/// A summary of a compiled plan, including the number of state slots of each kind that it needs.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Shape {
-    /// A materialized view that it reads although it has no rows yet: it cannot run.
+    /// The name of an unpopulated materialized view that the plan reads. Such a plan cannot run.
     pub(super) unpopulated: Option<String>,
     pub(super) subqueries: usize,
     pub(super) ctes: usize,
     pub(super) lists: usize,
     pub(super) constants: usize,
     pub(super) memoized: usize,
-    /// The INSERT, UPDATE, DELETE and MERGE nodes.
+    /// The number of INSERT, UPDATE, DELETE and MERGE nodes.
     pub(super) writers: usize,
-    /// The greatest volatility of the user-defined functions that it calls, if it calls any.
+    /// The greatest volatility of the user-defined functions that the plan calls, if it calls any.
     pub(super) routines: Option<Volatility>,
-    /// A check that the plan does not show calls a user-defined function: that of a domain or of a partition.
+    /// Whether a domain or partition check, which does not appear in the plan, calls a user-defined function.
     pub(super) has_hidden_routines: bool,
-    /// It casts to a domain, whose checks need the session.
+    /// Whether the plan casts to a domain. Domain checks need the session.
     pub(super) checks_domains: bool,
     /// RETURNING reads the locators of written rows.
     pub(super) returns_locators: bool,
-    /// It locks the rows of a query, or calls a function that takes an advisory lock.
+    /// Whether the plan locks the rows of a query, or calls a function that takes an advisory lock.
     pub(super) takes_locks: bool,
-    /// It calls `set_config` or fires triggers.
+    /// Whether the plan calls `set_config` or fires triggers.
     pub(super) may_change_settings: bool,
-    /// It calls a STABLE function that the session answers, or a routine that may call one.
+    /// Whether the plan calls a STABLE function that the session implements, or a routine that may call such a
+    /// function.
     pub(super) may_read_settings: bool,
 }
 
 impl Shape {
-    /// Whether a volatile routine may run, and so see and change the rows written so far. A STABLE one may call it.
+    /// Returns whether a volatile routine may run, and so see and change the rows written so far. Even a STABLE routine
+    /// may call a volatile one.
     fn may_call_volatile_routine(&self) -> bool {
         self.has_hidden_routines || self.routines > Some(Volatility::Immutable)
     }
@@ -72,7 +75,7 @@ pub(super) type WrittenRow = (Arc<TableAccess>, Datum);
 /// State of one execution. Operators share it by reference; what changes sits in cells.
 pub(crate) struct Context {
     eval: Arc<EvalContext>,
-    /// None for expressions that read nothing but their row.
+    /// The execution context, or `None` for expressions that read only their row.
     exec: Option<ExecContext>,
     /// Rows of enclosing queries, innermost last.
     outer: RefCell<Vec<Row>>,
@@ -97,19 +100,19 @@ pub(crate) struct Context {
     pub(super) references: References,
     pub(super) postponed: Cell<Option<Box<PostponedRows>>>,
     pub(super) holding: RefCell<Holding>,
-    /// The last answer of [`Context::capture_of`].
+    /// The cached result of the last call of [`Context::capture_of`].
     pub(super) last_capture: Cell<Option<(alluvium_catalog::Oid, crate::capture::Capture)>>,
     pub(super) change_order: RefCell<crate::capture::order::ChangeOrder>,
     pub(super) members: RefCell<Option<Box<super::hierarchy::OpenMembers>>>,
     /// The rows that searches have read, up to one more than [`MAX_QUICK_ROWS`].
     searched_rows: Cell<u32>,
-    /// Whether it calls a VOLATILE routine, which may read and write any table.
+    /// Whether the plan calls a VOLATILE routine, which may read and write any table.
     pub(super) calls_volatile_routine: bool,
-    /// See [`Shape::allows_read_ahead`].
+    /// Whether rows may be computed before earlier rows have been consumed (see [`Shape::allows_read_ahead`]).
     pub(super) allows_read_ahead: bool,
-    /// See [`Shape::takes_locks`].
+    /// Whether the plan locks the rows of a query, or calls a function that takes an advisory lock.
     pub(super) takes_locks: bool,
-    /// Whether a query of its WITH writes, beside the statement itself.
+    /// Whether a WITH query writes in addition to the statement itself.
     pub(super) has_several_writers: bool,
     /// The table and the locator of the row that was written last. `None` unless RETURNING reads them.
     pub(super) written: Option<Box<Cell<Option<WrittenRow>>>>,
@@ -151,7 +154,7 @@ impl Context {
         }
     }
 
-    /// For expressions that read nothing but their row.
+    /// Creates a context for expressions that read only their row.
     pub(super) fn detached(eval: &Arc<EvalContext>, shape: &Shape) -> Self {
         Self {
             eval: Arc::clone(eval),
@@ -184,7 +187,7 @@ impl Context {
         }
     }
 
-    /// See [`EvalContext::with_settings_of`].
+    /// Adopts the settings of `later`, for a query that continues in a later statement, as a cursor does.
     pub(super) fn follow_settings(&mut self, later: &EvalContext) {
         self.eval = Arc::new(self.eval.with_settings_of(later));
         if let Some(exec) = &mut self.exec {
@@ -202,7 +205,7 @@ impl Context {
         &self.eval
     }
 
-    /// [`Context::eval`], for another thread.
+    /// Returns a shared handle to the evaluation context, for use on another thread.
     pub(crate) fn shared_eval(&self) -> Arc<EvalContext> {
         Arc::clone(&self.eval)
     }
@@ -225,14 +228,14 @@ impl Context {
         }
     }
 
-    /// The error to stop with, if the statement must stop.
+    /// Returns an error if the statement must stop.
     #[inline]
     pub(crate) fn poll(&self) -> Result<()> {
         self.exec().statement.interrupt().check()
     }
 
-    /// Counts a row that a search has read. The plan may have taken the search for a short one, so the row after
-    /// [`MAX_QUICK_ROWS`] announces long work.
+    /// Counts a row that a search has read. The plan may have assumed a short search, so the first row beyond
+    /// [`MAX_QUICK_ROWS`] signals long-running work.
     #[inline]
     pub(crate) fn count_searched_row(&self) {
         let rows = self.searched_rows.get();
@@ -345,7 +348,8 @@ impl Context {
         Reservation::new(&self.exec().operator_memory, self.exec().work_mem_bytes)
     }
 
-    /// Made at its first use, which most executions do not have. `None` for expressions over a row alone.
+    /// Returns the reservation for memory that is held until the execution ends. It is created on first use, because
+    /// most executions never need it. Returns `None` for expressions that read only their row.
     fn charged(&self) -> Option<RefMut<'_, Reservation>> {
         self.exec.as_ref()?;
         Some(RefMut::map(self.charged.borrow_mut(), |charged| charged.get_or_insert_with(|| self.hash_table_memory())))

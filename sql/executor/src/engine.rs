@@ -19,7 +19,7 @@ use crate::copy::CopyIn;
 
 /// An engine that reads whole columns. Its answers are exact at the snapshot of the transaction that asks.
 pub trait Engine: PartPlanner {
-    /// The tables that it knows, for the views `alluvium_columnar_tables`, `_columns` and `_segments`.
+    /// Returns the tables that the engine knows, for the views `alluvium_columnar_tables`, `_columns` and `_segments`.
     fn tables(&self) -> Vec<EngineTable>;
 
     /// Runs a fragment of a query that runs on another compute of the branch, whose engine has written `request`. `open` begins to read a
@@ -53,7 +53,8 @@ pub trait Listing {
     /// The next objects, ordered by name among themselves; none at the end.
     fn next_batch(&mut self) -> Result<Vec<ForeignObject>>;
 
-    /// Feeds a COPY FROM with one of them. 58P01 if the store refuses this object, and 58030 if it fails.
+    /// Feeds one listed object to a COPY FROM. Fails with 58P01 if the store refuses the object, and with 58030 if the
+    /// store fails.
     fn import(&self, object: ForeignObject, copy: &mut CopyIn) -> Result<()>;
 }
 
@@ -65,11 +66,11 @@ pub trait ExportFile: Send {
     /// Appends bytes.
     fn write(&mut self, bytes: &[u8]) -> Result<()>;
 
-    /// Makes it complete; called once.
+    /// Completes the file. It is called once.
     fn finish(&mut self) -> Result<()>;
 }
 
-/// A Parquet file that is being written. What is finished of it is appended to `out`.
+/// A Parquet file that is being written. The methods append the completed parts of the file to `out`.
 pub trait ParquetFile: Send {
     /// Adds a row.
     fn row(&mut self, row: &[Datum], eval: &EvalContext, out: &mut Vec<u8>) -> Result<()>;

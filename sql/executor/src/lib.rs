@@ -111,11 +111,11 @@ use crate::table::RowIds;
 
 #[derive(Clone)]
 pub struct ExecContext {
-    /// The statement that it runs in.
+    /// The statement in which the plan runs.
     pub statement: Statement,
     /// Runs nested statements; `None` without a session.
     pub runner: Option<Arc<dyn StatementRunner>>,
-    /// The engine.
+    /// The storage engine.
     pub store: Arc<dyn Store>,
     /// The catalog that the plan was made from.
     pub catalog: Arc<Catalog>,
@@ -130,7 +130,7 @@ pub struct ExecContext {
     pub operator_memory: Arc<OperatorMemory>,
     /// The temporary files of the session, and their bound.
     pub spill_space: Arc<SpillSpace>,
-    /// Whether other computes may run a fragment of what another engine runs.
+    /// Whether the second engine may distribute fragments of the query to other computes.
     pub spread: EngineUse,
 }
 
@@ -158,7 +158,7 @@ impl Prepared {
         self.writes_rows
     }
 
-    /// Whether it calls user-defined functions.
+    /// Returns whether the plan calls user-defined functions.
     pub fn calls_routines(&self) -> bool {
         self.shape.routines.is_some()
     }
@@ -178,11 +178,11 @@ fn modifies(plan: &Plan) -> bool {
 
 /// One run of a plan.
 pub struct Execution {
-    /// Boxed, because an execution is moved several times on its way to a portal.
+    /// The state of the execution. It is boxed because an execution is moved several times on its way to a portal.
     context: Box<Context>,
     root: Box<dyn Operator>,
     modifies: bool,
-    /// Ends after the operators and their scans are gone.
+    /// The statement, if the execution owns it. It ends after the operators and their scans are dropped.
     owned: Option<OpenStatement>,
 }
 
@@ -208,12 +208,13 @@ impl Execution {
         Self { owned: Some(statement), ..self }
     }
 
-    /// The statement that it runs in.
+    /// Returns the statement in which the execution runs.
     pub fn statement(&self) -> &Statement {
         self.context.statement()
     }
 
-    /// The context for formatting its rows. It does not refer to the transaction, which a held cursor outlives.
+    /// Returns the context for formatting result rows. The context does not refer to the transaction, because a held
+    /// cursor outlives it.
     pub fn eval(&self) -> Arc<EvalContext> {
         let mut eval = self.context.shared_eval();
         if eval.statement.is_some() {
@@ -244,7 +245,8 @@ impl Execution {
         Ok(Finished { rows, position: RowPosition::default(), rows_affected: self.rows_affected() })
     }
 
-    /// Keeps the writes of an execution that owns its statement and has run out, and runs the referential actions.
+    /// Keeps the writes of an execution that has run to its end, and runs the referential actions. The execution must
+    /// own its statement.
     pub fn complete(mut self) -> Result<()> {
         let statement = self.owned.take().expect("the execution owns its statement");
         self.finish(statement).map(drop)
@@ -280,7 +282,7 @@ impl Execution {
         self.modifies.then(|| self.context.rows_affected.get())
     }
 
-    /// Runs to the end, dropping all rows; answers their number, or that of the rows changed.
+    /// Runs to the end and discards all rows. Returns the number of result rows, or the number of changed rows.
     pub fn run(&mut self) -> Result<u64> {
         let mut row = Row::new();
         let mut rows = 0;
@@ -299,12 +301,13 @@ pub struct Finished {
 }
 
 impl Finished {
-    /// As [`Execution::next`].
+    /// Puts the next result row into `row`. Returns false at the end.
     pub fn next(&mut self, row: &mut Row) -> Result<bool> {
         self.position.next(&self.rows, row)
     }
 
-    /// As [`Execution::rows_affected`].
+    /// Returns the number of rows that the statement's main operator inserted, updated or deleted, or `None` if that
+    /// operator does not write.
     pub fn rows_affected(&self) -> Option<u64> {
         self.rows_affected
     }

@@ -13,11 +13,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use alluvium_types::value::hash::row_bytes;
 use alluvium_types::{Datum, Row};
 
-/// The memory that a reservation gets whatever others have taken.
+/// The minimum memory that a reservation gets, regardless of what other reservations use.
 const LEAST_BYTES: usize = 256 << 10;
 /// The number of guaranteed shares that would fill the limit.
 const SHARES: usize = 32;
-/// The least that a reservation takes at a time, so that few rows touch the shared counter.
+/// The minimum amount by which a reservation grows, so that the shared counter is rarely updated.
 const STEP_BYTES: usize = 16 << 10;
 
 /// The memory of a row in a vector, with its spare capacity and the allocator's rounding.
@@ -49,7 +49,7 @@ impl Default for OperatorMemory {
 }
 
 impl OperatorMemory {
-    /// A limit of so many bytes.
+    /// Creates a memory limit of `limit_bytes`.
     pub fn new(limit_bytes: usize) -> Self {
         Self { limit_bytes: AtomicUsize::new(limit_bytes), taken_bytes: AtomicUsize::new(0) }
     }
@@ -101,7 +101,7 @@ impl OperatorMemory {
 
 /// The memory of one hash table, sort or buffer. It is given back when the reservation is dropped.
 pub struct Reservation {
-    /// `None`: outside the server's limit.
+    /// The server-wide limit, or `None` if the reservation does not count against it.
     memory: Option<Arc<OperatorMemory>>,
     used_bytes: usize,
     /// The bytes taken of the limit; at least `used_bytes`.
@@ -111,17 +111,17 @@ pub struct Reservation {
 }
 
 impl Reservation {
-    /// For a sort or a buffer: at most `work_mem_bytes`.
+    /// Creates the reservation of a sort or a buffer, which may grow to `work_mem_bytes`.
     pub fn new(memory: &Arc<OperatorMemory>, work_mem_bytes: usize) -> Self {
         Self::of(Some(Arc::clone(memory)), work_mem_bytes, work_mem_bytes)
     }
 
-    /// For a hash table: as much as is free.
+    /// Creates the reservation of a hash table, which may use as much memory as is free.
     pub(crate) fn for_hash_table(memory: &Arc<OperatorMemory>, work_mem_bytes: usize) -> Self {
         Self::of(Some(Arc::clone(memory)), work_mem_bytes, usize::MAX)
     }
 
-    /// So many bytes outside the server's limit.
+    /// Creates a reservation of up to `limit_bytes` that does not count against the server's limit.
     pub(crate) fn private(limit_bytes: usize) -> Self {
         Self::of(None, limit_bytes, limit_bytes)
     }

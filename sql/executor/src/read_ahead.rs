@@ -14,7 +14,7 @@ use alluvium_types::value::hash::row_bytes;
 use crate::Context;
 use crate::table::{Entry, IndexAccess, TableAccess};
 
-/// The first window of an operator that is read to its end.
+/// The initial read-ahead window, in rows, of an operator that is read to its end.
 const FIRST_ROWS: u32 = 128;
 /// The first window below LIMIT or EXISTS, where later rows may never be asked for.
 pub(crate) const FIRST_ROWS_IF_LIMITED: u32 = 4;
@@ -22,7 +22,8 @@ const GROWTH: u32 = 8;
 
 /// Decides when to read ahead, and how far.
 pub struct Window {
-    /// The thread's round trips and disk reads at the last check. If the statement changes its thread, one window is missed or needless.
+    /// The thread's count of round trips and disk reads at the last check. If the statement moves to another thread,
+    /// one read-ahead window is missed or loaded needlessly.
     waits: u64,
     next_rows: u32,
     /// Rows until the next check.
@@ -30,7 +31,7 @@ pub struct Window {
 }
 
 impl Window {
-    /// `is_limited`: the consumer may stop early.
+    /// Creates a read-ahead window. `is_limited` says whether the consumer may stop early.
     #[inline]
     pub fn new(is_limited: bool) -> Self {
         Self { waits: u64::MAX, next_rows: if is_limited { FIRST_ROWS_IF_LIMITED } else { FIRST_ROWS }, covered: 0 }
@@ -50,7 +51,8 @@ impl Window {
         is_due
     }
 
-    /// The second half of [`Window::advance`].
+    /// Returns the number of rows to load now, if pages were missed since the last check. This is the second half of
+    /// [`Window::advance`].
     pub(crate) fn check(&mut self, store: &dyn CacheStatus) -> Option<usize> {
         let now = store.page_reads().waits();
         if std::mem::replace(&mut self.waits, now) >= now {
@@ -61,13 +63,14 @@ impl Window {
         Some(rows)
     }
 
-    /// Begins a new series of rows. It is loaded at once if pages have been missed since the thread had so many `waits`.
+    /// Begins a new series of rows. The series is loaded immediately if pages were missed since the thread's wait count
+    /// was `waits`.
     pub(crate) fn renew(&mut self, waits: u64) {
         self.waits = self.waits.min(waits);
         self.covered = 0;
     }
 
-    /// Makes the check after so many rows, the current one included, the next one.
+    /// Schedules the next check after `rows` rows, including the current row.
     pub fn cover(&mut self, rows: usize) {
         self.covered = u32::try_from(rows.saturating_sub(1)).unwrap_or(u32::MAX);
     }
@@ -88,7 +91,8 @@ impl LookAheadBuffer {
         Self { window: Window::new(is_limited), rows: VecDeque::new(), is_at_end: false, error: None }
     }
 
-    /// The next row of `input`. `load` reads the pages for the first of some rows, and returns for how many.
+    /// Produces the next row of `input`. `load` loads the pages for a prefix of the rows that it is given, and returns
+    /// the length of that prefix.
     #[inline]
     pub(crate) fn next(
         &mut self,
@@ -165,8 +169,9 @@ pub(crate) struct RowLoader<'a> {
 }
 
 impl RowLoader<'_> {
-    /// Loads the rows that searches of an index will find; of the primary key without one. `None` finds nothing. Each
-    /// search stops after `most_rows`. Returns the number of searches, from the first on, whose rows fit into one batch.
+    /// Loads the rows that searches of an index will find, or of the primary key if `index` is `None`. A range of
+    /// `None` finds nothing. Each search stops after `most_rows`. Returns the number of leading searches whose rows fit
+    /// in one batch.
     pub(crate) fn load_searches(
         &self,
         index: Option<&IndexAccess>,

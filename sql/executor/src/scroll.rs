@@ -15,19 +15,21 @@ const MEMORY_BYTES: usize = 1 << 20;
 /// Which rows a cursor keeps once they have been passed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keep {
-    /// None: NO SCROLL.
+    /// No rows are kept (NO SCROLL).
     Nothing,
-    /// All, as long as they fit into so many bytes of memory: neither SCROLL nor NO SCROLL was asked for.
+    /// All rows are kept as long as they fit in this many bytes of memory. This applies if neither SCROLL nor NO SCROLL
+    /// was given.
     UpTo(usize),
-    /// All, in a temporary file if need be: SCROLL.
+    /// All rows are kept, in a temporary file if necessary (SCROLL).
     All,
 }
 
-/// An execution that runs as far as rows are asked for, and keeps what it has given.
+/// The rows of a scrollable cursor. The execution runs only as far as rows are requested, and the returned rows are
+/// kept.
 pub struct Scroll {
     execution: Option<Execution>,
     keep: Keep,
-    /// Rows before those in `rows`, which are gone.
+    /// The number of discarded rows that precede `rows`.
     passed: u64,
     rows: RowBuffer,
     memory_bytes: usize,
@@ -38,14 +40,15 @@ pub struct Scroll {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scrolled {
     Row,
-    /// There are fewer rows.
+    /// The requested row is beyond the end of the result.
     End,
-    /// It has been passed and was not kept.
+    /// The cursor has passed the requested row and did not keep it.
     Gone,
 }
 
 impl Scroll {
-    /// Nothing runs before the first row is asked for. `passed`: the rows that the execution has given already.
+    /// Wraps an execution, which does not run until a row is requested. `passed` is the number of rows that it has
+    /// already returned.
     pub fn new(execution: Execution, passed: u64, keep: Keep) -> Self {
         let exec = execution.context.exec();
         let memory_bytes = if let Keep::UpTo(bytes) = keep { bytes.max(MEMORY_BYTES) } else { MEMORY_BYTES };
@@ -53,7 +56,7 @@ impl Scroll {
         Self { execution: Some(execution), keep, passed, rows, memory_bytes: 0, cursor: RowCursor::default() }
     }
 
-    /// Row `number`, counted from 1, into `out`.
+    /// Fetches row `number`, counted from 1, into `out`.
     pub fn row(&mut self, number: u64, out: &mut Row) -> Result<Scrolled> {
         loop {
             if number <= self.passed {
@@ -78,7 +81,7 @@ impl Scroll {
         }
     }
 
-    /// Whether a row is to be kept. One that is too much makes those before it go as well.
+    /// Returns whether a row should be kept. A row that exceeds the limit causes all earlier rows to be discarded too.
     fn keeps(&mut self, row: &Row) -> bool {
         self.memory_bytes += row_bytes(row);
         match self.keep {
@@ -93,7 +96,7 @@ impl Scroll {
         }
     }
 
-    /// Runs to the end and ends the statement: the rows outlive its snapshot. Answers how many there are.
+    /// Runs to the end and ends the statement, so that the rows outlive its snapshot. Returns the number of rows.
     pub fn finish(&mut self) -> Result<u64> {
         let mut row = Row::new();
         while let Some(execution) = &mut self.execution {
@@ -113,7 +116,7 @@ impl Scroll {
         }
     }
 
-    /// The statement that it still reads in.
+    /// Returns the statement in which the cursor is still reading, if any.
     pub fn statement(&self) -> Option<&Statement> {
         self.execution.as_ref().map(Execution::statement)
     }

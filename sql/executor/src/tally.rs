@@ -8,7 +8,7 @@ use alluvium_base::usage::{AccessPath, Counter, Counters, Pages};
 use alluvium_catalog::{Index, Table};
 use hashbrown::HashMap;
 
-/// Up to so many further paths are searched one by one.
+/// The maximum number of additional access paths that are found by linear search.
 const MAX_LISTED: usize = 8;
 
 /// The path to a table through a secondary index, or else through its primary key.
@@ -18,12 +18,14 @@ pub(crate) fn index_path(table: &Table, index: Option<&Index>) -> AccessPath {
     AccessPath { table: table.oid, index: index.map_or_else(primary, |index| index.oid) }
 }
 
-/// See the module.
+/// The read and write counters of one execution, by table and index. They are added to the session's counters when the
+/// execution ends.
 #[derive(Default)]
 pub(crate) struct Tally {
-    /// `None` for expressions that read nothing but their row.
+    /// The session that receives the counts, or `None` for expressions that read only their row.
     session: Option<Arc<Interrupt>>,
-    /// The first path, whose counters need no allocation. Its table is 0 before that.
+    /// The first access path that was counted, whose counters need no allocation. Its table is 0 until a path is
+    /// counted.
     first_path: Cell<AccessPath>,
     first: RefCell<Counters>,
     others: RefCell<Option<Box<Others>>>,
@@ -32,9 +34,9 @@ pub(crate) struct Tally {
 #[derive(Default)]
 struct Others {
     paths: Vec<(AccessPath, Counters)>,
-    /// The position of the one that was used last.
+    /// The position of the most recently used access path.
     last: usize,
-    /// The positions of those beyond [`MAX_LISTED`].
+    /// The positions of the access paths beyond the first [`MAX_LISTED`].
     places: HashMap<AccessPath, usize>,
 }
 
@@ -107,13 +109,14 @@ impl Tally {
         self.with_pages(path, Counters::add_table_pages, read)
     }
 
-    /// The same for the pages of a secondary index.
+    /// Runs work that reads pages of a secondary index and evaluates no subquery.
     #[inline]
     pub(crate) fn in_index<T>(&self, path: AccessPath, read: impl FnOnce() -> T) -> T {
         self.with_pages(path, Counters::add_index_pages, read)
     }
 
-    /// [`Tally::in_index`], or [`Tally::in_table`] for a primary key, which is the table's own tree.
+    /// Runs work that reads the pages of a key. It uses [`Tally::in_table`] for a primary key, which is the table's own
+    /// tree, and [`Tally::in_index`] otherwise.
     #[inline]
     pub(crate) fn in_key<T>(&self, path: AccessPath, is_primary: bool, read: impl FnOnce() -> T) -> T {
         self.with_pages(path, if is_primary { Counters::add_table_pages } else { Counters::add_index_pages }, read)

@@ -12,7 +12,7 @@ use crate::PlanEval;
 use crate::binder::VariableScope;
 use crate::plan::Plan;
 
-/// Answers how many rows a table has; none: not known.
+/// A callback that returns the number of rows in a table, or `None` if the number is unknown.
 pub type RowEstimate<'a> = dyn Fn(&Table) -> Option<f64> + 'a;
 
 pub struct PlanContext<'a> {
@@ -20,7 +20,7 @@ pub struct PlanContext<'a> {
     pub catalog: Arc<Catalog>,
     /// Schemas that unqualified names are looked up in, in order; `pg_catalog` is implied.
     pub search_path: &'a [String],
-    /// For constant folding and for reading literals.
+    /// The evaluation context for constant folding and for parsing literals.
     pub eval: PlanEval,
     /// Parameter types that the client has declared; a missing or `None` one is inferred.
     pub parameter_hints: &'a [Option<DataType>],
@@ -30,9 +30,9 @@ pub struct PlanContext<'a> {
     pub source: &'a str,
     /// The current number of rows of a table, where the store knows it better than ANALYZE.
     pub row_estimate: Option<&'a RowEstimate<'a>>,
-    /// The pages that fit into memory; `None`: all tables do.
+    /// The number of pages that fit in memory. `None` means that all tables fit.
     pub cache_pages: Option<usize>,
-    /// An engine that may run parts of queries that read much.
+    /// A second engine, which may run parts of queries that read many rows.
     pub other_engine: Option<OtherEngine<'a>>,
     /// The access methods that the session has enabled.
     pub scans: ScanMethods,
@@ -62,16 +62,18 @@ pub struct PlannedStatement {
     pub tables: Vec<(Oid, TableLockMode)>,
     /// Partitions that are locked only if the values of the parameters choose them.
     pub partitions: Vec<(Arc<crate::plan::Pruning>, TableLockMode)>,
-    /// Views that were expanded, and system views read: with `tables`, all that the plan depends on.
+    /// The expanded views and the system views that are read. Together with `tables`, these are all dependencies of the
+    /// plan.
     pub relations: Vec<Oid>,
     /// The required privileges, which [`Catalog::require_access`] checks at every execution.
     pub access: Arc<[Access]>,
-    /// For the command tag.
+    /// The kind of statement, for the command tag.
     pub kind: StatementKind,
-    /// Whether it may write (DML, also inside WITH, and row locks): refused in read-only transactions.
+    /// Whether the statement may write or lock rows, including through DML inside WITH. Read-only transactions reject
+    /// such statements.
     pub writes: bool,
-    /// Why the columnar engine has not taken parts of a query that reads much, for EXPLAIN.
+    /// The reasons why the columnar engine declined parts of a large query, for EXPLAIN.
     pub columnar_refusals: Vec<String>,
-    /// Present in the generic plan of a statement with parameters.
+    /// The classifier of parameter values. It is present in the generic plan of a statement with parameters.
     pub classifier: Option<Arc<crate::ValueClassifier>>,
 }

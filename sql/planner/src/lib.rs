@@ -97,7 +97,7 @@ pub(crate) struct Planner<'c> {
     /// The access methods of the subtree that is being planned.
     scans: ScanMethods,
     choice: physical::columnar::EngineChoice<'c>,
-    /// See [`PlannedStatement::columnar_refusals`].
+    /// The reasons why the columnar engine declined parts of the query, for EXPLAIN.
     columnar_refusals: Vec<String>,
     columns: Columns,
     parameters: Vec<DataType>,
@@ -112,7 +112,8 @@ pub(crate) struct Planner<'c> {
     derived: statistics::derived::DerivedColumns,
     /// Columns that have one value during each scan of the subtree that is being planned. They are estimated like parameters.
     outer_columns: ColumnSet,
-    /// Values of the parameters that estimates assume; empty: none. The plan must be right for any others.
+    /// The parameter values that estimates assume, or an empty list. The plan must also be correct for any other
+    /// values.
     typical_values: Vec<Datum>,
     /// The context in which estimates evaluate expressions.
     estimate_eval: alluvium_types::functions::EvalContext,
@@ -120,9 +121,9 @@ pub(crate) struct Planner<'c> {
     sampled_shares: std::cell::RefCell<Vec<(Scalar, f64)>>,
     /// Columns that an outer join or a grouping set may fill with NULL.
     null_extended: ColumnSet,
-    /// Columns of rows to be changed or locked whose long values nothing reads.
+    /// The columns of changed or locked rows whose long values are never read.
     unread: ColumnSet,
-    /// Subqueries that are run once: a predicate that was copied asks the same one.
+    /// The plans of subqueries that run only once. Copies of a predicate share the same plan.
     run_once: Vec<(physical::subquery::Identity, Arc<Plan>)>,
     /// Whether the descendants of a table are scanned.
     reads_members: bool,
@@ -132,7 +133,7 @@ pub(crate) struct Planner<'c> {
     lookup_columns: ColumnSet,
     /// The subtree is planned for a top-N sort by a distance: see [`paths::nearest`].
     is_approximate: bool,
-    /// Present if the plan is only shown or costed.
+    /// The state of what-if planning. It is present if the plan is only shown or costed.
     what_if: Option<&'c what_if::WhatIf<'c>>,
 }
 
@@ -176,7 +177,8 @@ pub fn bind(ast: &Dml, context: &PlanContext<'_>) -> Result<Bound> {
     Binder::new(context).statement(ast)
 }
 
-/// As [`bind`], for a statement to which no policy applies: a referential action, or one that is not run.
+/// Binds a statement like [`bind`], but without row-level security. This is for referential actions and for statements
+/// that are not run.
 pub fn bind_without_policies(ast: &Dml, context: &PlanContext<'_>) -> Result<Bound> {
     Binder::new(context).without_policies().statement(ast)
 }

@@ -15,7 +15,7 @@ use hashbrown::HashMap;
 #[derive(Clone)]
 pub struct PlanEval {
     without_code: EvalContext,
-    /// Only [`WrittenStrings`] uses it.
+    /// The session's evaluation context. Only [`WrittenStrings`] uses it.
     of_session: Arc<EvalContext>,
 }
 

@@ -14,7 +14,7 @@ use crate::binder::bind_over_row;
 use crate::logical::scalar::Scalar;
 use crate::plan::Expr;
 
-/// For binding what reads nothing but the row. `eval` supplies the user-defined types, and nothing else.
+/// Returns a context for binding expressions that read only one row. `eval` supplies only the user-defined types.
 pub fn detached_context(eval: &EvalContext) -> PlanContext<'static> {
     PlanContext {
         catalog: Arc::new(Catalog::default()),
@@ -48,7 +48,8 @@ pub fn bind(
 /// An index's expressions and condition, bound.
 #[derive(Debug)]
 pub struct BoundIndex {
-    /// In the order of [`Index::expressions`]; column *i* of the table is [`Scalar::Column`] *i*.
+    /// The bound expressions, in the order of [`Index::expressions`]. Column *i* of the table is [`Scalar::Column`]
+    /// *i*.
     pub expressions: Vec<Scalar>,
     /// The condition of a partial index.
     pub predicate: Option<Scalar>,
@@ -106,7 +107,8 @@ pub fn needed_for_changes(table: &Table, column: usize, eval: &EvalContext) -> b
         || !table.triggers.is_empty()
 }
 
-/// [`index_reads`], but for the vector of a vector index: a writer reads that itself, in the rare case that it needs it.
+/// Returns whether maintaining an index needs a column. Unlike [`index_reads`], this excludes the vector of a vector
+/// index, which the writer reads itself in the rare case that it is needed.
 fn index_needs(index: &Index, table: &Table, column: usize, eval: &EvalContext) -> bool {
     index.columns_besides_vector().iter().any(|indexed| indexed.column == column)
         || index.stored_columns().contains(&column)

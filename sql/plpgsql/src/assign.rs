@@ -133,7 +133,7 @@ impl Interpreter<'_> {
         self.instance.slots[*variable].data_type.is_record().then_some(*variable)
     }
 
-    /// Assigns a row of a query; one without values stands for NULLs. `shape` is kept from one row to the next.
+    /// Assigns a query row to the targets. An empty row assigns NULLs. `shape` is reused from one row to the next.
     pub(crate) fn assign_row(
         &mut self,
         targets: &[PlTarget],

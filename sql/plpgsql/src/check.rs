@@ -18,11 +18,11 @@ use crate::{Call, Host, Instance};
 
 /// A statement that would fail, or that cannot be judged without a call.
 pub struct Problem {
-    /// Its line in the body, if that is known.
+    /// The statement's line in the body, if known.
     pub line: Option<u32>,
-    /// Its text; `None` for a problem of the whole body.
+    /// The statement's text, or `None` if the problem concerns the whole body.
     pub statement: Option<String>,
-    /// The error of a run, or one made by [`undecided`].
+    /// The error that running the statement would raise, or an error created by [`undecided`].
     pub error: SqlError,
 }
 
@@ -35,7 +35,7 @@ pub fn undecided(reason: impl Into<String>) -> SqlError {
 type Columns = Option<Arc<[OutputColumn]>>;
 
 impl Instance {
-    /// The problems of the body, of which each piece of SQL has at most one.
+    /// Returns the problems in the body. At most one problem is reported for each piece of SQL.
     pub fn check(self: &Arc<Self>, host: &mut dyn Host) -> Result<Vec<Problem>> {
         self.interpret(host, Call::default(), &mut |_| Ok(()), |interpreter| {
             let tree = &self.program.tree;
@@ -50,7 +50,8 @@ impl Instance {
     }
 }
 
-/// A walk over the statements that give records their shapes. All other SQL is bound on the way, by its number, so none is missed.
+/// A walk over the statements that determine the row types of record variables. All other SQL is bound along the way in
+/// numerical order, so none is missed.
 struct Checker<'a, 'i> {
     interpreter: &'a mut Interpreter<'i>,
     /// The result of each piece of SQL that has been bound.

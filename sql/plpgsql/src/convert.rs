@@ -12,7 +12,7 @@ use alluvium_types::{DataType, Datum, Parts, Record, RowType, text};
 
 use crate::interpreter::Typed;
 
-/// A value as one of another type, by an assignment cast or else through text. The rules of a domain are checked.
+/// Converts a value to another type with an assignment cast, or else through text. Domain constraints are checked.
 #[inline]
 pub fn convert(value: Datum, from: DataType, to: DataType, eval: &EvalContext) -> Result<Datum> {
     if from == to { Ok(value) } else { convert_other(value, from, to, eval) }
@@ -57,7 +57,7 @@ pub(crate) fn fields_of(record: &Record) -> impl Iterator<Item = Typed> {
     record.fields().map(|(value, data_type)| (value.clone(), data_type))
 }
 
-/// A row of a type from values by position. Missing ones are NULL, and further ones are left out.
+/// Builds a row of the given type from values by position. Missing values become NULL, and extra values are ignored.
 pub(crate) fn fit_row(mut values: impl Iterator<Item = Typed>, to: &Arc<RowType>, eval: &EvalContext) -> Result<Datum> {
     let mut fields = Parts::with_capacity(to.columns.len())?;
     for (_, data_type) in &to.columns {

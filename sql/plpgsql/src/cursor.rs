@@ -36,7 +36,7 @@ impl Interpreter<'_> {
         self.open(variable, bound.scroll, &PlRows::Static(bound.query))
     }
 
-    /// OPEN. Returns the cursor's name, which a NULL variable takes.
+    /// Runs OPEN and returns the cursor's name. If the cursor variable is NULL, it is set to that name.
     pub(crate) fn open(&mut self, variable: PlVariableId, scroll: Option<bool>, rows: &PlRows) -> Result<String> {
         let given = self.cursor_name(variable)?;
         match &given {

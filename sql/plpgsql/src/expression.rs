@@ -65,7 +65,7 @@ impl Interpreter<'_> {
         planned.shapes.iter().all(|(variable, shape)| self.shape(*variable) == shape.as_ref())
     }
 
-    /// Puts a valid plan into `ready`. Only `may_be_simple` SQL is planned at once.
+    /// Puts a valid plan into `ready`. The SQL is planned immediately only if `may_be_simple` is set.
     #[inline]
     fn make_ready(&mut self, id: PlQueryId, may_be_simple: bool) -> Result<()> {
         if self.ready[id].as_ref().is_some_and(|planned| self.has_shapes(planned)) {
@@ -114,7 +114,7 @@ impl Interpreter<'_> {
         Ok(planned)
     }
 
-    /// Gives each variable and field that a piece of SQL may name a parameter.
+    /// Assigns a parameter to each variable and field that a piece of SQL may reference.
     pub(crate) fn bind(&self, query: &PlQuery) -> Planned {
         let mut sources = Vec::<Source>::new();
         let mut shapes = Vec::new();
@@ -203,7 +203,8 @@ impl Interpreter<'_> {
         Ok(Some(value))
     }
 
-    /// Assigns integer arithmetic to a variable of its type that has a value. False if the assignment is any other.
+    /// Assigns the result of integer arithmetic directly to a non-NULL variable of the same type. Returns false for any
+    /// other assignment.
     #[inline]
     pub(crate) fn compute_in_place(&mut self, variable: PlVariableId, id: PlQueryId) -> bool {
         let planned = self.ready[id].as_ref().filter(|planned| planned.shapes.is_empty());
@@ -262,7 +263,8 @@ impl Interpreter<'_> {
         }
     }
 
-    /// PostgreSQL computes a constant expression when it plans it, and names the expression only then.
+    /// Adds the expression to an error's context only if the expression is constant. PostgreSQL evaluates a constant
+    /// expression during planning, and names the expression only then.
     #[cold]
     fn in_simple(&self, error: SqlError, id: PlQueryId) -> SqlError {
         let is_constant = |planned: &Arc<Planned>| planned.sources.is_empty();

@@ -56,7 +56,7 @@ impl Frame {
         self.query.store(query.unwrap_or(NONE), Ordering::Relaxed);
     }
 
-    /// Its line in the context of an error.
+    /// Returns the call's line for the context of an error.
     pub fn describe(&self) -> String {
         let signature = &self.instance.signature;
         let place = self.instance.program.tree.places.get(self.place.load(Ordering::Relaxed));

@@ -15,7 +15,7 @@ use alluvium_types::{DataType, Datum, Row};
 
 use crate::CallStack;
 
-/// A statement or a plan of the host, which the interpreter keeps and hands back.
+/// An opaque statement or plan of the host, which the interpreter stores and passes back.
 pub type Handle = Arc<dyn Any + Send + Sync>;
 
 /// The result of a statement.
@@ -42,11 +42,12 @@ pub trait Host {
     fn search_path(&self) -> Vec<String>;
     /// The value of a setting that the server defines.
     fn setting(&self, name: &str) -> String;
-    /// A text of dynamic SQL as the parser must get it, by the setting `standard_conforming_strings`.
+    /// Adapts the text of dynamic SQL for the parser, according to `standard_conforming_strings`.
     fn conforming<'t>(&self, text: &'t str) -> std::borrow::Cow<'t, str>;
     /// A number that changes with the session's settings.
     fn settings_version(&self) -> u64;
-    /// Follows changes of the transaction, the settings and the catalog. Returns a number that starts at 0 and changes with them.
+    /// Picks up changes to the transaction, the settings and the catalog. Returns a generation number, which starts at
+    /// 0 and changes whenever they do.
     fn refresh(&mut self) -> u64;
 
     /// A statement whose parameters have these types and names. It is planned on first use.
@@ -64,7 +65,7 @@ pub trait Host {
     /// For each output parameter of a CALL, its quoted name or its number, and the position of the argument that is written for it.
     fn call_outputs(&mut self, statement: &Handle) -> Result<Vec<(String, Option<usize>)>>;
 
-    /// Opens a cursor, and returns its name. One is chosen if `name` is `None`.
+    /// Opens a cursor and returns its name. A name is generated if `name` is `None`.
     fn open_cursor(
         &mut self,
         name: Option<&str>,
@@ -74,9 +75,9 @@ pub trait Host {
     ) -> Result<String>;
     /// Whether a cursor of this name is open.
     fn has_cursor(&self, cursor: &str) -> bool;
-    /// FETCH. A row is left as it is at the end.
+    /// Runs FETCH. When the result reaches its end, the caller's row is left unchanged.
     fn fetch(&mut self, cursor: &str, direction: FetchDirection) -> Result<Box<dyn Rows>>;
-    /// The remaining rows of a cursor, for a loop. Dropping them closes it.
+    /// Returns the remaining rows of a cursor, for a loop. Dropping the result closes the cursor.
     fn loop_over_cursor(&mut self, cursor: &str) -> Result<Box<dyn Rows>>;
     /// CLOSE.
     fn close_cursor(&mut self, cursor: &str) -> Result<()>;

@@ -17,17 +17,18 @@ use crate::program::{RoutineKind, in_body};
 use crate::trigger::{TRIGGER_VARIABLES, system_slots};
 use crate::{Host, Program};
 
-/// Shapes of records that an instance remembers.
+/// The maximum number of record row types that an instance caches.
 const MAX_SHAPES: usize = 64;
 
 /// The types that a call gives to a routine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Types {
-    /// Those of all parameters.
+    /// The types of all parameters.
     pub parameters: Vec<DataType>,
-    /// That of the result; for a trigger function, that of its table's rows.
+    /// The result type. For a trigger function, it is the row type of the trigger's table.
     pub result: DataType,
-    /// The collation of the arguments, where it is not the default one. Variables without one of their own have it.
+    /// The collation of the arguments, unless it is the default. It applies to variables that have no collation of
+    /// their own.
     pub collation: Option<Oid>,
 }
 
@@ -37,13 +38,13 @@ pub(crate) struct Slot {
     pub data_type: DataType,
     /// The fields of a named row type. A variable of type `record` has those of its value.
     pub row_type: Option<Arc<RowType>>,
-    /// Its collation, where that is not the one of its type.
+    /// The variable's collation, if it differs from that of its type.
     pub collation: Option<Oid>,
-    /// The same for the fields of a named row type.
+    /// The collation of each field of a named row type, if it differs from that of the field's type.
     pub field_collations: Vec<Option<Oid>>,
 }
 
-/// See the module.
+/// A PL/pgSQL program with the resolved types of its variables and the plans of its SQL.
 pub struct Instance {
     pub(crate) program: Arc<Program>,
     /// The routine as the context of an error names it.
@@ -56,7 +57,7 @@ pub struct Instance {
     pub(crate) plans: Vec<Mutex<Option<Arc<Planned>>>>,
     /// The options, and the version of the settings that they were read from.
     pub(crate) options: Mutex<Option<(u64, Options)>>,
-    /// Equal shapes are one allocation, so that comparing them is cheap.
+    /// The interned row types of records. Equal row types share one allocation, so that comparing them is cheap.
     shapes: Mutex<Vec<Arc<RowType>>>,
     /// The last catalog that gave the variables these types.
     checked: Mutex<Weak<Catalog>>,
@@ -79,12 +80,12 @@ impl Instance {
         Ok(Self { program, signature, oid, types, slots, conflict, plans, options: Mutex::default(), shapes, checked })
     }
 
-    /// Whether it was made from this program.
+    /// Returns whether the instance was created from this program.
     pub fn is_of(&self, program: &Arc<Program>) -> bool {
         Arc::ptr_eq(&self.program, program)
     }
 
-    /// Whether it was made from this program for these types.
+    /// Returns whether the instance was created from this program for these types.
     pub fn is_for(
         &self,
         program: &Arc<Program>,
@@ -98,7 +99,8 @@ impl Instance {
             && self.types.collation == collation
     }
 
-    /// Whether its variables would have the same types in this catalog, which is the host's.
+    /// Returns whether the instance's variables would have the same types in `catalog`, which must be the host's
+    /// catalog.
     pub fn is_current(&self, catalog: &Arc<Catalog>, host: &dyn Host) -> bool {
         let mut checked = self.checked.lock();
         let is_same = std::ptr::eq(checked.as_ptr(), Arc::as_ptr(catalog))
@@ -205,7 +207,7 @@ struct Resolver<'a> {
     catalog: &'a Catalog,
     search_path: &'a [String],
     host: &'a dyn Host,
-    /// Those of the variables before.
+    /// The types of the variables that have been resolved so far.
     slots: Vec<Slot>,
 }
 

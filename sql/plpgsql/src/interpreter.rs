@@ -91,7 +91,7 @@ pub(crate) struct Interpreter<'a> {
     pub is_reraised: bool,
     /// The value of RETURN.
     pub returned: Option<Typed>,
-    /// See [`Call::row_type`].
+    /// The fields that a result of a row type must have, if they are known.
     pub row_type: Option<&'a Arc<RowType>>,
     pub emit: Emit<'a>,
 }
@@ -177,7 +177,7 @@ impl Interpreter<'_> {
         }
     }
 
-    /// Follows what other code may have changed. Called after everything that can run any.
+    /// Picks up changes that other code may have made. It is called after every operation that can run other code.
     pub fn refresh(&mut self) {
         let generation = self.host.refresh();
         if generation != self.generation {

@@ -11,7 +11,7 @@ pub(crate) fn setting_of(level: RaiseLevel) -> &'static str {
     if level == RaiseLevel::Exception { "extra_errors" } else { "extra_warnings" }
 }
 
-/// The state of a code or of a condition name.
+/// Returns the SQLSTATE for an error code or a condition name.
 fn state_of(condition: &str) -> Result<SqlState> {
     if SqlState::is_code(condition) {
         return Ok(SqlState::new(condition));
@@ -90,7 +90,7 @@ impl Interpreter<'_> {
         Err(error)
     }
 
-    /// The error whose handler is running. `statement` needs it.
+    /// Returns the error whose handler is running. `statement` names the statement that requires it.
     fn handled(&self, statement: &str) -> Result<&SqlError> {
         self.caught.last().ok_or_else(|| {
             let message = format!("{statement} cannot be used outside an exception handler");

@@ -20,7 +20,7 @@ pub(crate) struct Source {
 pub(crate) struct Planned {
     pub statement: Handle,
     pub sources: Vec<Source>,
-    /// The record variables that it reads, with their shapes.
+    /// The record variables that the SQL reads, with their row types.
     pub shapes: Vec<(PlVariableId, Option<Arc<RowType>>)>,
     pub simple: Option<Simple>,
 }
@@ -29,8 +29,8 @@ pub(crate) struct Planned {
 pub(crate) struct Simple {
     pub expr: SimpleExpr,
     pub data_type: DataType,
-    /// Of `array_append(variable, element)`, the variable and the element.
+    /// The variable and the element, if the expression is `array_append(variable, element)`.
     pub appended: Option<(PlVariableId, SimpleExpr)>,
-    /// The plan that it was taken from.
+    /// The plan that the expression was extracted from.
     pub plan: Handle,
 }

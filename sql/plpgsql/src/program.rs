@@ -21,11 +21,11 @@ pub enum RoutineKind {
 /// A parameter of a routine.
 #[derive(Clone, Debug)]
 pub struct Parameter {
-    /// Empty if it has none.
+    /// The parameter's name, or an empty string if it has none.
     pub name: String,
-    /// The caller gives it a value.
+    /// Whether the caller supplies a value for the parameter.
     pub is_input: bool,
-    /// It is a part of the result.
+    /// Whether the parameter is part of the result.
     pub is_output: bool,
 }
 
@@ -43,7 +43,7 @@ pub struct Declaration {
 }
 
 impl Declaration {
-    /// That of a DO block.
+    /// Returns the declaration of a DO block.
     pub fn inline() -> Self {
         let name = "inline_code_block".to_owned();
         let kind = RoutineKind::Function;
@@ -56,7 +56,7 @@ pub struct Program {
     pub(crate) tree: PlProgram,
     pub(crate) declaration: Declaration,
     pub(crate) result: PlResult,
-    /// Whether any SQL names each variable.
+    /// For each variable, whether any SQL references it.
     pub(crate) is_read: Vec<bool>,
     /// Whether any statement may end the transaction.
     pub(crate) may_commit: bool,
@@ -112,7 +112,7 @@ impl Program {
     }
 }
 
-/// Makes a position in a body one of an internal query.
+/// Converts an error's position in the body to a position in an internal query.
 pub(crate) fn in_body(error: SqlError, body: &str) -> SqlError {
     match error.fields().position {
         Some(position) => error.in_query(body, position),

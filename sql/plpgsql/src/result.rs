@@ -65,7 +65,7 @@ impl Interpreter<'_> {
         }
     }
 
-    /// The output parameters: the value of a function's only one, or else a row.
+    /// Returns the output parameters as a row, or as a plain value if a function has only one.
     fn outputs(&self) -> Result<Datum> {
         let program = &self.instance.program;
         let slots = || (0..program.found()).filter(|at| program.declaration.parameters[*at].is_output);
@@ -82,7 +82,7 @@ impl Interpreter<'_> {
         }
     }
 
-    /// A value as one of the result type. `message` is for a row with other fields.
+    /// Converts a value to the result type. `message` is the error message for a row with the wrong fields.
     fn as_result(&self, typed: Typed, message: &str) -> Result<Datum> {
         let (value, from) = typed;
         let to = self.instance.types.result;

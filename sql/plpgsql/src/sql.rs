@@ -27,7 +27,7 @@ struct Dynamic {
 }
 
 impl Dynamic {
-    /// One of the statements, and its parameters.
+    /// Prepares one statement of the EXECUTE, and returns it with its parameter values.
     fn bound(&self, parsed: ParsedStatement, host: &dyn Host) -> Result<(Handle, Arc<[Datum]>)> {
         if matches!(parsed.ast, Statement::Transaction(_)) {
             return Err(SqlError::new(
@@ -162,7 +162,8 @@ impl Interpreter<'_> {
         Ok(())
     }
 
-    /// Assigns the first row. `many`: the level at which a second row is reported without STRICT. `using`: the values of EXECUTE.
+    /// Assigns the first row to the INTO targets. `many` is the level at which a second row is reported without STRICT.
+    /// `using` holds the parameter values of EXECUTE.
     fn select_into(
         &mut self,
         rows: &mut dyn Rows,

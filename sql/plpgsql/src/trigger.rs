@@ -22,7 +22,8 @@ pub(crate) const TRIGGER_VARIABLES: [(&str, DataType); 10] = [
     ("tg_argv", DataType::array_of(BaseType::Text)),
 ];
 
-/// The slots that follow those variables, which have no names: the system columns of NEW (true), then those of OLD.
+/// Returns the unnamed slots that follow the trigger variables. They hold the system columns of NEW (flagged true), and
+/// then those of OLD.
 pub(crate) fn system_slots() -> impl Iterator<Item = (bool, (SystemColumn, &'static str, DataType))> {
     [true, false].into_iter().flat_map(|of_new| SystemColumn::ALL.map(|column| (of_new, column)))
 }

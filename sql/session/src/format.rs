@@ -6,7 +6,7 @@ use alluvium_base::store::IsolationLevel;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(i16)]
 pub enum Format {
-    /// As `psql` prints it.
+    /// The text representation, as `psql` prints it.
     #[default]
     Text = 0,
     /// The type's binary representation.
@@ -14,7 +14,8 @@ pub enum Format {
 }
 
 impl Format {
-    /// The format of column `position`: no code is text for all, one code is for all.
+    /// Returns the format of the column at `position`. An empty list means text for all columns, and a single format
+    /// applies to all.
     pub fn of_column(formats: &[Format], position: usize) -> Format {
         match formats {
             [] => Format::Text,
@@ -40,7 +41,7 @@ pub enum Severity {
 }
 
 impl Severity {
-    /// The word on the wire.
+    /// Returns the name of the severity in the wire protocol.
     pub fn as_str(self) -> &'static str {
         match self {
             Severity::Debug => "DEBUG",
@@ -62,7 +63,7 @@ pub enum TransactionStatus {
     Idle = b'I',
     /// In a transaction block.
     InTransaction = b'T',
-    /// In a failed one: only its end is accepted.
+    /// In a failed transaction block. Only statements that end the block are accepted.
     Failed = b'E',
 }
 

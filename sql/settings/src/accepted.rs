@@ -10,7 +10,7 @@ pub(super) const fn accepted(name: &'static str, kind: Kind, default: &'static s
 
 const REAL: Kind = Kind::Real;
 
-/// Sorted by name.
+/// The PostgreSQL settings that are accepted but have no effect, sorted by name.
 pub const ACCEPTED: &[Definition] = &[
     of_server(accepted("autovacuum_vacuum_scale_factor", REAL, "0.2")),
     of_server(accepted("autovacuum_vacuum_threshold", integer(0, 2_147_483_647, Unit::None), "50")),

@@ -17,7 +17,7 @@ pub fn join_arguments(name: &str, arguments: &[String]) -> Result<String> {
     }
 }
 
-/// 42501 if the setting is reserved for superusers and the role is not one.
+/// Fails with 42501 if the setting is reserved for superusers and the role is not one.
 pub fn require_privilege(name: &str, is_superuser: bool) -> Result<()> {
     if is_superuser || Definition::find(name).is_none_or(|definition| definition.context != Context::Superuser) {
         return Ok(());
@@ -30,7 +30,7 @@ pub fn normalise(definition: &Definition, value: &str) -> Result<String> {
     values::check(definition, value).map(|(text, _)| text)
 }
 
-/// 55P02 for a setting that no session can change.
+/// Fails with 55P02 for a setting that no session can change.
 pub(super) fn require_changeable(definition: &Definition) -> Result<()> {
     let when = match definition.context {
         Context::User | Context::Superuser => return Ok(()),
@@ -74,7 +74,8 @@ pub(super) fn check_custom_name(name: &str) -> Result<()> {
     }
 }
 
-/// 42602 for an unknown name with the prefix of an extension's settings, if the database `has` that extension.
+/// Fails with 42602 for an unknown name with the prefix of an extension's settings, if the database `has` that
+/// extension.
 pub fn check_extension_prefix(name: &str, has: impl FnOnce(&str) -> Result<bool>) -> Result<()> {
     let Some((prefix, _)) = name.split_once('.') else { return Ok(()) };
     let owner = extensions::settings().find(|(setting, _)| setting.name.split('.').next() == Some(prefix));

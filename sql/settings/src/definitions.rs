@@ -69,7 +69,7 @@ pub const CHECK_CONSTRAINTS: &str = "alluvium.check_constraints";
 /// The name of the setting by which a superuser restores the definitions of another role.
 pub const DDL_OWNER: &str = "alluvium.ddl_owner";
 
-/// Settings with their full effect, sorted by name.
+/// The fully implemented settings, sorted by name.
 const OWN: &[Definition] = &[
     user(
         AS_OF,
@@ -349,7 +349,8 @@ const OWN: &[Definition] = &[
     user("xmloption", Kind::Enum(&["content", "document"]), "content", "Whether the input of xml must be a document."),
 ];
 
-/// Settings that change no plan: sessions that differ in these only share theirs. Any other one counts.
+/// The settings that affect no plan. Sessions that differ only in these settings share their plans. Every other setting
+/// is assumed to affect plans.
 const UNREAD_BY_PLANNING: &[&str] = &[
     "application_name",
     "client_min_messages",

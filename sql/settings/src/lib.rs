@@ -50,17 +50,17 @@ pub struct Settings {
     current: Values,
     /// Values to restore after the transaction where SET LOCAL differs, by position.
     after_transaction: HashMap<usize, Arc<str>>,
-    /// The same for settings of extensions and applications.
+    /// The values to restore after the transaction, for extension and application settings that SET LOCAL has changed.
     custom_after_transaction: HashMap<String, Arc<str>>,
     /// Values to restore on rollback; set by the first change in a transaction or group of statements.
     at_begin: Option<Box<Values>>,
     /// The values for `RESET`: defaults and those of the startup packet.
     reset: HashMap<usize, Arc<str>>,
-    /// The same for settings of extensions and applications.
+    /// The values for `RESET` of extension and application settings.
     custom_reset: HashMap<String, Arc<str>>,
     origins: Arc<Origins>,
     changed_reports: Vec<usize>,
-    /// Rises with every change.
+    /// A counter that increases with every change to a setting.
     changes: u64,
     /// Roles that `role` and `session_authorization` have named.
     roles: HashMap<Arc<str>, SettingRole>,
@@ -69,20 +69,20 @@ pub struct Settings {
 /// A role as a setting names it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SettingRole {
-    /// Its OID.
+    /// The role's OID.
     pub oid: Oid,
-    /// Whether it is a superuser.
+    /// Whether the role is a superuser.
     pub superuser: bool,
 }
 
 #[derive(Clone, Debug)]
 struct Values {
-    /// Shared with the copies that savepoints keep.
+    /// The text of each setting. The list is shared with the copies that savepoints keep.
     texts: Arc<Vec<Arc<str>>>,
     typed: Typed,
-    /// The positions of those that SET has given a value for the session.
+    /// The positions of the settings to which SET has given a session-level value.
     assigned: Arc<Vec<usize>>,
-    /// Names with a dot: those of extensions and applications.
+    /// The values of extension and application settings, whose names contain a dot.
     custom: HashMap<String, Arc<str>>,
 }
 
@@ -102,7 +102,7 @@ pub struct Typed {
     pub xml_binary_is_hex: bool,
     pub xml_is_document: bool,
     pub work_mem_bytes: usize,
-    /// `None`: the default bound, a share of the disk.
+    /// The limit on temporary files. `None` selects the default, which is a fraction of the disk.
     pub temp_file_limit_bytes: Option<u64>,
     pub extra_float_digits: i32,
     pub client_encoding: Encoding,
@@ -110,7 +110,7 @@ pub struct Typed {
     pub date_order: DateOrder,
     pub date_format: DateFormat,
     pub interval_style: IntervalStyle,
-    /// As written, `$user` included.
+    /// The search path as written, including `$user`.
     pub search_path: Arc<[String]>,
     pub default_isolation: IsolationLevel,
     pub default_read_only: bool,
@@ -118,7 +118,7 @@ pub struct Typed {
     pub session_role: SettingRole,
     /// The role of SET ROLE: `current_user`, unless a SECURITY DEFINER routine or a restricted operation is running.
     pub role: SettingRole,
-    /// Notices below are not sent.
+    /// The lowest level of notices that are sent to the client.
     pub client_min_messages: MessageLevel,
     pub plan_cache_mode: PlanCacheMode,
     /// Whether `session_replication_role` is `replica`.
@@ -129,13 +129,13 @@ pub struct Typed {
     pub operators: OperatorMethods,
     /// Which queries may run on columns in memory.
     pub columnar: EngineUse,
-    /// Whether other computes may run a fragment of them.
+    /// Whether other computes may run fragments of columnar queries.
     pub distributed: EngineUse,
     /// The LSN that a read replica must have applied before a transaction begins.
     pub read_after: Lsn,
-    /// The time at which transactions read, as it was written; none: now.
+    /// The past time at which transactions read, as it was written. `None` means the present.
     pub as_of: Option<Arc<str>>,
-    /// How old the state may be that a read replica shows; 0: as old as it is.
+    /// The maximum age of the data that a read replica may show, or 0 for no limit.
     pub max_lag_ms: u64,
     /// Whether a commit is acknowledged only when it is durable.
     pub synchronous_commit: bool,
@@ -146,9 +146,9 @@ pub struct Typed {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TrackedStatements {
     None,
-    /// Those of clients.
+    /// Tracks the statements that clients issue directly.
     Top,
-    /// Also nested ones.
+    /// Tracks nested statements as well.
     All,
 }
 
@@ -166,13 +166,13 @@ pub struct TcpSettings {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum PlanCacheMode {
-    /// Those where it pays.
+    /// A statement is planned for its parameter values where that is worthwhile.
     Auto,
     ForceGeneric,
     ForceCustom,
 }
 
-/// Levels of `client_min_messages` that decide what a client hears of us.
+/// The levels of `client_min_messages`, which determine the messages that a client receives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[allow(missing_docs)]
 pub enum MessageLevel {
@@ -214,7 +214,7 @@ pub enum Scope {
     Session,
     /// SET LOCAL: until the transaction ends.
     Local,
-    /// The start-up packet: also what RESET goes back to.
+    /// The value comes from the start-up packet, and also becomes the value that RESET restores.
     Startup,
 }
 
@@ -260,7 +260,7 @@ impl Settings {
         Ok(())
     }
 
-    /// Names with a dot belong to extensions and applications: any text.
+    /// Sets an extension or application setting, whose name contains a dot. Any text is accepted.
     fn set_custom(&mut self, name: &str, value: &str, scope: Scope) -> Result<()> {
         assignment::check_custom_name(name)?;
         let name = name.to_ascii_lowercase();
@@ -310,7 +310,7 @@ impl Settings {
         self.roles.get(self.raw(setting)).copied()
     }
 
-    /// The role that `role` names, or with `none` that of the session.
+    /// Selects the role that the setting `role` names, or the session's role if the setting is `none`.
     fn choose_role(&mut self) {
         let role = self.named_role("role").unwrap_or(self.current.typed.session_role);
         self.current.typed.role = role;
@@ -333,7 +333,7 @@ impl Settings {
         self.assign(position, text, apply);
     }
 
-    /// The value at connection.
+    /// Returns the value that a setting had at the start of the session.
     pub fn reset_value(&self, name: &str) -> Arc<str> {
         match definitions::position(name) {
             Some(at) => self.reset.get(&at).cloned().unwrap_or_else(|| Arc::from(DEFINITIONS[at].default)),
@@ -401,7 +401,7 @@ impl Settings {
             .map(|(definition, text)| (definition, values::display(definition, text)))
     }
 
-    /// Overwrites one that only the server changes (`transaction_isolation`, `in_hot_standby` …).
+    /// Overwrites a setting that only the server changes, such as `transaction_isolation` or `in_hot_standby`.
     pub fn overwrite(&mut self, name: &'static str, value: &str) {
         let position = definitions::position(name).unwrap_or_else(|| panic!("no setting {name}"));
         self.overwrite_at(position, value);
@@ -425,8 +425,8 @@ impl Settings {
         }
     }
 
-    /// Ends the transaction, or a group of statements that needed none: a commit keeps what SET set and undoes SET
-    /// LOCAL, a rollback undoes both. Whether there was anything to keep or undo.
+    /// Ends the transaction, or a group of statements that needed no transaction. A commit keeps the effects of SET and
+    /// undoes SET LOCAL. A rollback undoes both. Returns whether there was anything to keep or undo.
     pub fn end_transaction(&mut self, committed: bool) -> bool {
         let Some(mut before) = self.at_begin.take() else { return false };
         if committed {
@@ -468,7 +468,7 @@ impl Settings {
         self.current = before;
     }
 
-    /// Rises whenever a setting may have changed.
+    /// Returns a counter that increases whenever a setting may have changed.
     pub fn changes(&self) -> u64 {
         self.changes
     }
@@ -483,8 +483,8 @@ impl Settings {
         changed.map(|(definition, text)| format!("{}={text}\0", definition.name)).collect()
     }
 
-    /// The settings that another session needs to read a statement as this one does: the search path, those of planning that
-    /// every role may set, and those of applications.
+    /// Returns the settings that another session needs to interpret a statement as this session does. They are the
+    /// search path, the planner settings that every role may set, and application settings.
     pub fn for_replay(&self) -> Vec<(String, String)> {
         let own = DEFINITIONS.iter().zip(self.current.texts.iter()).filter(|(definition, text)| {
             let changes_plans = ***text != *definition.default
@@ -512,7 +512,7 @@ impl Settings {
             .collect()
     }
 
-    /// Whether the client has something to be told.
+    /// Returns whether any changed setting must be reported to the client.
     pub fn has_changed_reports(&self) -> bool {
         !self.changed_reports.is_empty()
     }

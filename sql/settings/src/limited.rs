@@ -2,7 +2,7 @@
 
 use super::setting::{Definition, Effect, Kind, LOG_LEVELS, Unit, integer, superuser};
 
-/// The first of `supported` is the default.
+/// Defines a setting of which only the `supported` values are implemented. The first of them is the default.
 const fn limited(
     name: &'static str,
     kind: Kind,
@@ -16,7 +16,7 @@ const C_LOCALES: &[&str] = &["C", "POSIX", "C.UTF-8", "C.utf8"];
 const ENGLISH_LOCALES: &[&str] = &["", "C", "POSIX", "C.UTF-8", "C.utf8", "en_US", "en_US.UTF-8", "en_US.utf8"];
 const NO_USAGE: &str = "Resource usage is not logged.";
 
-/// Sorted by name.
+/// The settings of which only some values are implemented, sorted by name.
 pub const LIMITED: &[Definition] = &[
     limited("array_nulls", Kind::Bool, &["on"], "An unquoted NULL in array input is a null value."),
     limited(

@@ -1,6 +1,6 @@
 //! Settings of the statement log.
 
-/// The decoded settings.
+/// The decoded settings of the statement log.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LogSettings {
     /// Statements up to this class are logged when they start.

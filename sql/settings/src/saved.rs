@@ -6,7 +6,7 @@ use super::{Settings, definitions};
 
 /// A setting before a SET LOCAL that is to be undone.
 pub struct SavedSetting {
-    /// The position of its definition, or else its name.
+    /// The position of the setting's definition, or the setting's name if it has no definition.
     key: Result<usize, String>,
     text: Arc<str>,
     /// Whether an earlier SET LOCAL was in effect.

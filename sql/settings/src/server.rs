@@ -8,7 +8,8 @@ const fn fact(name: &'static str, kind: Kind, value: &'static str, description: 
 
 const COUNT: Kind = integer(0, i32::MAX as i64, Unit::None);
 
-/// Sorted by name. The listener overwrites its own when a session begins.
+/// The read-only settings that describe the server, sorted by name. The listener overwrites the settings that describe
+/// it when a session begins.
 pub const SERVER: &[Definition] = &[
     fact("block_size", COUNT, "8192", "Size of a page, bytes."),
     fact("data_directory_mode", Kind::Text, "0700", "Permissions that pg_recvlogical gives its files."),

@@ -18,7 +18,7 @@ pub enum Kind {
     Text,
     /// A position in the log, or nothing.
     Lsn,
-    /// Checked and normalised by name in `values.rs`.
+    /// The name of an encoding, which is checked and normalised in `values.rs`.
     Encoding,
     TimeZone,
     DateStyle,
@@ -35,12 +35,12 @@ pub enum Unit {
     Kilobytes,
     Megabytes,
     Seconds,
-    /// Of 8 kB.
+    /// Pages of 8 kB.
     Pages,
 }
 
 impl Unit {
-    /// As in `pg_settings.unit`.
+    /// Returns the unit as `pg_settings.unit` shows it.
     pub fn as_str(self) -> Option<&'static str> {
         match self {
             Unit::None => None,
@@ -57,9 +57,9 @@ impl Unit {
 /// The context required to change a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Context {
-    /// Not by SET: it describes the server.
+    /// The setting describes the server, and cannot be changed by SET.
     Internal,
-    /// Not by SET: PostgreSQL takes it from its configuration file.
+    /// The setting cannot be changed by SET. PostgreSQL reads it from its configuration file.
     Sighup,
     /// Superusers only.
     Superuser,
@@ -68,7 +68,7 @@ pub enum Context {
 }
 
 impl Context {
-    /// As in `pg_settings.context`.
+    /// Returns the context as `pg_settings.context` shows it.
     pub fn as_str(self) -> &'static str {
         match self {
             Context::Internal => "internal",
@@ -95,15 +95,15 @@ pub enum Effect {
 pub struct Definition {
     /// Name, as `SHOW` prints it.
     pub name: &'static str,
-    /// Values.
+    /// The kind of values that the setting accepts.
     pub kind: Kind,
-    /// Value at connection.
+    /// The setting's value at the start of a session.
     pub default: &'static str,
     pub context: Context,
     pub effect: Effect,
-    /// Told to the client by ParameterStatus.
+    /// Whether the setting is reported to the client by ParameterStatus.
     pub report: bool,
-    /// One sentence.
+    /// A one-sentence description of the setting.
     pub description: &'static str,
 }
 
@@ -119,7 +119,7 @@ impl Definition {
         Self { name, kind, default, context: Context::User, effect, report: false, description }
     }
 
-    /// Whether it is a mode of the current transaction rather than state of the session.
+    /// Returns whether the setting is a mode of the current transaction rather than session state.
     pub fn is_transaction_mode(&self) -> bool {
         matches!(self.name, "transaction_isolation" | "transaction_read_only" | "transaction_deferrable")
     }

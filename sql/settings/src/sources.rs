@@ -7,7 +7,7 @@ use hashbrown::HashMap;
 
 use super::{DEFINITIONS, Scope, Settings, assignment, definitions, values};
 
-/// The origin of a value. A later one takes precedence.
+/// The origin of a setting's value. Later variants take precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Source {
     Default,
@@ -28,7 +28,7 @@ pub enum Source {
 }
 
 impl Source {
-    /// As in `pg_settings.source`.
+    /// Returns the source as `pg_settings.source` shows it.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Default => "default",
@@ -46,7 +46,7 @@ impl Source {
 /// The origins of the values for RESET, by position.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Origins {
-    /// Absent: [`Source::Default`].
+    /// The source of each setting's RESET value. A missing entry means [`Source::Default`].
     sources: HashMap<usize, Source>,
     /// The values of the server's options, which apply again after ALTER SYSTEM RESET.
     server: HashMap<usize, Arc<str>>,
@@ -104,7 +104,8 @@ impl Settings {
         errors
     }
 
-    /// Makes the value of ALTER SYSTEM, or else that of the server or the default, the one for RESET. It applies unless SET has replaced it.
+    /// Sets a setting's RESET value to the ALTER SYSTEM value, or else to the server's option or the default. The value
+    /// also takes effect, unless SET has overridden it.
     fn set_below_session(&mut self, position: usize, system: Option<Arc<str>>) {
         let default = Arc::<str>::from(DEFINITIONS[position].default);
         let (text, source) = match (system, self.origins.server.get(&position)) {

@@ -14,18 +14,19 @@ use super::{
     TrackedStatements, Typed, Unit,
 };
 
-/// `application_name` is cut at this length, as in PostgreSQL. `pg_stat_activity` copies that of every session.
+/// The length to which `application_name` is truncated, as in PostgreSQL. `pg_stat_activity` copies the name of every
+/// session.
 const MAX_APPLICATION_NAME_BYTES: usize = 63;
 /// The longest `TimeZone`, as in PostgreSQL. It is reported to clients, which expect a short message.
 const MAX_TIME_ZONE_BYTES: usize = 255;
-/// Schemas in `search_path`. A stored one is parsed by each new session.
+/// The maximum number of schemas in `search_path`. A stored search path is parsed by every new session.
 const MAX_SEARCH_PATH: usize = 1000;
 const MAX_SEARCH_PATH_BYTES: usize = 256 << 10;
 
 /// Puts a checked value into its typed field.
 pub type Apply = Box<dyn FnOnce(&mut Typed)>;
 
-/// Before any setting has been applied.
+/// Returns the decoded settings as they are before any value has been applied.
 pub fn defaults() -> Typed {
     Typed {
         statement_timeout_ms: 0,
@@ -354,7 +355,8 @@ fn parse_bool(value: &str) -> Option<bool> {
     }
 }
 
-/// A number, with a unit of Postgres' (`5s`, `64MB`) where the setting has one; in the setting's unit.
+/// Parses a number and converts it to the setting's unit. If the setting has a unit, the text may name one, as in `5s`
+/// or `64MB`.
 fn parse_integer(value: &str, unit: Unit) -> Option<i64> {
     let value = value.trim();
     let digits = value.find(|character: char| !matches!(character, '0'..='9' | '.' | '-' | '+')).unwrap_or(value.len());
@@ -392,7 +394,8 @@ fn check_time_zone(definition: &Definition, value: &str) -> Result<(String, Opti
     Ok((name, Some(Box::new(move |typed| typed.time_zone = zone))))
 }
 
-/// A format, an order, or both. What is not named stays, but German dates begin with the day.
+/// Checks a DateStyle value, which names a format, an order or both. An omitted part is unchanged, except that the
+/// German format implies that the day comes first.
 fn check_date_style(definition: &Definition, value: &str) -> Result<(String, Option<Apply>)> {
     let mut format: Option<DateFormat> = None;
     let mut order: Option<DateOrder> = None;
@@ -432,7 +435,8 @@ fn check_date_style(definition: &Definition, value: &str) -> Result<(String, Opt
     ))
 }
 
-/// The text of a setting that was given in part: `SET DateStyle = DMY` leaves the format.
+/// Returns the full text of a setting that was only partly specified. For example, `SET DateStyle = DMY` keeps the
+/// format.
 pub fn combined(definition: &Definition, typed: &Typed) -> Option<String> {
     if definition.kind != Kind::DateStyle {
         return None;

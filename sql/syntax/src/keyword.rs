@@ -5,23 +5,23 @@
 /// The names that a keyword may stand for without quotes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Category {
-    /// Any name.
+    /// The keyword may be used as any name.
     Unreserved,
-    /// Any name but that of a function or type.
+    /// The keyword may be used as any name except a function or type name.
     ColumnName,
-    /// The name of a function or type.
+    /// The keyword may be used as a function or type name.
     TypeOrFunctionName,
-    /// Only a label, after AS or a dot.
+    /// The keyword may be used only as a label, after AS or a dot.
     Reserved,
 }
 
 impl Category {
-    /// Whether such a keyword may name a column, a table or most other objects.
+    /// Returns whether a keyword of this category may name a column, a table or most other objects.
     pub fn names_column(self) -> bool {
         matches!(self, Self::Unreserved | Self::ColumnName)
     }
 
-    /// Whether such a keyword may name a type or a function.
+    /// Returns whether a keyword of this category may name a type or a function.
     pub fn names_function(self) -> bool {
         matches!(self, Self::Unreserved | Self::TypeOrFunctionName)
     }
@@ -36,7 +36,7 @@ macro_rules! keywords {
             $($($name,)+)+
         }
 
-        /// In the order of the variants.
+        /// All keywords with their spellings and categories, in the order of the variants of `Kw`.
         static KEYWORDS: &[(Kw, &str, Category)] = &[$($((Kw::$name, $text, Category::$category),)+)+];
     };
 }
@@ -192,12 +192,12 @@ impl Kw {
         KEYWORDS[self as usize].1
     }
 
-    /// The names that it may stand for.
+    /// Returns the keyword's category, which determines the names that it may be used as.
     pub fn category(self) -> Category {
         KEYWORDS[self as usize].2
     }
 
-    /// Whether it may name an output column without AS.
+    /// Returns whether the keyword may name an output column without AS.
     pub fn is_bare_label(self) -> bool {
         use Kw::*;
         const NEEDS_AS: &[Kw] = &[

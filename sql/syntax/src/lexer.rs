@@ -8,12 +8,13 @@ use crate::ast::Pos;
 use crate::keyword::Kw;
 use crate::token::{Tk, Token};
 
-/// Splits a text of less than 4 GiB. The last token is [`Tk::End`], or [`Tk::Error`] if an error is returned.
+/// Splits a text of less than 4 GiB into tokens. The last token is [`Tk::End`], or [`Tk::Error`] if an error is
+/// returned.
 pub(crate) fn tokenize(source: &str) -> (Vec<Token>, Option<SqlError>) {
     tokenize_with(Lexer::new(source, 0))
 }
 
-/// [`tokenize`] by the rules of a lexer.
+/// Splits a text into tokens like [`tokenize`], using the rules of the given lexer.
 pub(crate) fn tokenize_with(mut lexer: Lexer<'_>) -> (Vec<Token>, Option<SqlError>) {
     let source = lexer.source;
     let mut tokens = Vec::with_capacity((source.len() / 4 + 2).min(1024));
@@ -50,11 +51,11 @@ pub(crate) enum Quoting {
     Standard,
     /// A backslash also escapes the next character.
     Backslash,
-    /// The first quote ends it.
+    /// The first quote ends the string.
     Bits,
 }
 
-/// A position in a text.
+/// The lexer's state: a text and the current position in it.
 pub(crate) struct Lexer<'s> {
     source: &'s str,
     /// Beginning of the current token.
@@ -76,7 +77,7 @@ impl<'s> Lexer<'s> {
         Self { plain: Quoting::Backslash, ..self }
     }
 
-    /// The next token, without the lookup of keywords: they are [`Tk::Word`] too.
+    /// Returns the next token without looking up keywords, so a keyword is returned as [`Tk::Word`].
     pub fn raw_token(&mut self) -> Token {
         let kind = self.token().unwrap_or(Tk::Error);
         Token { kind, start: self.start as u32, end: self.at as u32 }
@@ -340,8 +341,8 @@ impl<'s> Lexer<'s> {
         Err(problem)
     }
 
-    /// An operator ends before a comment. It ends in a sign only if it has a character that no operator of standard SQL has,
-    /// so that `a>-1` is a comparison.
+    /// Scans an operator, stopping before a comment. An operator may end in a sign only if it contains a character that
+    /// no standard SQL operator has, so `a>-1` is a comparison.
     fn operator(&mut self) -> Scanned {
         let is_split_sign = self.at < self.signs_end;
         self.at += 1;

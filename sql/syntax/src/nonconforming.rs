@@ -6,7 +6,8 @@ use crate::keyword::Kw;
 use crate::lexer::{Lexer, continues_word};
 use crate::token::Tk;
 
-/// The text with an `E` before each plain string that has a backslash; `None` if it has none.
+/// Returns the text with an `E` before each plain string that contains a backslash. Returns `None` if there is no such
+/// string.
 pub fn with_escape_strings(text: &str) -> Option<String> {
     if text.len() > crate::MAX_STATEMENT_BYTES {
         return None;
@@ -37,7 +38,8 @@ pub fn with_escape_strings(text: &str) -> Option<String> {
     }
 }
 
-/// A conforming text in a form that means the same under both values of the setting; `None` if it has that form.
+/// Rewrites a standard-conforming text so that it means the same under both values of `standard_conforming_strings`.
+/// Returns `None` if no change is needed.
 pub fn with_doubled_backslashes(text: &str) -> Option<String> {
     let mut lexer = Lexer::new(text, 0);
     let mut converted = String::new();

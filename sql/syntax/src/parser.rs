@@ -57,18 +57,20 @@ impl<A: Pattern, B: Pattern> Pattern for (A, B) {
 /// A position in the tokens of one query string.
 pub(crate) struct Parser<'s> {
     source: &'s str,
-    /// Never empty. The last token is [`Tk::End`] or [`Tk::Error`], and the cursor never passes it.
+    /// The tokens of the query string, of which there is at least one. The last token is [`Tk::End`] or [`Tk::Error`],
+    /// and the cursor never passes it.
     tokens: Vec<Token>,
     next: usize,
     /// The error of the last token. It is reported when the grammar reaches it.
     lexical_error: Option<SqlError>,
-    /// One entry for each token. Computed on first use: most statements do not need it.
+    /// Information about parentheses, with one entry for each token. It is computed on first use, because most
+    /// statements do not need it.
     groups: OnceCell<Vec<Group>>,
     /// Height of the tallest subtree that the current production has read.
     height: usize,
 }
 
-/// Facts about an opening parenthesis. With them the grammar never tries one reading and then another.
+/// Lookahead information about an opening parenthesis, which lets the grammar avoid backtracking.
 #[derive(Clone, Copy, Default)]
 struct Group {
     /// Index of the token after the closing parenthesis, or of the last token if there is none.
@@ -87,7 +89,7 @@ impl<'s> Parser<'s> {
         Ok(Self { source, tokens, next: 0, lexical_error, groups: OnceCell::new(), height: 0 })
     }
 
-    /// A cursor over some of the tokens alone, with the keyword `first` before them.
+    /// Creates a parser for only the given tokens, preceded by the keyword `first`.
     pub fn part(&self, first: Option<Kw>, mut tokens: Vec<Token>) -> Self {
         let empty = |kind: Tk, offset: u32| Token { kind, start: offset, end: offset };
         let start = tokens.first().map_or(self.token_at(0).start, |token| token.start);
@@ -196,7 +198,7 @@ impl<'s> Parser<'s> {
         Some(value)
     }
 
-    /// The same, where one of them must come.
+    /// Consumes one of the keywords and returns the value paired with it. Fails if none of them comes next.
     pub fn expect_one_of<T: Copy>(&mut self, choices: &[(Kw, T)]) -> Result<T> {
         self.eat_one_of(choices).map_or_else(|| self.unexpected(), Ok)
     }
@@ -285,7 +287,7 @@ impl<'s> Parser<'s> {
         Err(self.error_near("syntax error"))
     }
 
-    /// 42601 `message at or near "token"`, at the next token.
+    /// Creates the syntax error (42601) `message at or near "token"` at the next token.
     #[cold]
     pub fn error_near(&self, message: &str) -> SqlError {
         match (self.peek(), &self.lexical_error) {
@@ -295,13 +297,13 @@ impl<'s> Parser<'s> {
         }
     }
 
-    /// 42601 with a message of its own.
+    /// Creates a syntax error (42601) with a custom message.
     #[cold]
     pub fn syntax_error(&self, pos: Pos, message: impl Into<String>) -> SqlError {
         self.error(pos, SqlState::SYNTAX_ERROR, message)
     }
 
-    /// Any error at a position.
+    /// Creates an error with the given SQLSTATE at a position.
     #[cold]
     pub fn error(&self, pos: Pos, state: SqlState, message: impl Into<String>) -> SqlError {
         pos.mark(SqlError::new(state, message), self.source)
@@ -321,7 +323,7 @@ impl<'s> Parser<'s> {
         }
     }
 
-    /// An identifier, or a keyword of an accepted category.
+    /// Parses an identifier, or a keyword of an accepted category.
     pub fn name(&mut self, accepts: fn(Category) -> bool) -> Result<Ident> {
         if !self.is_name_at(0, accepts) {
             return self.unexpected();

@@ -23,7 +23,7 @@ use crate::token::{Tk, Token};
 
 /// The longest text that [`without_literals`] does not cut, in bytes.
 const MAX_WHOLE_BYTES: usize = 16 << 10;
-/// The bytes that it keeps of a longer one.
+/// The number of bytes that `without_literals` keeps of a text longer than `MAX_WHOLE_BYTES`.
 const PREFIX_BYTES: usize = 1 << 10;
 
 /// The part of a [`StatementText`] that a reader gets.
@@ -46,7 +46,8 @@ impl Disclosure {
     }
 }
 
-/// See the module. Clones share the text.
+/// The text of a statement, for use outside its session. The text may contain secrets, so code that shows or stores it
+/// must choose a `Disclosure`. Clones share the text.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct StatementText {
     text: Arc<str>,
@@ -64,17 +65,17 @@ impl StatementText {
         Self { text: text.into(), is_nonconforming: true }
     }
 
-    /// The length of the whole text.
+    /// Returns the length of the whole text, in bytes.
     pub fn bytes(&self) -> usize {
         self.text.len()
     }
 
-    /// Whether it is the text that [`StatementText::new`] makes of `text`.
+    /// Returns whether `self` equals the result of [`StatementText::new`] for `text`.
     pub fn is(&self, text: &str) -> bool {
         !self.is_nonconforming && *self.text == *text
     }
 
-    /// Whether [`Disclosure::WithoutPasswords`] hides its values.
+    /// Returns whether [`Disclosure::WithoutPasswords`] hides the values in this text.
     pub fn may_have_password(&self) -> bool {
         let bytes = self.text.as_bytes();
         let has = |word: &str| bytes.windows(word.len()).any(|window| window.eq_ignore_ascii_case(word.as_bytes()));
@@ -119,7 +120,7 @@ pub fn without_literals(text: &str) -> String {
 enum Removed {
     /// The literals, and the unquoted values of an application's own settings.
     Literals,
-    /// These and the comments.
+    /// The literals, the unquoted values of an application's own settings, and the comments.
     Values,
 }
 

@@ -23,25 +23,26 @@ pub enum ShapeValue {
     Int4(i32),
     /// An integer that fits only `bigint`.
     Int8(i64),
-    /// A string, its quotes undone: what it is depends on what it stands beside.
+    /// A string with its quoting removed. Its type depends on the context.
     Text(String),
 }
 
 /// A statement without its literals.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Shape {
-    /// The statement with `$1` … in their places.
+    /// The statement text with `$1` … in place of the literals.
     pub text: String,
     /// The extracted literals, in order.
     pub literals: Vec<ShapeValue>,
 }
 
-/// A query string up to its last semicolon: what identifies a plain statement.
+/// Returns a query string without its trailing semicolons and white space. This text identifies a plain statement.
 pub fn without_semicolon(text: &str) -> &str {
     text.trim_end_matches(|character: char| character == ';' || character.is_ascii_whitespace())
 }
 
-/// The shape of a single statement; `None` where there is none, nothing to take out, or parameters already.
+/// Replaces the literals of a statement with parameters. Returns `None` if the text is not a single, lexically valid
+/// statement, has no literals to extract, or already has parameters.
 pub fn shape(text: &str) -> Option<Shape> {
     let text = without_semicolon(text);
     if text.len() > MAX_STATEMENT_BYTES {
@@ -73,8 +74,8 @@ pub fn shape(text: &str) -> Option<Shape> {
     (!shape.literals.is_empty()).then_some(shape)
 }
 
-/// Whether each of the statement's `parameters`, or of as many literals, is a mere value: compared with a column in a
-/// conjunct of WHERE, assigned to a column, or a LIMIT.
+/// Returns whether each of the statement's `parameters` parameters, or as many literals, is used as a plain value. A
+/// plain value is compared with a column in a conjunct of WHERE, assigned to a column, or used as a LIMIT.
 pub fn takes_values(statement: &Dml, parameters: usize) -> bool {
     let Ok(has_parameters) = has_parameters(statement) else { return false };
     // Beside parameters, a literal is one that was not taken out, and must not make up for a parameter in another place.
@@ -125,7 +126,7 @@ impl Visitor for HasParameters {
     }
 }
 
-/// Parameters in the comparisons of a conjunction.
+/// Counts the parameters in the comparisons of a conjunction.
 fn condition(expr: &Expr, is_value: IsValue) -> usize {
     match &expr.kind {
         ExprKind::And(terms) => terms.iter().map(|term| condition(term, is_value)).sum(),
@@ -140,7 +141,8 @@ fn condition(expr: &Expr, is_value: IsValue) -> usize {
     }
 }
 
-/// Parameters of an assignment's value: one alone, or one that is added to a column or subtracted from it.
+/// Counts the parameters in an assignment's value. A parameter counts if it is the whole value, or is added to or
+/// subtracted from a column.
 fn assigned(assignment: &Assignment, is_value: IsValue) -> usize {
     let Assignment::Single(_, value) = assignment else { return 0 };
     match &value.kind {
@@ -151,7 +153,8 @@ fn assigned(assignment: &Assignment, is_value: IsValue) -> usize {
     }
 }
 
-/// One for a parameter, or the literal that it stands for, with or without a sign.
+/// Returns 1 if the expression is a parameter or a literal that would become one, with or without a sign. Returns 0
+/// otherwise.
 fn parameter(expr: &Expr, is_value: IsValue) -> usize {
     let value = match &expr.kind {
         ExprKind::Unary { op: OperatorName(op), operand } if op.name == "-" && op.qualifiers.is_empty() => operand,

@@ -50,7 +50,7 @@ pub(crate) fn string(token: Token, source: &str) -> Result<String> {
     })
 }
 
-/// `b01` for `B'01'`, and `x1F` for `X'1F'`.
+/// Converts a bit string token to input for the type `bit`: `B'01'` becomes `b01`, and `X'1F'` becomes `x1F`.
 pub(crate) fn bits(text: &str) -> String {
     let mut value = text[..1].to_ascii_lowercase();
     value.extend(parts(&mut Lexer::new(text, 1), Quoting::Bits));
@@ -170,7 +170,7 @@ fn take_hexadecimal(rest: &mut &str, length: usize) -> Option<u32> {
     (count == length).then_some(value)
 }
 
-/// `uXXXX` or `UXXXXXXXX`.
+/// Parses the Unicode escape `uXXXX` or `UXXXXXXXX`.
 fn backslash_code(rest: &mut &str) -> Result<u32> {
     let length = if rest.starts_with('u') { 4 } else { 8 };
     *rest = rest.strip_prefix(['u', 'U']).ok_or_else(broken_pair)?;
@@ -180,7 +180,7 @@ fn backslash_code(rest: &mut &str) -> Result<u32> {
     })
 }
 
-/// `XXXX` or `+XXXXXX`.
+/// Parses the Unicode escape `XXXX` or `+XXXXXX`.
 fn unicode_code(rest: &mut &str) -> Result<u32> {
     let length = if rest.starts_with('+') { 6 } else { 4 };
     *rest = rest.strip_prefix('+').unwrap_or(rest);
@@ -210,7 +210,7 @@ fn broken_pair() -> SqlError {
     SqlError::new(SqlState::SYNTAX_ERROR, "invalid Unicode surrogate pair")
 }
 
-/// The bytes as a string, which octal and hexadecimal escapes may have made invalid.
+/// Converts the bytes to a string. Fails if octal or hexadecimal escapes have made them invalid.
 fn utf8(bytes: Vec<u8>) -> Result<String> {
     let invalid = |rest: &[u8]| {
         let length = match rest[0].leading_ones() {

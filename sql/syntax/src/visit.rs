@@ -10,32 +10,32 @@ macro_rules! visitor {
     ($(#[$doc:meta])* $name:ident $($mutable:tt)?) => {
         $(#[$doc])*
         pub trait $name {
-            /// Before the parts of a statement, or of the body of a common table expression.
+            /// Called before the parts of a statement, or of the body of a common table expression.
             fn dml(&mut self, _statement: &$($mutable)? Dml) -> Result<()> { Ok(()) }
-            /// Before the parts of a query.
+            /// Called before the parts of a query.
             fn query(&mut self, _query: &$($mutable)? Query) -> Result<()> { Ok(()) }
-            /// After the parts of a query.
+            /// Called after the parts of a query.
             fn after_query(&mut self, _query: &$($mutable)? Query) -> Result<()> { Ok(()) }
-            /// Before the parts of a SELECT.
+            /// Called before the parts of a SELECT.
             fn select(&mut self, _select: &$($mutable)? Select) -> Result<()> { Ok(()) }
-            /// Before the parts of an entry of FROM.
+            /// Called before the parts of an entry of FROM.
             #[allow(clippy::wrong_self_convention)]
             fn from_item(&mut self, _item: &$($mutable)? FromItem) -> Result<()> { Ok(()) }
-            /// Before the parts of an expression.
+            /// Called before the parts of an expression.
             fn expr(&mut self, _expr: &$($mutable)? Expr) -> Result<()> { Ok(()) }
-            /// After the parts of an expression.
+            /// Called after the parts of an expression.
             fn after_expr(&mut self, _expr: &$($mutable)? Expr) -> Result<()> { Ok(()) }
-            /// A relation that is read or written. It may be the name of a common table expression.
+            /// Visits a relation that is read or written. It may be the name of a common table expression.
             fn relation(&mut self, _relation: &$($mutable)? RelationRef) -> Result<()> { Ok(()) }
-            /// A column reference.
+            /// Visits a column reference.
             fn column(&mut self, _column: &$($mutable)? ColumnRef) -> Result<()> { Ok(()) }
-            /// The name of a function.
+            /// Visits the name of a function.
             fn function(&mut self, _name: &$($mutable)? FunctionName) -> Result<()> { Ok(()) }
-            /// The name of an operator.
+            /// Visits the name of an operator.
             fn operator(&mut self, _name: &$($mutable)? OperatorName) -> Result<()> { Ok(()) }
-            /// The name of a type. Its modifiers are constants, and are not visited.
+            /// Visits the name of a type. Its modifiers are constants, and are not visited.
             fn type_name(&mut self, _name: &$($mutable)? TypeName) -> Result<()> { Ok(()) }
-            /// The name of a collation.
+            /// Visits the name of a collation.
             fn collation(&mut self, _name: &$($mutable)? CollationName) -> Result<()> { Ok(()) }
         }
     };
@@ -56,7 +56,8 @@ pub trait Walk {
     /// Visits the node and all below it.
     fn walk(&self, visitor: &mut dyn Visitor) -> Result<()>;
 
-    /// The same with mutable access. The parts of a replaced node are those of its replacement.
+    /// Visits the node and all its descendants with mutable access. If a node is replaced, the walk continues with the
+    /// children of the replacement.
     fn walk_mut(&mut self, visitor: &mut dyn VisitorMut) -> Result<()>;
 }
 

@@ -25,7 +25,7 @@ pub struct Span {
     pub upper: Bound<Datum>,
 }
 
-/// How the end of one span stands to the beginning of another.
+/// The relation between the end of one span and the start of another.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Meeting {
     Apart,
@@ -48,12 +48,13 @@ impl BaseType {
         })
     }
 
-    /// Whether it is a multirange type, built in or user-defined.
+    /// Returns whether this is a multirange type, built in or user-defined.
     pub fn is_multirange(self) -> bool {
         self == BaseType::Multirange || self.range_of_multirange().is_some()
     }
 
-    /// Whether it is a user-defined range or multirange type. Their bounds have no canonical form.
+    /// Returns whether this is a user-defined range or multirange type. The bounds of such types have no canonical
+    /// form.
     pub fn is_custom_range(self) -> bool {
         matches!(self, BaseType::Range | BaseType::Multirange)
     }
@@ -84,7 +85,7 @@ fn is_included(bound: &Bound<Datum>) -> bool {
     matches!(bound, Bound::Included(_))
 }
 
-/// The bound from the other side: what begins where this ends.
+/// Returns the bound of the adjacent span: an inclusive bound becomes exclusive, and vice versa.
 fn other_side(bound: &Bound<Datum>) -> Bound<Datum> {
     match bound.clone() {
         Bound::Included(value) => Bound::Excluded(value),
@@ -140,12 +141,14 @@ impl Span {
         Ok(Self::between(lower, upper))
     }
 
-    /// The same in the form that a range type keeps.
+    /// Returns the span between two bounds, in the form that the range type `base` stores. Returns `None` if the span
+    /// is empty.
     pub fn of_type(base: BaseType, lower: Bound<Datum>, upper: Bound<Datum>) -> Result<Option<Self>> {
         if base.is_custom_range() { Self::continuous(lower, upper) } else { Self::new(lower, upper) }
     }
 
-    /// The same, with integers and dates in the canonical form.
+    /// Returns the span between two bounds, with integers and dates in canonical form. Returns `None` if the span is
+    /// empty.
     pub fn new(lower: Bound<Datum>, upper: Bound<Datum>) -> Result<Option<Self>> {
         let Some(Self { lower, upper }) = Self::continuous(lower, upper)? else { return Ok(None) };
         let lower = match &lower {
@@ -179,7 +182,7 @@ impl Span {
 }
 
 impl Ranges {
-    /// Any spans, brought into order and joined where they touch.
+    /// Creates a value from arbitrary spans, which are sorted and merged where they touch.
     pub fn new(subtype: DataType, mut spans: Vec<Span>) -> Self {
         spans.sort_by(|a, b| compare_lower(&a.lower, &b.lower));
         let mut joined: Vec<Span> = Vec::with_capacity(spans.len());
@@ -286,7 +289,7 @@ impl Ranges {
         Self { subtype: self.subtype, spans: rest }
     }
 
-    /// Order: the empty one first, then by lower bounds, then by upper ones.
+    /// Compares two ranges. The empty range sorts first, and other ranges sort by lower bound and then by upper bound.
     pub fn compare(&self, other: &Self) -> Ordering {
         let difference = self.spans.iter().zip(&other.spans).map(|(a, b)| a.compare(b)).find(|order| order.is_ne());
         difference.unwrap_or_else(|| self.spans.len().cmp(&other.spans.len()))

@@ -15,7 +15,7 @@ use crate::format::{Pending, Place, Prefix, Slot, Spot, State, posting};
 use crate::index::Point;
 use crate::{Row, Rows, STEP_ROWS, VectorIndex};
 
-/// The most memory of the cached parts of cells.
+/// The maximum memory of the cached cell parts.
 const CACHE_BYTES: usize = 16 << 20;
 
 impl VectorIndex {
@@ -43,7 +43,7 @@ struct Checker<'a> {
     found: &'a mut dyn FnMut(String) -> Result<()>,
     /// The numbers of the pending entries of each row.
     pending: BTreeMap<Vec<u8>, Vec<u64>>,
-    /// Of the prefix that was last needed.
+    /// The cached cells of the most recently used prefix.
     cache: Cache,
 }
 

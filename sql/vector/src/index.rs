@@ -10,7 +10,7 @@ use crate::Value;
 use crate::format::{Header, Loose, Place, Prefix, keys, posting};
 use crate::math::{Centre, Rotation, WORD_BITS};
 
-/// The most dimensions of an index.
+/// The maximum number of dimensions of an index.
 pub const MAX_DIMENSIONS: usize = 64_000;
 
 /// The greatest length of a vector that gets a code. Sums of squares of longer ones could overflow.
@@ -32,15 +32,16 @@ pub enum Metric {
 /// The sizes of cells. They are no part of the format: an index stays valid when they change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sizes {
-    /// The rows for each new leaf. A row has two postings, so a leaf begins with about twice as many postings.
+    /// The number of rows for each new leaf. A row has two postings, so a leaf begins with about twice as many
+    /// postings.
     pub(crate) leaf_rows: usize,
-    /// The postings above which a leaf splits.
+    /// The number of postings above which a leaf splits.
     pub(crate) most_postings: usize,
-    /// The postings below which a removal dissolves a leaf.
+    /// The number of postings below which a removal dissolves a leaf.
     pub(crate) least_postings: usize,
-    /// The children of a new inner cell. It splits above twice as many.
+    /// The number of children of a new inner cell. The cell splits when it has more than twice as many.
     pub(crate) inner_children: usize,
-    /// The children above which the root splits.
+    /// The number of children above which the root splits.
     pub(crate) root_children: usize,
 }
 
@@ -49,7 +50,8 @@ impl Sizes {
     pub const SMALL: Self =
         Self { leaf_rows: 4, most_postings: 14, least_postings: 3, inner_children: 3, root_children: 8 };
 
-    /// A flat root routes best in many dimensions, and a deep tree in few. A root has about 1 MB at most.
+    /// Returns the cell sizes for a number of dimensions. A flat root routes best in many dimensions, and a deep tree
+    /// in few. A root takes at most about 1 MB.
     fn of(dimensions: usize) -> Self {
         let by_bytes = (1 << 20) / posting::bytes(size_of::<u32>(), dimensions);
         let root_children = (32 * dimensions).min(by_bytes).clamp(256, 4096);
@@ -73,9 +75,9 @@ pub struct VectorIndex {
 /// A row's vector as the index uses it.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Point {
-    /// Rotated, with [`VectorIndex::width`] numbers.
+    /// The rotated vector, with [`VectorIndex::width`] elements.
     Coded(Vec<f32>),
-    /// Without a code.
+    /// A vector that gets no code.
     Loose(Loose),
 }
 
@@ -87,7 +89,7 @@ impl VectorIndex {
         Self { name: name.into(), tree, table, metric, dimensions, sizes, rotation: Arc::default() }
     }
 
-    /// The same index with other sizes of cells.
+    /// Returns the index with different cell sizes.
     #[must_use]
     pub fn with_sizes(self, sizes: Sizes) -> Self {
         Self { sizes, ..self }
@@ -131,7 +133,7 @@ impl VectorIndex {
         Ok((Prefix::of(&value.prefix), point))
     }
 
-    /// The header, which is that of a new index until a build or a step has written it.
+    /// Reads the header. Returns the header of an empty index until a build or a maintenance step has written one.
     pub(crate) fn header(&self, statement: &Statement) -> Result<Header> {
         match statement.get(self.tree, keys::HEADER)? {
             Some(stored) => Header::decode(&stored, self).ok_or_else(|| self.damaged("header")),
@@ -156,14 +158,14 @@ impl VectorIndex {
         Ok(centre.ok_or_else(|| self.damaged("anchor"))?.to_vec())
     }
 
-    /// XX001 for a part that is missing or malformed.
+    /// Creates error XX001 for a part that is missing or malformed.
     #[cold]
     pub(crate) fn damaged(&self, part: &str) -> SqlError {
         SqlError::new(SqlState::DATA_CORRUPTED, format!("index \"{}\" has a missing or invalid {part}", self.name))
             .with_hint("Rebuild it with REINDEX.")
     }
 
-    /// 54000 when the numbers of cells are used up.
+    /// Creates error 54000 for an index that has run out of cell numbers.
     #[cold]
     pub(crate) fn out_of_numbers(&self) -> SqlError {
         SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, format!("index \"{}\" has no cell numbers left", self.name))

@@ -15,11 +15,11 @@ pub struct Value {
 /// The row at a key.
 #[derive(Clone, Debug)]
 pub enum Row {
-    /// It does not exist, or the index's predicate leaves it out.
+    /// The row does not exist, or the index's predicate excludes it.
     Absent,
-    /// It belongs in the index.
+    /// The row belongs in the index.
     Present(Value),
-    /// An expression of the index fails for it. It stays pending, or in its cells, and holds up no other row.
+    /// An index expression fails for the row. The row stays pending or in its cells, and does not block other rows.
     Failed(SqlError),
 }
 

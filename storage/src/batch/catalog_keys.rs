@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::MIN_PART_BYTES;
 use crate::varint::{DecodeError, Input, put_bytes};
 
-/// The longest list. It leaves room for a record in the first part.
+/// The maximum size of the key list. It leaves room for a record in the first part of the batch.
 const MAX_BYTES: usize = MIN_PART_BYTES / 2;
 
 /// The keys of all rows of the catalog tree that a commit writes or deletes.

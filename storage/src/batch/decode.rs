@@ -16,7 +16,7 @@ use crate::varint::{DecodeError, Input};
 /// elsewhere or report XX001.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
-    /// Bytes are missing between what was fed and what came now.
+    /// Bytes are missing between the previous chunk and the new chunk.
     #[error("unexpected LSN in the WAL: found {got}, expected {expected}")]
     Gap { expected: Lsn, got: Lsn },
     /// Bytes of an older writer came after those of a newer one.
@@ -27,10 +27,10 @@ pub enum BatchError {
     /// Checksum, length or flags are wrong.
     #[error("the WAL of the transaction at LSN {at} is damaged: {reason}")]
     Damaged { at: Lsn, reason: &'static str },
-    /// Written by a newer program.
+    /// The batch was written by a newer release.
     #[error("the WAL of the transaction at LSN {at} has unsupported format version {version}")]
     Version { at: Lsn, version: u8 },
-    /// Longer than [`MAX_BATCH_BYTES`].
+    /// The batch is longer than [`MAX_BATCH_BYTES`].
     #[error("the WAL of the transaction at LSN {at} exceeds {MAX_BATCH_BYTES} bytes")]
     TooLong { at: Lsn },
 }
@@ -38,21 +38,21 @@ pub enum BatchError {
 /// One transaction's records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Batch {
-    /// LSN of its first byte.
+    /// The LSN of the batch's first byte.
     pub start_lsn: Lsn,
-    /// LSN after its last byte: the LSN of every page it touches.
+    /// The LSN after the batch's last byte. It becomes the LSN of every page that the batch changes.
     pub end_lsn: Lsn,
     /// Epoch of the writer.
     pub epoch: Epoch,
     /// Wall clock at commit, microseconds since 1970 UTC.
     pub commit_time_us: u64,
-    /// Records in all parts, as far as they are here: log may be filtered.
+    /// The number of records in all parts of the batch, excluding records that a filter has removed.
     pub record_count: u64,
-    /// Whether it changes the SQL catalog.
+    /// Whether the batch changes the SQL catalog.
     pub changes_catalog: bool,
-    /// Whether it changes more of the catalog than statistics.
+    /// Whether the batch changes anything in the catalog other than statistics.
     pub changes_schema: bool,
-    /// The catalog rows that it changes. `None` if they are too many, and in filtered log.
+    /// The keys of the catalog rows that the batch changes. `None` if there are too many, or if the log is filtered.
     pub catalog_keys: Option<CatalogKeys>,
     /// Payloads of the parts.
     payloads: SmallVec<[Bytes; 1]>,
@@ -80,7 +80,7 @@ impl<'a> Records<'a> {
         self.next_by(Record::pass)
     }
 
-    /// The next record by a way of decoding it, with its bytes.
+    /// Decodes the next record with `decode`, and returns the result with the record's bytes.
     #[inline]
     fn next_by<T>(
         &mut self,
@@ -115,7 +115,7 @@ impl<'a> Iterator for Records<'a> {
 /// that finished but untaken batches point into. After an error it stays at that error.
 #[derive(Debug)]
 pub struct BatchDecoder {
-    /// Nothing before this is decoded: a batch boundary.
+    /// The batch boundary before which nothing is decoded.
     resume_lsn: Lsn,
     parts: PartReader,
     unfinished: Option<Batch>,
@@ -154,8 +154,8 @@ impl BatchDecoder {
         self.accept(start_lsn, epoch, bytes).inspect_err(|error| self.error = Some(error.clone()))
     }
 
-    /// Takes the next stretch of filtered log: batches then have the records that are there. May alternate with
-    /// [`BatchDecoder::feed`], whose rules hold.
+    /// Decodes the next range of filtered log. The resulting batches contain only the records that passed the filter.
+    /// Calls may alternate with [`BatchDecoder::feed`], and the same rules apply.
     pub fn feed_filtered(&mut self, log: &FilteredLog) -> Result<(), BatchError> {
         if let Some(error) = &self.error {
             return Err(error.clone());

@@ -21,25 +21,26 @@ use crate::varint::Input;
 
 /// The only version so far.
 pub const FILTER_VERSION: u8 = 1;
-/// Longest filter as bytes.
+/// The maximum size of an encoded filter.
 pub const MAX_FILTER_BYTES: usize = FILTER_HEADER_BYTES + MAX_SHARDS as usize / 8;
-/// Longest part that a filter takes. A part lies within one append, and appends are shorter.
+/// The maximum size of a batch part that a filter accepts. A part lies within one append, and appends are shorter than
+/// this.
 const MAX_PART_BYTES: usize = 128 << 20;
 
 const FILTER_HEADER_BYTES: usize = 9;
 const WORDS: usize = MAX_SHARDS as usize / 64;
 
-/// The pages of some shards of a layout.
+/// A filter that selects the pages of some shards of a layout.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PageFilter {
     layout: ShardLayout,
     wanted: [u64; WORDS],
 }
 
-/// Bytes that are no filter.
+/// An error in decoding a page filter.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FilterError {
-    /// Of a newer program.
+    /// The filter was encoded by a newer release.
     #[error("the request to stream WAL has unknown filter version {0}")]
     Version(u8),
     /// Not a filter.
@@ -48,7 +49,7 @@ pub enum FilterError {
 }
 
 impl PageFilter {
-    /// The pages of `shards`, which are shards of the layout.
+    /// Creates a filter that selects the pages of `shards`, which must belong to `layout`.
     pub fn new(layout: ShardLayout, shards: impl IntoIterator<Item = ShardId>) -> PageFilter {
         let mut wanted = [0; WORDS];
         for shard in shards {
@@ -64,7 +65,7 @@ impl PageFilter {
         self.wanted[shard as usize / 64] & 1 << (shard % 64) != 0
     }
 
-    /// As bytes.
+    /// Serializes the filter.
     pub fn encode(&self) -> Bytes {
         let mut bytes = vec![FILTER_VERSION];
         bytes.extend_from_slice(&self.layout.stripe_pages().to_le_bytes());
@@ -74,7 +75,7 @@ impl PageFilter {
         bytes.into()
     }
 
-    /// From bytes.
+    /// Deserializes a filter.
     pub fn decode(bytes: &[u8]) -> Result<PageFilter, FilterError> {
         let malformed = FilterError::Malformed;
         let mut input = Input::new(bytes);
@@ -100,9 +101,9 @@ impl PageFilter {
     }
 }
 
-/// Reduces a branch's log, chunk by chunk, to the records of some pages. Memory: less than a part between calls.
-///
-/// Checks every part before it is taken apart: damage must not get a checksum of its own.
+/// A filter that reduces a branch's log, chunk by chunk, to the records of selected pages. It buffers less than one
+/// batch part between calls. Each part is verified before it is filtered, so that corrupt data never gets a new, valid
+/// checksum.
 #[derive(Debug)]
 pub struct BatchFilter {
     filter: PageFilter,
@@ -110,13 +111,13 @@ pub struct BatchFilter {
 }
 
 impl BatchFilter {
-    /// From `from_lsn` on, where a part of a batch begins.
+    /// Creates a filter that starts at `from_lsn`, which must be the start of a batch part.
     pub fn new(filter: PageFilter, from_lsn: Lsn) -> BatchFilter {
         BatchFilter { filter, parts: PartReader::new(from_lsn) }
     }
 
-    /// Takes the next chunk and gives the parts that are complete. Chunks may overlap, but leave no gap. `None`: nothing new,
-    /// or not all of a part. After an error nothing more may be fed.
+    /// Filters the next chunk and returns the batch parts that are complete, or `None` if no new part is complete.
+    /// Chunks may overlap, but must not leave a gap. Must not be called again after an error.
     pub fn feed(&mut self, start_lsn: Lsn, epoch: Epoch, bytes: Bytes) -> Result<Option<FilteredLog>, BatchError> {
         if !self.parts.feed(start_lsn, epoch, bytes)? {
             return Ok(None);
@@ -135,7 +136,7 @@ impl BatchFilter {
         Ok(encoder.finish(epoch))
     }
 
-    /// The wanted ones of the records of the part at `at` into `kept`; how many they are.
+    /// Copies the selected records of the batch part at `at` into `kept`, and returns their number.
     fn keep(&self, at: Lsn, payload: &[u8], kept: &mut Vec<u8>) -> Result<u32, BatchError> {
         kept.clear();
         let mut input = Input::new(payload);

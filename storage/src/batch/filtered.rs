@@ -31,20 +31,20 @@ const CHECKED: usize = 5;
 const FILTERED_HEADER_BYTES: usize = 13;
 const FLAG_NONE_HERE: u8 = 4;
 
-/// A stretch of log with the records of some pages only.
+/// A range of the log that contains only the records of selected pages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FilteredLog {
-    /// LSN of the stretch's first byte.
+    /// The LSN of the range's first byte.
     pub start_lsn: Lsn,
-    /// LSN after its last byte.
+    /// The LSN after the range's last byte.
     pub end_lsn: Lsn,
     /// Epoch of the writer.
     pub epoch: Epoch,
-    /// As the module says.
+    /// The encoded batch parts, in the format that the module documentation describes.
     pub bytes: Bytes,
 }
 
-/// Writes the parts of a stretch.
+/// An encoder for the batch parts in a range of filtered log.
 pub(super) struct FilteredEncoder {
     start_lsn: Lsn,
     end_lsn: Lsn,
@@ -77,7 +77,7 @@ impl FilteredEncoder {
         self.end_lsn = self.end_lsn.advance(length);
     }
 
-    /// `None` if there was no part.
+    /// Returns the filtered log, or `None` if no part was added.
     pub(super) fn finish(mut self, epoch: Epoch) -> Option<FilteredLog> {
         let FilteredEncoder { start_lsn, end_lsn, .. } = self;
         if end_lsn == start_lsn {
@@ -91,7 +91,7 @@ impl FilteredEncoder {
 }
 
 impl FilteredLog {
-    /// The parts in order, after everything has been checked that needs no others.
+    /// Returns the batch parts in order, after making all checks that do not depend on other parts.
     pub(super) fn parts(&self) -> Result<Vec<Part>, BatchError> {
         let FilteredLog { start_lsn: at, end_lsn, epoch, ref bytes } = *self;
         let damaged = |reason| BatchError::Damaged { at, reason };

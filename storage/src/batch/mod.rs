@@ -34,12 +34,12 @@ pub use decode::{Batch, BatchDecoder, BatchError, Records};
 pub use filter::{BatchFilter, FILTER_VERSION, FilterError, MAX_FILTER_BYTES, PageFilter};
 pub use filtered::{FILTERED_VERSION, FilteredLog};
 
-/// Part limit unless the caller has another.
+/// The default size limit of a batch part.
 pub const DEFAULT_PART_BYTES: usize = 4 << 20;
-/// Lowest part limit: several of the largest records.
+/// The lowest allowed size limit of a batch part. It has room for several records of the maximum size.
 pub const MIN_PART_BYTES: usize = 64 << 10;
-/// Longest batch, all parts together. A writer bounds its transaction before applying it; a reader
-/// refuses more, so that its memory is bounded by this plus one chunk.
+/// The maximum size of a batch, over all its parts. A writer checks the size of a transaction before applying it. A
+/// reader rejects larger batches, so its memory is bounded by this size plus one chunk.
 pub const MAX_BATCH_BYTES: u64 = 1 << 30;
 
 /// The only format version so far.
@@ -50,11 +50,12 @@ const CRC: usize = 4;
 const CHECKED: usize = 8;
 const FLAG_CONTINUES: u8 = 1;
 const FLAG_MORE: u8 = 2;
-/// Readers that cache the catalog must look at it again. Bit 2 has a meaning in filtered log.
+/// The flag of a batch after which readers must refresh their cached catalog. Bit 2 is skipped because filtered log
+/// uses it.
 const FLAG_CATALOG: u8 = 8;
-/// With [`FLAG_CATALOG`]: no definition changes, so plans stay right.
+/// The flag that accompanies [`FLAG_CATALOG`] if no definition changes, so that plans remain valid.
 const FLAG_STATISTICS_ONLY: u8 = 16;
-/// Only in the first part: its header is followed by [`CatalogKeys`].
+/// The flag of a part whose header is followed by [`CatalogKeys`]. Only the first part of a batch can have it.
 const FLAG_CATALOG_KEYS: u8 = 32;
 /// The part has no records, and readers drop its bytes.
 const FLAG_PADDING: u8 = 64;
@@ -66,16 +67,16 @@ const KNOWN_FLAGS: u8 =
 pub enum CatalogChange {
     /// Only the results of ANALYZE.
     Statistics,
-    /// Any rows.
+    /// Any catalog rows may have changed.
     Schema,
 }
 
 /// Where a finished batch lies in the log and in the encoder's buffer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BatchSpan {
-    /// LSN of its first byte.
+    /// The LSN of the batch's first byte.
     pub start_lsn: Lsn,
-    /// LSN after its last byte: the new LSN of every page it touched.
+    /// The LSN after the batch's last byte. It is the new LSN of every page that the batch changed.
     pub end_lsn: Lsn,
     pub parts: usize,
 }
@@ -92,7 +93,7 @@ pub struct BatchEncoder {
     part_limit_bytes: usize,
     /// Start of each finished part since the last take, for cutting a group between appends.
     part_starts: Vec<usize>,
-    /// Parts of the batch being encoded, the last one open: start and records.
+    /// The start offset and record count of each part of the batch being encoded. The last part is still open.
     open: Vec<(usize, u32)>,
     /// The flags for the catalog changes of the batch being encoded.
     catalog_flags: u8,
@@ -151,7 +152,7 @@ impl BatchEncoder {
         self.catalog_flags |= FLAG_CATALOG_KEYS;
     }
 
-    /// Makes the open batch at least so long, in order to use up LSNs. No record may follow.
+    /// Pads the open batch to at least `bytes`, in order to advance the LSN. No record may follow.
     pub fn pad(&mut self, bytes: usize) {
         while self.open_bytes() < bytes {
             self.buffer.reserve(bytes - self.open_bytes() + HEADER_BYTES);
@@ -220,8 +221,8 @@ impl BatchEncoder {
         self.buffer.len()
     }
 
-    /// Hands out all finished batches: their bytes, the LSN of the first byte, and the offset of every
-    /// part, where an append may be cut. `spare` becomes the next buffer, so that two take turns.
+    /// Removes all finished batches from the buffer. Returns the LSN of their first byte, their bytes, and the offset
+    /// of each part. An append may be split at these offsets. `spare` becomes the next buffer (double buffering).
     pub fn take(&mut self, mut spare: Vec<u8>) -> (Lsn, Vec<u8>, Vec<usize>) {
         assert!(self.open.is_empty(), "a batch is open");
         spare.clear();

@@ -9,7 +9,7 @@ use super::{
 use crate::ids::{Epoch, Lsn};
 use crate::varint::Input;
 
-/// A part of a batch, checked, with its records as far as they are here.
+/// A verified part of a batch. Some of its records may have been filtered out.
 pub(super) struct Part {
     /// Bytes in the log, header included.
     pub length: u64,
@@ -20,18 +20,18 @@ pub(super) struct Part {
     pub payload: Bytes,
 }
 
-/// Puts chunks together. Memory: less than a part between calls.
+/// A reader that reassembles batch parts from log chunks. It buffers less than one part between calls.
 #[derive(Debug)]
 pub(super) struct PartReader {
     /// Where the next part begins: LSN of `pending`'s first byte.
     lsn: Lsn,
-    /// Fed, not yet taken.
+    /// The bytes that have been fed but not yet consumed.
     pending: Bytes,
     epoch: Epoch,
 }
 
 impl PartReader {
-    /// From `lsn` on, where a part begins.
+    /// Creates a reader that starts at `lsn`, which must be the start of a batch part.
     pub(super) fn new(lsn: Lsn) -> PartReader {
         PartReader { lsn, pending: Bytes::new(), epoch: Epoch(0) }
     }
@@ -41,12 +41,12 @@ impl PartReader {
         self.lsn
     }
 
-    /// Of the bytes fed last.
+    /// Returns the epoch of the most recently fed bytes.
     pub(super) fn epoch(&self) -> Epoch {
         self.epoch
     }
 
-    /// Of the beginning of a part that is not all there.
+    /// Returns the number of buffered bytes of an incomplete part.
     pub(super) fn pending_bytes(&self) -> usize {
         self.pending.len()
     }
@@ -56,8 +56,8 @@ impl PartReader {
         self.lsn.advance(self.pending.len() as u64)
     }
 
-    /// Takes the next chunk. It may repeat what was fed before, which is skipped, but not leave a gap. False: nothing of it
-    /// is new.
+    /// Adds the next chunk. Bytes that were fed before are skipped, and a gap is an error. Returns false if the chunk
+    /// has no new bytes.
     pub(super) fn feed(&mut self, start_lsn: Lsn, epoch: Epoch, mut bytes: Bytes) -> Result<bool, BatchError> {
         let expected = self.fed_lsn();
         if start_lsn > expected {
@@ -80,7 +80,7 @@ impl PartReader {
         Ok(true)
     }
 
-    /// Bytes that come next are of `epoch`, which only grows, and only between parts.
+    /// Sets the epoch of the bytes that follow. The epoch can only increase, and only between parts.
     pub(super) fn enter_epoch(&mut self, epoch: Epoch) -> Result<(), BatchError> {
         if epoch < self.epoch {
             return Err(BatchError::Epoch { at: self.fed_lsn(), current: self.epoch, got: epoch });
@@ -92,7 +92,7 @@ impl PartReader {
         Ok(())
     }
 
-    /// The next part, once all of it is there. `held_bytes`: of its batch, before it.
+    /// Returns the next part once it is complete. `held_bytes` is the size of the earlier parts of the same batch.
     pub(super) fn next(&mut self, held_bytes: u64) -> Result<Option<Part>, BatchError> {
         let Some(mut part) = next_part(self.lsn, &self.pending, held_bytes)? else { return Ok(None) };
         let length = usize::try_from(part.length).expect("it is in memory");
@@ -115,7 +115,7 @@ impl PartReader {
         Ok(Some(Part { payload, ..part }))
     }
 
-    /// A part of that length came by itself.
+    /// Advances the LSN over a part of `length` bytes that did not pass through this reader.
     pub(super) fn pass(&mut self, length: u64) {
         self.lsn = self.lsn.advance(length);
     }

@@ -9,42 +9,43 @@ use crate::record::RedoOp;
 /// Why a tree operation failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TreeError {
-    /// XX001. A page is not what the tree says it must be, or a record does not suit it.
+    /// A page is inconsistent with its place in the tree, or a redo record cannot be applied to it (SQLSTATE XX001).
     #[error("page {page} of B-tree {tree} is damaged: {reason}")]
     Damaged { tree: TreeId, page: PageNo, reason: &'static str },
-    /// XX000. A change does not suit the tree's pages: a program error.
+    /// A change is inconsistent with the tree's pages, which indicates a bug (SQLSTATE XX000).
     #[error("internal error: B-tree change is inconsistent: {0}")]
     Inconsistent(&'static str),
     /// Fetch the page and try again. Never raised after the first record of a prepared change.
     #[error("page {page} is not in memory")]
     NotResident { page: PageNo },
-    /// 54000.
+    /// The key exceeds the size limit (SQLSTATE 54000).
     #[error("key of {bytes} bytes exceeds the maximum of {limit_bytes} bytes")]
     KeyTooLong { bytes: usize, limit_bytes: usize },
-    /// 54000.
+    /// The value exceeds the size limit (SQLSTATE 54000).
     #[error("value of {bytes} bytes exceeds the maximum of {limit_bytes} bytes")]
     ValueTooLong { bytes: usize, limit_bytes: usize },
 }
 
-/// Pages as of one LSN. Every answer for a page is the same, so readers need no latches and may come
-/// back to a page at any time.
+/// A source of pages as of one LSN. Every read of a page returns the same contents, so readers need no latches and may
+/// revisit a page at any time.
 pub trait PageReader {
     /// Read errors: page misses, interrupts and tree errors.
     type Error: From<TreeError>;
-    /// A page for a short while: until the reader's next step.
+    /// A short-lived page reference, held until the reader's next step.
     type Ref<'a>: Deref<Target = Page>
     where
         Self: 'a;
-    /// A page for as long as a cursor stands on it; may cost a reference count.
+    /// A page reference that a cursor holds while it is positioned on the page. It may require reference counting.
     type Owned: Deref<Target = Page>;
 
-    /// The page. May wait for it.
+    /// Returns a page, waiting for it if necessary.
     fn page(&self, page: PageNo) -> Result<Self::Ref<'_>, Self::Error>;
-    /// The page, to keep.
+    /// Returns a page reference that the caller can keep.
     fn page_owned(&self, page: PageNo) -> Result<Self::Owned, Self::Error>;
     /// These pages will be asked for soon.
     fn prefetch(&self, _pages: &mut dyn Iterator<Item = PageNo>) {}
-    /// These pages are needed now: waits for all of them together. One that cannot be read is reported when it is asked for.
+    /// Loads the pages together and waits for all of them. An unreadable page causes an error only when it is requested
+    /// later.
     fn load(&self, _pages: &[PageNo]) -> Result<(), Self::Error> {
         Ok(())
     }
@@ -96,12 +97,12 @@ pub trait PageWriter {
         self.resident(page).ok_or_else(|| TreeError::NotResident { page }.into())
     }
 
-    /// Takes a page number.
+    /// Allocates a page number.
     fn allocate(&mut self) -> Result<PageNo, Self::Error> {
         meta::allocate(self)
     }
 
-    /// Gives page numbers back.
+    /// Frees page numbers for reuse.
     fn free(&mut self, pages: &[PageNo]) -> Result<(), Self::Error> {
         meta::free(self, pages)
     }

@@ -8,7 +8,7 @@ use super::{PageReader, TreeError};
 use crate::ids::{PageNo, TreeId};
 use crate::page::{EntryValue, FLAG_OVERFLOW, HEAD_FANOUT, OverflowRef, Page, overflow_pages};
 
-/// Leaves asked for ahead of the one being checked.
+/// The number of leaves that are prefetched ahead of the leaf being checked.
 const AHEAD: usize = 64;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,27 +22,28 @@ pub struct TreeSummary {
     pub internal_pages: u64,
     /// Pages of values out of line.
     pub overflow_pages: u64,
-    /// Bytes used in leaves; against the number of leaves, their fill.
+    /// The bytes used in all leaves. Together with the number of leaves, this gives the fill factor.
     pub leaf_used_bytes: u64,
 }
 
-/// Takes what [`visit_tree`] comes across. An error that it answers ends the visit.
+/// The callbacks of [`visit_tree`]. An error returned by a callback ends the traversal.
 pub trait TreeVisitor<E> {
     /// A page of the tree was reached; false when it had been reached before.
     fn reach(&mut self, page: PageNo) -> bool;
     /// Something is wrong with a page.
     fn problem(&mut self, page: PageNo, reason: &'static str) -> Result<(), E>;
-    /// A page cannot be read: a finding if the page is damaged, an error if the visit has to end.
+    /// Handles a page that cannot be read. The visitor records a problem if the page is corrupt, or returns an error to
+    /// end the traversal.
     fn unreadable(&mut self, page: PageNo, error: E) -> Result<(), E>;
-    /// Called before every page is read: the place to say that the visit has to end.
+    /// Lets the visitor end the traversal by returning an error. Called before each page is read.
     fn poll(&mut self) -> Result<(), E> {
         Ok(())
     }
 }
 
-/// Reads a whole tree. Every page is reached once, belongs to the tree, stands at the right level, holds
-/// keys in order and within what its parent says; every large value is complete. What hangs below a page that
-/// is wrong is not looked at.
+/// Reads and checks a whole tree. Each page must be reached once, belong to the tree and have the right level. Its keys
+/// must be in order and within the bounds set by its parent. Every large value must be complete. The subtree below an
+/// invalid page is skipped.
 pub fn visit_tree<R: PageReader>(
     reader: &R,
     tree: TreeId,
@@ -148,7 +149,8 @@ impl<'r, R: PageReader> Visit<'r, R> {
         Ok(())
     }
 
-    /// One piece of a value: its data's length, the pages it names, the next head.
+    /// Reads one overflow page of a value. Returns the length of its data, the pages that it lists, and the next head
+    /// page.
     fn piece(&mut self, number: PageNo) -> Result<Option<Piece>, R::Error> {
         let Some(page) = self.open(number)? else { return Ok(None) };
         if check_overflow(&page, self.tree, number).is_err() || page.check().is_err() {
@@ -195,7 +197,7 @@ impl<'r, R: PageReader> Visit<'r, R> {
 /// A page of a value out of line.
 struct Piece {
     bytes: u64,
-    /// At most [`HEAD_FANOUT`].
+    /// The pages that this overflow page lists, at most [`HEAD_FANOUT`].
     named: Vec<PageNo>,
     next: Option<PageNo>,
 }
@@ -205,11 +207,11 @@ const _: () = assert!(HEAD_FANOUT <= 1024, "an overflow page must list few pages
 /// The pages of a tree, and its problems.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TreeReport {
-    /// Sizes.
+    /// The size statistics of the tree.
     pub summary: TreeSummary,
     /// Every page reached, in no order.
     pub pages: Vec<PageNo>,
-    /// Empty for an intact tree.
+    /// The problems found. Empty for an intact tree.
     pub problems: Vec<TreeError>,
 }
 
@@ -243,7 +245,7 @@ impl<E> TreeVisitor<E> for Collect {
     }
 }
 
-/// [`visit_tree`] with everything collected: for trees that are small.
+/// Runs [`visit_tree`] and collects all pages and problems in memory. Intended for small trees.
 pub fn check_tree<R: PageReader>(reader: &R, tree: TreeId) -> Result<TreeReport, R::Error> {
     let mut collect = Collect { tree, seen: super::PageSet::default(), report: TreeReport::default() };
     collect.report.summary = visit_tree(reader, tree, &mut collect)?;

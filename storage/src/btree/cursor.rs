@@ -11,7 +11,7 @@ use super::read_ahead::ReadAhead;
 use crate::ids::{PageNo, TreeId};
 use crate::page::{EntryValue, Page};
 
-/// Rows after a value out of line whose first pages are prefetched.
+/// The number of rows after an out-of-line value whose first overflow pages are prefetched.
 const VALUES_AHEAD: usize = 16;
 
 /// A position in a tree: on a row, or on none.
@@ -33,7 +33,7 @@ pub struct Cursor<R: PageReader> {
 }
 
 impl<R: PageReader> Cursor<R> {
-    /// On no row.
+    /// Creates a cursor that is not positioned on a row.
     pub fn new(reader: R, tree: TreeId) -> Self {
         Self {
             reader,
@@ -47,12 +47,12 @@ impl<R: PageReader> Cursor<R> {
         }
     }
 
-    /// The reader it was made with.
+    /// Returns the cursor's page reader.
     pub fn reader(&self) -> &R {
         &self.reader
     }
 
-    /// True when it stands on a row.
+    /// Returns whether the cursor is positioned on a row.
     pub fn on_row(&self) -> bool {
         self.leaf.is_some()
     }
@@ -72,8 +72,8 @@ impl<R: PageReader> Cursor<R> {
         }
     }
 
-    /// Goes to the first row. All moves answer whether there is such a row, and leave the cursor on no
-    /// row when there is none or an error came up.
+    /// Moves to the first row. Like every cursor movement, it returns whether the row exists. The cursor is left
+    /// unpositioned if there is no such row or an error occurs.
     pub fn seek_first(&mut self) -> Result<bool, R::Error> {
         self.descend(|_| 0)?;
         self.settle_forward(&Bound::Unbounded)
@@ -114,13 +114,13 @@ impl<R: PageReader> Cursor<R> {
         self.settle_backward(&Bound::Unbounded)
     }
 
-    /// Steps to the next row. From no row: stays there.
+    /// Moves to the next row. An unpositioned cursor stays unpositioned.
     #[inline]
     pub fn next_row(&mut self) -> Result<bool, R::Error> {
         self.next_row_until(&Bound::Unbounded)
     }
 
-    /// [`Cursor::next_row`] that reads no leaf whose keys all lie above `end`. The row itself may lie above it.
+    /// Moves to the next row, without reading a leaf whose keys are all above `end`. The row itself may be above `end`.
     #[inline]
     pub fn next_row_until(&mut self, end: &Bound<Bytes>) -> Result<bool, R::Error> {
         if self.leaf.is_none() {
@@ -130,13 +130,14 @@ impl<R: PageReader> Cursor<R> {
         self.settle_forward(end)
     }
 
-    /// Steps to the row before. From no row: stays there.
+    /// Moves to the previous row. An unpositioned cursor stays unpositioned.
     #[inline]
     pub fn previous_row(&mut self) -> Result<bool, R::Error> {
         self.previous_row_until(&Bound::Unbounded)
     }
 
-    /// [`Cursor::previous_row`] that reads no leaf whose keys all lie below `end`. The row itself may lie below it.
+    /// Moves to the previous row, without reading a leaf whose keys are all below `end`. The row itself may be below
+    /// `end`.
     #[inline]
     pub fn previous_row_until(&mut self, end: &Bound<Bytes>) -> Result<bool, R::Error> {
         if self.leaf.is_none() {
@@ -154,7 +155,7 @@ impl<R: PageReader> Cursor<R> {
         Ok(self.leaf.as_ref().expect("a descent ends on a leaf").search(key))
     }
 
-    /// From the root to a leaf, taking in each inner page the slot that `choose` says.
+    /// Descends from the root to a leaf. `choose` selects the slot to follow in each inner page.
     fn descend(&mut self, choose: impl Fn(&Page) -> usize) -> Result<(), R::Error> {
         self.leaf = None;
         self.path.clear();
@@ -176,7 +177,8 @@ impl<R: PageReader> Cursor<R> {
         self.descend_from(child, level, choose)
     }
 
-    /// As [`Cursor::descend`], from a child of a page at `level`.
+    /// Descends to a leaf from page `number`, whose parent is at `level`. `choose` selects the slot to follow in each
+    /// inner page.
     fn descend_from(
         &mut self,
         mut number: PageNo,
@@ -197,7 +199,7 @@ impl<R: PageReader> Cursor<R> {
         Ok(())
     }
 
-    /// Onto the row in `slot`, or the first one of a later leaf.
+    /// Positions the cursor on the row in `slot`, or else on the first row of a later leaf.
     #[inline]
     fn settle_forward(&mut self, end: &Bound<Bytes>) -> Result<bool, R::Error> {
         while self.slot >= self.leaf_count() {
@@ -209,7 +211,7 @@ impl<R: PageReader> Cursor<R> {
         self.load_row(true)
     }
 
-    /// Onto the row before `slot`, or the last one of an earlier leaf.
+    /// Positions the cursor on the row before `slot`, or else on the last row of an earlier leaf.
     #[inline]
     fn settle_backward(&mut self, end: &Bound<Bytes>) -> Result<bool, R::Error> {
         while self.slot == 0 {
@@ -222,7 +224,8 @@ impl<R: PageReader> Cursor<R> {
         self.load_row(false)
     }
 
-    /// To the neighbouring leaf; false, and on no row, at the tree's end or beyond `end`.
+    /// Moves to the adjacent leaf. At the end of the tree or beyond `end`, returns false and leaves the cursor
+    /// unpositioned.
     fn step_leaf(&mut self, forward: bool, end: &Bound<Bytes>) -> Result<bool, R::Error> {
         self.leaf = None;
         while let Some((number, slot)) = self.path.pop() {

@@ -9,18 +9,19 @@ use crate::ids::{PageNo, TreeId};
 pub struct LeafAt<P> {
     pub number: PageNo,
     pub page: P,
-    /// The first key that is not its own; none at the tree's right edge.
+    /// The exclusive upper bound of the leaf's keys. `None` for the rightmost leaf.
     pub upper: Option<Vec<u8>>,
 }
 
-/// See the module. Readers may change from call to call, the tree may not.
+/// A helper that finds the leaves of ascending keys, and prefetches the leaves ahead. Calls may use different readers,
+/// but must use the same tree.
 #[derive(Debug, Default)]
 pub struct LeafFinder {
     read_ahead: ReadAhead,
 }
 
 impl LeafFinder {
-    /// The leaf of `key`, which lies at or above that of the last call.
+    /// Returns the leaf that `key` belongs to. `key` must not be below the key of the previous call.
     pub fn find<R: PageReader>(&mut self, reader: &R, tree: TreeId, key: &[u8]) -> Result<LeafAt<R::Owned>, R::Error> {
         let mut number = tree.0;
         let mut upper = None;

@@ -34,7 +34,8 @@ pub fn leaf_run<R: PageReader>(reader: &R, tree: TreeId, keys: &[&[u8]]) -> Resu
     Ok((path, count))
 }
 
-/// The one record that puts a row into its leaf. `None` if it takes more, or exceeds a limit: that is left to [`super::apply_sorted`].
+/// Returns the single redo record that writes a row to its leaf. Returns `None` if the write needs more records or
+/// exceeds a limit. [`super::apply_sorted`] handles those cases.
 pub fn put_within_leaf<'w>(leaf: &Page, key: &'w [u8], value: &'w [u8]) -> Option<RedoOp<'w>> {
     if !is_inline(key, value) || check_limits(key, Some(value)).is_err() {
         return None;

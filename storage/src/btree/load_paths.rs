@@ -5,7 +5,8 @@ use super::read::{check_child, check_overflow, check_root};
 use crate::ids::{PageNo, TreeId};
 use crate::page::{EntryValue, Page};
 
-/// Pages of values out of line that are loaded at once. More could replace the first ones before they are read.
+/// The maximum number of overflow pages that are loaded at once. Loading more could evict the first pages before they
+/// are read.
 const MAX_VALUE_PAGES: usize = 1024;
 
 /// The depth to which [`load_paths`] reads.
@@ -13,9 +14,9 @@ const MAX_VALUE_PAGES: usize = 1024;
 pub enum Depth {
     /// The pages above the leaves.
     InnerPages,
-    /// The leaves, too, and the first page of each value out of line: what a write needs.
+    /// The pages that a write needs: inner pages, leaves, and the first page of each out-of-line value.
     Leaves,
-    /// The other pages of the values, too, up to a limit.
+    /// Inner pages, leaves and, up to a limit, all pages of out-of-line values.
     Values,
 }
 
@@ -23,7 +24,7 @@ pub enum Depth {
 struct Node<'a> {
     tree: TreeId,
     page: PageNo,
-    /// `None` for a root.
+    /// The level of the parent page. `None` for a root.
     parent_level: Option<u8>,
     keys: &'a [&'a [u8]],
 }

@@ -9,12 +9,13 @@ use crate::ids::{PageNo, TreeId};
 use crate::page::{BODY_BYTES, Page, common_prefix_len};
 use crate::record::{EntryRun, RedoOp, put_entry};
 
-/// A page below this is merged,
+/// The used size below which a page is merged with a sibling.
 const LOW_BYTES: usize = BODY_BYTES / 4;
-/// unless the result would be above this, where the next insert might split it again.
+/// The maximum used size of a merged page. A fuller page might be split again by the next insert.
 const MERGED_BYTES: usize = BODY_BYTES * 7 / 10;
 
-/// Sees to a leaf that has lost rows. Answers whether the tree's shape stayed as it was.
+/// Merges or frees a leaf, if necessary, after rows were deleted from it. Returns whether the tree's shape is
+/// unchanged.
 pub(super) fn settle_leaf<W: PageWriter>(writer: &mut W, tree: TreeId, located: Located) -> Result<bool, W::Error> {
     let Located { mut path, leaf: mut number } = located;
     let mut intact = true;
@@ -60,13 +61,13 @@ pub(super) fn lower_root<W: PageWriter>(writer: &mut W, tree: TreeId) -> Result<
     }
 }
 
-/// Two neighbours under one parent, and what joining them takes.
+/// Two adjacent pages with the same parent, and the plan for merging them.
 struct Pair {
     left: PageNo,
     right: PageNo,
-    /// The right one's slot in the parent.
+    /// The right page's slot in the parent.
     right_slot: usize,
-    /// The rows of the right page go left; else the other way round.
+    /// Whether the right page is merged into the left page, as opposed to the reverse.
     into_left: bool,
     /// Prefix of the joined page.
     prefix_len: usize,

@@ -28,7 +28,7 @@ impl<W: PageWriter> BulkSink for Through<'_, W> {
     }
 }
 
-/// As [`write_overflow`], to pages that a bulk load owns.
+/// Writes a value to new overflow pages that a bulk load owns.
 pub fn write_overflow_to<S: BulkSink>(sink: &mut S, tree: TreeId, value: &[u8]) -> Result<OverflowRef, S::Error> {
     let numbers: Vec<PageNo> = (0..overflow_pages(value.len())).map(|_| sink.allocate()).collect::<Result<_, _>>()?;
     let mut rest = value;
@@ -57,7 +57,7 @@ fn take<'a>(rest: &mut &'a [u8], bytes: usize) -> &'a [u8] {
     piece
 }
 
-/// Gives a value's pages back. Its heads are in memory.
+/// Frees the overflow pages of a value. The value's head pages must be in memory.
 pub fn free_overflow<W: PageWriter>(writer: &mut W, tree: TreeId, reference: OverflowRef) -> Result<(), W::Error> {
     let mut pages = Vec::new();
     collect_overflow(|head| writer.latest(head), tree, reference, &mut pages)?;

@@ -22,8 +22,8 @@ pub(super) struct Located {
     pub leaf: PageNo,
 }
 
-/// A change that cannot fail for want of a page or because of its own keys and values. Valid until the
-/// writer changes anything in the tree by other means.
+/// A validated change, which can no longer fail because of a missing page or an invalid key or value. It remains valid
+/// until the writer changes the tree by other means.
 #[derive(Debug)]
 pub struct Prepared {
     pub(super) tree: TreeId,
@@ -38,7 +38,8 @@ impl Prepared {
         self.tree
     }
 
-    /// Pages that may be initialized at most: room for that many must be at hand.
+    /// Returns an upper bound on the number of pages that the change initializes. The caller must have room for that
+    /// many.
     pub fn new_pages_bound(&self) -> usize {
         self.new_pages
     }
@@ -48,8 +49,8 @@ impl Prepared {
         self.leaves.iter().map(|(_, located)| located.leaf)
     }
 
-    /// Pages now in the tree that may be changed at most: leaves, inner pages above them, for each of both
-    /// a sibling to merge with, the meta page and a free-list page.
+    /// Returns an upper bound on the number of existing pages that the change modifies. It counts the leaves, their
+    /// ancestors, a sibling to merge with for each of these, the meta page and a free-list page.
     pub fn changed_pages_bound(&self) -> usize {
         2 + self.leaves.iter().map(|(_, located)| 2 * (1 + located.path.len())).sum::<usize>()
     }
@@ -98,7 +99,7 @@ struct Growth {
     added_bytes: usize,
     overflow_pages: usize,
     freed_pages: usize,
-    /// A key shares less with the leaf than its keys among themselves: it may need a page of its own.
+    /// The number of keys that lack the leaf's common prefix. Each may need a page of its own.
     strangers: usize,
 }
 
@@ -121,8 +122,9 @@ impl Growth {
         }
     }
 
-    /// Freed pages become free-list pages now and then. A split leaves a third of a page on either side, or sets one key
-    /// apart; each new page adds one separator, and a new root level one page more.
+    /// Returns an upper bound on the number of new pages. Freed pages occasionally become free-list pages. A split
+    /// either leaves a third of a page on each side, or isolates one key. Each new page adds one separator, and a new
+    /// root level adds one more page.
     fn new_pages(&self, height: usize) -> usize {
         let out_of_line = self.overflow_pages + self.freed_pages.div_ceil(META_CAPACITY);
         if self.added_bytes <= self.free_bytes && self.strangers == 0 {
@@ -138,7 +140,7 @@ pub(crate) fn is_inline(key: &[u8], value: &[u8]) -> bool {
     value.len() <= MAX_INLINE_VALUE_BYTES && key.len() + value.len() <= MAX_INLINE_ENTRY_BYTES
 }
 
-/// Limits of keys and values.
+/// Checks the size limits of a key and its value.
 pub fn check_limits(key: &[u8], value: Option<&[u8]>) -> Result<(), TreeError> {
     if key.len() > MAX_KEY_BYTES {
         return Err(TreeError::KeyTooLong { bytes: key.len(), limit_bytes: MAX_KEY_BYTES });
@@ -168,8 +170,8 @@ pub(super) fn locate_leaf<W: PageWriter>(writer: &W, tree: TreeId, key: &[u8]) -
     Ok(Located { path, leaf: number })
 }
 
-/// Whether `key`, which lies above those before it, still belongs to the leaf: it is below the separator
-/// to the right of the path. Only while the tree's inner pages are as they were when it was located.
+/// Returns whether `key` still belongs to the located leaf, that is, lies below the separator to the right of the path.
+/// `key` must be above the preceding keys. The inner pages must not have changed since the leaf was located.
 pub(super) fn covers<W: PageWriter>(writer: &W, located: &Located, key: &[u8]) -> bool {
     for &(number, slot) in located.path.iter().rev() {
         let Some(page) = writer.resident(number) else { return false };
@@ -180,8 +182,8 @@ pub(super) fn covers<W: PageWriter>(writer: &W, located: &Located, key: &[u8]) -
     true
 }
 
-/// The heads of a value out of line must be in memory for its pages to be freed; answers how many pages
-/// that will be.
+/// Checks that the head pages of an out-of-line value are in memory, which freeing the value requires. Returns the
+/// number of pages that will be freed.
 fn check_heads<W: PageWriter>(writer: &W, tree: TreeId, reference: OverflowRef) -> Result<usize, W::Error> {
     let mut pages = Vec::new();
     collect_overflow(|head| writer.latest(head), tree, reference, &mut pages)?;

@@ -12,7 +12,7 @@ use crate::page::{EntryValue, OverflowRef, Page, PageKind};
 pub enum Value<P> {
     /// The page and the place of the value in it.
     InPage(P, Range<usize>),
-    /// The bytes.
+    /// The bytes of a value that was assembled from overflow pages.
     Assembled(Vec<u8>),
 }
 
@@ -76,8 +76,8 @@ pub fn get_many<'k, R: PageReader>(
     Ok(())
 }
 
-/// Roughly how many rows a tree has: as if all its pages had as many entries as those on the way to its middle. The last page
-/// of a level, which may hardly have begun, is not among them unless it is the only one.
+/// Estimates the number of rows in a tree, assuming that all pages have as many entries as the pages on the path to its
+/// middle. The last page of a level may be almost empty, so it is sampled only if the level has no other page.
 pub fn estimate_rows<R: PageReader>(reader: &R, tree: TreeId) -> Result<f64, R::Error> {
     let mut page = reader.page(tree.0)?;
     check_root(&page, tree)?;
@@ -92,7 +92,7 @@ pub fn estimate_rows<R: PageReader>(reader: &R, tree: TreeId) -> Result<f64, R::
     Ok(rows)
 }
 
-/// Roughly how many pages a tree has, those of long values included; guessed as [`estimate_rows`] does.
+/// Estimates the number of pages in a tree, including overflow pages, by the same method as [`estimate_rows`].
 pub fn estimate_pages<R: PageReader>(reader: &R, tree: TreeId) -> Result<f64, R::Error> {
     let mut page = reader.page(tree.0)?;
     check_root(&page, tree)?;

@@ -6,11 +6,11 @@ use crate::page::Page;
 
 /// Leaves prefetched at the start of a scan. Few, because a scan that stops early would have fetched the others for nothing.
 const FIRST_LEAVES: usize = 16;
-/// Leaves prefetched by a long scan: the more are on their way, the shorter is the wait for each. A
-/// [`PageReader::prefetch`] that takes fewer at a time leaves the others to be waited for.
+/// The number of leaves that a long scan prefetches. More requests in flight shorten the wait for each leaf. If
+/// [`PageReader::prefetch`] accepts fewer at a time, the scan must wait for the rest.
 pub const MAX_LEAVES_AHEAD: usize = 128;
-/// Leaves that lie no further apart than this are worth fetching with all between them: together, a page costs less than a
-/// tenth of what it takes to wait for one alone.
+/// The maximum distance between two leaves at which the leaves between them are worth fetching too. A page in a batched
+/// fetch costs less than a tenth of a page fetched alone.
 const NEAR_LEAVES: usize = 8;
 
 /// Read-ahead state of a scan that moves from leaf to leaf in one direction and may skip some.
@@ -18,9 +18,9 @@ const NEAR_LEAVES: usize = 8;
 pub(super) struct ReadAhead {
     /// The parent of the last leaf, how many leaves it has beyond that one, and the direction.
     last: Option<(PageNo, usize, bool)>,
-    /// Leaves that have followed each other closely, the last included.
+    /// The number of leaves visited in close succession, including the last leaf.
     passed: usize,
-    /// Leaves of that parent beyond the last one that have been asked for.
+    /// The number of leaves that have been prefetched beyond the last leaf, under the same parent.
     asked: usize,
 }
 
@@ -30,7 +30,8 @@ impl ReadAhead {
         self.passed >= FIRST_LEAVES
     }
 
-    /// The leaf in `slot` of its parent is next: asks for those beyond it. `last` is the slot in which the scan ends, if that is known.
+    /// Records that the leaf in `slot` of `parent` is read next, and prefetches the leaves beyond it. `last` is the
+    /// slot in which the scan ends, if known.
     pub(super) fn pass<R: PageReader>(
         &mut self,
         reader: &R,

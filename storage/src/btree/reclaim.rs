@@ -8,7 +8,7 @@ use crate::ids::{PageNo, TreeId};
 use crate::page::{EntryValue, FLAG_OVERFLOW, Page};
 use crate::record::RedoOp;
 
-/// How far a step got.
+/// The result of one step of freeing a tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reclaimed {
     /// This many pages were freed; there are more.

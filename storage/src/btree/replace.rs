@@ -63,24 +63,24 @@ pub fn count_leaves<'k, R: PageReader>(
 #[derive(Clone, Debug)]
 pub struct Replacement {
     pub leaf: PageNo,
-    /// Lowest key written to it.
+    /// The lowest key written to the leaf.
     pub first_key: Box<[u8]>,
-    /// Highest key written to it.
+    /// The highest key written to the leaf.
     pub last_key: Box<[u8]>,
     /// The new leaves; empty if no row is left.
     pub leaves: Vec<NewLeaf>,
-    /// Pages of values that are gone with it.
+    /// The overflow pages of the values that the replacement removes.
     pub outdated: Vec<PageNo>,
     /// New rows have values out of line.
     pub has_overflow: bool,
 }
 
-/// Upper bounds on the resources for replacing leaves. Sums up over many.
+/// Upper bounds on the resources needed to replace leaves, accumulated over many replacements.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ReplacementNeeds {
-    /// Inner pages met, each counted once while leaves come in order.
+    /// The number of inner pages visited. Each is counted once, provided that the leaves come in key order.
     pub inner_pages: usize,
-    /// The last of them that stands above leaves.
+    /// The most recently visited parent of a leaf.
     last_parent: Option<PageNo>,
     separator_bytes: usize,
     freed_pages: usize,
@@ -100,7 +100,7 @@ impl ReplacementNeeds {
         made + self.inner_pages + self.freed_pages / crate::page::meta::META_CAPACITY + 8
     }
 
-    /// Bytes of log at most, roughly.
+    /// Returns an approximate upper bound on the number of log bytes.
     pub fn log_bytes_bound(&self) -> usize {
         4 * self.separator_bytes
             + 64 * self.leaves
@@ -109,7 +109,7 @@ impl ReplacementNeeds {
     }
 }
 
-/// The way to the leaf of `key`, the leaf itself unread. All pages of the way must be in memory.
+/// Returns the path to the leaf of `key`, without reading the leaf. All pages on the path must be in memory.
 fn locate_above_leaf<W: PageWriter>(writer: &W, tree: TreeId, key: &[u8]) -> Result<(Path, PageNo), W::Error> {
     let mut path = Path::new();
     let mut number = tree.0;
@@ -129,8 +129,8 @@ fn locate_above_leaf<W: PageWriter>(writer: &W, tree: TreeId, key: &[u8]) -> Res
     Ok((path, number))
 }
 
-/// Whether a leaf can be replaced: all keys written to it still are its own. Adds to `needs` if so. Raises
-/// [`TreeError::NotResident`] for inner pages.
+/// Returns whether a leaf can be replaced, which requires that all keys written to it still belong to it. If so, adds
+/// the required resources to `needs`. Fails with [`TreeError::NotResident`] if an inner page is not in memory.
 pub fn measure_replacement<W: PageWriter>(
     writer: &W,
     tree: TreeId,
@@ -155,7 +155,8 @@ pub fn measure_replacement<W: PageWriter>(
     Ok(true)
 }
 
-/// Whether `key`, which lies above the one that the path was found for, belongs to the same leaf.
+/// Returns whether `key` belongs to the leaf that `path` leads to. `key` must be above the key for which the path was
+/// found.
 fn reaches<W: PageWriter>(writer: &W, path: &Path, key: &[u8]) -> Result<bool, W::Error> {
     for &(number, slot) in path.iter().rev() {
         let page = writer.latest(number)?;
@@ -166,8 +167,8 @@ fn reaches<W: PageWriter>(writer: &W, path: &Path, key: &[u8]) -> Result<bool, W
     Ok(true)
 }
 
-/// Puts the new leaves in the old one's place. The caller has measured it under the same writer, and replaced
-/// nothing but other leaves since.
+/// Replaces the old leaf with the new leaves. The caller must have called `measure_replacement` with the same writer,
+/// and may only have replaced other leaves since.
 pub fn replace_leaf<W: PageWriter>(writer: &mut W, tree: TreeId, replacement: &Replacement) -> Result<(), W::Error> {
     let (path, leaf) = locate_above_leaf(writer, tree, &replacement.first_key)?;
     if leaf != replacement.leaf {
@@ -201,7 +202,7 @@ pub fn replace_leaf<W: PageWriter>(writer: &mut W, tree: TreeId, replacement: &R
     writer.free(&replacement.outdated)
 }
 
-/// Leaves that follow each other, all between two neighbours.
+/// Inserts consecutive leaves, all of which belong between the same two adjacent leaves.
 fn insert_leaves<W: PageWriter>(writer: &mut W, tree: TreeId, leaves: &[NewLeaf]) -> Result<(), W::Error> {
     // Where the leaf before stands, as long as that is known.
     let mut at: Option<Path> = None;
@@ -240,8 +241,8 @@ fn remove_leaf<W: PageWriter>(writer: &mut W, tree: TreeId, mut path: Path, leaf
     Ok(())
 }
 
-/// To be called when all leaves of a tree are replaced, before anything else is done to it: a root that was left
-/// with no child, or one, becomes lower.
+/// Lowers a root that is left with at most one child. Must be called after the last leaf replacement in a tree, before
+/// any other operation on the tree.
 pub fn finish_replacing<W: PageWriter>(writer: &mut W, tree: TreeId) -> Result<(), W::Error> {
     lower_root(writer, tree)
 }

@@ -12,10 +12,11 @@ pub struct PageSet {
 }
 
 impl PageSet {
-    /// Numbers beyond it are kept out: a damaged page may name any, and the set must not grow with them.
+    /// The upper limit of page numbers in the set. A corrupt page may refer to any number, which must not make the set
+    /// grow.
     const LIMIT: u64 = 1 << 36;
 
-    /// Adds a number; false when it was there, or cannot be a page's.
+    /// Adds a page number. Returns false if it was already present or is not a valid page number.
     pub fn insert(&mut self, page: PageNo) -> bool {
         if page.0 >= Self::LIMIT {
             return false;
@@ -30,7 +31,7 @@ impl PageSet {
         before & bit == 0
     }
 
-    /// Whether a number is in it.
+    /// Returns whether the set contains a page number.
     pub fn contains(&self, page: PageNo) -> bool {
         self.words.get((page.0 / 64) as usize).is_some_and(|word| word & (1 << (page.0 % 64)) != 0)
     }
@@ -44,8 +45,8 @@ pub struct SpaceCheck {
 }
 
 impl SpaceCheck {
-    /// Begins with the meta page and the free lists. A branch without a sound meta page cannot be checked:
-    /// that is told, and the answer is `None`.
+    /// Starts the check with the meta page and the free lists. A branch without a valid meta page cannot be checked. In
+    /// that case, reports the problem and returns `None`.
     pub fn begin<R: PageReader>(
         reader: &R,
         problem: &mut dyn FnMut(PageNo, &'static str) -> Result<(), R::Error>,
@@ -86,17 +87,17 @@ impl SpaceCheck {
         Ok(Some(check))
     }
 
-    /// Whether the number was ever handed out.
+    /// Returns whether the page number was ever allocated.
     pub fn is_known(&self, page: PageNo) -> bool {
         page < self.next_page
     }
 
-    /// Notes a use; false when there was one already.
+    /// Records a use of a page. Returns false if the page was already in use.
     pub fn reach(&mut self, page: PageNo) -> bool {
         self.used.insert(page)
     }
 
-    /// Notes a use and tells what is wrong with it; false if anything is.
+    /// Records a use of a page. If the use is invalid, reports it to `problem` and returns false.
     pub fn add<E>(
         &mut self,
         page: PageNo,
@@ -113,7 +114,7 @@ impl SpaceCheck {
         Ok(true)
     }
 
-    /// Once all uses are noted: the pages that are not used at all.
+    /// Reports the pages that are not used at all. Called after all uses have been recorded.
     pub fn finish<E>(self, problem: &mut dyn FnMut(PageNo, &'static str) -> Result<(), E>) -> Result<(), E> {
         for page in (0..self.next_page.0).map(PageNo) {
             if !self.used.contains(page) {
@@ -124,8 +125,8 @@ impl SpaceCheck {
     }
 }
 
-/// Checks that every page number ever handed out is used exactly once: by the meta page, a free list, or
-/// one of `in_use` (the pages of all trees and all runs still reserved). Answers what is wrong.
+/// Checks that every page number ever allocated is used exactly once: by the meta page, a free list, or `in_use`.
+/// `in_use` lists the pages of all trees and of all runs that are still reserved. Returns the problems found.
 pub fn check_space<R: PageReader>(
     reader: &R,
     in_use: impl IntoIterator<Item = PageNo>,

@@ -10,7 +10,7 @@ use crate::ids::{PageNo, TreeId};
 use crate::page::{BODY_BYTES, EntryBytes, Fit, Page, common_prefix_len};
 use crate::record::{EntryRun, RedoOp, put_entry};
 
-/// An entry looking for its place.
+/// An entry that is about to be inserted.
 #[derive(Clone, Copy)]
 pub(super) struct NewEntry<'a> {
     pub key: &'a [u8],
@@ -24,8 +24,8 @@ impl NewEntry<'_> {
     }
 }
 
-/// Puts an entry into `slot` of the page that `path` leads to, splitting it if need be. Answers whether
-/// the tree's shape stayed as it was; if not, the path is used up.
+/// Inserts an entry at `slot` of the page that `path` leads to, and splits the page if necessary. Returns whether the
+/// tree's shape is unchanged. If it has changed, `path` is no longer valid.
 pub(super) fn insert_entry<W: PageWriter>(
     writer: &mut W,
     tree: TreeId,
@@ -57,7 +57,7 @@ pub(super) fn insert_entry<W: PageWriter>(
     Ok(true)
 }
 
-/// A longer prefix under which a full page has room for the entry, and for more of its kind.
+/// Returns a longer key prefix length with which a full page has room for the new entry, and for more entries like it.
 fn roomier_prefix(page: &Page, slot: usize, new: &NewEntry<'_>) -> Option<usize> {
     let first = page.first_key_slot();
     if slot < first || page.slot_count() <= first + 1 || !new.key.starts_with(page.prefix()) {
@@ -73,7 +73,7 @@ fn roomier_prefix(page: &Page, slot: usize, new: &NewEntry<'_>) -> Option<usize>
     (shared > page.prefix().len() && page.size_with_prefix(shared) + room <= BODY_BYTES).then_some(shared)
 }
 
-/// Moves the root's content to a new page below it; answers its number, and the path leads there.
+/// Moves the root's contents to a new child page. Extends `path` to that page, and returns its number.
 fn push_down<W: PageWriter>(writer: &mut W, tree: TreeId, path: &mut Path) -> Result<PageNo, W::Error> {
     let child = writer.allocate()?;
     let root = Box::new(writer.latest(tree.0)?.clone());
@@ -93,8 +93,8 @@ fn push_down<W: PageWriter>(writer: &mut W, tree: TreeId, path: &mut Path) -> Re
     Ok(child)
 }
 
-/// Tells the parent of a new page: `child`, which begins at `separator`, goes right after the slot that
-/// the path took.
+/// Inserts the new page `child` into its parent, directly after the slot that `path` followed. The child's keys begin
+/// at `separator`.
 fn insert_child<W: PageWriter>(
     writer: &mut W,
     tree: TreeId,
@@ -146,7 +146,7 @@ fn split_insert<W: PageWriter>(
     insert_child(writer, tree, path, &separator, right)
 }
 
-/// A new leaf before the present one, holding the new row alone.
+/// Creates a leaf that holds only the new row, to the left of the current leaf.
 fn split_left_edge<W: PageWriter>(
     writer: &mut W,
     tree: TreeId,
@@ -178,7 +178,8 @@ fn lengthen_prefix<W: PageWriter>(writer: &mut W, number: PageNo) -> Result<(), 
     Ok(())
 }
 
-/// Where a page is cut: between the entries `cut - 1` and `cut` of its entries with the new one at `slot`.
+/// The split point of a page, which lies between the entries `cut - 1` and `cut`. The numbering includes the new entry
+/// at `slot`.
 struct SplitPlan {
     slot: usize,
     cut: usize,
@@ -214,12 +215,12 @@ impl SplitPlan {
         self.slot >= self.cut
     }
 
-    /// First present entry that goes right.
+    /// Returns the first existing entry that moves to the right page.
     fn first_moved(&self) -> usize {
         if self.new_goes_right() { self.cut } else { self.cut - 1 }
     }
 
-    /// The key of an entry, the new one counted.
+    /// Writes the key of entry `index` to `key`. The numbering includes the new entry.
     fn key(&self, page: &Page, new: &NewEntry<'_>, index: usize, key: &mut Vec<u8>) {
         if index == self.slot {
             key.clear();
@@ -278,7 +279,7 @@ pub(crate) fn separator_len(left: &[u8], right: &[u8]) -> usize {
     (common_prefix_len(left, right) + 1).min(right.len())
 }
 
-/// An entry as a record carries it into a page with a prefix of that length.
+/// Returns an entry in the form that a redo record uses for a page with a key prefix of `prefix_len` bytes.
 pub(super) fn entry_for<'e>(
     prefix_len: usize,
     key: &'e [u8],

@@ -23,8 +23,8 @@ pub fn apply_sorted<'w, W: PageWriter>(
     apply(writer, prepared, writes, true)
 }
 
-/// [`apply_sorted`] where other leaves of the tree were replaced since `prepared` was made: every leaf is looked
-/// for again.
+/// Applies sorted writes like [`apply_sorted`], but locates every leaf again. Used when other leaves of the tree were
+/// replaced after `prepared` was made.
 pub fn apply_sorted_afresh<'w, W: PageWriter>(
     writer: &mut W,
     prepared: &Prepared,
@@ -58,7 +58,7 @@ fn apply<'w, W: PageWriter>(
     run.leave_leaf()
 }
 
-/// [`prepare`] and [`apply_sorted`] in one, for callers that hold all pages in memory.
+/// Calls [`prepare`] and then [`apply_sorted`]. The caller must hold all pages in memory.
 pub fn write_sorted<'w, W: PageWriter>(
     writer: &mut W,
     tree: TreeId,
@@ -73,16 +73,16 @@ pub fn write_sorted<'w, W: PageWriter>(
 struct Run<'a, W: PageWriter> {
     writer: &'a mut W,
     tree: TreeId,
-    /// The leaf at hand; none after a change of shape.
+    /// The current leaf. `None` after the tree's shape has changed.
     at: Option<Located>,
-    /// A row of the leaf at hand was deleted: see to its fill when leaving it.
+    /// Whether a row of the current leaf was deleted. If so, the leaf is checked for underflow when the run leaves it.
     deleted: bool,
     /// The tree's shape (everything above the leaves' rows) is as it was when the run was prepared.
     intact: bool,
 }
 
 impl<W: PageWriter> Run<'_, W> {
-    /// Makes sure that the leaf at hand is the one of `key`.
+    /// Makes the leaf of `key` the current leaf.
     fn find(&mut self, key: &[u8]) -> Result<(), W::Error> {
         let covered = self.at.as_ref().is_some_and(|located| self.intact || covers(self.writer, located, key));
         if !covered {
@@ -92,8 +92,8 @@ impl<W: PageWriter> Run<'_, W> {
         Ok(())
     }
 
-    /// Merges or frees the leaf at hand where deletions have left too little in it. Not done row by row, so
-    /// that a run of deletions does not move rows that it is about to delete.
+    /// Merges or frees the current leaf if deletions have left it underfull. This is not done after each row, so that a
+    /// run of deletions does not move rows that it is about to delete.
     fn leave_leaf(&mut self) -> Result<(), W::Error> {
         if let Some(located) = self.at.take().filter(|_| std::mem::take(&mut self.deleted)) {
             self.intact &= settle_leaf(self.writer, self.tree, located)?;
@@ -122,7 +122,7 @@ impl<W: PageWriter> Run<'_, W> {
         write_overflow(self.writer, self.tree, value)
     }
 
-    /// Puts a value as it is stored. The leaf at hand is the key's.
+    /// Writes a value that is already in its stored form. `key` must belong to the current leaf.
     fn put_stored(&mut self, key: &[u8], value: &[u8], out_of_line: bool) -> Result<(), W::Error> {
         let (located, leaf) = self.leaf()?;
         let number = located.leaf;

@@ -6,14 +6,15 @@ use crate::ids::{PageNo, TreeId};
 use crate::page::BODY_BYTES;
 use crate::record::RedoOp;
 
-/// A leaf that nothing leads to yet.
+/// A new leaf that is not yet linked into its tree.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewLeaf {
-    /// Its key in the parent; empty for the first leaf of a builder.
+    /// The leaf's separator key in its parent. Empty for the first leaf of a builder.
     pub separator: Box<[u8]>,
-    /// Where it lies.
+    /// The leaf's page number.
     pub page: PageNo,
-    /// Whether it is known to hold only inserted rows, none of them out of line. Its contents then do not depend on the old leaf.
+    /// Whether the leaf is known to hold only inserted rows, none of them out of line. Its contents then do not depend
+    /// on the old leaf.
     pub is_reusable: bool,
 }
 
@@ -21,7 +22,7 @@ pub struct NewLeaf {
 #[derive(Clone, Debug)]
 pub struct SpareLeaf {
     pub leaf: NewLeaf,
-    /// The separator of the leaf that followed it.
+    /// The separator key of the leaf that followed this leaf.
     pub end: Box<[u8]>,
 }
 
@@ -35,13 +36,13 @@ pub struct LeafBuilder {
     leaves: Vec<NewLeaf>,
 }
 
-/// How much of a leaf an entry takes, bytes.
+/// Returns the number of bytes that an entry occupies in a leaf.
 pub(super) fn entry_size(key_len: usize, stored_len: usize, prefix_len: usize) -> usize {
     entry_bytes(key_len, stored_len, prefix_len)
 }
 
 impl LeafBuilder {
-    /// Leaves of `tree`, each to be filled up to about `limit_bytes` of its body.
+    /// Creates a builder for leaves of `tree`. The body of each leaf is filled to about `limit_bytes`.
     pub fn new(tree: TreeId, limit_bytes: usize) -> Self {
         Self {
             tree,
@@ -52,7 +53,7 @@ impl LeafBuilder {
         }
     }
 
-    /// Adds a row whose value is as a leaf has it.
+    /// Adds a row whose value is already in the form that leaves store.
     pub fn push_stored<S: BulkSink>(
         &mut self,
         sink: &mut S,
@@ -92,7 +93,7 @@ impl LeafBuilder {
         Ok(())
     }
 
-    /// Writes the last leaf; answers all, in order. None where there were no rows.
+    /// Writes the last leaf and returns all leaves in order. The result is empty if there were no rows.
     pub fn finish<S: BulkSink>(mut self, sink: &mut S) -> Result<Vec<NewLeaf>, S::Error> {
         if !self.level.entries.is_empty() {
             self.close(sink, Vec::new())?;

@@ -23,7 +23,7 @@ use crate::record::redo::redo;
 /// Where page numbers come from and finished pages go.
 pub trait BulkSink {
     type Error: From<TreeError>;
-    /// A page number of the load's own.
+    /// Allocates a page number that belongs to the bulk load.
     fn allocate(&mut self) -> Result<PageNo, Self::Error>;
     /// A page is finished: `op` initializes it.
     fn write(&mut self, page: PageNo, op: &RedoOp<'_>) -> Result<(), Self::Error>;
@@ -31,9 +31,9 @@ pub trait BulkSink {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pushed {
-    /// It is in.
+    /// The row was added.
     Added,
-    /// Its key is not above the last one; it is not in.
+    /// The row was not added, because its key is not above the previous key.
     OutOfOrder,
 }
 
@@ -43,18 +43,18 @@ pub struct BulkBuilder {
     tree: TreeId,
     /// Pages are closed before they use more than this.
     limit_bytes: usize,
-    /// From the leaves up; the last one has a single page, the root to be.
+    /// The tree's levels, from the leaves up. The last level has a single page, which becomes the root.
     levels: Vec<Level>,
     last_key: Vec<u8>,
     rows: u64,
     flags: u8,
 }
 
-/// A finished tree but for its root.
+/// A bulk-loaded tree whose pages have all been written, except for the root.
 #[derive(Debug)]
 pub struct BulkTree {
     root: Box<Page>,
-    /// Rows in it.
+    /// The number of rows in the tree.
     pub rows: u64,
 }
 
@@ -74,7 +74,7 @@ struct Level {
     entries: Vec<Pending>,
     /// The length of the common prefix of all compared keys.
     prefix_len: usize,
-    /// Bytes of the page's body with that prefix.
+    /// The bytes used in the page's body, given a key prefix of `prefix_len` bytes.
     used_bytes: usize,
     /// The page's key in its parent; meaningless for a level's first page.
     separator: Vec<u8>,
@@ -150,7 +150,8 @@ impl BulkBuilder {
         Ok(BulkTree { root, rows: self.rows })
     }
 
-    /// Hands out the page of a level and tells the level above. The next page begins at `separator`.
+    /// Writes the current page of a level to `sink`, and adds it to the level above. The next page begins at
+    /// `separator`.
     fn close<S: BulkSink>(&mut self, sink: &mut S, level: usize, separator: Vec<u8>) -> Result<(), S::Error> {
         let number = sink.allocate()?;
         let page = self.levels[level].page(self.tree)?;
@@ -174,7 +175,7 @@ impl Level {
         Self { level, bytes: Vec::new(), entries: Vec::new(), prefix_len: 0, used_bytes: 0, separator: Vec::new() }
     }
 
-    /// First entry whose key counts.
+    /// Returns the index of the first entry whose key is used in comparisons.
     fn first_key(&self) -> usize {
         usize::from(self.level > 0)
     }
@@ -183,7 +184,7 @@ impl Level {
         &self.bytes[entry.start..entry.start + entry.key_len]
     }
 
-    /// The prefix that all keys would share with one more, and the bytes that the page would take.
+    /// Returns the common prefix length and the used bytes that the page would have with one more entry.
     fn with(&self, key: &[u8], value_len: usize) -> (usize, usize) {
         let keyless = self.entries.len() < self.first_key();
         let key = if keyless { &[][..] } else { key };
@@ -207,7 +208,8 @@ impl Level {
         prefix_len.next_multiple_of(8) + entries.sum::<usize>()
     }
 
-    /// Three entries always fit, so that a tree of the longest keys branches.
+    /// Returns whether one more entry fits the page. Three entries always fit, so that even a tree of the longest keys
+    /// fans out.
     fn fits(&self, key: &[u8], value_len: usize, limit_bytes: usize) -> bool {
         let limit = if self.entries.len() < 3 { BODY_BYTES } else { limit_bytes };
         self.with(key, value_len).1 <= limit
@@ -221,7 +223,7 @@ impl Level {
         self.entries.push(Pending { start, key_len: key.len(), value_len: value.len(), out_of_line });
     }
 
-    /// The page as it would stand. Its structure is checked when its image is applied.
+    /// Builds a page from the current entries. Its structure is checked when its image is applied.
     fn page(&self, tree: TreeId) -> Result<Box<Page>, TreeError> {
         let keys = self.entries.get(self.first_key()..).unwrap_or_default();
         let prefix = keys.first().map_or(&[][..], |first| &self.key(first)[..self.prefix_len]);
@@ -237,7 +239,7 @@ impl Level {
         Ok(page)
     }
 
-    /// Empties the level for a page that begins at `separator`; answers the old one's.
+    /// Clears the level for a page that begins at `separator`. Returns the separator of the previous page.
     fn restart(&mut self, separator: Vec<u8>) -> Vec<u8> {
         self.bytes.clear();
         self.entries.clear();

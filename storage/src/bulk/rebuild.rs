@@ -9,9 +9,10 @@ use crate::btree::{LeafAt, PageReader, Replacement, collect_overflow, is_inline}
 use crate::ids::{PageNo, TreeId};
 use crate::page::{BODY_BYTES, EntryValue, Page, common_prefix_len};
 
-/// Rows kept at hand to share them out evenly; with more of them leaves are simply filled, bytes.
+/// The maximum size of the rows that are buffered in order to distribute them evenly over leaves. Beyond it, leaves are
+/// simply filled in order.
 const BALANCE_BYTES: usize = 4 * BODY_BYTES;
-/// How full leaves are made where there are several.
+/// The fill factor of the new leaves, if there is more than one.
 const FILL_PERCENT: usize = 90;
 
 /// A row in the rebuilder's memory.
@@ -41,7 +42,7 @@ pub struct LeafRebuilder<P> {
 }
 
 impl<P: Deref<Target = Page>> LeafRebuilder<P> {
-    /// For a leaf of `tree`.
+    /// Creates a rebuilder for a leaf of `tree`.
     pub fn new(tree: TreeId, leaf: LeafAt<P>) -> Self {
         Self {
             tree,
@@ -60,7 +61,8 @@ impl<P: Deref<Target = Page>> LeafRebuilder<P> {
         }
     }
 
-    /// Takes a write to the leaf; keys ascend strictly, `None` deletes. The reader is the one that gave the leaf.
+    /// Adds a write to the leaf. Keys must ascend strictly, and a value of `None` deletes the row. `reader` must be the
+    /// reader that supplied the leaf.
     pub fn push<R, S, E>(&mut self, reader: &R, sink: &mut S, key: &[u8], value: Option<&[u8]>) -> Result<(), E>
     where
         R: PageReader,
@@ -93,8 +95,9 @@ impl<P: Deref<Target = Page>> LeafRebuilder<P> {
         Ok(())
     }
 
-    /// The number of `spares`, from the first on, that can stand for the next writes. They follow each other within the old leaf's
-    /// range, above a write that was pushed, and the old leaf has no row among them.
+    /// Returns how many leading `spares` can be used in place of the next writes. These leaves must be consecutive,
+    /// within the old leaf's key range, and above a write that was pushed. The old leaf must have no row in their
+    /// range.
     pub fn reusable(&self, spares: &[SpareLeaf]) -> usize {
         let first = spares.first().map(|first| &*first.leaf.separator);
         let Some(mut from) = first.filter(|from| self.first_key.is_some() && self.last_key.as_slice() < *from) else {
@@ -166,7 +169,7 @@ impl<P: Deref<Target = Page>> LeafRebuilder<P> {
         Ok(())
     }
 
-    /// Hands the rows at hand to a builder.
+    /// Passes the buffered rows to a leaf builder.
     fn fill<S: BulkSink>(&mut self, sink: &mut S, limit_bytes: usize) -> Result<(), S::Error> {
         let mut builder = LeafBuilder::new(self.tree, limit_bytes);
         for row in self.rows.drain(..) {
@@ -178,7 +181,7 @@ impl<P: Deref<Target = Page>> LeafRebuilder<P> {
         Ok(())
     }
 
-    /// The replacement. At least one write was pushed.
+    /// Returns the replacement for the old leaf. At least one write must have been pushed.
     pub fn finish<S: BulkSink>(mut self, sink: &mut S) -> Result<Replacement, S::Error> {
         while self.next_slot < self.page.slot_count() {
             self.keep_row(sink)?;
@@ -207,8 +210,8 @@ impl<P: Deref<Target = Page>> LeafRebuilder<P> {
         })
     }
 
-    /// How full leaves are to be so that all get about the same: a leaf whose rows grew a little must not leave a
-    /// nearly empty one behind it.
+    /// Returns the fill limit that distributes the rows about evenly over the leaves. This avoids a nearly empty last
+    /// leaf when a leaf's rows have grown only a little.
     fn even_limit(&self) -> usize {
         let key = |row: &Row| &self.bytes[row.start..row.start + row.key_len];
         let (Some(first), Some(last)) = (self.rows.first(), self.rows.last()) else { return BODY_BYTES };

@@ -14,7 +14,7 @@ const HEAD_BYTES: usize = 4 + SALT_BYTES;
 /// Bytes that [`DataKeys::seal`] adds to a message.
 pub const SEAL_BYTES: usize = HEAD_BYTES + TAG_BYTES;
 
-/// Why a message was not opened.
+/// The reason why a message could not be decrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnsealError {
     /// The ring has no key of this number.
@@ -37,7 +37,7 @@ impl DataKeys {
         DataKeys { keys: Arc::new(RwLock::new(keys)), random }
     }
 
-    /// One new key that is stored nowhere: what it encrypts ends with the process.
+    /// Generates a single key that is never stored. Data encrypted with it becomes unreadable when the process exits.
     pub fn ephemeral(random: Random) -> DataKeys {
         DataKeys::new(vec![Key::generate(random)], random)
     }
@@ -47,7 +47,8 @@ impl DataKeys {
         self.keys.read().len() as u32
     }
 
-    /// Takes the keys of a ring, unless it is an older state. False if it is another ring.
+    /// Adopts the keys read from a key ring, unless they are an older state of the ring. Returns false if they belong
+    /// to a different ring.
     pub(crate) fn extend(&self, found: Vec<Key>) -> bool {
         let mut keys = self.keys.write();
         let is_same_ring = keys.iter().zip(&found).all(|(known, found)| known.bytes() == found.bytes());
@@ -87,7 +88,7 @@ impl DataKeys {
         sealed
     }
 
-    /// The message of [`DataKeys::seal`].
+    /// Authenticates and decrypts a message that [`DataKeys::seal`] produced.
     pub fn unseal(&self, purpose: Purpose, name: &[u8], sealed: &[u8]) -> Result<Vec<u8>, UnsealError> {
         let fields = || {
             let (number, rest) = sealed.split_first_chunk()?;

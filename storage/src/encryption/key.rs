@@ -25,7 +25,7 @@ pub enum Purpose {
     LogRecord = 4,
     /// A file of the disk cache of layers.
     LayerCache = 5,
-    /// A block of a file that ends with its process.
+    /// A block of a temporary file, which does not outlive its process.
     LocalFile = 6,
     /// A page on a cache node.
     CacheNode = 7,

@@ -8,7 +8,7 @@ use super::{Cipher, DataKeys, Key, Purpose, Random, SALT_BYTES};
 
 static RANDOM: OnceLock<Random> = OnceLock::new();
 
-/// Encrypts all such files that this process makes from now on.
+/// Enables encryption for the spill files and non-persistent caches that this process creates from now on.
 pub fn enable(random: Random) {
     RANDOM.get_or_init(|| random);
 }
@@ -23,7 +23,7 @@ pub fn new_keys() -> Option<DataKeys> {
 pub(crate) struct FileKey(Box<Key>);
 
 impl FileKey {
-    /// `None` unless [`enable`] has been called.
+    /// Generates a key for a file. Returns `None` unless [`enable`] has been called.
     pub fn new() -> Option<FileKey> {
         RANDOM.get().copied().map(FileKey::generate)
     }
@@ -32,7 +32,7 @@ impl FileKey {
         FileKey(Box::new(Key::generate(random)))
     }
 
-    /// The cipher of a write, whose number no other write of the file has.
+    /// Returns the cipher for one write. The number `write` must be unique within the file.
     pub fn cipher(&self, write: u64) -> Cipher {
         self.0.cipher(Purpose::LocalFile, &[0; SALT_BYTES], &write.to_le_bytes())
     }

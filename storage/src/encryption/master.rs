@@ -11,7 +11,7 @@ use super::key::KEY_BYTES;
 use super::{DataKeys, Key, Purpose, Random, SALT_BYTES};
 use crate::blocking::blocking;
 
-/// Keys that the text may have.
+/// The maximum number of master keys that the operator may supply.
 pub const MAX_MASTER_KEYS: usize = 16;
 
 /// The public name of a master key. It reveals nothing about the key.
@@ -35,7 +35,7 @@ impl Fingerprint {
 #[derive(Clone)]
 pub struct MasterKeys {
     source: Arc<dyn Fn() -> Result<String, String> + Send + Sync>,
-    /// Never empty.
+    /// The master keys. There is always at least one.
     keys: Arc<RwLock<Vec<Key>>>,
     /// Held while the source is read, so that one command runs at a time.
     reading: Arc<tokio::sync::Mutex<()>>,
@@ -48,7 +48,7 @@ impl fmt::Debug for MasterKeys {
     }
 }
 
-/// No error quotes the text.
+/// Parses master keys from text. Error messages never quote the text.
 fn parse(text: &str) -> Result<Vec<Key>, String> {
     let mut keys = Vec::new();
     for (number, line) in (1..).zip(text.lines().map(str::trim)) {
@@ -92,7 +92,8 @@ impl MasterKeys {
         self.keys.read().iter().map(Fingerprint::of).collect()
     }
 
-    /// The first key as a data key, with its name: for what processes share without a store, and may lose at a rotation.
+    /// Returns the first master key as a data key, with its fingerprint. It is meant for data that processes share
+    /// without an object store, and can afford to lose at a key rotation.
     pub fn first(&self) -> (Fingerprint, DataKeys) {
         let key = self.keys.read()[0].clone();
         (Fingerprint::of(&key), DataKeys::new(vec![key], self.random))

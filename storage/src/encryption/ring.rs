@@ -14,7 +14,7 @@ use super::{Fingerprint, Key, MasterKeys, Purpose};
 const MAGIC: &[u8; 4] = b"ALKR";
 const VERSION: u8 = 1;
 const HEAD_BYTES: usize = 17;
-/// Data keys of a ring: a rotation each day for 44 years.
+/// The maximum number of data keys in a key ring. It allows a daily rotation for 44 years.
 pub(crate) const MAX_DATA_KEYS: usize = 16_384;
 
 /// A ring that passes its checksum.
@@ -26,7 +26,7 @@ pub(crate) struct SealedRing {
 }
 
 impl SealedRing {
-    /// `keys` under the first master key.
+    /// Encrypts `keys` with the first master key.
     pub fn seal(keys: &[Key], masters: &MasterKeys) -> SealedRing {
         let (master, wrapping) = masters.first();
         let count = keys.len() as u32;
@@ -37,7 +37,7 @@ impl SealedRing {
         SealedRing { bytes: bytes.into(), master, count }
     }
 
-    /// `None` if the bytes are damaged; an error if a newer release has written them.
+    /// Decodes a stored key ring. Returns `None` if the bytes are corrupt, and an error if a newer release wrote them.
     pub fn decode(bytes: &Bytes) -> Result<Option<SealedRing>, String> {
         let is_sound = |(body, crc): &(&[u8], &[u8; 4])| crc32fast::hash(body) == u32::from_le_bytes(**crc);
         let body = bytes.split_last_chunk().filter(is_sound).and_then(|(body, _)| body.strip_prefix(MAGIC));
@@ -52,7 +52,7 @@ impl SealedRing {
         }
     }
 
-    /// The data keys.
+    /// Decrypts the ring and returns its data keys.
     pub fn open(&self, masters: &MasterKeys) -> Result<Vec<Key>, String> {
         let Some(wrapping) = masters.find(self.master) else {
             let given: Vec<String> = masters.fingerprints().iter().map(ToString::to_string).collect();

@@ -13,12 +13,13 @@ const OWN_SALT_BYTES: usize = 12;
 /// The key number and the salt, which all messages of a series share.
 const SHARED_BYTES: usize = 4 + OWN_SALT_BYTES;
 const HEAD_BYTES: usize = SHARED_BYTES + 4;
-/// Sealed bytes after which a series ends. They also bound its positions.
+/// The number of encrypted bytes after which a series ends. This also bounds the positions within a series.
 pub(super) const MAX_SERIES_BYTES: usize = 16 << 20;
 
 const _: () = assert!(HEAD_BYTES + TAG_BYTES == SEAL_BYTES && MAX_SERIES_BYTES / SEAL_BYTES < u32::MAX as usize);
 
-/// The writer of messages. It begins a new series when one is full, and after a rotation.
+/// An encryptor for a series of short messages that share a derived key. It starts a new series when the current series
+/// is full, and after a key rotation.
 #[derive(Debug)]
 pub struct Series {
     keys: DataKeys,
@@ -37,7 +38,7 @@ fn cipher(keys: &DataKeys, number: u32, purpose: Purpose, salt: &[u8; OWN_SALT_B
 }
 
 impl Series {
-    /// There must be a key.
+    /// Creates an encryptor for a series of messages. `keys` must not be empty.
     pub fn new(keys: DataKeys, purpose: Purpose) -> Series {
         let number = keys.count();
         let salt = keys.salt();
@@ -61,7 +62,7 @@ impl Series {
         self.sealed_bytes += sealed.len() - start;
     }
 
-    /// The message of [`Series::seal`]. It opens only with the same `purpose` and `name`.
+    /// Decrypts a message that [`Series::seal`] produced. `purpose` and `name` must be the same as for encryption.
     pub fn unseal(keys: &DataKeys, purpose: Purpose, name: &[u8], sealed: &[u8]) -> Result<Vec<u8>, UnsealError> {
         let fields = || {
             let (number, rest) = sealed.split_first_chunk()?;

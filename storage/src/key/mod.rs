@@ -222,7 +222,7 @@ pub fn put_decimal(buffer: &mut Vec<u8>, value: Decimal<'_>) {
 /// A descending column is complemented into a scratch buffer first, so every `take_…` reads the ascending form.
 pub struct KeyReader<'a> {
     input: &'a [u8],
-    /// Every byte taken is complemented.
+    /// Whether the current column is descending, so that every byte read is complemented.
     descending: bool,
 }
 

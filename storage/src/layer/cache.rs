@@ -9,7 +9,8 @@ use super::format::LayerIndex;
 use super::single_flight::SingleFlight;
 use super::{LayerError, LayerId};
 
-/// Blocks and indexes, each below its own limit of bytes. Any entry may go at any time.
+/// A cache of layer blocks and layer indexes, with a separate size limit for each. Any entry may be evicted at any
+/// time.
 #[derive(Clone, Debug)]
 pub struct LayerCache {
     blocks: Cache<(LayerId, u32), Bytes>,
@@ -26,7 +27,7 @@ fn weigh(bytes: usize) -> u32 {
 }
 
 impl LayerCache {
-    /// Limits in bytes.
+    /// Creates a cache with the given size limits for blocks and for indexes.
     pub fn new(block_bytes: u64, index_bytes: u64) -> LayerCache {
         LayerCache {
             blocks: Cache::builder().max_capacity(block_bytes).weigher(|_, raw: &Bytes| weigh(raw.len())).build(),

@@ -24,11 +24,12 @@ use crate::encryption::{DataKeys, Purpose, SEAL_BYTES};
 use crate::local_cache::LocalCache;
 use crate::object::{ObjectError, ObjectStore};
 
-/// Bytes of a piece: a few blocks, little enough that a read of one block is not held up.
+/// The size of a piece, the unit in which layers are cached. A piece holds only a few blocks, so that fetching it does
+/// not delay a read of one block.
 const PIECE_BYTES: u64 = 256 << 10;
 /// Pieces that are fetched together when an object is wanted whole.
 const PIECES_TOGETHER: u64 = 32;
-/// Such groups that are fetched at a time.
+/// The number of groups of `PIECES_TOGETHER` pieces that are fetched concurrently.
 const GROUPS_AT_ONCE: usize = 4;
 /// Pieces that readers fetch from the object store at a time: 32 MiB.
 const PIECES_AT_ONCE: usize = 128;
@@ -46,7 +47,7 @@ pub struct DiskCache {
     indexes: Files,
     /// The highest number of any piece, so that those of an object are found without a scan.
     last_piece: Arc<AtomicU64>,
-    /// Damage that was found and mended.
+    /// The number of times that corrupt data was found and repaired.
     repairs: Arc<AtomicU64>,
     /// The pieces that are being read, by name.
     reads: Arc<SingleFlight<Arc<str>, Result<Bytes, ObjectError>>>,
@@ -81,7 +82,7 @@ fn has_room(files: &Files, more_bytes: u64) -> bool {
 }
 
 impl DiskCache {
-    /// Uses a directory, and what an earlier run left in it, below a limit of bytes.
+    /// Opens a cache of at most `limit_bytes` in a directory, and reuses the files of an earlier run.
     pub fn open(directory: &Path, limit_bytes: u64) -> std::io::Result<DiskCache> {
         let pieces = Arc::new(LocalCache::open(directory, SUFFIX, limit_bytes - limit_bytes / INDEX_SHARE)?);
         let indexes = Arc::new(LocalCache::open(directory, INDEX_SUFFIX, limit_bytes / INDEX_SHARE)?);
@@ -99,18 +100,20 @@ impl DiskCache {
         })
     }
 
-    /// The same cache for the layers of `store`: encrypted if that is.
+    /// Configures the cache for the layers of `store`. The cache is encrypted if the store is.
     #[must_use]
     pub fn for_store(self, store: &ObjectStore) -> DiskCache {
         DiskCache { keys: store.data_keys().cloned(), ..self }
     }
 
-    /// The keys, if there should be any; an error while the store's ring has not been read.
+    /// Returns the data keys, or `None` if the cache is not encrypted. Fails while the store's key ring has not been
+    /// read.
     fn keys(&self) -> Result<Option<DataKeys>, ()> {
         if self.keys.as_ref().is_some_and(|keys| keys.count() == 0) { Err(()) } else { Ok(self.keys.clone()) }
     }
 
-    /// False if there is no room, or the disk is full or missing. The bytes are then fetched again.
+    /// Writes a cache file. Returns false if the cache has no room, or if the disk is full or missing. The bytes must
+    /// then be fetched again when needed.
     async fn write(&self, files: &Files, name: Arc<str>, content: Bytes, evicts: bool) -> bool {
         let (files, Ok(keys)) = (files.clone(), self.keys()) else { return false };
         let write = move || {
@@ -120,17 +123,17 @@ impl DiskCache {
         matches!(blocking(write).await, Some(Ok(Some(_))))
     }
 
-    /// How often damage was found here, and mended from the object store.
+    /// Returns how often corrupt data was found in the cache and repaired from the object store.
     pub fn repairs(&self) -> u64 {
         self.repairs.load(Ordering::Relaxed)
     }
 
-    /// Notes that damage was mended.
+    /// Counts one repair of corrupt data.
     pub(super) fn count_repair(&self) {
         self.repairs.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Forgets the pieces with `range` of an object: they are not what they should be.
+    /// Discards the cached pieces that hold `range` of an object, because they are corrupt.
     pub(super) fn forget(&self, key: &str, range: Range<u64>) {
         piece_numbers(&range).for_each(|number| self.pieces.remove(&piece_name(key, number)));
     }
@@ -174,7 +177,7 @@ impl DiskCache {
         piece_numbers(&(0..object_bytes)).all(|number| self.pieces.find(&piece_name(key, number), false).is_some())
     }
 
-    /// Whether an object's index is here.
+    /// Returns whether an object's index is cached.
     pub(super) fn has_index(&self, key: &str) -> bool {
         self.indexes.find(&index_name(key), false).is_some()
     }
@@ -184,7 +187,7 @@ impl DiskCache {
         has_room(&self.indexes, bytes)
     }
 
-    /// Stores the encoded index of an object. False: the disk does not take it.
+    /// Stores the encoded index of an object. Returns false if it could not be written to disk.
     pub(super) async fn keep_index(&self, key: &str, content: Bytes) -> bool {
         self.write(&self.indexes, index_name(key), content, true).await
     }
@@ -194,8 +197,8 @@ impl DiskCache {
         self.write(&self.pieces, piece_name(key, number), content, evicts).await
     }
 
-    /// Copies the first `prefix_bytes` of an immutable object, so that they can be read while the store is away. False: there is no
-    /// room, or the disk does not take them.
+    /// Caches the first `prefix_bytes` of an immutable object, so that they can be read while the object store is
+    /// unavailable. Returns false if there is no room or the disk write fails.
     pub async fn keep(
         &self,
         store: &ObjectStore,
@@ -268,8 +271,8 @@ impl DiskCache {
     }
 }
 
-/// The copy of an object that is being uploaded, so that it need not be read back. It ends where there is no room. Dropping it
-/// before [`WriteThrough::finish`] removes it.
+/// A cached copy of an object that is written during its upload, so that the object need not be read back. Copying
+/// stops when the cache is full. The copy is removed if this value is dropped before [`WriteThrough::finish`].
 pub(super) struct WriteThrough {
     disk: DiskCache,
     key: String,
@@ -297,7 +300,7 @@ impl WriteThrough {
         }
     }
 
-    /// The object exists, and has ended with the pending bytes.
+    /// Completes the copy after the upload has succeeded. The pending bytes are the end of the object.
     pub async fn finish(mut self) {
         self.write(1).await;
         self.pieces = 0;

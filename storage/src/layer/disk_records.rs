@@ -23,7 +23,7 @@ type Files = LocalCache<Arc<str>>;
 #[derive(Debug)]
 pub struct DiskRecords {
     records: Files,
-    /// The ring has its own space, so that records cannot evict it.
+    /// The files of key rings. They have their own space, so that records cannot evict them.
     rings: Files,
     keys: Option<DataKeys>,
 }

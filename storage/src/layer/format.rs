@@ -39,17 +39,17 @@ pub const FOOTER_BYTES: usize = 76;
 pub const INDEX_ENTRY_BYTES: usize = 20;
 /// Bytes before a block's compressed part.
 pub const BLOCK_HEAD_BYTES: usize = 8;
-/// Most bytes before an entry's own: three varints.
+/// The maximum size of an entry's header, which consists of three varints.
 pub const ENTRY_HEAD_BYTES: usize = 25;
 /// A block is closed once it holds this much.
 pub const BLOCK_TARGET_BYTES: usize = 32 << 10;
 /// Longest record or page.
 pub const MAX_ENTRY_BYTES: usize = 1 << 20;
-/// Longest block, raw: one below its target plus one entry of the longest kind.
+/// The maximum size of an uncompressed block: a block just below the target size, plus one entry of the maximum size.
 pub const MAX_BLOCK_BYTES: usize = BLOCK_TARGET_BYTES + ENTRY_HEAD_BYTES + MAX_ENTRY_BYTES;
-/// Entries of a block are short if they have fewer bytes than this on average, with what is before them.
+/// The average entry size, including headers, below which a block's entries count as short.
 const SHORT_ENTRY_BYTES: usize = 64;
-/// In a block's raw length: its entries are short, and stored as [`mod@xor`] has them.
+/// The flag in a block's raw length that marks a block of short entries, encoded by [`mod@xor`].
 const SHORT_ENTRIES: u32 = 1 << 31;
 /// Most blocks in a layer: its index stays below 20 MiB.
 pub const MAX_BLOCKS: usize = 1 << 20;
@@ -63,27 +63,27 @@ pub struct LayerIdentity {
     pub branch: BranchId,
     /// Delta or image.
     pub kind: LayerKind,
-    /// See [`LayerDescriptor::start_lsn`].
+    /// The exclusive lower bound of the layer's LSN range. For an image layer it equals `end_lsn`.
     pub start_lsn: Lsn,
-    /// See [`LayerDescriptor::end_lsn`].
+    /// The inclusive upper bound of the layer's LSN range. An image layer holds its pages as of this LSN.
     pub end_lsn: Lsn,
 }
 
 /// Where a block lies and which pages it holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BlockHandle {
-    /// First page with an entry in it.
+    /// The first page that has an entry in the block.
     pub first_page: PageNo,
-    /// Last page with an entry in it.
+    /// The last page that has an entry in the block.
     pub last_page: PageNo,
-    /// Where it begins in the file.
+    /// The block's offset in the file.
     pub offset: u64,
     /// Length in the file.
     pub stored_bytes: u32,
 }
 
 impl BlockHandle {
-    /// Its bytes in the file.
+    /// Returns the block's byte range in the file.
     pub fn range(&self) -> Range<u64> {
         self.offset..self.offset + u64::from(self.stored_bytes)
     }
@@ -92,9 +92,9 @@ impl BlockHandle {
 /// The block index of a layer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LayerIndex {
-    /// In the order of the file, which is that of the pages.
+    /// The blocks in file order, which is also page order.
     pub blocks: Vec<BlockHandle>,
-    /// The parts that were missing from the layers that it was made of.
+    /// The page history that was missing from the layers from which this layer was built.
     pub holes: Vec<Hole>,
 }
 
@@ -125,13 +125,13 @@ fn kind_byte(kind: LayerKind) -> u8 {
     }
 }
 
-/// Bytes before the first block.
+/// Returns the file header, which precedes the first block.
 pub fn head(kind: LayerKind) -> [u8; HEAD_BYTES] {
     let [a, b, c, d] = MAGIC;
     [a, b, c, d, VERSION, kind_byte(kind), 0, 0]
 }
 
-/// Small for small distances in either direction.
+/// Zigzag-encodes a distance, so that small positive and negative values both become small numbers.
 fn zigzag(distance: i64) -> u64 {
     ((distance << 1) ^ (distance >> 63)) as u64
 }
@@ -157,8 +157,8 @@ fn put_lsn(out: &mut Vec<u8>, from: Lsn, lsn: Lsn) {
     put_varint(out, zigzag(lsn.0.wrapping_sub(from.0) as i64));
 }
 
-/// Appends what is before the bytes of an entry that follows one of the same page. Most are short and near each other: those take one
-/// write.
+/// Appends the header of an entry that follows an entry of the same page. The common case, a short entry with a nearby
+/// LSN, takes a single write.
 #[inline]
 pub(super) fn put_next_head(out: &mut Vec<u8>, last: Lsn, lsn: Lsn, length: usize) {
     let distance = zigzag(lsn.0.wrapping_sub(last.0) as i64);
@@ -187,7 +187,7 @@ pub struct BlockBuilder {
 }
 
 impl BlockBuilder {
-    /// Of a layer that begins at an LSN.
+    /// Creates a block builder for a layer that begins at `start_lsn`.
     pub fn new(start_lsn: Lsn) -> BlockBuilder {
         let raw = Vec::with_capacity(BLOCK_TARGET_BYTES * 2);
         BlockBuilder { start_lsn, raw, entries: 0, first_page: PageNo(0), last: (PageNo(0), start_lsn) }
@@ -203,7 +203,7 @@ impl BlockBuilder {
         self.first_page
     }
 
-    /// Begins anew.
+    /// Resets the builder for a new block.
     pub fn clear(&mut self) {
         self.raw.clear();
         self.entries = 0;
@@ -219,7 +219,7 @@ impl BlockBuilder {
         put_lsn(&mut self.raw, if page == last_page { last_lsn } else { self.start_lsn }, lsn);
     }
 
-    /// Appends an entry, of the last one's page or a higher one.
+    /// Appends an entry. `page` must not be below the page of the previous entry.
     pub fn push(&mut self, page: PageNo, lsn: Lsn, bytes: &[u8]) {
         assert!(bytes.len() <= MAX_ENTRY_BYTES, "entry of {} bytes on page {page} at {lsn}", bytes.len());
         self.put_head(page, lsn);
@@ -229,7 +229,7 @@ impl BlockBuilder {
         self.last = (page, lsn);
     }
 
-    /// Appends entries of the last one's page or a higher one.
+    /// Appends several entries of one page. `page` must not be below the page of the previous entry.
     pub fn push_entries(&mut self, page: PageNo, entries: &PageEntries<'_>) {
         self.put_head(page, entries.first_lsn);
         self.raw.extend_from_slice(entries.encoded);
@@ -238,12 +238,13 @@ impl BlockBuilder {
     }
 }
 
-/// Most bytes that a block of so many raw ones is stored in.
+/// Returns the maximum stored size of a block with `raw_bytes` of uncompressed data.
 pub fn longest_block(raw_bytes: usize) -> usize {
     BLOCK_HEAD_BYTES + lz4_flex::block::get_maximum_output_size(raw_bytes)
 }
 
-/// Writes a block as it is stored to `place`, of [`longest_block`] bytes; answers how many it has. `table` is scratch memory.
+/// Writes the stored form of a block to `place`, and returns its length. `place` must have [`longest_block`] bytes.
+/// `table` is scratch memory.
 pub fn encode_block(
     identity: &LayerIdentity,
     number: u32,
@@ -268,7 +269,7 @@ pub fn encode_block(
     BLOCK_HEAD_BYTES + length
 }
 
-/// Checks and decompresses a stored block. `memory` is used for it, whatever it holds.
+/// Verifies a stored block and decompresses it into `memory`, whose previous contents do not matter.
 pub fn decode_block(
     identity: &LayerIdentity,
     number: u32,
@@ -308,13 +309,13 @@ pub fn decode_block(
 #[derive(Clone, Debug)]
 pub struct Entries {
     raw: Bytes,
-    /// Of the next entry.
+    /// The offset of the next entry.
     at: usize,
     start_lsn: Lsn,
-    /// Of the entry before.
+    /// The page of the previous entry.
     page: PageNo,
     lsn: Lsn,
-    /// Where the length of its bytes is.
+    /// The offset of the previous entry's length field.
     length_at: usize,
 }
 
@@ -322,7 +323,7 @@ pub struct Entries {
 pub type EntrySpan = (PageNo, Lsn, Range<usize>);
 
 impl Entries {
-    /// Over a block that [`decode_block`] gave, of a layer that begins at an LSN.
+    /// Creates a reader over a block that [`decode_block`] returned. `start_lsn` is the start LSN of the block's layer.
     pub fn new(raw: Bytes, start_lsn: Lsn, first_page: PageNo) -> Entries {
         Entries { raw, at: 0, start_lsn, page: first_page, lsn: start_lsn, length_at: 0 }
     }
@@ -393,8 +394,8 @@ impl Entries {
 }
 
 impl Entries {
-    /// The entry that [`Entries::next_span`] gave last, and those after it of the same page up to an LSN: a piece of them, of about
-    /// [`PIECE_BYTES`] at most.
+    /// Returns the entry that [`Entries::next_span`] returned last, together with the following entries of the same
+    /// page up to `up_to`. The result is limited to about [`PIECE_BYTES`].
     pub fn piece(&mut self, up_to: Lsn) -> PageEntries<'_> {
         let begin = self.length_at;
         let first_lsn = self.lsn;

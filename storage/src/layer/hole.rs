@@ -13,7 +13,8 @@ use crate::{BranchId, Generation, Lsn, PageNo, ShardId};
 /// Bytes of a stored hole: fifteen numbers.
 pub const HOLE_BYTES: usize = 15 * 8;
 
-/// Pages of which any record with `start_lsn < LSN ≤ end_lsn` may be missing. The hole of an image starts at zero.
+/// A range of pages whose records with `start_lsn < LSN ≤ end_lsn` may have been lost. For an image layer, `start_lsn`
+/// is zero.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hole {
     pub first_page: PageNo,
@@ -23,7 +24,7 @@ pub struct Hole {
     pub start_lsn: Lsn,
     /// The missing records lie at or below this.
     pub end_lsn: Lsn,
-    /// The layer in which the damage was found. A sound copy of it has what is missing.
+    /// The layer in which the corruption was found. An intact copy of that layer contains the missing data.
     pub source: LayerDescriptor,
 }
 
@@ -43,24 +44,25 @@ impl Hole {
         self.first_page..=self.last_page
     }
 
-    /// Its part within a range of pages.
+    /// Returns the part of the hole that lies within a range of pages.
     pub fn within(&self, pages: &RangeInclusive<PageNo>) -> Option<Hole> {
         let first_page = self.first_page.max(*pages.start());
         let last_page = self.last_page.min(*pages.end());
         (first_page <= last_page).then(|| Hole { first_page, last_page, ..self.clone() })
     }
 
-    /// Its part before a page.
+    /// Returns the part of the hole that lies before `page`.
     pub fn before(&self, page: PageNo) -> Option<Hole> {
         self.within(&(PageNo(0)..=PageNo(page.0.checked_sub(1)?)))
     }
 
-    /// Its part after a page.
+    /// Returns the part of the hole that lies after `page`.
     pub fn after(&self, page: PageNo) -> Option<Hole> {
         self.within(&(PageNo(page.0.checked_add(1)?)..=PageNo(u64::MAX)))
     }
 
-    /// Its part that is visible through the layer that stores it. See [`LayerDescriptor::visible_lsn`].
+    /// Returns the part of the hole that is visible in `layer`, which stores it. [`LayerDescriptor::visible_lsn`]
+    /// limits that part.
     pub(super) fn seen_through(&self, layer: &LayerDescriptor) -> Option<Hole> {
         let end_lsn = self.end_lsn.min(layer.visible_lsn);
         (self.start_lsn < end_lsn).then(|| Hole { end_lsn, ..self.clone() })

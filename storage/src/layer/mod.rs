@@ -58,9 +58,9 @@ pub enum LayerKind {
 /// A layer's name within its shard: unique, because a generation belongs to one owner, which numbers its layers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LayerName {
-    /// Of the owner that wrote it.
+    /// The generation of the shard owner that wrote the layer.
     pub generation: Generation,
-    /// Counted by that owner from zero.
+    /// The layer's sequence number within its generation, from zero.
     pub sequence: u64,
 }
 
@@ -79,7 +79,7 @@ impl LayerName {
     }
 }
 
-/// Branch, shard and name of a layer: no other has the same.
+/// The unique identifier of a layer: its branch, shard and name.
 pub type LayerId = (BranchId, ShardId, LayerName);
 
 /// The level of a delta layer of pages that were new when it was flushed. Such layers do not overlap, so they are never merged.
@@ -90,40 +90,41 @@ pub const UNSPLIT_LEVEL: u8 = 0;
 /// A layer as its manifest lists it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LayerDescriptor {
-    /// The branch that wrote it: the manifest's own, or an ancestor of it.
+    /// The branch that wrote the layer: the manifest's own branch or an ancestor.
     pub branch: BranchId,
-    /// The shard that wrote it: the manifest's own, or one that this one was split from.
+    /// The shard that wrote the layer: the manifest's own shard, or a shard from which it was split.
     pub shard: ShardId,
-    /// Tells its object key, together with branch and shard.
+    /// The layer's name. Together with the branch and the shard, it determines the object key.
     pub name: LayerName,
-    /// The kind of its entries. The pages of [`LayerKind::Times`] are its first and last commit time.
+    /// The kind of the layer's entries. For [`LayerKind::Times`], the page range holds the first and last commit time.
     pub kind: LayerKind,
-    /// 0 for what a flush wrote, higher for what compaction wrote. See also [`APPENDED_LEVEL`] and [`UNSPLIT_LEVEL`].
+    /// The compaction level: 0 for a flushed layer, and higher for the output of compaction. [`APPENDED_LEVEL`] and
+    /// [`UNSPLIT_LEVEL`] have special meanings.
     pub level: u8,
-    /// First page of its range.
+    /// The first page of the layer's range.
     pub first_page: PageNo,
-    /// Last page of its range, inclusive.
+    /// The last page of the layer's range, inclusive.
     pub last_page: PageNo,
-    /// Records lie above this; for an image equal to `end_lsn`.
+    /// The exclusive lower bound of the records' LSNs. For an image layer it equals `end_lsn`.
     pub start_lsn: Lsn,
-    /// Records lie at or below this; an image holds its pages as of this.
+    /// The inclusive upper bound of the records' LSNs. An image layer holds its pages as of this LSN.
     pub end_lsn: Lsn,
-    /// Records above this belong to the ancestor's history after the branch point and are not to be seen. Equal to
-    /// `end_lsn` unless the layer is inherited.
+    /// The LSN up to which records are visible. Later records belong to the ancestor's history after the branch point.
+    /// It equals `end_lsn` unless the layer is inherited.
     pub visible_lsn: Lsn,
-    /// Length of its object.
+    /// The size of the layer's object.
     pub size_bytes: u64,
-    /// Records or pages in it.
+    /// The number of records or pages in the layer.
     pub entries: u64,
 }
 
 impl LayerDescriptor {
-    /// Whether some page lies in both its range and another.
+    /// Returns whether the layer's page range overlaps the given range.
     pub fn overlaps(&self, first_page: PageNo, last_page: PageNo) -> bool {
         self.first_page <= last_page && first_page <= self.last_page
     }
 
-    /// Whether a page lies in its range.
+    /// Returns whether a page lies in the layer's range.
     pub fn covers(&self, page: PageNo) -> bool {
         self.first_page <= page && page <= self.last_page
     }
@@ -132,7 +133,7 @@ impl LayerDescriptor {
         (self.branch, self.shard, self.name)
     }
 
-    /// Key of its object.
+    /// Returns the layer's object key.
     pub fn key(&self) -> String {
         layer_key(&shard_prefix(self.branch, self.shard), self.name)
     }
@@ -142,7 +143,7 @@ impl LayerDescriptor {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LayerEntry {
     pub page: PageNo,
-    /// End of the record's batch; an image's page LSN.
+    /// The end LSN of the record's batch or, in an image layer, the page LSN.
     pub lsn: Lsn,
     /// The record or page.
     pub bytes: bytes::Bytes,
@@ -157,7 +158,7 @@ pub enum LayerError {
     /// The bytes are not what was written: XX001.
     #[error("data file (layer) {name} is damaged: {reason}")]
     Damaged { name: LayerName, reason: String },
-    /// Written by a newer program.
+    /// The layer was written by a newer release.
     #[error("data file (layer) {name} has format version {version}; this program reads {known}")]
     Version { name: LayerName, version: u8, known: u8 },
 }

@@ -4,21 +4,23 @@ use super::format::{ENTRY_HEAD_BYTES, put_next_head, unzigzag};
 use crate::Lsn;
 use crate::varint::{Input, put_varint};
 
-/// Memory for entries grows to this, beyond it only for a single long one: a block has room for several such pieces.
+/// The size limit of a buffer of entries, which only a single long entry may exceed. A block has room for several such
+/// buffers.
 pub const PIECE_BYTES: usize = 4 << 10;
-/// The first piece of memory: two short entries.
+/// The initial size of a buffer, enough for two short entries.
 const LEAST_BYTES: usize = 64;
 
 /// Successive entries of one page, at least one.
 #[derive(Clone, Copy, Debug)]
 pub struct PageEntries<'a> {
-    /// Of the first one.
+    /// The LSN of the first entry.
     pub first_lsn: Lsn,
-    /// Of the last one.
+    /// The LSN of the last entry.
     pub last_lsn: Lsn,
-    /// How many.
+    /// The number of entries.
     pub count: u32,
-    /// As in a block, from the length of the first one's bytes on: how that one's page and LSN are told depends on what is before it.
+    /// The entries in block format, starting at the first entry's length field. That entry's page and LSN are omitted,
+    /// because their encoding depends on the preceding entry.
     pub encoded: &'a [u8],
 }
 
@@ -56,7 +58,7 @@ impl PageEntriesBuffer {
         self.count == 0 || self.encoded.len() + ENTRY_HEAD_BYTES + entry_bytes <= PIECE_BYTES
     }
 
-    /// Forgets the entries, not the memory.
+    /// Removes the entries, but keeps the allocated memory.
     pub fn clear(&mut self) {
         self.count = 0;
         self.encoded.clear();

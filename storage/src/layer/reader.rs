@@ -15,13 +15,14 @@ use crate::{Lsn, PageNo};
 const FETCH_BYTES: u64 = 1 << 20;
 /// The least that is read from the end of a layer to find its index.
 const TAIL_BYTES: u64 = 64 << 10;
-/// Most bytes between two blocks that are read in vain to save a request.
+/// The largest gap between two blocks that is read along with them to save a request.
 const GAP_BYTES: u64 = 64 << 10;
-/// Requests that one read of a layer has under way.
+/// The maximum number of concurrent requests for one read of a layer.
 const FETCHES_AT_ONCE: usize = 64;
-/// A page's blocks are read from the newest back, since the older ones may not be needed: this many in the first round.
+/// The number of a page's blocks that the first round of requests reads. Blocks are read newest first, because the
+/// older blocks may not be needed.
 const FIRST_BLOCKS: usize = 3;
-/// Each further round takes this many times the blocks of the one before.
+/// The factor by which the number of blocks grows with each further round of requests.
 const ROUND_GROWTH: usize = 8;
 
 /// Reads layers, of any branch and shard.
@@ -31,7 +32,7 @@ pub struct LayerReader {
     cache: LayerCache,
     pub(super) disk: Option<DiskCache>,
     pub(super) recovery: Option<Arc<dyn Recovery>>,
-    /// See [`LayerReader::with_missing_as_lost`].
+    /// Whether a missing object is treated as lost history (a hole) instead of as an error.
     pub(super) missing_is_lost: bool,
 }
 
@@ -43,24 +44,25 @@ fn identity_of(layer: &LayerDescriptor) -> LayerIdentity {
 pub type Wanted = (PageNo, Lsn);
 
 impl LayerReader {
-    /// Over a store and a cache that may be shared with other shards.
+    /// Creates a reader. The store and the cache may be shared with other shards.
     pub fn new(store: ObjectStore, cache: LayerCache) -> LayerReader {
         LayerReader { store, cache, disk: None, recovery: None, missing_is_lost: false }
     }
 
-    /// With pieces of layers kept on local disk. Worth it where the object store is distant.
+    /// Makes the reader cache pieces of layers on local disk. This pays off if the object store is remote.
     #[must_use]
     pub fn with_disk_cache(self, disk: DiskCache) -> LayerReader {
         LayerReader { disk: Some(disk), ..self }
     }
 
-    /// A reader that goes on at damage: with other copies, or else with holes.
+    /// Makes the reader tolerate corruption. It reads from other copies if possible, and otherwise reports holes.
     #[must_use]
     pub fn with_recovery(self, recovery: Arc<dyn Recovery>) -> LayerReader {
         LayerReader { recovery: Some(recovery), ..self }
     }
 
-    /// The same reader, for which a missing object is a hole, too. Otherwise it is an error: the layer may have been replaced.
+    /// Returns a reader that also treats a missing object as a hole. By default a missing object is an error, because
+    /// the layer may have been replaced.
     #[must_use]
     pub fn with_missing_as_lost(&self) -> LayerReader {
         LayerReader { missing_is_lost: true, ..self.clone() }
@@ -74,13 +76,13 @@ impl LayerReader {
         }
     }
 
-    /// Sees to it that a layer can be read while the object store is away. False: there is no room on local disk. Without a cache
-    /// there, the store is as near as that would be.
+    /// Caches a layer on local disk, so that it can be read while the object store is unavailable. Returns false if
+    /// there is no room. Without a disk cache, the store itself is assumed to be local.
     pub async fn keep(&self, layer: &LayerDescriptor) -> Result<bool, LayerError> {
         self.keep_prefix(layer, layer.size_bytes).await
     }
 
-    /// The same for a layer's first bytes.
+    /// Caches the first `prefix_bytes` of a layer on local disk. Returns false if there is no room.
     pub async fn keep_prefix(&self, layer: &LayerDescriptor, prefix_bytes: u64) -> Result<bool, LayerError> {
         let Some(disk) = &self.disk else { return Ok(true) };
         match disk.keep(&self.store, &layer.key(), layer.size_bytes, prefix_bytes).await {
@@ -89,13 +91,14 @@ impl LayerReader {
         }
     }
 
-    /// The same reader without caches and recovery: what is read comes from the object store, and any damage is an error.
+    /// Returns a reader without caches and recovery. It always reads from the object store, and any corruption is an
+    /// error.
     #[must_use]
     pub fn uncached(&self) -> LayerReader {
         LayerReader::new(self.store.clone(), LayerCache::new(0, 0))
     }
 
-    /// That a layer's object is not what was written.
+    /// Returns the error for a corrupt layer object.
     pub(super) fn damaged(&self, layer: &LayerDescriptor, reason: &str) -> LayerError {
         LayerError::Damaged { name: layer.name, reason: format!("{reason}; it is object {}", layer.key()) }
     }
@@ -128,7 +131,8 @@ impl LayerReader {
         }
     }
 
-    /// Where a layer's blocks lie and which pages they hold. With a recovery, a layer without a sound index is one hole.
+    /// Returns a layer's index, which gives the position and page range of each block. If recovery is enabled, a layer
+    /// without an intact index is treated as a single hole.
     pub async fn index(&self, layer: &LayerDescriptor) -> Result<Arc<LayerIndex>, LayerError> {
         let index = match self.stored_index(layer).await {
             Err(error) if self.makes_hole(layer, &error) => {
@@ -177,7 +181,8 @@ impl LayerReader {
         Ok(index)
     }
 
-    /// Copies a layer's index to local disk, past the caches of pieces and in memory. False: there is no room for it.
+    /// Copies a layer's index to local disk, bypassing the piece cache and the memory cache. Returns false if there is
+    /// no room.
     pub async fn keep_index(&self, layer: &LayerDescriptor) -> Result<bool, LayerError> {
         let Some(disk) = self.disk.as_ref().filter(|disk| !disk.has_index(&layer.key())) else { return Ok(true) };
         if !disk.has_room_for_index(layer.size_bytes / 512 + TAIL_BYTES) {
@@ -285,8 +290,8 @@ impl LayerReader {
         Ok(decoded)
     }
 
-    /// Entries of one page with `LSN ≤ up_to` that are visible, in order, and no more than from the last that is `enough`
-    /// on, as far as whole blocks can be spared.
+    /// Returns the visible entries of one page with `LSN ≤ up_to`, in order. Entries before the last entry that
+    /// satisfies `enough` are omitted where that saves reading whole blocks.
     pub async fn page(
         &self,
         layer: &LayerDescriptor,
@@ -296,7 +301,8 @@ impl LayerReader {
         Ok(self.pages(layer, &[wanted], enough).await?.pop().expect("one answer for one page"))
     }
 
-    /// The same for many pages, in ascending order: each round of requests serves all of them. A hole in one is an error.
+    /// Returns the entries of many pages, as `page` does for one. The pages must ascend. Each round of requests serves
+    /// all pages. A hole in any of the pages is an error.
     pub async fn pages(
         &self,
         layer: &LayerDescriptor,
@@ -307,7 +313,8 @@ impl LayerReader {
         holes.first().map_or(Ok(entries), |hole| Err(self.lacks(layer, hole)))
     }
 
-    /// The same, with the holes in which wanted pages lie. The entries of such pages may be incomplete.
+    /// Returns the entries of many pages, and the holes that contain any of these pages. The entries of a page in a
+    /// hole may be incomplete.
     pub async fn pages_and_holes(
         &self,
         layer: &LayerDescriptor,
@@ -356,7 +363,8 @@ impl LayerReader {
     }
 }
 
-/// The first of some blocks (at least one) that a sequential read fetches with one request, and their bytes.
+/// Returns the leading blocks of `numbers` (at least one) that a sequential read fetches with one request, and their
+/// byte range.
 pub(super) fn request_of(index: &LayerIndex, numbers: Range<usize>) -> (Range<usize>, Range<u64>) {
     let begin = index.blocks[numbers.start].offset;
     let end = numbers.start + index.blocks[numbers.clone()].partition_point(|block| block.offset - begin < FETCH_BYTES);
@@ -373,7 +381,7 @@ fn block_number(number: usize) -> u32 {
     u32::try_from(number).expect("an index is limited in length")
 }
 
-/// The offset behind a block.
+/// Returns the offset at which a block ends.
 fn end_of(index: &LayerIndex, number: usize) -> u64 {
     index.blocks[number].range().end
 }

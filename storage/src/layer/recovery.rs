@@ -15,13 +15,14 @@ use super::{Hole, LayerDescriptor, LayerError, LayerKind, LayerReader};
 use crate::PageNo;
 use crate::object::{ObjectError, Upload};
 
-/// The surroundings of a reader that goes on at damage.
+/// The callbacks that a layer reader needs to continue after it finds corruption.
 #[async_trait]
 pub trait Recovery: std::fmt::Debug + Send + Sync {
     /// Notes that a layer seems to be damaged or missing, or has holes. Called at every read that meets it.
     fn suspect(&self, layer: &LayerDescriptor);
 
-    /// A range of a layer from each place that has it, other than the object store and the reader's own disk. Unchecked.
+    /// Returns a byte range of a layer from every source that has it, except the object store and the reader's own
+    /// disk. The bytes are not verified.
     async fn copies(&self, layer: &LayerDescriptor, range: Range<u64>) -> Vec<Bytes>;
 }
 
@@ -30,21 +31,23 @@ pub trait Recovery: std::fmt::Debug + Send + Sync {
 pub struct Inspection {
     /// The first fault of the object; none if it is as it was written.
     pub fault: Option<String>,
-    /// The pages that the object alone no longer gives, in order.
+    /// The ranges of pages that can no longer be read from the object alone, in order.
     pub damaged: Vec<RangeInclusive<PageNo>>,
-    /// The holes that it was written with.
+    /// The holes that the layer already had when it was written.
     pub holes: Vec<Hole>,
 }
 
 impl LayerReader {
-    /// Whether this reader goes on at an error, with a hole. Never in a time layer: a time would resolve to another commit.
+    /// Returns whether this reader treats an error as a hole and continues. It never does so in a time layer, where a
+    /// time would then resolve to the wrong commit.
     pub(super) fn makes_hole(&self, layer: &LayerDescriptor, error: &LayerError) -> bool {
         self.recovery.is_some()
             && layer.kind != LayerKind::Times
             && (matches!(error, LayerError::Damaged { .. }) || (self.missing_is_lost && error.is_damage()))
     }
 
-    /// An object that is cut short fails requests as an outage does: its length tells the two apart.
+    /// Classifies a failed request as corruption or as an outage. Requests for a truncated object fail as they do in an
+    /// outage, so the object's length is checked.
     pub(super) async fn classified(&self, layer: &LayerDescriptor, error: ObjectError) -> LayerError {
         let may_be_short = self.recovery.is_some() && !matches!(error, ObjectError::NotFound { .. });
         if may_be_short && self.store.is_shorter_than(&layer.key(), layer.size_bytes).await {
@@ -53,7 +56,7 @@ impl LayerReader {
         error.into()
     }
 
-    /// A range from the object store, past the cache on disk.
+    /// Reads a range from the object store, bypassing the disk cache.
     pub(super) async fn stored(&self, layer: &LayerDescriptor, range: Range<u64>) -> Result<Bytes, LayerError> {
         match self.store.get_range(&layer.key(), range).await {
             Ok(bytes) => Ok(bytes),
@@ -61,7 +64,7 @@ impl LayerReader {
         }
     }
 
-    /// Reports a layer, and decodes a range of it from the first other copy that is sound.
+    /// Reports a layer as suspect, and decodes a range of it from the first other copy that is intact.
     pub(super) async fn spare<T>(
         &self,
         layer: &LayerDescriptor,
@@ -150,8 +153,9 @@ impl LayerReader {
         Ok(())
     }
 
-    /// Writes a layer's object again as it was, each block from a copy in which it is sound. False, and nothing is written, if a
-    /// part is sound in none. Several servers may do this at once: they write the same bytes.
+    /// Rewrites a layer's object with its original contents, taking each block from a copy in which it is intact.
+    /// Returns false and writes nothing if some part has no intact copy. Several servers may do this concurrently,
+    /// because they write the same bytes.
     pub async fn mend(&self, layer: &LayerDescriptor) -> Result<bool, LayerError> {
         let mut upload = self.store.upload(&layer.key());
         match self.copy_sound_parts(layer, &mut upload).await {

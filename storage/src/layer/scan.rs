@@ -13,19 +13,18 @@ use super::reader::{LayerReader, block_range, request_of};
 use super::{Hole, LayerDescriptor, LayerEntry, LayerError, PageEntries};
 use crate::{Lsn, PageNo};
 
-/// A layer being read; holds about 1 MiB of it, compressed, and one block, at a time.
-///
-/// The entry at hand is borrowed from its block: a rewrite looks at millions of them, and copies each once.
+/// A sequential scan of a layer. It holds about 1 MiB of compressed data and one decoded block at a time. The current
+/// entry is borrowed from its block, so that a rewrite copies each of its millions of entries only once.
 #[derive(Debug)]
 pub struct LayerScan {
     reader: LayerReader,
     layer: LayerDescriptor,
     index: Arc<LayerIndex>,
     pages: RangeInclusive<PageNo>,
-    /// The next block to be fetched, and the one after the last that may hold such pages.
+    /// The next block to fetch. `end_block` is one past the last block that may hold the scanned pages.
     next_block: usize,
     end_block: usize,
-    /// Fetched and not yet decoded: block and its stored bytes.
+    /// The number and stored bytes of each block that has been fetched but not yet decoded.
     fetched: VecDeque<(usize, Bytes)>,
     /// The fetched blocks are from the local disk.
     is_local: bool,
@@ -37,7 +36,8 @@ pub struct LayerScan {
 }
 
 impl LayerReader {
-    /// All visible entries of a layer's `pages` in order, past the cache. With a recovery, a missing object is a hole.
+    /// Starts an ordered scan of all visible entries of a layer's `pages`, bypassing the cache. If recovery is enabled,
+    /// a missing object is a hole.
     pub async fn scan(&self, layer: &LayerDescriptor, pages: RangeInclusive<PageNo>) -> Result<LayerScan, LayerError> {
         let reader = self.with_missing_as_lost();
         let index = reader.index(layer).await?;
@@ -75,20 +75,20 @@ impl LayerScan {
         }
     }
 
-    /// The holes that were met since the last call. These include all that begin below the page of the entry at hand, and all that
-    /// precede that entry. A reader without a recovery fails instead.
+    /// Returns the holes found since the last call. They include all holes that begin below the current entry's page,
+    /// and all that precede that entry. Without recovery, the scan fails at a hole instead.
     pub fn take_holes(&mut self) -> Vec<Hole> {
         std::mem::take(&mut self.holes)
     }
 
-    /// The entry at hand: none before the first [`LayerScan::advance`] and after the last.
+    /// Returns the current entry. Returns `None` before the first [`LayerScan::advance`] and at the end of the scan.
     pub fn head(&self) -> Option<(PageNo, Lsn, &[u8])> {
         let (page, lsn, span) = self.head.as_ref()?;
         let entries = self.entries.as_ref()?;
         Some((*page, *lsn, &entries.raw()[span.clone()]))
     }
 
-    /// The entry at hand and some of those that follow it, of the same page and up to an LSN. They count as passed then.
+    /// Consumes and returns the current entry, together with some following entries of the same page up to `up_to`.
     pub fn piece(&mut self, up_to: Lsn) -> Option<PageEntries<'_>> {
         self.head.take()?;
         Some(self.entries.as_mut()?.piece(up_to.min(self.layer.visible_lsn)))
@@ -106,7 +106,7 @@ impl LayerScan {
         Ok(())
     }
 
-    /// Goes on as far as what was fetched allows; false if there is no entry at hand then.
+    /// Advances using only the blocks already fetched. Returns false if there is no current entry afterwards.
     pub fn step(&mut self) -> Result<bool, LayerError> {
         let damaged = |reason: String| self.reader.damaged(&self.layer, &reason);
         loop {
@@ -134,7 +134,7 @@ impl LayerScan {
         }
     }
 
-    /// Goes on with another copy of a damaged block, or past it.
+    /// Continues the scan with another copy of a corrupt block, or else skips the block.
     async fn recover(&mut self, number: usize, error: LayerError) -> Result<(), LayerError> {
         let block = self.index.blocks[number];
         if let Some(disk) = self.reader.disk.as_ref().filter(|_| self.is_local) {
@@ -161,7 +161,7 @@ impl LayerScan {
         Ok(())
     }
 
-    /// The next entry as one of its own; `None` at the end.
+    /// Returns an owned copy of the next entry, or `None` at the end.
     pub async fn next(&mut self) -> Result<Option<LayerEntry>, LayerError> {
         self.advance().await?;
         let entry = |(page, lsn, bytes)| LayerEntry { page, lsn, bytes: Bytes::copy_from_slice(bytes) };

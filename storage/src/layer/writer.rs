@@ -17,10 +17,10 @@ pub struct RunSettings {
     pub shard: ShardId,
     /// Branch, kind and LSN range.
     pub identity: LayerIdentity,
-    /// See [`LayerDescriptor::level`].
+    /// The compaction level of the layers, as in [`LayerDescriptor::level`].
     pub level: u8,
-    /// Pages that an image run speaks for: of those it does not hold it says that they do not exist. A run of records
-    /// ends where its records do.
+    /// The pages that a run of image layers covers. A covered page without an image does not exist. A run of delta
+    /// layers ends where its records end.
     pub pages: RangeInclusive<PageNo>,
     /// A layer is closed at the first page boundary after this many bytes.
     pub layer_target_bytes: u64,
@@ -41,7 +41,7 @@ impl OpenLayer {
     }
 }
 
-/// Takes entries in order, makes layers of them.
+/// A writer that turns sorted entries into a sequence of layers.
 pub struct RunWriter<N> {
     store: ObjectStore,
     disk: Option<DiskCache>,
@@ -54,7 +54,7 @@ pub struct RunWriter<N> {
     /// First page that no finished image layer covers.
     uncovered: PageNo,
     layer_first: PageNo,
-    /// The holes that no finished layer has.
+    /// The holes that have not yet been stored in a finished layer.
     holes: Vec<Hole>,
     finished: Vec<LayerDescriptor>,
 }
@@ -78,7 +78,7 @@ impl<N: FnMut() -> LayerName> RunWriter<N> {
         }
     }
 
-    /// The same writer, which also puts its layers into a cache on local disk, as far as there is room.
+    /// Makes the writer also copy its layers into a cache on local disk, as long as there is room.
     #[must_use]
     pub fn with_disk_cache(self, disk: Option<DiskCache>) -> RunWriter<N> {
         RunWriter { disk, ..self }
@@ -93,7 +93,7 @@ impl<N: FnMut() -> LayerName> RunWriter<N> {
         }
     }
 
-    /// Takes holes, in any order. Each must come before any entry of a page above its first.
+    /// Adds holes, in any order. A hole must be added before any entry whose page is above the hole's first page.
     pub fn add_holes(&mut self, holes: impl IntoIterator<Item = Hole>) {
         let identity = self.settings.identity;
         for hole in holes {
@@ -117,7 +117,7 @@ impl<N: FnMut() -> LayerName> RunWriter<N> {
         self.pushed(page, lsn, 1).await
     }
 
-    /// Takes several entries of a page at once; the same order holds.
+    /// Adds several entries of one page. Entries must be added in order of page, then LSN.
     pub async fn push_entries(&mut self, page: PageNo, entries: PageEntries<'_>) -> Result<(), LayerError> {
         self.check_order(page, entries.first_lsn);
         self.make_room(page).await?;

@@ -15,11 +15,11 @@
 
 use crate::varint::{Input, put_varint_at};
 
-/// Bytes taken together.
+/// The size of a word, the unit in which entries are compared.
 const WORD_BYTES: usize = 8;
-/// Of each byte the highest bit.
+/// A mask of the highest bit of each byte.
 const HIGHEST: u64 = 0x8080_8080_8080_8080;
-/// In an entry's first control: page and length follow.
+/// The flag in an entry's first control byte that indicates that the page and the length follow.
 const DIFFERS: u8 = 8;
 /// Extra output space that [`decode`] needs, because it writes whole words.
 pub(super) const SPARE_BYTES: usize = 2 * WORD_BYTES;
@@ -30,7 +30,7 @@ fn lowest(bytes: usize) -> u64 {
     if bytes < WORD_BYTES { (1 << (8 * bytes)) - 1 } else { u64::MAX }
 }
 
-/// A word, with zeros behind the end.
+/// Reads the word at offset `at`, padded with zeros beyond the end of `bytes`.
 #[inline(always)]
 fn word(bytes: &[u8], at: usize) -> u64 {
     match bytes.get(at..).and_then(<[u8]>::first_chunk) {
@@ -66,7 +66,8 @@ fn reference(raw: &[u8], at: usize, known: usize) -> u64 {
     if at + WORD_BYTES <= known { word(raw, at) } else { 0 }
 }
 
-/// Equal bytes before others, how many these are, and they.
+/// Splits the XOR of two words into a control byte, the number of differing bytes, and those bytes. The control byte
+/// also counts the equal bytes that precede them.
 #[inline(always)]
 fn split(different: u64) -> (u8, usize, u64) {
     let equal = (different | 1 << 63).trailing_zeros() / 8;
@@ -76,7 +77,7 @@ fn split(different: u64) -> (u8, usize, u64) {
     ((equal | others << 4) as u8, others as usize, different >> (8 * equal))
 }
 
-/// Writes the entries of a raw block to `place`, and answers how many bytes they take. `None`: there is no room.
+/// Encodes the entries of a raw block into `place`. Returns the encoded length, or `None` if `place` is too small.
 pub(super) fn encode(raw: &[u8], place: &mut [u8]) -> Option<usize> {
     let mut at = 0;
     let mut before = 0;
@@ -128,7 +129,8 @@ pub(super) fn encode(raw: &[u8], place: &mut [u8]) -> Option<usize> {
     Some(out)
 }
 
-/// Writes the raw block to `raw`, except for the last [`SPARE_BYTES`]. `None`: this is not what it was made into.
+/// Decodes a stored block into `raw`, whose last [`SPARE_BYTES`] are scratch space. Returns `None` if the input is
+/// malformed.
 pub(super) fn decode(stored: &[u8], raw: &mut [u8]) -> Option<()> {
     let all = raw.len().checked_sub(SPARE_BYTES)?;
     let mut at = 0;

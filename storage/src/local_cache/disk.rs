@@ -18,7 +18,7 @@ pub trait Disk: std::fmt::Debug + Send + Sync {
     fn read(&self, name: &str, offset: u64, bytes: &mut [u8]) -> io::Result<Option<u32>>;
     /// Writes all of `bytes`.
     fn write(&self, name: &str, offset: u64, bytes: &[u8], checksum: u32) -> io::Result<()>;
-    /// Frees the space of a name.
+    /// Frees the space of the named entry.
     fn remove(&self, _name: &str) {}
     /// Frees the space from an offset on.
     fn truncate(&self, _length: u64) -> io::Result<()> {
@@ -40,12 +40,12 @@ pub trait Disk: std::fmt::Debug + Send + Sync {
 pub struct LocalFile {
     file: File,
     wait: fn(&mut dyn FnMut() -> io::Result<()>) -> io::Result<()>,
-    /// Reads for which it still counts as cold.
+    /// The number of further reads for which the file counts as cold.
     cold_reads: AtomicU32,
 }
 
 impl LocalFile {
-    /// `wait` runs the reads that wait for the device.
+    /// Wraps a file. Reads that must wait for the device are run through `wait`.
     pub fn new(file: File, wait: fn(&mut dyn FnMut() -> io::Result<()>) -> io::Result<()>) -> LocalFile {
         LocalFile { file, wait, cold_reads: AtomicU32::new(0) }
     }

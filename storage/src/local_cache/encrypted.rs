@@ -10,7 +10,8 @@ use super::Disk;
 use crate::encryption::local::FileKey;
 use crate::encryption::{FILLER, TAG_BYTES};
 
-/// See the module. A slot that fails authentication reads as filler, and then fails its entry's checksum.
+/// A cache file whose slots hold only ciphertext. A slot that fails authentication reads as filler bytes, and then
+/// fails its entry's checksum.
 #[derive(Debug)]
 pub(super) struct EncryptedSlots {
     disk: Box<dyn Disk>,

@@ -21,7 +21,7 @@ pub use policy::Replacement;
 
 use crate::encryption::local::FileKey;
 
-/// Slots that lie no further apart are read ahead by one request, with those between them.
+/// The maximum distance between slots that one read-ahead request covers, together with the slots between them.
 const NEAR_SLOTS: u32 = 2;
 
 /// The key of an entry.
@@ -45,23 +45,24 @@ impl Key for Arc<str> {
 pub struct Location {
     slot: u32,
     checksum: u32,
-    /// Their number.
+    /// The entry's length in bytes.
     pub length: u32,
 }
 
-/// See the module. Each entry has a tag `T`, which stays in memory.
+/// A size-limited cache on local disk, with an index in memory. Each entry has a tag `T`, which stays in memory.
 #[derive(Debug)]
 pub struct LocalCache<K, T = ()> {
-    /// The place of the bytes.
+    /// The storage for the contents of entries.
     pub disk: Box<dyn Disk>,
-    /// Zero if every entry is a file.
+    /// The size of a slot. Zero if every entry has its own file.
     slot_bytes: u64,
     index: Mutex<Index<K, T>>,
 }
 
 #[derive(Debug)]
 struct Index<K, T> {
-    /// A removed entry is `None` until it is evicted or swept, so a successor inherits its rank.
+    /// The location and tag of each entry. A removed entry remains as `None` until it is evicted or swept, so that its
+    /// replacement inherits its place in the eviction order.
     entries: Replacement<K, Option<(Location, T)>>,
     /// Every slot below this has an entry, is being written, or is free.
     slots: u32,
@@ -115,7 +116,7 @@ impl<K: Key, T: Copy> LocalCache<K, T> {
         (index.used_bytes, index.capacity_bytes)
     }
 
-    /// An entry. Those whose uses are counted stay longer.
+    /// Looks up an entry. If `counts_use` is set, the lookup counts as a use, which delays the entry's eviction.
     pub fn find(&self, key: &K, counts_use: bool) -> Option<(Location, T)> {
         let entries = &mut self.index.lock().entries;
         if counts_use { *entries.read(key)? } else { *entries.peek(key)? }
@@ -126,7 +127,8 @@ impl<K: Key, T: Copy> LocalCache<K, T> {
         self.index.lock().entries.peek(key)?.as_mut().map(|(_, tag)| visit(tag))
     }
 
-    /// At most `limit` keys, the more valuable first. Some may have been removed: millions of lookups would hold up readers.
+    /// Returns at most `limit` keys, the most valuable first. Keys of removed entries may be included, because checking
+    /// millions of keys would block readers.
     pub fn keys(&self, limit: usize) -> Vec<K> {
         self.index.lock().entries.keys().take(limit).cloned().collect()
     }
@@ -226,7 +228,7 @@ impl<K: Key, T: Copy> LocalCache<K, T> {
         }
     }
 
-    /// Removes an entry, unless it is elsewhere than `expected`.
+    /// Removes an entry, unless its location differs from `expected`.
     fn discard(&self, key: &K, expected: Option<Location>) -> bool {
         let taken = self.take(&mut self.index.lock(), key, expected);
         taken.map(|()| self.disk.remove(key.name())).is_some()

@@ -49,7 +49,8 @@ impl<K: Clone + Eq + Hash, V> Replacement<K, V> {
         self.entries.get_mut(key).map(|entry| &mut entry.value)
     }
 
-    /// A value. The use counts even if the value turns out to be too old: its successor takes its place.
+    /// Returns a value and counts a use. The use counts even if the value turns out to be stale, because a newer value
+    /// will take its place.
     pub fn read(&mut self, key: &K) -> Option<&V> {
         let entry = self.entries.get_mut(key)?;
         entry.uses = (entry.uses + 1).min(MAX_USES);

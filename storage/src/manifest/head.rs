@@ -20,7 +20,7 @@ use crate::stored_columns::crc_of;
 
 const MAGIC: [u8; 4] = *b"ALMH";
 
-/// A decoded head.
+/// A decoded manifest head: the mutable object that refers to the immutable parts of the layer list.
 #[derive(Clone, Debug)]
 pub struct Head {
     /// The manifest without the layers of its parts.
@@ -49,7 +49,8 @@ impl Head {
         names.filter(is_missing).map(|name| self.manifest.part_keys(name)).collect()
     }
 
-    /// The whole manifest, given either object of each of [`Head::missing_parts`], in their order.
+    /// Assembles the whole manifest. `objects` must hold one of the two copies of each part in [`Head::missing_parts`],
+    /// in the same order.
     pub fn complete(self, known: Option<&Manifest>, objects: &[Bytes]) -> Result<Manifest, ManifestError> {
         let mut manifest = self.manifest;
         let mut objects = objects.iter();
@@ -109,7 +110,7 @@ impl Manifest {
         self.encode_parts(|name| before.layers.part(name).is_none()).collect()
     }
 
-    /// The keys and bytes of the objects of some of its parts.
+    /// Returns the object keys and bytes of the manifest parts that `is_wanted` selects.
     pub fn encode_parts(&self, is_wanted: impl Fn(LayerName) -> bool) -> impl Iterator<Item = (String, Bytes)> {
         self.layers.parts.iter().filter(move |part| is_wanted(part.name)).flat_map(|part| {
             self.part_keys(part.name).map(|key| {
@@ -119,7 +120,7 @@ impl Manifest {
         })
     }
 
-    /// The head: all of the manifest but for the layers in parts.
+    /// Encodes the head, which is the whole manifest except for the layers that are listed in parts.
     pub fn encode_head(&self) -> Bytes {
         if self.layers.parts.is_empty() {
             return self.encode();

@@ -10,15 +10,17 @@ use crate::layer::{LayerDescriptor, LayerId, LayerName};
 
 /// Layers that a part holds at most.
 pub(super) const PART_LAYERS: usize = 1024;
-/// Inline layers at most after [`LayerSet::repack`]. Beyond it the older half moves to a part.
+/// The maximum number of inline layers after [`LayerSet::repack`]. If there are more, the older half moves to a part.
 const MAX_INLINE: usize = 128;
-/// A part with more removed layers is rewritten. This bounds the marks in the manifest's object.
+/// The number of removed layers above which a part is rewritten. This bounds the removal marks in the manifest's
+/// object.
 const MAX_REMOVED: usize = 32;
 
-/// See the module. The order of iteration has no meaning.
+/// The layers of a manifest, as a persistent set whose versions share immutable parts. The iteration order is
+/// unspecified.
 #[derive(Clone, Default)]
 pub struct LayerSet {
-    /// In the order of their names.
+    /// The immutable parts of the set, sorted by name.
     pub(super) parts: Vec<Part>,
     pub(super) inline: Vec<LayerDescriptor>,
 }
@@ -27,7 +29,7 @@ pub struct LayerSet {
 pub(super) struct Part {
     pub name: LayerName,
     pub layers: Arc<[LayerDescriptor]>,
-    /// Positions in `layers`, ascending.
+    /// The positions of the removed layers in `layers`, in ascending order.
     pub removed: Vec<u16>,
 }
 
@@ -132,7 +134,8 @@ impl LayerSet {
         self.parts.iter().flat_map(|part| object_names(part.name))
     }
 
-    /// Bounds the inline layers and the marks by making new parts. `next_name` gives names above those of all parts so far.
+    /// Creates new parts, to limit the number of inline layers and removal marks. `next_name` must return names above
+    /// those of all existing parts.
     pub(super) fn repack(&mut self, mut next_name: impl FnMut() -> LayerName) {
         let is_worn = |part: &Part| part.removed.len() > MAX_REMOVED || part.len() == 0;
         let overflow = if self.inline.len() > MAX_INLINE { self.inline.len() - MAX_INLINE / 2 } else { 0 };

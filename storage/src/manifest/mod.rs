@@ -45,30 +45,31 @@ const NAME_BYTES: usize = 16;
 /// Longest manifest that is read: about a million layers.
 pub const MAX_BYTES: usize = 64 << 20;
 
-/// A shard's state. What it names is durable; what it does not name does not exist.
+/// The state of a shard. Every layer that it lists is durable. A layer that it does not list is treated as nonexistent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Manifest {
     pub branch: BranchId,
-    /// Which of them.
+    /// The shard that the manifest describes.
     pub shard: ShardId,
     /// How the branch's pages are distributed over its shards.
     pub layout: ShardLayout,
-    /// Goes up by one with every owner. Only the owner of the current one changes the manifest.
+    /// The ownership generation, which each new owner increments. Only the owner of the current generation changes the
+    /// manifest.
     pub generation: Generation,
-    /// The owner: tells apart two that both believe to have taken a generation.
+    /// The owner's id. It distinguishes two processes that have both claimed the same generation.
     pub writer: Uuid,
-    /// Goes up by one with every change, so that no two manifests of a shard are alike.
+    /// A counter that every change increments, so that no two manifests of a shard are identical.
     pub change: u64,
-    /// Everything at or below is in the layers; the log is needed from here on.
+    /// The LSN up to which all records are stored in layers. The log is still needed from this LSN on.
     pub durable_lsn: Lsn,
-    /// Covers all log that the layers were made of. The end of a stream cannot tell the log from an older copy that has grown since.
-    /// `None` until the first flush from a log in another process, and after a restore.
+    /// A log position that covers all records in the layers. The end LSN alone cannot distinguish the log from an older
+    /// copy that has grown since. `None` until the first flush from a log in another process, and after a restore.
     pub log_position: Option<LogPosition>,
     /// Oldest LSN that the layers can answer for.
     pub horizon: Lsn,
     /// Live layers.
     pub layers: LayerSet,
-    /// Of this branch, no longer live, perhaps not yet deleted.
+    /// The layers of this branch that are no longer live, but may not have been deleted yet.
     pub garbage: Vec<LayerName>,
     /// The commits after those of the time layers, in the order of the log: too few for a layer of their own.
     pub recent_commits: Vec<Commit>,
@@ -80,10 +81,10 @@ pub struct Manifest {
 /// The bytes are not a manifest that this program can use.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ManifestError {
-    /// XX001.
+    /// The manifest is corrupt (SQLSTATE XX001).
     #[error("a storage shard's file list (manifest) is damaged: {0}")]
     Damaged(String),
-    /// Use a newer program.
+    /// The manifest's format requires a newer release.
     #[error("a storage shard's file list (manifest) has format version {version}; this program reads {VERSION}")]
     Version { version: u8 },
     /// Tell the operator: there is no upgrade in place.
@@ -108,7 +109,7 @@ fn crc_of(version: u8, body: &[u8]) -> u32 {
 }
 
 impl Manifest {
-    /// Of a shard that was never served.
+    /// Returns the manifest of a shard that has never been served.
     pub fn empty(branch: BranchId, shard: ShardId, layout: ShardLayout) -> Manifest {
         Manifest {
             branch,
@@ -127,8 +128,8 @@ impl Manifest {
         }
     }
 
-    /// The first manifest of a shard of a branch that leaves this one's branch at `branch_lsn`: the same history up to
-    /// there, in the same layers. `None` if history that old is no longer kept.
+    /// Returns this shard's first manifest for a new branch that forks at `branch_lsn`. It shares the history up to
+    /// that LSN, in the same layers. Returns `None` if that history is no longer retained.
     pub fn branched(&self, branch: BranchId, branch_lsn: Lsn) -> Option<Manifest> {
         if branch_lsn < self.horizon {
             return None;
@@ -159,7 +160,8 @@ impl Manifest {
         Some(Manifest { durable_lsn, layers, recent_commits, log_position: None, ..self.clone() })
     }
 
-    /// The first manifest of a shard that comes from this one by a split: the same layers, of which it uses its own pages'.
+    /// Returns the first manifest of a shard that is split from this shard. The new shard lists the same layers, but
+    /// uses only its own pages in them.
     pub fn split(&self, shard: ShardId, layout: ShardLayout) -> Manifest {
         assert!(layout.is_split_of(self.layout), "{layout:?} is not a valid split of {:?}", self.layout);
         assert!(layout.origins(shard).contains(&(self.shard, self.layout)), "shard {shard}");
@@ -174,7 +176,8 @@ impl Manifest {
         }
     }
 
-    /// This manifest under a layout that splits its own. Its images hold pages of other shards then, and are marked so.
+    /// Returns this manifest with a layout that is a split of its current layout. Its image layers then also hold pages
+    /// of other shards, and are marked accordingly.
     #[must_use]
     pub fn with_layout(&self, layout: ShardLayout) -> Manifest {
         let mark = |layer: &LayerDescriptor| match layer.kind {
@@ -208,7 +211,8 @@ impl Manifest {
         (self.generation, self.writer) == (other.generation, other.writer)
     }
 
-    /// All of it in one object. Its owner stores it in parts instead: see [`Manifest::encode_head`].
+    /// Encodes the whole manifest as one object. A shard's owner stores it in parts instead, with
+    /// [`Manifest::encode_head`].
     pub fn encode(&self) -> Bytes {
         let lists = self.layers.len() * LAYER_BYTES + self.garbage.len() * NAME_BYTES;
         let length = FIXED_BODY_BYTES + lists + self.recent_commits.len() * COMMIT_BYTES;
@@ -311,7 +315,7 @@ impl Manifest {
     }
 }
 
-/// A list of layers for another process, each as a manifest lists it, behind the manifest's version (1).
+/// Encodes a list of layers for another process: one byte for the manifest version, then each layer in manifest format.
 pub fn encode_layers(layers: &[LayerDescriptor]) -> Bytes {
     let mut bytes = BytesMut::with_capacity(1 + layers.len() * LAYER_BYTES);
     bytes.put_u8(VERSION);

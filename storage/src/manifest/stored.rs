@@ -18,7 +18,7 @@ use crate::{BranchId, ShardId};
 pub const KEPT_VERSIONS: usize = 4;
 /// Parts that are read at a time.
 const PARTS_AT_ONCE: usize = 16;
-/// Reads of a manifest whose parts its owner keeps replacing.
+/// The maximum number of attempts to read a manifest while its owner keeps replacing its parts.
 const READ_ATTEMPTS: usize = 4;
 
 /// Why a manifest cannot be read.
@@ -36,9 +36,9 @@ pub enum ReadError {
 #[derive(Clone, Debug)]
 pub struct Found {
     pub manifest: Manifest,
-    /// Its object, for a swap; `None` if that is missing.
+    /// The manifest's object, for compare-and-swap. `None` if the object is missing.
     pub object: Option<Versioned>,
-    /// The damage of that object, if the manifest comes from a kept version.
+    /// The corruption of the manifest's object, if the manifest was read from a retained version instead.
     pub damage: Option<ManifestError>,
     /// A part was read from its second object, because the first is damaged or missing.
     pub has_damaged_part: bool,
@@ -51,7 +51,7 @@ pub struct StoredManifest {
     key: String,
     /// The kept versions as this value last saw them.
     versions: [Option<Versioned>; KEPT_VERSIONS],
-    /// The faults of those that were seen damaged, and have not been replaced yet.
+    /// The fault of each retained version that was found corrupt and has not been replaced yet.
     faults: [Option<&'static str>; KEPT_VERSIONS],
 }
 
@@ -64,7 +64,7 @@ fn age(head: &Head) -> impl Ord + use<> {
 }
 
 impl StoredManifest {
-    /// Asks the store nothing yet.
+    /// Creates a handle for a shard's manifest, without sending a request.
     pub fn new(store: &ObjectStore, branch: BranchId, shard: ShardId) -> StoredManifest {
         let key = manifest_key(&shard_prefix(branch, shard));
         StoredManifest { store: store.clone(), key, versions: Default::default(), faults: Default::default() }
@@ -105,8 +105,8 @@ impl StoredManifest {
         Err(ObjectError::Transient { key: self.key.clone(), reason: "its parts keep changing".to_owned() }.into())
     }
 
-    /// [`StoredManifest::read`] for a caller that takes a shard without a manifest for an empty one. The newest kept version also
-    /// stands in for a missing object.
+    /// Reads the manifest like [`StoredManifest::read`], but also falls back to the newest retained version if the
+    /// object is missing. Intended for callers that treat a shard without a manifest as empty.
     pub async fn read_or_recover(&self) -> Result<Option<Found>, ReadError> {
         if let Some(found) = self.read(None).await? {
             return Ok(Some(found));
@@ -128,7 +128,7 @@ impl StoredManifest {
         Ok(Found { manifest: head.complete(known, &objects)?, object: None, damage: None, has_damaged_part })
     }
 
-    /// One of a part's two objects, and whether it is the second.
+    /// Reads one of the two copies of a manifest part. Also returns whether the second copy was used.
     async fn read_part(&self, [first, second]: [String; 2]) -> Result<(Bytes, bool), ObjectError> {
         match self.store.get(&first).await {
             Ok(object) if checked_part(&first, &object).is_some() => Ok((object, false)),
@@ -177,8 +177,8 @@ impl StoredManifest {
         self.versions[slot] = object;
     }
 
-    /// Keeps a version of the manifest, whose object now holds `head`. A writer that was overtaken leaves newer versions alone.
-    /// Returns the damage of the version that it has replaced.
+    /// Stores a retained version of the manifest, whose object now holds `head`. A superseded writer does not overwrite
+    /// newer versions. Returns a finding if the replaced version was damaged.
     pub async fn keep_version(&mut self, manifest: &Manifest, head: &Bytes) -> Result<Option<Finding>, SwapError> {
         let slot = slot_of(manifest.change);
         let key = self.version_key(slot);

@@ -11,7 +11,7 @@ use object_store::{GetOptions, PutMode, PutOptions, PutPayload, UpdateVersion};
 
 use super::{ObjectError, ObjectStore};
 
-/// An object's bytes together with what a later swap compares with.
+/// An object's bytes, with the version that a later compare-and-swap checks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Versioned {
     /// The object's contents.
@@ -26,10 +26,10 @@ pub enum SwapError {
     /// Another writer changed the object; this is what it holds now. Our change may have been applied before that.
     #[error("object {key:?} was changed by another writer of the object store")]
     Conflict { key: String, current: Option<Versioned> },
-    /// Not known whether it took effect, and it still may. Read the object before the next change.
+    /// The outcome of the swap is unknown, and it may still take effect. Read the object before the next change.
     #[error("it is unknown whether the conditional write of {key:?} to the object store succeeded: {reason}")]
     Doubtful { key: String, reason: String },
-    /// Not made, and retrying does not help.
+    /// The swap did not take effect, and retrying does not help.
     #[error(transparent)]
     Object(#[from] ObjectError),
 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 /// Bytes that are compared to recognize the beginning of the second copy in a truncated object.
 const COMPARED_BYTES: usize = 256;
-/// Such positions that are tried.
+/// The maximum number of positions that are tried as the start of the second copy.
 const MAX_POSITIONS: usize = 16;
 
 /// The first copy in `object` for which `is_sound` holds. In a truncated object that is the first one, if it is complete.

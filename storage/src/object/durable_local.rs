@@ -39,7 +39,8 @@ use parking_lot::Mutex;
 /// Directories that are remembered as durable.
 const MAX_KNOWN_DIRECTORIES: usize = 4096;
 
-/// File that updates lock. Its name is no object's: ours have no leading dot.
+/// The file that is locked during updates. It cannot collide with an object, because our object names never begin with
+/// a dot.
 const LOCK_FILE: &str = ".swap-lock";
 
 /// A directory of objects, durable on acknowledgement.
@@ -57,7 +58,7 @@ pub struct DurableLocal {
 /// Makes a file or a directory durable.
 pub(super) type Sync = fn(&File) -> std::io::Result<()>;
 
-/// Syncs, and the first of them that failed where that was too late.
+/// The sync function, and its first failure on a file or directory that was already in place.
 #[derive(Debug)]
 struct Syncs {
     sync: Sync,
@@ -65,12 +66,12 @@ struct Syncs {
 }
 
 impl Syncs {
-    /// Of a file that has no name as an object yet: a failure only means that it gets none.
+    /// Syncs a staged file, which is not yet visible as an object. A failure only means that the object is not created.
     fn staged(&self, file: &File) -> std::io::Result<()> {
         (self.sync)(file)
     }
 
-    /// Of what has its name already.
+    /// Syncs a file or directory that is already in place. A failure is recorded, and makes the store unusable.
     fn placed(&self, path: &FsPath) -> std::io::Result<()> {
         let file = File::open(path)?;
         (self.sync)(&file).inspect_err(|error| {
@@ -104,7 +105,7 @@ impl Root {
         Ok(Root { path, identity: (found.dev(), found.ino()) })
     }
 
-    /// Refuses what would go to another directory of the same name.
+    /// Fails if the root has been replaced by another directory of the same name.
     fn check(&self) -> Result<()> {
         let reason = match std::fs::metadata(&self.path) {
             Ok(found) if (found.dev(), found.ino()) == self.identity => return Ok(()),
@@ -188,7 +189,8 @@ fn stage(destination: &FsPath, payload: &PutPayload, syncs: &Syncs) -> std::io::
     }
 }
 
-/// Removes what was being staged when a process died. Where another process lives, its write fails and is repeated.
+/// Removes the staged files that a crashed process left behind. A concurrent write of a running process then fails and
+/// is retried.
 fn remove_staged(directory: &FsPath) -> std::io::Result<()> {
     for entry in std::fs::read_dir(directory)? {
         let entry = entry?;
@@ -214,7 +216,7 @@ impl DurableLocal {
         DurableLocal::open_with(root, File::sync_all)
     }
 
-    /// The same, with something else in the place of [`File::sync_all`].
+    /// Opens a directory like `open`, but uses `sync` in place of [`File::sync_all`].
     pub(super) fn open_with(root: &FsPath, sync: Sync) -> Result<DurableLocal> {
         let syncs = Arc::new(Syncs { sync, failed: OnceLock::new() });
         create_directories(root, &syncs).map_err(failed)?;
@@ -224,7 +226,7 @@ impl DurableLocal {
         Ok(DurableLocal { files, root: Arc::new(root), directories: Arc::default(), syncs, lock_queue: Arc::default() })
     }
 
-    /// Whether the store may be used. The file system may take its time to answer: not on a thread of the runtime.
+    /// Checks that the store may still be used. The file system may block, so the check runs off the async runtime.
     fn check(&self) -> impl Future<Output = Result<()>> + Send + use<> {
         let syncs = self.syncs.clone();
         let root = self.root.clone();
@@ -242,7 +244,7 @@ impl DurableLocal {
         outcome
     }
 
-    /// Moves staged bytes to `destination`: over what is there, or only where nothing is.
+    /// Moves staged bytes to `destination`. An existing file is replaced only if `overwrite` is set.
     async fn place(&self, destination: PathBuf, payload: PutPayload, overwrite: bool) -> Result<()> {
         let root = self.root.clone();
         let known = self.directories.clone();
@@ -279,7 +281,7 @@ impl DurableLocal {
         .await
     }
 
-    /// Held while an object is compared and changed, by one process and task at a time.
+    /// Acquires the lock that serializes compare-and-swap across processes and tasks.
     async fn lock(&self) -> Result<File> {
         let lock_path = self.root.path.join(LOCK_FILE);
         let turn = self.lock_queue.clone().lock_owned().await;

@@ -17,22 +17,22 @@ use object_store::{
 /// The injected outcome of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// Done and answered.
+    /// The request is executed and answered.
     Answered,
-    /// Not done.
+    /// The request is not executed.
     Refused,
-    /// Done; the caller learns of an error.
+    /// The request is executed, but the caller receives an error.
     AnswerLost,
 }
 
 type Decide = dyn Fn(u64) -> Fate + Send + Sync;
 
-/// Passes requests on or not, as a function of their number says.
+/// An object store that injects faults. A function of the request number decides the outcome of each request.
 pub struct FaultyStore {
     inner: Arc<dyn ObjectStore>,
     decide: Box<Decide>,
     requests: AtomicU64,
-    /// The text of its refusals.
+    /// The error message for refused requests.
     reason: &'static str,
 }
 

@@ -11,24 +11,24 @@ pub const ALTERED: &str = "its content is corrupt";
 /// The state of a damaged object after the attempt to repair it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It is sound again, or has been replaced.
+    /// The object is intact again, or has been replaced.
     Repaired,
-    /// It is still damaged, and an operator must act.
+    /// The object is still damaged, and an operator must act.
     Lasting,
-    /// It is still damaged, and the database no longer needs it.
+    /// The object is still damaged, but the database no longer needs it.
     Unneeded,
 }
 
 /// One damaged object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// Its key, and its store if that is not the database's own.
+    /// The object's key, with its store if that is not the database's own.
     pub object: String,
     /// The fault, as a clause.
     pub fault: String,
-    /// Its state now.
+    /// The object's state after the repair attempt.
     pub outcome: Outcome,
-    /// The way in which it was repaired, or else the consequence and what to do.
+    /// A description of the repair or, if there was none, of the consequence and the action to take.
     pub remedy: String,
 }
 

@@ -19,7 +19,7 @@ pub struct ForeignObject {
     key: String,
     bytes: u64,
     listed_e_tag: Option<String>,
-    /// From the first read. Listings of some stores spell it differently.
+    /// The ETag from the first read. Some stores format it differently in listings.
     e_tag: OnceLock<Option<String>>,
 }
 
@@ -28,23 +28,24 @@ impl ForeignObject {
         ForeignObject { key, bytes: found.size, listed_e_tag: found.e_tag, e_tag: OnceLock::new() }
     }
 
-    /// The ETag that it was found with, without quotes.
+    /// Returns the ETag that the object had when it was found, without quotes.
     pub fn e_tag(&self) -> Option<&str> {
         self.listed_e_tag.as_deref().map(|e_tag| e_tag.trim_matches('"'))
     }
 
-    /// Its key in the store.
+    /// Returns the object's key in the store.
     pub fn key(&self) -> &str {
         &self.key
     }
 
-    /// Its size.
+    /// Returns the object's size.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 }
 
-/// The error of a lookup. In a local directory, a name below a file or one that is too long is no object either.
+/// Converts the error of a lookup. In a local directory, a path below a file or a name that is too long also counts as
+/// not found.
 fn lookup_failed(key: &str, error: object_store::Error) -> ObjectError {
     let mut causes = std::iter::successors(error.source(), |cause| (*cause).source());
     match causes.find_map(|cause| Some(cause.downcast_ref::<std::io::Error>()?.kind())) {

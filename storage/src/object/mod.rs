@@ -60,16 +60,16 @@ pub struct ObjectStore {
     part_bytes: usize,
     /// The store compares ETags without their quotes: [`ObjectStore::probe`] finds out. Shared by all clones.
     bare_e_tags: Arc<AtomicBool>,
-    /// See [`ObjectStore::with_fallback`].
+    /// A read-only store that serves range reads of objects that this store lacks.
     fallback: Option<Arc<ObjectStore>>,
-    /// See [`ObjectStore::report`].
+    /// The receiver of reports about damaged objects.
     sink: Option<FindingSink>,
-    /// See [`ObjectStore::with_master_keys`].
+    /// The encryption mode of the store's objects.
     protection: encrypted::Protection,
 }
 
 impl ObjectStore {
-    /// Wraps any implementation. What it acknowledges must be durable.
+    /// Wraps an `object_store` implementation, whose acknowledged writes must be durable.
     pub fn new(inner: Arc<dyn object_store::ObjectStore>, prefix: Path, retry: RetryPolicy) -> ObjectStore {
         let inner = Arc::new(counted::Counted(inner));
         ObjectStore {
@@ -84,19 +84,20 @@ impl ObjectStore {
         }
     }
 
-    /// Uploads go in parts of this size instead of 8 MiB, and objects below it whole: for stores that take smaller parts than S3.
+    /// Overrides the part size of multipart uploads. Smaller objects are uploaded whole. Intended for stores that
+    /// accept smaller parts than S3.
     pub fn with_part_bytes(self, part_bytes: usize) -> ObjectStore {
         assert!(part_bytes > 0, "the part size must be positive");
         ObjectStore { part_bytes, ..self }
     }
 
-    /// Ranges of objects that this store lacks are read from `fallback`, which is never written. Layers are read by range only, so
-    /// a scratch store can serve those of a backup.
+    /// Sets a store that serves range reads of objects that this store lacks. `fallback` is never written. Layers are
+    /// only read by range, so this lets a scratch store serve the layers of a backup.
     pub fn with_fallback(self, fallback: ObjectStore) -> ObjectStore {
         ObjectStore { fallback: Some(Arc::new(fallback)), ..self }
     }
 
-    /// The same store with a receiver for [`ObjectStore::report`].
+    /// Sets the receiver of the damage reports that are passed to [`ObjectStore::report`].
     pub fn with_sink(self, sink: FindingSink) -> ObjectStore {
         ObjectStore { sink: Some(sink), ..self }
     }
@@ -128,7 +129,8 @@ impl ObjectStore {
         }
     }
 
-    /// [`ObjectStore::open_with`] what the `AWS_*` environment variables say of S3.
+    /// Opens the store at `url` like [`ObjectStore::open_with`], with the S3 options from the `AWS_*` environment
+    /// variables.
     pub fn open(url: &str, retry: RetryPolicy) -> Result<ObjectStore, ObjectError> {
         ObjectStore::open_with(url, &S3Options::default(), retry)
     }
@@ -225,7 +227,8 @@ impl ObjectStore {
         self.unseal_range(key, &range, bytes).await
     }
 
-    /// Whether an object is known to have fewer bytes. Asks once, and waits a second at most.
+    /// Returns whether an object is known to be shorter than `bytes`. Sends one request, and waits for at most a
+    /// second.
     pub async fn is_shorter_than(&self, key: &str, bytes: u64) -> bool {
         let Ok(path) = self.path(key) else { return false };
         let found = tokio::time::timeout(std::time::Duration::from_secs(1), self.inner.head(&path)).await;
@@ -247,7 +250,8 @@ impl ObjectStore {
             .await
     }
 
-    /// Keys below a prefix, for finding what a crash left behind. May be stale: never decide by absence.
+    /// Lists the keys below a prefix, for finding objects that a crash left behind. The listing may be stale, so the
+    /// absence of a key proves nothing.
     pub async fn list(&self, below: &str) -> Result<Vec<String>, ObjectError> {
         let path = self.path(below)?;
         let skip = self.prefix.parts().count();

@@ -11,18 +11,18 @@ use object_store::{PutMode, PutOptions, PutPayload};
 
 use super::{ObjectError, ObjectStore, SwapError, Versioned};
 
-/// Rounds in which racers create the same object, and then replace it.
+/// The number of rounds in which concurrent writers create the same object and then replace it.
 const RACES: usize = 3;
-/// Racers of a round.
+/// The number of concurrent writers in a round.
 const RACERS: usize = 8;
 
 /// Why a store is not used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProbeError {
-    /// Never use it: shards on it could have two owners.
+    /// The store does not honour conditional PUT. It must never be used, because a shard could have two owners.
     #[error("unsafe object store: conditional PUT is not honoured: {0}")]
     Dishonest(String),
-    /// Nothing was found out. Retry, or tell the operator.
+    /// The probe was inconclusive. Retry, or report the error to the operator.
     #[error(transparent)]
     Object(#[from] ObjectError),
 }
@@ -65,7 +65,7 @@ impl ObjectStore {
         Ok(())
     }
 
-    /// Many writers at once, each over a connection of its own, with a condition that holds for one of them only.
+    /// Sends concurrent conditional PUTs, each over its own connection, of which only one may succeed.
     async fn race(&self, key: &str, mode: &PutMode, what: &str) -> Result<(), ProbeError> {
         let kind = if matches!(mode, PutMode::Create) { "creator" } else { "writer" };
         let racers = (0..RACERS).map(|racer| self.put_once(key, mode.clone(), format!("{kind} {racer}")));
@@ -77,8 +77,8 @@ impl ObjectStore {
         Ok(())
     }
 
-    /// Finds out in which form the store compares ETags: Ceph's gateway refuses those that it has itself given unless they
-    /// come without quotes. Answers the object as it is afterwards.
+    /// Determines the form in which the store compares ETags. Ceph's gateway rejects its own ETags unless their quotes
+    /// are removed. Returns the object's state after the test.
     async fn find_e_tag_form(&self, key: &str, mut found: Versioned) -> Result<Versioned, ProbeError> {
         for trial in 1..=self.retry.attempts() {
             for bare in [false, true] {

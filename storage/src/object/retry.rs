@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 
 use super::ObjectError;
 
-/// How often to try, and how to wait before trial `n` (counted from 1).
+/// The number of attempts, and the way to wait before retry `n` (counted from 1).
 #[derive(Clone)]
 pub struct RetryPolicy {
     attempts: u32,
@@ -23,12 +23,12 @@ impl fmt::Debug for RetryPolicy {
 }
 
 impl RetryPolicy {
-    /// `attempts` trials in all (at least one), with `pause(n)` awaited before retry `n`.
+    /// Creates a policy with `attempts` attempts in total (at least one). `pause(n)` is awaited before retry `n`.
     pub fn new(attempts: u32, pause: impl Fn(u32) -> BoxFuture<'static, ()> + Send + Sync + 'static) -> RetryPolicy {
         RetryPolicy { attempts: attempts.max(1), pause: Arc::new(pause) }
     }
 
-    /// No second trial.
+    /// Returns a policy that never retries.
     pub fn none() -> RetryPolicy {
         RetryPolicy::new(1, |_| Box::pin(std::future::ready(())))
     }
@@ -38,7 +38,8 @@ impl RetryPolicy {
         RetryPolicy::new(attempts, |_| Box::pin(std::future::ready(())))
     }
 
-    /// Waits `base × 2^n`, at most `most`, times `jitter()`, which answers between 0 and 1.
+    /// Returns a policy with exponential backoff. The wait before retry `n` is `base × 2^(n-1)`, capped at `most`, and
+    /// multiplied by `jitter()`. `jitter` returns a value between 0 and 1.
     pub fn exponential(
         attempts: u32,
         base: Duration,
@@ -52,7 +53,7 @@ impl RetryPolicy {
         })
     }
 
-    /// Trials in all.
+    /// Returns the total number of attempts.
     pub(super) fn attempts(&self) -> u32 {
         self.attempts
     }
@@ -62,7 +63,7 @@ impl RetryPolicy {
         (self.pause)(n).await;
     }
 
-    /// Runs an operation that may be repeated until it succeeds, fails for good, or the trials are used up.
+    /// Runs an idempotent operation until it succeeds, fails permanently, or has used all attempts.
     pub(super) async fn run<T, F, Fut>(&self, mut operation: F) -> Result<T, ObjectError>
     where
         F: FnMut() -> Fut,

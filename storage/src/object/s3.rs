@@ -13,7 +13,7 @@ use super::bucket::listing::LenientListings;
 use super::bucket::{client_retries, install_tls};
 use super::error::with_cause;
 
-/// How long the order to make a bucket is good for.
+/// The validity period of the signed request that creates a bucket.
 const SIGNED_FOR: Duration = Duration::from_secs(60);
 
 /// Options that are not part of the URL. What is not set here comes from the `AWS_*` environment variables.
@@ -24,17 +24,18 @@ pub struct S3Options {
     /// The bucket's region.
     pub region: Option<String>,
     pub credentials: Option<S3Credentials>,
-    /// A request, body included, that takes longer is given up, and repeated as after any failure; half a minute if not set.
+    /// The timeout of a request, including its body. A request that times out is retried as after any failure. The
+    /// default is 30 seconds.
     pub request_timeout: Option<Duration>,
 }
 
-/// Long enough for the largest object on a slow line.
+/// The default request timeout. It is long enough for the largest object on a slow connection.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A key and its secret. `Debug` does not show the secret.
 #[derive(Clone, PartialEq, Eq)]
 pub struct S3Credentials {
-    /// Public half.
+    /// The public part of the credentials.
     pub access_key_id: String,
     secret_access_key: String,
     session_token: Option<String>,

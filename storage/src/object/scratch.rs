@@ -34,7 +34,7 @@ struct Object {
     bytes: u64,
 }
 
-/// A store of such objects, for as long as this value and its clones live. Cheap to clone.
+/// A store of temporary objects on local disk, which exist as long as this value or a clone does. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Scratch {
     directory: Arc<PathBuf>,
@@ -74,7 +74,7 @@ fn nameless(directory: &std::path::Path) -> std::io::Result<File> {
 }
 
 impl Scratch {
-    /// With files in a directory, which is made when the first is needed.
+    /// Creates a store with its files in `directory`. The directory is created when the first file is needed.
     pub fn new(directory: impl Into<PathBuf>) -> Scratch {
         Scratch { directory: Arc::new(directory.into()), objects: Arc::default(), keys: local::new_keys() }
     }
@@ -84,7 +84,7 @@ impl Scratch {
         ObjectStore::new(Arc::new(self.clone()), Path::default(), RetryPolicy::none()).with_data_keys(self.keys.clone())
     }
 
-    /// Lets an object go, at once.
+    /// Deletes an object immediately.
     pub fn remove(&self, key: &str) {
         self.objects.lock().remove(&Path::from(key));
     }

@@ -7,7 +7,8 @@ use object_store::WriteMultipart;
 use super::encrypted::frames::{FRAME_BYTES, Sealer};
 use super::{ObjectError, ObjectStore};
 
-/// Bytes of one part. S3 wants at least 5 MiB; what takes 8, jemalloc gives back to the kernel at once.
+/// The size of one part of an upload. S3 requires at least 5 MiB. jemalloc would return a freed buffer of 8 MiB to the
+/// kernel immediately.
 pub(super) const PART_BYTES: usize = 6 << 20;
 /// Parts that may be under way at a time.
 const PARTS_IN_FLIGHT: usize = 2;
@@ -19,7 +20,7 @@ pub struct Upload {
     key: String,
     pending: BytesMut,
     parts: Option<WriteMultipart>,
-    /// Set with `parts`, if the store is encrypted.
+    /// The encryption state, if the store is encrypted. It is set together with `parts`.
     sealer: Option<Box<Sealer>>,
     written_bytes: u64,
 }
@@ -46,7 +47,8 @@ impl Upload {
         self.send_part().await
     }
 
-    /// The same with bytes that `fill` writes in place, of `longest` at most; it answers how many they are.
+    /// Appends bytes that `fill` writes in place. `fill` writes at most `longest` bytes and returns their number. Waits
+    /// while too many parts are in flight.
     pub async fn write_with(
         &mut self,
         longest: usize,
@@ -96,7 +98,7 @@ impl Upload {
         Ok(())
     }
 
-    /// Makes the object exist, durably. Not repeated on failure: the caller begins anew under another key.
+    /// Completes the upload durably. A failure is not retried: the caller starts again under another key.
     pub async fn finish(self) -> Result<(), ObjectError> {
         let Upload { store, key, pending, parts, sealer, .. } = self;
         let rest: Bytes = pending.freeze();

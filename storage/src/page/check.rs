@@ -13,7 +13,7 @@ const fn broken<T>(reason: &'static str) -> Result<T, PageDamage> {
 }
 
 impl Page {
-    /// True structure, as every accessor relies on it. Costs one pass over the slots.
+    /// Checks the structural invariants that every accessor relies on. This takes one pass over the slots.
     pub fn check(&self) -> Result<(), PageDamage> {
         let bytes = self.bytes();
         if bytes[CRC..CRC + 4] != [0; 4] {
@@ -77,7 +77,7 @@ impl Page {
         Ok(())
     }
 
-    /// Checks one entry's bounds and shape; answers its length in the heap.
+    /// Checks the bounds and format of one entry, and returns its length in the heap.
     fn check_entry(&self, number: usize) -> Result<usize, PageDamage> {
         let slot = self.slot(number);
         if slot.offset < self.heap_start() || slot.offset + ENTRY_HEADER_BYTES > PAGE_SIZE_BYTES {

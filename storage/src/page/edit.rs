@@ -38,7 +38,7 @@ impl EntryBytes<'_> {
 const NO_ROOM: RedoError = RedoError("the page is full");
 
 impl Page {
-    /// An empty slotted page.
+    /// Initializes an empty slotted page.
     pub(crate) fn format_slotted(
         &mut self,
         kind: PageKind,
@@ -163,7 +163,8 @@ impl Page {
         self.resize_value(slot, range, keep_front, keep_back, middle)
     }
 
-    /// See [`RedoOp::Revise`](crate::record::RedoOp::Revise).
+    /// Replaces `removed` bytes at `offset` of an inline value, and advances the two counters at its end. This
+    /// implements [`RedoOp::Revise`](crate::record::RedoOp::Revise).
     pub(crate) fn revise_value(
         &mut self,
         slot: usize,
@@ -261,7 +262,7 @@ impl Page {
         self.bytes_mut()[at..at + SLOT_BYTES].copy_from_slice(&content.encode());
     }
 
-    /// Writes an entry below the heap and answers its offset.
+    /// Writes an entry below the heap and returns its offset.
     fn push_heap(&mut self, entry: EntryBytes<'_>) -> usize {
         let tail = tail_of(entry.suffix);
         let offset = self.heap_start() - ENTRY_HEADER_BYTES - tail.len() - entry.value.len();
@@ -275,7 +276,7 @@ impl Page {
         offset
     }
 
-    /// Room for `total` bytes, of which `slot` go to the slot array.
+    /// Makes room for `total` bytes, of which `slot` bytes are for the slot array.
     fn make_room(&mut self, total: usize, slot: usize) -> Result<(), RedoError> {
         debug_assert!(slot <= total);
         if total <= self.heap_start() - self.slots_end() {
@@ -313,7 +314,8 @@ impl Page {
         self.put_u16(DEAD, 0);
     }
 
-    /// Takes the key off slot 0 of an internal page: the value stays where it is, the tail dies.
+    /// Removes the key from slot 0 of an internal page. The value stays in place, and the key's tail becomes dead
+    /// space.
     fn forget_first_key(&mut self) {
         let slot = self.slot(0);
         let tail = slot.tail_len();
@@ -334,7 +336,8 @@ impl Page {
         if fits { Ok(()) } else { Err(RedoError("value is invalid for this page kind")) }
     }
 
-    /// Order is checked too: a record that was meant for another page seldom fits between its neighbours.
+    /// Validates a new entry, including its key order. A record that was meant for another page rarely sorts between
+    /// the adjacent keys.
     fn check_new_entry(&self, slot: usize, entry: EntryBytes<'_>) -> Result<(), RedoError> {
         let count = self.slot_count();
         if !self.is_slotted() || slot > count {

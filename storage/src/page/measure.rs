@@ -8,15 +8,15 @@ use super::{BODY_BYTES, PREFIX, Page};
 /// Whether an entry fits a page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fit {
-    /// As the page is.
+    /// The entry fits the page as it is.
     Yes,
-    /// Once the page's prefix is shortened to this length, because the new key lacks it.
+    /// The entry fits once the page's key prefix, which the new key lacks, is shortened to this length.
     AfterRebuild(usize),
-    /// Not at all.
+    /// The entry does not fit.
     No,
 }
 
-/// Length of what both begin with.
+/// Returns the length of the common prefix of two byte strings.
 pub fn common_prefix_len(left: &[u8], right: &[u8]) -> usize {
     left.iter().zip(right).take_while(|(left, right)| left == right).count()
 }

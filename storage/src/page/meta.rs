@@ -25,7 +25,7 @@ use crate::record::{PageRun, RedoOp};
 pub const META_PAGE: PageNo = PageNo(0);
 /// The catalog tree of a new branch.
 pub const CATALOG_TREE: TreeId = TreeId(PageNo(1));
-/// The tree of pending frees of a new branch: what has to be given back, see [`crate::page::pending_frees`].
+/// The tree that lists the pages still to be freed, in a new branch. [`crate::page::pending_frees`] defines its rows.
 pub const PENDING_FREES_TREE: TreeId = TreeId(PageNo(2));
 
 const CATALOG: usize = HEADER_BYTES;
@@ -35,13 +35,13 @@ const FREE_HEAD: usize = HEADER_BYTES + 24;
 const FREE_TOTAL: usize = HEADER_BYTES + 32;
 const META_COUNT: usize = HEADER_BYTES + 40;
 const META_PAGES: usize = HEADER_BYTES + 48;
-/// Free numbers that the meta page itself holds.
+/// The maximum count of free page numbers in the meta page itself.
 pub const META_CAPACITY: usize = (PAGE_SIZE_BYTES - META_PAGES) / 8;
 
 const LIST_NEXT: usize = HEADER_BYTES;
 const LIST_COUNT: usize = HEADER_BYTES + 8;
 const LIST_PAGES: usize = HEADER_BYTES + 16;
-/// Free numbers that a free-list page holds.
+/// The maximum count of free page numbers in a free-list page.
 pub const FREE_LIST_CAPACITY: usize = (PAGE_SIZE_BYTES - LIST_PAGES) / 8;
 
 const _: () = assert!(META_CAPACITY <= FREE_LIST_CAPACITY);
@@ -78,7 +78,7 @@ pub fn allocate<W: PageWriter + ?Sized>(writer: &mut W) -> Result<PageNo, W::Err
     allocate_run(writer, 1)
 }
 
-/// Takes `count` consecutive numbers that were never used; answers the first.
+/// Allocates `count` consecutive page numbers that were never used, and returns the first.
 pub fn allocate_run<W: PageWriter + ?Sized>(writer: &mut W, count: u64) -> Result<PageNo, W::Error> {
     let first = writer.latest(META_PAGE)?.next_page();
     writer.apply(META_PAGE, &RedoOp::MetaExtend { count })?;
@@ -112,7 +112,7 @@ pub fn free<W: PageWriter + ?Sized>(writer: &mut W, pages: &[PageNo]) -> Result<
 }
 
 impl Page {
-    /// Root of the catalog tree. Meta page only, as the next three.
+    /// Returns the root of the catalog tree. This method and the next three are valid only for the meta page.
     pub fn catalog_tree(&self) -> TreeId {
         TreeId(PageNo(self.u64_at(CATALOG)))
     }
@@ -142,7 +142,7 @@ impl Page {
         self.bytes()[META_PAGES..META_PAGES + 8 * self.u16_at(META_COUNT)].as_chunks().0
     }
 
-    /// Next free-list page. Free-list pages only, as the next.
+    /// Returns the next free-list page. This method and `free_list_pages` are valid only for free-list pages.
     pub fn free_list_next(&self) -> Option<PageNo> {
         Some(PageNo(self.u64_at(LIST_NEXT))).filter(|next| next.0 != 0)
     }
@@ -249,7 +249,7 @@ fn check_run(pages: PageRun<'_>, limit: usize) -> Result<&[[u8; 8]], RedoError> 
     Ok(words)
 }
 
-/// Structure of a meta page.
+/// Checks the structure of a meta page.
 pub(crate) fn check_meta(page: &Page) -> Result<(), PageDamage> {
     let count = page.u16_at(META_COUNT);
     let sound = count <= META_CAPACITY
@@ -260,7 +260,7 @@ pub(crate) fn check_meta(page: &Page) -> Result<(), PageDamage> {
     if sound { Ok(()) } else { Err(PageDamage::Structure { reason: "meta page is inconsistent" }) }
 }
 
-/// Structure of a free-list page.
+/// Checks the structure of a free-list page.
 pub(crate) fn check_free_list(page: &Page) -> Result<(), PageDamage> {
     let sound = page.u16_at(LIST_COUNT) <= FREE_LIST_CAPACITY && !page.free_list_pages().contains(&[0; 8]);
     if sound { Ok(()) } else { Err(PageDamage::Structure { reason: "free-list page is inconsistent" }) }

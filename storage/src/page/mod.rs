@@ -68,7 +68,7 @@ pub const FLAG_OVERFLOW: u8 = 1;
 /// Bytes after the header.
 pub const BODY_BYTES: usize = PAGE_SIZE_BYTES - HEADER_BYTES;
 
-/// How far [`Page::prefetch`] goes: the slots of a leaf of rows of 40 bytes.
+/// The number of bytes that [`Page::prefetch`] loads. They cover the slot array of a leaf with 40-byte rows.
 const PREFETCH_BYTES: usize = 2048;
 
 const CRC: usize = 0;
@@ -106,7 +106,7 @@ pub enum PageKind {
 }
 
 impl PageKind {
-    /// The kind of that number.
+    /// Returns the page kind that a byte encodes.
     pub fn from_byte(byte: u8) -> Option<Self> {
         Some(match byte {
             0 => Self::Unused,
@@ -121,7 +121,8 @@ impl PageKind {
     }
 }
 
-/// Why bytes are not a page. The holder fetches the page elsewhere or answers XX001.
+/// The reason why bytes are not a valid page. The caller fetches the page from another source or reports SQLSTATE
+/// XX001.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PageDamage {
     /// Not [`PAGE_SIZE_BYTES`] long.
@@ -130,7 +131,7 @@ pub enum PageDamage {
     /// The checksum belongs to other bytes, or to another page.
     #[error("page {page} of branch {branch} has checksum {stored:08x}, but the computed checksum is {computed:08x}")]
     Checksum { branch: BranchId, page: PageNo, stored: u32, computed: u32 },
-    /// Written by a newer program.
+    /// The page was written by a newer release.
     #[error("unsupported page format version {version}")]
     Version { version: u8 },
     /// The checksum is right and the structure is not: written by a faulty program.
@@ -176,8 +177,8 @@ impl Page {
         prefetch(&self.bytes[..PREFETCH_BYTES]);
     }
 
-    /// Takes over verified bytes: what a page server or a layer handed out. The page is unspecified but
-    /// harmless (unused) after an error.
+    /// Verifies bytes from a page server or a layer, and copies them into this page. After an error the page's contents
+    /// are unspecified, but safe to access.
     pub fn load(&mut self, bytes: &[u8], branch: BranchId, page: PageNo) -> Result<(), PageDamage> {
         verify(bytes, branch, page)?;
         self.bytes.copy_from_slice(bytes);
@@ -185,8 +186,9 @@ impl Page {
         self.check().inspect_err(|_| self.clear())
     }
 
-    /// Takes back the [`Page::bytes`] of a page that this process has set aside, without a second copy or check of the structure.
-    /// `fill` returns true only if it has verified them by a checksum that never left memory. The page is unused otherwise.
+    /// Reloads the [`Page::bytes`] that this process saved earlier, without an extra copy or a structural check. `fill`
+    /// must return true only if it has verified the bytes against a checksum that never left memory. Otherwise the page
+    /// becomes unused.
     pub fn restore(&mut self, fill: impl FnOnce(&mut [u8; PAGE_SIZE_BYTES]) -> bool) -> bool {
         let is_restored = fill(&mut self.bytes);
         if !is_restored {
@@ -196,14 +198,14 @@ impl Page {
         is_restored
     }
 
-    /// [`Page::load`] into a new page.
+    /// Verifies bytes and loads them into a new page.
     pub fn open(bytes: &[u8], branch: BranchId, page: PageNo) -> Result<Box<Self>, PageDamage> {
         let mut opened = Self::unused();
         opened.load(bytes, branch, page)?;
         Ok(opened)
     }
 
-    /// [`Page::open`] for the entry of an image layer, which [`image_entry`] has made.
+    /// Verifies an image layer entry that [`image_entry`] produced, and loads it into a new page.
     pub fn open_image_entry(entry: &[u8], branch: BranchId, page: PageNo) -> Result<Box<Self>, PageDamage> {
         if entry.len() != HEADER_BYTES {
             return Self::open(entry, branch, page);
@@ -213,14 +215,14 @@ impl Page {
         Self::open(&sealed, branch, page)
     }
 
-    /// The bytes with their checksum, for leaving memory.
+    /// Returns the page's bytes with their checksum, for storage or transmission.
     pub fn seal(&self, branch: BranchId, page: PageNo) -> Bytes {
         let mut out = Vec::with_capacity(PAGE_SIZE_BYTES);
         self.seal_into(branch, page, &mut out);
         Bytes::from(out)
     }
 
-    /// Appends what [`Page::seal`] gives.
+    /// Appends the page's bytes, with their checksum, to `out`.
     pub fn seal_into(&self, branch: BranchId, page: PageNo, out: &mut Vec<u8>) {
         let start = out.len();
         out.extend_from_slice(&self.bytes);
@@ -263,7 +265,7 @@ impl Page {
         TreeId(PageNo(self.u64_at(TREE)))
     }
 
-    /// [`Page::tree`] of a page that begins with these bytes.
+    /// Returns the tree that a page belongs to, given the page's first bytes.
     pub(crate) fn tree_in_header(start: &[u8]) -> Option<TreeId> {
         Some(TreeId(PageNo(u64::from_le_bytes(*start.get(TREE..)?.first_chunk()?))))
     }

@@ -24,7 +24,7 @@ const BODY: usize = HEADER_BYTES + 16;
 
 /// Bytes of a value in an overflow page that is not a head.
 pub const OVERFLOW_CAPACITY_BYTES: usize = PAGE_SIZE_BYTES - BODY;
-/// Most pages that a head names.
+/// The maximum number of overflow pages that a head page lists.
 pub const HEAD_FANOUT: usize = 900;
 
 /// Where a large value is.
@@ -40,7 +40,7 @@ impl OverflowRef {
     /// Bytes of an encoded reference.
     pub const ENCODED_BYTES: usize = 16;
 
-    /// As it is stored in a leaf.
+    /// Encodes the reference as it is stored in a leaf.
     pub fn encode(self) -> [u8; Self::ENCODED_BYTES] {
         let mut out = [0; Self::ENCODED_BYTES];
         out[..8].copy_from_slice(&self.first.0.to_le_bytes());
@@ -55,12 +55,12 @@ impl OverflowRef {
     }
 }
 
-/// How many pages the head of a value's remaining `bytes` names.
+/// Returns how many overflow pages a head page lists if `bytes` of the value remain.
 pub fn head_pages(bytes: usize) -> usize {
     bytes.saturating_sub(OVERFLOW_CAPACITY_BYTES).div_ceil(OVERFLOW_CAPACITY_BYTES - 8).min(HEAD_FANOUT)
 }
 
-/// Bytes of the value in a head that names `pages`.
+/// Returns how many bytes of the value fit in a head page that lists `pages` overflow pages.
 pub fn head_capacity_bytes(pages: usize) -> usize {
     OVERFLOW_CAPACITY_BYTES - 8 * pages
 }
@@ -78,12 +78,12 @@ pub fn overflow_pages(bytes: usize) -> usize {
 }
 
 impl Page {
-    /// The next head. Overflow pages only, as the next two.
+    /// Returns the value's next head page. This method and the next two are valid only for overflow pages.
     pub fn overflow_next(&self) -> Option<PageNo> {
         Some(PageNo(self.u64_at(NEXT))).filter(|next| next.0 != 0)
     }
 
-    /// The pages that a head names, in the value's order.
+    /// Returns the overflow pages that a head page lists, in the order of the value's bytes.
     pub fn overflow_pages(&self) -> impl ExactSizeIterator<Item = PageNo> + '_ {
         let words = self.bytes()[BODY..BODY + 8 * self.u16_at(COUNT)].as_chunks().0;
         words.iter().map(|word| PageNo(u64::from_le_bytes(*word)))

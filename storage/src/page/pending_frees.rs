@@ -22,7 +22,7 @@ const DROPPED: u8 = 2;
 /// A row of the tree of pending frees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PendingFree {
-    /// Page numbers taken but not attached.
+    /// A range of page numbers that are reserved but not yet attached to a tree.
     Run { first: PageNo, pages: u64 },
     /// A tree to be given back by [`crate::btree::reclaim_step`].
     Dropped { tree: TreeId },

@@ -2,7 +2,8 @@
 
 const LINE_BYTES: usize = 64;
 
-/// Asks for a value, or for the bytes of a slice. Does nothing where there is no such instruction.
+/// Prefetches a value, or the bytes of a slice, into the CPU cache. Does nothing on platforms without a prefetch
+/// instruction.
 #[inline]
 pub fn prefetch<T: ?Sized>(value: &T) {
     #[cfg(target_arch = "x86_64")]

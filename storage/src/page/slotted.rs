@@ -26,7 +26,7 @@ use crate::ids::PageNo;
 pub(super) const SLOT_BYTES: usize = 8;
 /// Bytes of a suffix that are kept in its slot.
 pub(super) const HEAD_BYTES: usize = 4;
-/// Bytes of an entry before its tail.
+/// The size of an entry's header, which precedes the tail of its key.
 pub(super) const ENTRY_HEADER_BYTES: usize = 2;
 /// Bit of the value length that marks an [`OverflowRef`].
 pub(super) const OUT_OF_LINE: usize = 0x8000;
@@ -36,7 +36,7 @@ pub(super) const OUT_OF_LINE: usize = 0x8000;
 pub enum EntryValue<'a> {
     /// The bytes themselves.
     Inline(&'a [u8]),
-    /// Where the bytes are.
+    /// A reference to the overflow pages that hold the value.
     Overflow(OverflowRef),
 }
 
@@ -88,7 +88,7 @@ fn lower_bound(slots: &[[u8; SLOT_BYTES]], head: u32) -> usize {
     from + slots[from..to].partition_point(below)
 }
 
-/// First four bytes as a number that orders like them.
+/// Returns the first four bytes of a key suffix as an integer with the same sort order.
 #[inline]
 pub(super) fn head_of(suffix: &[u8]) -> u32 {
     match suffix.first_chunk::<HEAD_BYTES>() {
@@ -107,7 +107,7 @@ pub(super) fn tail_of(suffix: &[u8]) -> &[u8] {
 }
 
 impl Page {
-    /// Entries.
+    /// Returns the number of entries.
     #[inline]
     pub fn slot_count(&self) -> usize {
         self.u16_at(SLOTS)
@@ -251,7 +251,7 @@ impl Page {
         (start..start + (word & !OUT_OF_LINE), word & OUT_OF_LINE != 0)
     }
 
-    /// Where [`Page::raw_value`] lies within the page, for holders that keep the page and the place.
+    /// Returns the byte range of [`Page::raw_value`] within the page, for callers that keep the page and the range.
     pub fn value_range(&self, slot: usize) -> std::ops::Range<usize> {
         self.raw_value_range(slot).0
     }

@@ -39,7 +39,7 @@ pub enum RedoOp<'a> {
     Update { slot: u16, value: &'a [u8], out_of_line: bool },
     /// Replaces the middle of an inline value.
     Splice { slot: u16, keep_front: u16, keep_back: u16, middle: &'a [u8] },
-    /// [`RedoOp::Insert`] of an inline value that is `front` followed by two [counters](crate::row::RowVersion) of zero.
+    /// Inserts an entry whose inline value is `front` followed by two zero [counters](crate::row::RowVersion).
     InsertNew { slot: u16, suffix: &'a [u8], front: &'a [u8] },
     /// Replaces `removed` bytes at `offset` of an inline value, and adds `steps` to the two counters at its end. The sums wrap.
     Revise { slot: u16, offset: u16, removed: u16, middle: &'a [u8], steps: (i32, u16) },
@@ -84,7 +84,7 @@ const IMAGE: u8 = 9;
 const OVERFLOW: u8 = 10;
 const INSERT_NEW: u8 = 11;
 const REVISE: u8 = 12;
-/// [`REVISE`] that keeps the length, and adds 1 to the second counter.
+/// The code of a [`REVISE`] operation that keeps the value's length and adds 1 to the second counter.
 const REVISE_ONCE: u8 = 13;
 const META_FORMAT: u8 = 16;
 const META_EXTEND: u8 = 17;
@@ -321,27 +321,27 @@ impl<'a> Record<'a> {
         Ok(Self { page: PageNo(input.varint()?), op: RedoOp::decode(input)? })
     }
 
-    /// Passes the next record and answers its page. Refuses what [`Record::decode`] refuses.
+    /// Skips the next record and returns its page number. Rejects the same input as [`Record::decode`].
     pub fn pass(input: &mut Input<'a>) -> Result<PageNo, DecodeError> {
         let page = PageNo(input.varint()?);
         RedoOp::decode(input).map(|_| page)
     }
 
-    /// Whether a record that stands alone [initializes its page](RedoOp::initializes_page), told by its first bytes: the rest may
-    /// turn out not to decode.
+    /// Returns whether a single encoded record [initializes its page](RedoOp::initializes_page). Only its first bytes
+    /// are examined, so the rest may still be malformed.
     pub fn bytes_initialize_page(bytes: &[u8]) -> bool {
         let mut input = Input::new(bytes);
         input.varint().is_ok() && matches!(input.byte(), Ok(FORMAT | IMAGE | OVERFLOW | META_FORMAT | FREE_LIST | FREE))
     }
 
-    /// Whether a record that stands alone is [`RedoOp::Free`].
+    /// Returns whether a single encoded record is [`RedoOp::Free`].
     #[inline]
     pub fn bytes_free_page(bytes: &[u8]) -> bool {
         let mut input = Input::new(bytes);
         bytes.last() == Some(&FREE) && input.varint().is_ok() && matches!(input.byte(), Ok(FREE))
     }
 
-    /// A record that stands alone, as layers keep them.
+    /// Decodes bytes that hold exactly one record, as layers store it.
     #[inline]
     pub fn decode_exact(bytes: &'a [u8]) -> Result<Self, DecodeError> {
         let mut input = Input::new(bytes);
@@ -358,7 +358,7 @@ pub struct EntryRun<'a> {
 }
 
 impl<'a> EntryRun<'a> {
-    /// `encoded` as [`put_entry`] made it, `count` times.
+    /// Wraps `count` entries that [`put_entry`] has written to `encoded`.
     pub fn new(count: usize, encoded: &'a [u8]) -> Self {
         Self { count: u16::try_from(count).expect("a page holds fewer than 2^16 entries"), encoded }
     }
@@ -395,7 +395,7 @@ impl<'a> PageRun<'a> {
         Self { encoded }
     }
 
-    /// The bytes, if they are whole page numbers.
+    /// Returns the encoded page numbers, or `None` if the length is not a multiple of eight bytes.
     pub fn words(self) -> Option<&'a [[u8; 8]]> {
         let (words, rest) = self.encoded.as_chunks();
         rest.is_empty().then_some(words)

@@ -174,7 +174,8 @@ impl RowEncoder {
         }
     }
 
-    /// Takes back the value pushed last, of variable width: its column is the next one again.
+    /// Removes and returns the value pushed last, which must have variable width. The next push is for the same column
+    /// again.
     pub fn take_last(&mut self) -> Vec<u8> {
         let start = self.last_start();
         self.ends.pop();
@@ -189,8 +190,8 @@ impl RowEncoder {
         self.ends.len().checked_sub(2).map_or(0, |before| self.ends[before] as usize)
     }
 
-    /// The next column, of variable width, has a value that is too long for the row: `stored` stands for it, and comes
-    /// back as [`Field::Long`].
+    /// Appends a variable-width column whose value is too long for the row. `stored` is written in its place, and is
+    /// read back as [`Field::Long`].
     pub fn push_long(&mut self, layout: &RowLayout, stored: &[u8]) {
         self.long.push(self.columns);
         self.push(layout, |out| out.extend_from_slice(stored));
@@ -235,7 +236,7 @@ pub enum Field<'a> {
     Absent,
     /// The bytes of the value; of the column's width when that is fixed.
     Value(&'a [u8]),
-    /// The value is too long for the row: what [`RowEncoder::push_long`] was given.
+    /// The placeholder that [`RowEncoder::push_long`] stored for a value that is too long for the row.
     Long(&'a [u8]),
 }
 
@@ -244,9 +245,9 @@ pub enum Field<'a> {
 pub struct RowReader<'a> {
     layout: &'a RowLayout,
     columns: usize,
-    /// Empty when no column is NULL.
+    /// The null bitmap. Empty when no column is NULL.
     nulls: &'a [u8],
-    /// Empty when no value is too long.
+    /// The marks of the columns whose values are too long for the row. Empty when there are none.
     long: &'a [u8],
     fixed: &'a [u8],
     ends: &'a [u8],
@@ -255,7 +256,7 @@ pub struct RowReader<'a> {
 }
 
 impl<'a> RowReader<'a> {
-    /// Checks the head and the lengths that follow from it.
+    /// Creates a reader, after checking the row's header and the lengths that it implies.
     #[inline]
     pub fn new(layout: &'a RowLayout, row: &'a [u8]) -> Result<Self, MalformedRow> {
         let (head, rest) = row.split_first_chunk::<HEAD_BYTES>().ok_or(MalformedRow("shorter than its header"))?;
@@ -289,7 +290,7 @@ impl<'a> RowReader<'a> {
         self.columns
     }
 
-    /// The columns that come as [`Field::Long`], with what stands for them.
+    /// Returns the position and the placeholder of each [`Field::Long`] column.
     pub fn long_fields(&self) -> impl Iterator<Item = (usize, &'a [u8])> + '_ {
         let columns = if self.long.is_empty() { 0 } else { self.columns };
         (0..columns).filter_map(move |column| match self.field(column) {

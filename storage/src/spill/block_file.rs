@@ -22,9 +22,10 @@ pub struct BlockPlace {
 pub struct BlockFile {
     file: File,
     space: Arc<SpillSpace>,
-    /// Its length, all of which counts against `space`.
+    /// The file's length, all of which counts against `space`.
     bytes: AtomicU64,
-    /// With a key, each block is encrypted and ends with its tag. So no block is empty, and its offset is unique.
+    /// The encryption key, if any. Each encrypted block ends with its authentication tag, so no block is empty and
+    /// every block has a unique offset.
     key: Option<FileKey>,
 }
 

@@ -1,6 +1,6 @@
 //! [`Bloom`]: a Bloom filter over the keys of a run.
 
-/// Bits for each key: with five probes about one key in fifty is looked for in vain.
+/// The number of filter bits for each key. With five probes, the false positive rate is about 2%.
 const BITS_PER_KEY: usize = 8;
 const PROBES: u64 = 5;
 
@@ -11,7 +11,7 @@ pub(super) struct Bloom {
 }
 
 impl Bloom {
-    /// For so many keys.
+    /// Creates a filter sized for the given number of keys.
     pub(super) fn new(keys: usize) -> Self {
         let words = (keys.saturating_mul(BITS_PER_KEY)).div_ceil(64).max(1);
         Self { words: vec![0; words].into() }
@@ -33,7 +33,7 @@ impl Bloom {
         }
     }
 
-    /// False: the key was never added.
+    /// Returns whether the key may have been added. False means that it certainly was not.
     pub(super) fn may_hold(&self, key: &[u8]) -> bool {
         self.places(key).all(|(word, bit)| self.words[word] & bit != 0)
     }

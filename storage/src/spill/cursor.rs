@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::run::entry_at;
 use super::{Run, SpillError};
 
-/// Stands on an entry, or on none. Memory: one block.
+/// A cursor over a sorted run, which may be unpositioned. It holds one block in memory.
 #[derive(Debug)]
 pub struct RunCursor {
     run: Arc<Run>,
@@ -14,7 +14,7 @@ pub struct RunCursor {
     payload: Vec<u8>,
     /// Where each entry of the block begins.
     starts: Vec<u32>,
-    /// Position in `starts`; none: on no entry.
+    /// The index of the current entry in `starts`. `None` if the cursor is unpositioned.
     at: Option<usize>,
 }
 
@@ -23,14 +23,14 @@ impl RunCursor {
         Self { run, block: usize::MAX, payload: Vec::new(), starts: Vec::new(), at: None }
     }
 
-    /// The entry that it stands on: key, and value unless the key is deleted.
+    /// Returns the key and value of the current entry. The value is `None` if the key is deleted.
     pub fn entry(&self) -> Option<(&[u8], Option<&[u8]>)> {
         let start = self.starts[self.at?] as usize;
         let entry = entry_at(&self.payload, start).expect("checked when the block was read");
         Some((entry.key, entry.value))
     }
 
-    /// The key that it stands on.
+    /// Returns the key of the current entry.
     pub fn key(&self) -> Option<&[u8]> {
         self.entry().map(|(key, _)| key)
     }
@@ -59,7 +59,7 @@ impl RunCursor {
         entry_at(&self.payload, self.starts[position] as usize).expect("checked when the block was read").key
     }
 
-    /// To the first entry within a lower bound.
+    /// Moves to the first entry that satisfies a lower bound.
     pub fn seek_from(&mut self, lower: Bound<&[u8]>) -> Result<(), SpillError> {
         self.at = None;
         if self.run.block_count() == 0 {
@@ -80,7 +80,7 @@ impl RunCursor {
         if first == 0 { Ok(()) } else { self.forward() }
     }
 
-    /// To the last entry within an upper bound.
+    /// Moves to the last entry that satisfies an upper bound.
     pub fn seek_until(&mut self, upper: Bound<&[u8]>) -> Result<(), SpillError> {
         self.at = None;
         let Some(last) = self.run.block_count().checked_sub(1) else { return Ok(()) };
@@ -109,7 +109,7 @@ impl RunCursor {
         }
     }
 
-    /// To the next entry, or on none.
+    /// Moves to the next entry. The cursor becomes unpositioned if there is none.
     pub fn forward(&mut self) -> Result<(), SpillError> {
         let Some(at) = self.at else { return Ok(()) };
         if at + 1 < self.starts.len() {
@@ -125,7 +125,7 @@ impl RunCursor {
         Ok(())
     }
 
-    /// To the entry before, or on none.
+    /// Moves to the previous entry. The cursor becomes unpositioned if there is none.
     pub fn backward(&mut self) -> Result<(), SpillError> {
         let Some(at) = self.at else { return Ok(()) };
         if at > 0 {

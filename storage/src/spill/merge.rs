@@ -4,17 +4,18 @@ use std::sync::Arc;
 
 use super::{Run, RunCursor, SpillError};
 
-/// Cursors joined by key. Of equal keys the one of the earlier cursor comes first.
+/// A merge of several cursors in key order. For equal keys, the entry of the earlier cursor comes first.
 #[derive(Debug)]
 pub struct Merge {
     cursors: Vec<RunCursor>,
-    /// A heap of the cursors that stand on an entry, the next one on top: the [`head`] of each one's key, and its number.
+    /// A heap of the positioned cursors, with the next cursor to read on top. Each element holds the [`head`] of the
+    /// cursor's key and the cursor's index.
     heap: Vec<(u128, usize)>,
     forward: bool,
 }
 
 impl Merge {
-    /// Cursors already in place, all to go in one direction.
+    /// Merges cursors that are already positioned. All of them move in the same direction.
     pub fn new(cursors: Vec<RunCursor>, forward: bool) -> Self {
         let heap =
             cursors.iter().enumerate().filter_map(|(number, cursor)| Some((head(cursor.key()?), number))).collect();
@@ -25,7 +26,7 @@ impl Merge {
         merge
     }
 
-    /// All of some runs, from their first key.
+    /// Merges whole runs, starting at their first keys.
     pub fn of_runs<'r>(runs: impl IntoIterator<Item = &'r Arc<Run>>) -> Result<Self, SpillError> {
         let cursors = runs.into_iter().map(|run| {
             let mut cursor = run.cursor();
@@ -35,12 +36,12 @@ impl Merge {
         Ok(Self::new(cursors.collect::<Result<_, SpillError>>()?, true))
     }
 
-    /// The entry at hand.
+    /// Returns the current entry.
     pub fn entry(&self) -> Option<(&[u8], Option<&[u8]>)> {
         self.cursors[self.heap.first()?.1].entry()
     }
 
-    /// Moves past the entry at hand.
+    /// Moves past the current entry.
     pub fn advance(&mut self) -> Result<(), SpillError> {
         let Some(&(_, top)) = self.heap.first() else { return Ok(()) };
         let cursor = &mut self.cursors[top];
@@ -57,7 +58,7 @@ impl Merge {
         Ok(())
     }
 
-    /// Moves past every entry with the key at hand.
+    /// Moves past all entries with the current key.
     pub fn advance_key(&mut self) -> Result<(), SpillError> {
         let Some((key, _)) = self.entry() else { return Ok(()) };
         if self.heap.len() == 1 {

@@ -31,10 +31,10 @@ pub use run::{Run, RunWriter};
 pub use sorter::{Sorted, Sorter};
 pub use space::{FreeBytes, SpillSpace};
 
-/// Entries of a block, unless a single one is longer, bytes.
+/// The size of a block's entries in bytes, unless a single entry is longer.
 pub const BLOCK_BYTES: usize = 32 << 10;
 
-/// Why entries could not be set aside or read back.
+/// The reason why entries could not be spilled to disk or read back.
 #[derive(Debug, thiserror::Error)]
 pub enum SpillError {
     /// The limit of the [`SpillSpace`] is reached.
@@ -43,7 +43,7 @@ pub enum SpillError {
     /// The [`SpillSpace`] would hold more than stays free on its disk.
     #[error("temporary files of {used_bytes} bytes would leave only {free_bytes} bytes free")]
     Share {
-        /// The size of its files with the refused block.
+        /// The size of the space's files, including the rejected block.
         used_bytes: u64,
         /// The free space that would remain.
         free_bytes: u64,
@@ -87,7 +87,7 @@ static FILES: AtomicU64 = AtomicU64::new(0);
 static USED_BYTES: AtomicU64 = AtomicU64::new(0);
 static REFUSALS: AtomicU64 = AtomicU64::new(0);
 
-/// See [`SpillTotals`].
+/// Returns the totals of all spill spaces of this process, for metrics.
 pub fn totals() -> SpillTotals {
     SpillTotals {
         written_bytes: WRITTEN_BYTES.load(Ordering::Relaxed),

@@ -7,10 +7,10 @@ use parking_lot::Mutex;
 use super::bloom::Bloom;
 use super::{BLOCK_BYTES, BlockFile, BlockPlace, RunCursor, SpillError, SpillSpace};
 
-/// The value's length of a key that is deleted.
+/// The value length that marks a deleted key.
 pub(super) const DELETED: u32 = u32::MAX;
 
-/// Where a block lies, and its first key among those of all blocks.
+/// A block's position in the file, and the offset of its first key in the buffer of first keys.
 #[derive(Clone, Copy, Debug)]
 struct Block {
     place: BlockPlace,
@@ -25,7 +25,8 @@ pub struct Run {
     first_keys: Vec<u8>,
     last_key: Vec<u8>,
     bloom: Option<Bloom>,
-    /// The blocks that the filter covers. Appended ones have none, so that a load needs no memory for each key.
+    /// The number of blocks that the Bloom filter covers. Blocks appended later are not covered, so that a bulk load
+    /// needs no memory for each key.
     filtered_blocks: usize,
     entries: u64,
     /// The block that a lookup read last: the next one often falls into it.
@@ -33,17 +34,17 @@ pub struct Run {
 }
 
 impl Run {
-    /// Entries in it, deleted keys among them.
+    /// Returns the number of entries in the run, including deleted keys.
     pub fn entries(&self) -> u64 {
         self.entries
     }
 
-    /// Its approximate size on disk. A long value counts as one block.
+    /// Returns the run's approximate size on disk. A long value counts as one block.
     pub fn disk_bytes(&self) -> usize {
         self.blocks.len() * BLOCK_BYTES
     }
 
-    /// Bytes that it takes in memory.
+    /// Returns the run's size in memory.
     pub fn memory_bytes(&self) -> usize {
         self.blocks.len() * size_of::<Block>()
             + self.first_keys.len()
@@ -129,7 +130,7 @@ impl Run {
         Ok(None)
     }
 
-    /// A cursor on no entry yet.
+    /// Returns an unpositioned cursor over the run.
     pub fn cursor(self: &Arc<Self>) -> RunCursor {
         RunCursor::new(Arc::clone(self))
     }
@@ -139,7 +140,7 @@ impl Run {
 pub(super) struct EntryAt<'a> {
     pub(super) key: &'a [u8],
     pub(super) value: Option<&'a [u8]>,
-    /// Where the next one begins.
+    /// The offset at which the next entry begins.
     pub(super) end: usize,
 }
 
@@ -155,7 +156,7 @@ pub(super) fn entry_at(payload: &[u8], at: usize) -> Result<EntryAt<'_>, SpillEr
     Ok(EntryAt { key, value: (value_len != DELETED).then_some(value), end })
 }
 
-/// Writes a run; keys ascend (the same key may come again where a reader takes that for what it means).
+/// A writer of a sorted run. Keys must ascend. A key may repeat if the run's reader handles duplicates.
 #[derive(Debug)]
 pub struct RunWriter {
     file: Arc<BlockFile>,
@@ -172,8 +173,8 @@ pub struct RunWriter {
 }
 
 impl RunWriter {
-    /// A run in a file of its own. `lookups_of`: the run will be asked for single keys, of which it will have
-    /// so many at most.
+    /// Starts a run in a file of its own. If the run will serve point lookups, `lookups_of` gives its maximum number of
+    /// keys.
     pub fn new(space: &Arc<SpillSpace>, lookups_of: Option<u64>) -> Result<Self, SpillError> {
         let bloom = lookups_of.map(|keys| Bloom::new(usize::try_from(keys).unwrap_or(usize::MAX)));
         Ok(Self { is_indexed: true, bloom, ..Self::sequential(&BlockFile::new(space)?) })
@@ -230,7 +231,7 @@ impl RunWriter {
         Ok(())
     }
 
-    /// The run.
+    /// Completes the run and returns it.
     pub fn finish(mut self) -> Result<Run, SpillError> {
         self.close_block()?;
         Ok(Run {

@@ -8,10 +8,11 @@ use super::{BlockFile, Merge, Run, RunWriter, SpillError, SpillSpace};
 const MERGE_RUNS: usize = 64;
 
 const HEAD_BYTES: usize = size_of::<u64>();
-/// Keys that share so many bytes, and groups of fewer than [`LEAST_GROUP`] entries, are compared whole.
+/// The common prefix length from which the sort compares whole keys. It also does so in groups of fewer than
+/// [`LEAST_GROUP`] entries.
 const MAX_HEAD_DEPTH_BYTES: usize = 64;
 const LEAST_GROUP: usize = 8;
-/// Sorted entries whose cache misses overlap.
+/// The number of sorted entries that are prefetched together, so that their cache misses overlap.
 const TOUCHED_TOGETHER: usize = 32;
 
 /// An entry in the sorter's memory.
@@ -24,7 +25,7 @@ struct Place {
     value_len: u32,
 }
 
-/// Collects entries in any order and gives them back by key; equal keys in the order in which they came.
+/// A stable external sort. It accepts entries in any order and returns them in key order.
 #[derive(Debug)]
 pub struct Sorter {
     space: Arc<SpillSpace>,
@@ -39,15 +40,15 @@ pub struct Sorter {
 }
 
 impl Sorter {
-    /// Memory of an entry beside its key and value, bytes.
+    /// The memory overhead of an entry, in addition to its key and value.
     pub const ENTRY_BYTES: usize = size_of::<Place>();
 
-    /// At most `limit_bytes` in memory, and beyond it what the longest entry takes.
+    /// Creates a sorter that uses at most `limit_bytes` of memory, plus the size of the longest entry.
     pub fn new(limit_bytes: usize, space: Arc<SpillSpace>) -> Self {
         Self { space, limit_bytes, bytes: Vec::new(), places: Vec::new(), runs: Vec::new(), file: None, merged: 0 }
     }
 
-    /// Whether an entry of that many bytes goes to memory, with nothing on disk.
+    /// Returns whether an entry of `entry_bytes` fits in memory and nothing has been spilled to disk.
     pub fn has_room(&self, entry_bytes: usize) -> bool {
         self.runs.is_empty() && self.used_bytes() + entry_bytes + size_of::<Place>() <= self.limit_bytes
     }
@@ -56,7 +57,7 @@ impl Sorter {
         self.bytes.len() + self.places.len() * size_of::<Place>()
     }
 
-    /// True when it holds nothing.
+    /// Returns whether the sorter has no entries.
     pub fn is_empty(&self) -> bool {
         self.places.is_empty() && self.runs.is_empty()
     }
@@ -116,7 +117,8 @@ impl Sorter {
         Ok(self.finish_while(&|| true)?.expect("nothing stops it"))
     }
 
-    /// As [`Sorter::finish`]; `None` as soon as `goes_on` returns false during a merge of runs.
+    /// Returns the entries in key order. Stops and returns `None` as soon as `goes_on` returns false during a merge of
+    /// runs.
     pub fn finish_while(mut self, goes_on: &dyn Fn() -> bool) -> Result<Option<Sorted>, SpillError> {
         if self.runs.is_empty() {
             self.sort();
@@ -150,8 +152,9 @@ impl Sorter {
     }
 }
 
-/// Sorts entries whose keys share `depth` bytes, by the heads at that depth and then each group of equal heads by the next ones.
-/// Comparisons so stay within `places`: one that reads a key is a miss of the processor's cache.
+/// Sorts entries whose keys share their first `depth` bytes. It sorts by the abbreviated keys (heads) at that depth,
+/// and then sorts each group of ties by the following bytes. Comparisons thus read only `places`, whereas reading a key
+/// would miss the CPU cache.
 fn sort_from(depth: usize, places: &mut [Place], bytes: &[u8]) {
     // What came first lies first.
     places.sort_unstable_by_key(|place| (place.head, place.start));
@@ -199,7 +202,7 @@ fn value<'a>(bytes: &'a [u8], place: &Place) -> &'a [u8] {
     &bytes[start..start + place.value_len as usize]
 }
 
-/// Entries by key.
+/// The output of a sorter: its entries in key order.
 #[derive(Debug)]
 pub struct Sorted(Inner);
 

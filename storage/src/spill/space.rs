@@ -29,25 +29,24 @@ pub struct SpillSpace {
 #[derive(Debug, Default)]
 struct Counts {
     used_bytes: AtomicU64,
-    /// Since the last [`SpillSpace::take_written`].
+    /// The number of files created since the last [`SpillSpace::take_written`].
     files: AtomicU64,
     written_bytes: AtomicU64,
 }
 
 impl SpillSpace {
-    /// Files in `directory`, of `limit_bytes` together.
+    /// Creates a space for files in `directory`, with a total size of at most `limit_bytes`.
     pub fn new(directory: impl Into<PathBuf>, limit_bytes: u64) -> Arc<Self> {
         Self::bounded(directory.into(), Bound::Bytes(limit_bytes))
     }
 
-    /// Files in `directory`, limited by its disk only.
+    /// Creates a space for files in `directory`, limited only by the size of the disk.
     pub fn unlimited(directory: impl Into<PathBuf>) -> Arc<Self> {
         Self::new(directory, u64::MAX)
     }
 
-    /// Files in `directory` that together hold no more than stays free on its disk.
-    ///
-    /// A space alone so takes half of the free room. Of several that grow, the largest is refused first.
+    /// Creates a space for files in `directory`, whose total size may not exceed the remaining free disk space. A
+    /// single such space can thus use half of the free space. If several grow, the largest reaches its limit first.
     pub fn sharing(directory: impl Into<PathBuf>, free_bytes: FreeBytes) -> Arc<Self> {
         Self::bounded(directory.into(), Bound::Share(free_bytes))
     }
@@ -56,14 +55,15 @@ impl SpillSpace {
         Arc::new(Self { directory: directory.into(), bound, counts: Arc::default() })
     }
 
-    /// The same space with `limit_bytes` in place of its bound. The files of both count against either.
+    /// Returns a handle to the same space with the limit `limit_bytes`. Files created through either handle count
+    /// against both limits.
     pub fn with_limit(&self, limit_bytes: u64) -> Arc<Self> {
         let directory = Arc::clone(&self.directory);
         let counts = Arc::clone(&self.counts);
         Arc::new(Self { directory, bound: Bound::Bytes(limit_bytes), counts })
     }
 
-    /// Bytes that its files hold now.
+    /// Returns the current total size of the space's files.
     pub fn used_bytes(&self) -> u64 {
         self.counts.used_bytes.load(Ordering::Relaxed)
     }

@@ -53,7 +53,7 @@ struct Shared {
 
 /// A running server; ends when dropped.
 pub struct S3Server {
-    /// Where it listens.
+    /// The node's listen address.
     pub address: SocketAddr,
     shared: Arc<Shared>,
     accepting: JoinHandle<()>,

@@ -11,13 +11,15 @@ use datafusion_functions_aggregate_common::min_max::{max_batch, min_batch};
 use datafusion_physical_expr::expressions::{BinaryExpr, Column, Literal};
 use datafusion_physical_expr_common::physical_expr::PhysicalExpr;
 
-/// Their places in the arrays that [`bounds`] makes.
+/// The position of the minimum in an array that [`bounds`] returns. `GREATEST` is the position of the maximum.
 const LEAST: usize = 0;
 const GREATEST: usize = 1;
-/// Longer texts are no bounds, because bounds are never evicted.
+/// The maximum length of a text that is kept as a segment's minimum or maximum. These bounds are never evicted from
+/// memory.
 const LONGEST_BOUND_BYTES: usize = 1024;
 
-/// The least and the greatest value; NULL when there are no others. Empty where they are not known.
+/// Returns an array with the minimum and the maximum of `values`. Both are NULL if all values are NULL. The array is
+/// empty if the bounds are unknown.
 pub(crate) fn bounds(values: &ArrayRef) -> Result<ArrayRef> {
     let unknown = || new_empty_array(values.data_type());
     if *values.data_type() == DataType::BinaryView && values.null_count() < values.len() {
@@ -37,7 +39,7 @@ pub(crate) fn are_of_nulls(bounds: &ArrayRef) -> bool {
 pub(crate) struct Test {
     column: usize,
     bound: usize,
-    /// Over the column's bounds alone.
+    /// The condition, which reads only the column's bounds.
     passes: Arc<dyn PhysicalExpr>,
 }
 

@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::columns::values::arrow_type;
 
-/// See the module. A column sorts right before its paths.
+/// A column of a columnar copy: a column of the table, or a path into one of its `jsonb` columns. A column sorts right
+/// before its paths.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct ColumnId {
     /// Position in the table.
@@ -37,7 +38,7 @@ impl From<DataType> for ColumnType {
 }
 
 impl ColumnId {
-    /// None if the table has no such column, or its type is a pseudo-type.
+    /// Returns the column's type in a table, or `None` if the table has no such column or the type is a pseudo-type.
     pub(crate) fn type_in(&self, table: &Table) -> Option<ColumnType> {
         let column = table.columns.get(self.position).filter(|column| !column.dropped)?;
         let data_type = column.data_type.beneath();

@@ -11,14 +11,15 @@ use arrow::array::{Array, ArrayRef, BinaryViewArray, Decimal128Array, NullBuffer
 use arrow::buffer::{BooleanBuffer, Buffer};
 use arrow::datatypes::DataType as Form;
 
-/// Bytes that lie within a view.
+/// The maximum number of bytes that an Arrow view stores inline.
 const INLINE_BYTES: u32 = 12;
-/// Greater first bytes mark long scales, NaN and the infinities.
+/// The largest scale that the first byte holds directly. Greater values of that byte mark long scales, NaN and the
+/// infinities.
 const MAX_SHORT_SCALE: u8 = 250;
-/// A buffer of longer values ends once it has this size.
+/// The size at which a buffer for non-inline values is closed.
 const BUFFER_BYTES: usize = 1 << 20;
 
-/// The mantissa and the scale of a finite number that lies within its view.
+/// Returns the mantissa and the scale of a finite number that is stored inline in its Arrow view.
 #[inline]
 pub(crate) fn short_number(view: u128) -> Option<(i128, u8)> {
     let length = view as u32;
@@ -31,7 +32,7 @@ pub(crate) fn short_number(view: u128) -> Option<(i128, u8)> {
     Some((((view >> 40) as i128) << spare_bits >> spare_bits, scale))
 }
 
-/// The view of a number, if it lies within one.
+/// Returns the Arrow view of a number, if the number fits inline.
 #[inline]
 fn short_view(mantissa: i128, scale: u16) -> Option<u128> {
     let sign_bits = (mantissa ^ (mantissa >> 127)).leading_zeros();
@@ -68,7 +69,7 @@ fn mantissa_in(precision: u8, scale: i8) -> impl Fn(u128) -> Option<i128> {
     }
 }
 
-/// The rows whose numbers decimals of this precision and scale hold. The answer for NULL is arbitrary.
+/// Returns the rows whose numbers fit a decimal type of this precision and scale. The result for NULL is arbitrary.
 pub(crate) fn are_decimals(numbers: &BinaryViewArray, precision: u8, scale: i8) -> BooleanBuffer {
     let views = numbers.views();
     let mantissa = mantissa_in(precision, scale);
@@ -87,7 +88,7 @@ pub(crate) fn decimals_or_zeros(numbers: &BinaryViewArray, precision: u8, scale:
 pub(crate) struct ViewBuilder {
     views: Vec<u128>,
     nulls: NullBufferBuilder,
-    /// The longer values.
+    /// The buffers for values that are too long to be inline.
     buffers: Vec<Buffer>,
     filling: Vec<u8>,
 }
@@ -99,7 +100,7 @@ impl ViewBuilder {
         ViewBuilder { views, nulls, buffers: Vec::new(), filling: Vec::new() }
     }
 
-    /// `view`: a length of at most 12, these bytes, and zeros.
+    /// Appends an inline value. `view` consists of a length of at most 12, that many bytes, and zero padding.
     #[inline]
     pub(crate) fn push_view(&mut self, view: u128) {
         self.views.push(view);

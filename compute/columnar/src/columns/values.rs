@@ -33,17 +33,21 @@ use datafusion_common::ScalarValue;
 
 use crate::columns::numeric_bytes::{ViewBuilder, number_at};
 
-/// Values with the bytes that they have in a row. Types whose bytes need a catalog to be read carry their type along.
+/// The Arrow type for values in their row encoding. Values that would need a catalog to be decoded are tagged with
+/// their type.
 pub(crate) const BYTES: DataType = DataType::BinaryView;
 const UUID: DataType = DataType::Decimal128(38, 0);
 
-/// 2000-01-01, from which Postgres counts, in days and microseconds from 1970-01-01, from which Arrow does.
+/// The number of days from Arrow's epoch, 1970-01-01, to PostgreSQL's epoch, 2000-01-01. `EPOCH_US` is the same span in
+/// microseconds.
 const EPOCH_DAYS: i32 = 10_957;
 const EPOCH_US: i64 = 946_684_800_000_000;
-/// Arrow's calendar holds the days within so many from 1970, some 250,000 years. It gives NULL soon after.
+/// The number of days from 1970 that Arrow's calendar supports, about 250,000 years. Arrow returns NULL not far beyond
+/// it.
 const MAX_DAYS: u32 = 91_000_000;
 const MAX_US: u64 = MAX_DAYS as u64 * 86_400_000_000;
-/// Most digits of a column of decimals: products and sums of them fit in 128 bits, or are found not to.
+/// The maximum precision of a decimal column. Products and sums of such values either fit in 128 bits, or the overflow
+/// is detected.
 pub(crate) const MAX_PRECISION: u8 = 18;
 
 /// The type of an array that usually holds values of a type; none for pseudo-types. [`BYTES`] holds them in any case.
@@ -87,7 +91,7 @@ pub(crate) fn odd_times(array: &dyn Array) -> BooleanBuffer {
     }
 }
 
-/// Whether an array has any [`odd_times`].
+/// Returns whether an array has a date or timestamp that is infinite or beyond Arrow's calendar.
 pub(crate) fn has_odd_times(array: &dyn Array) -> bool {
     array.data_type().is_temporal() && odd_times(array).count_set_bits() > 0
 }
@@ -101,7 +105,7 @@ pub(crate) fn is_odd_time(value: &Datum) -> bool {
     }
 }
 
-/// A value that has no place in an array of this type: NaN among decimals, say.
+/// The error for a value that an array's type cannot represent, such as NaN among decimals.
 #[derive(Debug)]
 pub(crate) struct Unrepresentable;
 
@@ -117,12 +121,12 @@ pub(crate) enum Builder {
     Text(StringViewBuilder),
     Date(Date32Builder),
     Time(TimestampMicrosecondBuilder),
-    /// With a buffer for the value that is being encoded.
+    /// A builder for values in their row encoding, with a buffer for the value that is being encoded.
     Bytes(BinaryViewBuilder, Vec<u8>),
 }
 
 impl Builder {
-    /// Panics for a type that [`arrow_type`] does not give.
+    /// Creates a builder for an Arrow type. Panics for a type that [`arrow_type`] does not return.
     pub(crate) fn new(of: &DataType) -> Builder {
         match of {
             DataType::Boolean => Builder::Bool(BooleanBuilder::new()),
@@ -204,7 +208,8 @@ fn date(days: i32) -> i32 {
     if days == i32::MIN { days } else { days.saturating_add(EPOCH_DAYS) }
 }
 
-/// None for the last 30 years of the type.
+/// Converts a timestamp from PostgreSQL's epoch to Arrow's. Returns `None` for the last 30 years of the type's range,
+/// which would overflow.
 fn time(us: i64) -> Option<i64> {
     match us {
         i64::MIN | i64::MAX => Some(us),
@@ -212,7 +217,7 @@ fn time(us: i64) -> Option<i64> {
     }
 }
 
-/// Flipping the highest bit keeps the order among signed numbers.
+/// Converts the position of an enum label to a signed number. Flipping the highest bit preserves the order.
 fn label(position: u64) -> i64 {
     position as i64 ^ i64::MIN
 }
@@ -246,7 +251,7 @@ fn decode(mut bytes: &[u8], to: alluvium_types::DataType) -> Option<Datum> {
     }
 }
 
-/// The same values of a type in an array of another type.
+/// Converts values of the SQL type `of` to an array of the Arrow type `to`.
 pub(crate) fn convert(
     array: &ArrayRef,
     of: alluvium_types::DataType,
@@ -333,7 +338,7 @@ pub(crate) fn null(of: alluvium_types::DataType) -> Option<ScalarValue> {
     ScalarValue::try_from(&of).ok()
 }
 
-/// The value in a row of an array, as one of Postgres' type.
+/// Returns the value in a row of an array, as a datum of the SQL type `to`.
 pub(crate) fn datum(array: &dyn Array, row: usize, to: alluvium_types::DataType) -> Option<Datum> {
     if array.is_null(row) {
         return Some(Datum::Null);

@@ -19,7 +19,7 @@ use crate::copies::segment::{Range, VisibleTable};
 pub(crate) struct Version {
     pub(crate) copy: Arc<TableCopy>,
     pub(crate) at: Lsn,
-    /// The table's leaves at the snapshot, where they were needed to get there.
+    /// The table's leaf pages at the snapshot, if they were needed to derive this version.
     pub(crate) leaves: Option<Arc<Vec<Leaf>>>,
 }
 

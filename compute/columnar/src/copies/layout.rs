@@ -10,33 +10,34 @@ use crate::copies::cache::ColumnCache;
 
 /// Which columns a copy has, and where they are kept. Copies that derive from one reading of a table share it.
 pub(crate) struct Layout {
-    /// Ascending.
+    /// The columns in ascending order.
     pub(crate) columns: Vec<ColumnId>,
     pub(crate) types: Vec<ColumnType>,
     pub(crate) cache: Arc<ColumnCache>,
 }
 
 impl Layout {
-    /// An error if a column has been dropped, or its type has no columnar form.
+    /// Creates the layout for some columns of a table. Fails if a column has been dropped, or its type has no columnar
+    /// form.
     pub(crate) fn new(table: &Table, columns: Vec<ColumnId>, cache: &Arc<ColumnCache>) -> Result<Layout> {
         let types: Option<Vec<ColumnType>> = columns.iter().map(|column| column.type_in(table)).collect();
         let types = types.ok_or_else(|| refused("a column's type has no columnar representation"))?;
         Ok(Layout { columns, types, cache: cache.clone() })
     }
 
-    /// The place of a column among its own. Panics if it has no such column.
+    /// Returns the position of a column in the layout. Panics if the layout has no such column.
     pub(crate) fn place(&self, column: &ColumnId) -> usize {
         self.columns.binary_search(column).expect("the copy was chosen for this column")
     }
 
-    /// Whether it has these columns, and all of its columns have the types that the table has.
+    /// Returns whether the layout has these columns, and all of its columns have the same types as in the table.
     pub(crate) fn has(&self, table: &Table, columns: &[ColumnId]) -> bool {
         columns.iter().all(|column| self.columns.contains(column))
             && self.columns.iter().zip(&self.types).all(|(column, of)| column.type_in(table).as_ref() == Some(of))
     }
 }
 
-/// An error that keeps a statement with the row engine.
+/// Returns an error that makes a statement fall back to the row engine.
 pub(crate) fn refused(reason: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, reason)
 }

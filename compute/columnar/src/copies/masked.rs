@@ -13,11 +13,11 @@ use crate::columns::values::compacted;
 use crate::copies::layout::Layout;
 use crate::copies::segment::{Range, SEGMENT_BYTES, SEGMENT_ROWS, Segment};
 
-/// See the module. Cheap to clone.
+/// A segment with a mask of the rows that are still current. It is cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Masked {
     pub(crate) segment: Arc<Segment>,
-    /// The rows that count; none: all.
+    /// The mask of the live rows, or `None` if all rows are live.
     pub(crate) live: Option<BooleanBuffer>,
     pub(crate) live_rows: usize,
 }

@@ -18,7 +18,8 @@ use crate::columns::packed::Column;
 use crate::copies::cache::{CachedColumn, ColumnCache};
 use crate::copies::layout::{Layout, refused};
 
-/// Most rows of a segment. Tests would have to make long tables for several.
+/// The maximum number of rows in a segment. It is lower in tests, which would otherwise need large tables to get
+/// several segments.
 pub(crate) const SEGMENT_ROWS: usize = if cfg!(test) { 4_096 } else { 65_536 };
 /// A segment ends early when its keys and values of varying length reach this size, because it is built in memory.
 pub(crate) const SEGMENT_BYTES: usize = 16 << 20;
@@ -26,18 +27,18 @@ pub(crate) const SEGMENT_BYTES: usize = 16 << 20;
 /// Ends of a range of keys.
 pub(crate) type Range = (Bound<Bytes>, Bound<Bytes>);
 
-/// See the module. It is never empty and never changes.
+/// Rows of a table in key order, stored by column. A segment is immutable and never empty.
 pub(crate) struct Segment {
     pub(crate) rows: usize,
     pub(crate) first_key: Bytes,
     pub(crate) last_key: Bytes,
-    /// Scans do not read the keys, so they are the first to be evicted.
+    /// The keys of the rows. Scans do not read them, so they are the first to be evicted.
     keys: Arc<CachedColumn>,
-    /// In the order of the copy's columns.
+    /// The columns, in the order of the copy's layout.
     pub(crate) columns: Vec<Arc<CachedColumn>>,
-    /// The [bounds] of each column. They have the type of its array in this segment.
+    /// The minimum and maximum of each column. They have the Arrow type that the column has in this segment.
     pub(crate) bounds: Vec<ArrayRef>,
-    /// Its size when all of it is in memory.
+    /// The size of the segment when all of it is in memory.
     pub(crate) bytes: usize,
 }
 
@@ -85,12 +86,13 @@ impl Segment {
         }
     }
 
-    /// Memory that it takes now.
+    /// Returns the memory that the segment currently takes.
     pub(crate) fn resident_bytes(&self) -> usize {
         self.columns.iter().chain([&self.keys]).map(|column| column.resident_bytes()).sum()
     }
 
-    /// The rows whose keys are in `ranges`, which ascend and do not overlap. No answer is empty.
+    /// Returns the ranges of rows whose keys are in `ranges`, which must be ascending and disjoint. No returned range
+    /// is empty.
     pub(crate) fn rows_within(&self, ranges: &[Range]) -> Result<Vec<std::ops::Range<usize>>> {
         let ranges = &ranges[ranges.partition_point(|range| is_above(&self.first_key, range))..];
         let ranges = &ranges[..ranges.partition_point(|range| !is_below(&self.last_key, range))];
@@ -175,12 +177,12 @@ pub(crate) struct SegmentWriter<'t> {
 struct Filling {
     keys: BinaryBuilder,
     builders: Vec<ColumnBuilder>,
-    /// Of keys and values of varying length.
+    /// The size of the keys and of the variable-length values.
     bytes: usize,
 }
 
 impl<'t> SegmentWriter<'t> {
-    /// Reads at the snapshot of `transaction`. The segments may take `room_bytes` together.
+    /// Creates a writer that reads at the snapshot of `statement`. The segments may take `room_bytes` in total.
     pub(crate) fn new(source: VisibleTable<'t>, layout: &'t Layout, room_bytes: usize) -> SegmentWriter<'t> {
         let VisibleTable { statement, table } = source;
         let codec = RowCodec::new(table);

@@ -8,10 +8,11 @@ use metrics::counter;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
 
-/// A query that runs longer stops counting, so that long queries cannot block short ones for good.
+/// The time after which a running query no longer counts against the concurrency limit, so that long queries cannot
+/// block short ones indefinitely.
 const LONGEST_TURN: Duration = Duration::from_secs(2);
 
-/// See the module.
+/// Admission control for columnar queries. A few run at a time, in order of arrival.
 pub(crate) struct Admission(Arc<Semaphore>);
 
 /// The right to run. Dropping it admits the next query.

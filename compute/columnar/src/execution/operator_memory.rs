@@ -11,7 +11,8 @@ use alluvium_executor::OperatorMemory;
 use datafusion_common::{DataFusionError, Result};
 use datafusion_execution::memory_pool::{MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation};
 
-/// See the module.
+/// DataFusion's memory pool for one subplan of a query. It draws on the server's limit for hash tables, which both
+/// engines share.
 #[derive(Debug)]
 pub(crate) struct PartMemoryPool {
     server: Arc<OperatorMemory>,

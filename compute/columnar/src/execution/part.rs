@@ -44,12 +44,13 @@ use crate::operators::window;
 use crate::translate::{Source, Translator};
 use crate::{Columnar, Limits, Refusal};
 
-/// Batches that are ready and not fetched yet.
+/// The maximum number of batches that are buffered until they are fetched.
 const READY_BATCHES: usize = 2;
 
 /// The threads that run operators.
 pub(crate) struct Workers {
-    /// Dropped in the background: the engine may be dropped on a runtime's thread.
+    /// The runtime of the threads. It is shut down in the background, because the engine may be dropped on a runtime's
+    /// thread.
     runtime: Option<Runtime>,
     pub(crate) pool: Pool,
     /// The template of each part's environment, which has a memory pool and a disk manager of its own.
@@ -57,7 +58,7 @@ pub(crate) struct Workers {
     /// Bounds what the operators of all queries take together.
     memory: Arc<OperatorMemory>,
     admission: Admission,
-    /// Local disk that the result of one part may take.
+    /// The local disk space that the result of one subplan may take.
     disk_bytes: usize,
     pub(crate) partitions: usize,
     /// Computes that may run a fragment of a query.
@@ -127,7 +128,8 @@ impl Drop for Workers {
     }
 }
 
-/// An error in computing values, without its message. That may quote a row which the role must not see, and EXPLAIN would show it.
+/// Returns an evaluation error with a generic message. The original message may quote a row that the role must not see,
+/// and EXPLAIN would show it.
 pub(crate) fn withheld(state: SqlState) -> SqlError {
     SqlError::new(state, "the columnar engine could not compute a value")
 }
@@ -156,7 +158,7 @@ fn internal() -> SqlError {
     SqlError::internal("internal error in the columnar engine")
 }
 
-/// Turns a panic into an error. A part only reads, so that the statement can go on without it.
+/// Turns a panic into an error. A columnar subplan only reads, so the statement can continue without it.
 fn catching<T>(work: impl FnOnce() -> Result<T>) -> Result<T> {
     std::panic::catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|_| {
         tracing::error!("the columnar engine panicked; falling back to the row engine");
@@ -164,11 +166,11 @@ fn catching<T>(work: impl FnOnce() -> Result<T>) -> Result<T> {
     })
 }
 
-/// See the module.
+/// A subplan that the columnar engine runs, at the snapshot of each execution.
 #[derive(Clone)]
 pub(crate) struct ColumnarPart {
     plan: Arc<Plan>,
-    /// The tables that it reads, with the columns.
+    /// The tables that the subplan reads, with their columns.
     reads: Vec<(Arc<Table>, Vec<ColumnId>)>,
     cost_by_rows: f64,
     engine: Columnar,
@@ -179,9 +181,9 @@ pub(crate) struct ColumnarPart {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Attempt {
     First,
-    /// Without other computes.
+    /// The subplan runs without other computes.
     Alone,
-    /// Alone, on one thread, and with operators that can spill.
+    /// The subplan runs without other computes, on one thread, and with operators that can spill.
     Frugal,
 }
 
@@ -195,7 +197,8 @@ impl fmt::Debug for ColumnarPart {
 }
 
 impl ColumnarPart {
-    /// Finds out whether everything in the plan means the same here, by translating it over empty tables.
+    /// Creates a columnar subplan if everything in the plan has the same semantics in both engines. This is tested by
+    /// translating the plan over empty tables.
     pub(crate) fn new(plan: Arc<Plan>, engine: Columnar) -> Result<ColumnarPart, Refusal> {
         let mut translator = Translator::new(Source::Nothing, engine.workers.partitions);
         catching(|| translator.whole(&plan)).map_err(|error| error.fields().message.clone())?;
@@ -297,7 +300,7 @@ impl PlannedPart for ColumnarPart {
     }
 }
 
-/// Operators at work.
+/// The output batches of running operators.
 pub(crate) struct Batches {
     workers: Arc<Workers>,
     interrupt: Arc<Interrupt>,
@@ -346,7 +349,7 @@ impl Batches {
         }
     }
 
-    /// The next one; none at the end.
+    /// Returns the next batch, or `None` at the end.
     pub(crate) fn next(&mut self) -> Result<Option<RecordBatch>> {
         let next = self.workers.pool.wait(&self.interrupt, self.batches.recv())?;
         next.transpose().map_err(failed)

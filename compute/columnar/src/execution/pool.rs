@@ -17,7 +17,7 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::JoinHandle;
 use tokio::task::coop::unconstrained;
 
-/// How often a query that waits for its next rows looks whether it is to end.
+/// The interval at which a query that waits for its next rows checks for an interrupt.
 pub(crate) const INTERRUPT_POLL: Duration = Duration::from_millis(20);
 
 tokio::task_local! {
@@ -25,7 +25,8 @@ tokio::task_local! {
     static SUPERVISOR: Supervisor;
 }
 
-/// See the module. All of its threads have low priority and the stack of a statement.
+/// The threads of the columnar engine. All of them have low priority and as much stack as a statement needs. Work
+/// reaches them only together with a supervisor.
 #[derive(Clone)]
 pub(crate) struct Pool(Handle);
 

@@ -33,7 +33,8 @@ pub(crate) struct ResultLimits<'d> {
 }
 
 impl<'d> ResultLimits<'d> {
-    /// `is_limited`: see [`alluvium_planner::plan::PartOptions`].
+    /// Returns the limits for one result. With `is_limited`, the consumer may stop early, so the result gets less
+    /// memory and no disk.
     pub(crate) fn new(space: &'d Arc<SpillSpace>, disk_bytes: usize, is_limited: bool) -> Self {
         match is_limited {
             true => ResultLimits { space, memory_bytes: MEMORY_BYTES / 32, disk_bytes: 0 },
@@ -42,13 +43,13 @@ impl<'d> ResultLimits<'d> {
     }
 }
 
-/// See the module.
+/// The complete result of a columnar subplan. It is kept in memory, and beyond a limit in a temporary file.
 pub(crate) struct PartResult {
     outputs: Vec<(usize, DataType)>,
-    /// The batches in memory, and the next row of the first one.
+    /// The batches in memory. `next_row` is the position in the first of them.
     batches: VecDeque<RecordBatch>,
     next_row: usize,
-    /// The batches after them.
+    /// The batches in the temporary file, which follow those in memory.
     spilled: Option<StreamReader<Reader>>,
     pub(crate) spilled_bytes: usize,
 }
@@ -74,7 +75,8 @@ fn always_converts(batch: &RecordBatch, output: (usize, DataType)) -> bool {
 }
 
 impl PartResult {
-    /// Takes all batches of `next`. `outputs`: the place in them and the type of each value of a row.
+    /// Collects all batches that `next` returns. `outputs` gives the batch column and the SQL type of each value of a
+    /// result row.
     pub(crate) fn collect(
         mut next: impl FnMut() -> Result<Option<RecordBatch>>,
         outputs: Vec<(usize, DataType)>,

@@ -42,7 +42,7 @@ impl TempFileFactory for Factory {
 #[derive(Clone)]
 pub(crate) struct SpillStream {
     file: Arc<BlockFile>,
-    /// The blocks in their order, and their bytes together.
+    /// The blocks in order, and their total size in bytes.
     written: Arc<Mutex<(Vec<BlockPlace>, u64)>>,
 }
 

@@ -28,7 +28,8 @@ pub(crate) fn poll() -> Result<()> {
     supervision::poll().map_err(external)
 }
 
-/// [`poll`], and a reservation for copying each value of the arrays into a buffer that doubles. The first 16 MiB need no reservation.
+/// Calls [`poll`], and reserves memory for copying each value of the arrays into a buffer that grows by doubling. The
+/// first 16 MiB need no reservation.
 pub(crate) fn reserve_copy(arrays: &[ArrayRef]) -> Result<Reserved> {
     poll()?;
     let own_bytes = |array: &ArrayRef| array.len() * array.data_type().primitive_width().unwrap_or(size_of::<u128>());
@@ -58,8 +59,8 @@ fn elements<O: OffsetSizeTrait>(lists: &GenericListArray<O>) -> ArrayRef {
     lists.values().slice(start, end - start)
 }
 
-/// A computed key of groups, whose values are copied so that they count. An aggregate copies all of its keys in one step, and any
-/// number of them may point to the same values.
+/// Wraps a computed grouping key so that its values are copied and count against the memory limit. An aggregate copies
+/// all of its keys in one step, and any number of them may point to the same values.
 pub(crate) fn counted_key(key: Physical, of: DataType) -> Physical {
     Function::total("counted", vec![key], of, |arrays| match viewed_bytes(&arrays[0]) {
         ..SMALL_KEY_BYTES => Ok(arrays[0].clone()),

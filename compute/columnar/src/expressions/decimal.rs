@@ -12,20 +12,21 @@ use datafusion_expr::{ColumnarValue, Operator};
 use datafusion_physical_expr::expressions::{BinaryExpr, Column};
 use datafusion_physical_expr_common::physical_expr::PhysicalExpr;
 
-/// See the module. `checked` says what is computed.
+/// A fast path for `+`, `-` and `*` of decimals that fit in 64 bits, whose results need no overflow check. `checked` is
+/// the operation that is computed.
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(crate) struct DecimalArithmetic {
     checked: BinaryExpr,
 }
 
-/// Numbers of one side, with their fractional digits.
+/// The numbers of one operand, with their scale.
 enum Side {
     Many(ArrayRef, i8),
     One(i64, i8),
 }
 
 impl Side {
-    /// None if a number does not fit in 64 bits.
+    /// Converts an operand, or returns `None` if a number does not fit in 64 bits.
     fn new(value: ColumnarValue) -> Option<Side> {
         match value {
             ColumnarValue::Scalar(ScalarValue::Decimal128(Some(value), _, scale)) => {
@@ -75,7 +76,8 @@ impl DecimalArithmetic {
         Ok([self.checked.left().evaluate(batch)?, self.checked.right().evaluate(batch)?])
     }
 
-    /// Takes the computed operands: evaluating them again would double the work at each level of an expression.
+    /// Computes the operation with overflow checks. It takes the evaluated operands, because evaluating them again
+    /// would double the work at each level of an expression.
     fn slowly(&self, [left, right]: [ColumnarValue; 2], rows: usize) -> Result<ColumnarValue> {
         let both = RecordBatch::try_from_iter([("left", left.into_array(rows)?), ("right", right.into_array(rows)?)])?;
         let left = Arc::new(Column::new("left", 0));

@@ -11,9 +11,9 @@ use datafusion_physical_plan::aggregates::group_values::{GroupValues, new_group_
 use datafusion_physical_plan::aggregates::order::GroupClustering;
 use parking_lot::Mutex;
 
-/// Smaller batches are computed as they are.
+/// The minimum batch size for memoization. Smaller batches are computed directly.
 const LEAST_ROWS: usize = 64;
-/// A table is dropped beyond so many entries or bytes.
+/// The number of entries beyond which a memo table is discarded. `MAX_BYTES` limits its size likewise.
 const MAX_ENTRIES: usize = 1 << 15;
 const MAX_BYTES: usize = 4 << 20;
 
@@ -21,7 +21,7 @@ const MAX_BYTES: usize = 4 << 20;
 struct Table {
     arguments: Box<dyn GroupValues>,
     results: Option<ArrayRef>,
-    /// Rows that it has answered.
+    /// The number of rows that the table has served.
     rows: usize,
 }
 
@@ -29,12 +29,13 @@ struct Table {
 #[derive(Default)]
 pub(crate) struct Memo {
     idle: Mutex<Vec<Table>>,
-    /// A table has filled up with few repetitions.
+    /// Whether memoization is disabled, because a table has filled up with few repeated arguments.
     is_futile: AtomicBool,
 }
 
 impl Memo {
-    /// `compute(arguments)`, which it calls only with rows that it has not seen.
+    /// Returns the result of `compute` for each row of `arguments`. `compute` is called only for rows that have not
+    /// been seen before.
     pub(crate) fn results(
         &self,
         arguments: &[ArrayRef],

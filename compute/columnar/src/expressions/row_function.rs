@@ -23,11 +23,11 @@ use crate::expressions::memo::Memo;
 /// The most memory of the results of one batch. Beyond it the part falls back to the row engine, which holds one value at a time.
 const MAX_BATCH_BYTES: usize = 64 << 20;
 
-/// See the module.
+/// An expression over columns that only the row engine supports, and that it therefore computes row by row.
 #[derive(Clone)]
 pub(crate) struct RowFunction {
     program: Arc<RowExpr>,
-    /// The program's row, and the type of each of its values.
+    /// The expressions that form the program's input row. `types` holds the type of each value.
     arguments: Vec<Physical>,
     types: Arc<[alluvium_types::DataType]>,
     result: DataType,

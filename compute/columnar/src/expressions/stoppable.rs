@@ -24,7 +24,7 @@ pub(crate) fn stoppable(condition: Physical) -> Physical {
     Arc::new(Stoppable { inner: condition, is_key: false })
 }
 
-/// The same for a key of a hash join, if its values can be long.
+/// Wraps a hash join key so that it polls for interrupts before each evaluation, if its values can be long.
 pub(crate) fn stoppable_key(key: Physical, of: &DataType) -> Physical {
     match of {
         DataType::Utf8View | DataType::BinaryView => Arc::new(Stoppable { inner: key, is_key: true }),
@@ -38,7 +38,8 @@ fn has_out_of_line_value(keys: &ArrayRef) -> bool {
     views.iter().any(|view| *view as u32 > MAX_KEY_BYTES)
 }
 
-/// See the module.
+/// A join condition or key that fails once its query has ended. DataFusion's own expressions do not poll for
+/// interrupts.
 #[derive(Debug)]
 struct Stoppable {
     inner: Arc<dyn PhysicalExpr>,

@@ -13,9 +13,9 @@ use crate::execution::pool::Pool;
 /// The directory of the server's own store that COPY writes and reads.
 pub(crate) const DIRECTORY: &str = "exports";
 
-/// An object under way. It exists only once it is finished.
+/// An object that is being uploaded. It exists in the store only once it is finished.
 pub(crate) struct ExportedObject {
-    /// None once it is finished.
+    /// The upload, or `None` once it is finished.
     upload: Option<Upload>,
     pool: Pool,
     interrupt: Arc<Interrupt>,
@@ -36,7 +36,8 @@ impl ExportedObject {
     }
 }
 
-/// 58030. The store's own message names its directory or address, so it goes to the log only.
+/// Returns the error 58030. The store's own message names its directory or address, so that message goes only to the
+/// server log.
 pub(crate) fn store_failed(message: &str, error: &ObjectError) -> SqlError {
     tracing::warn!(%error, "COPY {message}");
     SqlError::new(SqlState::IO_ERROR, message).with_hint("The server's log has the reason.")

@@ -28,17 +28,17 @@ use parquet::file::properties::WriterProperties;
 
 use crate::columns::values::{Builder, Unrepresentable, arrow_type, is_odd_time};
 
-/// As many as DuckDB reads at a time in one thread.
+/// The number of rows in a row group. DuckDB reads this many at a time in one thread.
 const GROUP_ROWS: usize = 122_880;
 const GROUP_BYTES: usize = 64 << 20;
 /// Rows that are encoded together.
 const BATCH_ROWS: usize = 4096;
-/// Most digits of a decimal.
+/// The maximum precision of a decimal column.
 const MAX_PRECISION: i32 = 38;
-/// The key under which the file says as of which LSN its rows are.
+/// The metadata key under which the file records the snapshot LSN of its rows.
 const LSN_KEY: &str = "alluvium.lsn";
 
-/// See the module.
+/// A writer that encodes rows as a Parquet file, for `COPY … TO` with `FORMAT parquet`.
 pub(crate) struct File {
     names: Vec<String>,
     types: Vec<alluvium_types::DataType>,
@@ -180,7 +180,7 @@ impl Column {
         }
     }
 
-    /// An error without a text is about the value.
+    /// Appends a value. `Err(None)` means that the column cannot represent the value.
     fn push(
         &mut self,
         value: &Datum,

@@ -15,14 +15,15 @@ use tokio::time::timeout;
 use super::{Divided, Peer, Request, Snapshot, divisible, ranges};
 use crate::translate::{Source, Translator, has_one_value};
 
-/// A compute gets so many segments at least, a million rows: with less to do, it is done before the others have begun.
+/// The minimum number of segments for each compute, about a million rows. With less work, one compute would finish
+/// before the others have begun.
 const LEAST_SEGMENTS: usize = 16;
-/// A compute that has not begun by then is done without.
+/// The time within which another compute must start its fragment. Otherwise the query runs without that compute.
 const BEGINS_WITHIN: Duration = Duration::from_secs(2);
 
 impl Translator<'_> {
-    /// Divides the rows below an aggregate, if there are many and other computes that take some. `wanted`: the columns of the aggregate that
-    /// are read.
+    /// Distributes the input rows of an aggregate, if there are many rows and other computes accept some. `wanted`
+    /// holds the columns of the aggregate that are read.
     pub(crate) fn divide(&mut self, aggregate: &Plan, wanted: &BTreeSet<usize>) -> Result<()> {
         let Source::Tables { tables, context, workers, .. } = &self.source else { return Ok(()) };
         let (Some(workers), Some((scan, table)), None) = (workers, divisible(aggregate), &self.divided) else {

@@ -33,16 +33,16 @@ use super::Snapshot;
 use crate::copies::layout::refused;
 use crate::copies::segment::Range;
 
-/// Computes of other versions are not understood.
+/// The program version in a request. Requests from computes of other versions are refused.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// Gives the value of an expression that is the same for all rows; none: it differs.
+/// A callback that returns the value of an expression if it is the same for all rows, and otherwise `None`.
 type Constant<'c> = &'c dyn Fn(&Expr) -> Result<Option<Datum>>;
 
 /// Gives the built-in functions of a name.
 type Lookup<F> = fn(&str) -> &'static [FunctionRef<F>];
 
-/// A request for any range of keys.
+/// An encoded fragment request, which can be completed with any range of keys.
 pub(crate) struct Request {
     head: Vec<u8>,
     body: Vec<u8>,
@@ -54,7 +54,7 @@ pub(crate) struct Asked {
     pub(crate) range: Range,
     /// Columns of the plan that are wanted.
     pub(crate) wanted: BTreeSet<usize>,
-    /// An aggregate.
+    /// The plan, whose top node is an aggregate.
     pub(crate) plan: Plan,
 }
 
@@ -124,7 +124,7 @@ fn damaged() -> SqlError {
     SqlError::new(SqlState::PROTOCOL_VIOLATION, "malformed request for a part of a distributed query")
 }
 
-/// Whether a cast from one to the other means the same in all sessions.
+/// Returns whether a cast between these types gives the same result in all sessions.
 fn is_plain_cast(from: DataType, to: DataType) -> bool {
     let kind = |of: DataType| match of.base {
         _ if of.array => None,
@@ -384,7 +384,7 @@ impl Writer<'_> {
     }
 }
 
-/// By their numbers here.
+/// The join kinds, indexed by their numbers in the wire format.
 const JOIN_KINDS: [JoinKind; 6] =
     [JoinKind::Inner, JoinKind::Left, JoinKind::Right, JoinKind::Full, JoinKind::Semi, JoinKind::Anti];
 
@@ -494,7 +494,8 @@ impl<'r> Reader<'r> {
         })
     }
 
-    /// A table that is as it was for the compute that asks, as far as the columns go that are read.
+    /// Reads a table reference and its columns. Fails unless the table and those columns are defined as on the
+    /// requesting compute.
     fn table(&mut self) -> Result<(Arc<Table>, Vec<usize>)> {
         let oid = u32::try_from(self.number()?).map_err(|_| damaged())?;
         let tree = self.number()?;

@@ -16,10 +16,11 @@ use parking_lot::Mutex;
 
 use super::{Fragment, decode_batch};
 
-/// See the module. Its partitions are those of `here`, then one for each other compute.
+/// The operator that adds the partial groups of other computes to those of this compute. Its partitions are those of
+/// `here`, followed by one for each other compute.
 pub(crate) struct GatherExec {
     here: Arc<dyn ExecutionPlan>,
-    /// Each is read once.
+    /// The result streams of the other computes. Each is read once.
     others: Arc<[Mutex<Option<Fragment>>]>,
     properties: Arc<PlanProperties>,
 }

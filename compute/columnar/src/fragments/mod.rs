@@ -38,7 +38,7 @@ pub(crate) use serve::serve;
 
 use crate::copies::segment::Range;
 
-/// The groups of a fragment, as they come; an error is for people.
+/// The stream of the groups that a fragment produces. An error is a human-readable message.
 pub type Fragment = BoxStream<'static, Result<Bytes, String>>;
 
 /// A compute that may run a fragment of a query.
@@ -46,30 +46,33 @@ pub trait Peer: Send + Sync {
     /// The display name.
     fn name(&self) -> &str;
 
-    /// Asks it. The answer is there once it has begun, or says why it does not.
+    /// Asks the compute to run a fragment. Resolves once the fragment has started, or with the reason why it was
+    /// refused.
     fn take(&self, request: Bytes) -> BoxFuture<'static, Result<Fragment, String>>;
 }
 
 /// The other computes of the branch.
 pub trait Peers: Send + Sync {
-    /// Those that are there now.
+    /// Returns the computes that are currently available.
     fn list(&self) -> BoxFuture<'_, Vec<Arc<dyn Peer>>>;
 }
 
 /// An aggregate whose rows are read by several computes.
 pub(crate) struct Divided {
-    /// By its address.
+    /// The aggregate's plan node, identified by its address.
     pub(crate) aggregate: *const Plan,
     /// The scan whose rows are divided, by its address.
     pub(crate) scan: *const Plan,
-    /// The keys that are read here.
+    /// The key ranges that this compute reads.
     pub(crate) ranges: Vec<Range>,
-    /// Where the other rows are read; none: the groups of the ranges are all that is asked for.
+    /// The fragments in which other computes read the remaining rows. `None` means that only the groups of `ranges` are
+    /// requested.
     pub(crate) others: Option<Vec<Fragment>>,
 }
 
 impl Divided {
-    /// Takes the fragments of the others. No plan counts as the divided one afterwards, as its address may be used again.
+    /// Takes the fragments of the other computes. No plan node counts as divided afterwards, because its address may be
+    /// reused.
     pub(crate) fn finish(&mut self) -> Option<Vec<Fragment>> {
         self.aggregate = std::ptr::null();
         self.scan = std::ptr::null();
@@ -77,8 +80,8 @@ impl Divided {
     }
 }
 
-/// The scan below an aggregate whose rows can be divided so that the groups of the parts are those of the whole: each of its rows counts for
-/// itself all the way up.
+/// Returns the scan below an aggregate, if its rows can be divided so that the groups of the parts combine to the
+/// groups of the whole. Each row must be processed independently all the way up to the aggregate.
 pub(crate) fn divisible(aggregate: &Plan) -> Option<(&Plan, &Arc<Table>)> {
     match &aggregate.node {
         Node::Aggregate { input, .. } | Node::Distinct { input, on: None } => rows_of(input),
@@ -107,7 +110,7 @@ fn rows_of(plan: &Plan) -> Option<(&Plan, &Arc<Table>)> {
     }
 }
 
-/// The ranges that some keys divide all others into.
+/// Returns the ranges into which these keys divide the key space.
 fn ranges(between: &[Bytes]) -> Vec<Range> {
     let lower = std::iter::once(Bound::Unbounded).chain(between.iter().cloned().map(Bound::Included));
     let upper = between.iter().cloned().map(Bound::Excluded).chain(std::iter::once(Bound::Unbounded));

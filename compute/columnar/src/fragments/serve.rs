@@ -13,7 +13,8 @@ use crate::execution::yielding::with_yields;
 use crate::operators::join_filters::push_down;
 use crate::translate::{Source, Translator};
 
-/// Begins with what is asked for. Fails at once where a table's columns are not in memory: they will be there for a later query.
+/// Starts the requested fragment. Fails at once if a table's columns are not in memory. They will then be available for
+/// a later query.
 pub(crate) fn serve(
     engine: &Columnar,
     request: &[u8],

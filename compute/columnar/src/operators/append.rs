@@ -17,7 +17,8 @@ use futures::{StreamExt, TryStreamExt, stream};
 
 use crate::expressions::function::Physical;
 
-/// See the module. The inputs have the names and types of its schema, and may declare more columns as not NULL.
+/// The operator for UNION ALL and partitioned tables. The inputs have the column names and types of its schema, and may
+/// declare more columns as not NULL.
 #[derive(Debug)]
 pub(crate) struct AppendExec {
     pub(crate) inputs: Vec<Arc<dyn ExecutionPlan>>,

@@ -10,10 +10,11 @@ use datafusion_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, Group
 
 use crate::expressions::function::cast::cast;
 
-/// Digits of sums.
+/// The decimal precision of sums.
 const PRECISION: u8 = 38;
 
-/// Takes integers and decimals; the result is a decimal of the same scale.
+/// Returns a `sum` aggregate that detects overflow. It takes integers and decimals, and its result is a decimal of the
+/// same scale.
 pub(crate) fn exact_sum() -> Arc<AggregateUDF> {
     static SUM: LazyLock<Arc<AggregateUDF>> = LazyLock::new(|| {
         let signature = Signature::any(1, Volatility::Immutable);
@@ -31,7 +32,7 @@ fn scale_of(of: &DataType) -> i8 {
     if let DataType::Decimal128(_, scale) = of { *scale } else { 0 }
 }
 
-/// The values as mantissas of that scale, which is their own.
+/// Returns the values as a decimal array. `scale` must be the scale that the values already have.
 fn mantissas(values: &ArrayRef, scale: i8) -> Result<ArrayRef> {
     match values.data_type() {
         DataType::Decimal128(..) => Ok(values.clone()),
@@ -78,7 +79,7 @@ impl AggregateUDFImpl for ExactSum {
     }
 }
 
-/// Of all rows.
+/// The state of the sum without grouping.
 #[derive(Debug)]
 struct One {
     sum: Option<i128>,
@@ -121,11 +122,11 @@ impl Accumulator for One {
     }
 }
 
-/// Of each group.
+/// The state of the sum for each group.
 #[derive(Default)]
 struct Many {
     sums: Vec<i128>,
-    /// Whether a value has come.
+    /// For each group, whether it has had a value.
     seen: Vec<bool>,
     scale: i8,
 }

@@ -27,7 +27,7 @@ fn size(filter: &Arc<dyn PhysicalExpr>) -> usize {
     1 + filter.children().into_iter().map(size).sum::<usize>()
 }
 
-/// The plan with a filter in each scan that a join can tell something.
+/// Adds a filter on join keys to each scan whose rows a join can restrict.
 pub(crate) fn push_down(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
     let mut options = ConfigOptions::default();
     options.optimizer.enable_join_dynamic_filter_pushdown = false;
@@ -35,7 +35,8 @@ pub(crate) fn push_down(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn Executio
     Ok(visit(&plan, Vec::new(), &options)?.updated_node.unwrap_or(plan))
 }
 
-/// A set for each key of a join that could drop rows of its second input, and the filters that look into them.
+/// Returns a key set for each join key that could eliminate rows of the join's second input, with the filter that
+/// probes the set.
 fn key_filters(operator: &Arc<dyn ExecutionPlan>) -> Vec<(Arc<dyn PhysicalExpr>, Arc<KeySet>, Arc<dyn PhysicalExpr>)> {
     let Some(join) = operator.downcast_ref::<HashJoinExec>() else { return Vec::new() };
     let (_, may_drop) = join.join_type().on_lr_is_preserved();

@@ -20,14 +20,15 @@ use datafusion_physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion_physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, apply_expression_roots};
 use futures::StreamExt;
 
-/// Bits for each key, at most, where each number has its own.
+/// The maximum number of bits per key in an exact bitmap, where each number has its own bit.
 const SPARSEST: u64 = 32;
-/// So many bits cost little, however few keys there are.
+/// The bitmap size that counts as cheap, however few keys there are.
 const FEW_BITS: u64 = 1 << 20;
-/// Bits for each key where they are shared.
+/// The number of bits per key in a hashed bitmap, where keys share bits.
 const SHARED: u64 = 16;
 
-/// See the module. Empty until the join has read all keys.
+/// The keys of a join's build side, as an exact bitmap or a Bloom filter. The set is empty until the join has read all
+/// keys.
 #[derive(Debug, Default)]
 pub(crate) struct KeySet(OnceLock<Keys>);
 
@@ -115,7 +116,7 @@ pub(crate) struct KeyFilter {
 }
 
 impl KeyFilter {
-    /// None for keys that are not numbers inside or no plain columns.
+    /// Creates a filter, or returns `None` unless the key is a plain column that is represented as whole numbers.
     pub(crate) fn new(key: &Arc<dyn PhysicalExpr>, keys: &Arc<KeySet>, schema: &Schema) -> Option<KeyFilter> {
         let is_column = key.downcast_ref::<Column>().is_some();
         let is_whole = key.data_type(schema).is_ok_and(|of| is_whole(&of));
@@ -176,10 +177,10 @@ impl PhysicalExpr for KeyFilter {
     }
 }
 
-/// Rows after which it shows whether a filter drops enough.
+/// The number of rows after which the selectivity of a filter is judged.
 const JUDGED_ROWS: usize = 64 * 1024;
 
-/// A key filter that has reached a scan. One that lets most rows pass is left out.
+/// A join key filter that has been pushed down to a scan. It is skipped if it lets most rows pass.
 pub(crate) struct ScanFilter {
     expr: KeyFilter,
     /// The scan's column.
@@ -195,7 +196,7 @@ impl ScanFilter {
         Some(ScanFilter { expr: expr.clone(), column, seen: AtomicUsize::new(0), passed: AtomicUsize::new(0) })
     }
 
-    /// The keys, if it is worth it to look into them.
+    /// Returns the key set, if it is complete and the filter is selective enough to be worth applying.
     pub(crate) fn keys(&self) -> Option<&Keys> {
         let seen = self.seen.load(Ordering::Relaxed);
         let passed = self.passed.load(Ordering::Relaxed);
@@ -203,7 +204,7 @@ impl ScanFilter {
         self.expr.keys.0.get().filter(|_| is_useful)
     }
 
-    /// So many rows were looked at, and so many have passed.
+    /// Records that the filter has tested `seen` rows, of which `passed` have passed.
     pub(crate) fn judge(&self, seen: usize, passed: usize) {
         self.seen.fetch_add(seen, Ordering::Relaxed);
         self.passed.fetch_add(passed, Ordering::Relaxed);
@@ -217,7 +218,7 @@ pub(crate) struct KeysExec {
 }
 
 impl KeysExec {
-    /// `input` has one partition.
+    /// Creates the operator. `input` must have one partition.
     pub(crate) fn new(input: Arc<dyn ExecutionPlan>, keys: Vec<(Arc<dyn PhysicalExpr>, Arc<KeySet>)>) -> KeysExec {
         KeysExec { input, keys }
     }

@@ -18,7 +18,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use crate::copies::stored::unshared;
 use crate::expressions::function::Physical;
 
-/// Rows of a batch while a part runs with little memory.
+/// The batch size while a subplan runs with little memory.
 pub(crate) const FRUGAL_BATCH_ROWS: usize = 512;
 
 /// The rows of a partition.
@@ -34,13 +34,15 @@ pub(crate) fn unordered(schema: SchemaRef, partitions: usize) -> Arc<PlanPropert
     ))
 }
 
-/// A batch as copies of its pieces of so many rows. Operators would count all of its memory for each slice.
+/// Splits a batch into copies of `step` rows each. With slices, operators would count the whole batch's memory for each
+/// slice.
 pub(crate) fn pieces(batch: RecordBatch, step: usize) -> impl Iterator<Item = Result<RecordBatch>> {
     let rows = batch.num_rows();
     (0..rows).step_by(step).map(move |from| Ok(unshared(&batch.slice(from, step.min(rows - from)))?))
 }
 
-/// The same rows in batches of at most [`FRUGAL_BATCH_ROWS`]: a sort fails unless it can hold a few batches.
+/// Splits the input into batches of at most [`FRUGAL_BATCH_ROWS`] rows, because a sort fails unless it can hold a few
+/// batches.
 pub(crate) fn in_small_batches(input: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
     let schema = input.schema();
     StreamingExec::over("SmallBatchesExec", input, schema, |batches, _, _| {
@@ -48,7 +50,7 @@ pub(crate) fn in_small_batches(input: Arc<dyn ExecutionPlan>) -> Arc<dyn Executi
     })
 }
 
-/// See the module. Join filters do not pass it.
+/// An operator that transforms the stream of each partition with a function. Join filters are not pushed through it.
 #[derive(Clone)]
 pub(crate) struct StreamingExec {
     name: &'static str,
@@ -58,7 +60,7 @@ pub(crate) struct StreamingExec {
 }
 
 impl StreamingExec {
-    /// `transform` is given a partition's rows and its number, and makes batches of `schema`.
+    /// Creates the operator. `transform` receives a partition's rows and its number, and produces batches of `schema`.
     pub(crate) fn over(
         name: &'static str,
         input: Arc<dyn ExecutionPlan>,

@@ -32,13 +32,16 @@ use crate::fragments::GatherExec;
 use crate::operators::aggregates::Primitive;
 use crate::operators::streaming::{StreamingExec, in_small_batches};
 
-/// The most keys, which is the width of the longest select list. DataFusion's planning of them does not poll.
+/// The maximum number of grouping keys, which equals the maximum width of a select list. DataFusion does not poll for
+/// interrupts while it plans them.
 const MAX_KEYS: usize = 1664;
-/// An aggregate computes and copies all keys of a batch in one step, during which its memory is not examined. With more keys it
-/// therefore gets small batches. Its groups are then merged by one thread: dividing them takes a full batch for each thread.
+/// The number of keys beyond which an aggregate gets small batches. It computes and copies all keys of a batch in one
+/// step, during which its memory is not checked. Its groups are then merged by one thread, because repartitioning them
+/// takes a full batch for each thread.
 pub(super) const MAX_NARROW_KEYS: usize = 128;
 
-/// With groups of fewer rows, each thread making its own would hash and hold most groups twice.
+/// The number of rows below which a group counts as small. Partial aggregation in each thread would hash and hold most
+/// such groups twice.
 const SMALL_GROUP_ROWS: f64 = 16.0;
 
 /// Grouping keys and aggregates of an operator.
@@ -46,7 +49,7 @@ const SMALL_GROUP_ROWS: f64 = 16.0;
 pub(super) struct Grouping<'p> {
     pub(super) keys: &'p [Expr],
     pub(super) aggregates: &'p [AggregateCall],
-    /// Positions in `keys`.
+    /// The grouping sets, as positions in `keys`.
     pub(super) sets: Option<&'p [Vec<usize>]>,
 }
 
@@ -110,7 +113,8 @@ impl Translator<'_> {
         }
     }
 
-    /// The groups of the odd branch, and the partial groups of both. None if there is one branch, or its groups cannot be converted.
+    /// Aggregates the ordinary rows and the rows with odd values separately. Returns the grouping of the odd rows, and
+    /// the partial groups of both kinds. Returns `None` if the rows are not split, or the groups cannot be converted.
     fn groups_apart(
         &mut self,
         branches: &Branches,
@@ -172,7 +176,8 @@ impl Translator<'_> {
         Ok(Groups { input, values, by: PhysicalGroupBy::new_single(groups), calls, results, uses })
     }
 
-    /// `partial`: the partial groups of both branches, if `groups` has only the odd one.
+    /// Builds the operators that compute the groups. If `groups` covers only the rows with odd values, `partial` holds
+    /// the partial groups of all rows.
     fn grouped(
         &mut self,
         groups: &Groups,
@@ -253,7 +258,8 @@ fn set_field() -> Field {
     Field::new("set", DataType::Int32, false)
 }
 
-/// Repeats partial groups, which have `keys` keys and then states, for each set: with NULL for the keys that it lacks, and with its number.
+/// Repeats the partial groups once for each grouping set, with the set's number and with NULL for the keys that the set
+/// lacks. The input has `keys` key columns, followed by the states.
 fn for_each_set(
     partial: Arc<dyn ExecutionPlan>,
     keys: usize,

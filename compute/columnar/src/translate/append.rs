@@ -11,7 +11,7 @@ use super::{Piece, Source, Translator, has_one_value};
 use crate::columns::values::BYTES;
 use crate::copies::layout::refused;
 
-/// The forms that the most rows have. Each input is given with its rows.
+/// Returns the Arrow column types that the most rows have. Each input is given as its types and its row count.
 fn prevailing(inputs: &[(Vec<DataType>, f64)]) -> Option<Vec<DataType>> {
     let mut totals: Vec<(&Vec<DataType>, f64)> = Vec::new();
     for (forms, rows) in inputs {
@@ -24,7 +24,8 @@ fn prevailing(inputs: &[(Vec<DataType>, f64)]) -> Option<Vec<DataType>> {
 }
 
 impl Translator<'_> {
-    /// The ordinary branch has the inputs with the usual forms of those columns that all inputs together would have as bytes.
+    /// Translates UNION ALL or a partitioned table. Some columns would have to be held as bytes if all inputs were
+    /// combined. The inputs that have the usual Arrow types for those columns form the ordinary branch.
     pub(super) fn append(
         &mut self,
         plan: &Plan,

@@ -18,7 +18,8 @@ use crate::copies::layout::refused;
 use crate::expressions::decimal::DecimalArithmetic;
 use crate::expressions::function::{float, number};
 
-/// Numbers with more fractional digits are not held as decimals: too few would be left before the point.
+/// The maximum scale of numbers that are held as decimals. A larger scale would leave too few digits before the decimal
+/// point.
 const MAX_SCALE: i32 = 20;
 
 /// The Arrow type of an integer type.
@@ -33,7 +34,8 @@ fn integer_form(of: alluvium_types::DataType) -> Option<DataType> {
 }
 
 impl Operand {
-    /// An enum is held as integers, too.
+    /// Returns whether the operand is an SQL integer. The Arrow type alone does not show this, because enums are held
+    /// as integers too.
     pub(super) fn is_integer(&self) -> bool {
         integer_form(self.of).is_some() && self.form.is_integer()
     }

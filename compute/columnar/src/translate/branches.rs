@@ -30,7 +30,8 @@ use crate::expressions::function::Function;
 use crate::operators::append::AppendExec;
 use crate::operators::streaming::unordered;
 
-/// The rows of an operator. Each is in exactly one branch. Rows that have an order are never divided.
+/// The rows of an operator, split into ordinary rows and rows with odd values such as NaN. Each row is in exactly one
+/// of these two branches. Ordered rows are never split.
 pub(super) struct Branches {
     pub(super) ordinary: Piece,
     pub(super) odd: Option<Piece>,
@@ -45,19 +46,19 @@ impl From<Piece> for Branches {
 }
 
 impl Piece {
-    /// A column of the plan that this has been translated from.
+    /// Returns the operand for a column of the plan from which this piece was translated.
     pub(super) fn operand(&self, plan: &Plan, index: usize) -> Result<Operand> {
         let schema = self.operator.schema();
         Operand::new(column(&schema, self.outputs[index].column()?), plan.columns[index].data_type, &schema)
     }
 
-    /// The forms of the wanted columns.
+    /// Returns the Arrow types of the wanted columns.
     pub(super) fn forms(&self, plan: &Plan, wanted: &BTreeSet<usize>) -> Result<Vec<DataType>> {
         wanted.iter().map(|index| Ok(self.operand(plan, *index)?.form)).collect()
     }
 }
 
-/// For each wanted column a form that holds the values of all pieces.
+/// Returns, for each wanted column, an Arrow type that holds the values of all pieces.
 pub(super) fn common_forms<'p>(
     pieces: impl Iterator<Item = &'p Piece> + Clone,
     plan: &Plan,
@@ -72,7 +73,8 @@ pub(super) fn common_forms<'p>(
 }
 
 impl Translator<'_> {
-    /// Whether there may be an odd branch. Computes that share a scan must agree on the operators, whichever rows each of them reads.
+    /// Returns whether rows with odd values may get separate operators. Computes that share a scan must agree on the
+    /// operators, whichever rows each of them reads.
     pub(super) fn may_branch(&self) -> bool {
         matches!(self.source, Source::Tables { .. }) && !self.is_frugal && self.divided.is_none()
     }
@@ -99,7 +101,8 @@ impl Translator<'_> {
         Ok(Branches { ordinary, odd, has_odd_times })
     }
 
-    /// The same rows, in two branches only if further operators would be faster for the ordinary one.
+    /// Keeps ordinary and odd rows apart only if further operators would be faster on the ordinary rows. Otherwise
+    /// merges them.
     pub(super) fn apart_if_unlike(
         &mut self,
         branches: Branches,
@@ -115,7 +118,7 @@ impl Translator<'_> {
         }
     }
 
-    /// The rows of both branches of a plan.
+    /// Merges the ordinary and the odd rows of a plan into one stream.
     pub(super) fn reunited(&mut self, branches: Branches, plan: &Plan, wanted: &BTreeSet<usize>) -> Result<Piece> {
         self.reads_odd_times |= branches.has_odd_times;
         let Some(odd) = branches.odd else { return Ok(branches.ordinary) };
@@ -124,7 +127,7 @@ impl Translator<'_> {
         self.appended(both, &forms, plan, wanted)
     }
 
-    /// The rows of all pieces, with the wanted columns in these forms.
+    /// Concatenates the rows of all pieces, with the wanted columns converted to the Arrow types in `forms`.
     pub(super) fn appended(
         &self,
         pieces: Vec<Piece>,
@@ -152,7 +155,7 @@ impl Translator<'_> {
         Ok(Piece { operator, outputs })
     }
 
-    /// Values in another form. Those that become bytes are counted.
+    /// Converts values to another Arrow type, and counts the values that are widened to bytes.
     fn counted(&self, value: &Operand, to: &DataType) -> Physical {
         let converted = value.converted(to).expr;
         if *to != BYTES || value.form == BYTES {

@@ -16,10 +16,10 @@ use crate::copies::layout::refused;
 use crate::expressions::row_function::RowFunction;
 use crate::operators::scan::is_by_rows;
 
-/// Deeper operands are not tried over arrays again: each level would double the attempts.
+/// The maximum depth of an operand that is tried over arrays again. Each further level would double the attempts.
 const DEEPEST_BUCKET: usize = 5;
 
-/// The values that it reads, with their types.
+/// The values that a row engine expression reads, with their SQL types.
 type Arguments = Vec<(Physical, alluvium_types::DataType)>;
 
 /// The Arrow type for values that the row engine computes.
@@ -32,7 +32,8 @@ pub(super) fn result_form(of: alluvium_types::DataType) -> Result<DataType> {
     }
 }
 
-/// Whether an expression maps many values to few. What is computed of these is worth remembering: see [`crate::expressions::memo`].
+/// Returns whether an expression maps many values to few. Results that are computed from such values are worth
+/// memoizing with [`crate::expressions::memo`].
 fn is_bucket(expr: &Expr) -> bool {
     use Intrinsic::{DateBin, DatePart, DateTruncate, Extract, Floor};
     let is_bucket = match expr {
@@ -55,7 +56,8 @@ impl Translator<'_> {
         Ok(Arc::new(RowFunction::new(program, arguments, result, self.computed_by_rows.clone())))
     }
 
-    /// Numbers the columns that an expression reads anew, and puts in what is the same for all rows. `is_operand`: of a call or cast.
+    /// Renumbers the columns that an expression reads as positions in `arguments`, and replaces constant subexpressions
+    /// by their values. `is_operand` means that the expression is an operand of a call or a cast.
     fn over_arguments(
         &self,
         expr: &mut Expr,

@@ -36,12 +36,12 @@ pub(super) struct Call {
 
 /// The calls of an operator, each only once.
 pub(super) struct Calls {
-    /// The columns that they read.
+    /// The schema of the columns that the calls read.
     input: SchemaRef,
-    /// The operator's columns: some that are given, then one for each call.
+    /// The operator's output columns: the initially given fields, followed by one for each call.
     fields: Vec<Field>,
     pub(super) calls: Vec<Call>,
-    /// The position in `calls` that each addition has got.
+    /// The position in `calls` that each invocation of `add` has resolved to.
     pub(super) added: Vec<usize>,
 }
 
@@ -102,7 +102,7 @@ impl Calls {
         self.add(Primitive::Collect { is_distinct }, &[value], filter)
     }
 
-    /// The filter, for rows in which a value is not NULL.
+    /// Returns `filter`, further restricted to the rows in which `value` is not NULL.
     fn with_value(&self, value: &Physical, filter: &Option<Physical>) -> Result<Option<Physical>> {
         match filter {
             _ if !value.nullable(&self.input).map_err(untranslated)? => Ok(filter.clone()),
@@ -167,7 +167,7 @@ impl Translator<'_> {
         }
     }
 
-    /// An aggregate whose state has a fixed size, if it is one.
+    /// Translates an aggregate if its state has a fixed size.
     fn folded_call(
         &self,
         function: Intrinsic,
@@ -270,7 +270,8 @@ impl Translator<'_> {
         })
     }
 
-    /// Any other aggregate, if its result does not depend on the order in which rows are read.
+    /// Translates an aggregate that has no columnar implementation, so that the row engine computes it from the
+    /// collected rows. Its result must not depend on the order in which rows are read.
     fn replayed(
         &self,
         call: &AggregateCall,

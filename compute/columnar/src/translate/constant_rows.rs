@@ -23,7 +23,7 @@ use crate::copies::layout::refused;
 use crate::execution::part::withheld;
 use crate::operators::streaming::StreamingExec;
 
-/// With more rows, or larger ones, the part runs in the row engine.
+/// The maximum number of constant rows. With more rows, or larger ones, the subplan runs in the row engine.
 const MAX_ROWS: usize = 1 << 16;
 const MAX_BYTES: usize = 16 << 20;
 const TOO_MANY: &str = "VALUES or a function has too many rows";

@@ -16,9 +16,9 @@ use crate::copies::layout::refused;
 
 /// How the references to a CTE are translated.
 pub(super) enum Reference {
-    /// As its query, of which these columns have been wanted.
+    /// References are replaced by the CTE's query. The set holds the columns that have been requested.
     Inlined(Arc<Plan>, BTreeSet<usize>),
-    /// As a scan of its result.
+    /// References scan the CTE's materialized result.
     Kept(Arc<Plan>, Box<Kept>),
 }
 
@@ -70,7 +70,8 @@ impl Translator<'_> {
         Ok(Piece { operator, outputs })
     }
 
-    /// Finds the columns that are read of each CTE, by a trial with all of them inlined. None if that plan would be too large.
+    /// Finds the columns that are read from each CTE, by a trial translation with all CTEs inlined. Returns `None` if
+    /// that plan would be too large.
     fn survey(&self, plan: &Plan, wanted: &BTreeSet<usize>) -> Option<Translator<'static>> {
         let mut survey = Translator::new(Source::Nothing, self.partitions);
         survey.inlines_ctes = true;

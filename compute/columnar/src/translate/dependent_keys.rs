@@ -12,17 +12,18 @@ use crate::columns::keys::is_own_key;
 use crate::columns::values::{arrow_type, comes_back};
 use crate::operators::streaming::in_small_batches;
 
-/// A grouping without its dependent keys.
+/// A grouping without the keys that are functions of other keys.
 pub(super) struct ReducedGrouping {
     pub(super) keys: Vec<Expr>,
-    /// For each of its keys and aggregates, the index in the original grouping.
+    /// The index in the original grouping of each remaining key and aggregate.
     origins: Vec<usize>,
-    /// The dependent keys with their indexes there, as expressions over `keys`.
+    /// The dependent keys as expressions over `keys`, each with its index in the original grouping.
     dependent: Vec<(usize, Expr)>,
 }
 
 impl ReducedGrouping {
-    /// None if no key is dependent. The result depends only on the plan, so computes that share a scan agree on it.
+    /// Removes the dependent keys from a grouping, or returns `None` if there are none. The result depends only on the
+    /// plan, so computes that share a scan agree on it.
     pub(super) fn of(Grouping { keys, aggregates, sets }: Grouping<'_>) -> Option<Self> {
         let determining: BTreeSet<usize> = keys.iter().filter_map(exact_column).collect();
         if sets.is_some() || determining.is_empty() {
@@ -45,7 +46,7 @@ impl ReducedGrouping {
         Some(Self { keys: kept, origins, dependent })
     }
 
-    /// Its columns that are needed for the `wanted` ones of the original grouping.
+    /// Returns the columns of the reduced grouping that are needed for the `wanted` columns of the original grouping.
     pub(super) fn needed(&self, wanted: &BTreeSet<usize>) -> BTreeSet<usize> {
         let mut needed: BTreeSet<usize> =
             (0..self.origins.len()).filter(|at| wanted.contains(&self.origins[*at])).collect();

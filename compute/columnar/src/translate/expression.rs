@@ -21,7 +21,8 @@ use crate::expressions::function::{coalesce, number, text};
 use crate::expressions::stoppable::stoppable;
 use crate::operators::scan::is_by_rows;
 
-/// Longer lists of conditions become a tree of chains, because a chain is evaluated by recursion.
+/// The maximum number of conditions in one chain. Longer lists become a tree of chains, because a chain is evaluated by
+/// recursion.
 const LONGEST_CHAIN: usize = 16;
 
 pub(super) fn joined(mut terms: Vec<Physical>, operator: Operator) -> Result<Physical> {
@@ -55,7 +56,8 @@ fn reads_one_text(expr: &Expr, outputs: &[Output], schema: &SchemaRef) -> bool {
 }
 
 impl Translator<'_> {
-    /// An expression by operators over arrays, where there are any that mean the same, or by the row engine.
+    /// Translates an expression to array operators that have the same semantics. If there are none, the row engine
+    /// evaluates it.
     pub(super) fn expr(&self, expr: &Expr, outputs: &[Output], schema: &SchemaRef) -> Result<Physical> {
         match self.over_arrays(expr, outputs, schema) {
             // The row engine computes all of it once for each distinct text, if it has to compute a part of it.
@@ -70,7 +72,7 @@ impl Translator<'_> {
         Operand::new(self.expr(expr, outputs, schema)?, expr.data_type(), schema)
     }
 
-    /// Values whose equality and order in Arrow are those of an expression in SQL.
+    /// Translates an expression to values whose equality and order in Arrow match those of the expression in SQL.
     pub(super) fn key(&self, expr: &Expr, outputs: &[Output], schema: &SchemaRef) -> Result<Physical> {
         self.operand(expr, outputs, schema)?.key(schema)
     }
@@ -168,7 +170,7 @@ impl Translator<'_> {
             .ok_or_else(|| refused(format!("a constant of type {:?} has no columnar representation", of.base)))
     }
 
-    /// A date beside midnight of another: both as dates.
+    /// Translates a date and a constant timestamp at midnight as two dates. Returns `None` for other arguments.
     fn as_dates(&self, args: &[Expr], outputs: &[Output], schema: &SchemaRef) -> Result<Option<Vec<Operand>>> {
         let [date, constant] = args else { return Ok(None) };
         let expr = match date {

@@ -28,7 +28,7 @@ pub(super) struct Operand {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Keep {
     Value,
-    /// Also the fractional digits that it is shown with.
+    /// The value and also its display scale.
     Scale,
 }
 
@@ -59,12 +59,13 @@ pub(super) fn digits(of: &DataType) -> Option<(i32, i32)> {
     }
 }
 
-/// The decimal type for so many digits before and after the point, or for as many of the former as there is room for.
+/// Returns the decimal type with `whole` digits before the decimal point and `scale` digits after it. `whole` is
+/// reduced if the digits do not fit.
 pub(super) fn decimal(whole: i32, scale: i32) -> DataType {
     DataType::Decimal128((whole + scale).clamp(1, 38) as u8, scale as i8)
 }
 
-/// A type for the values of both.
+/// Returns an Arrow type that can hold the values of both types.
 fn common(left: &DataType, right: &DataType, keep: Keep) -> Result<DataType> {
     Ok(match (left, right, digits(left).zip(digits(right))) {
         _ if left == right => left.clone(),
@@ -86,7 +87,7 @@ fn common(left: &DataType, right: &DataType, keep: Keep) -> Result<DataType> {
     })
 }
 
-/// A constant as one of another type, if it has the same value there.
+/// Converts a constant to another Arrow type, if that preserves its value.
 pub(super) fn literal_as(expr: &Physical, to: &DataType) -> Option<Physical> {
     let value = expr.downcast_ref::<Literal>()?.value();
     let (mantissa, from) = match *value {
@@ -111,7 +112,8 @@ pub(super) fn literal_as(expr: &Physical, to: &DataType) -> Option<Physical> {
     }))
 }
 
-/// An expression that reads no column, as a literal. One that fails stays as it is: no row may need it.
+/// Folds an expression that reads no column into a literal. If the evaluation fails, the expression is left unchanged,
+/// because it might not be needed for any row.
 pub(super) fn folded(expr: Physical) -> Physical {
     let one_row = RecordBatch::try_from_iter([("", arrow::array::new_null_array(&DataType::Null, 1))]).ok();
     let values = one_row.and_then(|row| expr.evaluate(&row).ok()?.into_array(1).ok());
@@ -127,7 +129,7 @@ impl Operand {
         self.expr.downcast_ref::<Literal>().map(Literal::value)
     }
 
-    /// The same values in a type that [`common`] has given for theirs.
+    /// Converts the operand to an Arrow type that [`common`] has returned for it.
     pub(super) fn converted(&self, to: &DataType) -> Operand {
         let value = self.expr.clone();
         let of = self.of;
@@ -147,7 +149,7 @@ impl Operand {
         Operand { expr: if is_computed { folded(expr) } else { expr }, form: to.clone(), of }
     }
 
-    /// Integers or decimals as decimals.
+    /// Converts an integer or decimal operand to a decimal.
     pub(super) fn as_decimal(&self) -> Option<Operand> {
         let (whole, scale) = digits(&self.form)?;
         Some(self.converted(&decimal(whole, scale)))
@@ -158,14 +160,14 @@ impl Operand {
         crate::columns::keys::is_own_key(&self.form)
     }
 
-    /// Values whose equality and order in Arrow are those of these in SQL.
+    /// Returns values whose equality and order in Arrow match those of the operand in SQL.
     pub(super) fn key(&self, schema: &SchemaRef) -> Result<Physical> {
         let key = crate::columns::keys::key(self.expr.clone(), self.of, schema)?;
         Ok(if self.constant().is_some() && !self.is_own_key() { folded(key) } else { key })
     }
 }
 
-/// The operands in one Arrow type. Constants take that of the others where they can.
+/// Converts the operands to one Arrow type. Constants take the type of the other operands where possible.
 pub(super) fn alike(operands: &[Operand], keep: Keep) -> Result<Vec<Operand>> {
     let scale = |form: &DataType| digits(form).map(|(_, scale)| scale);
     let (constants, variables): (Vec<_>, Vec<_>) = operands.iter().partition(|operand| operand.constant().is_some());

@@ -28,10 +28,11 @@ use crate::operators::streaming::in_small_batches;
 /// The build side is read once for each branch of the probe side, if it costs at most this share of that side.
 const MAX_REPEATED_SHARE: f64 = 0.25;
 
-/// The most keys of a join. DataFusion's planning of them is quadratic, and does not poll.
+/// The maximum number of join keys. DataFusion takes quadratic time to plan them, and does not poll for interrupts.
 const MAX_KEYS: usize = 32;
 
-/// The cost of having the row engine test a pair of rows, in the planner's units. Converting the values makes it dearer than there.
+/// The cost of having the row engine test a pair of rows, in the planner's units. The values must be converted, so this
+/// costs more than within the row engine.
 const PAIR_BY_ROWS_COST: f64 = 0.01;
 
 /// The cost of the scans below an operator. None if there are other operators than filters, projections, appends and hash joins.
@@ -183,7 +184,7 @@ impl Translator<'_> {
         Ok(Piece { operator: Arc::new(join.map_err(untranslated)?), outputs })
     }
 
-    /// Each row with each. The left side is kept in memory.
+    /// Translates a join that pairs every left row with every right row. The left side is kept in memory.
     pub(super) fn nested_loop(
         &mut self,
         left: &Plan,

@@ -51,27 +51,29 @@ use crate::expressions::function::Physical;
 use crate::fragments::{Divided, divisible};
 use crate::operators::window::ranks::Rank;
 
-/// Deeper plans are refused: DataFusion recurses without checking the stack, and derives types anew at each level.
+/// The maximum depth of a plan. DataFusion recurses without checking the stack, and derives types again at each level.
 const MAX_DEPTH: usize = 128;
-/// Larger plans are refused. CTEs that refer to each other twice double the operators at each level.
+/// The maximum number of operators in a plan. CTEs that refer to each other twice double the operators at each level.
 const MAX_OPERATORS: usize = 20_000;
-/// So many rows or groups are handled by one thread, and fit in memory.
+/// The number of rows or groups that one thread can handle, and that is assumed to fit in memory.
 const FEW_ROWS: f64 = 10_000.0;
 
 /// Where tables, parameters and subqueries get their values from.
 pub(crate) enum Source<'s> {
-    /// The plan is only tried.
+    /// There are no values, because the translation only tests whether the plan is supported.
     Nothing,
     Tables {
         tables: &'s Arc<Tables>,
         context: &'s ExecContext,
         waits: bool,
-        /// With which other computes may be asked to run a fragment; none: this is to be done here.
+        /// The workers through which other computes may be asked to run a fragment. With `None`, everything runs on
+        /// this compute.
         workers: Option<&'s Workers>,
     },
 }
 
-/// See the module.
+/// Translates the planner's operators to DataFusion's. Names, types, the join order and the build sides come from
+/// Alluvium's plan.
 pub(crate) struct Translator<'s> {
     pub(crate) source: Source<'s>,
     /// Threads that may work on an operator at a time.
@@ -80,13 +82,14 @@ pub(crate) struct Translator<'s> {
     pub(crate) seen: Vec<String>,
     /// The tables that the plan reads, with the columns.
     pub(crate) reads: Vec<(Arc<Table>, Vec<ColumnId>)>,
-    /// See [`alluvium_executor::engine::Part::cost_by_rows`].
+    /// The cost, in the planner's units, of the filters that must be computed row by row over whole tables.
     pub(crate) cost_by_rows: f64,
-    /// The aggregate whose rows are not all read here.
+    /// The aggregate whose input rows are divided among several computes.
     pub(crate) divided: Option<Divided>,
     /// Operators that can spill are used in place of faster ones that cannot.
     pub(crate) is_frugal: bool,
-    /// The plan has such a faster one, or a large sort, which needs less memory then.
+    /// Whether `is_frugal` would reduce the plan's memory: the plan has a faster operator that cannot spill, or a large
+    /// sort.
     pub(crate) can_be_frugal: bool,
     /// Counts the values that the row engine computes for the operators.
     pub(crate) computed_by_rows: Arc<AtomicUsize>,
@@ -94,14 +97,14 @@ pub(crate) struct Translator<'s> {
     pub(crate) widened: Arc<AtomicUsize>,
     /// The rows at hand may have an infinite date or timestamp, whose fields only the row engine can compute.
     reads_odd_times: bool,
-    /// The plan computes such fields. Otherwise infinite times cost nothing.
+    /// Whether the plan extracts fields from dates or timestamps. Otherwise infinite times need no special handling.
     has_time_fields: bool,
     /// Only the least and the greatest value of each column are wanted of the scans at hand.
     wants_extremes: bool,
     /// The CTEs in scope, by their ids.
     ctes: HashMap<usize, cte::Reference>,
     inlines_ctes: bool,
-    /// A window operator that is yet to be translated, of whose ranks only so many are wanted.
+    /// A window operator that has yet to be translated, with its ranking function and the highest rank that is needed.
     rank_limit: Option<(*const Plan, Rank, usize)>,
     /// Operators translated so far, and the depth of the current one.
     operators: usize,
@@ -112,17 +115,17 @@ pub(crate) struct Translator<'s> {
     answers: RefCell<HashMap<*const Plan, Result<Datum>>>,
 }
 
-/// How a column of our plan comes out of an operator's columns.
+/// The location of a plan column among a DataFusion operator's columns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Output {
     /// The column is not needed.
     Left,
-    /// It is that column.
+    /// The column is at this position in the operator's output.
     Column(usize),
 }
 
 impl Output {
-    /// The same of other columns.
+    /// Maps the column position with a function.
     fn of(self, column: impl FnOnce(usize) -> usize) -> Output {
         match self {
             Output::Left => Output::Left,
@@ -130,7 +133,7 @@ impl Output {
         }
     }
 
-    /// The same behind so many other columns.
+    /// Shifts the column position by `offset`.
     fn moved(self, offset: usize) -> Output {
         self.of(|at| at + offset)
     }
@@ -152,7 +155,7 @@ struct Piece {
 }
 
 impl Piece {
-    /// Without the columns that are not wanted.
+    /// Removes the columns that are not wanted.
     fn narrowed(self, wanted: &BTreeSet<usize>) -> Result<Piece> {
         let schema = self.operator.schema();
         let kept = wanted.iter().map(|index| Ok((*index, column(&schema, self.outputs[*index].column()?))));
@@ -171,7 +174,8 @@ fn projected(input: Arc<dyn ExecutionPlan>, results: Vec<(usize, Physical)>, wid
     Ok(Piece { operator: Arc::new(ProjectionExec::try_new(exprs, input).map_err(untranslated)?), outputs })
 }
 
-/// The input with more columns for those of the expressions that are not columns yet, and the column of each expression.
+/// Extends the input by a column for each expression that is not a column yet. Also returns the column of each
+/// expression.
 fn extended(input: Arc<dyn ExecutionPlan>, exprs: &[Physical]) -> Result<(Arc<dyn ExecutionPlan>, Vec<Physical>)> {
     let schema = input.schema();
     let mut all: Vec<Physical> = (0..schema.fields().len()).map(|at| column(&schema, at)).collect();
@@ -219,7 +223,7 @@ fn column(schema: &SchemaRef, at: usize) -> Physical {
     Arc::new(Column::new(schema.field(at).name(), at))
 }
 
-/// All rows in one partition.
+/// Merges all rows into one partition.
 fn gathered(input: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
     match input.output_partitioning().partition_count() {
         1 => input,
@@ -253,7 +257,7 @@ impl<'s> Translator<'s> {
         }
     }
 
-    /// A whole part, and the place of each of its columns.
+    /// Translates a whole subplan. Also returns the position of each of its columns in the output.
     pub(crate) fn whole(&mut self, plan: &Plan) -> Result<(Arc<dyn ExecutionPlan>, Vec<usize>)> {
         if depth(plan) > MAX_DEPTH {
             return Err(refused("operators or expressions are nested too deeply"));
@@ -275,7 +279,8 @@ impl<'s> Translator<'s> {
         Ok((gathered(piece.operator), places))
     }
 
-    /// The groups of an aggregate in a range of keys, not yet joined with those of others.
+    /// Translates an aggregate over a range of keys. It produces partial groups, which are not yet merged with those of
+    /// other computes.
     pub(crate) fn fragment(
         &mut self,
         plan: &Plan,
@@ -288,13 +293,13 @@ impl<'s> Translator<'s> {
         Ok(gathered(self.node(plan, wanted)?.operator))
     }
 
-    /// All rows of an operator.
+    /// Translates a plan node to one operator that returns all of its rows.
     fn node(&mut self, plan: &Plan, wanted: &BTreeSet<usize>) -> Result<Piece> {
         let branches = self.branches(plan, wanted)?;
         self.reunited(branches, plan, wanted)
     }
 
-    /// The rows of an operator, with the odd ones apart where that saves work.
+    /// Translates a plan node. Rows with odd values, such as NaN, get separate operators where that saves work.
     fn branches(&mut self, plan: &Plan, wanted: &BTreeSet<usize>) -> Result<Branches> {
         alluvium_base::supervision::descend()?;
         (self.operators, self.depth) = (self.operators + 1, self.depth + 1);
@@ -320,7 +325,7 @@ impl<'s> Translator<'s> {
         }
     }
 
-    /// The operators whose result has all rows in one form.
+    /// Translates the kinds of plan nodes whose result rows all have the same Arrow types.
     fn unbranched(&mut self, plan: &Plan, wanted: &BTreeSet<usize>) -> Result<Piece> {
         match &plan.node {
             Node::NestedLoopJoin { kind: JoinKind::Inner, left, right, on, lateral: false } => {
@@ -382,12 +387,12 @@ impl<'s> Translator<'s> {
         })
     }
 
-    /// The aggregate whose rows are divided, if it is this one.
+    /// Returns the distribution of this aggregate, if its rows are divided among computes.
     fn divided_at(&mut self, aggregate: &Plan) -> Option<&mut Divided> {
         self.divided.as_mut().filter(|divided| std::ptr::eq(divided.aggregate, aggregate))
     }
 
-    /// The session's settings; default ones while the plan is only tried.
+    /// Returns the session's evaluation context, or one with default settings during a trial translation.
     fn eval(&self) -> Arc<EvalContext> {
         match &self.source {
             Source::Nothing => Arc::new(EvalContext::detached()),
@@ -400,7 +405,7 @@ impl<'s> Translator<'s> {
         }
     }
 
-    /// The value of an expression that is the same for all rows. None while the plan is only tried.
+    /// Returns the value of an expression that is the same for all rows, or `None` during a trial translation.
     pub(crate) fn value_of(&self, expr: &Expr) -> Result<Option<Datum>> {
         match (&self.source, expr) {
             (_, Expr::Literal { value, .. }) => Ok(Some(value.clone())),
@@ -454,7 +459,7 @@ fn depth(plan: &Plan) -> usize {
     below + 1
 }
 
-/// Whether an expression has one value, also if a subquery has to give it.
+/// Returns whether an expression is the same for all rows, even if a subquery has to compute it.
 pub(crate) fn has_one_value(expr: &Expr) -> bool {
     match expr {
         Expr::Subquery(subquery) => !subquery.correlated && matches!(subquery.kind, SubqueryKind::Scalar),

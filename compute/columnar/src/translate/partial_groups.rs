@@ -24,13 +24,13 @@ pub(super) type Functions = Vec<Arc<AggregateFunctionExpr>>;
 /// The translated input, keys and calls of an operator.
 pub(super) struct Groups {
     pub(super) input: Arc<dyn ExecutionPlan>,
-    /// The values that it groups by, and their keys.
+    /// The values that the operator groups by. `by` holds their comparison keys.
     pub(super) values: Vec<Operand>,
     pub(super) by: PhysicalGroupBy,
     pub(super) calls: Calls,
     /// The wanted columns of the plan, as expressions over the keys and calls.
     pub(super) results: Vec<(usize, Physical)>,
-    /// For each of these, the calls that it has added.
+    /// For each result column, the aggregate calls that it has added.
     pub(super) uses: Vec<(usize, Vec<usize>)>,
 }
 
@@ -57,7 +57,8 @@ pub(super) fn functions(calls: &Calls, schema: &SchemaRef) -> Result<(Functions,
     built.collect()
 }
 
-/// The partial groups of both, with the columns of `odd`. Fails if a state cannot be converted.
+/// Combines the partial groups of the ordinary and the odd rows, in the schema of `odd`. Fails if a state cannot be
+/// converted.
 pub(super) fn partial_groups(ordinary: &Groups, odd: &Groups, partitions: usize) -> Result<Arc<dyn ExecutionPlan>> {
     let ordinary = partial_like(ordinary, odd)?;
     let odd = odd.partial()?;
@@ -70,7 +71,8 @@ fn unlike() -> SqlError {
     refused("partial aggregates cannot be converted")
 }
 
-/// The partial groups of `ordinary`, with the columns that those of `odd` have: the keys, then a state for each call.
+/// Converts the partial groups of `ordinary` to the schema of the partial groups of `odd`. The columns are the keys,
+/// followed by a state for each call.
 fn partial_like(ordinary: &Groups, odd: &Groups) -> Result<Arc<dyn ExecutionPlan>> {
     let partial = ordinary.partial()?;
     let schema = partial.schema();

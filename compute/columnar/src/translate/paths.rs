@@ -32,7 +32,8 @@ pub(super) fn path_of(expr: &Expr) -> Option<(usize, DocumentPath)> {
     Some((index, path.followed_by(function, value)?))
 }
 
-/// The uses of an operator's columns: for each used one its paths, or none if all of it is used.
+/// The uses of an operator's columns. Each used column maps to the `jsonb` paths that are read, or to `None` if the
+/// whole value is used.
 #[derive(Clone, Default)]
 struct Uses(BTreeMap<usize, Option<BTreeSet<DocumentPath>>>);
 
@@ -56,7 +57,7 @@ impl Uses {
         }
     }
 
-    /// Those of the two sides of a join, whose left side has `width` columns.
+    /// Splits the uses between the two sides of a join, whose left side has `width` columns.
     fn split(mut self, width: usize) -> [Uses; 2] {
         let right = self.0.split_off(&width).into_iter().map(|(index, paths)| (index - width, paths));
         [self, Uses(right.collect())]
@@ -98,7 +99,7 @@ impl Documents {
         self.visit(plan, self.ctes.get(&id).cloned().unwrap_or_default());
     }
 
-    /// The paths of a scan's column, if nothing else of it is used.
+    /// Returns the `jsonb` paths that are read from a scan's column, if nothing else of the column is used.
     pub(super) fn paths(&self, scan: &Plan, index: usize) -> Option<&BTreeSet<DocumentPath>> {
         self.scans.get(&std::ptr::from_ref(scan))?.0.get(&index)?.as_ref()
     }
@@ -160,7 +161,8 @@ pub(super) fn path_field(path: &DocumentPath, form: DataType) -> Field {
     Field::new(format!("{path:?}"), form, true)
 }
 
-/// The values of an expression that is a path into a document which has come as a struct; none for other expressions.
+/// Translates an expression that is a path into a document which the scan has returned as a struct of paths. Returns
+/// `None` for other expressions.
 pub(super) fn path_column(expr: &Expr, outputs: &[Output], schema: &SchemaRef) -> Result<Option<Physical>> {
     let Some((index, path)) = path_of(expr) else { return Ok(None) };
     let at = outputs[index].column()?;
@@ -177,7 +179,7 @@ pub(super) fn document(columns: std::ops::Range<usize>, schema: &SchemaRef) -> P
     Arc::new(Paths { fields: schema.fields()[columns].into(), taken: None, operands })
 }
 
-/// A struct of the operands, or the field `taken` of the only operand.
+/// An expression that builds a struct from its operands, or extracts the field `taken` from its only operand.
 #[derive(Debug, Eq)]
 struct Paths {
     fields: Fields,

@@ -30,7 +30,7 @@ struct Columns<'p> {
     table: &'p Table,
     output: &'p ScanOutput,
     ids: Vec<ColumnId>,
-    /// So many of them come out. Only the filter reads the others.
+    /// The number of columns that the scan returns. Only the filter reads the others.
     kept: usize,
 }
 
@@ -59,7 +59,8 @@ impl Columns<'_> {
         Ok(())
     }
 
-    /// `form` is given the place of a column in `ids`, and its type.
+    /// Returns the schema of the columns. `form` chooses the Arrow type from a column's position in `ids` and its SQL
+    /// type.
     fn schema(&self, form: impl Fn(usize, alluvium_types::DataType) -> DataType) -> Result<SchemaRef> {
         let fields = self.ids.iter().enumerate().map(|(at, id)| {
             let read = &self.table.columns[id.position];
@@ -74,9 +75,10 @@ impl Columns<'_> {
     }
 }
 
-/// The cost of turning a value of a column into one of the row engine, if it is a vector. That engine reads vectors in their pages.
+/// Returns the cost of converting a column value for the row engine, if the value is a vector. The row engine itself
+/// reads vectors directly in their pages.
 fn vector_cost(of: alluvium_types::DataType) -> f64 {
-    /// An element costs about twice its share of a page.
+    /// The cost of converting one vector element, which is about twice its share of a page's cost.
     const ELEMENT_COST: f64 = 0.001;
     const USUAL_DIMENSIONS: i32 = 768;
     if of.array || !matches!(of.base, BaseType::Vector | BaseType::Halfvec) {

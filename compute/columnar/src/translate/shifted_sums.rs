@@ -18,14 +18,15 @@ use crate::copies::layout::refused;
 use crate::expressions::function::{Function, number};
 use crate::operators::aggregates::Primitive;
 
-/// Fewer sums of a column cost less than the four states that they would share.
+/// The minimum number of sums over one column for sharing states. Fewer sums cost less than the four states that they
+/// would share.
 const MIN_SUMS: usize = 4;
 
 /// The sum of `+`, `-` or `*` of a column and a constant.
 pub(super) struct ShiftedSum<'p> {
     operator: Intrinsic,
     operands: &'p [Expr],
-    /// The position of the column among the operands, and its index in the input.
+    /// The position of the column among the operands. `column` is its index in the input.
     side: usize,
     column: usize,
     /// The types of the operator's result and of the sum.
@@ -34,7 +35,7 @@ pub(super) struct ShiftedSum<'p> {
 }
 
 impl<'p> ShiftedSum<'p> {
-    /// For each aggregate, this form of it if enough others have it for the same column.
+    /// Returns each aggregate as a shifted sum, if it is one and there are enough such sums over the same column.
     pub(super) fn among(aggregates: &'p [AggregateCall]) -> Vec<Option<Self>> {
         let sums: Vec<_> = aggregates.iter().map(Self::of).collect();
         let mut counts: HashMap<usize, usize> = HashMap::new();

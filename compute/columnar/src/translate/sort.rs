@@ -27,7 +27,7 @@ use crate::operators::streaming::in_small_batches;
 use crate::operators::window::ranks::Rank;
 use crate::operators::window::{Call, Window};
 
-/// More first rows than these are found by a sort, which can spill, and not in a heap.
+/// The largest limit for which a top-N heap is used. Larger limits use a sort, which can spill.
 const MAX_IN_HEAP: usize = 100_000;
 
 pub(super) fn options(key: &SortKey) -> SortOptions {
@@ -37,9 +37,9 @@ pub(super) fn options(key: &SortKey) -> SortOptions {
 /// Rows with the columns that they are to be sorted by.
 pub(super) struct Keyed {
     pub(super) piece: Piece,
-    /// No column occurs twice.
+    /// The sort keys. No column occurs twice.
     pub(super) keys: Vec<PhysicalSortExpr>,
-    /// So many of the keys are those of a partition.
+    /// The number of leading keys that define a partition.
     pub(super) prefix: usize,
 }
 
@@ -53,7 +53,7 @@ impl Keyed {
     }
 }
 
-/// The rows of each partition of the input in order, or the first of them.
+/// Sorts each partition of the input. With `first`, only that many rows of each are kept.
 pub(super) fn each_sorted(
     input: Arc<dyn ExecutionPlan>,
     keys: &[PhysicalSortExpr],
@@ -65,7 +65,7 @@ pub(super) fn each_sorted(
     }
 }
 
-/// All rows in order, or the first of them.
+/// Sorts all rows. With `first`, only that many rows are kept.
 pub(super) fn sorted(
     input: Arc<dyn ExecutionPlan>,
     keys: &[PhysicalSortExpr],
@@ -79,7 +79,7 @@ pub(super) fn sorted(
 }
 
 impl Translator<'_> {
-    /// Computes sort keys as columns. The first `prefix` of them are those of a partition.
+    /// Computes sort keys as columns. The first `prefix` keys define a partition.
     pub(super) fn keyed(&self, piece: Piece, keys: &[SortKey], prefix: usize) -> Result<Keyed> {
         let schema = piece.operator.schema();
         let exprs = keys.iter().map(|key| self.key(&key.expr, &piece.outputs, &schema)).collect::<Result<Vec<_>>>()?;
@@ -95,7 +95,7 @@ impl Translator<'_> {
         Ok(keyed)
     }
 
-    /// A number of first rows, if these are to be kept in a heap.
+    /// Returns `rows` if that many leading rows should be found with a top-N heap.
     pub(super) fn in_heap(&mut self, rows: usize) -> Option<usize> {
         let fits = !self.is_frugal && rows <= MAX_IN_HEAP;
         self.can_be_frugal |= fits;
@@ -122,7 +122,8 @@ impl Translator<'_> {
         Ok(())
     }
 
-    /// The rows of a plan. If only the ranks up to a limit are wanted, each branch drops others before they are converted.
+    /// Translates the input of a sort. If only the ranks up to a limit are needed, the ordinary and the odd rows are
+    /// each pruned before they are converted.
     pub(super) fn candidates(
         &mut self,
         input: &Plan,
@@ -143,7 +144,8 @@ impl Translator<'_> {
         self.reunited(branches, input, needed)
     }
 
-    /// The input of a sort with its keys. `first`: no more rows of a partition are wanted.
+    /// Translates the input of a sort, with its keys. `first` is the maximum number of rows that are needed from each
+    /// partition.
     fn sort_input(
         &mut self,
         input: &Plan,
@@ -158,7 +160,7 @@ impl Translator<'_> {
         self.keyed(piece, keys, prefix)
     }
 
-    /// `limit`: no more rows are read of the result.
+    /// Translates a sort. `limit` is the maximum number of rows that are read from the result.
     pub(super) fn sort(
         &mut self,
         input: &Plan,
@@ -172,7 +174,8 @@ impl Translator<'_> {
         Piece { operator: sorted(piece.operator, &keys, first), outputs: piece.outputs }.narrowed(wanted)
     }
 
-    /// LIMIT and OFFSET. Without a sort they are the row engine's, which gives the same rows each time.
+    /// Translates LIMIT and OFFSET. Without a sort they are left to the row engine, which returns the same rows each
+    /// time.
     pub(super) fn limit(
         &mut self,
         input: &Plan,

@@ -21,12 +21,12 @@ use crate::expressions::function::time::{self, DayCache, EPOCH_US, Shift, TIMEST
 
 /// Units whose fields and truncations depend only on the day.
 const DAY_UNITS: [&str; 8] = ["day", "week", "month", "quarter", "year", "decade", "century", "millennium"];
-/// More fields that do.
+/// The fields besides `DAY_UNITS` that depend only on the day.
 const DAY_FIELDS: [&str; 4] = ["dow", "isodow", "doy", "isoyear"];
 
 /// The conversions of a time zone.
 struct Zone {
-    /// Tells it from the other zones of a query.
+    /// A name that distinguishes the zone from the other zones of a query.
     name: String,
     to_local: Shift,
     to_utc: Shift,
@@ -50,7 +50,8 @@ impl Zone {
         }
     }
 
-    /// The name is looked up for each day, because the meaning of an abbreviation changes with time.
+    /// Returns the conversions of a named time zone. The name is looked up for each day, because the meaning of an
+    /// abbreviation changes over time.
     fn named(name: &str) -> Zone {
         let zone = name.to_owned();
         let again = name.to_owned();
@@ -70,7 +71,8 @@ impl Zone {
     }
 }
 
-/// The row engine's `extract`, `date_part` or `date_trunc` of a local time, by days. A truncated time is given as its day.
+/// Returns a function that calls the row engine's `extract`, `date_part` or `date_trunc` on a local time, caching the
+/// result by day. A truncated time is returned as its day number.
 fn by_days(function: &FunctionRef, unit: &str) -> impl Fn(i64) -> Option<i32> + Send + Sync + use<> {
     let function = function.clone();
     let unit = Datum::text(unit);
@@ -121,7 +123,7 @@ pub(super) fn has_field(expr: &Expr) -> bool {
 }
 
 impl Translator<'_> {
-    /// The zone in which the fields of a value are meant.
+    /// Returns the time zone in which the fields of a value are interpreted.
     fn zone_of(&self, value: &Operand) -> Zone {
         if value.of.base == BaseType::Timestamptz { Zone::of_session(&self.eval()) } else { Zone::utc() }
     }

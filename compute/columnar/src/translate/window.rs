@@ -25,9 +25,9 @@ use crate::operators::window::frame::{Bound, Frame};
 use crate::operators::window::ranks::Rank;
 use crate::operators::window::{Call, Window};
 
-/// The calls of an operator as they gather.
+/// The window calls that have been collected for an operator.
 struct Columns {
-    /// Those of the input, then one for each call.
+    /// The fields of the input, followed by one for each call.
     fields: Vec<Field>,
     calls: Vec<Call>,
 }
@@ -58,7 +58,7 @@ fn has_same_window(call: &WindowCall, other: &WindowCall) -> bool {
     is_same(&(&call.partition_by, &call.order_by), &(&other.partition_by, &other.order_by))
 }
 
-/// The keys of a call's partitions, then those of its order.
+/// Returns a call's PARTITION BY keys, followed by its ORDER BY keys.
 fn sort_keys(call: &WindowCall) -> Vec<SortKey> {
     let ascending = |expr: &Expr| SortKey { expr: expr.clone(), descending: false, nulls_first: false };
     call.partition_by.iter().map(ascending).chain(call.order_by.iter().cloned()).collect()
@@ -227,7 +227,8 @@ impl Translator<'_> {
         Ok(columns.add(computed, result))
     }
 
-    /// A constant that is not NULL, nor below `least`; that itself while the plan is only tried.
+    /// Returns a constant argument, which must be neither NULL nor below `least`. Returns `least` during a trial
+    /// translation.
     fn integer_argument(&self, expr: &Expr, least: i64) -> Result<i64> {
         let value = has_one_value(expr).then(|| self.value_of(expr)).transpose()?;
         let value = value.and_then(|value| value.map_or(Some(least), |value| value.as_i64()));

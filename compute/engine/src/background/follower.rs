@@ -21,14 +21,15 @@ use futures::StreamExt;
 use crate::engine::Engine;
 use crate::standby::Standby;
 
-/// Between two attempts to read the log.
+/// The pause between two attempts to read the log.
 const RETRY: Duration = Duration::from_millis(100);
-/// A standby that lags more stops applying the log to its disk cache: the lag would delay a failover.
+/// The lag above which a standby stops applying the log to its disk cache, because more lag would delay a failover.
 const REDO_ON_DISK_WITHIN: Duration = Duration::from_millis(300);
 /// Batches applied before they are published together. More would save copies of pages, and delay readers.
 const BATCHES_AT_A_TIME: usize = 64;
 
-/// Reads the log from `from`, the end of a batch, until this replica can go on no longer; answers why.
+/// Replays the log from `from`, which must be the end of a batch, until this replica cannot continue. Returns the
+/// reason.
 pub(crate) async fn follow(engine: Arc<Engine>, log: Arc<dyn LogClient>, branch: BranchId, from: Lsn) -> SqlError {
     let mut decoder = BatchDecoder::new(from);
     if let Some(standby) = &engine.standby {
@@ -94,7 +95,7 @@ fn apply_ready(engine: &Engine, decoder: &mut BatchDecoder) -> Result<(), SqlErr
     }
 }
 
-/// The reason why an error of the log ends the replica; `None`: it may pass.
+/// Returns the reason why a log error stops the replica, or `None` if the error may be transient.
 fn ended(error: &LogError) -> Option<SqlError> {
     match error {
         LogError::Unavailable { .. } | LogError::NotLeader { .. } | LogError::NoSpace { .. } => {

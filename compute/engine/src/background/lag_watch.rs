@@ -18,20 +18,22 @@ use crate::backpressure::BackpressureConfig;
 use crate::backpressure::control::Component;
 use crate::engine::Engine;
 
-/// How often, while a component lags.
+/// The polling interval while a log consumer lags.
 const PERIOD: Duration = Duration::from_millis(100);
-/// How often, while none lags: short against the time in which a lag grows to a quarter of its limit.
+/// The polling interval while no log consumer lags. It is short compared with the time in which a lag can reach a
+/// quarter of its limit.
 const IDLE_PERIOD: Duration = Duration::from_millis(300);
-/// How often the page servers are asked while nothing is written and none lags. The question keeps the branch's shards attached.
+/// The interval at which page servers are polled while nothing is written and no consumer lags. The request keeps the
+/// branch's shards attached.
 const QUIET_PERIOD: Duration = Duration::from_secs(2);
-/// A component that has not answered by then is taken to be where it was.
+/// The timeout of a poll. A consumer that does not respond is assumed to be at its previous position.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
-/// Silence that is worth telling.
+/// The time without a response that is worth reporting.
 const SILENCE: Duration = Duration::from_secs(3);
 /// Memory for page versions that cannot be dropped yet, in percent of the cache.
 const UNDROPPABLE_PERCENT: u64 = 75;
 
-/// The task; ends when dropped.
+/// The handle of the task that polls the log's consumers. Dropping it ends the task.
 pub(crate) struct Watch {
     task: JoinHandle<()>,
 }
@@ -46,7 +48,7 @@ impl Drop for Watch {
 struct Named {
     name: &'static str,
     reason: &'static str,
-    /// Label of its metrics.
+    /// The label of the consumer's metrics.
     label: &'static str,
     component: Component,
 }
@@ -63,7 +65,7 @@ struct Observer {
     flush: Named,
     archive: Named,
     undroppable: Named,
-    /// Of the log itself: how fast it grows.
+    /// The growth rate of the log itself.
     head: Component,
     /// The last status of the page servers; initially this compute's start position.
     reached: PageServerStatus,
@@ -163,7 +165,7 @@ impl Observer {
         }
     }
 
-    /// Asks all components and sets the delay; true while one lags.
+    /// Sets the write delay from the lags of all consumers. Returns true while any consumer lags.
     fn decide(&mut self, engine: &Engine) -> bool {
         let at = self.began.elapsed();
         let head = engine.positions.durable();

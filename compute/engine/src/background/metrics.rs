@@ -15,7 +15,7 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// The windows of the working set, by label.
 const WINDOWS_SECONDS: [(&str, u64); 3] = [("1m", 60), ("5m", 300), ("1h", 3600)];
 
-/// The copying task; ends when dropped.
+/// The handle of the task that copies counters to the metrics recorder. Dropping it ends the task.
 pub(crate) struct Metrics {
     task: JoinHandle<()>,
 }

@@ -9,7 +9,7 @@ use crate::serializable::Tracker;
 use crate::snapshot::Snapshot;
 use crate::threads::Thread;
 
-/// The thread. Dropping it stops it.
+/// The handle of the thread that publishes the safe snapshot. Dropping it stops the thread.
 pub(crate) struct Publisher {
     tracker: Arc<Tracker>,
     thread: Option<Thread>,

@@ -17,7 +17,7 @@ use crate::feed::format::is_directory_key;
 use crate::sequencer::PageRun;
 use crate::threads::Thread;
 
-/// The thread. Dropping it stops it after its current step.
+/// The handle of the thread that frees pages. Dropping it stops the thread after its current step.
 pub(crate) struct Reclaimer {
     queue: Arc<ReclaimQueue>,
     thread: Option<Thread>,
@@ -96,7 +96,7 @@ fn left_over(engine: &Arc<Engine>, at: alluvium_storage::Lsn) -> Result<Vec<Pend
     Ok(rows)
 }
 
-/// A damaged tree must not hold up the others.
+/// Frees the pages of one pending entry. A damaged tree is deferred, so that it does not block the others.
 fn reclaim_unless_damaged(engine: &Arc<Engine>, row: PendingFree) -> Result<()> {
     match reclaim(engine, row) {
         Err(error) if error.state() == SqlState::DATA_CORRUPTED => {

@@ -10,11 +10,11 @@ use tokio::time::{Instant, timeout};
 
 use crate::engine::Engine;
 
-/// Between two reports to the log.
+/// The interval between two reports to the log.
 pub(crate) const REPORT_EVERY: Duration = Duration::from_millis(100);
 /// How often a replica that is behind looks whether it still is.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
-/// A report that has got no answer by then is lost.
+/// The timeout of a report to the log.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 
 /// The task that reports to the log; ends when dropped.

@@ -19,19 +19,19 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Delay where delaying begins.
+/// The write delay per byte at the lag where throttling begins, in picoseconds.
 const FIRST_DELAY_PS: f64 = 1_000.0;
-/// Delay at the limit.
+/// The write delay per byte when the lag reaches its limit, in picoseconds.
 const LIMIT_DELAY_PS: f64 = 15_000_000.0;
-/// Delay far beyond it, in delays at the limit.
+/// The write delay far beyond the lag limit, as a multiple of the delay at the limit.
 const LAST_DELAY_FACTOR: f64 = 4.0;
-/// Positions are remembered for so long, to see how fast a component is.
+/// The period over which a log consumer's throughput is measured.
 const WINDOW: Duration = Duration::from_secs(5);
-/// No speed is told from less than this.
+/// The shortest period from which a throughput is estimated.
 const LEAST_WINDOW: Duration = Duration::from_secs(1);
-/// A component this far behind is busy: how far it comes tells how fast it is.
+/// The lag from which a log consumer counts as saturated, so that its progress shows its throughput.
 const BUSY_BYTES: u64 = 1 << 20;
-/// Readers should not wait longer than this for a component that takes what it can.
+/// The longest time that readers should wait for a saturated log consumer to catch up.
 const CATCH_UP_WITHIN_SECONDS: u64 = 10;
 
 #[derive(Clone, Copy, Debug)]
@@ -50,7 +50,8 @@ pub(crate) struct Component {
 }
 
 impl Component {
-    /// `limit_bytes` zero: never limits. `readers_wait`: its limit is a time too.
+    /// Creates the state of a log consumer. A `limit_bytes` of zero disables the limit. With `readers_wait`, the lag is
+    /// also limited by the time needed to catch up.
     pub(crate) fn new(limit_bytes: u64, readers_wait: bool) -> Self {
         Self { configured_bytes: limit_bytes, readers_wait, samples: VecDeque::new() }
     }
@@ -59,7 +60,8 @@ impl Component {
         self.configured_bytes = limit_bytes;
     }
 
-    /// Where it is at a time since some beginning, and where it should be.
+    /// Records the consumer's `position`, and the position `head` that it should reach. `at` is the time since an
+    /// arbitrary start.
     pub(crate) fn observe(&mut self, at: Duration, position: u64, head: u64) {
         while self.samples.len() > 1 && self.samples.front().is_some_and(|first| at.saturating_sub(first.at) > WINDOW) {
             self.samples.pop_front();

@@ -34,13 +34,14 @@ use parking_lot::Mutex;
 use crate::blocking::{INTERRUPT_POLL, blocking};
 use crate::threads;
 
-/// A commit waits no longer than this, whatever it owes: its session must not look dead.
+/// The maximum backpressure delay of a commit, so that its session does not appear dead.
 const LONGEST_COMMIT_DELAY: Duration = Duration::from_secs(1);
-/// Debts below this are added up, and paid by the thread that reaches the sum: a shorter pause costs more than it is long.
+/// The shortest backpressure pause, below which the overhead exceeds the pause itself. Shorter delays are accumulated,
+/// and the thread that reaches this sum pauses.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
 
-/// How far others may fall behind before writers are slowed: at a quarter of these they begin to be. Bytes; zero sets
-/// no limit.
+/// The lag limits of the log's consumers, in bytes. Throttling of writers begins at a quarter of a limit. Zero disables
+/// a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BackpressureConfig {
     /// Log that the slowest page server has not read.
@@ -68,12 +69,12 @@ pub(crate) fn charge(bytes: u64) {
     LOG_DEBT_BYTES.with(|debt| debt.set(debt.get().saturating_add(bytes)));
 }
 
-/// See the module.
+/// The throttle that slows writers gradually while a consumer of the log lags.
 #[derive(Default)]
 pub(crate) struct Backpressure {
-    /// Zero: nothing limits.
+    /// The current delay for each appended byte, in picoseconds. Zero while writers are not throttled.
     delay_ps_per_byte: AtomicU64,
-    /// Small debts gathered, in nanoseconds, ever.
+    /// The running total of the delays that were too short for a pause of their own, in nanoseconds.
     gathered_ns: AtomicU64,
     limits: Mutex<Vec<LogLimit>>,
     delayed_us: AtomicU64,
@@ -86,7 +87,7 @@ impl Backpressure {
         self.limits.lock().clone()
     }
 
-    /// Sets what limits, and how much a byte costs.
+    /// Sets the delay per byte, and the limits that cause it.
     pub(crate) fn decide(&self, delay_ps_per_byte: u64, limits: Vec<LogLimit>) {
         let before = self.delay_ps_per_byte.swap(delay_ps_per_byte, Ordering::Relaxed);
         let mut known = self.limits.lock();
@@ -100,7 +101,8 @@ impl Backpressure {
         *known = limits;
     }
 
-    /// Pays for what this thread has appended, until interrupted. The caller holds no lock.
+    /// Waits out the backpressure delay for the bytes that this thread has appended, unless interrupted. The caller
+    /// must hold no lock.
     pub(crate) fn pay(&self) -> Result<()> {
         let bytes = LOG_DEBT_BYTES.take();
         if self.delay_ps_per_byte.load(Ordering::Relaxed) == 0 {
@@ -109,7 +111,8 @@ impl Backpressure {
         self.wait(bytes, Duration::MAX)
     }
 
-    /// Pays for a commit, which stands whatever happens: the wait is bounded, and a raised interrupt ends it.
+    /// Waits out the backpressure delay of a commit, without affecting its outcome. The wait is bounded, and an
+    /// interrupt ends it.
     pub(crate) fn pay_commit(&self) {
         let bytes = LOG_DEBT_BYTES.take();
         if self.delay_ps_per_byte.load(Ordering::Relaxed) != 0 {
@@ -118,7 +121,7 @@ impl Backpressure {
         }
     }
 
-    /// Waits the delay of so many bytes, at what a byte costs meanwhile.
+    /// Waits out the delay for `bytes`, following changes of the delay per byte during the wait.
     #[cold]
     fn wait(&self, bytes: u64, longest: Duration) -> Result<()> {
         let mut left_bytes = bytes;
@@ -148,7 +151,8 @@ impl Backpressure {
         Ok(())
     }
 
-    /// Adds up debts that are too small for a pause of their own; true for the call that makes the sum large enough.
+    /// Accumulates a delay that is too short for a pause of its own. Returns true for the call that makes the sum long
+    /// enough.
     fn completes_a_pause(&self, owed: Duration) -> bool {
         let owed_ns = owed.as_nanos() as u64;
         let pause_ns = SHORTEST_PAUSE.as_nanos() as u64;

@@ -19,7 +19,7 @@ use super::lower::Route;
 use super::{CacheError, Frame, PageCache, SnapshotReader, statistics};
 use crate::cache::reclamation;
 
-/// Pages of one load at most: 8 MiB.
+/// The maximum number of pages in one batched read (8 MiB).
 const MAX_BATCH_PAGES: usize = 1024;
 /// The part of the cache (1/n) that one load may replace.
 const BATCH_SHARE: usize = 8;
@@ -27,14 +27,16 @@ const BATCH_SHARE: usize = 8;
 const REQUEST_PAGES: usize = 64;
 /// The part of the cache (1/n) that all loads together may replace. Fetched pages are spared from eviction for about that long.
 const LOADS_SHARE: usize = 4;
-/// Smaller loads do not count as concurrent ones, and concurrency makes no batch smaller than this.
+/// The size below which a batched read does not count as concurrent with others. Concurrency never shrinks a batch
+/// below this size.
 const LEAST_BATCH_PAGES: usize = 16;
 
 /// An estimate of the number of statements that read in batches at the same time.
 #[derive(Default)]
 pub(super) struct Loads {
     running: AtomicUsize,
-    /// The highest number of late. It falls by one with each load, because a statement does not load all the time.
+    /// The recent peak of concurrent batched reads. It decays by one with each batch, because a statement does not read
+    /// all the time.
     recent: AtomicUsize,
 }
 
@@ -62,7 +64,7 @@ impl PageCache {
         (self.capacity_pages() as usize / (LOADS_SHARE * loads)).max(LEAST_BATCH_PAGES).min(self.most_batch_pages())
     }
 
-    /// The same for a statement that is alone.
+    /// Returns the number of pages that a batched read should fetch if no other statement is reading.
     fn most_batch_pages(&self) -> usize {
         (self.capacity_pages() as usize / BATCH_SHARE).clamp(1, MAX_BATCH_PAGES)
     }
@@ -77,7 +79,7 @@ impl PageCache {
         btree::load_paths(&SnapshotReader::new(self.clone(), at), trees, depth).or_else(CacheError::in_read_ahead)
     }
 
-    /// Loads the versions of pages that hold `at`. Must not be called under an epoch guard.
+    /// Loads the page versions that are valid at `at`. Must not be called under an epoch guard.
     pub(crate) fn load_batch(self: &Arc<Self>, pages: &[PageNo], at: Lsn) -> Result<(), CacheError> {
         let mut missing = self.spare_cached(pages, at);
         let _running = (missing.len() >= LEAST_BATCH_PAGES).then(|| self.loads.begin());
@@ -92,8 +94,8 @@ impl PageCache {
         Ok(())
     }
 
-    /// Spares the pages that are in memory, and returns the others. A page that is evicted for the rest of its batch would take a
-    /// round trip of its own.
+    /// Protects the pages that are in memory from eviction for a while, and returns the other pages. A page evicted by
+    /// the rest of its own batch would need a separate round trip.
     fn spare_cached(&self, pages: &[PageNo], at: Lsn) -> Vec<PageNo> {
         let guard = reclamation::pin();
         let mut missing = Vec::new();
@@ -170,7 +172,7 @@ impl PageCache {
         }
     }
 
-    /// The pages without a version in memory that holds `at`.
+    /// Returns the pages that have no version in memory that is valid at `at`.
     fn missing(&self, pages: &mut dyn Iterator<Item = PageNo>, at: Lsn) -> Vec<PageNo> {
         let guard = reclamation::pin();
         pages.filter(|page| self.find(*page, at, &guard).is_none()).collect()

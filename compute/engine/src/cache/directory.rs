@@ -13,7 +13,7 @@ use crate::sync::{AtomicPtr, AtomicU32, AtomicU64, Mutex};
 const LEVEL_BITS: u32 = 12;
 const LEVEL_SIZE: usize = 1 << LEVEL_BITS;
 
-/// Pages that a directory can name.
+/// The number of pages that a directory can address.
 pub(crate) const MAX_PAGES: u64 = 1 << (3 * LEVEL_BITS);
 
 #[derive(Default)]
@@ -22,14 +22,14 @@ pub(super) struct Slot {
     pub(super) newest: AtomicU32,
     /// Held while the chain is changed; readers do not take it.
     pub(super) chain: Mutex<()>,
-    /// No record of the page that is not in memory lies above this LSN.
+    /// An upper bound on the LSNs of the page's changes that are not in memory.
     pub(super) evicted_lsn: AtomicU64,
 }
 
 type Leaf = [Slot; LEVEL_SIZE];
 type Branch<T> = [AtomicPtr<T>; LEVEL_SIZE];
 
-/// See the module.
+/// A map from a page number to its newest version in memory, stored as a tree of arrays.
 pub(super) struct Directory {
     root: Box<Branch<Branch<Leaf>>>,
 }

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::{CacheError, Frame, PageCache, PinnedPage, statistics};
 
 impl PageCache {
-    /// The version of a page that holds `at`, pinned, if the disk cache has it. `take` supplies its frame.
+    /// Loads and pins the page version that is valid at `at`, if the disk cache has it. `take` supplies the frame.
     pub(super) fn load_from_disk(
         &self,
         page: PageNo,
@@ -30,7 +30,7 @@ impl PageCache {
         Ok(Some(PinnedPage::new(self.pool.clone(), frame)))
     }
 
-    /// The disk cache's entry for the version of a page that holds `at`.
+    /// Returns the disk cache's entry for the page version that is valid at `at`.
     pub(super) fn find_on_disk(&self, page: PageNo, at: Lsn) -> Option<Found> {
         self.lower.disk.as_ref()?.find(&self.request_for(page, at, Priority::Foreground))
     }

@@ -15,14 +15,14 @@ use hashbrown::HashMap;
 use parking_lot::RwLock;
 use tokio::time::timeout;
 
-/// More log than this is not read for it.
+/// The maximum amount of log that is read to find earlier page changes.
 const MAX_BYTES: u64 = 1 << 30;
-/// The next piece of the log comes by then.
+/// The timeout for receiving the next chunk of the log.
 const NEXT_WITHIN: Duration = Duration::from_secs(5);
 
-/// See the module.
+/// The pages that changed before this compute started, read from the log on demand.
 pub(crate) struct EarlierChanges {
-    /// When the compute began.
+    /// The end of the log when the compute started.
     until: Lsn,
     read: RwLock<Read>,
 }
@@ -38,7 +38,8 @@ impl EarlierChanges {
         EarlierChanges { until, read: RwLock::new(Read { since: until, pages: HashMap::new() }) }
     }
 
-    /// After which LSN a page has not changed, if the cache says `last_change`.
+    /// Returns an LSN after which a page has not changed. It tightens the cache's bound `last_change` for pages that
+    /// are unchanged since the compute started.
     pub(crate) fn refine(&self, page: PageNo, last_change: Lsn) -> Lsn {
         if last_change != self.until {
             return last_change;

@@ -5,7 +5,7 @@ use alluvium_pageserver::client::PageError;
 use alluvium_storage::btree::TreeError;
 use alluvium_storage::{Lsn, PageNo};
 
-/// Why a page or what is in it could not be had.
+/// The reason why a page or its contents could not be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CacheError {
     /// Raised by guarded readers only: fetch the page, then start over.
@@ -28,7 +28,7 @@ pub(crate) enum CacheError {
 }
 
 impl CacheError {
-    /// The outcome of reading ahead. Damage and missing pages are left to the read that needs them, if there is one.
+    /// Ignores errors about damaged and missing pages during read-ahead. The read that needs such a page reports them.
     pub(crate) fn in_read_ahead(self) -> Result<(), CacheError> {
         match self {
             Self::Tree(_) | Self::Damaged { .. } => Ok(()),

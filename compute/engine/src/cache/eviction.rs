@@ -18,9 +18,9 @@ use super::{PageCache, Replaced};
 use crate::cache::reclamation;
 use crate::threads::{self, Thread};
 
-/// How often the thread runs when it is not woken.
+/// The interval at which the eviction thread runs when it is not woken.
 const PAUSE: Duration = Duration::from_millis(10);
-/// The same for the disk cache's writer.
+/// The interval at which the disk cache's writer runs when it is not woken.
 const WRITER_PAUSE: Duration = Duration::from_millis(100);
 /// The pause of either thread after [`IDLE_ROUNDS`] rounds without work. A shortage of frames and an eviction still wake them.
 const IDLE_PAUSE: Duration = Duration::from_millis(500);
@@ -103,12 +103,12 @@ impl Drop for Eviction {
     }
 }
 
-/// Replaced versions that could not go yet.
+/// The superseded page versions that cannot be dropped yet.
 #[derive(Default)]
 pub(super) struct Collector {
     /// Replaced versions whose end is beyond the durable LSN.
     undurable: Vec<Replaced>,
-    /// By the lowest snapshot that reads them.
+    /// The versions that snapshots still need, keyed by the lowest snapshot that reads them.
     protected: BTreeMap<Lsn, Vec<Replaced>>,
 }
 
@@ -131,7 +131,7 @@ impl PageCache {
         }
     }
 
-    /// Free frames kept at hand: an eighth of the memory, at most 16 MiB.
+    /// Returns the number of frames to keep free: an eighth of the cache, and at most 16 MiB.
     pub(super) fn free_target(&self) -> u32 {
         (self.pool.limit() / 8).min(2048)
     }
@@ -264,8 +264,9 @@ impl PageCache {
             .collect()
     }
 
-    /// Keeps a page of a batch, or a fetched one, from eviction for a while. When all pages have been used, the clock's hand clears every mark in one
-    /// round and then takes the next frames, which may hold a batch that has not been read yet. `fetched`: the pages that this adds to the cache.
+    /// Protects a fetched page, or a page of a batch, from eviction for a while. When all pages are referenced, the
+    /// clock sweep clears every mark and then evicts the next frames, which may hold an unread batch. `fetched` is the
+    /// number of pages that this adds to the cache.
     pub(super) fn spare(&self, frame: Frame, fetched: u64) {
         let until = self.turnover.fetch_add(fetched, Ordering::Relaxed) + u64::from(self.pool.limit() / SPARED_SHARE);
         self.pool.header(frame).spared_until.store(until, Ordering::Relaxed);
@@ -279,7 +280,7 @@ impl PageCache {
         self.pool.available() + self.retiring.load(Ordering::Relaxed) >= wanted || self.make_room() > 0
     }
 
-    /// Evicts some versions that were not used for long; answers how many.
+    /// Evicts some page versions that have not been used recently, and returns their number.
     pub(super) fn make_room(&self) -> usize {
         let touched = self.pool.touched_frames();
         let durable = self.positions.durable();

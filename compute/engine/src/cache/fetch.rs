@@ -26,7 +26,7 @@ use crate::threads;
 const FETCH_DEADLINE: Duration = Duration::from_secs(30);
 const FIRST_RETRY: Duration = Duration::from_millis(2);
 const LAST_RETRY: Duration = Duration::from_millis(250);
-/// How long a miss waits for memory: for commits to become durable, pins to end.
+/// The time that a cache miss waits for memory, which is freed when commits become durable or pins are released.
 const ROOM_DEADLINE: Duration = Duration::from_secs(30);
 
 /// A page or the reason for its absence, and the tier that gave it.
@@ -62,8 +62,8 @@ impl Drop for FetchGuard {
 }
 
 impl PageCache {
-    /// The version of a page that holds `at`, pinned; fetched if it is not in memory. Must not be called
-    /// under an epoch guard: making room needs epochs to pass.
+    /// Returns the pinned page version that is valid at `at`, and fetches it if it is not in memory. Must not be called
+    /// under an epoch guard, because freeing frames requires the epoch to advance.
     pub(crate) fn load(self: &Arc<Self>, page: PageNo, at: Lsn) -> Result<PinnedPage, CacheError> {
         self.load_into(page, at, Self::take_frame)
     }
@@ -97,7 +97,7 @@ impl PageCache {
         }
     }
 
-    /// The version that holds `at`, pinned, if it is in memory.
+    /// Pins and returns the page version that is valid at `at`, if it is in memory.
     pub(super) fn pin_version(&self, page: PageNo, at: Lsn) -> Option<PinnedPage> {
         let guard = reclamation::pin();
         let frame = self.find(page, at, &guard)?;
@@ -174,7 +174,7 @@ impl PageCache {
         answer.map_err(CacheError::Interrupted)
     }
 
-    /// Asks once. Returns one answer for each page.
+    /// Requests pages once, without retries. Returns one response for each page.
     pub(super) async fn ask(&self, pages: &[PageNo], at: Lsn, priority: Priority, route: Route) -> Vec<Answer> {
         let requests: SmallVec<[GetPage; 1]> = pages.iter().map(|page| self.request_for(*page, at, priority)).collect();
         let mut answers = self.lower.get_pages(&requests, route).await;
@@ -183,7 +183,7 @@ impl PageCache {
         answers
     }
 
-    /// Asks until each page has an answer that retrying would not change.
+    /// Requests pages, and retries until each has a final response.
     pub(super) async fn request(&self, pages: &[PageNo], at: Lsn, priority: Priority, route: Route) -> Vec<Answer> {
         let mut deadline = Instant::now() + FETCH_DEADLINE;
         let mut furthest = Lsn::ZERO;
@@ -217,7 +217,7 @@ impl PageCache {
         self.request(&[page], at, priority, route).await.pop().expect("one answer for one page")
     }
 
-    /// Pages as the page servers hold them at an LSN, past this cache.
+    /// Reads pages at an LSN from the page servers, bypassing this cache.
     pub(crate) fn read_stored(&self, pages: &[PageNo], at: Lsn) -> Vec<Result<Box<Page>, CacheError>> {
         let priority = Priority::Background;
         let requests: Vec<GetPage> =
@@ -245,7 +245,7 @@ impl PageCache {
         pages.iter().map(answer).collect()
     }
 
-    /// Whether the version in memory that holds `at` has these bytes; `None` when there is none.
+    /// Returns whether the cached page version at `at` equals `expected`, or `None` if that version is not in memory.
     pub(crate) fn resident_bytes_are(&self, page: PageNo, at: Lsn, expected: &Page) -> Option<bool> {
         debug_assert!(at <= self.positions.sealed());
         let guard = reclamation::pin();
@@ -254,7 +254,7 @@ impl PageCache {
         Some(unsafe { self.pool.page(frame) }.bytes() == expected.bytes())
     }
 
-    /// A copy of the version in memory that holds `at`, not above the sealed boundary.
+    /// Returns a copy of the cached page version at `at`, which must not be above the sealed LSN.
     pub(crate) fn resident_copy(&self, page: PageNo, at: Lsn) -> Option<Box<Page>> {
         debug_assert!(at <= self.positions.sealed());
         let guard = reclamation::pin();
@@ -263,8 +263,9 @@ impl PageCache {
         Some(Box::new(unsafe { self.pool.page(frame) }.clone()))
     }
 
-    /// The request for a version that was not found in memory. That version is durable, so it is asked for at a durable LSN: no tier
-    /// has a later one yet, and after a failover it belongs to other records. Only freeing a page leaves no version in memory.
+    /// Builds the request for a page version that is not in memory. Such a version is durable, so the request uses a
+    /// durable LSN. No tier has a later LSN yet, and after a failover that LSN would refer to other records. Freeing a
+    /// page is the only change that leaves no version in memory.
     pub(super) fn request_for(&self, page: PageNo, at: Lsn, priority: Priority) -> GetPage {
         let absent_change = Lsn(self.directory.slot(page).evicted_lsn.load(Ordering::Acquire));
         let durable = self.positions.durable();
@@ -298,7 +299,7 @@ impl PageCache {
         self.install(page, frame, lsn, at)
     }
 
-    /// A frame, made free if need be.
+    /// Allocates a frame, and evicts pages if necessary.
     pub(crate) fn take_frame(&self) -> Result<Frame, CacheError> {
         // Evicting costs less than handing a runtime's worker to another thread.
         if let Some(frame) = self.frame_at_hand() {

@@ -23,13 +23,13 @@ pub(super) enum Route {
     PageServers,
 }
 
-/// See the module.
+/// The tiers below the in-memory page cache: the disk cache, the cache nodes and the page servers.
 pub(crate) struct LowerTiers {
     branch: BranchId,
     positions: Arc<Positions>,
     page_servers: Arc<dyn PageClient>,
     pub(crate) disk: Option<DiskCache>,
-    /// Set once the database's identity is known.
+    /// The client of the cache nodes. It is set once the database's identity is known.
     pub(crate) shared: OnceLock<SharedCache>,
 }
 

@@ -69,14 +69,14 @@ use crate::positions::Positions;
 use crate::snapshot::{Snapshot, Snapshots};
 use crate::sync::{Mutex, MutexGuard};
 
-/// See the module.
+/// The page cache, which holds versions of pages by LSN in a bounded amount of memory.
 pub(crate) struct PageCache {
     pool: Arc<FramePool>,
     directory: Directory,
     positions: Arc<Positions>,
     snapshots: Arc<Snapshots>,
     branch: BranchId,
-    /// End of the log when this compute opened: pages it has not changed have no record above.
+    /// The end of the log when this compute started. A page that the compute has not changed has no later record.
     opened_at: Lsn,
     pub(crate) lower: Arc<LowerTiers>,
     runtime: Handle,
@@ -86,8 +86,8 @@ pub(crate) struct PageCache {
     replaced: Mutex<Vec<Replaced>>,
     /// The new pages of the change feed, oldest first. No other lock is taken under this one.
     feed_pages: Mutex<VecDeque<(TreeId, PageNo)>>,
-    /// Held while current versions are evicted, and by a batch from its preparation to its stamping: what was
-    /// found in memory when a batch was prepared must still be there when it is applied.
+    /// The lock that keeps the pages of a prepared batch in memory until it is applied. It is held while current
+    /// versions are evicted, and by a batch from its preparation until its pages get their LSN.
     residency: Mutex<()>,
     /// Where the eviction clock's hand is.
     hand: AtomicU32,
@@ -115,7 +115,8 @@ pub(crate) struct Counters {
     pub(crate) versions_collected: AtomicU64,
     /// Versions kept for snapshots or for the gap between durable and applied, now.
     pub(crate) old_versions: AtomicU64,
-    /// Versions that the sequencer has made, ever, and how many of these the log has confirmed: they may be dropped.
+    /// The total number of page versions that the sequencer has created. `versions_droppable` counts the durable ones
+    /// among them, which may be dropped.
     versions_made: AtomicU64,
     versions_droppable: AtomicU64,
     /// How long misses took.
@@ -188,7 +189,8 @@ impl PageCache {
         }
     }
 
-    /// End of the log when the compute began: it knows when a page has changed since, but not when it did before.
+    /// Returns the end of the log when the compute started. The cache knows the LSNs of later page changes, but not of
+    /// earlier ones.
     pub(crate) fn opened_at(&self) -> Lsn {
         self.opened_at
     }
@@ -214,7 +216,7 @@ impl PageCache {
         self.pool.available()
     }
 
-    /// Pages that a commit may make or copy in any case: its reserve counts too.
+    /// Returns the number of pages that a commit can certainly create or copy, including the reserve for commits.
     pub(crate) fn reserved_pages(&self) -> usize {
         self.pool.available_reserved() as usize
     }
@@ -226,7 +228,7 @@ impl PageCache {
         (self.counters.versions_made.load(Ordering::Relaxed).max(droppable), droppable)
     }
 
-    /// The versions counted by then are durable in the log.
+    /// Records that the first `made` page versions are durable in the log.
     pub(crate) fn versions_droppable(&self, made: u64) {
         self.counters.versions_droppable.fetch_max(made, Ordering::Relaxed);
     }
@@ -235,7 +237,7 @@ impl PageCache {
         (raw != 0).then_some(Frame(raw))
     }
 
-    /// The version that holds `at`. The guard protects it.
+    /// Returns the frame of the page version that is valid at `at`. The guard protects it from reuse.
     #[inline]
     fn find(&self, page: PageNo, at: Lsn, _guard: &Guard) -> Option<Frame> {
         let mut next = self.directory.slot(page).newest.load(Ordering::Acquire);
@@ -261,14 +263,14 @@ impl PageCache {
         self.pool.header(frame).is_current().then_some(frame)
     }
 
-    /// True when the version that holds `at` is also the current one: nothing has changed since.
+    /// Returns true if the page's current version is in memory and has not changed since `at`.
     pub(crate) fn unchanged_since(&self, page: PageNo, at: Lsn) -> bool {
         let guard = reclamation::pin();
         self.current(page, &guard).is_some_and(|frame| self.pool.header(frame).lsn() <= at)
     }
 
-    /// No published record of a page lies above this LSN, whether the page is in memory or not. The sequencer's holder learns it of
-    /// all records, while no batch is open.
+    /// Returns an upper bound on the LSNs of a page's published records, whether or not the page is in memory. For the
+    /// holder of the sequencer lock, it covers all records while no batch is open.
     pub(crate) fn last_change(&self, page: PageNo) -> Lsn {
         let _guard = reclamation::pin();
         let slot = self.directory.slot(page);
@@ -281,8 +283,8 @@ impl PageCache {
         self.last_known_change(slot.evicted_lsn.load(Ordering::Acquire)).max(lsn)
     }
 
-    /// Publishes a fetched page: its content at `at`, last changed at `lsn`. Answers the frame that now holds
-    /// it, pinned.
+    /// Publishes a fetched page, which has its contents as of `at` and was last changed at `lsn`. Returns the pinned
+    /// frame that now holds it.
     fn install(&self, page: PageNo, frame: Frame, lsn: Lsn, at: Lsn) -> Result<Frame, CacheError> {
         let slot = self.directory.slot(page);
         let _chain = slot.chain.lock();
@@ -324,7 +326,7 @@ impl PageCache {
         Ok(frame)
     }
 
-    /// Upper bound of the records of a page that has no current version in memory.
+    /// Returns an upper bound on the LSNs of the records of a page that has no current version in memory.
     fn last_known_change(&self, evicted_lsn: u64) -> Lsn {
         Lsn(evicted_lsn).max(self.opened_at)
     }
@@ -394,10 +396,10 @@ impl PageCache {
     }
 }
 
-/// For the sequencer: its holder alone may call these, under one epoch guard from a batch's first record to its
-/// stamping.
+/// Methods for the sequencer. The caller must hold the sequencer lock, and one epoch guard from a batch's first record
+/// until its pages get their LSN.
 impl PageCache {
-    /// Keeps every current version that is in memory there.
+    /// Prevents the eviction of current page versions until the guard is dropped.
     pub(crate) fn hold_residency(&self) -> MutexGuard<'_, ()> {
         self.residency.lock()
     }
@@ -510,8 +512,8 @@ impl PageCache {
         tree.0.0 < MAX_PAGES && self.pool.available() > self.free_target() / 2 && self.current(tree.0, guard).is_some()
     }
 
-    /// Notes that a page changes at `lsn` without applying the change: the version in memory, if there is one, is the current
-    /// one no longer. By the sequencer's holder, before the change is published.
+    /// Records that a page changes at `lsn`, without applying the change. Any cached version is then no longer current.
+    /// Must be called with the sequencer lock held, before the change is published.
     pub(crate) fn outdate(&self, page: PageNo, lsn: Lsn) -> Option<ReplacedVersion> {
         let slot = self.directory.slot(page);
         let _chain = slot.chain.lock();
@@ -540,8 +542,9 @@ impl PageCache {
         }
     }
 
-    /// A copy of the current version, made outside the sequencer: `None` when it may be changing (and so
-    /// needs none), is not in memory, is no leaf (and so seldom changed), or no frame is free.
+    /// Copies a page's current version outside the sequencer. Returns `None` if the page is not in memory or no frame
+    /// is free. Also returns `None` for a version that is still mutable, which needs no copy, and for a page other than
+    /// a leaf, which rarely changes.
     pub(crate) fn copy_ahead(&self, page: PageNo) -> Option<CopiedPage> {
         // Copies are a matter of speed: they must not drive out pages.
         if self.pool.available() < self.pool.limit() / 16 {
@@ -568,14 +571,14 @@ impl PageCache {
 pub(crate) struct Change {
     frame: Frame,
     page: PageNo,
-    /// The version that it replaces, if it is a new one.
+    /// The superseded version, if the change has created a new version.
     previous: Option<Frame>,
 }
 
 /// A version that lost its place to a newer one.
 pub(crate) struct ReplacedVersion(Replaced);
 
-/// See [`PageCache::copy_ahead`]. Gives its frame back if it is not used.
+/// A copy of a page's current version, made outside the sequencer. Its frame is released if the copy is not used.
 pub(crate) struct CopiedPage {
     pub(crate) page: PageNo,
     source: Frame,
@@ -596,7 +599,7 @@ impl CopiedPage {
         cache.current(self.page, guard) == Some(self.source) && self.pool.header(self.source).lsn() == self.lsn
     }
 
-    /// The copy, if it is one of this version.
+    /// Takes the copy's frame, if the copy was made from the version in `source` with this `lsn`.
     pub(crate) fn of(&mut self, source: Frame, lsn: Lsn) -> Option<Frame> {
         if (self.source, self.lsn) == (source, lsn) { self.made.take() } else { None }
     }

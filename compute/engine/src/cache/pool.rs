@@ -28,12 +28,12 @@ pub(crate) struct Frame(pub(super) u32);
 pub(super) const PENDING: u64 = u64::MAX;
 /// The end of a version that nothing has replaced.
 pub(super) const CURRENT: u64 = u64::MAX;
-/// Mark beside the pin count: unlinked, to be freed by the last unpin.
+/// The flag in the pin count of an unlinked frame that the last unpin must free.
 const ORPHAN: u32 = 1 << 31;
-/// Frames touched at a time: 2 MiB.
+/// The number of frames that are pre-faulted at a time (2 MiB).
 const CHUNK_FRAMES: u32 = 256;
-/// Frames kept touched and free, ahead of use, while there are untouched ones: 16 MiB. A load that fills the cache
-/// takes a few of them in each pause of the eviction thread.
+/// The number of free frames that are kept pre-faulted while untouched frames remain (16 MiB). A load that fills the
+/// cache uses a few of them during each pause of the eviction thread.
 const AHEAD_FRAMES: usize = 2048;
 
 /// Metadata of a frame's page. All atomics: readers walk chains while others change them.
@@ -43,20 +43,20 @@ pub(super) struct FrameHeader {
     pub(super) lsn: AtomicU64,
     /// First LSN at which the version no longer holds, or [`CURRENT`].
     pub(super) end: AtomicU64,
-    /// The page that it is a version of.
+    /// The number of the page in the frame.
     pub(super) page: AtomicU64,
     /// The cache's turnover up to which a fetched page is spared by eviction.
     pub(super) spared_until: AtomicU64,
     /// The next older version's frame, or zero.
     pub(super) older: AtomicU32,
     pins: AtomicU32,
-    /// Read since the clock's hand last came by.
+    /// Whether the frame has been read since the clock sweep last passed it.
     pub(super) referenced: AtomicBool,
-    /// Read since the last sweep of the working set.
+    /// Whether the frame has been read since the last sweep of the working set.
     pub(super) used: AtomicBool,
-    /// The tier from which it was prefetched, until a statement is charged for it; else 0.
+    /// The tier from which the page was prefetched, until a statement is charged for it. Otherwise 0.
     pub(super) prefetched_from: AtomicU8,
-    /// In some chain: the clock's hand may look at it.
+    /// Whether the frame is in a version chain, so that the clock sweep may examine it.
     pub(super) linked: AtomicBool,
 }
 
@@ -81,7 +81,7 @@ impl FrameHeader {
         self.pins.load(Ordering::Relaxed) != 0
     }
 
-    /// A store only where it changes something: hot pages are read by everyone.
+    /// Marks the frame as used. It writes only if a flag changes, because all threads read hot pages.
     #[inline]
     pub(super) fn touch(&self) {
         if !self.referenced.load(Ordering::Relaxed) {
@@ -93,7 +93,7 @@ impl FrameHeader {
     }
 }
 
-/// See the module.
+/// The page cache's frames, in one contiguous region of memory.
 pub(crate) struct FramePool {
     pages: Region,
     headers: Region,
@@ -120,13 +120,13 @@ struct FreeFrames {
     has_surplus: bool,
 }
 
-/// Frames of so many bytes, at least 16.
+/// Returns the number of frames in `bytes`, and at least 16.
 pub(super) fn frames_of(bytes: usize) -> u32 {
     u32::try_from(bytes / PAGE_SIZE_BYTES).unwrap_or(u32::MAX / 2).clamp(16, u32::MAX / 2)
 }
 
-/// A limit with the sequencer's reserve. The reserve is address space only, until a commit needs it: bounds of what a commit may
-/// need are several times what it does need.
+/// Returns `limit` plus the sequencer's reserve. The reserve is only address space until a commit needs it, because the
+/// bounds on a commit's needs are several times its actual needs.
 fn with_reserve(limit: u32) -> u32 {
     limit.saturating_mul(4).saturating_add(4096).min(u32::MAX / 2)
 }
@@ -156,7 +156,8 @@ impl FramePool {
         self.limit.load(Ordering::Relaxed)
     }
 
-    /// Changes the limit, and with it the reserve: not while a batch that has counted on the reserve is open.
+    /// Changes the frame limit, and with it the reserve. Must not be called while a batch that relies on the reserve is
+    /// open.
     pub(super) fn set_limit(&self, limit: u32) {
         let mut free = self.free.lock();
         let limit = limit.min(self.most);
@@ -199,8 +200,8 @@ impl FramePool {
         self.take_below(self.limit())
     }
 
-    /// [`FramePool::take`] for the sequencer, past the limit if need be: a commit that has begun to apply
-    /// cannot stop.
+    /// Allocates a frame for the sequencer, beyond the limit if necessary. A commit cannot stop once it has begun to
+    /// apply its changes.
     pub(crate) fn take_reserved(&self) -> Option<Frame> {
         self.take_below(with_reserve(self.limit()))
     }
@@ -343,7 +344,7 @@ impl FramePool {
         unsafe { self.page_pointer(frame).as_mut() }
     }
 
-    /// Every frame that was ever taken, for the clock's hand.
+    /// Returns the number of frames that have ever been used, which is the range of the clock sweep.
     pub(super) fn touched_frames(&self) -> u32 {
         self.free.lock().untouched
     }

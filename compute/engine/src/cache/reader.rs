@@ -30,7 +30,7 @@ impl Drop for PinnedPage {
     }
 }
 
-/// A page for a short while.
+/// A short-lived reference to a page.
 pub(crate) struct PageRef<'a> {
     page: &'a Page,
     _hold: Hold,
@@ -50,7 +50,7 @@ impl Deref for PageRef<'_> {
     }
 }
 
-/// A sealed version, pinned.
+/// A pinned page version that can no longer change.
 pub(crate) struct SealedPage(PinnedPage);
 
 impl Deref for SealedPage {
@@ -65,8 +65,9 @@ impl Deref for SealedPage {
 }
 
 impl PageCache {
-    /// Shows `visit` those of some pages that are in memory, each with its tag, and returns whether all are. This is for
-    /// read-ahead: it counts no read. `at` is not above the sealed boundary, and `visit` must not wait.
+    /// Calls `visit` with each of the given pages that is in memory, and its tag. Returns whether all are in memory.
+    /// This is meant for read-ahead, and counts no read. `at` must not be above the sealed LSN, and `visit` must not
+    /// block.
     #[inline]
     pub(crate) fn glance<T>(
         &self,
@@ -88,9 +89,9 @@ impl PageCache {
     }
 }
 
-/// Reads pages as of one LSN, not above the sealed boundary, for point lookups: no reference counts. A thread
-/// that holds guards must not wait, so a miss is an error ([`CacheError::Missing`]): start over with a
-/// [`SnapshotReader`].
+/// A page reader for point lookups, which uses no reference counts. It reads at one LSN, at or below the sealed LSN. A
+/// thread must not block while it holds epoch guards, so a miss returns [`CacheError::Missing`]. The caller then
+/// restarts with a [`SnapshotReader`].
 pub(crate) struct GuardedReader<'c> {
     cache: &'c PageCache,
     at: Lsn,

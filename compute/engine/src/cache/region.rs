@@ -2,7 +2,7 @@
 
 use std::ptr::NonNull;
 
-/// Memory that never moves. Every bit pattern of zero must be valid for what is put there.
+/// A region of memory that never moves. All-zero bytes must be a valid value of the type stored in it.
 pub(super) struct Region {
     base: NonNull<u8>,
     bytes: usize,
@@ -14,7 +14,7 @@ unsafe impl Send for Region {}
 unsafe impl Sync for Region {}
 
 impl Region {
-    /// Where it begins, aligned to 4096 bytes.
+    /// Returns the region's start address, which is aligned to 4096 bytes.
     #[inline]
     pub(super) fn base(&self) -> NonNull<u8> {
         self.base
@@ -34,7 +34,8 @@ impl Region {
         Self { base, bytes }
     }
 
-    /// Fewer misses of the address translation, for the first `bytes`: lookups touch pages all over the pool.
+    /// Requests huge pages for the first `bytes`. This reduces TLB misses, because lookups touch pages all over the
+    /// pool.
     pub(super) fn advise_huge_pages(&self, bytes: usize) {
         #[cfg(target_os = "linux")]
         // SAFETY: the range lies within the mapping; the advice changes no content. Failing costs only speed.
@@ -45,7 +46,8 @@ impl Region {
         let _ = bytes;
     }
 
-    /// Ends that advice: the system would fill released frames again when it joins their neighbours to a huge page.
+    /// Disables huge pages for the region. The kernel would otherwise repopulate released frames when it merges their
+    /// neighbours into a huge page.
     pub(super) fn forbid_huge_pages(&self) {
         #[cfg(target_os = "linux")]
         // SAFETY: as in `advise_huge_pages`.
@@ -83,7 +85,7 @@ impl Region {
         std::alloc::Layout::from_size_align(bytes, 4096).expect("cache size fits the address space")
     }
 
-    /// Allocates all of it.
+    /// Allocates the whole region.
     pub(super) fn new(bytes: usize) -> Self {
         let layout = Self::layout(bytes);
         // SAFETY: the layout has a size above zero.
@@ -92,10 +94,10 @@ impl Region {
         Self { base, bytes }
     }
 
-    /// Nothing to advise.
+    /// Does nothing in this implementation.
     pub(super) fn advise_huge_pages(&self, _bytes: usize) {}
 
-    /// Nothing to advise.
+    /// Does nothing in this implementation.
     pub(super) fn forbid_huge_pages(&self) {}
 
     /// The memory stays allocated.

@@ -55,7 +55,7 @@ impl ReadTotals {
         self.pages[tier as usize].fetch_add(pages, Ordering::Relaxed);
     }
 
-    /// Counts a wait of the calling thread; without round trips, for the local disk.
+    /// Counts a wait of the calling thread. A wait without round trips is for the local disk.
     pub(super) fn waited(&self, round_trips: u64, time: Duration) {
         let wait_us = time.as_micros() as u64;
         usage::count_read_wait(wait_us);

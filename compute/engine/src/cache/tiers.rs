@@ -17,14 +17,14 @@ pub struct TierConfig {
     pub warms_up: bool,
     /// A replica that may become the primary: it applies the log to the pages of its disk cache, too.
     pub is_standby: bool,
-    /// The size of its memory while it runs.
+    /// The factor that scales the compute's memory while it runs.
     pub memory: MemoryScale,
 }
 
 /// A factor on the memory limits of a [`crate::ComputeConfig`], which can change while the compute runs. Clones share it.
 #[derive(Clone, Debug)]
 pub struct MemoryScale {
-    /// The bits of an `f64`.
+    /// The current factor, as the bits of an `f64`.
     factor: Arc<AtomicU64>,
     most: f64,
 }
@@ -46,7 +46,7 @@ impl MemoryScale {
         self.factor.store(factor.min(self.most).to_bits(), Ordering::Relaxed);
     }
 
-    /// A configured limit as it is now.
+    /// Returns a configured limit, scaled by the current factor.
     pub fn of(&self, bytes: usize) -> usize {
         (bytes as f64 * f64::from_bits(self.factor.load(Ordering::Relaxed))) as usize
     }

@@ -18,7 +18,7 @@ pub(crate) fn get<R: PageReader>(reader: &R, tree: TreeId, key: &[u8]) -> Result
     }))
 }
 
-/// Tells a tree that did not exist at that LSN (`None`) from an error.
+/// Converts the outcome of a read to `None` if it failed because the tree did not exist at `at`.
 pub(crate) fn existing<T>(
     cache: &Arc<PageCache>,
     tree: TreeId,
@@ -35,8 +35,8 @@ pub(crate) fn existing<T>(
     }
 }
 
-/// True when the page was this tree's root at that LSN, sound or not. Numbers of roots are never used for
-/// another root (`Sequencer::create_tree`), so a page of the same number tells the tree.
+/// Returns whether the tree's root page, intact or not, belonged to the tree at `at`. A root's page number is never
+/// reused for another root (`Sequencer::create_tree`), so it identifies the tree.
 fn is_root(cache: &Arc<PageCache>, tree: TreeId, at: Lsn) -> Result<bool> {
     let reader = SnapshotReader::new(cache.clone(), at);
     let page = reader.page(tree.0)?;

@@ -17,7 +17,7 @@ pub(crate) struct UncachedReader<'c> {
     at: Lsn,
     /// The pages that a scan has announced. They are fetched together with the first of them that is needed.
     announced: RefCell<VecDeque<PageNo>>,
-    /// The pages of that fetch.
+    /// The pages of the last fetch.
     fetched: RefCell<Vec<(PageNo, PageImage)>>,
 }
 

@@ -21,7 +21,7 @@ const BATCH_PAGES: usize = 64;
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// Warm-up ends after so many failed requests in a row.
 const MAX_FAILURES: u32 = 50;
-/// Pause while the disk cache's queue has no room, and how many of them a batch waits.
+/// The pause while the disk cache's queue is full. A batch waits for at most `MAX_QUEUE_PAUSES` of them.
 const QUEUE_PAUSE: Duration = Duration::from_millis(2);
 const MAX_QUEUE_PAUSES: u32 = 500;
 

@@ -21,9 +21,9 @@ const SWEPT_FRAMES: u32 = 1 << 17;
 /// A larger cache is swept in so many seconds, so that a window of half a minute misses no frame.
 const LONGEST_SWEEP_SECONDS: u32 = 20;
 
-/// See the module.
+/// An estimate of the number of distinct pages used recently, based on a sliding HyperLogLog.
 pub(super) struct WorkingSet {
-    /// By register and rank; 0 is never.
+    /// The time at which each register and rank was last seen, or 0 if never.
     last_seen: Box<[AtomicU32]>,
     /// By register, one more than the highest rank ever seen. An estimate skips the ranks above.
     used_ranks: Box<[AtomicU8]>,

@@ -14,7 +14,7 @@ use crate::compute::StartError;
 
 /// Pause between two requests.
 const ASK_EVERY: Duration = Duration::from_millis(20);
-/// After this, the shards of a server that does not answer may have moved.
+/// The timeout of a request. By then, the shards of an unresponsive server may have moved.
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 /// Interval of warnings about the wait.
 const WARN_EVERY: Duration = Duration::from_secs(5);

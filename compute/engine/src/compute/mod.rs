@@ -57,7 +57,7 @@ pub struct Compute {
 struct Running {
     driver: JoinHandle<()>,
     writing: Option<Writing>,
-    /// On a read replica.
+    /// The task that reports a read replica's position to the log. `None` on a primary.
     reporting: Option<Reporting>,
     _metrics: Metrics,
     _eviction: Eviction,
@@ -74,13 +74,13 @@ struct Writing {
 
 /// How often a replica that starts asks page servers how far they are.
 const LOOK_FOR_PAGES_EVERY: Duration = Duration::from_millis(100);
-/// How often a replica that becomes the primary looks whether it has read all of the log.
+/// The interval at which a replica that is being promoted checks whether it has read the whole log.
 const LOOK_FOR_LOG_EVERY: Duration = Duration::from_millis(2);
-/// Of so many such questions, one is logged.
+/// The number of polls between two log messages about the wait.
 const SAY_EVERY: u32 = 50;
-/// How long a primary that ends tries to tell the log so.
+/// The time for which a primary tries to notify the log of its shutdown.
 const FAREWELL_WITHIN: Duration = Duration::from_millis(500);
-/// A replica that has not caught up by then begins to answer nevertheless, as of where it is.
+/// The time after which a starting replica serves queries at its current position, even if it has not caught up.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(10);
 
 /// The parts of a compute that opens at the end of `grant`, and the groups that its sequencer will send.
@@ -105,7 +105,7 @@ fn assemble(
     assemble_around(cache, positions, snapshots, config, contact, standby)
 }
 
-/// The same around a cache and what it shares with the rest.
+/// Builds the parts of a compute around a given page cache, and the positions and snapshots that it shares.
 fn assemble_around(
     cache: Arc<PageCache>,
     positions: Arc<Positions>,
@@ -169,9 +169,9 @@ pub enum StartError {
 }
 
 impl Compute {
-    /// Starts a primary: takes the next epoch and opens at the end of the log. There is nothing to recover: the pages come as
-    /// they are asked for. Call it on the runtime that is to drive the log and the page servers' clients; it
-    /// has several threads. With page servers in other processes, [`crate::check_log`] comes first.
+    /// Starts a primary, which acquires the next epoch and opens at the end of the log. No recovery is needed, because
+    /// pages are fetched on demand. Must be called on the multi-threaded runtime that drives the log and page server
+    /// clients. If page servers run in other processes, call [`crate::check_log`] first.
     pub async fn start(
         config: ComputeConfig,
         log: Arc<dyn LogClient>,
@@ -260,8 +260,9 @@ impl Compute {
         Self::write(engine, groups, grant, log, pages).await
     }
 
-    /// Starts a read replica: it follows the log, reads pages as the primary does, and refuses writes. Answers once it has
-    /// applied what was durable at the call. [`Compute::failed`] resolves when it can follow the log no longer.
+    /// Starts a read replica, which follows the log, reads pages as the primary does, and rejects writes. Returns once
+    /// it has applied the log that was durable at the time of the call. [`Compute::failed`] resolves when it can no
+    /// longer follow the log.
     pub async fn follow(
         config: ComputeConfig,
         log: Arc<dyn LogClient>,
@@ -316,7 +317,8 @@ impl Compute {
         Ok(replica)
     }
 
-    /// Set while the log has not confirmed in time that this is the primary: new statements wait.
+    /// Returns `Some` while the log has not confirmed in time that this compute is the primary. New statements wait
+    /// meanwhile.
     pub fn doubt(&self) -> Option<Doubt> {
         self.engine.contact.doubt()
     }
@@ -326,7 +328,7 @@ impl Compute {
         Some(self.running.lock().as_ref()?.writing.as_ref()?.epoch)
     }
 
-    /// Its name in the cluster.
+    /// Returns the compute's name in the cluster.
     pub fn name(&self) -> &str {
         &self.engine.config.name
     }
@@ -411,7 +413,7 @@ impl Compute {
         (at <= self.engine.positions.durable()).then(|| self.engine.cache.resident_copy(page, at))?
     }
 
-    /// True when no dropped or abandoned pages await being given back.
+    /// Returns whether no dropped or abandoned pages remain to be freed.
     pub fn reclaiming_is_done(&self) -> bool {
         self.engine.reclaim.is_idle()
     }

@@ -14,11 +14,11 @@ use crate::cache::{CacheError, SnapshotReader};
 /// The relation of a tree to some pages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Ownership {
-    /// It has none of them.
+    /// The tree has none of the pages.
     None,
-    /// It has some, and the page servers give all of those.
+    /// The tree has some of the pages, and the page servers can serve all of those.
     Readable,
-    /// It has one that the page servers report as damaged.
+    /// The tree has one of the pages, and the page servers report it as damaged.
     Unreadable,
 }
 
@@ -64,7 +64,7 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// The page, unless it is damaged or the answer is known.
+    /// Reads a page. Returns `None` if the page is damaged or the result of the search is already known.
     fn open(&mut self, page: PageNo) -> Result<Option<<SnapshotReader as PageReader>::Owned>> {
         (self.interrupted)()?;
         self.note(page)?;

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::compute::Compute;
 use crate::engine::Engine;
 
-/// Least interval of renewals.
+/// The minimum interval between renewals of the cache nodes' entries.
 const RENEW_EVERY: Duration = Duration::from_secs(2);
 /// The pause after a renewal is at least this multiple of its duration, which grows with the database.
 const RENEW_PAUSE_TIMES: u32 = 20;
@@ -50,7 +50,7 @@ impl Compute {
         }
     }
 
-    /// The pages in its memory and in its disk cache.
+    /// Returns the pages in the compute's memory and in its disk cache.
     pub async fn pages_in_use(&self) -> PageList {
         let cache = self.engine().cache.clone();
         blocking(move || cache.pages_in_use()).await.unwrap_or_default()
@@ -69,7 +69,8 @@ impl Compute {
     }
 }
 
-/// Renewals of the cache nodes' entries: see [`alluvium_pagecache::client::Renewal`].
+/// The state of the periodic renewals, which extend the validity of unchanged pages on the cache nodes
+/// ([`alluvium_pagecache::client::Renewal`]).
 struct Renewals {
     /// The durable LSNs of the last two rounds, the older first. A round begins at the older one, because a page that was offered
     /// just before a round may arrive after it.

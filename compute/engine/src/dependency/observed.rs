@@ -29,7 +29,8 @@ pub(super) enum Source {
 #[must_use = "the reader must depend on what it has seen"]
 pub(crate) struct Observed<T> {
     pub(super) value: T,
-    /// The end of the newest commit on which the value may rest. A later LSN costs a needless wait; an earlier one breaks the rule.
+    /// The end LSN of the newest commit on which the value may depend. A later LSN only causes a needless wait, while
+    /// an earlier LSN would miss a dependency.
     pub(super) lsn: Lsn,
     pub(super) source: Source,
 }

@@ -44,7 +44,7 @@ impl Handover {
 }
 
 impl Dependencies {
-    /// Those of a new transaction of a session.
+    /// Creates the dependencies of a session's new transaction.
     pub(crate) fn new(session: Arc<Interrupt>) -> Self {
         Self { session, newest: AtomicU64::new(0), under_locks: AtomicU64::new(0) }
     }
@@ -75,7 +75,8 @@ impl Dependencies {
         Lsn(self.newest.load(Ordering::Acquire))
     }
 
-    /// The end of the newest commit that falls under the exception for the next holder of a lock, or zero.
+    /// Returns the end LSN of the newest commit that the transaction depends on as the next holder of a lock, or zero.
+    /// Rows and command tags need not wait for such commits.
     #[inline]
     pub(crate) fn under_locks(&self) -> Lsn {
         Lsn(self.under_locks.load(Ordering::Acquire))
@@ -93,8 +94,9 @@ impl Dependencies {
         Handover::new(self.newest(), positions)
     }
 
-    /// Ends the exception for locks that the transaction gives back. The session's next answer then waits for all that the transaction
-    /// has seen. `under_kept_locks` is [`Dependencies::under_locks`] from before these locks were taken.
+    /// Ends the right to return rows early that came with the locks that the transaction releases. The session's next
+    /// response then waits for all commits that the transaction has seen. `under_kept_locks` is the value of
+    /// [`Dependencies::under_locks`] before these locks were taken.
     #[inline]
     pub(crate) fn end_exception(&self, under_kept_locks: Lsn) {
         self.session.dependencies.require(self.newest());

@@ -37,7 +37,7 @@ use crate::sequencer::Sequencer;
 use crate::snapshot::Snapshots;
 use crate::standby::Standby;
 
-/// See the module.
+/// The shared state of one compute.
 pub(crate) struct Engine {
     pub(crate) config: ComputeConfig,
     pub(crate) runtime: Handle,
@@ -48,7 +48,7 @@ pub(crate) struct Engine {
     pub(crate) sequencer: Arc<Sequencer>,
     pub(crate) shipper: Arc<Shipper>,
     pub(crate) contact: Arc<Contact>,
-    /// On a read replica.
+    /// The replay state of a read replica. `None` on a primary.
     pub(crate) standby: Option<Standby>,
     pub(crate) reservations: Arc<ReservationTable>,
     pub(crate) omitted_indexes: OmittedIndexes,
@@ -131,7 +131,7 @@ impl Engine {
         }
     }
 
-    /// Pages to be given back by the background thread.
+    /// Queues pages for the background thread to free.
     pub(crate) fn reclaim_later(&self, rows: impl IntoIterator<Item = PendingFree>) {
         self.reclaim.push(rows);
     }

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 /// The omitted indexes of a compute: at most one for each session.
 #[derive(Default)]
 pub(crate) struct OmittedIndexes {
-    /// Almost always false, which a commit finds out without the mutex.
+    /// Whether any index's writes are suspended. This is rare, and the flag lets commits skip the mutex.
     has_any: AtomicBool,
     all: Mutex<Vec<OmittedIndex>>,
 }

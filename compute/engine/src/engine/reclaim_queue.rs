@@ -8,12 +8,12 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::threads;
 
-/// How long a step that failed (the log is full, a page server is away) is left alone.
+/// The delay before a failed step is retried, for example when the log is full or a page server is unavailable.
 const RETRY: Duration = Duration::from_secs(1);
-/// How long the thread waits for work before it looks whether it was overlooked.
+/// The time that the reclaimer thread waits for work before it checks for a missed wake-up.
 const IDLE: Duration = Duration::from_secs(60);
 
-/// Work for the thread.
+/// The work queue of the thread that frees pages.
 pub(crate) struct ReclaimQueue {
     state: Mutex<State>,
     wake: Condvar,
@@ -25,7 +25,8 @@ struct State {
     blocked: Vec<PendingFree>,
     /// Rows of trees that are still in use, each with a test for the end of that use. They are tested at intervals of [`RETRY`].
     in_use: Vec<(PendingFree, Box<dyn Fn() -> bool + Send>)>,
-    /// Also from the beginning: what earlier primaries have left over is not known yet.
+    /// Whether the reclaimer thread is working. Initially true, because the work left by earlier primaries is not known
+    /// yet.
     busy: bool,
     stop: bool,
 }
@@ -81,7 +82,7 @@ impl ReclaimQueue {
         }
     }
 
-    /// True when the thread must stop.
+    /// Waits before a retry. Returns true if the thread must stop.
     pub(crate) fn pause(&self) -> bool {
         let mut state = self.state.lock();
         if !state.stop {

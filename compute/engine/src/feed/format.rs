@@ -28,11 +28,11 @@ pub(crate) const FLOOR: u8 = 5;
 
 /// The longest chunk. Four fill a leaf.
 pub(crate) const CHUNK_BYTES: usize = 2000;
-/// The frames of a commit without a body, at most.
+/// The maximum size of a commit's frames that are stored inline, instead of in a separate tree (its body).
 pub(crate) const INLINE_BYTES: usize = 256 << 10;
-/// Its descriptions, at most.
+/// The maximum number of descriptions of a commit that is stored inline.
 pub(crate) const INLINE_DESCRIPTIONS: usize = 256;
-/// The size that a commit counts for beside its frames.
+/// The overhead charged for a commit in addition to its frames.
 const COMMIT_BYTES: u64 = 48;
 
 // A header fits into the first chunk, and the number of a chunk into a byte.
@@ -95,12 +95,13 @@ fn take_u32(input: &mut Input<'_>) -> Result<u32, DecodeError> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Header {
     pub(crate) commit: FeedCommit,
-    /// The size of the commits before it, since the feed was last empty.
+    /// The total size of the preceding commits, since the feed was last empty.
     pub(crate) offset: u64,
-    /// The size of its frames, and of the descriptions that were stored with it.
+    /// The size of the commit's frames, and of the descriptions that were stored with it.
     pub(crate) bytes: u64,
     pub(crate) body: Option<TreeId>,
-    /// The numbers of its descriptions in the segment. In a body, the number of a description is its index.
+    /// The numbers of the commit's descriptions in the segment. In a commit's separate tree, a description's number is
+    /// its index.
     pub(crate) descriptions: SmallVec<[u32; 8]>,
 }
 

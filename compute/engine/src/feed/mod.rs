@@ -23,14 +23,14 @@ pub(crate) struct Captured {
     pub(crate) database: u32,
     pub(crate) xid: u32,
     pub(crate) origin: Option<Origin>,
-    /// Present for a change outside a transaction. It gets the position of that change.
+    /// The cell that receives the position of a change made outside a transaction. `None` for other commits.
     pub(crate) standalone: Option<Arc<OnceLock<Lsn>>>,
     pub(crate) changes: u64,
     /// The greatest [`NewChange::message_bytes`](alluvium_base::store::NewChange::message_bytes), including that of changes that were undone.
     pub(crate) message_bytes: usize,
-    /// The size of all their frames, and of the descriptions in `body`.
+    /// The size of the frames of all changes, and of the descriptions in `body`.
     pub(crate) bytes: u64,
-    /// The tree that has taken the next two fields, if the commit is large.
+    /// The separate tree that holds the descriptions and frames of a large commit.
     pub(crate) body: Option<TreeId>,
     pub(crate) descriptions: Vec<FeedDescription>,
     pub(crate) frames: Vec<u8>,

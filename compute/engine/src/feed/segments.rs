@@ -7,13 +7,13 @@ use alluvium_storage::{Lsn, PageNo, TreeId};
 
 use super::format::{BODY, CHUNK, FLOOR, Header, SEGMENT, commit_key, key, number_in};
 
-/// A row of the directory.
+/// A segment of the change feed, as listed in the feed's directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Segment {
-    /// A position after the commits of earlier segments, and before its own.
+    /// A position after the commits of earlier segments, and before the commits of this segment.
     pub(crate) start: Lsn,
     pub(crate) tree: TreeId,
-    /// The [`Header::offset`] of its first commit.
+    /// The [`Header::offset`] of the segment's first commit.
     pub(crate) offset: u64,
 }
 
@@ -21,7 +21,7 @@ pub(crate) struct Segment {
 pub(crate) struct StoredCommit {
     pub(crate) segment: TreeId,
     pub(crate) header: Header,
-    /// Empty if it has a body.
+    /// The commit's frames. Empty if they are stored in a separate tree.
     pub(crate) frames: Vec<u8>,
 }
 
@@ -63,12 +63,12 @@ impl Segment {
         }
     }
 
-    /// The segment that follows it.
+    /// Returns the next segment.
     pub(crate) fn next<R: PageReader>(self, reader: &R) -> Result<Option<Self>, R::Error> {
         Self::above(reader, self.start)
     }
 
-    /// Its last commit. It has none if the commit for which it was begun has failed.
+    /// Returns the segment's last commit. There is none if the commit for which the segment was created has failed.
     pub(crate) fn last_commit<R: PageReader>(self, reader: &R) -> Result<Option<Header>, R::Error> {
         let mut cursor = Cursor::new(reader, self.tree);
         cursor.seek_last()?;
@@ -77,7 +77,7 @@ impl Segment {
         Ok(Some(Header::decode(Lsn(start), &mut Input::new(cursor.value())).map_err(damaged(self.tree))?))
     }
 
-    /// Its tree and those of its bodies.
+    /// Returns the segment's tree, and the separate trees of its large commits.
     pub(crate) fn trees<R: PageReader>(self, reader: &R) -> Result<Vec<TreeId>, R::Error> {
         let mut cursor = Cursor::new(reader, self.tree);
         let mut trees = vec![self.tree];
@@ -90,7 +90,7 @@ impl Segment {
     }
 }
 
-/// See `ChangeFeed::floor`.
+/// Returns the lowest readable position of the feed: the end of the last trimmed commit, or zero.
 pub(crate) fn floor<R: PageReader>(reader: &R) -> Result<Lsn, R::Error> {
     let Some(value) = btree::get(reader, DIRECTORY, &key(FLOOR, 0))? else { return Ok(Lsn::ZERO) };
     Ok(Lsn(Input::new(&value).varint().map_err(damaged(DIRECTORY))?))

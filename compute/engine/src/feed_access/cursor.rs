@@ -19,10 +19,11 @@ use crate::feed::segments::{self, StoredCommit};
 
 /// The memory of one batch.
 const BATCH_BYTES: usize = if cfg!(test) { 128 << 10 } else { 4 << 20 };
-/// A cursor within so much log of the end reads through the page cache. It comes back to the same pages after each commit.
+/// The distance from the end of the log within which a cursor reads through the page cache. Such a cursor returns to
+/// the same pages after each commit.
 const NEAR_BYTES: u64 = if cfg!(test) { 64 << 10 } else { 1 << 20 };
 
-/// See the module.
+/// A cursor over the change feed. It reads in batches, each at the durable LSN of that moment.
 pub(super) struct CommitCursor {
     engine: Arc<Engine>,
     position: Lsn,
@@ -48,7 +49,8 @@ fn damaged(reason: impl std::fmt::Display) -> SqlError {
     SqlError::new(SqlState::DATA_CORRUPTED, format!("the change feed is damaged: {reason}"))
 }
 
-/// [`read_durable`] for commits at or above a position. A batch that drops trees also raises the floor.
+/// Calls `read` with the durable state, to read the commits at or above `position`. A batch that drops the feed's trees
+/// also raises its lowest readable position.
 fn read_from<T>(engine: &Engine, position: Lsn, read: impl FnOnce(&SnapshotReader, Lsn) -> Result<T>) -> Result<T> {
     read_durable(engine, |reader, at| {
         let floor = segments::floor(reader)?;

@@ -15,13 +15,15 @@ use foldhash::fast::FixedState;
 use super::{LockModes, LockName};
 use crate::dependency::Handover;
 
-/// A power of two. Some hundred are in use at a time, those of commits that are not durable.
+/// The number of hash slots, a power of two. Only a few hundred are in use at a time, for the commits that are not yet
+/// durable.
 const PLACES: usize = 1 << 14;
 
-/// See the module.
+/// The commit LSN of the last holder of each lock. The next holder's snapshots include that commit, and its own commit
+/// waits for it.
 pub(super) struct CommitLsns {
     places: Box<[AtomicU64]>,
-    /// Of row locks on disk, which are too many to be noted one by one.
+    /// The shared commit LSN of all row locks on disk, which are too many to record individually.
     spilled: AtomicU64,
 }
 
@@ -30,7 +32,7 @@ impl CommitLsns {
         CommitLsns { places: (0..PLACES).map(|_| AtomicU64::new(0)).collect(), spilled: AtomicU64::new(0) }
     }
 
-    /// A table's lock has a second place, for modes that keep writers out.
+    /// Returns the slot of a lock. A table lock has a second slot for the modes that block writers.
     fn place(&self, hash: u64, strong: bool) -> &AtomicU64 {
         &self.places[hash.wrapping_add(u64::from(strong)) as usize % PLACES]
     }
@@ -46,14 +48,14 @@ impl CommitLsns {
         }
     }
 
-    /// [`CommitLsns::note_release`] for row locks on disk.
+    /// Records a handover for the row locks on disk. Must be called before they are released.
     pub(super) fn note_release_of_spilled(&self, handover: Handover) {
         let Some(lsn) = handover.lsn() else { return };
         self.spilled.fetch_max(lsn.0, Ordering::AcqRel);
     }
 
-    /// After a lock was granted: the end of the newest commit, or a later one, that has given it back in a mode that would have kept
-    /// this one waiting.
+    /// Returns an upper bound on the end LSN of the newest commit that released the lock in a mode that conflicts with
+    /// `modes`. Called after the lock has been granted.
     pub(super) fn released_at(&self, name: LockName, modes: LockModes) -> Lsn {
         // Queries and writers of a table do not conflict with each other. SHARE UPDATE EXCLUSIVE admits writers too, but it conflicts
         // with itself, so it must look at all releases.

@@ -33,8 +33,8 @@ enum Edges {
 }
 
 impl LockTable {
-    /// Whether `start`'s owner waits, by way of others, for itself. A victim counts as waiting no more: the others of the cycle may
-    /// search before it has left, and one victim is enough.
+    /// Checks whether the owner of `start` transitively waits for itself. A victim no longer counts as waiting. Other
+    /// members of the cycle may search before the victim has left, and one victim is enough.
     pub(super) fn find_deadlock(&self, name: LockName, start: &Arc<Waiter>) -> Search {
         if !self.holders_lead_back_to(name) {
             return Search::NoCycle;

@@ -17,10 +17,12 @@ pub(super) const SLOT_LOCKS: usize = 64;
 #[repr(align(128))]
 struct Slot<L>(Mutex<Vec<(u64, L)>>);
 
-/// See the module. `L` is a holder with its mode.
+/// The fast path for weak table locks, which bypasses the lock table as in PostgreSQL. `L` is a lock holder with its
+/// mode.
 pub(super) struct FastPath<L> {
     slots: Box<[Slot<L>]>,
-    /// Tables share counters. A collision only sends a weak request to the lock table.
+    /// The counters that close the fast path for a table. Tables share counters, and a collision only sends a weak
+    /// request to the lock table.
     closures: Box<[AtomicU32]>,
 }
 

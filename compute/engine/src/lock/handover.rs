@@ -29,7 +29,7 @@ impl LockTable {
         Ok(self.observe_grant(acquired, acquired != Acquired::Skipped, name, modes))
     }
 
-    /// [`LockTable::lock`] with [`WaitPolicy::Block`], for a wait that `recheck` may end.
+    /// Takes a lock with [`WaitPolicy::Block`], but lets `recheck` end the wait.
     pub(crate) fn lock_rechecking(
         &self,
         owner: OwnerId,

@@ -26,7 +26,7 @@ const MAX_KEPT_ROWS: usize = 1024;
 /// The number of slots for the forgotten commits of tables. Tables share them by hash.
 const TABLE_SLOTS: usize = 4096;
 
-/// See the module.
+/// The rows that recent commits have updated under the strongest row lock.
 pub(crate) struct KeyUpdates {
     shards: Box<[Mutex<Shard>]>,
     /// For each table, the newest commit of which rows are missing from the shards.
@@ -35,7 +35,7 @@ pub(crate) struct KeyUpdates {
 
 #[derive(Default)]
 struct Shard {
-    /// The last such commit of each row.
+    /// The last commit that updated each row under the strongest lock.
     commits: HashMap<LockName, Lsn>,
     /// The number of rows that the last trim has kept.
     kept_rows: usize,

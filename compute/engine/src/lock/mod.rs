@@ -50,7 +50,7 @@ pub(crate) use writer_pauses::WriterPauses;
 pub(crate) struct Grant {
     pub(crate) name: LockName,
     pub(crate) modes: LockModes,
-    /// The modes that the owner had in the lock table until then.
+    /// The modes that the owner held in the lock table before this grant.
     pub(crate) before: LockModes,
 }
 
@@ -64,7 +64,8 @@ pub(crate) struct LockName {
 
 impl LockName {
     const TABLES: u64 = u64::MAX;
-    /// Advisory locks: the database and whether the key is a pair stand in the lower 33 bits. Above all trees' numbers.
+    /// The base of the lock spaces of advisory locks, above all tree numbers. The lower 33 bits hold the database, and
+    /// whether the key is a pair.
     const ADVISORY: u64 = 0xFFFF << 48;
 
     /// A row, by tree and key.
@@ -106,7 +107,7 @@ impl LockName {
         self.space == Self::TABLES
     }
 
-    /// As Postgres names it in a deadlock's detail.
+    /// Describes the lock as PostgreSQL does in the detail of a deadlock error.
     fn describe(self) -> String {
         if self.is_table() {
             format!("relation {}", self.key)

@@ -20,11 +20,12 @@ const ALL: [TableLockMode; 8] = [
 impl LockModes {
     /// No mode.
     pub(crate) const NONE: LockModes = LockModes(0);
-    /// The mode that tells that its holder is writing a row. It comes with a row mode, waits for nothing itself, and keeps out claims.
+    /// The mode that marks its holder as writing a row. It accompanies a row lock mode, never waits, and blocks claims
+    /// of the key.
     pub(crate) const WRITE: LockModes = LockModes(1 << 8);
     /// The claim of a unique key. It waits for writers and for other claims, and keeps out only claims.
     pub(crate) const CLAIM: LockModes = LockModes(1 << 9);
-    /// The modes that are no table's.
+    /// The modes that are not table lock modes.
     pub(super) const OF_WRITERS: LockModes = Self::WRITE.union(Self::CLAIM);
 
     /// The set of one mode.
@@ -54,7 +55,7 @@ impl LockModes {
         ALL.into_iter().filter(move |mode| shown.contains(Self::of(*mode)))
     }
 
-    /// The set without those of another.
+    /// Returns this set without the modes of `other`.
     pub(crate) const fn minus(self, other: Self) -> Self {
         Self(self.0 & !other.0)
     }

@@ -8,11 +8,11 @@
 pub(crate) struct OwnerId(pub(crate) u64);
 
 impl OwnerId {
-    /// Marks the stand-in for a holder whose lock is on disk.
+    /// The flag of a placeholder for a holder whose lock is on disk.
     const STAND_IN: u64 = 1 << 61;
     /// Marks the session itself.
     const SESSION: u64 = 1 << 62;
-    /// Marks numbers that are no process'.
+    /// The flag of an owner number that belongs to no session.
     const WITHOUT_SESSION: u64 = 1 << 63;
 
     /// The transactions of a session.
@@ -30,7 +30,7 @@ impl OwnerId {
         Self(u64::from(process) | Self::SESSION)
     }
 
-    /// The holder that represents its spilled locks in the lock table.
+    /// Returns the placeholder that represents this owner's spilled locks in the lock table.
     pub(super) fn stand_in(self) -> Self {
         Self(self.0 | Self::STAND_IN)
     }
@@ -54,7 +54,7 @@ impl OwnerId {
         u32::try_from(self.session().0).ok()
     }
 
-    /// For messages.
+    /// Returns the owner's number for use in messages.
     pub(super) fn number(self) -> u64 {
         self.session().0 & !Self::WITHOUT_SESSION
     }

@@ -45,12 +45,12 @@ impl Entry {
     }
 }
 
-/// See the module. It does not change once it is written.
+/// An immutable run of one transaction's row locks in a temporary file, sorted by lock name.
 pub(super) struct LockRun {
     file: Arc<BlockFile>,
-    /// Each with its last name.
+    /// The blocks of the run, each with its last lock name.
     blocks: Vec<(LockName, BlockPlace)>,
-    /// The trees of its names, ascending.
+    /// The trees that have locks in the run, in ascending order.
     trees: Vec<u64>,
     filter: Box<[u64]>,
     entries: usize,
@@ -120,7 +120,7 @@ pub(super) struct LockRunWriter {
 }
 
 impl LockRunWriter {
-    /// For about so many entries.
+    /// Creates a writer for approximately `entries` entries.
     pub(super) fn new(space: &Arc<SpillSpace>, entries: usize) -> Result<Self, SpillError> {
         let filter = vec![0; (entries / LOCKS_PER_WORD).clamp(1, MAX_FILTER_WORDS)].into();
         let run = LockRun { file: BlockFile::new(space)?, blocks: Vec::new(), trees: Vec::new(), filter, entries: 0 };

@@ -25,7 +25,7 @@ use super::table::Lock;
 use super::{Grant, LockModes, LockName, LockTable, OwnerId};
 use crate::writes::spill_failed;
 
-/// So many runs of one level are merged into one of the next.
+/// The number of runs of one level that are merged into one run of the next level.
 pub(super) const MERGE_RUNS: usize = 16;
 /// Entries of a merge between two checks for an interrupt.
 const ENTRIES_PER_CHECK: u64 = 1 << 16;
@@ -35,32 +35,33 @@ const ENTRIES_PER_CHECK: u64 = 1 << 16;
 struct Part {
     run: Arc<LockRun>,
     positions: Range<u64>,
-    /// How often its locks were merged.
+    /// The number of times that the run's locks have been merged.
     level: u32,
 }
 
 /// The spilled locks of one transaction. They are held until [`LockTable::unlock_spilled`].
 #[derive(Clone)]
 pub(crate) struct SpilledLocks {
-    /// The owner is no identity: a session may have two transactions at once.
+    /// The unique number of this set of locks. The owner is not unique, because a session may have two transactions at
+    /// once.
     number: u64,
     owner: OwnerId,
     space: Arc<SpillSpace>,
-    /// Oldest first.
+    /// The runs of locks, oldest first.
     parts: Vec<Part>,
 }
 
 /// The spilled locks of all transactions, as requests see them. Locked after a shard, never before one.
 #[derive(Default)]
 pub(super) struct Published {
-    /// Almost always false, which a request finds out without the lock.
+    /// Whether any transaction has spilled locks. This is rare, and the flag lets requests skip the lock.
     has_any: AtomicBool,
     all: RwLock<Vec<SpilledLocks>>,
     next_number: AtomicU64,
 }
 
 impl Published {
-    /// The stand-ins, with their modes, of the holders that keep out a request.
+    /// Returns the placeholders and modes of the holders whose spilled locks block a request.
     #[inline]
     pub(super) fn blockers(
         &self,
@@ -108,12 +109,12 @@ impl SpilledLocks {
         Self { number: table.spilled.next_number.fetch_add(1, Ordering::Relaxed), owner, space, parts: Vec::new() }
     }
 
-    /// The number of grants that it stands for.
+    /// Returns the number of grants that the spilled locks represent.
     pub(crate) fn end(&self) -> u64 {
         self.parts.last().map_or(0, |part| part.positions.end)
     }
 
-    /// Whether they include a mode of a row's lock. A run that cannot be read may have it.
+    /// Returns whether the spilled locks include a mode of a row's lock. An unreadable run counts as including it.
     pub(crate) fn may_hold(&self, name: LockName, mode: LockModes) -> bool {
         let has_mode = |part: &Part| part.run.modes(name, part.positions.end).map(|held| held.contains(mode));
         self.parts.iter().any(|part| has_mode(part).unwrap_or(true))

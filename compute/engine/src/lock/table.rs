@@ -21,7 +21,8 @@ use super::{LockModes, LockName, OwnerId};
 use crate::blocking::blocking;
 use crate::threads;
 
-/// A power of two. More shards only help while many threads lock at once; deadlock detection locks all.
+/// The number of lock table partitions, a power of two. More partitions help only while many threads lock at once, and
+/// deadlock detection locks them all.
 const SHARDS: usize = 64;
 /// Slots of the fast path. A strong table lock visits all of them.
 const FAST_PATH_SLOTS: usize = 256;
@@ -32,7 +33,7 @@ const NEXT_DEADLOCK_CHECK: Duration = Duration::from_millis(100);
 /// The longest sleep of a waiter that has nothing to do until it is woken.
 const LONGEST_SLEEP: Duration = Duration::from_secs(3600);
 
-/// The outcome of a search.
+/// The outcome of a deadlock check.
 #[derive(Debug)]
 pub(super) enum Search {
     /// The waiter is in no cycle, and need not search again.
@@ -49,7 +50,7 @@ pub(crate) struct LockTable {
     hasher: foldhash::fast::FixedState,
     /// Which session waits for which lock. Locked after a shard, never before one.
     pub(super) waits: Mutex<Waits>,
-    /// Its slots are locked after a shard, never before one.
+    /// The weak table locks. The fast path's slots are locked after a shard of the lock table, never before.
     pub(super) fast_path: FastPath<(OwnerId, LockModes)>,
     pub(super) spilled: Published,
     waited: AtomicU64,
@@ -62,11 +63,11 @@ pub(super) type Waits = HashMap<OwnerId, (LockName, Arc<Waiter>)>;
 
 pub(super) type Shard = HashMap<LockName, Lock, foldhash::fast::FixedState>;
 
-/// One lock. Invariant: someone holds it; no waiter at the front of the queue could be granted.
+/// One lock. It always has a holder, and the waiter at the front of its queue is never grantable.
 #[derive(Clone, Default)]
 pub(super) struct Lock {
     pub(super) holders: SmallVec<[(OwnerId, LockModes); 1]>,
-    /// Boxed: almost every row lock lives and dies without a waiter.
+    /// The wait queue. It is boxed because almost no row lock ever has a waiter.
     #[allow(clippy::box_collection)]
     pub(super) queue: Option<Box<VecDeque<Arc<Waiter>>>>,
     /// Set while a table's lock is held or awaited in a mode that conflicts with a weak one.
@@ -80,7 +81,7 @@ pub(super) struct Waiter {
     pub(super) kind: WaitKind,
     pub(super) granted: Mutex<bool>,
     wake: Condvar,
-    /// The occasion of its [`Recheck`], if it has one.
+    /// The event that triggers the waiter's [`Recheck`], if it has one.
     recheck_after: Option<RecheckAfter>,
     is_recheck_due: AtomicBool,
 }
@@ -92,7 +93,7 @@ struct Deadlines {
 }
 
 impl Deadlines {
-    /// For a wait that begins now.
+    /// Returns the deadlines of a wait that begins now.
     fn new(waiter: &Waiter, interrupt: &Interrupt) -> Self {
         let began = Instant::now();
         let gives_up = match (&waiter.kind, interrupt.lock_timeout_ms()) {
@@ -103,7 +104,7 @@ impl Deadlines {
         Self { gives_up, next_check: Some(began + Duration::from_millis(interrupt.deadlock_timeout_ms())) }
     }
 
-    /// The time until the earliest.
+    /// Returns the time until the earliest deadline.
     fn time_left(&self) -> Duration {
         let until = self.gives_up.into_iter().chain(self.next_check).min();
         until.map_or(LONGEST_SLEEP, |until| until.saturating_duration_since(Instant::now()))
@@ -161,12 +162,12 @@ impl Waiter {
         Arc::new(Self { recheck_after, is_recheck_due, ..Self::without_recheck(owner, modes, WaitKind::Queued) })
     }
 
-    /// Whether a later request must wait behind it.
+    /// Returns whether a later request for `modes` must wait behind this waiter.
     pub(super) fn holds_up(&self, modes: LockModes) -> bool {
         self.modes.conflicts_with(modes) && !matches!(self.kind, WaitKind::ForHolders(_))
     }
 
-    /// Makes its recheck due, if that is meant for this occasion.
+    /// Wakes the waiter for its recheck, if `occasion` triggers that recheck.
     fn tell_of(&self, occasion: RecheckAfter) {
         if self.recheck_after == Some(occasion) {
             self.is_recheck_due.store(true, Ordering::Release);
@@ -231,7 +232,7 @@ impl Lock {
         self.queue.iter().flat_map(|queue| queue.iter()).all(|waiter| !waiter.holds_up(modes))
     }
 
-    /// True when the owner had not held it before.
+    /// Adds modes to a holder. Returns true if the owner did not hold the lock before.
     pub(super) fn hold(&mut self, owner: OwnerId, modes: LockModes) -> bool {
         match self.holders.iter_mut().find(|(holder, _)| *holder == owner) {
             Some((_, held)) => {
@@ -245,7 +246,7 @@ impl Lock {
         }
     }
 
-    /// Leaves a holder at most these modes.
+    /// Reduces a holder's modes to at most `to`.
     #[inline]
     pub(super) fn weaken(&mut self, owner: OwnerId, to: LockModes) {
         let Some(at) = self.holders.iter().position(|(holder, _)| *holder == owner) else { return };
@@ -262,7 +263,7 @@ impl Lock {
         self.queue.iter().flat_map(|queue| queue.iter()).for_each(|waiter| waiter.tell_of(RecheckAfter::Replacement));
     }
 
-    /// Whether it is held or awaited in a mode that conflicts with a weak one.
+    /// Returns whether the lock is held or awaited in a mode that conflicts with a weak mode.
     fn is_strong(&self) -> bool {
         let awaited = self.queue.iter().flat_map(|queue| queue.iter()).map(|waiter| waiter.modes);
         awaited.chain(self.holders.iter().map(|(_, held)| *held)).any(LockModes::keeps_writers_out)
@@ -322,11 +323,11 @@ impl Lock {
 pub(crate) enum Acquired {
     /// The owner did not hold this lock in any mode before: it must release it once.
     New,
-    /// The owner held it already.
+    /// The owner already held the lock.
     Already,
-    /// The owner held it already, but only in these modes.
+    /// The owner already held the lock, but only in these modes.
     Raised(LockModes),
-    /// Held by another, and [`WaitPolicy::Skip`] or a [`Recheck`] has ended the request.
+    /// Another owner holds the lock, and [`WaitPolicy::Skip`] or a [`Recheck`] has ended the request.
     Skipped,
 }
 
@@ -374,7 +375,7 @@ impl LockTable {
         &self.shards[self.shard_index(name)]
     }
 
-    /// [`LockTable::lock`] without the commit of the lock's last holder.
+    /// Takes a lock like [`LockTable::lock`], but does not return the commit of its last holder.
     pub(super) fn acquire(
         &self,
         owner: OwnerId,
@@ -386,7 +387,7 @@ impl LockTable {
         self.acquire_rechecking(owner, name, modes, policy, interrupt, None)
     }
 
-    /// [`LockTable::acquire`] for a request that may become pointless while it waits.
+    /// Takes a lock for a request that may become unnecessary while it waits.
     pub(super) fn acquire_rechecking(
         &self,
         owner: OwnerId,
@@ -522,7 +523,8 @@ impl LockTable {
         })
     }
 
-    /// [`LockTable::wait_for_lockers`] without a waiting thread, for an owner that does nothing else. The result tells whether the wait is over.
+    /// Starts a wait like [`LockTable::wait_for_lockers`] without blocking a thread. The owner must do nothing else.
+    /// Returns a function that reports whether the wait is over.
     pub(crate) fn watch_holders(
         &self,
         owner: OwnerId,

@@ -30,21 +30,22 @@ use crate::positions::Positions;
 const PATIENCE: Duration = Duration::from_secs(5);
 /// How often a waiting statement looks whether this compute has ended.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-/// Questions within the limit: one or two may get lost.
+/// The number of heartbeats sent within the silence limit, so that one or two may be lost.
 const QUESTIONS: u32 = 4;
-/// The least number of questions within the lease.
+/// The minimum number of heartbeats sent within the read lease.
 const QUESTIONS_IN_LEASE: u32 = 3;
 
-/// After so long without a statement, the lease need not outlast a slow answer, and only [`QUESTIONS`] applies.
+/// The time without a statement after which the read lease need not outlast a slow response. Only [`QUESTIONS`] then
+/// determines the heartbeat rate.
 const IDLE_AFTER: Duration = Duration::from_secs(5);
 
-/// Unanswered questions at a time.
+/// The maximum number of unanswered heartbeats.
 const MAX_OPEN_QUESTIONS: usize = 64;
 
-/// A primary's doubt whether it still is the primary.
+/// The state of a primary whose epoch the log has not confirmed in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Doubt {
-    /// Time since the log last confirmed its epoch.
+    /// The time since the log last confirmed the primary's epoch.
     pub silence: Duration,
     /// Statements have begun to give up waiting.
     pub is_overdue: bool,
@@ -52,22 +53,22 @@ pub struct Doubt {
 
 /// When the log last confirmed this compute's epoch.
 pub(crate) struct Contact {
-    /// `None`: the log cannot be separated from this compute.
+    /// The maximum time without a confirmation. `None` if this compute cannot be partitioned from the log.
     limit: Option<Duration>,
     /// The silence after which statements wait. It is set if `limit` is, and not longer.
     lease: Option<Duration>,
     began: Instant,
-    /// When the question was asked whose answer was the last, in microseconds after `began`.
+    /// The send time of the last confirmed heartbeat, in microseconds after `began`.
     confirmed_us: AtomicU64,
     heard: Notify,
-    /// A statement has begun since the last question.
+    /// Whether a statement has begun since the last heartbeat.
     is_used: AtomicBool,
     /// Keeps loads from delaying the confirmations.
     pub(crate) load_window: LoadWindow,
 }
 
 impl Contact {
-    /// Of a compute that is about to ask for its epoch.
+    /// Creates the state of a compute that is about to acquire its epoch.
     pub(crate) fn new(limit: Option<Duration>, lease: Option<Duration>) -> Self {
         Self {
             limit,
@@ -88,14 +89,14 @@ impl Contact {
         self.confirmed().elapsed()
     }
 
-    /// Records the answer to a question that was sent at `asked`.
+    /// Records the confirmation of a heartbeat that was sent at `asked`.
     fn confirm(&self, asked: Instant) {
         let asked_us = asked.saturating_duration_since(self.began).as_micros();
         self.confirmed_us.fetch_max(asked_us as u64, Ordering::AcqRel);
         self.heard.notify_waiters();
     }
 
-    /// `None` while the silence is within the limit.
+    /// Returns `Some` if the log has not confirmed the epoch within the limit.
     pub(crate) fn doubt(&self) -> Option<Doubt> {
         let limit = self.limit?;
         let silence = self.silence();
@@ -140,7 +141,7 @@ impl Contact {
     }
 }
 
-/// The task that asks the log; ends when dropped.
+/// The handle of the task that sends heartbeats to the log. Dropping it ends the task.
 pub(crate) struct Asking(Option<JoinHandle<()>>);
 
 impl Drop for Asking {
@@ -152,8 +153,9 @@ impl Drop for Asking {
 }
 
 impl Asking {
-    /// Asks until another compute has a higher epoch, or the log has gone back. Questions do not wait for earlier answers: they
-    /// are also the heartbeats that keep a standby from taking over.
+    /// Starts to request confirmations of the epoch, until another compute has a higher epoch or the log has been
+    /// rolled back. A request does not wait for earlier responses, because it is also the heartbeat that keeps a
+    /// standby from taking over.
     pub(crate) fn start(
         contact: Arc<Contact>,
         shipper: Arc<Shipper>,
@@ -215,7 +217,7 @@ impl Asking {
     }
 }
 
-/// One question; `None` without an answer.
+/// Sends one status request. Returns `None` if there is no response.
 async fn ask(log: &dyn LogClient, branch: BranchId, asker: &StatusCaller) -> Option<Result<BranchStatus, LogError>> {
     let asked = Instant::now();
     let status = timeout(PATIENCE, log.status_for(branch, asker)).await.ok()?;
@@ -234,7 +236,7 @@ fn gone_back(status: &BranchStatus, epoch: Epoch, durable_lsn: Lsn) -> SqlError 
     SqlError::new(SqlState::ADMIN_SHUTDOWN, message)
 }
 
-/// Logs and counts the periods of doubt.
+/// The logging and counting of the periods in which the primary's epoch is unconfirmed.
 #[derive(Default)]
 struct Pauses {
     since: Option<Instant>,

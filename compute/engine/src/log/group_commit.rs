@@ -14,27 +14,29 @@ use std::time::Duration;
 
 use alluvium_storage::Lsn;
 
-/// After an answer. Timers are no finer.
+/// The maximum group commit delay after a response from the log. Timers have no finer resolution.
 pub(crate) const LONGEST: Duration = Duration::from_millis(1);
-/// After so many waits in vain one after another, one group in 2 to this power waits again.
+/// The maximum exponent of the backoff after useless delays. After this many in a row, only one group in `2^MAX_MISSES`
+/// is delayed.
 const MAX_MISSES: u32 = 6;
 
-/// See the module.
+/// The group commit policy, which decides how long to delay a flush so that more commits share it.
 #[derive(Default)]
 pub(crate) struct GroupCommit {
     writers: Writers,
-    /// An answer has come, and the next group may be worth waiting for.
+    /// Whether the log has responded, and the next group may be worth delaying.
     open: AtomicBool,
     /// The LSN awaited by transactions that continue afterwards.
     awaited: AtomicU64,
-    /// Waits in vain, one after another.
+    /// The number of consecutive useless delays.
     misses: AtomicU32,
-    /// Groups that leave at once because of them.
+    /// The number of groups that are still to be flushed immediately, because recent delays were useless.
     passes: AtomicU32,
 }
 
 impl GroupCommit {
-    /// The log can take the next group. By the shipper's driver, as [`GroupCommit::give_up`].
+    /// Records that the log can accept the next group. Like [`GroupCommit::give_up`], it is called by the shipper's
+    /// driver task.
     pub(crate) fn answered(&self) {
         let passes = self.passes.load(Ordering::Relaxed);
         self.passes.store(passes.saturating_sub(1), Ordering::Relaxed);
@@ -56,7 +58,8 @@ impl GroupCommit {
         }
     }
 
-    /// Whether a group of so many commits leaves now: then it does. `shipped`: the end of the one before. By the sequencer's holder.
+    /// Decides whether a group of `commits` commits is flushed now. If the result is true, the caller must flush it.
+    /// `shipped` is the end of the previous group. The caller must hold the sequencer lock.
     pub(crate) fn try_leave(&self, commits: usize, shipped: Lsn) -> bool {
         if !self.is_open() {
             return true;
@@ -73,7 +76,7 @@ impl GroupCommit {
         leaves
     }
 
-    /// A transaction waits until `lsn` is durable, and goes on then.
+    /// Records that a transaction waits for `lsn` to become durable before it continues.
     pub(crate) fn hurry(&self, lsn: Lsn) {
         self.awaited.fetch_max(lsn.0, Ordering::AcqRel);
     }
@@ -83,14 +86,15 @@ impl GroupCommit {
     }
 }
 
-/// Periods that are told apart: those that count, the one that ended last, and the next, which is cleared before it begins.
+/// The number of periods with separate counters: the counted periods, the period that expired last, and the next
+/// period, which is cleared before it begins.
 const PERIODS: usize = 4;
-/// Transactions that have written in this period or the one before are about to commit. Others, idle or busy reading, are not
-/// waited for.
+/// The number of recent periods whose writers are expected to commit soon. Group commit does not wait for other
+/// transactions, which are idle or reading.
 const COUNTED: u32 = 2;
 
-/// Transactions that have written lately and have not ended, by the period in which they did. A transaction that is
-/// overtaken by the change of a period may be counted wrongly until its place is cleared.
+/// The counts of open transactions that have written recently, by the period of their last write. A transaction that
+/// races with a change of period may be miscounted until its counter is cleared.
 #[derive(Default)]
 pub(crate) struct Writers {
     period: AtomicU32,
@@ -102,7 +106,7 @@ pub(crate) struct Writers {
 pub(crate) struct LastWrite(Option<u32>);
 
 impl Writers {
-    /// A transaction writes.
+    /// Records a write of a transaction.
     #[inline]
     pub(crate) fn wrote(&self, last: &mut LastWrite) {
         let period = self.period.load(Ordering::Relaxed);
@@ -113,7 +117,7 @@ impl Writers {
         }
     }
 
-    /// It has ended, or begins a new period.
+    /// Stops counting a transaction's last write, because the transaction has ended or writes in a new period.
     pub(crate) fn ended(&self, last: &mut LastWrite) {
         if let Some(period) = last.0.take()
             && self.period.load(Ordering::Relaxed).wrapping_sub(period) < COUNTED
@@ -122,7 +126,7 @@ impl Writers {
         }
     }
 
-    /// Begins the next period. By one at a time.
+    /// Begins the next period. Must not be called concurrently.
     pub(crate) fn next_period(&self) {
         let next = self.period.load(Ordering::Relaxed).wrapping_add(1);
         self.at(next).store(0, Ordering::Relaxed);
@@ -144,7 +148,7 @@ impl Writers {
 mod tests {
     use super::*;
 
-    /// So many transactions that have just written.
+    /// Registers `count` transactions that have just written.
     fn writing(group_commit: &GroupCommit, count: usize) -> Vec<LastWrite> {
         let mut writers: Vec<LastWrite> = (0..count).map(|_| LastWrite::default()).collect();
         writers.iter_mut().for_each(|last| group_commit.writers().wrote(last));

@@ -7,16 +7,17 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Two batches of a load: one is built while the other is under way.
+/// The minimum window. It holds two batches of a bulk load, so that one is built while the other is in flight.
 const LEAST_BYTES: u64 = 1 << 20;
 const FIRST_BYTES: u64 = 4 << 20;
 const MAX_BYTES: u64 = 16 << 20;
 
-/// See the module. One task adjusts it.
+/// The congestion window of bulk loads: the amount of their log that may be unconfirmed at a time. A single task
+/// adjusts it.
 pub(crate) struct LoadWindow(AtomicU64);
 
 impl LoadWindow {
-    /// A window that is never adjusted is as large as can be.
+    /// Creates a window. A window that will never be adjusted has the maximum size.
     pub(crate) fn new(is_adjusted: bool) -> Self {
         Self(AtomicU64::new(if is_adjusted { FIRST_BYTES } else { MAX_BYTES }))
     }
@@ -25,7 +26,8 @@ impl LoadWindow {
         self.0.load(Ordering::Relaxed)
     }
 
-    /// Takes a confirmation's `latency`, the `target` for it, and the log that became durable since the previous one.
+    /// Adjusts the window, given the `latency` of a confirmation, its `target`, and the amount of log that became
+    /// durable since the previous confirmation.
     pub(crate) fn adjust(&self, latency: Duration, target: Duration, written_bytes: u64) {
         let bytes = self.bytes();
         if latency > target {

@@ -43,14 +43,16 @@ use crate::log::group_commit::{self, GroupCommit};
 use crate::log::lone_session::LoneSession;
 use crate::positions::Positions;
 
-/// Groups under way. More would hide a slow log better, but make for smaller groups and more page copies.
+/// The maximum number of groups in flight. More would hide the latency of a slow log better, but cause smaller groups
+/// and more page copies.
 const MAX_GROUPS: usize = 4;
-/// A log that can answer within this is near. A commit that waits for the group before its own then waits for half as long at most,
-/// and the machines of all tiers do half as much for a commit: where they are busy, latency falls as well.
+/// The latency up to which the log counts as near. A commit that waits for the previous group then waits for at most
+/// half this time. In return, all tiers do half as much work per commit, which also lowers latency on busy machines.
 const NEAR_LOG: Duration = Duration::from_millis(5);
-/// Answers of which the quickest tells how near the log is: their mean would tell how busy it is.
+/// The number of responses whose minimum latency decides whether the log is near. Their mean would measure its load
+/// instead.
 const ANSWERS_JUDGED: u32 = 64;
-/// A group of this size is worth its messages, however near the log is.
+/// The size from which a group is worth sending on its own, however low the log's latency is.
 const FULL_GROUP_BYTES: usize = 64 << 10;
 /// Longest append; the log takes 8 MiB.
 const APPEND_LIMIT_BYTES: usize = 6 << 20;
@@ -59,10 +61,10 @@ const LAST_RETRY: Duration = Duration::from_millis(200);
 /// How long a commit waits for a log that cannot be reached before its client is told that the outcome is
 /// unknown.
 const UNKNOWN_AFTER: Duration = Duration::from_secs(30);
-/// The same once the log has said that it is full: there may not be room for a long time. What has been applied cannot be taken
-/// back, and is in the log as soon as there is: so its outcome is unknown, and not a refusal.
+/// The time that a commit waits for a full log, which may stay full for long, before its outcome is reported as
+/// unknown. The commit cannot be rejected, because it is already applied and is logged as soon as there is room.
 const UNKNOWN_WHILE_FULL_AFTER: Duration = Duration::from_secs(2);
-/// How often it is looked whether commits have waited that long.
+/// The interval between checks for commits that have waited too long.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 /// The error for commits after writing has stopped for a reason that needs an operator.
@@ -76,13 +78,13 @@ pub(crate) struct Group {
     pub(crate) start_lsn: Lsn,
     pub(crate) end_lsn: Lsn,
     pub(crate) bytes: Bytes,
-    /// Offsets at which it may be cut into appends.
+    /// The offsets at which the group may be split into appends.
     pub(crate) cuts: Vec<usize>,
-    /// Page versions that the cache had made when it was sealed.
+    /// The number of page versions that the cache had created when the group was sealed.
     pub(crate) versions_made: u64,
 }
 
-/// See the module.
+/// The component that sends groups of batches to the log.
 pub(crate) struct Shipper {
     positions: Arc<Positions>,
     groups: mpsc::Sender<Group>,
@@ -108,7 +110,7 @@ pub(crate) struct Shipper {
     overdue: AtomicU64,
     pub(crate) group_count: AtomicU64,
     pub(crate) group_bytes: AtomicU64,
-    /// From the sequencer's answer to durability.
+    /// The time from a commit's exit from the sequencer until it is durable.
     commit_latency_us: Histogram,
     group_size_bytes: Histogram,
 }
@@ -203,7 +205,8 @@ impl Shipper {
         self.failure.lock().clone()
     }
 
-    /// Claims the right to send a group of so many bytes and commits. By the sequencer's holder only.
+    /// Claims the right to send a group with the given size and number of commits. The caller must hold the sequencer
+    /// lock.
     pub(crate) fn begin_group(&self, bytes: usize, commits: usize) -> bool {
         let one_at_a_time = bytes < FULL_GROUP_BYTES && self.log_is_near.load(Ordering::Relaxed);
         let limit = if one_at_a_time { 1 } else { MAX_GROUPS };
@@ -272,7 +275,8 @@ impl Shipper {
         self.failure().expect("set before the notice")
     }
 
-    /// The log has granted a higher epoch. That is no fault in itself: deleting or restoring a branch does it, too.
+    /// Handles the grant of a higher epoch by the log. This is not necessarily a fault, because deleting or restoring a
+    /// branch also causes it.
     pub(crate) fn fenced(&self) {
         if !self.failed.load(Ordering::Acquire) {
             tracing::info!("{EPOCH_ENDED}");
@@ -325,7 +329,7 @@ impl Shipper {
         }
     }
 
-    /// How it stands with an LSN: durable, lost from sight, or still open (`None`).
+    /// Returns `Ok` if `lsn` is durable, an error if its outcome is unknown, and `None` while it is pending.
     fn outcome(&self, lsn: Lsn) -> Option<Result<()>> {
         if lsn <= self.positions.durable() {
             return Some(Ok(()));
@@ -365,7 +369,7 @@ impl Shipper {
     }
 }
 
-/// See [`Shipper::wait_durable`].
+/// A future that resolves when an LSN is durable, or fails with SQLSTATE 08007.
 pub(crate) struct DurableWait {
     shipper: Arc<Shipper>,
     lsn: Lsn,
@@ -476,8 +480,8 @@ pub(crate) async fn drive(
 }
 
 impl Shipper {
-    /// Tells clients that have waited long enough that the outcome of their commits is unknown, also of those that gather behind
-    /// the groups under way. `seen`: what was applied, and when; at most as many as there are looks within the longest patience.
+    /// Reports an unknown outcome to the commits that have waited too long, including those queued behind the groups in
+    /// flight. `seen` holds the applied LSN and time of each earlier check, at most over the longest timeout.
     fn give_up_when_due(&self, seen: &mut VecDeque<(Instant, Lsn)>, is_idle: bool) {
         if is_idle {
             seen.clear();
@@ -511,7 +515,7 @@ fn ended(error: &LogError) -> SqlError {
     SqlError::new(SqlState::ADMIN_SHUTDOWN, text)
 }
 
-/// How near the log is, judged anew after every [`ANSWERS_JUDGED`] answers.
+/// An estimate of whether the log has low latency, renewed after every [`ANSWERS_JUDGED`] responses.
 #[derive(Default)]
 struct Answers {
     count: u32,
@@ -519,7 +523,7 @@ struct Answers {
 }
 
 impl Answers {
-    /// Counts an answer. Once there are enough, whether the log is near.
+    /// Records the latency of a response. Once there are enough samples, returns whether the log has low latency.
     fn judge(&mut self, took: Duration) -> Option<bool> {
         let quickest = self.quickest.map_or(took, |quickest| quickest.min(took));
         self.count += 1;

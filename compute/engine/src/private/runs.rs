@@ -14,17 +14,17 @@ use crate::writes::{Write, spill_failed, spilled_key};
 /// A position in a transaction.
 pub(crate) type Sequence = u64;
 
-/// So many runs of one size are merged into one: a lookup asks few runs, and a write is written again but as often
-/// as the size can grow that many times.
+/// The number of runs of one size that are merged into one. A lookup then searches few runs, and a write is rewritten
+/// only once each time the size grows by this factor.
 const MERGE_RUNS: usize = 8;
 
-/// One segment.
+/// One segment of a transaction's uncommitted writes on disk.
 pub(crate) struct SpilledRun {
     start: Sequence,
     run: Arc<Run>,
-    /// The trees that it has writes to, each with its greatest key.
+    /// The trees that have writes in this run, each with its greatest key.
     trees: BTreeMap<TreeId, Vec<u8>>,
-    /// How often its writes were merged.
+    /// The number of times that the run's writes have been merged.
     level: u32,
 }
 
@@ -56,7 +56,7 @@ impl SpilledRun {
     }
 }
 
-/// See the module.
+/// The segments of a transaction's uncommitted writes that are on local disk, oldest first.
 #[derive(Default)]
 pub(crate) struct Runs(Vec<SpilledRun>);
 
@@ -119,7 +119,7 @@ impl Runs {
         self.0.iter().flat_map(|run| run.trees.keys()).copied()
     }
 
-    /// The newest write to a key in the runs with these starts.
+    /// Returns the newest write to a key among the runs that start within `starts`.
     pub(crate) fn get(&self, starts: Range<Sequence>, tree: TreeId, key: &[u8]) -> Result<Option<Write>> {
         let mut spilled = None;
         for SpilledRun { run, .. } in self.0.iter().rev().filter(|run| run.has(&starts, tree)) {
@@ -131,12 +131,13 @@ impl Runs {
         Ok(None)
     }
 
-    /// The runs with these starts that have writes to a tree, oldest first.
+    /// Returns the runs that start within `starts` and have writes to a tree, oldest first.
     pub(crate) fn of_tree(&self, starts: Range<Sequence>, tree: TreeId) -> Vec<Arc<Run>> {
         self.0.iter().filter(|run| run.has(&starts, tree)).map(|run| run.run.clone()).collect()
     }
 
-    /// Merges where there are many. `separated` tells by their starts whether two runs must stay apart.
+    /// Merges runs where there are many. `separated` is given the starts of two runs, and returns whether they must
+    /// stay apart.
     pub(crate) fn compact(
         &mut self,
         separated: impl Fn(Sequence, Sequence) -> bool,
@@ -167,7 +168,7 @@ impl Runs {
     }
 }
 
-/// One run with the newest write to each key of several, which come oldest first.
+/// Merges `runs`, given oldest first, into one run with the newest write to each key.
 fn merged(runs: &[SpilledRun], space: &Arc<SpillSpace>) -> Result<Run, SpillError> {
     let mut merge = Merge::of_runs(runs.iter().rev().map(|run| &run.run))?;
     let mut writer = RunWriter::new(space, Some(runs.iter().map(|run| run.run.entries()).sum()))?;

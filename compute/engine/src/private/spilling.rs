@@ -10,10 +10,10 @@ use alluvium_storage::spill::{FreeBytes, SpillSpace};
 use crate::cache::tiers::MemoryScale;
 use crate::config::{ComputeConfig, SpillBound};
 
-/// Memory is claimed in pieces of this at most, so that the common account is not touched with every write.
+/// The maximum granularity of memory reservations, so that not every write updates the shared total.
 const PIECE_BYTES: usize = 64 << 10;
-/// A transaction below this does not give way when all of them together need too much: its runs would be
-/// tiny.
+/// The size below which a transaction does not spill when all transactions together exceed their limit, because its
+/// runs would be tiny.
 const SMALL_BYTES: usize = 256 << 10;
 
 /// The spaces of transactions on disk.
@@ -22,7 +22,8 @@ enum Spaces {
     Separate(PathBuf, FreeBytes),
 }
 
-/// See the module. One for each compute.
+/// A compute's memory limits for uncommitted writes, per transaction and in total, and the disk space to which they
+/// spill.
 pub(crate) struct Spilling {
     spaces: Option<Spaces>,
     limit_bytes: usize,
@@ -56,13 +57,13 @@ impl Spilling {
         })
     }
 
-    /// Memory of one transaction.
+    /// Returns the memory limit of one transaction.
     pub(crate) fn limit_bytes(&self) -> usize {
         self.scale.of(self.limit_bytes)
     }
 }
 
-/// One transaction's reservation, released on drop.
+/// One transaction's memory reservation, which is released on drop.
 pub(crate) struct Charge {
     spilling: Arc<Spilling>,
     bytes: usize,
@@ -73,13 +74,14 @@ impl Charge {
         Self { spilling: spilling.clone(), bytes: 0 }
     }
 
-    /// Whether so much was claimed already.
+    /// Returns whether at least `bytes` are already reserved.
     #[inline]
     pub(crate) fn covers(&self, bytes: usize) -> bool {
         bytes <= self.bytes
     }
 
-    /// Claims so much in all; false when it is more than one, or all together, may have.
+    /// Grows the reservation to `bytes` in total. Returns false if that exceeds the limit for one transaction or for
+    /// all together.
     pub(crate) fn grow(&mut self, bytes: usize) -> bool {
         if bytes > self.spilling.limit_bytes() {
             return false;
@@ -95,7 +97,7 @@ impl Charge {
         true
     }
 
-    /// Claims so much in all, whatever the limits say.
+    /// Grows the reservation to `bytes` in total, ignoring the limits.
     pub(crate) fn force(&mut self, bytes: usize) {
         let wanted = bytes.next_multiple_of(self.spilling.piece_bytes);
         if wanted > self.bytes {
@@ -104,7 +106,7 @@ impl Charge {
         }
     }
 
-    /// Gives back what is above.
+    /// Releases the part of the reservation above `bytes`.
     pub(crate) fn shrink(&mut self, bytes: usize) {
         let wanted = bytes.next_multiple_of(self.spilling.piece_bytes);
         if wanted < self.bytes {

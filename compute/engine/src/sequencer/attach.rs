@@ -15,21 +15,21 @@ use super::{Commit, CommitTree, Sequencer, SequencerError};
 
 /// A commit whose leaves are built.
 pub(crate) struct LargeBatch<'a> {
-    /// The trees that it makes visible and drops; its writes are in the other fields.
+    /// The commit, which lists the trees to make visible and to drop. Its writes are in the other fields.
     pub(crate) commit: &'a Commit,
     pub(crate) rebuilt: &'a [RebuiltLeaves],
     /// The new contents of trees that were empty.
     pub(crate) built: &'a [(TreeId, BulkTree)],
-    /// Writes that go the way of small commits: few, in memory. Not to trees that were rebuilt.
+    /// The few in-memory writes that are applied as in a small commit. None of them is to a rebuilt tree.
     pub(crate) direct: &'a [CommitTree],
     /// Page numbers taken and not used.
     pub(crate) unused: &'a [PageNo],
 }
 
 pub(crate) enum Attached {
-    /// The batch's end.
+    /// The commit was applied, and its batch ends at this LSN.
     Done(Lsn),
-    /// Nothing was applied: these leaves (tree, position) are not any more what they were built from.
+    /// Nothing was applied, because these leaves (tree, position) have changed since their replacements were built.
     Stale(Vec<(usize, usize)>),
     /// Nothing was applied: a tree that was built whole is no longer empty.
     NotEmpty,
@@ -40,7 +40,7 @@ pub(crate) enum Attached {
 }
 
 impl Sequencer {
-    /// One attempt. The caller has gathered the inner pages, and holds the pins.
+    /// Makes one attempt to attach the rebuilt leaves. The caller must have loaded and pinned the inner pages.
     pub(crate) fn attach_rebuilt(&self, batch: &LargeBatch<'_>) -> Result<Attached> {
         let mut stale = Vec::new();
         let mut has_rows = false;

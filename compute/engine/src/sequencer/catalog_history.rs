@@ -7,14 +7,14 @@ use alluvium_base::store::CatalogDelta;
 use alluvium_storage::Lsn;
 use bytes::Bytes;
 
-/// How many keys are kept. A catalog that is more changes behind is read whole.
+/// The maximum number of keys in the history. A cached catalog that is further behind is read again in full.
 const KEYS_LIMIT: usize = 16_384;
 
 /// The sequencer keeps the history under its mutex.
 pub(super) struct CatalogHistory {
-    /// Every change after this one is in `commits`.
+    /// The LSN after which every catalog change is recorded in `commits`.
     complete_after: Lsn,
-    /// Oldest first.
+    /// The LSN and the written keys of each commit, oldest first.
     commits: VecDeque<(Lsn, Vec<Bytes>)>,
     keys: usize,
 }
@@ -25,7 +25,7 @@ impl CatalogHistory {
         Self { complete_after: start, commits: VecDeque::new(), keys: 0 }
     }
 
-    /// Notes a commit's keys; `None`: there are too many to tell.
+    /// Records the keys that a commit has written. `keys` is `None` if there are too many to list.
     pub(super) fn record(&mut self, commit: Lsn, keys: Option<Vec<Bytes>>) {
         let Some(keys) = keys.filter(|keys| keys.len() <= KEYS_LIMIT) else {
             *self = Self::new(commit);

@@ -14,13 +14,13 @@ use parking_lot::Mutex;
 use super::commit::Commit;
 use crate::writes::TreeWrites;
 
-/// Writes of one tree that are kept, keys and values. Beyond it the copy has to be made anew.
+/// The maximum size of the keys and values that are kept for one tree. Beyond it, the columnar copy must be rebuilt.
 const MAX_BYTES: usize = 64 << 20;
 
-/// See the module.
+/// The keys that commits have written to watched trees, in log order. They keep columnar copies exact at any snapshot.
 #[derive(Default)]
 pub(crate) struct ChangedKeys {
-    /// There are trees to be watched: most servers have none, and their commits look no further.
+    /// Whether any tree is watched. On most servers none is, and commits check only this flag.
     is_watching: AtomicBool,
     trees: Mutex<HashMap<TreeId, Changes>>,
 }
@@ -38,7 +38,7 @@ pub(crate) enum Watcher {
 struct Changes {
     has_copy: bool,
     followers: usize,
-    /// Commits up to this are not known.
+    /// The LSN after which commits are recorded.
     since: Lsn,
     commits: VecDeque<(Lsn, Arc<TreeWrites>, usize)>,
     bytes: usize,
@@ -57,7 +57,8 @@ impl Changes {
 }
 
 impl ChangedKeys {
-    /// Notes commits after `since`, the last one applied. By the sequencer's holder.
+    /// Starts to record the commits to a tree after `since`, the last applied LSN. The caller must hold the sequencer
+    /// lock.
     pub(crate) fn watch(&self, tree: TreeId, watcher: Watcher, since: Lsn) {
         let mut trees = self.trees.lock();
         let changes = trees.entry(tree).or_insert_with(|| Changes { since, ..Changes::default() });
@@ -85,7 +86,7 @@ impl ChangedKeys {
         self.is_watching.store(!trees.is_empty(), Ordering::Relaxed);
     }
 
-    /// By the sequencer's holder.
+    /// Records a commit's writes to watched trees. The caller must hold the sequencer lock.
     pub(crate) fn note(&self, commit: &Commit, lsn: Lsn) {
         if !self.is_watching.load(Ordering::Relaxed) {
             return;

@@ -26,11 +26,11 @@ use crate::writes::{TreeWrites, Writes};
 /// The largest step back of the wall clock that commit times do not follow, in microseconds.
 const SMOOTHED_STEP_US: u64 = 1_000_000;
 
-/// Leaves copied ahead for one commit. Larger commits copy the rest inside: they are not what the rate of
-/// commits is made of.
+/// The maximum number of leaves that a commit copies before it enters the sequencer. Larger commits copy the rest
+/// inside, since they do not determine the commit rate.
 const COPY_AHEAD_LIMIT: usize = 256;
-/// Log bytes applied and not yet taken by the log, beyond which commits wait outside: an eighth of the page cache,
-/// within these bounds.
+/// The bounds of the limit on applied log that has not been shipped. Within them, the limit is an eighth of the page
+/// cache. Beyond the limit, commits wait outside the sequencer.
 const UNSHIPPED_LIMITS_BYTES: (u64, u64) = (4 << 20, 32 << 20);
 /// Longest batch that we make; consumers refuse more.
 pub(super) const BATCH_LIMIT_BYTES: usize = (alluvium_storage::batch::MAX_BATCH_BYTES / 2) as usize;
@@ -53,7 +53,8 @@ impl CommitTree {
         Self { tree: writes.tree(), writes, bytes }
     }
 
-    /// Of writes that are all in memory, as those that are applied one by one are.
+    /// Returns the keys and values of the writes. All writes must be in memory, which holds for writes that are applied
+    /// one by one.
     pub(super) fn pairs(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> + Clone {
         let writes = self.writes.in_memory().expect("writes on disk go the way of large commits");
         writes.iter().map(|(key, write)| (&**key, write.value().map(|value| &**value)))
@@ -67,12 +68,12 @@ impl CommitTree {
 /// The way in which a commit becomes durable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum CommitMode {
-    /// It is visible when its group is durable.
+    /// The commit becomes visible when its group is durable.
     #[default]
     Synchronous,
-    /// The same, and its thread may write the group: see [`crate::log::lone_session`].
+    /// The commit is synchronous, and its own thread may write the group to the log (see [`crate::log::lone_session`]).
     Lone,
-    /// It may be visible before.
+    /// The commit may become visible before it is durable.
     Asynchronous,
 }
 
@@ -80,7 +81,7 @@ pub(crate) enum CommitMode {
 #[derive(Default)]
 pub(crate) struct Commit {
     pub(crate) mode: CommitMode,
-    /// Ascending by tree, none empty.
+    /// The writes to each tree, in ascending order of tree. No entry is empty.
     pub(crate) trees: Vec<CommitTree>,
     /// Trees that this commit drops; their pages stay until they are given back in the background.
     pub(crate) dropped: Vec<TreeId>,
@@ -92,11 +93,11 @@ pub(crate) struct Commit {
     pub(crate) validation: Option<MemberId>,
     /// Gets the commit's LSN inside the sequencer, and so before its batch is sealed.
     pub(crate) lsn: Option<Arc<OnceLock<Lsn>>>,
-    /// Whether its writes to the catalog, if any, are known to be only statistics.
+    /// Whether the commit's catalog writes, if any, are known to change only statistics.
     pub(crate) keeps_schema: bool,
-    /// The keys of those writes, if they are known.
+    /// The keys of the commit's catalog writes, if known.
     pub(crate) catalog_keys: Option<CatalogKeys>,
-    /// Its entry in the change feed.
+    /// The commit's entry in the change feed.
     pub(crate) changes: Option<Box<Captured>>,
 }
 
@@ -112,8 +113,8 @@ struct Supplies {
 }
 
 impl Sequencer {
-    /// Applies and logs; answers the batch's end, or none where memory has no room for all pages that it would
-    /// change: nothing was done then. Blocks on missing pages and on a log that does not keep up.
+    /// Applies and logs a commit, and returns the end LSN of its batch. Returns `None` and does nothing if the cache
+    /// has no room for all pages that it would change. Blocks on missing pages and on a lagging log.
     pub(crate) fn commit(&self, commit: &Commit) -> Result<Option<Lsn>> {
         self.check_size(commit)?;
         self.wait_for_log()?;
@@ -150,7 +151,7 @@ impl Sequencer {
         unreachable!("attempts end with an answer")
     }
 
-    /// A transaction that could not be replayed must not be applied.
+    /// Rejects a commit that is too large to be replayed.
     fn check_size(&self, commit: &Commit) -> Result<()> {
         let bytes: usize = commit.trees.iter().map(|tree| tree.bytes).sum();
         if bytes > BATCH_LIMIT_BYTES {
@@ -160,7 +161,7 @@ impl Sequencer {
         Ok(())
     }
 
-    /// Backpressure: what is applied stays in memory until the log has it.
+    /// Waits while too much applied log is unshipped. Applied changes stay in memory until the log has them.
     pub(crate) fn wait_for_log(&self) -> Result<()> {
         let limit_bytes = u64::from(self.cache.capacity_pages()) * PAGE_SIZE_BYTES as u64 / 8;
         let limit_bytes = limit_bytes.clamp(UNSHIPPED_LIMITS_BYTES.0, UNSHIPPED_LIMITS_BYTES.1);
@@ -180,7 +181,8 @@ impl Sequencer {
         })
     }
 
-    /// Outside: finds the pages to be touched, brings in the missing ones, copies leaves ahead.
+    /// Prepares a commit outside the sequencer. It finds the pages to change, loads the missing ones, and copies leaves
+    /// in advance.
     fn gather(&self, commit: &Commit, supplies: &mut Supplies, attempt: u32) -> Result<()> {
         supplies.copies.clear();
         let mut is_loaded = false;
@@ -221,13 +223,14 @@ impl Sequencer {
         Ok(self.cache.load_paths(trees, at, depth)?)
     }
 
-    /// [`Sequencer::load_paths`] for writes that are all in memory.
+    /// Loads the newest pages on the paths to the written keys. All writes must be in memory.
     pub(crate) fn load_written(&self, trees: &[CommitTree], depth: Depth) -> Result<()> {
         self.load_paths(&trees.iter().map(|tree| (tree.tree, tree.keys().collect())).collect::<Vec<_>>(), depth)
     }
 
-    /// The pages that a tree's writes will touch, if they are in memory. No snapshot protects the sealed LSN: when
-    /// a pause has let its versions go, a newer one is at hand, and fetching the old would be for nothing.
+    /// Returns the pages that a tree's writes will touch, if they are in memory. No snapshot protects the sealed LSN at
+    /// which they are read. If its versions are dropped during a pause, a newer LSN is available, so fetching them
+    /// would be wasted.
     fn locate_in_memory(&self, tree: &CommitTree) -> Result<LocatedPages, CacheError> {
         let mut at = self.positions.sealed();
         loop {
@@ -240,7 +243,7 @@ impl Sequencer {
         }
     }
 
-    /// [`Sequencer::gather`] for a tree whose pages are not all in memory: brings in and pins them.
+    /// Loads and pins the pages that a tree's writes will touch, when they are not all in memory.
     fn gather_slowly(&self, tree: &CommitTree, supplies: &mut Supplies) -> Result<LocatedPages> {
         let at = self.positions.sealed();
         let _protected = self.cache.protect(at);
@@ -320,7 +323,7 @@ impl Sequencer {
         }
     }
 
-    /// Outside: brings in and pins the pages that writes will touch.
+    /// Loads and pins the pages that the writes will touch. Called outside the sequencer.
     pub(crate) fn pin_for(&self, trees: &[CommitTree]) -> Result<Vec<PinnedPage>> {
         let mut supplies = Supplies::default();
         self.load_written(trees, Depth::Leaves)?;
@@ -338,7 +341,7 @@ impl Sequencer {
         self.check_room_with(prepared, deletes, 0)
     }
 
-    /// [`Sequencer::check_room`] with so many pages more.
+    /// Checks that the cache has room for the prepared changes, plus `others` more pages.
     pub(super) fn check_room_with(
         &self,
         prepared: &[Prepared],
@@ -355,7 +358,8 @@ impl Sequencer {
         if most <= self.cache.reserved_pages() { Ok(()) } else { Err(SequencerError::NoRoom(most)) }
     }
 
-    /// One batch: `change` prepares first (errors up to its first record leave no trace), then applies. [`Sequencer::leave`] ships it.
+    /// Runs `change` as one batch. `change` must prepare before it applies, because only errors before its first record
+    /// leave no trace. [`Sequencer::leave`] ships the batch.
     pub(super) fn batch(
         &self,
         inner: &mut Inner,

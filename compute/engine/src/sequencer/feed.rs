@@ -22,7 +22,8 @@ use crate::feed::segments::{self, Segment};
 
 /// The size from which a segment takes no more commits, with its bodies and descriptions.
 const SEGMENT_BYTES: u64 = if cfg!(test) { 1 << 20 } else { 64 << 20 };
-/// The least that a body and a description count for, which bounds their numbers in a segment.
+/// The minimum size charged for a commit's separate tree. With `LEAST_DESCRIPTION_BYTES`, it bounds the number of such
+/// trees and of descriptions in a segment.
 const LEAST_BODY_BYTES: u64 = 64 << 10;
 const LEAST_DESCRIPTION_BYTES: u64 = 1 << 10;
 /// An open segment below this size is not dropped: the next commit would begin another.
@@ -47,7 +48,7 @@ struct OpenSegment {
     /// The offset of the next commit.
     offset: u64,
     bytes: u64,
-    /// The numbers of its descriptions, by hash.
+    /// The numbers of the segment's descriptions, by hash.
     descriptions: HashMap<u128, u32>,
 }
 

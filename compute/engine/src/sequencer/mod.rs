@@ -55,25 +55,26 @@ use crate::log::shipper::{CANNOT_WRITE, Group, GroupSource, Shipper};
 use crate::positions::Positions;
 use crate::serializable::Tracker;
 
-/// Log bytes between two appends' cuts. The log takes twice as much in one append.
+/// The maximum distance between two points at which an append may be split. The log accepts twice as much in one
+/// append.
 pub(crate) const PART_LIMIT_BYTES: usize = alluvium_storage::batch::DEFAULT_PART_BYTES;
 
 /// The distance between the epoch of commit times and that of SQL.
 pub(crate) const FROM_1970_TO_2000_US: i64 = 946_684_800_000_000;
 
-/// Attached trees remembered before those that no snapshot can miss are forgotten.
+/// The number of remembered attached trees at which those that every snapshot sees are forgotten.
 const ATTACHED_LIMIT: usize = 1024;
 
-/// Before a thread sleeps for its turn: about 4 µs.
+/// The number of attempts to take the sequencer lock before a thread sleeps. They take about 4 µs.
 const LOCK_TRIES: u32 = 10;
 
-/// See the module.
+/// The component that applies commits to the pages, one at a time, and encodes them for the log.
 pub(crate) struct Sequencer {
     inner: Mutex<Inner>,
     /// Taken before `inner` is released, so that groups reach the shipper in order.
     sending: Mutex<()>,
     feed: Mutex<feed::FeedTail>,
-    /// Of commit times.
+    /// The clock for commit times.
     clock: WallClock,
     pub(crate) cache: Arc<PageCache>,
     pub(crate) positions: Arc<Positions>,
@@ -82,20 +83,21 @@ pub(crate) struct Sequencer {
     unshipped_bytes: AtomicU64,
     /// Held while checking for room, so that no waiter misses [`Sequencer::shipped`].
     waiting: Mutex<()>,
-    /// Told when everything applied has been shipped.
+    /// The condition that is signalled when everything applied has been shipped.
     shipped: Condvar,
     /// LSN of the newest applied commit that wrote to the catalog tree.
     catalog_version: AtomicU64,
-    /// The same without commits that wrote only statistics. It is raised first.
+    /// The LSN of the newest applied commit that changed more of the catalog than statistics. It is raised before
+    /// `catalog_version`.
     schema_version: AtomicU64,
     pub(crate) catalog_tree: TreeId,
     pub(crate) pending_frees_tree: TreeId,
     commits: AtomicU64,
     recent_writes: RecentWrites,
-    /// Trees attached since the start, and where: a snapshot below reads them as empty, although their pages
-    /// (of a load, say) are there.
+    /// The trees attached since startup, each with its commit LSN. An older snapshot reads such a tree as empty, even
+    /// if its pages already existed, as after a bulk load.
     attached: Mutex<HashMap<TreeId, Lsn>>,
-    /// The highest of them: later snapshots need not look.
+    /// The highest LSN in `attached`. Later snapshots need not consult the map.
     last_attached: AtomicU64,
     /// Keys written to trees that have columnar copies.
     pub(crate) changed_keys: ChangedKeys,
@@ -117,8 +119,8 @@ pub(crate) struct Inner {
     last_commit_time_us: u64,
     /// End of the newest commit that must be durable before it is visible.
     last_synchronous: Lsn,
-    /// Set from a batch's first record until it is stamped. Found set by the next holder, it says that applying
-    /// failed half way, and nothing may be applied any more.
+    /// Whether a batch is being applied, from its first record until its pages get their LSN. If the next lock holder
+    /// finds it set, a batch has failed halfway, and nothing more may be applied.
     applying: bool,
     /// Dropped trees, which late writers must not revive: those that are not freed yet, and those in `freed_trees`.
     dropped: hashbrown::HashSet<TreeId>,
@@ -127,11 +129,11 @@ pub(crate) struct Inner {
     catalog_history: CatalogHistory,
 }
 
-/// Room of a buffer for groups. Most groups are a few hundred bytes.
+/// The capacity of a group buffer. Most groups have a few hundred bytes.
 const GROUP_BUFFER_BYTES: usize = 16 << 10;
 
-/// A group's bytes, in memory of just their size: the log keeps the newest groups for its readers and counts their bytes,
-/// not the room around them. A small group is copied, and its buffer serves again.
+/// Returns a group's bytes without spare capacity, because the log caches recent groups and accounts only for their
+/// lengths. A small group is copied, and its buffer is reused.
 fn group_bytes(mut buffer: Vec<u8>, spare: &mut Vec<u8>) -> Bytes {
     if buffer.len() > GROUP_BUFFER_BYTES / 2 {
         buffer.shrink_to_fit();
@@ -154,7 +156,7 @@ pub(crate) enum SequencerError {
     Stale,
     /// Nothing was applied.
     Refused(SqlError),
-    /// Something was: this compute must stop.
+    /// The commit was partly applied, so this compute must stop.
     Broken(TreeError),
 }
 
@@ -253,7 +255,7 @@ impl Sequencer {
         self.commits.load(Ordering::Relaxed)
     }
 
-    /// The right to read and change what is above the sealed boundary.
+    /// Takes the sequencer lock, which allows reading and changing the state above the sealed LSN.
     pub(crate) fn enter(&self) -> Result<MutexGuard<'_, Inner>> {
         self.shipper.check()?;
         let inner = self.lock_inner();
@@ -265,8 +267,8 @@ impl Sequencer {
         Ok(inner)
     }
 
-    /// Most commits hold the lock for a microsecond or two, which is less than going to sleep and being woken costs: tries
-    /// for about that long first.
+    /// Takes the sequencer lock, spinning briefly first. Most commits hold it for a microsecond or two, which is less
+    /// than the cost of sleeping and waking.
     fn lock_inner(&self) -> MutexGuard<'_, Inner> {
         for _ in 0..LOCK_TRIES {
             if let Some(inner) = self.inner.try_lock() {
@@ -292,7 +294,8 @@ impl Sequencer {
         self.leave_as(inner, CommitMode::Synchronous);
     }
 
-    /// [`Sequencer::leave`] after a commit that may write its own group.
+    /// Releases the sequencer after a commit, and ships the applied batches if due. Depending on `mode`, the commit's
+    /// thread may write the group itself.
     fn leave_as(&self, mut inner: MutexGuard<'_, Inner>, mode: CommitMode) {
         let mut replaced = std::mem::take(&mut inner.replaced);
         match self.close_group(&mut inner) {
@@ -342,7 +345,7 @@ impl Sequencer {
         Some(Group { start_lsn, end_lsn, bytes, cuts, versions_made })
     }
 
-    /// By the sequencer's holder.
+    /// Records that `trees` become visible at `lsn`. The caller must hold the sequencer lock.
     fn attach(&self, trees: &[TreeId], lsn: Lsn) {
         if trees.is_empty() {
             return;

@@ -127,7 +127,8 @@ impl Sequencer {
         })
     }
 
-    /// The answer of [`Sequencer::none_stands`]. It takes one descent for all keys of a leaf.
+    /// Returns whether none of the ascending keys has a value in the newest state. It descends once for all keys of a
+    /// leaf.
     fn are_absent(&self, tree: TreeId, mut keys: &[&[u8]]) -> Result<bool> {
         // The number of keys after those whose pages have been loaded.
         let mut not_loaded = keys.len();
@@ -159,8 +160,8 @@ impl Sequencer {
 /// Pages from the root to a leaf.
 type Path = SmallVec<[PageNo; 6]>;
 
-/// The leaf of a key and the way to it. `None`: the tree did not exist. `passing` is told of each inner page and the
-/// slot that the way takes.
+/// Returns the leaf of a key and the path to it, or `None` if the tree did not exist. `passing` is called with each
+/// inner page and the slot followed.
 fn descend<'r, R: PageReader>(
     reader: &'r R,
     tree: TreeId,
@@ -192,9 +193,9 @@ fn descend<'r, R: PageReader>(
     Ok(Some((path, page)))
 }
 
-/// A row as of an LSN, and whether everything on the way to it is still as it was then.
+/// A row as of an LSN, and whether all pages on the path to it are unchanged since then.
 struct Seen {
-    /// None, too, where it was not asked for.
+    /// The row's value. `None` if there is no row, or if the value was not requested.
     value: Option<Bytes>,
     is_newest: bool,
 }
@@ -249,10 +250,10 @@ fn look<R: PageReader<Error = CacheError>>(
 
 /// The result of checking keys against one leaf.
 enum Absent {
-    /// So many of the first ones belong to it, and are not there.
+    /// This many leading keys belong to the leaf, and are absent from it.
     Keys(usize),
     NotAll,
-    /// The first one may have changed above the sealed boundary.
+    /// The first key may have changed after the sealed LSN.
     Unknown,
 }
 

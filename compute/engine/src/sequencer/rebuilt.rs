@@ -18,7 +18,7 @@ pub(crate) struct RebuiltLeaf {
     pub(crate) numbers: (u64, u64),
 }
 
-/// See the module. They are in the order of their keys.
+/// A large commit's new leaves for one tree, with the leaves that they replace, in key order.
 pub(crate) struct RebuiltLeaves {
     pub(crate) tree: TreeId,
     encoded: Vec<u8>,
@@ -51,7 +51,7 @@ impl RebuiltLeaves {
         self.count += 1;
     }
 
-    /// All of them, with their positions.
+    /// Returns all rebuilt leaves with their positions.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (usize, RebuiltLeaf)> + '_ {
         let mut input = Input::new(&self.encoded);
         (0..self.count).map(move |position| (position, decode(&mut input).expect("encoded by `push`")))

@@ -14,7 +14,8 @@ use foldhash::quality::FixedState;
 
 use super::Commit;
 
-/// A power of two, far above the number of keys that undurable commits usually have.
+/// The number of hash slots for keys. It is a power of two, far above the usual number of keys in commits that are not
+/// yet durable.
 const KEY_SLOTS: usize = 1 << 15;
 /// Slots for whole trees. They are rarely written.
 const TREE_SLOTS: usize = 1 << 8;
@@ -26,7 +27,7 @@ pub(super) struct RecentWrites {
     keys: Box<[AtomicU64]>,
     /// The end of the last commit that may have changed any key of a tree.
     trees: Box<[AtomicU64]>,
-    /// The end of the last batch of the engine's own. Such a batch fills or frees trees, and is no transaction's commit.
+    /// The end LSN of the last internal batch. Such a batch fills or frees trees, and is not a transaction's commit.
     upkeep: AtomicU64,
 }
 
@@ -65,7 +66,7 @@ impl RecentWrites {
         }
     }
 
-    /// Notes a batch of the engine's own that ends at `lsn`.
+    /// Records an internal batch that ends at `lsn`.
     pub(super) fn note_upkeep(&self, lsn: Lsn) {
         self.upkeep.fetch_max(lsn.0, Ordering::AcqRel);
     }

@@ -16,10 +16,11 @@ use super::writer::{BatchWriter, NewestReader};
 use super::{Commit, Sequencer, SequencerError};
 use crate::cache::{CopiedPage, GuardedReader, PageCache, reclamation};
 
-/// Writes of a commit that is staged. Fewer are not worth the lists, and more would take too much memory for them.
+/// The range of write counts for which a commit is staged on private leaf copies. Fewer writes do not justify the
+/// bookkeeping, and more would need too much memory for it.
 const STAGED_WRITES: RangeInclusive<usize> = 8..=16_384;
 
-/// See the module.
+/// A commit's writes, applied to private copies of their leaves before the commit enters the sequencer.
 pub(super) struct Staged<'c> {
     /// The LSN at which the paths were read.
     at: Lsn,
@@ -29,13 +30,13 @@ pub(super) struct Staged<'c> {
     values: Vec<Option<&'c [u8]>>,
     is_staged: Vec<bool>,
     ops: Vec<RedoOp<'c>>,
-    /// Sorted by page.
+    /// The staged leaves, sorted by page number.
     leaves: Vec<StagedLeaf>,
 }
 
 struct StagedLeaf {
     tree: TreeId,
-    /// The inner pages above it.
+    /// The inner pages above the leaf.
     path: LocatedPages,
     copy: CopiedPage,
     writes: Range<usize>,
@@ -43,7 +44,7 @@ struct StagedLeaf {
 }
 
 impl<'c> Staged<'c> {
-    /// Takes those of `copies` to which all their writes can be applied. `None` if there is none.
+    /// Stages a commit on the leaf copies that can take all of their writes. Returns `None` if there is no such copy.
     #[inline]
     pub(super) fn new(sequencer: &Sequencer, commit: &'c Commit, copies: &mut Copies) -> Option<Self> {
         let count: usize = commit.trees.iter().filter_map(|tree| tree.writes.in_memory()).map(|all| all.len()).sum();
@@ -72,7 +73,7 @@ impl<'c> Staged<'c> {
         (!staged.leaves.is_empty()).then_some(staged)
     }
 
-    /// Stages the writes from `next` on. Missing and damaged pages are found again inside.
+    /// Stages a tree's writes from index `next` on. Missing and damaged pages are detected again inside the sequencer.
     fn stage_tree(&mut self, cache: &PageCache, tree: TreeId, mut next: usize, copies: &mut Copies) {
         let reader = GuardedReader::new(cache, self.at);
         while next < self.keys.len()
@@ -154,7 +155,7 @@ impl<'c> Staged<'c> {
         trees.map(|(tree, writes)| btree::prepare(writer, *tree, self.rest(writes.clone())).map_err(refused)).collect()
     }
 
-    /// The writes that are applied inside.
+    /// Returns the unstaged writes, which are applied inside the sequencer.
     fn rest(&self, writes: Range<usize>) -> impl Iterator<Item = (&'c [u8], Option<&'c [u8]>)> {
         writes.filter(move |write| !self.is_staged[*write]).map(move |write| (self.keys[write], self.values[write]))
     }

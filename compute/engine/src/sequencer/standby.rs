@@ -47,8 +47,9 @@ impl Sequencer {
         Ok(())
     }
 
-    /// Makes the end of the last batch the newest snapshot. `catalog`: end of the last batch that has changed the catalog
-    /// since the one before. `schema`: of the last that has changed more than statistics.
+    /// Makes the end of the last batch the newest snapshot. `catalog` is the end of the last batch that changed the
+    /// catalog since the previous snapshot. `schema` is the end of the last such batch that changed more than
+    /// statistics.
     pub(crate) fn publish(&self, end_lsn: Lsn, catalog: Option<Lsn>, schema: Option<Lsn>) {
         self.positions.set_shipped(end_lsn);
         if let Some(version) = schema {
@@ -60,7 +61,8 @@ impl Sequencer {
         self.shipper.followed(end_lsn, &self.cache);
     }
 
-    /// The log ends here: what lies between the last batch and its end belongs to none.
+    /// Publishes `end_lsn` as the end of the log. Any bytes between the last batch and that LSN belong to no complete
+    /// batch.
     pub(crate) fn publish_end(&self, end_lsn: Lsn) {
         if end_lsn > self.positions.applied() {
             self.positions.set_applied(end_lsn);

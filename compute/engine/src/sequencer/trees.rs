@@ -17,7 +17,8 @@ use super::{Sequencer, SequencerError};
 
 /// Pages freed in one batch.
 const RECLAIM_PAGES: usize = 512;
-/// Freed trees whose late writers get 40001. Those of earlier ones get XX001, since the root is gone.
+/// The number of freed trees that are remembered, so that their late writers get SQLSTATE 40001. Writers of trees freed
+/// earlier get XX001, because the root is gone.
 const FREED_TREES_KEPT: usize = 4096;
 
 /// A run of page numbers, as the tree of pending frees has it.
@@ -38,7 +39,7 @@ impl PageRun {
 }
 
 impl Sequencer {
-    /// One batch of the engine's own, tried again until its pages are in memory.
+    /// Runs one internal batch, and retries until its pages are in memory.
     pub(super) fn upkeep_batch<T>(
         &self,
         mut change: impl FnMut(&mut BatchWriter<'_>) -> Result<T, SequencerError>,
@@ -81,7 +82,7 @@ impl Sequencer {
         Ok(prepared)
     }
 
-    /// The first batch of a new branch.
+    /// Writes the first batch of a new branch.
     pub(crate) fn initialize(&self) -> Result<Lsn> {
         Ok(self.upkeep_batch(|writer| meta::initialize(writer))?.1)
     }
@@ -98,8 +99,8 @@ impl Sequencer {
         Ok(lsn)
     }
 
-    /// A tree that nothing leads to yet: an empty root, named in the tree of pending frees. Its page number was never
-    /// used before, and will never be a root again: so a tree's id means one tree at every LSN.
+    /// Creates an unattached tree: an empty root that is listed in the tree of pending frees. Its page number was never
+    /// used before and will never be another root, so a tree id denotes the same tree at every LSN.
     pub(crate) fn create_tree(&self) -> Result<TreeId> {
         let (tree, _) = self.upkeep_batch(|writer| {
             let run = PageRun { first: writer.latest(meta::META_PAGE)?.next_page(), pages: 1 };
@@ -168,7 +169,7 @@ impl Sequencer {
         Ok(lsn)
     }
 
-    /// Gives back a run that was not attached.
+    /// Frees a run of page numbers that was not attached to a tree.
     pub(crate) fn free_run(&self, run: PageRun) -> Result<()> {
         let mut left = run;
         // From the end, so that what is left keeps its row's key.
@@ -198,7 +199,7 @@ impl Sequencer {
         }
     }
 
-    /// One step of giving back a dropped tree; true when it is done.
+    /// Performs one step of freeing a dropped tree. Returns true when the tree is gone.
     pub(crate) fn reclaim_step(&self, tree: TreeId) -> Result<bool> {
         let row = PendingFree::Dropped { tree };
         let (done, _) = self.upkeep_batch(|writer| {

@@ -19,7 +19,7 @@ pub(super) struct ChangedPages<'a> {
     pub(super) freed: &'a mut Vec<PageNo>,
 }
 
-/// Exists only while its maker holds the sequencer.
+/// The page writer of one batch. It may exist only while its creator holds the sequencer lock.
 pub(super) struct BatchWriter<'a> {
     cache: &'a PageCache,
     encoder: &'a mut BatchEncoder,
@@ -27,7 +27,7 @@ pub(super) struct BatchWriter<'a> {
     /// Pages that are freed without a new version in memory.
     freed: &'a mut Vec<PageNo>,
     applying: &'a mut bool,
-    /// Sorted by page.
+    /// The leaves that were copied in advance, sorted by page number.
     copies: &'a mut [CopiedPage],
     guard: &'a Guard,
     /// The pages that the change feed may need after the commit's own writes.
@@ -37,7 +37,7 @@ pub(super) struct BatchWriter<'a> {
 }
 
 impl<'a> BatchWriter<'a> {
-    /// The caller holds the sequencer, whose parts these are, for as long as the writer lives.
+    /// Creates a writer from the sequencer's state. The caller must hold the sequencer lock for the writer's lifetime.
     pub(super) fn new(
         cache: &'a PageCache,
         encoder: &'a mut BatchEncoder,
@@ -50,12 +50,12 @@ impl<'a> BatchWriter<'a> {
         Self { cache, encoder, changes, freed, applying, copies, guard, feed_pages: 0, segment: None }
     }
 
-    /// See [`BatchEncoder::reserve`].
+    /// Reserves buffer space for `bytes` of records.
     pub(super) fn reserve(&mut self, bytes: usize) {
         self.encoder.reserve(bytes);
     }
 
-    /// See [`BatchEncoder::pad`].
+    /// Pads the batch to at least `bytes`, in order to advance the LSN. No record may follow.
     pub(super) fn pad(&mut self, bytes: usize) {
         self.encoder.pad(bytes);
     }
@@ -118,7 +118,8 @@ impl PageWriter for BatchWriter<'_> {
     }
 }
 
-/// Exists only while its maker holds the sequencer, and changes nothing meanwhile.
+/// A reader of the newest page versions. It may exist only while its creator holds the sequencer lock and changes
+/// nothing.
 pub(super) struct NewestReader<'a> {
     cache: &'a PageCache,
     guard: &'a Guard,

@@ -16,15 +16,19 @@ use tokio::time::Instant;
 
 use super::conflicts::MemberId;
 
-/// The failures in a row that earn a turn.
+/// The number of consecutive serialization failures after which a session gets a turn, in which its transaction is the
+/// only serializable writer.
 pub(super) const FAILURES_BEFORE_TURN: u32 = 5;
-/// The length of a turn, in failed attempts. Up to half of it is spent waiting for running writers.
+/// The length of an exclusive turn, as a multiple of a failed attempt's duration. Up to half of it is spent waiting for
+/// running writers.
 const TURN_ATTEMPTS: u32 = 4;
 pub(super) const SHORTEST_TURN: Duration = Duration::from_millis(100);
-/// A turn is longer only if it stays within its share of the time since the first of its failed attempts.
+/// The length that an exclusive turn may exceed only if it stays within its share of the time since the first failed
+/// attempt.
 pub(super) const LONG_TURN: Duration = Duration::from_secs(10);
 pub(super) const LONGEST_TURN: Duration = Duration::from_secs(600);
-/// Turns take one part in so many of the time. They may be ahead of that share by [`LONG_TURN`] when one begins.
+/// The fraction (1/n) of the time that exclusive turns may take. When a turn begins, they may be ahead of that share by
+/// [`LONG_TURN`].
 pub(super) const TIME_SHARE: u32 = 4;
 /// The sessions whose failures are remembered. Beyond it, the one with the lowest process number is forgotten.
 pub(super) const SESSION_LIMIT: usize = 16_384;
@@ -58,17 +62,17 @@ impl Failures {
         *self = Self { count: self.count + 1, longest: self.longest.max(duration), total: self.total + duration };
     }
 
-    /// The length of the turn that they earn.
+    /// Returns the length of the exclusive turn that these failures earn.
     pub(super) fn turn(&self) -> Duration {
         let share = self.total.min(self.longest * FAILURES_BEFORE_TURN) / (TIME_SHARE - 1);
         (self.longest * TURN_ATTEMPTS).clamp(SHORTEST_TURN, share.clamp(LONG_TURN, LONGEST_TURN))
     }
 }
 
-/// See the module.
+/// The scheduler of turns, in which one serializable transaction runs alone so that it cannot fail again.
 #[derive(Default)]
 pub(super) struct Admission {
-    /// By process number.
+    /// The consecutive failures of each session, by process number.
     failures: BTreeMap<u32, Failures>,
     /// The holder of the turn, and its end.
     turn: Option<(MemberId, Instant)>,

@@ -16,7 +16,7 @@ use super::safe_snapshots::SafeSnapshots;
 
 /// The memory for reads, and again for writes, that is divided among the running transactions.
 pub(super) const FOOTPRINTS_BYTES: usize = 64 << 20;
-/// The least and the most of it for one transaction.
+/// The minimum and maximum share of `FOOTPRINTS_BYTES` for one transaction.
 pub(super) const FOOTPRINT_LIMITS_BYTES: (usize, usize) = (64 << 10, 4 << 20);
 
 /// The number of a serializable transaction.
@@ -26,40 +26,42 @@ pub(crate) struct MemberId(pub(super) u64);
 /// The parts that a transaction can have in a dangerous structure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
-    /// Any: it may write.
+    /// The transaction may write, so it can have any part in a dangerous structure.
     Writer,
-    /// Only the reader's: it is declared read-only.
+    /// The transaction is declared read-only, so it can only be the reader in a dangerous structure.
     Reader,
-    /// None: it is read-only at a safe snapshot.
+    /// The transaction is read-only at a safe snapshot, so it is in no dangerous structure.
     SafeReader,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     Running,
-    /// On its way to the sequencer.
+    /// The transaction is about to enter the sequencer.
     Committing,
-    /// Its batch may be being applied from this LSN on. Only the sequencer's holder can still doom it.
+    /// The transaction's batch may be being applied from this LSN on. Only the holder of the sequencer lock can still
+    /// doom it.
     Prepared(Lsn),
-    /// With its position.
+    /// The transaction has committed at this position.
     Committed(Lsn),
 }
 
 struct Member {
     role: Role,
     phase: Phase,
-    /// `None`: it counts as a member of every database.
+    /// The transaction's database. With `None` it counts as a member of every database.
     database: Option<u32>,
-    /// A lower bound until [`Conflicts::set_snapshot`].
+    /// The transaction's snapshot. It is only a lower bound until [`Conflicts::set_snapshot`] is called.
     snapshot: Lsn,
-    /// It will not commit, so its reads do not count.
+    /// Whether the transaction can no longer commit, so that its reads do not count.
     is_doomed: bool,
     reads: Footprint,
     writes: Footprint,
 }
 
 impl Member {
-    /// The last commit that can be the first of a dangerous structure with this reader: its own, or its snapshot if it only reads.
+    /// Returns the latest commit that can be the first in a dangerous structure with this transaction as the reader.
+    /// That is its own commit, or its snapshot if it is read-only.
     fn position(&self) -> Lsn {
         match (self.phase, self.role) {
             (Phase::Committed(position), _) => position,
@@ -73,7 +75,7 @@ impl Member {
     }
 }
 
-/// See the module.
+/// The running serializable transactions, and the detection of dangerous structures among them.
 #[derive(Default)]
 pub(super) struct Conflicts {
     members: BTreeMap<MemberId, Member>,
@@ -96,7 +98,8 @@ impl Conflicts {
         self.member(id).database = Some(database);
     }
 
-    /// The role of a transaction that imports a snapshot. `None`: no running one has kept the records that it needs.
+    /// Returns the role of a transaction that imports a snapshot. Returns `None` if no running transaction has kept the
+    /// conflict records that it needs.
     pub(super) fn imported_role(&self, role: Role, snapshot: Lsn) -> Option<Role> {
         let mut sources = self.members.values().filter(|member| member.snapshot == snapshot);
         let source = sources.find(|member| role != Role::Writer || member.may_write())?;

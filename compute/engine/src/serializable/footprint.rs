@@ -9,13 +9,14 @@ use super::key_map::{ENTRY_BYTES, KeyMap, Span};
 /// The property of a tree's rows that is read or written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Target {
-    /// Their values, or their absence.
+    /// The values of the tree's rows, or their absence.
     Rows(TreeId),
-    /// Only that they exist: the finding of a uniqueness or foreign-key check. Only a deletion writes it.
+    /// Only the existence of rows, as a uniqueness or foreign key check reads it. Only a deletion counts as a write to
+    /// it.
     Existence(TreeId),
 }
 
-/// See the module.
+/// The read set or the write set of one transaction.
 #[derive(Default)]
 pub(super) struct Footprint {
     targets: BTreeMap<Target, KeyMap<bool>>,
@@ -23,7 +24,8 @@ pub(super) struct Footprint {
 }
 
 impl Footprint {
-    /// Adds a span. Beyond `limit_bytes` and one entry for each target, the largest targets count whole.
+    /// Adds a span of keys. If the set exceeds `limit_bytes` plus one entry for each target, the largest targets are
+    /// widened to all their keys.
     pub(super) fn add(&mut self, target: Target, span: Span<'_>, limit_bytes: usize) {
         let keys = self.targets.entry(target).or_default();
         self.bytes -= keys.bytes();
@@ -42,12 +44,12 @@ impl Footprint {
         self.targets.is_empty()
     }
 
-    /// Whether it has a key of the span.
+    /// Returns whether the set contains any key of the span.
     pub(super) fn overlaps(&self, target: Target, span: Span<'_>) -> bool {
         self.targets.get(&target).is_some_and(|keys| keys.reaches(span, true))
     }
 
-    /// Whether both have a key in common.
+    /// Returns whether two sets have a key in common.
     pub(super) fn intersects(&self, other: &Self) -> bool {
         self.targets.iter().any(|(target, ours)| {
             let Some(theirs) = other.targets.get(target) else { return false };

@@ -26,9 +26,9 @@ pub(super) const RANGE_LIMIT_KEYS: usize = 16_384;
 pub(super) struct Commits {
     pub(super) first: Lsn,
     last: Lsn,
-    /// The last one that had a conflict out, or zero.
+    /// The last of the summarized commits that had a conflict out, or zero.
     last_pivot: Lsn,
-    /// The earliest commit that one of them had a conflict out to.
+    /// The earliest commit to which any of the summarized commits had a conflict out.
     pub(super) conflict_out: Option<Lsn>,
 }
 
@@ -108,14 +108,14 @@ struct TreeHistory {
     whole_writes: CommitList,
 }
 
-/// See the module.
+/// The reads and writes of committed transactions with which running transactions may conflict.
 #[derive(Default)]
 pub(super) struct History {
     summary: Summary,
     trees: BTreeMap<Target, TreeHistory>,
-    /// Records by key are complete above this.
+    /// The LSN above which the per-key records are complete.
     keys_floor: Lsn,
-    /// Records by tree are complete above this.
+    /// The LSN above which the per-tree records are complete.
     trees_floor: Lsn,
     /// The highest position of a reader that counts as having read everything.
     read_all: Lsn,

@@ -10,7 +10,7 @@ pub(super) const ENTRY_BYTES: usize = 64;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Span<'a> {
     Key(&'a [u8]),
-    /// From the first key on, and below the second, which is greater.
+    /// The keys from the first bound (inclusive) up to the second (exclusive), which must be greater.
     Range(&'a [u8], Option<&'a [u8]>),
 }
 
@@ -26,7 +26,8 @@ impl<'a> Span<'a> {
     }
 }
 
-/// See the module. Every key begins with the default value, which must be the lowest.
+/// A map with a value for every key of a tree, which can be raised by key or by range. Every key starts with the
+/// default value, which must be the lowest.
 #[derive(Default)]
 pub(super) struct KeyMap<V> {
     points: BTreeMap<Box<[u8]>, V>,

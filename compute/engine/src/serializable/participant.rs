@@ -16,14 +16,15 @@ use super::recording_cursor::Scan;
 use super::{MemberId, Role, Span, Target, Tracker};
 use crate::dependency::Observed;
 
-/// See the module. On a replica it never joins, and records nothing.
+/// A serializable transaction's handle to the conflict tracker. On a replica it never joins the tracker, and records
+/// nothing.
 pub(crate) struct Participant {
     tracker: Arc<Tracker>,
     id: MemberId,
     process: u32,
     login: OnceLock<Login>,
     joined_at: OnceLock<Instant>,
-    /// Set with the snapshot.
+    /// The transaction's role, which is set together with its snapshot.
     role: OnceLock<Role>,
     has_write_conflict: AtomicBool,
     /// The scans that have not been recorded to their end, by number.
@@ -47,12 +48,12 @@ impl Participant {
         })
     }
 
-    /// The OID of its database, or 0 without a login.
+    /// Returns the OID of the transaction's database, or 0 without a login.
     fn database(&self) -> u32 {
         self.login.get().map_or(0, |login| login.database)
     }
 
-    /// The OIDs of its database and its login role.
+    /// Returns the OIDs of the transaction's database and login role.
     fn login(&self) -> (u32, u32) {
         self.login.get().map_or((0, 0), |login| (login.database, login.role))
     }
@@ -132,12 +133,12 @@ impl Participant {
         }
     }
 
-    /// Whether its reads are recorded.
+    /// Returns whether the transaction's reads are recorded.
     pub(crate) fn is_tracked(&self) -> bool {
         matches!(self.role.get(), Some(Role::Writer | Role::Reader))
     }
 
-    /// Its number, if its writes are recorded.
+    /// Returns the transaction's member id, if its writes are recorded.
     pub(crate) fn writer(&self) -> Option<MemberId> {
         (self.role.get() == Some(&Role::Writer)).then_some(self.id)
     }
@@ -155,17 +156,18 @@ impl Participant {
         if deletes { conflicts.write(id, Target::Existence(tree), span) } else { Ok(()) }
     }
 
-    /// Whether a commit has changed what it read.
+    /// Returns whether a commit has changed data that the transaction has read.
     pub(crate) fn has_conflict_out(&self) -> bool {
         self.tracker.state.lock().conflicts.has_conflict_out(self.id)
     }
 
-    /// Checks a duplicate key that its snapshot lacks.
+    /// Checks a duplicate key that is not in the transaction's snapshot.
     pub(crate) fn collide(&self, tree: TreeId, key: &[u8]) -> Result<()> {
         self.tracker.state.lock().conflicts.collide(self.id, tree, key)
     }
 
-    /// Notes that it has failed on a row that changed after its snapshot, which counts towards a turn.
+    /// Records that the transaction has failed on a row that changed after its snapshot. The failure counts towards an
+    /// exclusive turn.
     pub(crate) fn note_write_conflict(&self) {
         self.has_write_conflict.store(true, Ordering::Relaxed);
     }

@@ -11,14 +11,14 @@ use alluvium_storage::Lsn;
 use super::tracker::{State, Tracker};
 use crate::threads;
 
-/// The pause between two updates of the row.
+/// The pause between two updates of the row that publishes the safe snapshot.
 const INTERVAL: Duration = Duration::from_millis(50);
 /// The pause between a simulated thread's checks for work.
 const IDLE: Duration = Duration::from_secs(1);
 /// The updates without progress after which overlapping writers are interrupted by a turn.
 pub(super) const STALLED_UPDATES: u32 = 20;
 
-/// The state of the row.
+/// The state of the row that publishes the safe snapshot to replicas.
 #[derive(Default)]
 pub(super) struct Publication {
     /// The value that this primary has written.
@@ -39,7 +39,7 @@ impl Publication {
 }
 
 impl Tracker {
-    /// Notes that an earlier primary has left the row.
+    /// Records that an earlier primary has left a safe snapshot row behind.
     pub(crate) fn inherit_safe_snapshot(&self) {
         self.state.lock().publication.is_inherited = true;
         self.wake_publisher.notify_one();

@@ -39,7 +39,7 @@ impl Scan {
     }
 }
 
-/// See the module.
+/// A cursor that records the key range it has scanned as a serializable read.
 pub(crate) struct RecordingCursor<C: Cursor> {
     cursor: C,
     participant: Arc<Participant>,

@@ -13,14 +13,14 @@ pub(super) const CANDIDATE_LIMIT: usize = 4096;
 /// The last snapshot before a serializable commit.
 struct Candidate {
     snapshot: Lsn,
-    /// The last serializable commit that it holds.
+    /// The last serializable commit that the snapshot includes.
     holds: Lsn,
 }
 
-/// See the module.
+/// The tracker of the snapshots at which any read-only transaction is serializable.
 #[derive(Default)]
 pub(super) struct SafeSnapshots {
-    /// Ascending. None of them is known to be unsafe.
+    /// The candidate snapshots in ascending order. None is known to be unsafe.
     candidates: VecDeque<Candidate>,
     decided: Lsn,
     last_commit: Lsn,

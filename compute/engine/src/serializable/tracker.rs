@@ -20,7 +20,7 @@ use crate::blocking::{INTERRUPT_POLL, blocking, waiting};
 use crate::positions::Positions;
 use crate::threads;
 
-/// See the module.
+/// The state that the serializable transactions of a primary share.
 pub(crate) struct Tracker {
     pub(super) state: Mutex<State>,
     pub(super) positions: Arc<Positions>,
@@ -36,7 +36,7 @@ pub(super) struct State {
     pub(super) conflicts: Conflicts,
     /// The short turns that the publisher requests, which hold up all databases.
     pub(super) admission: Admission,
-    /// The turns that failures earn.
+    /// The exclusive turns that serialization failures earn, by database.
     pub(super) databases: Scopes<u32>,
     /// The long turns of ordinary roles, by database and role.
     pub(super) roles: Scopes<(u32, u32)>,

@@ -6,18 +6,18 @@ use std::time::Duration;
 use alluvium_storage::Lsn;
 use tokio::time::Instant;
 
-/// See the module.
+/// A read replica's replay lag, as reported to the log and to the replica's readers.
 pub(crate) struct Lag {
     began: Instant,
-    /// All that was durable at this time is applied: microseconds after `began`.
+    /// The latest time whose durable log is fully applied, in microseconds after `began`.
     current_us: AtomicU64,
-    /// How long it last took until what was durable was applied, in microseconds.
+    /// The last measured delay between log becoming durable and being applied, in microseconds.
     delay_us: AtomicU64,
     /// The age that the end of the log already had at `current_us`, in microseconds. Zero unless the log is read from backups.
     backup_age_us: AtomicU64,
     /// End of the log as it was last heard of.
     log_end: AtomicU64,
-    /// The log's last answer: microseconds after `began`.
+    /// The time of the log's last response, in microseconds after `began`.
     heard_us: AtomicU64,
 }
 
@@ -68,7 +68,8 @@ impl Lag {
         self.delay_us.store(at.elapsed().as_micros() as u64, Ordering::Release);
     }
 
-    /// How long it takes until what is durable is applied; `ahead`: since when some of the log has not been.
+    /// Returns the delay between log becoming durable and being applied. `ahead` is the time since which some log has
+    /// been unapplied.
     pub(crate) fn delay(&self, ahead: Option<Instant>) -> Duration {
         let last = Duration::from_micros(self.delay_us.load(Ordering::Acquire));
         ahead.map_or(last, |since| since.elapsed().max(last))

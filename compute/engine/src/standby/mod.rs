@@ -17,7 +17,7 @@ use crate::sequencer::FROM_1970_TO_2000_US;
 #[derive(Default)]
 pub(crate) struct Standby {
     pub(crate) catalog_latch: CatalogLatch,
-    /// End of the log that has come, the beginning of an unfinished batch included.
+    /// The end of the received log, including the start of an incomplete batch.
     pub(crate) fed: AtomicU64,
     pub(crate) lag: Lag,
     /// Time of the last applied commit, microseconds since 1970; 0 before the first one.
@@ -38,7 +38,7 @@ impl Standby {
         }
     }
 
-    /// Whether everything that the log holds below `end` has come and been applied, as far as it is whole.
+    /// Returns whether all log below `end` has been received, and its complete batches have been applied.
     pub(crate) fn has_read(&self, end: Lsn) -> bool {
         self.fed.load(Ordering::Acquire) >= end.0
     }

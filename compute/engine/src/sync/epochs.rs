@@ -8,9 +8,9 @@ use super::model;
 #[derive(Default)]
 pub(super) struct Epochs {
     last: u64,
-    /// Ascending.
+    /// The numbers of the active guards, in ascending order.
     open: Vec<u64>,
-    /// Each with the last guard before it.
+    /// The deferred functions, each with the number of the last guard that preceded it.
     deferred: Vec<(u64, Box<dyn FnOnce()>)>,
 }
 
@@ -20,7 +20,7 @@ pub(crate) enum Guard {
     Modelled(u64),
 }
 
-/// `None` outside a race.
+/// Returns the epoch state of the running loom model, or `None` outside a race.
 fn epochs() -> Option<loom::sync::MutexGuard<'static, Epochs>> {
     Some(model::current()?.epochs.lock().expect("a panic ends the model"))
 }

@@ -11,11 +11,11 @@ use loom::thread::JoinHandle;
 
 use super::epochs::Epochs;
 
-/// In words. The default is too small for pages in an unoptimized build.
+/// The stack size of loom's threads, in words. The default is too small for pages in an unoptimized build.
 const STACK_SIZE: usize = 1 << 16;
 
 thread_local! {
-    /// Loom's threads are coroutines of one thread, so they share it.
+    /// The running model. Loom's threads are coroutines of one thread, so they share this variable.
     static CURRENT: Cell<Option<&'static Model>> = const { Cell::new(None) };
 }
 

@@ -18,25 +18,27 @@ use crate::private::spilling::Spilling;
 use crate::transaction::sink::PageSink;
 use crate::writes::spill_failed;
 
-/// The changes of one transaction. Its batch is built in memory, and has a byte for each.
+/// The maximum number of captured changes in one transaction. The commit's batch is built in memory, and has one byte
+/// for each change.
 pub(super) const MAX_CHANGES: u64 = if cfg!(test) { 100_000 } else { 1 << 28 };
-/// The size of their descriptions.
+/// The maximum size of the descriptions of one transaction's changes.
 pub(super) const MAX_DESCRIPTION_BYTES: usize = 128 << 20;
 /// The part of the page cache (1/n) that the frames of a commit without a body may have. Its descriptions may have twice as much.
 const INLINE_SHARE: usize = 128;
 /// The first capacity for frames, which is enough for most transactions.
 const FIRST_BYTES: usize = 512;
 
-/// See the module.
+/// The changes that a transaction has captured, in order. The queue spills to local disk, and is rolled back together
+/// with the writes.
 #[derive(Default)]
 pub(super) struct ChangeQueue {
-    /// Its frames follow those on disk.
+    /// The changes in memory. Their frames follow the frames on disk.
     pub(super) captured: Captured,
     /// The index of each description, by hash.
     indexes: HashMap<u128, u32>,
     description_bytes: usize,
     file: Option<Arc<BlockFile>>,
-    /// Each with the number of its bytes that have not been undone.
+    /// The blocks on disk, each with the number of its bytes that have not been undone.
     blocks: Vec<(BlockPlace, usize)>,
     /// The list of descriptions of the last frame.
     list: Vec<u8>,

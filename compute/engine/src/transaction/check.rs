@@ -21,13 +21,13 @@ use crate::feed::format::is_directory_key;
 use crate::feed::segments::Segment;
 use crate::sequencer::Sequencer;
 
-/// Takes the problems; its error ends the check.
+/// A callback that receives each problem. An error from it ends the check.
 type Found<'f> = &'f mut dyn FnMut(PageProblem) -> Result<()>;
 
 /// Why a page cannot be checked any further.
 #[derive(Debug)]
 enum CheckError {
-    /// The page is the problem: a finding.
+    /// The page is damaged, which is reported as a problem.
     Damaged(String),
     /// The check cannot go on.
     Stop(SqlError),
@@ -61,7 +61,7 @@ impl From<SqlError> for CheckError {
 struct StoredReader {
     cache: Arc<PageCache>,
     at: Lsn,
-    /// Asked for ahead, not yet read.
+    /// The pages that have been prefetched but not yet read.
     ahead: RefCell<HashMap<PageNo, Result<Box<Page>, CacheError>>>,
 }
 
@@ -144,7 +144,8 @@ impl TreeVisitor<CheckError> for Report<'_, '_> {
     }
 }
 
-/// See [`alluvium_base::store::Statement::check_pages`]. `trees` are none of the caller's own.
+/// Checks the stored pages of `trees` as of `at`, for [`alluvium_base::store::Statement::check_pages`]. `trees` must
+/// not include trees that the calling transaction has created.
 pub(super) fn check_pages(
     sequencer: &Sequencer,
     at: Lsn,

@@ -12,7 +12,8 @@ use alluvium_storage::{Lsn, TreeId};
 use super::read::get_at;
 use crate::cache::{GuardedReader, PageCache};
 
-/// See [`alluvium_base::store::Statement::get_near`]. Misses, overflow pages and damage are left to [`get_at`].
+/// Reads a key, starting at the leaf of the previous read or at its parent. Implements
+/// [`alluvium_base::store::Statement::get_near`]. Cache misses, overflow pages and damage are left to [`get_at`].
 pub(super) fn get_near(
     cache: &Arc<PageCache>,
     tree: TreeId,

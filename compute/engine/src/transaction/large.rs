@@ -37,33 +37,36 @@ use crate::engine::Engine;
 use crate::sequencer::{Attached, Commit, CommitTree, LargeBatch, PageRun, RebuiltLeaf, RebuiltLeaves};
 use crate::writes::{TreeWrites, Write, Writes};
 
-/// Values out of line, together, that are still written inside the sequencer.
+/// The maximum total size of out-of-line values that a commit writes inside the sequencer.
 const OUT_OF_LINE_LIMIT_BYTES: usize = 1 << 20;
-/// Bytes of writes that are still applied one by one inside the sequencer, whatever the memory.
+/// The maximum size of the writes that are applied one by one inside the sequencer, regardless of the available memory.
 const INSIDE_LIMIT_BYTES: usize = 32 << 20;
-/// From so many bytes on, writes that lie close together had better be rebuilt, whatever the memory: it keeps the
-/// sequencer shortly, and costs less.
+/// The size from which densely clustered writes are applied by rebuilding their leaves, regardless of the available
+/// memory. That holds the sequencer only briefly, and costs less.
 const DENSE_BYTES: usize = 4 << 20;
-/// Bytes written to a leaf on average, from which on its whole new contents are hardly more to log.
+/// The average number of bytes written per leaf from which logging the whole leaf costs little more.
 const DENSE_LEAF_BYTES: usize = PAGE_SIZE_BYTES / 2;
-/// Writes at the front of a tree that are looked at first: what lies close together mostly does so throughout.
+/// The number of a tree's leading writes that are sampled first. Writes that are dense at the start are usually dense
+/// throughout.
 const SAMPLED_WRITES: usize = 2048;
-/// A tree with no more writes than this, and bytes, is written to inside all the same.
+/// The maximum number of writes to a tree that even a large commit applies inside the sequencer. `DIRECT_BYTES` limits
+/// their size.
 const DIRECT_WRITES: usize = 256;
 const DIRECT_BYTES: usize = 256 << 10;
 /// Changed leaves that are rebuilt so quickly that other commits can wait for it.
 const FEW_LEAVES: usize = 64;
 /// Rounds of one commit. Once other commits are paused, only those that were already under way cause another.
 const MAX_ATTEMPTS: u32 = 200;
-/// Spare leaves in a row from which on seeking past their writes costs less than building them again.
+/// The number of consecutive reusable leaves from which skipping their writes costs less than rebuilding them.
 const MIN_REUSED_LEAVES: usize = 4;
-/// Leaves read at one LSN: beyond it versions would be kept for this commit alone.
+/// The number of leaves that are read at one LSN. A longer-lived snapshot would retain page versions for this commit
+/// alone.
 const LEAVES_PER_SNAPSHOT: usize = 64;
 /// Keys that are looked at for each leaf that a load may fetch. Writes with so many keys in a leaf are read ahead like a scan.
 const KEYS_PER_LEAF: usize = 4;
 
-/// Whether a commit had better go this way: it is partly on disk, touches more leaves than the memory should
-/// hold at once, writes most of them anew, or would keep the sequencer for long.
+/// Returns whether a commit should rebuild its leaves outside the sequencer. It should if it is partly on disk, touches
+/// too many leaves for the cache, largely rewrites them, or would hold the sequencer for long.
 pub(super) fn is_large(engine: &Engine, commit: &Commit) -> Result<bool> {
     let mut writes: usize = 0;
     let mut widest: Option<(TreeId, &TreeWrites)> = None;
@@ -132,7 +135,8 @@ pub(super) fn commit(
     unreachable!("the last start needs no tree to be empty")
 }
 
-/// `None`: a tree that was built whole has got rows, and nothing was committed.
+/// Attempts a large commit. Returns `None` and commits nothing if a tree that was built from scratch has received rows
+/// meanwhile.
 fn try_commit(
     engine: &Arc<Engine>,
     interrupt: &Arc<Interrupt>,
@@ -169,7 +173,7 @@ struct Work<'a> {
     sources: Vec<&'a Writes>,
     built: Vec<(TreeId, BulkTree)>,
     direct: Vec<(TreeId, TreeWrites)>,
-    /// Pages of what was rebuilt in vain.
+    /// The pages of rebuilt leaves that were discarded.
     unused: BTreeSet<PageNo>,
     /// How often leaves were found changed.
     attempts: u32,
@@ -181,7 +185,7 @@ struct Work<'a> {
 #[derive(Default)]
 struct Loaded {
     last_key: Box<[u8]>,
-    /// They lie close together, and probably more follow.
+    /// Whether the writes are densely clustered, so that more probably follow.
     is_dense: bool,
 }
 
@@ -226,7 +230,7 @@ impl<'a> Work<'a> {
         Ok(reader.page(writes.tree().0)?.slot_count() == 0)
     }
 
-    /// Builds the tree that the writes make of an empty one.
+    /// Builds the tree that results from applying the writes to an empty tree.
     fn build_whole(&mut self, writes: &Writes) -> Result<BulkTree> {
         let mut builder = BulkBuilder::new(writes.tree(), FILL_PERCENT);
         let mut cursor = writes.cursor(Bound::Unbounded, Bound::Unbounded, true)?;
@@ -240,8 +244,8 @@ impl<'a> Work<'a> {
         Ok(builder.finish(&mut self.sink)?)
     }
 
-    /// Builds what the writes of a range make of the leaves that they belong to. `spares` were built from the same writes, and
-    /// ascend. Returns the number of writes that were read.
+    /// Rebuilds the leaves that the writes in a key range belong to. `spares` must have been built from the same
+    /// writes, and ascend. Returns the number of writes that were read.
     fn rebuild(
         &mut self,
         number: usize,
@@ -334,7 +338,8 @@ impl<'a> Work<'a> {
         Ok(Loaded { last_key: keys.pop().unwrap_or_default(), is_dense })
     }
 
-    /// Tries until no leaf has changed since it was built. `None` as for [`try_commit`].
+    /// Attaches the rebuilt leaves, and retries until no leaf has changed since it was read. Returns `None` if a tree
+    /// that was built from scratch has received rows.
     fn attach(&mut self, commit: &Commit) -> Result<Option<alluvium_storage::Lsn>> {
         let engine = self.engine;
         let mut pause = None;
@@ -360,8 +365,9 @@ impl<'a> Work<'a> {
         }
     }
 
-    /// The replacements (tree, position) that are known outside the sequencer to need another round, ascending. Among them are
-    /// neighbours that replace the same leaf, which has taken over a range meanwhile: each lacks the other's writes.
+    /// Returns the replacements (tree, position) that are known to be stale without entering the sequencer, in
+    /// ascending order. They include adjacent replacements of a single leaf that has meanwhile taken over another key
+    /// range, because each lacks the other's writes.
     fn stale_leaves(&self) -> Vec<(usize, usize)> {
         let mut stale = Vec::new();
         for (number, tree) in self.rebuilt.iter().enumerate() {
@@ -454,7 +460,8 @@ impl<'a> Work<'a> {
         Ok(())
     }
 
-    /// The writes applied inside, with those that take the new pages off the tree of pending frees.
+    /// Returns the writes to apply inside the sequencer, including those that remove the new pages from the tree of
+    /// pending frees.
     fn direct_with_upkeep(&self) -> Vec<CommitTree> {
         let pending_frees = self.engine.sequencer.pending_frees_tree;
         let runs = self.sink.runs().iter().map(|run: &PageRun| run.pending_free());

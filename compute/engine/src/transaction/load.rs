@@ -16,7 +16,7 @@ use crate::engine::Engine;
 
 pub(super) const FILL_PERCENT: u8 = 90;
 
-/// See the module.
+/// A bulk load. It writes pages bottom-up, logs them in bounded batches, and attaches them at the end.
 pub(super) struct Loader {
     engine: Arc<Engine>,
     transaction: Arc<Shared>,

@@ -13,7 +13,8 @@ use crate::private::spilling::Spilling;
 
 /// Row locks of one transaction, a few megabytes of them, beyond which they move to disk.
 pub(super) const ROW_LOCKS: usize = 1 << 16;
-/// Locks of one transaction that cannot move: advisory locks, and row locks on a compute without a spill directory.
+/// The maximum number of a transaction's locks that cannot be spilled. These are advisory locks, and row locks on a
+/// compute without a spill directory.
 const MAX_LOCKS: usize = 1 << 23;
 /// The strongest lock of a row.
 const EXCLUSIVE_ROW: LockModes = LockModes::of_row(RowLockMode::Exclusive);
@@ -21,18 +22,20 @@ const EXCLUSIVE_ROW: LockModes = LockModes::of_row(RowLockMode::Exclusive);
 /// Tables, each with the modes in which it is locked.
 type TableLocks = SmallVec<[(u64, LockModes); 8]>;
 
-/// See the module.
+/// The locks that a transaction has taken, in order, so that a rollback to a savepoint can release the later ones.
 pub(super) struct Locks {
     owner: OwnerId,
-    /// The oldest row locks.
+    /// The oldest row locks, which were spilled to disk.
     spilled: Option<Box<SpilledLocks>>,
-    /// The row locks after those.
+    /// The row locks in memory, which are newer than the spilled locks.
     rows: Vec<Grant>,
     /// Whether a row has ever been locked in the strongest mode.
     has_exclusive_row: bool,
-    /// The rows that were updated under that mode, at most [`ROW_LOCKS`] of them. See [`crate::lock::KeyUpdates`].
+    /// The rows that were updated under the strongest lock mode, at most [`ROW_LOCKS`]. They are collected for
+    /// [`crate::lock::KeyUpdates`].
     key_updates: Vec<LockName>,
-    /// The tables with further such rows. A rollback to a savepoint leaves them here, which is on the safe side.
+    /// The tables with updated rows that did not fit into `key_updates`. A rollback to a savepoint conservatively
+    /// leaves them listed.
     unlisted_key_updates: Vec<TreeId>,
     advisory: Vec<Grant>,
     reservations: Option<Box<Reservations>>,
@@ -43,11 +46,11 @@ pub(super) struct Locks {
 /// The locks at a savepoint, or at the beginning of a probe.
 #[derive(Clone, Default)]
 pub(super) struct Mark {
-    /// Including those on disk.
+    /// The number of row lock grants, including those on disk.
     rows: u64,
     key_updates: usize,
     advisory: usize,
-    /// `None`: there were none.
+    /// The savepoint of the transaction's reservations. `None` if it had none.
     reservations: Option<SavepointId>,
     tables: TableLocks,
 }
@@ -68,7 +71,7 @@ impl Locks {
         }
     }
 
-    /// Notes what was acquired of a row or an advisory lock.
+    /// Records the grant of a row lock or an advisory lock.
     pub fn add(&mut self, name: LockName, modes: LockModes, acquired: Acquired) {
         let Some(before) = acquired.modes_before() else { return };
         let grants = if name.is_row() { &mut self.rows } else { &mut self.advisory };
@@ -141,7 +144,7 @@ impl Locks {
         self.spilled.as_ref().map_or(0, |spilled| spilled.end())
     }
 
-    /// A position for [`Locks::release_rows_from`].
+    /// Returns the current position in the sequence of row locks, for [`Locks::release_rows_from`].
     pub fn row_position(&self) -> u64 {
         self.spilled_rows() + self.rows.len() as u64
     }
@@ -211,7 +214,8 @@ impl Locks {
         }
     }
 
-    /// See [`ProbedLocks::Deletions`]. A lock that has moved to disk keeps its mode, which may cost a needless wait.
+    /// Downgrades the row locks taken for deletion after a mark to `NoKeyUpdate`, for [`ProbedLocks::Deletions`]. A
+    /// lock that was spilled to disk keeps its mode, which may cause a needless wait.
     fn weaken_deletions_after(&mut self, table: &LockTable, mark: &Mark, handover: Handover) {
         let first = mark.rows.saturating_sub(self.spilled_rows()) as usize;
         let is_deletion = |grant: &&mut Grant| grant.modes == LockModes::of_row(RowLockMode::Delete);
@@ -233,7 +237,8 @@ impl Locks {
         self.savepoints.truncate(position);
     }
 
-    /// Gives back the locks taken after a savepoint, and makes those as weak as they were that have got stronger. The savepoint stays.
+    /// Releases the locks taken after a savepoint, and downgrades the locks that were upgraded since. The savepoint
+    /// remains.
     pub fn rollback_to(&mut self, table: &LockTable, id: SavepointId, handover: Handover) {
         let Some(position) = self.savepoints.iter().rposition(|(known, _)| *known == id) else { return };
         self.savepoints.truncate(position + 1);

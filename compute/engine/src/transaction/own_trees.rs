@@ -17,7 +17,7 @@ pub(super) struct Trees {
     pub(super) retired: Vec<TreeId>,
 }
 
-/// Where [`Trees`] stood, how many loads had begun, how many rows had moved and how many changes were captured.
+/// A rollback position for [`Trees`], together with the counts of loads begun, rows moved and changes captured.
 #[derive(Clone, Copy, Default)]
 pub(super) struct TreesMark {
     pub(super) created: usize,
@@ -32,17 +32,17 @@ pub(super) struct TreesMark {
 /// A tree that no other transaction can see yet.
 pub(super) struct OwnTree {
     pub(super) tree: TreeId,
-    /// The number of the load into it, begun and perhaps finished.
+    /// The number of the bulk load into the tree, which may be running or finished.
     pub(super) load: Option<u64>,
-    /// Where its loaded rows can be read.
+    /// The LSN at which the tree's loaded rows can be read.
     pub(super) loaded: Option<Lsn>,
     /// The transaction's sequence number at the end of the load: only later statements see its rows.
     pub(super) loaded_at: u64,
     /// The rows of the load that `loaded` refers to.
     pub(super) loaded_rows: u64,
-    /// The commit leaves it in the tree of pending frees.
+    /// Whether the commit leaves this tree listed in the tree of pending frees.
     pub(super) is_provisional: bool,
-    /// The page numbers that are its own; the first run is the root's.
+    /// The runs of page numbers that the tree owns. The first run holds the root.
     pub(super) runs: Vec<PageRun>,
 }
 
@@ -90,7 +90,7 @@ impl OwnTree {
         self.runs.iter_mut().filter(|known| known.first == run.first).for_each(|known| known.pages = used);
     }
 
-    /// The rows that name its pages in the tree of pending frees.
+    /// Returns the rows that list this tree's pages in the tree of pending frees.
     pub(super) fn pending_free(&self) -> impl Iterator<Item = PendingFree> + use<> {
         self.runs.clone().into_iter().map(PageRun::pending_free)
     }

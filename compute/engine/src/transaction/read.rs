@@ -50,7 +50,8 @@ pub(super) fn leaves(engine: &Engine, tree: TreeId, at: Lsn) -> Result<Vec<Leaf>
     Ok(existing(cache, tree, at, outcome)?.map_or_else(Vec::new, |()| leaves))
 }
 
-/// See [`alluvium_base::store::Statement::sample_leaves`].
+/// Selects about `share` (0 to 1) of a tree's leaves, reading only inner pages. Implements
+/// [`alluvium_base::store::Statement::sample_leaves`].
 pub(super) fn sample_leaves(cache: &Arc<PageCache>, tree: TreeId, at: Lsn, share: f64) -> Result<Option<LeafSample>> {
     let mut sample = LeafSample::default();
     let mut is_chosen = false;

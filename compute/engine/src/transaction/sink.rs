@@ -18,26 +18,27 @@ use crate::cache::CacheError;
 use crate::engine::Engine;
 use crate::sequencer::{PageRun, SequencerError};
 
-/// Page numbers taken at a time: first a few, for the many small tables.
+/// The count of page numbers in the first allocation. It is small because many tables are small.
 const FIRST_RUN_PAGES: u64 = 16;
 const LAST_RUN_PAGES: u64 = 1024;
 /// Pages written in one batch, half a megabyte: short enough not to hold up other commits.
 const BATCH_PAGES: usize = 64;
 
-/// See the module.
+/// A sink that logs new pages before they are linked into a tree.
 pub(super) struct PageSink {
     engine: Arc<Engine>,
     interrupt: Arc<Interrupt>,
-    /// Where runs are noted as soon as they are taken.
+    /// The transaction and tree in which each run of page numbers is recorded as soon as it is allocated.
     owner: Option<(Arc<Shared>, TreeId)>,
     runs: Vec<PageRun>,
-    /// Of the last run.
+    /// The count of page numbers used from the last run.
     used: u64,
     allocated: u64,
     next_run_pages: u64,
     /// Finished pages, not written yet: encoded records.
     records: Vec<Vec<u8>>,
-    /// A sixteenth of a small cache: they stay there until they are durable.
+    /// The number of pages in one batch. It is at most a sixteenth of the cache, because the pages stay there until
+    /// they are durable.
     batch_pages: usize,
 }
 
@@ -69,13 +70,13 @@ impl From<LoadError> for SqlError {
 }
 
 impl PageSink {
-    /// Runs belong to a tree that the transaction has made.
+    /// Creates a sink whose page numbers belong to a tree that the transaction has created.
     pub(super) fn of_tree(engine: Arc<Engine>, transaction: Arc<Shared>, tree: TreeId) -> Self {
         let interrupt = transaction.interrupt.clone();
         Self { owner: Some((transaction, tree)), ..Self::new(engine, interrupt) }
     }
 
-    /// Runs are the caller's to attach or to give back.
+    /// Creates a sink whose runs of page numbers the caller must attach or free.
     pub(super) fn new(engine: Arc<Engine>, interrupt: Arc<Interrupt>) -> Self {
         Self {
             batch_pages: BATCH_PAGES.min(engine.cache.capacity_pages() as usize / 16).max(1),
@@ -90,7 +91,7 @@ impl PageSink {
         }
     }
 
-    /// The runs taken so far.
+    /// Returns the runs of page numbers allocated so far.
     pub(super) fn runs(&self) -> &[PageRun] {
         &self.runs
     }
@@ -100,12 +101,12 @@ impl PageSink {
         self.runs.last().map(|run| (*run, self.used))
     }
 
-    /// Numbers handed out so far.
+    /// Returns the count of page numbers allocated so far.
     pub(super) fn allocated(&self) -> u64 {
         self.allocated
     }
 
-    /// The numbers from the `from`th to before the `to`th, in the order in which they were handed out.
+    /// Returns the page numbers at the positions `from..to` in allocation order.
     pub(super) fn numbers(&self, from: u64, to: u64) -> Vec<PageNo> {
         let mut numbers = Vec::new();
         let mut start = 0;
@@ -118,7 +119,7 @@ impl PageSink {
         numbers
     }
 
-    /// Writes what is at hand.
+    /// Writes the buffered pages.
     pub(super) fn flush(&mut self) -> Result<()> {
         if self.records.is_empty() {
             return Ok(());

@@ -28,18 +28,18 @@ pub(super) struct State {
     pub(super) overlay: Overlay,
     pub(super) locks: Locks,
     pub(super) trees: Trees,
-    /// Present once a temporary tree has been used.
+    /// The changes to temporary trees, once such a tree has been used.
     pub(super) temporary: Option<Box<TemporaryChanges>>,
     pub(super) moves: Moves,
-    /// Present once a change has been captured, or an origin set.
+    /// The queue for the change feed, once a change has been captured or an origin set.
     pub(super) changes: Option<Box<ChangeQueue>>,
     pub(super) statements: OpenStatements,
     /// The open savepoints, oldest first.
     pub(super) savepoint_marks: Vec<SavepointMark>,
     /// Loads begun so far.
     pub(super) loads: u64,
-    /// REPEATABLE READ takes its snapshot with its first statement. A statement at the newest LSN has one of
-    /// its own.
+    /// The transaction's snapshot, which REPEATABLE READ takes with its first statement. A statement at the newest LSN
+    /// has its own snapshot.
     pub(super) transaction_snapshot: Option<Lsn>,
     /// Keeps an earlier snapshot registered while statements read at later ones.
     pub(super) retained: Option<(Lsn, Snapshot)>,

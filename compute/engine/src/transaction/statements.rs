@@ -12,20 +12,21 @@ use crate::snapshot::Snapshot;
 pub(super) struct Open {
     pub(super) id: StatementId,
     pub(super) snapshot: Lsn,
-    /// `None`: the transaction's own registration stands for it.
+    /// The statement's snapshot registration. `None` if it uses the transaction's registration.
     pub(super) registration: Option<Snapshot>,
     pub(super) writes: bool,
-    /// Its reads count under SERIALIZABLE. Most statements at the newest LSN rely on locks instead.
+    /// Whether the statement's reads are tracked under SERIALIZABLE. Most statements at the newest LSN rely on locks
+    /// instead.
     pub(super) records_reads: bool,
     /// An older statement that may write is open.
     pub(super) is_nested: bool,
-    /// The state to return to if it is discarded.
+    /// The state to return to if the statement is discarded.
     pub(super) mark: TreesMark,
-    /// Its owner and the holds on it.
+    /// The statement's reference count: its owner plus the holds on it.
     pub(super) users: u32,
 }
 
-/// See the module. Oldest first.
+/// A transaction's open statements with their snapshots, oldest first.
 #[derive(Default)]
 pub(super) struct OpenStatements(SmallVec<[Open; 1]>);
 
@@ -53,7 +54,7 @@ impl OpenStatements {
         self.0.iter().rfind(|open| open.writes)
     }
 
-    /// Whether the transaction's own registration stands for one of them.
+    /// Returns whether any open statement uses the transaction's snapshot registration.
     pub(super) fn uses_shared_registration(&self) -> bool {
         self.0.iter().any(|open| open.registration.is_none())
     }

@@ -35,7 +35,8 @@ use crate::{ComputeNode, FrontEnd, Host, NodeError, RoleSource, Served, history_
 
 /// Pause before a failed role starts again, so that one that keeps failing costs little.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
-/// How long a read replica that leaves its pool goes on before it ends sessions: some health checks of load balancers.
+/// The time for which a read replica that leaves its pool keeps serving before it ends its sessions. It covers several
+/// health checks of load balancers.
 const DRAIN_NOTICE: Duration = Duration::from_millis(500);
 /// How long a primary that was ordered to hand over stays out of the election. If no standby takes over, it writes again.
 const ELECTION_HOLDOFF: Duration = Duration::from_secs(3);
@@ -141,7 +142,8 @@ impl<'a, H: Host> RoleMachine<'a, H> {
         if timeout(RESTART_DELAY, self.stop.clone()).await.is_ok() { Next::Stop } else { Next::Role }
     }
 
-    /// Publishes the node's state. The order of `role` counts as obeyed: it is an old one, or the reason why the role starts again.
+    /// Publishes the node's state, and marks any order in `role` as obeyed. Such an order is either old, or is the
+    /// reason why the role restarts.
     fn report(&self, state: NodeState, role: Option<&Role>) {
         let obeyed = role.and_then(|role| role.order.as_ref()).map(|order| order.operation.clone());
         self.node.record.send_if_modified(|record| {

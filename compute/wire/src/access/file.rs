@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 use super::rules::{self, Rule};
 
-/// Each login searches the rules from the first.
+/// The maximum size of the rules file. Each login searches the rules from the beginning.
 pub(super) const MAX_FILE_BYTES: usize = 1 << 20;
 
 /// A file in the syntax of `pg_hba.conf`. Its rules take effect together or not at all.

@@ -22,11 +22,13 @@ use crate::limits::AUTHENTICATION_TIMEOUT;
 
 /// The time in which an empty bucket fills.
 const WINDOW: Duration = Duration::from_secs(60);
-/// An address may fail this many times as often as one of its roles.
+/// The ratio of the failed logins allowed for an address to those allowed for one role at that address.
 const ROLES_OF_ADDRESS: u32 = 10;
-/// About 5 MiB. Beyond it the fullest bucket is forgotten. One address has too few failures to cause that.
+/// The maximum number of token buckets, which take about 5 MiB. Beyond it, the fullest bucket is evicted. A single
+/// address is allowed too few failures to cause that.
 pub(super) const MAX_BUCKETS: usize = 65_536;
-/// The pause after a wrong password, divided by the length of the queue. So a right one waits about this long behind a few guessers.
+/// The delay after a wrong password, which is divided by the length of the queue. A correct password therefore waits
+/// about this long behind a few guesses.
 pub(super) const PAUSE: Duration = Duration::from_secs(1);
 /// The least pause, which bounds the guesses of an address however many connections it has.
 pub(super) const LEAST_PAUSE: Duration = Duration::from_millis(100);
@@ -43,10 +45,11 @@ type Queue = tokio::sync::Mutex<()>;
 /// The failed logins of a process.
 pub struct LoginLimit {
     failures_per_minute: NonZeroU32,
-    /// Keyed, so that a client cannot choose a name that shares another's bucket.
+    /// A keyed hasher, so that a client cannot choose a name that shares another name's bucket.
     hasher: RandomState,
     buckets: Mutex<Buckets>,
-    /// At most one for each connection that is being opened.
+    /// The queue of waiting attempts for each address. There is at most one queue for each connection that is being
+    /// opened.
     queues: Mutex<HashMap<IpAddr, Weak<Queue>>>,
 }
 
@@ -75,7 +78,8 @@ impl Buckets {
 }
 
 impl LoginLimit {
-    /// Allows an address so many wrong passwords for one role at once, and as many again in each minute, without a delay.
+    /// Creates a limit that allows an address a burst of `failures_per_minute` wrong passwords for one role, and as
+    /// many again in each minute, without a delay.
     pub fn new(failures_per_minute: NonZeroU32) -> LoginLimit {
         LoginLimit {
             failures_per_minute,
@@ -85,7 +89,7 @@ impl LoginLimit {
         }
     }
 
-    /// Counts an attempt, and waits until its verdict may be told. An IPv6 client counts by its /64 network.
+    /// Counts a login attempt, and waits until its result may be sent. An IPv6 client is counted by its /64 network.
     pub(super) async fn wait_for_turn(&self, address: IpAddr, user: &str, has_failed: bool) {
         let network = match address {
             IpAddr::V6(address) => IpAddr::V6(Ipv6Addr::from_bits((address.to_bits() >> 64) << 64)),

@@ -25,15 +25,16 @@ use crate::startup::{OpeningError, Startup};
 use crate::tls::Stream;
 use crate::{Authentication, Front};
 
-/// The demands on one client.
+/// The authentication requirements for one client.
 pub(crate) struct Demand {
     method: Method,
-    /// The rule requires a certificate for this role, and the client's is for another.
+    /// Whether the rule requires a certificate for this role, and the client's certificate is for another role.
     has_foreign_certificate: bool,
     /// The rule requires a certificate, which a relay cannot pass on.
     pub(crate) needs_certificate: bool,
     address: IpAddr,
-    /// There are no rules, and the client is on loopback where that is trusted: it may take any role of any branch.
+    /// Whether the client may log in as any role of any branch. This holds for a loopback client if loopback is trusted
+    /// and there are no rules.
     pub(crate) is_unrestricted: bool,
 }
 

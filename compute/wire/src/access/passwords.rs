@@ -16,7 +16,8 @@ use crate::startup::{OpeningError, fill, violation};
 use crate::tls::Stream;
 use crate::{backend, limits};
 
-/// The most rounds of a verifier that the method `password` computes. A role can store any count, and hashing is not interrupted.
+/// The maximum iteration count of a SCRAM verifier that the method `password` computes. A role can store any count, and
+/// hashing cannot be interrupted.
 pub(super) const MAX_ITERATIONS: u32 = 1_000_000;
 
 /// A role's password, to be proved.
@@ -24,7 +25,7 @@ pub(super) struct Challenge<'a> {
     pub(super) user: &'a str,
     /// `pg_authid.rolpassword`.
     pub(super) stored: Option<&'a str>,
-    /// See [`crate::WireConfig::secret`].
+    /// The secret from which unknown roles get their salts, from [`crate::WireConfig::secret`].
     pub(super) secret: &'a str,
 }
 

@@ -13,9 +13,9 @@ pub(super) enum Method {
     Trust,
     Reject,
     Scram,
-    /// MD5 for a role with such a hash, SCRAM for any other.
+    /// MD5 for a role whose password is stored as an MD5 hash, and SCRAM for any other role.
     Md5,
-    /// The password itself.
+    /// The password in clear text.
     Password,
     Certificate,
 }
@@ -41,7 +41,7 @@ impl Method {
 pub(super) enum ClientCheck {
     /// The certificate is from a trusted authority.
     Authority,
-    /// Besides, its common name is the role.
+    /// The certificate is from a trusted authority, and its common name is the role's name.
     Full,
 }
 
@@ -49,7 +49,7 @@ pub(super) enum ClientCheck {
 #[derive(Debug, Default)]
 struct Token {
     text: String,
-    /// It begins with a quote, which makes a keyword an ordinary name.
+    /// Whether the token begins with a quote, which turns a keyword into an ordinary name.
     is_quoted: bool,
 }
 
@@ -59,13 +59,13 @@ impl Token {
     }
 }
 
-/// A line without errors.
+/// A valid line of the access rules.
 #[derive(Debug)]
 pub(super) struct Rule {
     kind: String,
     databases: Vec<Token>,
     roles: Vec<Token>,
-    /// `None`: all addresses.
+    /// The network that the rule applies to, or `None` for all addresses.
     network: Option<IpNet>,
     pub(super) method: Method,
     pub(super) client_check: Option<ClientCheck>,
@@ -75,7 +75,7 @@ pub(super) struct Rule {
 
 /// The facts that rules are matched against.
 pub(super) struct Client<'a> {
-    /// Canonical: an IPv4 client of an IPv6 socket has its IPv4 address.
+    /// The client's canonical address. An IPv4 client of an IPv6 socket has its IPv4 address here.
     pub(super) address: IpAddr,
     pub(super) is_encrypted: bool,
     pub(super) user: &'a str,
@@ -254,7 +254,7 @@ fn rule(fields: Vec<Vec<Token>>) -> Result<Rule, String> {
 }
 
 impl Rule {
-    /// Its row in `pg_hba_file_rules`.
+    /// Returns the rule's row in `pg_hba_file_rules`.
     pub(super) fn entry(&self, line_number: i32) -> RuleEntry {
         let texts = |tokens: &[Token]| tokens.iter().map(|token| token.text.clone()).collect();
         let address = self.network.map_or_else(|| "all".to_owned(), |network| network.addr().to_string());

@@ -22,7 +22,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         self.await_dependencies().await
     }
 
-    /// Awaits the durability of a commit that the client is about to hear of.
+    /// Waits until a commit is durable, before it is acknowledged to the client.
     pub(super) async fn await_commit(&mut self) -> Result<()> {
         self.await_durable().await?;
         self.session.count_commit();

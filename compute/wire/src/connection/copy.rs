@@ -10,7 +10,7 @@ use crate::frontend::Frontend;
 use crate::{backend, limits};
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
-    /// Messages while COPY FROM STDIN takes data.
+    /// Handles a message while COPY FROM STDIN is receiving data.
     pub(super) async fn handle_copy(&mut self, message: Frontend<'_>, simple: bool) -> Result<(), End> {
         let result = match message {
             Frontend::CopyData(_) => unreachable!("taken by `take_copy_data`"),
@@ -61,7 +61,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         Ok(())
     }
 
-    /// All CopyData messages that have arrived, in one piece of work: clients may send a message a row.
+    /// Processes all buffered CopyData messages in one unit of work, because clients may send one message per row.
     pub(super) async fn take_copy_data(&mut self, simple: bool) -> Result<(), End> {
         let mut input = std::mem::take(&mut self.input);
         let taken = self
@@ -85,7 +85,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         }
     }
 
-    /// Streams COPY TO STDOUT; the command tag.
+    /// Streams the data of COPY TO STDOUT, and returns the command tag.
     pub(super) async fn copy_out(&mut self) -> Result<String> {
         loop {
             let class = self.session.bulk_scheduling_class();

@@ -16,13 +16,13 @@ use crate::client_gone;
 const ENDS_OF_ANSWERS: &[u8] = b"CsIEZ";
 /// ParseComplete, BindComplete and CloseComplete.
 const ACKNOWLEDGEMENTS: &[u8] = b"123";
-/// The messages that describe parameters, rows or the data of COPY. They rest on the catalog, which is always durable.
+/// The messages that describe parameters, rows or the data of COPY. They depend only on the catalog, which is always
+/// durable.
 const DESCRIPTIONS: &[u8] = b"tTnGHW";
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
-    /// Waits until the session's answers may leave. After an error, the running statement must fail.
-    ///
-    /// Errors: those of the interrupt, and the reason why the log has not confirmed a commit.
+    /// Waits for the commits on which the session's responses depend. Fails on an interrupt, or if the log has not
+    /// confirmed a commit. After an error, the running statement must fail.
     #[inline]
     pub(super) async fn await_dependencies(&mut self) -> Result<()> {
         if self.session.context().may_answer() {
@@ -75,8 +75,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         self.waiting_answers = if may_leave { 0 } else { self.waiting_answers + 1 };
     }
 
-    /// Makes the output of an implicit transaction wait for all commits that it has seen. Its client takes each row for final, because
-    /// it has no COMMIT to send.
+    /// Makes the output of an implicit transaction wait for all commits that the transaction has seen. The client
+    /// treats each row as final, because it has no COMMIT to send.
     #[inline]
     pub(super) fn limit_exception_to_blocks(&self) {
         if self.session.has_implicit_transaction() {
@@ -104,7 +104,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         }
     }
 
-    /// [`Connection::withdraw_answer`] without regard for the protocol's later state, as before the end of the session.
+    /// Discards all responses that still wait for a commit. Unlike [`Connection::withdraw_answer`], this disregards the
+    /// protocol's later state, which suits the end of a session.
     pub(super) fn withdraw_all_answers(&mut self) {
         if self.session.context().may_answer() {
             return;
@@ -119,7 +120,8 @@ fn is_end_of_answer(message: &[u8]) -> bool {
     ENDS_OF_ANSWERS.contains(&message[0])
 }
 
-/// The position of the first message of the last `finished` answers. With 0, it is that of the unfinished answer after them.
+/// Returns the position of the first message of the last `finished` responses. If `finished` is 0, returns the start of
+/// the unfinished response.
 fn start_of_answers(messages: &[&[u8]], finished: usize) -> usize {
     let mut ends = messages.iter().enumerate().rev().filter(|(_, message)| is_end_of_answer(message));
     ends.nth(finished).map_or(0, |(position, _)| position + 1)

@@ -9,7 +9,8 @@ use super::{Connection, End};
 use crate::limits;
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
-    /// Writes the output. A client that does not read keeps no session that is to end, nor its locks and its snapshot.
+    /// Writes the output. A client that does not read cannot keep a terminated session alive, with its locks and its
+    /// snapshot.
     pub(super) async fn flush(&mut self) -> Result<(), End> {
         self.has_answer = false;
         self.limit_exception_to_blocks();
@@ -44,7 +45,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         Ok(())
     }
 
-    /// Whether the output must be written before another statement adds to it. A statement counts only its own.
+    /// Returns whether the output must be written before another statement adds to it. Each statement counts only its
+    /// own output.
     #[inline]
     pub(super) fn is_output_full(&self) -> bool {
         self.output.len() >= limits::OUTPUT_FLUSH_BYTES
@@ -60,7 +62,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     }
 }
 
-/// The end of a connection whose write has failed, either at the socket or because the output rests on an unconfirmed commit.
+/// Converts a write error to the reason why the connection ends. Either the socket failed, or the output depends on an
+/// unconfirmed commit.
 fn end_of_write(error: std::io::Error) -> End {
     error.downcast::<SqlError>().map_or_else(End::Io, End::Fatal)
 }

@@ -46,11 +46,11 @@ use super::{backend, limits};
 /// Why a connection ended.
 #[derive(Debug)]
 pub enum End {
-    /// The client said goodbye or closed the socket.
+    /// The client sent Terminate or closed the socket.
     Closed,
     /// The socket failed.
     Io(std::io::Error),
-    /// The client was told why (FATAL).
+    /// The connection ended with this FATAL error, which was sent to the client.
     Fatal(SqlError),
 }
 
@@ -62,7 +62,7 @@ impl From<std::io::Error> for End {
 
 /// The protocol state between messages.
 enum Mode {
-    /// Ordinary.
+    /// The normal state, in which messages are processed.
     Ready,
     /// An extended-protocol message failed: everything up to Sync is dropped.
     SkipToSync,
@@ -77,7 +77,7 @@ pub struct Connection<S> {
     output: Vec<u8>,
     /// Whether `output` holds a ReadyForQuery.
     has_answer: bool,
-    /// The number of answers at the end of `output` that could not leave when they were finished.
+    /// The number of responses at the end of `output` that still had to wait for a commit when they were finished.
     waiting_answers: usize,
     /// Whether the present message is followed by a Sync that has arrived.
     is_sync_next: bool,
@@ -85,13 +85,13 @@ pub struct Connection<S> {
     mode: Mode,
     /// Statements of the current Query message that have not run yet.
     script: VecDeque<ParsedStatement>,
-    /// Messages since other connections had their turn.
+    /// The number of messages that were processed since the connection last yielded to others.
     unyielding: u32,
     /// Woken when the session is cancelled or terminated.
     interrupted: Arc<Notify>,
     hooks: Hooks,
     keepalive: Keepalive,
-    /// The client's, as it has been told.
+    /// The client encoding, as last reported to the client.
     encoding: Encoding,
     is_replication: bool,
     /// The stream that START_REPLICATION has opened, until it runs.
@@ -99,7 +99,8 @@ pub struct Connection<S> {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
-    /// A connection whose start-up is over; `output` holds what has not been written of it.
+    /// Creates a connection whose start-up is complete. `output` holds the start-up messages that have not been written
+    /// yet.
     pub fn new(stream: S, input: BytesMut, output: Vec<u8>, session: Session, watched: Option<Arc<Watched>>) -> Self {
         let interrupted = Arc::new(Notify::new());
         let notify = interrupted.clone();
@@ -303,7 +304,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                }
     }
 
-    /// Milliseconds that the client may stay silent now (0 is for ever), and what it is told then.
+    /// Returns the current idle timeout in milliseconds, or 0 for none, and the error to report when it expires.
     fn idle_limit(&self) -> (u64, fn() -> SqlError) {
         let context = self.session.context();
         let settings = context.settings();
@@ -366,7 +367,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         }
     }
 
-    /// Parse, Bind, Describe, Execute, Close.
+    /// Handles a Parse, Bind, Describe, Execute or Close message.
     async fn extended(&mut self, message: Frontend<'_>) -> Result<()> {
         match message {
             Frontend::Parse { statement, query, parameter_types } => {
@@ -430,7 +431,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         Ok(())
     }
 
-    /// A Query message.
+    /// Handles a Query message.
     async fn query(&mut self, text: &str) -> Result<(), End> {
         self.begin_activity(text);
         self.session.begin_request(Request::Query(text));
@@ -491,7 +492,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         Ok(())
     }
 
-    /// Ends a Query message after its last statement, or after one that failed; not when COPY data follows.
+    /// Ends a Query message after its last statement, or after a failed statement. Does nothing if COPY data follows.
     async fn after_statement(&mut self, done: Result<bool>) -> Result<(), End> {
         match done {
             Ok(false) => return Ok(()),
@@ -505,7 +506,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         Ok(())
     }
 
-    /// Runs a statement of a script, or the one that has been started. False: it takes COPY data now.
+    /// Runs a statement of a Query message, or the statement that has already been started. Returns false if the
+    /// statement now expects COPY data.
     async fn run_scripted(&mut self, mut statement: Option<ParsedStatement>) -> Result<bool> {
         let timer = self.statement_timer();
         if self.is_output_full() {
@@ -575,7 +577,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         }
     }
 
-    /// Tells the client of what came on its channels, unless it is amid a transaction or a message is half worked off.
+    /// Sends pending notifications to the client, unless a transaction is open or a message is partly processed.
     fn tell_notifications(&mut self) {
         if matches!(self.mode, Mode::Ready) {
             for notification in self.session.take_notifications() {
@@ -584,7 +586,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         }
     }
 
-    /// Tells the client that it may go on.
+    /// Ends the current request, and appends pending notices, changed settings and ReadyForQuery.
     fn ready(&mut self) {
         self.session.end_request();
         self.tell_notices();
@@ -619,7 +621,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         self.session.context().begin_activity(query);
     }
 
-    /// A cancel or a timeout meant for the statement before must not hit this one.
+    /// Clears a cancel or a timeout that was meant for the previous statement, so that it does not affect the next.
     fn forget_late_cancel(&self) {
         self.hooks.interrupt.clear();
     }
@@ -629,7 +631,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         self.session.context().begin_activity(self.session.portal_text(portal));
     }
 
-    /// Raises the statement or transaction timeout, if one is set, unless dropped before.
+    /// Starts a timer for the statement or transaction timeout, if one is set. Dropping the timer cancels it.
     fn statement_timer(&self) -> Option<StatementTimer> {
         let context = self.session.context();
         let (transaction_ms, statement_ms) = {
@@ -662,7 +664,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
 enum Arrived {
     /// A frame: its type and the length of its body.
     Whole(u8, usize),
-    /// The beginning of one, or nothing.
+    /// An incomplete frame, or no input at all.
     Part { missing_bytes: usize },
 }
 

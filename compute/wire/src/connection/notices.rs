@@ -7,7 +7,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use super::Connection;
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
-    /// Runs work that appends to the output it is given. Point work is no exception, because it may turn out to wait or to run long.
+    /// Runs work that appends to the given output, and sends its notices while it runs. This applies to point work too,
+    /// which may turn out to wait or to run long.
     #[inline]
     pub(super) async fn run_with_notices<T>(
         &mut self,

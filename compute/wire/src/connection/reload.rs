@@ -18,7 +18,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         if may_begin { self.session.due_reload() } else { None }
     }
 
-    /// Reloads the session's settings. It precedes the statement's timer and its entry in the log, which read them.
+    /// Reloads the session's settings. This must precede the statement's timer and its entry in the server log, both of
+    /// which read the settings.
     pub(super) async fn reload_settings(&mut self, class: SchedulingClass) -> Result<(), End> {
         self.forget_late_cancel();
         // The catalog may have to come from page servers.

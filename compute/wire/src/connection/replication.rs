@@ -25,7 +25,7 @@ struct Stream {
     sender: Sender,
     /// The part of the connection's output that the socket has taken.
     written_bytes: usize,
-    /// The time at which it reached the end of the feed, unless there may be more to decode.
+    /// The time at which the stream reached the end of the change feed, or `None` if there may be more to decode.
     caught_up: Option<Instant>,
     /// The position of the last keepalive; `None` if another is due in any case.
     announced_lsn: Option<u64>,
@@ -39,7 +39,7 @@ fn copy_data(out: &mut Vec<u8>, frame: SenderFrame<'_>) {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
-    /// Answers a Query message of a replication connection. False: it is SQL.
+    /// Handles a Query message of a replication connection. Returns false if the text is ordinary SQL.
     pub(super) async fn replication_command(&mut self, text: &str) -> Result<bool, End> {
         let session = &mut self.session;
         let done = match self
@@ -54,7 +54,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         self.after_statement(done).await.map(|()| true)
     }
 
-    /// False: a stream follows.
+    /// Appends the reply to a replication command. Returns false if a stream follows.
     fn tell_reply(&mut self, reply: ReplicationReply) -> Result<bool> {
         match reply {
             ReplicationReply::Complete { tag, columns, row } => {
@@ -96,7 +96,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         self.after_statement(outcome.map(|()| true)).await
     }
 
-    /// The inner result is that of the command.
+    /// Sends changes and handles the consumer's replies until CopyDone. The inner result is the outcome of the command,
+    /// and the outer error ends the connection.
     async fn exchange(&mut self, stream: &mut Stream) -> Result<Result<()>, End> {
         while !self.take_replies(stream)? {
             if let Err(error) = self.refill(stream).await {

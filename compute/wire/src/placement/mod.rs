@@ -31,7 +31,8 @@ use crate::socket::Socket;
 
 /// The time for which a connection waits on its own thread before it becomes a task again.
 const IDLE_LIMIT: Duration = Duration::from_millis(10);
-/// The pieces of point work in a row after which a connection becomes a task again. A prepared statement has two or three.
+/// The number of consecutive units of point work after which a connection becomes a task again. A prepared statement
+/// takes two or three units.
 const POINT_WORK_LIMIT: u32 = 16;
 /// The longest wait until another thread has taken over a worker. If none has, the watchdog repeats the offer.
 const HAND_OVER_LIMIT: Duration = Duration::from_millis(50);
@@ -72,13 +73,13 @@ impl PlaceCell {
     }
 }
 
-/// The place of one connection. See the module.
+/// The choice of the thread on which one connection runs: a runtime worker, its own thread, or a low-priority thread.
 pub struct Placement {
     /// The place where the connection is being polled.
     current: PlaceCell,
-    /// The place where it is to be polled next.
+    /// The place where the connection is to be polled next.
     wanted: PlaceCell,
-    /// The pieces of point work that it may still do on its own thread.
+    /// The number of units of point work that the connection may still do on its own thread.
     point_work_left: AtomicU32,
     /// The reason why the last thread of low priority has not started.
     failure: Mutex<Option<std::io::Error>>,

@@ -10,7 +10,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use crate::socket::Socket;
 
-/// See the module.
+/// Lets a connection on its own thread wait for its socket and for its waker at the same time.
 #[derive(Default)]
 pub(super) struct Parker {
     signal: Arc<Signal>,

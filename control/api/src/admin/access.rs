@@ -16,20 +16,20 @@ use super::error::ErrorBody;
 /// The permissions of a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Scope {
-    /// Looking.
+    /// Permission to read state.
     Read,
-    /// Looking and changing.
+    /// Permission to read and change state.
     Operate,
 }
 
 /// A token that is accepted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Token {
-    /// The SHA-256 of its text.
+    /// The SHA-256 of the token's text.
     pub hash: [u8; 32],
-    /// Its permissions.
+    /// The token's permissions.
     pub scope: Scope,
-    /// The name under which events show its holder; may be empty.
+    /// The name under which events show the token's holder. It may be empty.
     pub name: String,
 }
 
@@ -53,7 +53,7 @@ pub enum Access {
     Current(CurrentAccess),
 }
 
-/// A function that returns the tokens of the moment, called for each request.
+/// A function that returns the currently valid tokens. It is called for each request.
 #[derive(Clone)]
 pub struct CurrentAccess(pub Arc<dyn Fn() -> Access + Send + Sync>);
 
@@ -124,7 +124,7 @@ impl Access {
         })
     }
 
-    /// Whether the sender of a request may do what needs this scope.
+    /// Fails unless the sender of a request has the needed scope.
     pub fn check(&self, headers: &HeaderMap, needed: Scope) -> Result<(), ErrorBody> {
         let tokens = match self {
             Access::Tokens(tokens) => tokens,
@@ -146,7 +146,8 @@ impl Access {
     }
 }
 
-/// The token that a request shows. If the file lists it several times, the entry with the widest scope counts.
+/// Returns the token that a request presents. If the file lists it several times, the entry with the widest scope is
+/// used.
 fn shown_token<'a>(tokens: &'a [Token], headers: &HeaderMap) -> Option<&'a Token> {
     let (how, text) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     if !how.eq_ignore_ascii_case("bearer") {
@@ -167,8 +168,9 @@ pub(crate) async fn as_caller(State(access): State<Access>, request: Request, ne
     actor.scope(next.run(request)).await
 }
 
-/// Refuses what pages of other sites make a browser on this machine send: their origin is another one, or the name by which
-/// they reach this port is theirs. The GET of an image has no origin, and could still resume a branch; only `Sec-Fetch-Site` shows it.
+/// Refuses cross-site requests from a browser on this machine: those with a foreign origin, and those that reach this
+/// port by a foreign host name. The GET request for an image has no origin but could still resume a branch, so
+/// `Sec-Fetch-Site` is checked too.
 fn check_sender(headers: &HeaderMap) -> Result<(), ErrorBody> {
     // A header that is not ASCII must not count as missing.
     let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());

@@ -80,7 +80,7 @@ pub struct BackupVerification {
 #[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RegionalStandby {
-    /// Its admin address.
+    /// The standby's admin address.
     pub address: String,
     /// `STARTING`, `FOLLOWING`, `STALLED`, `PROMOTED` or `UNREACHABLE`.
     pub state: String,
@@ -90,7 +90,7 @@ pub struct RegionalStandby {
     /// The age of the oldest commit that it may lack. It also grows while the database is idle. Absent if it is unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lag_seconds: Option<f64>,
-    /// The log of that backup that it has not replayed.
+    /// The bytes of log in `backup` that the standby has not replayed.
     pub replay_bytes: u64,
     /// The reason why it needs attention.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -179,7 +179,7 @@ pub struct BackupRetentionChange {
 }
 
 impl BackupResource {
-    /// Of a backup that is neither held nor in use.
+    /// Builds the resource for a backup that is neither held nor in use.
     pub fn of(cluster: &str, record: &BackupRecord) -> BackupResource {
         BackupResource {
             name: format!("clusters/{cluster}/backups/{}", record.id),
@@ -258,7 +258,7 @@ impl BackupJob {
 }
 
 impl BackupsResource {
-    /// The fields that the store at `url` alone gives.
+    /// Builds the resource with only the fields that can be read from the store at `url`.
     pub fn of_store(cluster: &str, url: &str, listing: &Listing) -> BackupsResource {
         let backup = |record: &BackupRecord| BackupResource {
             held: listing.held.contains(&record.id),
@@ -280,7 +280,7 @@ impl BackupsResource {
         }
     }
 
-    /// All fields, as a process with a store of backups knows them.
+    /// Builds the resource with all fields, in a process that has a backup store.
     pub(super) async fn of_service(cluster: &str, service: &Service) -> Result<BackupsResource, super::ErrorBody> {
         let Some(settings) = service.settings() else { return Ok(BackupsResource::default()) };
         // The jobs first: one that has succeeded is then among the backups.
@@ -303,7 +303,7 @@ impl BackupsResource {
 }
 
 impl BackupRetentionChange {
-    /// Of a change that was only examined, or stored if `done`.
+    /// Builds the resource for a retention change. The change was stored if `done`, and only previewed otherwise.
     pub fn of(cluster: &str, change: &RetentionChange, done: bool) -> BackupRetentionChange {
         BackupRetentionChange {
             done,

@@ -107,7 +107,7 @@ pub struct RecoveredBranch {
 }
 
 impl DisasterRecovery {
-    /// Of a recovery that was planned, or carried out if `was_run`.
+    /// Builds the resource for a recovery. The recovery was carried out if `was_run`, and only planned otherwise.
     pub fn of(summary: &Summary, was_run: bool) -> DisasterRecovery {
         let branches = summary.branches.iter().map(|branch| RecoveredBranch {
             name: branch.name.clone(),

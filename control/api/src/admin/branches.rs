@@ -22,7 +22,7 @@ use super::query::Query;
 use super::resource::{Branch, time};
 use super::{Admin, Answer, Scope, json, openapi};
 
-/// The branch whose primary leads to all others.
+/// The branch through whose primary clients reach all other branches.
 pub(super) const MAIN: &str = "main";
 
 /// The target of a restore: `restorePoint`, or a point in the history of `source`.
@@ -130,7 +130,7 @@ fn connection_string(address: &str, branch: &str) -> String {
     format!("{server}?options={}", percent_encoded(&branch_option(branch)))
 }
 
-/// The end that the fields `expireTime` and `ttl` name.
+/// Returns the expiry that the fields `expireTime` and `ttl` specify.
 pub(super) fn expiry(expire_time: Option<&str>, ttl: Option<&str>) -> Result<Expiry, ErrorBody> {
     match (expire_time, ttl) {
         (None, None) => Ok(Expiry::Never),

@@ -29,7 +29,7 @@ impl ErrorBody {
         ErrorBody { code: code.as_u16(), message: message.into(), status: status.to_owned() }
     }
 
-    /// Of something that was refused.
+    /// Converts a refusal to an API error.
     pub fn of(refusal: &Refusal) -> ErrorBody {
         let (code, status) = match refusal.kind {
             RefusalKind::InvalidArgument => (StatusCode::BAD_REQUEST, "INVALID_ARGUMENT"),

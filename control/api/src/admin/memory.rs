@@ -33,7 +33,7 @@ pub struct CacheNode {
 }
 
 impl CacheNode {
-    /// As the API shows it.
+    /// Converts the status of a cache node to its API resource.
     pub fn of(cluster: &str, CacheNodeStatus { name, record, is_present }: CacheNodeStatus) -> CacheNode {
         CacheNode {
             name: format!("clusters/{cluster}/cacheNodes/{name}"),

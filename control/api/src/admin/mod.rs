@@ -64,16 +64,17 @@ const REFERENCE: &str = include_str!("reference.html");
 
 /// State of the admin API.
 pub struct Admin {
-    /// The name of the one cluster that there is.
+    /// The name of the only cluster.
     pub cluster: String,
-    /// Its computes.
+    /// The cluster's computes.
     pub computes: Arc<Computes>,
-    /// Its branches and page servers.
+    /// The cluster's branches and page servers.
     pub storage: Arc<Storage>,
-    /// Its archive and its backups.
+    /// The cluster's archive and backups.
     pub backups: Arc<alluvium_backup::Service>,
     pub access: Access,
-    /// The address at which clients reach the primary of `main`, host:port; none: the one that its compute advertises.
+    /// The `host:port` at which clients reach the primary of `main`. With `None`, the address that the compute
+    /// advertises is used.
     pub write_address: Option<String>,
 }
 
@@ -139,7 +140,7 @@ pub fn router(admin: Admin) -> Router {
         .with_state(admin)
 }
 
-/// Errors that the router itself gives, of a body that is too long, say, in the form of all others.
+/// Converts the router's own errors, such as a body that is too long, to the JSON format of all other errors.
 pub(crate) async fn in_json(answer: Response) -> Response {
     let is_json = answer.headers().get(header::CONTENT_TYPE).is_some_and(|kind| kind == "application/json");
     let status = answer.status();
@@ -280,13 +281,13 @@ async fn create_instance(
     admin.begin(&Request { wanted: Some(wanted), ..request(Verb::Create, &id, &query) }, &query).await
 }
 
-/// Between which sizes a request lets a pool follow its load, if it does.
+/// Returns the autoscaling limits that a request gives a read pool, if any.
 fn auto_scaling(given: &InstanceResource) -> Option<AutoScaling> {
     let limits = given.read_pool_config.as_ref()?.auto_scaling?;
     Some(AutoScaling { min_nodes: limits.min_node_count, max_nodes: limits.max_node_count })
 }
 
-/// Zero stands for never.
+/// Returns the suspend timeout of a request, in seconds. A timeout of zero means never, and gives `None`.
 fn suspend_after(given: &InstanceResource) -> Option<u32> {
     given.suspend_timeout_seconds.filter(|seconds| *seconds > 0)
 }

@@ -63,7 +63,8 @@ impl Query {
         Ok(query)
     }
 
-    /// The same for a change that is no operation, and so has none of [`Common`], unless `also` names `validateOnly`.
+    /// Parses the query string of a change that takes effect without an operation. Such a change accepts none of the
+    /// [`Common`] parameters, unless `also` names `validateOnly`.
     pub(super) fn parse_immediate(text: Option<&str>, also: &[&str]) -> Result<Query, ErrorBody> {
         let query = Query::parse(text, also)?;
         let validates = query.validate_only && !also.contains(&"validateOnly");

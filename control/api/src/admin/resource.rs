@@ -45,7 +45,7 @@ pub struct PageServer {
 }
 
 impl PageServer {
-    /// As the API shows it.
+    /// Converts the status of a page server to its API resource.
     pub fn of(server: alluvium_cluster::PageServerStatus) -> PageServer {
         let alluvium_cluster::PageServerStatus { id, address, shards, zone, secondary_shards, is_present } = server;
         PageServer {
@@ -130,7 +130,7 @@ pub struct Branch {
 }
 
 impl Branch {
-    /// As it is shown.
+    /// Converts the status of a branch to its API resource.
     pub fn of(cluster: &str, found: &BranchStatus) -> Branch {
         Branch {
             name: format!("clusters/{cluster}/branches/{}", found.name),
@@ -306,7 +306,7 @@ pub(super) fn time(us: u64) -> String {
 }
 
 impl Node {
-    /// As it is shown.
+    /// Converts the status of a node to its API resource.
     pub fn of(node: &NodeStatus) -> Node {
         let state = match node.is_present {
             true => serde_json::to_value(node.node.state).ok().and_then(|state| state.as_str().map(str::to_owned)),
@@ -326,7 +326,7 @@ impl Node {
 }
 
 impl InstanceResource {
-    /// As it is shown.
+    /// Converts the status of an instance to its API resource.
     pub fn of(cluster: &str, found: &InstanceStatus) -> InstanceResource {
         let Instance { instance_type, node_count, auto_scaling, .. } = found.instance;
         let auto_scaling = auto_scaling
@@ -361,7 +361,7 @@ impl InstanceResource {
 }
 
 impl OperationResource {
-    /// As it is shown, with what has become of its instance.
+    /// Converts an operation to its API resource, which includes the resulting instance.
     pub fn of(
         cluster: &str,
         operation: &Operation,

@@ -14,7 +14,7 @@ use super::{Admin, Answer, ErrorBody, Scope};
 const BACKED_UP: [&str; 7] =
     ["backupRetention", "branches", "deleted", "instances", "restorePoints", "retention", "stores"];
 
-/// Runs a request, unless it changes one of these collections while writes are stopped.
+/// Runs a request, unless writes are stopped and the request would change a collection that backups hold.
 pub(super) async fn unless_stopped(State(admin): State<Arc<Admin>>, request: Request, next: Next) -> Answer {
     let collection = request.uri().path().strip_prefix("/v1/clusters/").and_then(|rest| rest.split('/').nth(1));
     let is_change = !request.method().is_safe() && collection.is_some_and(|name| BACKED_UP.contains(&name));

@@ -26,16 +26,16 @@ use super::parameters::Parameters;
 use super::{Answer, Console, Question, Shared, invalid};
 use crate::admin::{ErrorBody, Failures, Scope, json};
 
-/// The name of a temporary branch is this, and the time of its request in microseconds since 1970.
+/// The name prefix of a temporary branch. The time of the request follows it, in microseconds since 1970.
 pub const TRIAL_PREFIX: &str = "alluvium-verify-";
-/// The time after which a temporary branch expires, and the interval at which that is put off.
+/// The time after which a temporary branch expires. The expiry is postponed at intervals of `RENEW_EVERY`.
 const LEASE_US: u64 = 60_000_000;
 const RENEW_EVERY: Duration = Duration::from_secs(10);
-/// The bytes of the workloads of all processes together. They are sent in one request.
+/// The maximum total size of the workloads of all processes. They are sent in one request.
 const MAX_WORKLOAD_BYTES: usize = 1 << 20;
-/// The indexes of one verification.
+/// The maximum number of indexes in one verification.
 const MAX_VERIFIED: usize = 64;
-/// The analyses that run at once, and the verifications.
+/// The maximum number of concurrent analyses. `MAX_VERIFICATIONS` limits concurrent verifications.
 const MAX_ANALYSES: usize = 2;
 const MAX_VERIFICATIONS: usize = 1;
 
@@ -43,16 +43,17 @@ const MAX_VERIFICATIONS: usize = 1;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[allow(missing_docs)]
 pub enum AdvisorQuestion {
-    /// Answered with the encrypted workload of the branch's computes there. `max_bytes` bounds it before its encoding.
+    /// Asks for the encrypted workload of the branch's computes in the process. `max_bytes` limits its size before
+    /// encoding.
     Workload { max_bytes: usize },
-    /// Answered with the [`IndexAdvice`] for such workloads.
+    /// Asks for the [`IndexAdvice`] for these encrypted workloads.
     Advise { workloads: Vec<String> },
     /// Answered with an [`IndexVerification`]. The branch must be a temporary one: the indexes stay in it.
     Verify { workloads: Vec<String>, ids: Vec<String> },
 }
 
 impl AdvisorQuestion {
-    /// The longest wait for its answer.
+    /// Returns the maximum time to wait for the answer to this question.
     pub(super) fn timeout(&self) -> Duration {
         Duration::from_secs(match self {
             Self::Workload { .. } => 10,
@@ -116,9 +117,9 @@ pub struct HelpedStatement {
     pub query_id: String,
     /// Its text without literals.
     pub statement: String,
-    /// Its recorded executions.
+    /// The number of recorded executions.
     pub calls: u64,
-    /// Its part of the index's gain.
+    /// The statement's part of the index's gain.
     pub gain_ms: f64,
 }
 
@@ -171,7 +172,7 @@ pub struct VerifiedStatement {
     pub query_id: String,
     /// Its text without literals.
     pub statement: String,
-    /// Its recorded executions.
+    /// The number of recorded executions.
     pub calls: u64,
     /// One execution without the indexes.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -193,7 +194,7 @@ pub struct Measurement {
     pub pages: f64,
 }
 
-/// The requests of the advisor that may still begin.
+/// The permits that limit concurrent requests to the index advisor.
 pub(super) struct Permits {
     analyses: Semaphore,
     verifications: Arc<Semaphore>,
@@ -241,7 +242,7 @@ impl Console {
         Err(unavailable(format!("no compute of branch {branch} is running, so it has no recorded workload")))
     }
 
-    /// Creates the branch `trial`, and verifies there until the caller has gone.
+    /// Creates the temporary branch `trial`, and runs the verification there. Stops if the caller disconnects.
     async fn verify_on(
         &self,
         branch: String,
@@ -265,14 +266,14 @@ impl Console {
         }
     }
 
-    /// Lets a temporary branch expire one lease from now.
+    /// Sets a temporary branch to expire `LEASE_US` from now.
     async fn renew_trial(&self, trial: &str) -> Result<BranchStatus, Refusal> {
         let expires = self.storage.end_of(Duration::from_micros(LEASE_US)).await?;
         self.storage.set_expiry(trial, Some(expires)).await
     }
 
-    /// Gives an expiry time to the temporary branches that a process has left between their creation and their first one.
-    /// False if that must be tried again.
+    /// Sets an expiry time on temporary branches that a process created but abandoned before it had set one. Returns
+    /// false if the call must be retried.
     pub(super) async fn expire_trials(&self) -> bool {
         let Ok((branches, _)) = self.storage.load().await else { return false };
         for branch in

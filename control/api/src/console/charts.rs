@@ -15,9 +15,9 @@ use super::{
 };
 use crate::admin::{ErrorBody, Failures, Scope, json};
 
-/// Points of a series, at most.
+/// The maximum number of points in a series.
 const POINTS: u64 = 120;
-/// Statements with a series of their own.
+/// The number of statements that get their own series.
 const TOP_STATEMENTS: usize = 6;
 /// Colours that are distinct on a light and on a dark background. The last is for "other".
 const COLORS: [u32; 7] = [0x14a88b, 0xe5604d, 0x4c8dee, 0xe9a23b, 0xa472e6, 0xd96aa7, 0x8b95a3];
@@ -54,7 +54,7 @@ pub struct Charts {
     pub charts: Vec<Chart>,
 }
 
-/// The intervals of each step.
+/// The history intervals, grouped by the time step of a chart.
 struct Steps<'a>(Vec<&'a [&'a Interval]>);
 
 impl Steps<'_> {
@@ -64,7 +64,7 @@ impl Steps<'_> {
         Series { name: name.to_owned(), color: COLORS[color], values: values.collect() }
     }
 
-    /// The sum over the computes, averaged over the step.
+    /// Returns a series in which a value is summed over the computes and averaged over each time step.
     fn level(&self, name: &str, color: usize, of: impl Fn(&Interval) -> f64) -> Series {
         self.series(name, color, |step| {
             Some(step.iter().map(|interval| of(interval)).sum::<f64>() / ticks(step) as f64)

@@ -17,11 +17,12 @@ use super::parameters::Parameters;
 use super::{Answer, Console, MONITOR_EVERY, Question, Shared};
 use crate::admin::{Failures, Scope, json};
 
-/// Objects whose tables one round asks for.
+/// The maximum number of damaged objects whose tables are looked up in one monitoring round.
 const LOOKUPS_IN_ROUND: usize = 4;
-/// The longest wait for them, of all computes together.
+/// The maximum wait for a lookup of affected tables, for all computes together.
 const LOOKUP_WITHIN: Duration = Duration::from_secs(4);
-/// The tables are asked for again after a quarter of the damage's age, within these limits: a table may be dropped or rebuilt.
+/// The bounds of the delay before the affected tables are looked up again, since a table may be dropped or rebuilt.
+/// Within these bounds, the delay is a quarter of the damage's age.
 const LOOK_AGAIN: (Duration, Duration) = (Duration::from_secs(3), Duration::from_secs(600));
 
 /// Lookups for the objects that page servers report now, by subject and by whether they are repaired.
@@ -31,9 +32,9 @@ pub(super) struct Lookup {
     object: DamagedObject,
     affected: Affected,
     first: Instant,
-    /// `None` until its tables have been asked for.
+    /// The time of the next lookup, or `None` until the object's tables have been looked up once.
     next: Option<Instant>,
-    /// The event of its repair is stored.
+    /// Whether the event for the object's repair has been stored.
     is_recorded: bool,
 }
 
@@ -62,7 +63,8 @@ fn key_of(object: &DamagedObject) -> (String, bool) {
 }
 
 impl Console {
-    /// The answer of the first compute that serves the object's branch. No compute is started for it.
+    /// Asks the first compute that serves the object's branch which relations are affected. No compute is started for
+    /// this.
     async fn affected(&self, object: &DamagedObject) -> Affected {
         let pages = object.pages().iter().map(|pages| (pages.start().0, pages.end().0)).collect();
         let question = Question::Affected { branch: object.branch.clone(), pages };
@@ -77,7 +79,8 @@ impl Console {
         timeout(LOOKUP_WITHIN, asked).await.ok().flatten().unwrap_or_default()
     }
 
-    /// One problem for each object whose damage lasts. While the directory cannot be read, those known before.
+    /// Returns one problem for each object that is still damaged. While the directory cannot be read, the previously
+    /// known problems are returned.
     pub(super) async fn damage_problems(&self) -> Vec<Problem> {
         if let Ok(Ok(objects)) = timeout(MONITOR_EVERY, self.storage.damage()).await {
             let due = self.note_damage(objects);
@@ -99,7 +102,7 @@ impl Console {
         problems
     }
 
-    /// Takes the objects that are reported now, and returns those whose tables are to be asked for.
+    /// Records the currently reported objects, and returns those whose tables must be looked up.
     fn note_damage(&self, objects: Vec<DamagedObject>) -> Vec<DamagedObject> {
         let mut lookups = self.damage.lock();
         let now = Instant::now();

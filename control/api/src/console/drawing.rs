@@ -11,7 +11,7 @@ const DAY_SECONDS: i64 = 24 * 60 * 60;
 const HEIGHT: u32 = 180;
 /// Pixels to the left and to the right of the plotting area.
 pub(super) const MARGINS: [u32; 2] = [62, 18];
-/// Legible on a light and on a dark background.
+/// A grey that is legible on both light and dark backgrounds.
 const GREY: RGBColor = RGBColor(0x84, 0x8d, 0x9a);
 
 /// The unit of a chart's values.

@@ -14,7 +14,7 @@ use utoipa::ToSchema;
 use super::{Answer, Console, MONITOR_EVERY, Shared, invalid};
 use crate::admin::{ErrorBody, Failures, Scope, json};
 
-/// A load balancer takes less to follow a failover.
+/// The time after which the write address counts as unreachable. A load balancer takes less time to follow a failover.
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
 
 /// The health of the cluster.

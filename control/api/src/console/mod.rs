@@ -75,12 +75,12 @@ pub use usage::{BranchStorage, ClusterStorage, ShardStorage};
 const MONITOR_EVERY: Duration = Duration::from_secs(2);
 /// How long the intervals of computes are kept. Beyond it, query insights and charts use summaries.
 const HISTORY_SECONDS: u64 = 6 * 3600;
-/// Memory for that history. Beyond it the oldest part is dropped early.
+/// The memory limit for the history of the computes' intervals. Beyond it, the oldest part is dropped early.
 const HISTORY_BYTES: usize = 64 << 20;
-/// SQL requests that run at once.
+/// The maximum number of concurrent SQL requests.
 const MAX_SQL_REQUESTS: usize = 8;
 
-/// The tiers as the process that serves the console reaches them.
+/// The interface through which the console's process reaches the tiers.
 #[async_trait]
 pub trait Backend: TierClient {
     /// The log nodes, and the problems of the storage tiers. Takes a few seconds at most.
@@ -109,9 +109,9 @@ pub struct Console {
     /// The last inspection of [`Console::run`], and its time.
     health: Mutex<Option<(Instant, alluvium_cluster::health::Health)>>,
     damage: Mutex<damage::Lookups>,
-    /// The flows of all branches, once they have been read.
+    /// The subscriptions, slots, jobs and imports of all branches, once they have been read.
     flows: Mutex<Option<Vec<Flow>>>,
-    /// Since when the write address has taken no connection.
+    /// The time since which the write address has accepted no connection.
     unreachable_since: Mutex<Option<Instant>>,
     history: Mutex<History>,
     stored: history::StoredHistory,

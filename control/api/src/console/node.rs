@@ -16,9 +16,9 @@ use crate::admin::ErrorBody;
 
 /// The longest wait for the directory, and for an answer from a process's memory.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
-/// The same for roles and sizes of tables, which read pages.
+/// The maximum wait for roles and table sizes, which require page reads.
 const TABLES_TIMEOUT: Duration = Duration::from_secs(30);
-/// Answers about history that one round reads from a process.
+/// The maximum number of history responses that one round reads from a process.
 const MAX_HISTORY_PAGES: usize = 64;
 
 /// A question to a compute process. It may run computes of several branches.
@@ -38,7 +38,8 @@ pub enum Question {
     },
     /// Answered with [`super::Roles`], or null if the branch is not served there.
     Roles { branch: String },
-    /// Answered with the [`super::Plan`]s of one statement, given by its database and text, or else with the changes of all.
+    /// Asks for the [`super::Plan`]s of one statement, given by its database and text. Without a statement, asks for
+    /// the plan changes of all statements.
     Plans { branch: String, statement: Option<(String, String)> },
     /// Answered with the [`super::ScanCounts`] of some tables and indexes, by their OIDs, for each compute of the branch there.
     Scans { branch: String, database: String, relations: Vec<u32> },
@@ -46,7 +47,7 @@ pub enum Question {
     Affected { branch: String, pages: Vec<(u64, u64)> },
     /// Answered with the [`super::Flow`]s of the primary of one branch, or of all primaries there.
     Flows { branch: Option<String> },
-    /// Answered as the question of the index advisor says.
+    /// A question of the index advisor. `asked` determines the answer.
     Advisor { branch: String, database: String, asked: AdvisorQuestion },
     /// Answered with the first intervals that end after this time (seconds since 1970); an empty list if there are none.
     History { after: u64 },

@@ -16,11 +16,12 @@ use utoipa::ToSchema;
 use super::{Answer, Console, Question, Shared};
 use crate::admin::{ErrorBody, Failures, Scope, json};
 
-/// The flows of one kind and branch that are shown. This bounds the series of metrics, too.
+/// The maximum number of subscriptions, slots, jobs or imports that are shown for each kind and branch. It also bounds
+/// the number of metric series.
 const MAX_FLOWS: usize = 100;
-/// A subscription that is further behind is a problem.
+/// The lag beyond which a subscription is reported as a problem.
 const MAX_LAG_SECONDS: f64 = 60.0;
-/// A slot that has had changes for this long, and no consumer that took any, has stopped.
+/// The time after which a slot counts as stopped, if it has had changes and no consumer has read any.
 const SLOT_STOPS_AFTER: Duration = Duration::from_secs(60 * 60);
 
 /// The kind of a [`Flow`].
@@ -131,7 +132,7 @@ impl Flow {
         Some(Problem::new(Severity::Warning, class, &self.subject().join("/"), message))
     }
 
-    /// Notes how long a slot has been left unread. `earlier` is the same flow at the last look.
+    /// Records how long a slot has been left unread. `earlier` is the same slot at the previous poll.
     fn note_reading(&mut self, earlier: Option<&Flow>, now: Instant) {
         let has_advanced = earlier.is_some_and(|earlier| self.retained_bytes < earlier.retained_bytes);
         if self.state != "inactive" || self.retained_bytes.unwrap_or(0) == 0 || has_advanced {
@@ -143,7 +144,7 @@ impl Flow {
         }
     }
 
-    /// Sets its gauges or, unless it `exists`, ends their series.
+    /// Sets the flow's gauges if it `exists`, and otherwise ends their series.
     fn publish(&self, exists: bool) {
         let [branch, kind, database, name] = self.subject().map(str::to_owned);
         let labels = [("branch", branch), ("kind", kind), ("database", database), ("name", name)];
@@ -177,7 +178,7 @@ impl Console {
         Ok(all)
     }
 
-    /// Reads the flows of all branches, and publishes their metrics.
+    /// Reads the subscriptions, slots, jobs and imports of all branches, and publishes their metrics.
     pub(super) async fn watch_flows(&self) {
         let Ok(Flows { mut flows, unreachable }) = self.ask_for_flows(None).await else {
             // Inspections must not wait for the log service a second time.
@@ -203,7 +204,7 @@ impl Console {
         *known = Some(flows);
     }
 
-    /// The problems of the flows that were read last.
+    /// Returns the problems of the subscriptions, slots, jobs and imports, as they were last read.
     pub(super) async fn flow_problems(&self) -> Vec<Problem> {
         let is_unknown = self.flows.lock().is_none();
         if is_unknown {

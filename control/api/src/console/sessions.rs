@@ -87,7 +87,7 @@ pub struct Signal {
 }
 
 impl Signal {
-    /// Whether it means this session.
+    /// Returns whether the signal targets this session.
     pub fn means(&self, session: &Session) -> bool {
         self.pid == session.pid
             && self.node.as_ref().is_none_or(|node| *node == session.node)

@@ -91,7 +91,7 @@ pub struct ShardScrub {
     pub shard: u64,
     /// The number of layers that were read.
     pub layers: u64,
-    /// Their size.
+    /// The total size of the run's layers.
     pub bytes: u64,
     /// The number of pages that were reconstructed.
     pub pages: u64,

@@ -32,7 +32,7 @@ pub struct Endpoints {
 pub(super) type Peer = Option<Extension<ConnectInfo<SocketAddr>>>;
 
 impl Console {
-    /// One of the places for SQL requests, and the compute that runs the caller's.
+    /// Acquires a permit for an SQL request, and finds the compute that will run the request.
     pub(super) async fn admit(&self, branch: &str, peer: Peer) -> Result<(SemaphorePermit<'_>, SqlTarget), ErrorBody> {
         let busy = |_| {
             ErrorBody::new(StatusCode::TOO_MANY_REQUESTS, "RESOURCE_EXHAUSTED", "too many SQL requests are running")

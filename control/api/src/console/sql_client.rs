@@ -102,13 +102,13 @@ pub struct SqlAnswer {
 
 /// The compute that runs a request, and the client that it runs for.
 pub struct SqlTarget {
-    /// Its Postgres port: host:port.
+    /// The `host:port` of the compute's Postgres port.
     pub address: String,
     /// The fingerprint of the certificate that the compute has published; none if it offers no TLS.
     pub certificate: Option<String>,
-    /// The branch that this port belongs to.
+    /// The branch to which the port at `address` belongs.
     pub port_branch: String,
-    /// The branch that is asked for. If it is another one, the primary of `main` hosts it.
+    /// The requested branch. If it differs from `port_branch`, the primary of `main` hosts it.
     pub branch: String,
     /// The address of the API's caller.
     pub client: SocketAddr,
@@ -125,7 +125,8 @@ fn failure(sqlstate: &str, message: String) -> SqlFailure {
     SqlFailure { sqlstate: sqlstate.to_owned(), message, ..SqlFailure::default() }
 }
 
-/// `prefix` is the number of characters that were put before the request's text.
+/// Converts a client error to the API's format. `prefix` is the number of characters that were put before the request's
+/// text.
 fn failure_of(error: &tokio_postgres::Error, prefix: usize) -> SqlFailure {
     let Some(told) = error.as_db_error() else {
         let limit = MAX_READ_BYTES >> 20;
@@ -158,7 +159,8 @@ pub(super) async fn run(backend: &dyn Backend, target: &SqlTarget, request: &Sql
     answer
 }
 
-/// The same with all rows. 54000 if they take more than `max_bytes` of memory.
+/// Runs a request in its own session, and returns all rows. Fails with 54000 if they take more than `max_bytes` of
+/// memory.
 pub(super) async fn read_all(
     backend: &dyn Backend,
     target: &SqlTarget,
@@ -269,7 +271,8 @@ async fn session(
     outcome.map_err(|found| fatal.map_or(found, |error| failure_of(&error, 0)))
 }
 
-/// Rolls back. Outside a transaction that gives a warning, which is not one of the request's.
+/// Rolls back, and returns whether a transaction was open. Outside a transaction, ROLLBACK gives a warning, which is
+/// kept out of the request's notices.
 async fn leaves_transaction_open(client: &Client, notices: &Mutex<Vec<String>>) -> bool {
     let own = std::mem::take(&mut *notices.lock());
     let ended = timeout(LOGIN_TIMEOUT, client.batch_execute("SET client_min_messages = warning")).await;

@@ -20,7 +20,7 @@ fn value_of(bits: &AtomicU64) -> f64 {
 }
 
 impl BranchGauges {
-    /// The gauge of a key; `None` if it is not a branch's.
+    /// Returns the gauge for a key, or `None` if the key does not belong to a branch.
     pub fn register(&self, key: &Key) -> Option<Gauge> {
         key.labels().find(|label| label.key() == "branch")?;
         let labels = key.labels().map(|label| format!("{}=\"{}\"", label.key(), sanitize_label_value(label.value())));

@@ -57,20 +57,20 @@ impl Recorder for ProcessRecorder {
     }
 }
 
-/// Upper bounds of latency buckets, in seconds: from a memory access of some length to a request that is lost.
+/// The upper bounds of latency buckets, in seconds. They range from a slow memory access to a lost request.
 const LATENCY_SECONDS: [f64; 16] =
     [0.00005, 0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0];
 
-/// Upper bounds of sizes, in bytes: one small commit to the largest group.
+/// The upper bounds of size buckets, in bytes. They range from one small commit to the largest commit group.
 const SIZE_BYTES: [f64; 9] = [128.0, 512.0, 2048.0, 8192.0, 32768.0, 131072.0, 524288.0, 2097152.0, 8388608.0];
 
 /// Upper bounds of counts of things done at once.
 const COUNTS: [f64; 10] = [1.0, 2.0, 3.0, 4.0, 6.0, 8.0, 16.0, 32.0, 64.0, 256.0];
 
-/// Histograms that count things; what they count is in their names.
+/// The name suffixes of the histograms whose values are counts.
 const COUNTING: [&str; 2] = ["_group_entries", "_layers_per_read"];
 
-/// How often what histograms have gathered is folded into buckets, whether or not anyone asks.
+/// The interval at which histogram samples are aggregated into buckets, even if the metrics are not read.
 const UPKEEP: Duration = Duration::from_secs(5);
 
 /// The process has no recorder of metrics, and must not start.
@@ -97,7 +97,8 @@ pub fn install() -> Result<Metrics, InstallError> {
     Ok(metrics)
 }
 
-/// Folds what histograms gather, for as long as the process runs; without it their memory grows until metrics are read.
+/// Aggregates histogram samples for as long as the process runs. Otherwise their memory would grow until the metrics
+/// are read.
 pub async fn keep_up(metrics: Metrics) {
     let mut interval = tokio::time::interval(UPKEEP);
     loop {

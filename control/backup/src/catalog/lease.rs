@@ -21,7 +21,7 @@ pub(super) const LEASE_LASTS: Duration = Duration::from_secs(3600);
 const RENEW_EVERY: Duration = Duration::from_secs(300);
 /// The longest wait for the release of a lease. One that is not released ends by itself.
 const RELEASE_WITHIN: Duration = Duration::from_secs(30);
-/// Leases in one catalog. A further reader goes without one.
+/// The maximum number of leases in one catalog. Further readers proceed without a lease.
 pub(super) const MAX_LEASES: usize = 64;
 
 /// A lease as the catalog has it.
@@ -29,7 +29,8 @@ pub(super) const MAX_LEASES: usize = 64;
 pub(crate) struct LeaseRecord {
     holder: u64,
     pub(super) backup: u64,
-    /// `None` if no backup was completed since the last renewal.
+    /// The time at which the lease ends, which the next backup sets. It is `None` if no backup has completed since the
+    /// last renewal.
     until: Option<WallTime>,
 }
 
@@ -55,18 +56,18 @@ impl Catalog {
     }
 }
 
-/// The right to read one backup. See the module.
+/// A lease that keeps one backup while a verification, a restore or a repair reads it.
 #[must_use = "a lease is renewed and released by `during`"]
 pub struct Lease {
     store: BackupStore,
-    /// `None` if the lease could not be written.
+    /// The ID of the holder, or `None` if the lease could not be written.
     holder: Option<u64>,
     backup: u64,
 }
 
 impl BackupStore {
-    /// Takes a lease on a backup, by default the newest. A store that cannot be written gives a warning and a lease that protects nothing,
-    /// because a restore must be possible with the permission to read alone.
+    /// Takes a lease on a backup, by default the newest. If the store cannot be written, logs a warning and returns a
+    /// lease that protects nothing. A restore must be possible with read permission alone.
     pub async fn lease(&self, id: Option<u64>) -> Result<Lease, BackupError> {
         let holder = self.writer.wrapping_add(self.shared.leases_taken.fetch_add(1, Ordering::Relaxed));
         match self.change(|catalog| catalog.lease(holder, id)).await {

@@ -23,7 +23,8 @@ use crate::record::{BackupKind, BackupRecord};
 
 /// The time for which an expired or deleted backup can be brought back.
 pub const RECOVERABLE_FOR: Duration = Duration::from_secs(7 * 86_400);
-/// Listed backups. Beyond this number the oldest continuous ones are thinned to one a day, and none is made on demand.
+/// The maximum number of listed backups. Beyond it, the oldest continuous backups are thinned to one a day, and
+/// on-demand backups are refused.
 pub(crate) const MAX_BACKUPS: usize = 10_000;
 /// The prefix of one object for each held backup. Only the rebuilding of a lost catalog reads them.
 pub(super) const HOLDS: &str = "backup/holds";
@@ -34,11 +35,11 @@ const DAY_US: u64 = 24 * HOUR_US;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum Removal {
-    /// It was older than the retention.
+    /// The backup was older than the retention period.
     Expired,
-    /// A command has deleted it.
+    /// A command has deleted the backup.
     Deleted,
-    /// A command has deleted it for good. Its objects stay only until its leases end.
+    /// A command has deleted the backup permanently. Its objects stay only until its leases end.
     Purged,
 }
 
@@ -47,11 +48,12 @@ pub enum Removal {
 pub struct DeletedBackup {
     /// The backup.
     pub record: BackupRecord,
-    /// The reason why it is no longer listed.
+    /// The reason why the backup is no longer listed.
     pub removal: Removal,
-    /// The time until which it can be brought back. `None` until the next backup is complete.
+    /// The time until which the backup can be undeleted. It is `None` until the next backup is complete.
     pub kept_until: Option<WallTime>,
-    /// It has expired, and no event says so yet. A backup that is made without the log records none.
+    /// Whether the backup has expired and no event has recorded that yet. A backup that is made without access to the
+    /// log records no events.
     pub(crate) awaits_event: bool,
 }
 
@@ -119,7 +121,7 @@ impl Catalog {
         self.deleted.extend(unlisted.map(|record| DeletedBackup { record, removal, kept_until: None, awaits_event }));
     }
 
-    /// Gives the purged backups that have no lease to garbage collection.
+    /// Releases the purged backups that have no lease to garbage collection.
     pub(super) fn forget_purged(&mut self) {
         let mut deleted = std::mem::take(&mut self.deleted);
         deleted.retain(|deleted| deleted.removal != Removal::Purged || self.is_leased(deleted.record.id));
@@ -135,7 +137,7 @@ impl Catalog {
         self.backups.iter().any(|record| record.id == id)
     }
 
-    /// Holds a listed backup. With `undeletes` it may be a deleted one, which is listed again.
+    /// Places a hold on a listed backup. With `undeletes`, a deleted backup is accepted too, and is listed again.
     fn hold(&mut self, id: u64, undeletes: bool) -> Result<(), BackupError> {
         let is_wanted = |deleted: &DeletedBackup| deleted.record.id == id && deleted.removal != Removal::Purged;
         if let Some(index) = self.deleted.iter().position(is_wanted).filter(|_| undeletes) {
@@ -170,7 +172,8 @@ impl BackupStore {
         self.remove(id, Removal::Deleted).await
     }
 
-    /// Deletes a listed or deleted backup for good, and the objects that no other one needs. A held one is refused.
+    /// Permanently deletes a listed or deleted backup, and the objects that no other backup needs. A held backup is
+    /// refused.
     pub async fn purge(&self, id: u64) -> Result<(), BackupError> {
         self.remove(id, Removal::Purged).await?;
         self.collect_garbage(None, &mut References::default()).await.map(drop)
@@ -205,7 +208,8 @@ impl BackupStore {
         self.store_hold(id, false).await
     }
 
-    /// Lists a deleted or expired backup again. It is held, or an expired one would expire again with the next backup.
+    /// Lists a deleted or expired backup again, and places a hold on it. Without the hold, an expired backup would
+    /// expire again with the next backup.
     pub async fn undelete(&self, id: u64) -> Result<(), BackupError> {
         self.store_hold(id, true).await
     }

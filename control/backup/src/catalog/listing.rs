@@ -19,9 +19,9 @@ const MAX_FAILURE_CHARACTERS: usize = 1000;
 pub struct Verification {
     /// The number of the backup.
     pub backup: u64,
-    /// The verifier's clock at its end.
+    /// The verifier's wall clock at the end of the verification.
     pub time: WallTime,
-    /// The reason why it failed. `None` if the backup passed.
+    /// The reason why the verification failed, or `None` if the backup passed.
     pub failure: Option<String>,
 }
 
@@ -30,9 +30,9 @@ pub struct Verification {
 pub struct Listing {
     /// The backups, oldest first.
     pub backups: Vec<BackupRecord>,
-    /// The numbers of those that are kept until they are released.
+    /// The numbers of the backups that are kept until they are released.
     pub held: BTreeSet<u64>,
-    /// The numbers of those that are being read.
+    /// The numbers of the backups that are being read.
     pub leased: BTreeSet<u64>,
     /// The backups that can be brought back.
     pub deleted: Vec<DeletedBackup>,
@@ -57,8 +57,8 @@ impl<T: PartialEq + Clone> Seen<T> {
             .or_else(|| Some(Seen { value: value.clone(), since: Instant::now() }))
     }
 
-    /// The age of the value, whose time is `stamp`. A stamp of a clock that was ahead does not keep it young: it is at least as old as
-    /// the time for which this process has known it.
+    /// Returns the age of the value, whose timestamp is `stamp`. The age is at least the time for which this process
+    /// has known the value, in case the stamp came from a clock that was ahead.
     pub(crate) fn age(&self, stamp: WallTime, now: WallTime) -> Duration {
         let known_for = self.since.elapsed();
         apparent_age(stamp, now).map_or(known_for, |age| age.max(known_for))
@@ -68,7 +68,7 @@ impl<T: PartialEq + Clone> Seen<T> {
 /// The parts of the catalog that health checks need, as this process last read or wrote them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LastSeen {
-    /// [`Catalog::log`].
+    /// The identity of the database's log, from [`Catalog::log`].
     pub(crate) log: u64,
     pub(crate) is_closed: bool,
     pub(crate) retention: Option<Retention>,

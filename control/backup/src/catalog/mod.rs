@@ -50,49 +50,54 @@ use crate::error::BackupError;
 use crate::record::BackupRecord;
 
 const CATALOG: &str = "backup/catalog";
-/// The suffix of this store's objects in findings.
+/// The suffix that marks objects of the backup store in damage reports.
 pub(crate) const OF_BACKUPS: &str = " of the backups";
 /// The content of [`IDENTITY_OBJECT`] in a store of backups.
 pub(crate) const BACKUPS_IDENTITY: &[u8] = b"backups";
-/// Numbers that a rebuilt catalog skips. They may be those of deleted backups, or of backups under way.
+/// The count of backup numbers that a rebuilt catalog skips. They may belong to deleted backups, or to backups in
+/// progress.
 const SKIPPED_IDS: u64 = 1000;
-/// Attempts to change the catalog beside other processes.
+/// The maximum number of attempts to change the catalog while other processes change it too.
 const SWAPS: usize = 16;
-/// Keys in [`Catalog::suspects`]. A restore reads these objects, so they must be few.
+/// The maximum number of keys in [`Catalog::suspects`]. A restore reads these objects, so they must be few.
 pub(crate) const MAX_SUSPECTS: usize = 20;
 /// Stands in [`Catalog::suspects`] for the keys that did not fit.
 pub(crate) const MORE_SUSPECTS: &str = "*";
-/// A garbage collection begins no deletion later than this after it has entered [`Catalog::deleters`]. The next one does the rest.
+/// The time during which a garbage collection may start deletions, counted from its entry in [`Catalog::deleters`]. The
+/// next collection does the rest.
 const DELETE_FOR: Duration = Duration::from_secs(60);
-/// It gives up the requests that are still unanswered after this time.
+/// The time after which a garbage collection abandons its unanswered delete requests.
 const DELETIONS_END_WITHIN: Duration = Duration::from_secs(75);
-/// Entries of [`Catalog::deleters`] that are seen unchanged for this long are of collections that failed.
+/// The time after which unchanged entries of [`Catalog::deleters`] are assumed to belong to failed garbage collections.
 const DELETERS_GONE_AFTER: Duration = Duration::from_secs(120);
-/// Descriptors that a garbage collection reads at a time. The next continuous backup waits for it.
+/// The number of descriptors that a garbage collection reads concurrently. The next continuous backup waits for the
+/// collection.
 const DESCRIPTORS_AT_ONCE: usize = 16;
-/// Between two looks at the catalog while objects are deleted.
+/// The interval at which the catalog is polled while objects are being deleted.
 const DELETERS_POLL: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Catalog {
-    /// [`Lineage::log`] of the database.
+    /// The identity of the database's log, from [`Lineage::log`].
     pub(crate) log: u64,
-    /// Counts changes. With the process that made the last one, no two catalogs are alike.
+    /// The number of changes. Together with `writer`, the process that made the last change, it makes every version of
+    /// the catalog unique.
     changes: u64,
     writer: u64,
     pub(crate) last_id: u64,
-    /// Goes up before and after objects are deleted. A backup is listed only if it has not changed since the backup began.
+    /// A counter that is incremented before and after objects are deleted. A backup is listed only if the counter has
+    /// not changed since the backup began.
     pub(crate) deletions: u64,
     /// The processes that are deleting objects. No backup begins meanwhile: it could adopt an object that is about to go.
     pub(crate) deleters: BTreeSet<u64>,
     /// Objects that a verification found damaged, latest first. They may have been repaired since.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) suspects: Vec<String>,
-    /// The store has become that of a cluster.
+    /// Whether the backup store has become the object store of a cluster.
     pub(crate) is_closed: bool,
-    /// By [`BackupRecord::order`], oldest first.
+    /// The listed backups, sorted by [`BackupRecord::order`], oldest first.
     pub(crate) backups: Vec<BackupRecord>,
-    /// `None` until the first backup is listed.
+    /// The retention of backups, or `None` until the first backup is listed.
     pub(crate) retention: Option<Retention>,
     /// The numbers of the backups that are kept until they are released.
     held: BTreeSet<u64>,
@@ -101,13 +106,13 @@ pub(crate) struct Catalog {
     pub(crate) deleted: Vec<DeletedBackup>,
     /// The last verification.
     verification: Option<Verification>,
-    /// The damage of the object that it was read from, which any change repairs.
+    /// The damage found in the object from which the catalog was read. Any change of the catalog repairs it.
     #[serde(skip)]
     pub(crate) damage: Option<Finding>,
 }
 
 impl Catalog {
-    /// A listed backup, by default the newest. One that was deleted while it has a lease is found too.
+    /// Returns a listed backup, by default the newest. A deleted backup is found too while it has a lease.
     fn find(&self, id: Option<u64>) -> Result<&BackupRecord, BackupError> {
         let Some(id) = id else { return self.backups.last().ok_or_else(|| no_such_backup(None)) };
         let listed = self.backups.iter().find(|record| record.id == id);
@@ -136,13 +141,14 @@ pub struct BackupStore {
 /// The state that the clones of a [`BackupStore`] share.
 #[derive(Debug, Default)]
 struct Shared {
-    /// Tells the leases of one process apart.
+    /// A counter that distinguishes the leases of one process.
     leases_taken: AtomicU64,
     last_seen: Mutex<LastSeen>,
 }
 
 impl BackupStore {
-    /// Asks the store nothing yet. `writer` is random, and tells this process's changes of the catalog from those of others.
+    /// Creates a handle without accessing the store. `writer` is a random number that distinguishes this process's
+    /// changes of the catalog from those of others.
     pub fn new(objects: ObjectStore, writer: u64) -> BackupStore {
         BackupStore { objects, writer, shared: Arc::default() }
     }
@@ -283,7 +289,7 @@ impl BackupStore {
         Err(BackupError::Unavailable(format!("cannot update the backup catalog: object {CATALOG:?} keeps changing")))
     }
 
-    /// Makes an empty store that of the backups of `lineage`. Refuses one that holds anything else.
+    /// Initializes an empty store for the backups of `lineage`. Refuses a store that holds anything else.
     pub(crate) async fn prepare(&self, lineage: Lineage) -> Result<(), BackupError> {
         // Another process may make its first backup at the same time, and be the first to create the marker or the catalog.
         for _ in 0..2 {
@@ -329,7 +335,7 @@ impl BackupStore {
         Ok(self.require().await?.0.suspects)
     }
 
-    /// Records the keys of damaged objects. The earliest records give way.
+    /// Records the keys of damaged objects. The oldest records are dropped if there are too many.
     pub(crate) async fn add_suspects(&self, keys: &[String]) -> Result<(), BackupError> {
         let add = |catalog: &mut Catalog| {
             catalog.suspects.retain(|key| !keys.contains(key));
@@ -365,7 +371,8 @@ impl BackupStore {
         Ok(self.read_open().await?.kept().any(|record| record.id == id))
     }
 
-    /// A backup, by default the newest. `may_be_closed`: for the repetition of the restore that closed the store.
+    /// Opens a backup, by default the newest. `may_be_closed` accepts a closed store, so that the restore that closed
+    /// it can be repeated.
     pub(crate) async fn open(
         &self,
         id: Option<u64>,
@@ -406,7 +413,8 @@ impl BackupStore {
         Ok((descriptor, chunks))
     }
 
-    /// Deletes the objects that no listed or deleted backup needs. With `suspects` only those among them, and the others are returned.
+    /// Deletes the objects that no listed or deleted backup needs. If `suspects` is given, only objects in that set are
+    /// deleted, and the other unneeded objects are returned.
     pub(crate) async fn collect_garbage(
         &self,
         suspects: Option<&HashSet<String>>,
@@ -502,12 +510,13 @@ impl BackupStore {
     }
 }
 
-/// The recovery object that marks a store as that of the backups of `lineage`.
+/// Returns the recovery object that marks a store as the backup store of `lineage`.
 pub(crate) fn marker(lineage: Lineage) -> RecoveryObject {
     RecoveryObject { stage: Stage::Backup, fence: 0, point: RecoveryPoint { lineage, ..RecoveryPoint::default() } }
 }
 
-/// The name of an object of this store in a finding. The database's own store has some of the same keys.
+/// Returns the name of an object of the backup store for a damage report. The key alone is ambiguous, because the
+/// database's own store has some of the same keys.
 pub(crate) fn of_backups(key: &str) -> String {
     format!("{key}{OF_BACKUPS}")
 }

@@ -8,12 +8,13 @@ use std::ops::Range;
 
 use crate::record::BackupRecord;
 
-/// See the module. Backups are numbered in the order in which they were added.
+/// The objects that backups need, as garbage collection has read them from the descriptors. Backups are numbered here
+/// in the order in which they were added.
 #[derive(Default)]
 pub(crate) struct References {
     backups: BTreeMap<u64, BackupRecord>,
     next_number: u64,
-    /// For each object, runs of the backups that need it. Most objects have one run.
+    /// For each object, the ranges of consecutive backups that need it. Most objects have one range.
     objects: HashMap<String, Vec<Range<u64>>>,
 }
 

@@ -21,7 +21,8 @@ const RETENTION_KEY: &str = "backups/retention";
 /// The retention that a database gets with its first backup, unless it has been given another one.
 pub const FIRST_RETENTION: Duration = Duration::from_secs(7 * 86_400);
 
-/// See the module. Of two values with the same revision, the longer period counts.
+/// The retention period of backups, with a revision. The catalog and the metadata map each hold a copy, and the later
+/// revision wins. With equal revisions, the longer period wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Retention {
     /// Counts the changes by [`BackupStore::change_retention`].
@@ -31,7 +32,7 @@ pub(crate) struct Retention {
 }
 
 impl Retention {
-    /// The first value of a database.
+    /// Returns the initial retention of a database.
     pub(crate) fn initial(period: Duration) -> Retention {
         Retention { revision: 0, period }
     }
@@ -146,7 +147,7 @@ impl BackupStore {
     }
 }
 
-/// A period in the largest unit that it is a whole number of, as an option takes it.
+/// Formats a period in the syntax of an option, using the largest unit that divides it evenly.
 pub fn describe_period(period: Duration) -> String {
     let milliseconds = period.as_millis();
     let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "min"), (1_000, "s")];

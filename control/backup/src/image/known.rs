@@ -24,11 +24,11 @@ use tokio::time::Instant;
 use super::unplaced;
 use crate::log_source::range_with;
 
-/// Between two readings of a branch in turn.
+/// The interval at which the manifests of one unchanged branch are read again, in round-robin order.
 const TURN_EVERY: Duration = Duration::from_secs(60);
-/// A branch that was read more recently has no turn.
+/// The time since a branch was last read before the round-robin reads it again.
 const TURN_AFTER: Duration = Duration::from_secs(3600);
-/// The longest interval between two readings of manifests that lack log.
+/// The maximum interval between two reads of manifests whose layers do not cover the whole log.
 const UNSTORED_LOG_RECHECKED_WITHIN: Duration = Duration::from_secs(600);
 
 /// Manifests as they were last read from the store.
@@ -40,9 +40,9 @@ pub(super) struct BranchState {
     lineage: Lineage,
     /// The records of the branch and its ancestors, without their placements.
     records: Vec<BranchRecord>,
-    /// The layout that it has at least.
+    /// The shard layout that the branch has at least.
     least: ShardLayout,
-    /// The end of its log.
+    /// The end of the branch's log.
     end: Lsn,
 }
 
@@ -62,7 +62,7 @@ impl BranchState {
 
 struct KnownBranch {
     state: BranchState,
-    /// One for each shard, as an image has them.
+    /// The manifest of each shard, in the form that an image uses.
     manifests: Vec<Manifest>,
     unchanged_since: Instant,
     read_at: Instant,
@@ -75,7 +75,8 @@ impl KnownBranch {
     }
 }
 
-/// See the module.
+/// The manifests that earlier backups have read, so that a continuous backup reads only the manifests of changed
+/// branches.
 #[derive(Default)]
 pub(crate) struct KnownBranches {
     /// The parts of these manifests are not downloaded again.
@@ -85,7 +86,8 @@ pub(crate) struct KnownBranches {
 }
 
 impl KnownBranches {
-    /// Prepares for the image of a directory: forgets the branches that it lacks, and the one whose turn it is.
+    /// Prepares for a new image of a branch directory. Forgets the branches that the directory lacks, and the branch
+    /// that is next to be reread.
     pub(super) fn begin_image(&mut self, snapshot: &Snapshot) {
         self.stored.retain(|(branch, _), _| snapshot.branches.contains_key(branch));
         self.branches.retain(|branch, _| snapshot.branches.contains_key(branch));
@@ -117,7 +119,8 @@ impl KnownBranches {
         (is_archived && known.read_at.elapsed() < interval).then_some(&known.manifests)
     }
 
-    /// Notes the manifests that were just read. Those that were cut back to the point are not passed: they fit no later one.
+    /// Caches the manifests that were just read. Manifests that were truncated to the recovery point must not be
+    /// passed, because they fit no later point.
     pub(super) fn note(&mut self, history: &BranchHistory, state: BranchState, manifests: &[Manifest]) {
         if history.ancestors().is_empty() {
             return;
@@ -129,7 +132,8 @@ impl KnownBranches {
         self.branches.insert(history.branch(), known);
     }
 
-    /// Forgets the branches that need anything from the source, which may have deleted it since: log, or a layer that is not copied.
+    /// Forgets the branches that still need log or an uncopied layer from the source, which may have deleted these
+    /// since.
     pub(crate) fn forget_incomplete(&mut self, is_copied: impl Fn(&LayerDescriptor) -> bool) {
         self.branches.retain(|_, known| {
             let mut layers = known.manifests.iter().flat_map(|manifest| &manifest.layers);
@@ -137,7 +141,7 @@ impl KnownBranches {
         });
     }
 
-    /// Has the next image read all manifests.
+    /// Makes the next image read all manifests.
     pub(crate) fn forget_all(&mut self) {
         self.branches.clear();
     }

@@ -26,15 +26,15 @@ use crate::copy::{SMALL_REQUESTS, concurrently};
 use crate::error::BackupError;
 use crate::memory_metadata::MemoryMetadata;
 
-/// Attempts to change a manifest beside a page server that still changes it.
+/// The maximum number of attempts to change a manifest while a page server is still changing it.
 const SWAPS: usize = 32;
 
-/// See the module.
+/// A recovery point together with a manifest for every shard. No manifest reaches past the point.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Image {
-    /// Its directory has the layouts of the manifests, and no placements.
+    /// The recovery point. Its branch directory has the shard layouts of the manifests, and no placements.
     pub(crate) point: RecoveryPoint,
-    /// In the order of branches and shards.
+    /// The manifests, ordered by branch and shard.
     pub(crate) manifests: Vec<Manifest>,
 }
 
@@ -75,7 +75,8 @@ impl Image {
         Image::capture_as(store, point, trusted, reading, &mut KnownBranches::default()).await
     }
 
-    /// [`Image::capture`] for any purpose. A backup reads only what has changed since earlier calls with the same `known`.
+    /// Reads the manifests of `store` for `point`, like [`Image::capture`], for the purpose that `reading` gives. A
+    /// backup reads only what has changed since earlier calls with the same `known`.
     pub(crate) async fn capture_as(
         store: &ObjectStore,
         point: &RecoveryPoint,
@@ -164,7 +165,7 @@ impl Image {
         Ok((Image { point: RecoveryPoint { state: metadata.state(), ..point.clone() }, manifests }, ahead))
     }
 
-    /// The directory.
+    /// Returns the image's branch directory.
     pub(crate) async fn snapshot(&self) -> Result<Snapshot, BackupError> {
         Ok(MemoryMetadata::of(self.point.state.clone()).1.load().await?)
     }
@@ -205,7 +206,7 @@ impl Image {
     }
 }
 
-/// The history of a branch that can still be served; `None` for one whose deletion is not taken back.
+/// Returns the history of a branch that can still be served, or `None` if the branch's deletion is final.
 fn history_if_kept(snapshot: &Snapshot, record: &BranchRecord) -> Option<BranchHistory> {
     let history = snapshot.branch_history(record.branch)?;
     let is_swept = |branch: &BranchId| snapshot.branches.get(branch).is_none_or(|record| record.swept);
@@ -323,8 +324,8 @@ fn refuse_later(key: &str, found: &Manifest, generation: Generation) -> Result<(
     Ok(())
 }
 
-/// A page server deletes the layers of its shard that its manifest does not mention. Those that only other shards name are
-/// therefore listed as garbage, which stays while it is named.
+/// Protects the layers of a shard that only other shards refer to. A page server deletes the layers of its shard that
+/// its manifest does not mention. These layers are therefore listed as garbage, which is kept while it is referenced.
 fn protect_shared_layers(manifests: &mut [Manifest]) {
     let mut named = BTreeMap::<(BranchId, ShardId), BTreeSet<LayerId>>::new();
     for layer in manifests.iter().flat_map(|manifest| &manifest.layers) {

@@ -47,12 +47,13 @@ pub(crate) fn range_with(point: &RecoveryPoint, stream: BranchId, position: Lsn)
 }
 
 impl LogSource {
-    /// The point of an archive.
+    /// Creates a source from the recovery point of an archive.
     pub(crate) fn archived(archive: &ObjectStore, point: RecoveryPoint) -> LogSource {
         LogSource { point, trusted: BTreeMap::new(), archive: archive.clone(), survivor: None }
     }
 
-    /// All that a surviving node holds, or the archive's point if that is further.
+    /// Creates a source from everything that a surviving log node holds, or from the archive's recovery point if that
+    /// reaches further.
     pub(crate) async fn surviving(
         archive: &ObjectStore,
         archived: Option<RecoveryPoint>,
@@ -87,7 +88,7 @@ impl LogSource {
         Ok(LogSource { point, trusted, archive: archive.clone(), survivor: Some(survivor.clone()) })
     }
 
-    /// Whether the point is that of a surviving node.
+    /// Returns whether the recovery point comes from a surviving log node.
     pub(crate) fn is_survivor(&self) -> bool {
         self.survivor.is_some()
     }
@@ -156,7 +157,7 @@ fn last_batch_start(
     found.ok_or_else(|| BackupError::Refused(reason()))
 }
 
-/// A stream in portions of some MiB.
+/// A reader that returns a log stream in portions of a few MiB.
 pub(crate) struct Reader<'a> {
     source: &'a LogSource,
     stream: BranchId,

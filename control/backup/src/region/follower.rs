@@ -26,11 +26,12 @@ use crate::error::BackupError;
 
 /// The shortest and the longest pause between two reads of the catalog.
 const POLL_PAUSE: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(10));
-/// Within these limits, the pause is the time since the last backup divided by this. So an idle database costs few requests.
+/// The pause between polls is the time since the last backup divided by this number, within the limits of `POLL_PAUSE`.
+/// An idle database therefore causes few requests.
 const POLLS_IN_QUIET_TIME: u32 = 8;
 /// A store whose answer is overdue by this time counts as unreachable.
 const SILENT_AFTER: Duration = Duration::from_secs(5);
-/// Between two looks at the replay of the first backup.
+/// The interval at which the replay of the first backup is polled.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 const PUBLISH_EVERY: Duration = Duration::from_millis(500);
 
@@ -39,18 +40,19 @@ const PUBLISH_EVERY: Duration = Duration::from_millis(500);
 pub enum FollowerState {
     /// No backup has been read yet.
     Starting,
-    /// It shows the newest backup, or is replaying it.
+    /// The standby serves the newest backup, or is replaying it.
     Following,
-    /// It shows an earlier state, and keeps trying to go on.
+    /// The standby serves an earlier state, and keeps trying to advance.
     Stalled,
-    /// The store has become that of a cluster. The last state is shown until the process stops.
+    /// The backup store has become the object store of a cluster. The standby serves its last state until the process
+    /// stops.
     Promoted,
 }
 
 impl FollowerState {
     pub(crate) const ALL: [FollowerState; 4] = [Self::Starting, Self::Following, Self::Stalled, Self::Promoted];
 
-    /// Its name in metrics and in the status.
+    /// Returns the state's name in metrics and in the status.
     pub fn name(self) -> &'static str {
         match self {
             Self::Starting => "starting",
@@ -64,29 +66,30 @@ impl FollowerState {
 /// The progress of a regional standby.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FollowerStatus {
-    /// Its state.
+    /// The state of the standby.
     pub state: FollowerState,
-    /// The reason why it is not following.
+    /// The reason why the standby is not following the backups.
     pub problem: Option<String>,
     /// The newest backup that has been read.
     pub backup: Option<u64>,
     /// The commits that were acknowledged before the log's clock showed this time have been replayed.
     pub recovery_time: Option<WallTime>,
-    /// The age of the oldest commit that it may lack. It also grows while the first region is idle, which makes no backups.
-    /// `None` if it is unknown.
+    /// The age of the oldest commit that the standby may lack, or `None` if it is unknown. The age also grows while the
+    /// first region is idle, because no backups are made then.
     pub lag: Option<Duration>,
-    /// The lag is an upper bound that rests on no wall clock. Otherwise it is an estimate, which `alluvium.max_lag` does not accept.
+    /// Whether the lag is an upper bound that does not depend on wall clocks. Otherwise it is an estimate, which
+    /// `alluvium.max_lag` does not accept.
     pub is_lag_measured: bool,
     /// Log of the newest backup that has not been replayed.
     pub replay_bytes: u64,
 }
 
-/// The backup that is shown.
+/// The backup that the regional standby serves.
 #[derive(Clone, Copy)]
 struct Shown {
     id: u64,
     lineage: Lineage,
-    /// The index of its recovery point.
+    /// The index of the backup's recovery point.
     index: u64,
     branch: BranchId,
     freshness: Freshness,
@@ -115,12 +118,12 @@ struct State {
     is_promoted: bool,
 }
 
-/// The reason why a poll has shown no backup.
+/// The reason why a poll could not publish a backup.
 enum Trouble {
-    /// It may pass.
+    /// An error that may be transient.
     Stalled(BackupError),
     Promoted,
-    /// The backups no longer continue the state that is shown.
+    /// The backups no longer continue the state that the standby serves.
     Diverged(String),
 }
 
@@ -133,7 +136,8 @@ impl From<BackupError> for Trouble {
 const PROMOTED: &str =
     "the backup store has been promoted, and holds no backups any more: connect to the cluster that runs on it";
 
-/// See the module. It serves one branch.
+/// Polls the backup catalog, and publishes each new backup to the pages, the log and the metadata map of a regional
+/// standby. It serves one branch.
 pub struct Follower {
     backups: BackupStore,
     /// The branch's name or number.
@@ -146,7 +150,8 @@ pub struct Follower {
 }
 
 impl Follower {
-    /// Asks the store nothing yet. `config` has the limits of the caches, those of the buffers of all shards together, and the clock.
+    /// Creates a follower without accessing the store. `config` holds the limits of the caches, the combined buffer
+    /// limits of all shards, and the clock.
     pub fn new(backups: BackupStore, branch: &str, config: PageServerConfig) -> Follower {
         let pieces = Arc::new(Pieces::new(backups.objects().clone()));
         let clock = config.clock.clone();
@@ -192,7 +197,7 @@ impl Follower {
         }
     }
 
-    /// Its progress now.
+    /// Returns the current progress of the standby.
     pub fn status(&self) -> FollowerStatus {
         let (shown, failure, is_promoted) = {
             let state = self.state.lock();
@@ -268,7 +273,7 @@ impl Follower {
         std::future::pending().await
     }
 
-    /// Shows the newest backup, unless it is shown already.
+    /// Publishes the newest backup, unless the standby already serves it.
     async fn poll(&self, polling: &mut Polling) -> Result<(), Trouble> {
         let none = || BackupError::NotFound("the store has no complete backup".to_owned());
         let began_at = Instant::now();

@@ -40,7 +40,8 @@ pub(crate) async fn is_last(backups: &ObjectStore, point: &RecoveryPoint) -> Res
     Ok(is_same_log && point.state.index >= handover.index)
 }
 
-/// Changes the state that the timeline `next` begins with, so that the flows of `point` go on in it.
+/// Changes the initial state of the timeline `next`, so that the replication slots, subscriptions and jobs of `point`
+/// continue in it.
 pub(crate) async fn continue_flows(point: &mut RecoveryPoint, next: &Lineage) -> Result<(), BackupError> {
     let (metadata, directory) = MemoryMetadata::of(point.state.clone());
     Origin::pass_on(&*metadata, &directory, &point.lineage, next)

@@ -21,9 +21,10 @@ use tokio::time::{Instant, sleep};
 
 use crate::record::{BackupRecord, apparent_age};
 
-/// Between two samples of the log's ends. The measured lag exceeds the true one by up to this time.
+/// The interval between samples of the log's ends. The measured lag exceeds the true lag by up to this time.
 const SAMPLE_EVERY: Duration = Duration::from_secs(1);
-/// Samples that no backup has reached, and reads of the catalog that are remembered. Fewer make the bounds less tight.
+/// The maximum number of samples that no backup has reached, and of remembered catalog reads. A lower limit makes the
+/// bounds less tight.
 const MAX_SAMPLES: usize = 64;
 
 /// The ends of the log's streams. They include every commit that was acknowledged before the instant.
@@ -44,7 +45,7 @@ pub(super) struct Samples {
     backed_up: StreamLengths,
     /// The instant of the last sample that a backup has reached.
     reached_at: Option<Instant>,
-    /// The later samples, oldest first.
+    /// The samples that no backup has reached yet, oldest first.
     pending: Vec<Sample>,
 }
 
@@ -83,7 +84,7 @@ pub struct LagMeter {
 }
 
 impl LagMeter {
-    /// It measures nothing until [`LagMeter::run`] is polled.
+    /// Creates a meter, which measures nothing until [`LagMeter::run`] is polled.
     pub fn new(log: Arc<dyn LogClient>) -> Arc<LagMeter> {
         Arc::new(LagMeter { log, began_at: Instant::now(), samples: Mutex::default() })
     }
@@ -106,7 +107,7 @@ impl LagMeter {
         if samples.pending.is_empty() { Duration::ZERO } else { samples.reached_at.unwrap_or(self.began_at).elapsed() }
     }
 
-    /// [`BackupRecord::lag`] for a backup of `state` that had taken its number by `numbered_at`.
+    /// Returns the [`BackupRecord::lag`] of a backup of `state` that had been assigned its number by `numbered_at`.
     pub(crate) fn lag_of(&self, state: &LogState, numbered_at: Instant) -> Option<Duration> {
         // A sample from after `numbered_at` proves that the backup lacks no commit from before it.
         self.samples.lock().complete_until(&ends_of(state)).map(|at| numbered_at.saturating_duration_since(at))
@@ -118,7 +119,8 @@ impl LagMeter {
     }
 }
 
-/// A standby's reads of the catalog: for each last number of a backup, the start of the last read that found it.
+/// A standby's reads of the catalog. Maps each value of the last backup number to the start of the last read that found
+/// it.
 #[derive(Default)]
 pub(super) struct CatalogReads(BTreeMap<u64, Instant>);
 
@@ -132,7 +134,7 @@ impl CatalogReads {
         is_new
     }
 
-    /// The freshness of a backup that is shown now, after one with the freshness `before`.
+    /// Returns the freshness of a backup that is being published. `before` is the freshness of the previous backup.
     pub(super) fn freshness(&self, record: &BackupRecord, before: Option<Freshness>) -> Freshness {
         let unnumbered_at = self.0.range(..record.id).next_back().map(|(_, at)| *at);
         let measured = unnumbered_at.zip(record.lag).and_then(|(at, lag)| at.checked_sub(lag));
@@ -163,7 +165,8 @@ impl Freshness {
         self.complete_until.map(|at| at.elapsed())
     }
 
-    /// The lag for people: the bound if it was measured, or else an estimate. `None` if the wall clocks cannot both be right.
+    /// Returns the lag for display: the upper bound if it was measured, or else an estimate. Returns `None` if the two
+    /// wall clocks are inconsistent.
     pub(super) fn lag(&self, now: WallTime) -> Option<Duration> {
         let estimate = apparent_age(self.recovery_time, now).map(|age| age.max(self.shown_at.elapsed()));
         estimate.filter(|_| !self.is_measured).into_iter().chain(self.bound()).min()

@@ -23,24 +23,27 @@ use super::lag::Freshness;
 use super::metadata::read_only;
 use crate::descriptor::Descriptor;
 
-/// Bytes of the pieces that were read last. The shards and the replica read the same ones, at nearly the same time.
+/// The size of the cache of recently read log pieces. The shards and the replica read the same pieces at nearly the
+/// same time.
 pub(super) const CACHE_BYTES: u64 = 32 << 20;
 /// The pause of a reader after a piece could not be read.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
-/// Between two looks of the replica at the shards, while they replay a backup.
+/// The interval at which the replica polls the shards while they replay a backup.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
-/// The age that the replica is told while no bound of the lag is known. It exceeds every value of `alluvium.max_lag`.
+/// The age that is reported to the replica while no bound of the lag is known. It exceeds every value of
+/// `alluvium.max_lag`.
 const UNKNOWN_AGE: Duration = Duration::from_secs(365 * 86_400);
 
 /// The streams of the newest backup.
 #[derive(Default)]
 struct Streams {
     point: RecoveryPoint,
-    /// `None` before the first backup.
+    /// The freshness of the newest backup, or `None` before the first backup.
     freshness: Option<Freshness>,
-    /// The starts of its pieces.
+    /// The start positions of the backup's log pieces.
     starts: BTreeSet<(BranchId, Lsn)>,
-    /// The archive of each stream that has had pieces. A backup whose layers reach its end names none.
+    /// The archive of each stream that has had pieces. A backup names no archive for a stream that its layers cover
+    /// completely.
     archives: BTreeMap<BranchId, ArchiveId>,
 }
 
@@ -55,7 +58,8 @@ impl Streams {
 pub(super) struct Pieces {
     store: ObjectStore,
     streams: watch::Sender<Arc<Streams>>,
-    /// Oldest first. It is held during a download, so that a piece is downloaded once.
+    /// The recently read pieces, oldest first. The mutex is held during a download, so that a piece is downloaded only
+    /// once.
     pub(super) cache: tokio::sync::Mutex<VecDeque<Arc<Piece>>>,
     /// The freshness of the newest backup that the shards have replayed.
     replayed: Mutex<Option<Freshness>>,
@@ -97,7 +101,8 @@ impl Pieces {
         self.streams.borrow().clone()
     }
 
-    /// The bytes of a branch's stream that `pages` have not replayed, and the freshness of the newest backup that they have.
+    /// Returns the bytes of a branch's stream that `pages` have not replayed, and the freshness of the newest backup
+    /// that they have replayed.
     pub(super) fn progress(&self, pages: &BackupPages, branch: BranchId) -> (u64, Option<Freshness>) {
         // Held from the start, so that a caller with older streams cannot replace a later value.
         let mut freshness = self.replayed.lock();
@@ -110,7 +115,8 @@ impl Pieces {
         (behind_bytes, *freshness)
     }
 
-    /// The piece that holds `position`, which lies before the stream's end. `next`: a piece starts here.
+    /// Returns the log piece that holds `position`, which must lie before the stream's end. `next` is a position at
+    /// which a piece is known to start.
     async fn piece(&self, stream: BranchId, position: Lsn, next: Option<Lsn>) -> Result<Arc<Piece>, LogError> {
         let mut cache = self.cache.lock().await;
         let holds =
@@ -235,7 +241,8 @@ impl LogClient for BackupLog {
         Ok(BranchStatus { epoch: found.epoch, first_lsn, durable_lsn, ..BranchStatus::default() })
     }
 
-    /// The replica's report fails while the catalog is not being read, which `pg_stat_wal_receiver` then shows.
+    /// Returns the status of a stream. The replica's call fails while the catalog is not being read, so that
+    /// `pg_stat_wal_receiver` shows the outage.
     async fn status_for(&self, stream: BranchId, asker: &StatusCaller) -> Result<BranchStatus, LogError> {
         let is_silent = self.pieces.silent_from.lock().is_none_or(|from| Instant::now() >= from);
         if is_silent && matches!(asker, StatusCaller::Replica(_)) && self.replayed(stream).is_some() {

@@ -32,7 +32,8 @@ impl Map {
     }
 }
 
-/// See the module.
+/// The metadata map of a regional standby. It consists of the newest backup's map and the volatile keys of this
+/// process.
 #[derive(Default)]
 pub(super) struct BackupMetadata(watch::Sender<Map>);
 

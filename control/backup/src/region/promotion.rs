@@ -16,7 +16,7 @@ use crate::record::BackupKind;
 use crate::restore::{Restore, Source, Summary};
 use crate::writer::BackupWriter;
 
-/// Attempts to fence beside a log that still writes recovery points.
+/// The maximum number of attempts to fence a log that is still writing recovery points.
 const ATTEMPTS: usize = 8;
 
 /// The first region's side of a promotion.
@@ -27,12 +27,12 @@ pub struct Fencing {
 }
 
 impl Fencing {
-    /// Asks the stores nothing yet.
+    /// Creates the fencing state without accessing the stores.
     pub fn new(old: Stores, backups: BackupStore) -> Fencing {
         Fencing { writer: BackupWriter::new(old.clone(), backups.clone()).for_promotion(), old, backups }
     }
 
-    /// The old store's recovery object. Refused unless the backups are of its database.
+    /// Reads the old store's recovery object. Fails unless the backups belong to the old store's database.
     pub(super) async fn read(&self) -> Result<(RecoveryObject, Versioned), BackupError> {
         let missing = || BackupError::NotFound(format!("the old store has no object {RECOVERY_OBJECT:?}"));
         let (found, version) = RecoveryObject::read(&self.old.archive).await?.ok_or_else(missing)?;
@@ -127,9 +127,9 @@ impl Promotion {
         &self.restore.summary
     }
 
-    /// Closes the store for backups, and restores the newest one in place, which may be later than that of the plan. After an error
-    /// other than [`BackupError::Refused`], plan and run it again.
-    /// Refused if a stream of that backup ends before that of `least`.
+    /// Closes the store for backups, and restores the newest backup in place. That backup may be later than the planned
+    /// one. The call is refused if one of its streams ends earlier than in `least`. After an error other than
+    /// [`BackupError::Refused`], plan and run the promotion again.
     pub async fn run(self, least: &LogState, renewal: Renewal, progress: &Progress) -> Result<Summary, BackupError> {
         let Promotion { backups, mut restore } = self;
         // From here on no backup is added, so none that a regional standby has shown is left out.

@@ -31,18 +31,19 @@ const GONE_AFTER: Duration = Duration::from_millis(700);
 /// An abort waits this long for the store of backups, whose outage may be the reason for it.
 const STORE_ANSWERS_WITHIN: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// Backups that are made until one has the end of every stream. A primary that was starting may append before it sees the stop.
+/// The maximum number of backups that are made until one contains the end of every stream. A primary that was starting
+/// may append before it sees the write stop.
 const ROUNDS: usize = 3;
 
 /// The running cluster of the first region, and its backups.
 pub struct Switchover {
-    /// Its log service.
+    /// The cluster's log service.
     pub log: Arc<dyn LogClient>,
-    /// Its metadata map.
+    /// The cluster's metadata map.
     pub metadata: Arc<dyn MetadataClient>,
     /// The store that is to be promoted.
     pub backups: BackupStore,
-    /// Its URL.
+    /// The URL of the backup store.
     pub url: String,
 }
 

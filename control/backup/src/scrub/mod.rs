@@ -39,7 +39,8 @@ use crate::Stores;
 use crate::catalog::{BackupStore, OF_BACKUPS};
 use crate::error::BackupError;
 
-/// The longest wait for the leader's repair of the identity and the recovery point, and the interval at which they are read.
+/// The maximum wait for the log's leader to repair the identity and the recovery point. They are read at intervals of
+/// `POLL` meanwhile.
 const LEADER_REPAIRS_WITHIN: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(100);
 const NOT_REWRITTEN: &str = "the log leader has not rewritten it, and disaster recovery needs it. Check that all log nodes have this store, and read the leader's log";
@@ -53,7 +54,7 @@ pub(crate) async fn publish(metadata: &dyn MetadataClient, now: WallTime, findin
     }
 }
 
-/// See the module.
+/// Checks and repairs the stored objects that belong to no shard. Page servers check the others.
 pub(crate) struct Scrubber {
     pub(crate) log: Arc<dyn LogClient>,
     pub(crate) metadata: Arc<dyn MetadataClient>,
@@ -66,14 +67,14 @@ pub(crate) struct Scrubber {
 /// A stream and the start of its next piece.
 type Position = (BranchId, Lsn);
 
-/// The position after all pieces. A pass that begins there reads only those that are reported.
+/// The position after all log pieces. A pass that begins there reads only the pieces with reported damage.
 const END: Position = (BranchId(u64::MAX), Lsn::MAX);
 
 /// One pass of a [`Scrubber`].
 struct Pass<'a> {
     scrubber: &'a Scrubber,
     bytes_per_second: u64,
-    /// The first [`findings::MAX_REPORTS`].
+    /// The findings of the pass, up to [`findings::MAX_REPORTS`].
     findings: Vec<Finding>,
     /// The earlier reports of lasting damage that this pass has not found again.
     unconfirmed: Vec<Report>,
@@ -87,12 +88,13 @@ impl Scrubber {
         self.scrub_from(&parking_lot::Mutex::default(), bytes_per_second).await
     }
 
-    /// The same without the pieces of the archive that have no report.
+    /// Checks and repairs like `scrub`, but skips the archive pieces that have no damage report.
     pub(crate) async fn recheck(&self, bytes_per_second: u64) -> Result<Vec<Finding>, BackupError> {
         self.scrub_from(&parking_lot::Mutex::new(Some(END)), bytes_per_second).await
     }
 
-    /// The same without the unreported pieces before `position`, which it keeps current.
+    /// Checks and repairs like `scrub`, but skips the archive pieces before `position` that have no damage report.
+    /// `position` is updated as the pass advances.
     async fn scrub_from(
         &self,
         position: &parking_lot::Mutex<Option<Position>>,
@@ -139,7 +141,7 @@ impl Pass<'_> {
         }
     }
 
-    /// Waits as long as reading so much may take.
+    /// Sleeps for as long as reading `bytes` may take under the rate limit.
     async fn pace(&self, bytes: u64) {
         sleep(Duration::from_secs_f64(bytes as f64 / self.bytes_per_second.max(1) as f64)).await;
     }
@@ -157,7 +159,8 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// False if the pieces are not checked, because the store may not be that of the archive.
+    /// Checks the log archive. Returns false if the pieces were not checked, because the store may not be the archive's
+    /// store.
     async fn check_archive(&mut self) -> Result<bool, BackupError> {
         let metadata = &self.scrubber.metadata;
         let Some(noted) = metadata.get(ARCHIVE_KEY).await? else { return Ok(true) };

@@ -16,13 +16,13 @@ use super::{END, Scrubber};
 use crate::catalog::OF_BACKUPS;
 
 const SCHEDULE: &str = "volatile/scrubber";
-/// Between two passes.
+/// The interval between scrub passes.
 const PAUSE: Duration = Duration::from_secs(24 * 3600);
-/// Between two checks of lasting damage. Also the time after which an interrupted pass is resumed.
+/// The interval between checks of unrepaired damage. It is also the time after which an interrupted pass is resumed.
 const RETRY: Duration = Duration::from_secs(600);
-/// Between two looks at the schedule, and between two updates of the position.
+/// The interval at which the schedule is polled and the position is updated.
 const TICK: Duration = Duration::from_secs(10);
-/// A report about a backup that no recheck has renewed for this long is of a store that is no longer used.
+/// A damage report about a backup that no recheck has renewed for this long belongs to a store that is no longer used.
 const ABANDONED_AFTER: Duration = Duration::from_secs(3600);
 const BYTES_PER_SECOND: u64 = 8 << 20;
 /// Attempts to change the schedule while a pass updates its position.
@@ -38,7 +38,7 @@ struct Schedule {
 }
 
 impl Schedule {
-    /// Returns the new version; `None` if another process has changed the schedule.
+    /// Stores the schedule, and returns its new version. Returns `None` if another process has changed the schedule.
     async fn store(self, metadata: &dyn MetadataClient, expected: Option<u64>) -> Result<Option<u64>, LogError> {
         let bytes = serde_json::to_vec(&self).expect("numbers are JSON");
         Ok(match metadata.compare_and_swap(SCHEDULE, expected, Some(bytes.into())).await? {
@@ -48,7 +48,7 @@ impl Schedule {
     }
 }
 
-/// Has a process that knows the stores begin a pass at its next look at the schedule.
+/// Makes a scrub pass due. A process with access to the stores starts it when it next polls the schedule.
 pub(crate) async fn make_due(metadata: &dyn MetadataClient) -> Result<(), LogError> {
     for _ in 0..SWAPS {
         let version = metadata.get(SCHEDULE).await?.map(|found| found.version);

@@ -17,13 +17,14 @@ use super::{Backups, JobKind, Service};
 use crate::catalog::{Retention, ignored_retention};
 use crate::error::BackupError;
 
-/// Between two looks at the schedule, and between two updates of the metrics.
+/// The interval at which the schedule is polled and the metrics are updated.
 const TICK: Duration = Duration::from_secs(2);
-/// Between two reads of the catalog while there is no problem.
+/// The interval between reads of the catalog while there is no problem.
 const READ_EVERY: Duration = Duration::from_secs(3600);
-/// Between two reads of the catalog after a failure, or while there is a problem. Also the longest wait for one.
+/// The interval between reads of the catalog after a failure, or while there is a problem. It is also the timeout of a
+/// read.
 const READ_AGAIN_AFTER: Duration = Duration::from_secs(60);
-/// Between two calls of [`super::Inspector::check_key`].
+/// The interval between calls of [`super::Inspector::check_key`].
 const CHECK_KEY_EVERY: Duration = Duration::from_secs(10);
 /// The age of the first backup at which the first verification is due. Also the shortest time between two scheduled ones.
 const FIRST_VERIFICATION_AFTER: Duration = Duration::from_secs(600);
@@ -190,7 +191,8 @@ impl Service {
         }
     }
 
-    /// `tried_at` is the start of this process's last scheduled verification.
+    /// Returns whether a scheduled verification is due. `tried_at` is the start of this process's last scheduled
+    /// verification.
     fn is_verification_due(&self, settings: &Backups, tried_at: Option<Instant>) -> bool {
         let Some((age, interval)) = self.readiness().unverified_for.zip(settings.verify_every) else { return false };
         let shortest = FIRST_VERIFICATION_AFTER.min(interval);
@@ -205,7 +207,8 @@ impl Service {
         age >= due_after && !is_running && !seen.is_closed && tried_at.is_none_or(|at| at.elapsed() >= shortest)
     }
 
-    /// Gives the metadata map the catalog's retention, or the option's if neither has one. With `reports`, an option that differs is reported.
+    /// Copies the catalog's retention to the metadata map. If neither has a retention, the option's value is used. With
+    /// `reports`, an option that differs is reported.
     async fn settle_retention(&self, settings: &Backups, reports: bool) -> Result<(), BackupError> {
         let seen = settings.store.last_seen();
         let own_log = Lineage::read(&*self.metadata).await?.log;
@@ -232,7 +235,7 @@ impl Service {
         }
     }
 
-    /// Runs [`super::Inspector::check_key`], and notes the outcome unless the store is away.
+    /// Runs [`super::Inspector::check_key`], and records the outcome unless the store is unavailable.
     pub(super) async fn check_key(&self, is_forced: bool) -> Result<(), BackupError> {
         let outcome = self.inspector.check_key(is_forced).await;
         if !matches!(outcome, Err(BackupError::Unavailable(_))) {

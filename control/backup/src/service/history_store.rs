@@ -7,7 +7,8 @@ use alluvium_storage::object::{ObjectError, ObjectStore, SwapError, Versioned};
 
 const PREFIX: &str = "console/history";
 
-/// See the module. An hour is given in hours since 1970 UTC.
+/// The part of the cluster's object store in which the console keeps its history, one object per hour. Hours are
+/// counted since 1970 UTC.
 #[derive(Clone, Debug)]
 pub struct HistoryStore {
     objects: ObjectStore,
@@ -18,7 +19,7 @@ fn key(hour: u64) -> String {
 }
 
 impl HistoryStore {
-    /// Asks the store nothing yet.
+    /// Creates a handle without accessing the store.
     pub fn new(objects: ObjectStore) -> HistoryStore {
         HistoryStore { objects }
     }

@@ -42,9 +42,10 @@ pub use self::health::Readiness;
 pub use self::history_store::HistoryStore;
 pub use self::standbys::StandbyReport;
 
-/// Between two looks at the log's note of its recovery point, while the log has commits that no backup has.
+/// The interval at which the log's record of its recovery point is polled, while the log has commits that are not
+/// backed up.
 const FOLLOW_EVERY: Duration = Duration::from_millis(250);
-/// The same while it has none.
+/// The interval at which the log's record of its recovery point is polled, while all commits are backed up.
 const FOLLOW_IDLE_EVERY: Duration = Duration::from_secs(1);
 /// Pause of a continuous backup after a failure.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
@@ -59,8 +60,8 @@ pub trait Inspector: Send + Sync {
     /// Starts a database from a backup without changing it, and checks its pages, tables and indexes.
     async fn inspect(&self, id: u64) -> Result<(), BackupError>;
 
-    /// Opens the key ring of the store of backups with the key as its source has it now, and not with keys from memory. Unless
-    /// `is_forced`, it may repeat a recent answer while nothing is known to have changed.
+    /// Opens the key ring of the backup store with a key freshly read from its source, not with keys in memory. Unless
+    /// `is_forced`, it may return a recent result while nothing is known to have changed.
     async fn check_key(&self, is_forced: bool) -> Result<(), BackupError>;
 
     /// The metrics of the process at an admin address, in Prometheus's text format. The caller limits the time.
@@ -76,7 +77,7 @@ pub trait Inspector: Send + Sync {
 /// The settings of backups.
 #[derive(Clone, Debug)]
 pub struct Backups {
-    /// The URL of the store, for people.
+    /// The URL of the store, for display.
     pub url: String,
     pub store: BackupStore,
     /// The retention of a database that has none yet.
@@ -85,7 +86,8 @@ pub struct Backups {
     pub is_continuous: bool,
     /// The interval at which the newest backup is verified. `None`: never.
     pub verify_every: Option<Duration>,
-    /// The age at which the newest backup is a problem, without continuous backups. `None`: none.
+    /// The age at which the newest backup is reported as a problem, if backups are not continuous. `None` means no
+    /// limit.
     pub max_age: Option<Duration>,
     /// The admin addresses of the regional standbys that are watched.
     pub standbys: Vec<String>,
@@ -96,24 +98,24 @@ pub struct Backups {
 pub enum JobKind {
     /// Making a backup.
     Backup(BackupKind),
-    /// Verifying one on request.
+    /// Verifying a backup on request.
     Verify,
-    /// Verifying the newest one on schedule.
+    /// Verifying the newest backup on schedule.
     ScheduledVerify,
 }
 
 /// The last job of a kind.
 #[derive(Clone, Debug)]
 pub struct Job {
-    /// Its work.
+    /// The kind of job.
     pub kind: JobKind,
-    /// The backup that it has made or verifies.
+    /// The backup that the job has made or verifies.
     pub backup: Option<u64>,
-    /// How far it is.
+    /// The progress of the job.
     pub progress: Arc<Progress>,
-    /// Wall clock at its start.
+    /// The wall-clock time at which the job started.
     pub started: WallTime,
-    /// Wall clock at its end, and its outcome.
+    /// The wall-clock time at which the job ended, and its outcome.
     pub ended: Option<(WallTime, Result<(), BackupError>)>,
 }
 
@@ -125,7 +127,7 @@ pub struct Service {
     backups: Option<(Backups, tokio::sync::Mutex<BackupWriter>)>,
     inspector: Arc<dyn Inspector>,
     jobs: Mutex<Vec<Job>>,
-    /// It runs only beside continuous backups.
+    /// The meter for the lag of the backups. It runs only with continuous backups.
     meter: Arc<LagMeter>,
     findings: Mutex<Findings>,
     standbys: Mutex<Vec<StandbyReport>>,
@@ -140,7 +142,7 @@ impl Service {
         self.stores.as_ref().map(|stores| HistoryStore::new(stores.objects.clone()))
     }
 
-    /// Without `stores` it only tells the state of the archive, and `backups` is not used.
+    /// Creates the service. Without `stores`, it only reports the state of the archive, and `backups` is not used.
     pub fn new(
         log: Arc<dyn LogClient>,
         metadata: Arc<dyn MetadataClient>,
@@ -192,12 +194,12 @@ impl Service {
         self.backups.as_ref().ok_or_else(|| BackupError::Refused(reason.to_owned()))
     }
 
-    /// The problem of a cluster whose store of continuous backups has become that of another cluster.
+    /// Returns a problem if this cluster's store of continuous backups has been promoted to another cluster.
     pub fn problem(&self) -> Option<&'static str> {
         self.is_promoted.load(Ordering::Relaxed).then_some(PROMOTED)
     }
 
-    /// Looks for that problem after a backup was refused, and records it once.
+    /// Checks whether the backup store has been promoted, after a backup was refused. A promotion is recorded once.
     async fn check_promoted(&self) {
         let Some(settings) = self.settings() else { return };
         let is_closed = matches!(settings.store.read().await, Ok(Some((catalog, _))) if catalog.is_closed);
@@ -318,7 +320,8 @@ impl Service {
         Ok(started)
     }
 
-    /// The contents of the store of backups. Those of another database are refused, unless the cluster's own store is lost or away.
+    /// Returns the contents of the backup store. Backups of another database are refused, unless the cluster's own
+    /// store is lost or unavailable.
     pub async fn list(&self) -> Result<Listing, BackupError> {
         let store = &self.require()?.0.store;
         if let Some(stores) = &self.stores
@@ -364,8 +367,8 @@ impl Service {
         })
     }
 
-    /// Checks and repairs these objects now, if `scrubs` or if damage of them lasts, and returns the findings. A process without stores
-    /// leaves the pass to one that has them, and returns the damage that is known.
+    /// Checks and repairs the objects that belong to no shard, if `scrubs` is set or some are still damaged. Returns
+    /// the findings. A process without stores leaves the pass to a process that has them, and returns the known damage.
     pub async fn repair(&self, scrubs: bool) -> Result<Vec<Finding>, BackupError> {
         let known = findings::lasting(&*self.metadata).await?;
         if !scrubs && known.is_empty() {
@@ -390,14 +393,15 @@ impl Service {
             .await;
     }
 
-    /// [`BackupStore::delete`] for a backup of this database, with an event.
+    /// Deletes a backup of this database with [`BackupStore::delete`], and records an event.
     pub async fn delete(&self, id: u64) -> Result<(), BackupError> {
         self.own_store().await?.delete(id).await?;
         self.record_change("deleted", id).await;
         Ok(())
     }
 
-    /// The same for [`BackupStore::purge`]. It waits until this process is not making a backup, which would have to begin again.
+    /// Permanently deletes a backup of this database, and records an event. Waits until this process is not making a
+    /// backup, because that backup would have to start again.
     pub async fn purge(&self, id: u64) -> Result<(), BackupError> {
         let writer = self.require()?.1.lock().await;
         self.own_store().await?.purge(id).await?;
@@ -406,28 +410,28 @@ impl Service {
         Ok(())
     }
 
-    /// The same for [`BackupStore::undelete`].
+    /// Undeletes a backup of this database, and records an event.
     pub async fn undelete(&self, id: u64) -> Result<(), BackupError> {
         self.own_store().await?.undelete(id).await?;
         self.record_change("undeleted", id).await;
         Ok(())
     }
 
-    /// The same for [`BackupStore::hold`].
+    /// Places a hold on a backup of this database, and records an event.
     pub async fn hold(&self, id: u64) -> Result<(), BackupError> {
         self.own_store().await?.hold(id).await?;
         self.record_change("held", id).await;
         Ok(())
     }
 
-    /// The same for [`BackupStore::release`].
+    /// Ends the hold on a backup of this database, and records an event.
     pub async fn release(&self, id: u64) -> Result<(), BackupError> {
         self.own_store().await?.release(id).await?;
         self.record_change("released", id).await;
         Ok(())
     }
 
-    /// [`BackupStore::change_retention`] for this database.
+    /// Returns the effect of a new backup retention for this database, and stores the retention if `is_confirmed`.
     pub async fn change_retention(&self, period: Duration, is_confirmed: bool) -> Result<RetentionChange, BackupError> {
         self.require()?.0.store.change_retention(Some(&*self.metadata), period, self.now(), is_confirmed).await
     }

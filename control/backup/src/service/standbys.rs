@@ -11,7 +11,7 @@ use super::{Backups, Service};
 use crate::error::BackupError;
 use crate::region::FollowerState;
 
-/// Between two requests to a standby, and the longest wait for its answer.
+/// The interval between requests to a standby. It is also the timeout of a request.
 const ASK_EVERY: Duration = Duration::from_secs(5);
 /// A standby with a greater lag is behind, unless it has replayed the newest backup.
 const MAX_LAG: Duration = Duration::from_secs(30);
@@ -21,17 +21,17 @@ const BEHIND_FOR: Duration = Duration::from_secs(20);
 /// The last answer of a regional standby.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StandbyReport {
-    /// Its admin address.
+    /// The standby's admin address.
     pub address: String,
-    /// Its state, or the reason why it has not answered.
+    /// The standby's state, or the reason why it has not responded.
     pub state: Result<FollowerState, BackupError>,
-    /// The newest backup that it has read.
+    /// The newest backup that the standby has read.
     pub backup: Option<u64>,
-    /// Its lag, if it knows it.
+    /// The standby's lag, if known.
     pub lag: Option<Duration>,
-    /// The log of that backup that it has not replayed.
+    /// The bytes of log in `backup` that the standby has not replayed.
     pub replay_bytes: u64,
-    /// The first of its answers in a row that showed it behind.
+    /// The time since which every response has shown the standby to be behind.
     behind_since: Option<Instant>,
 }
 
@@ -58,13 +58,14 @@ impl StandbyReport {
         }
     }
 
-    /// The lag of a standby that has replayed the newest backup is only the time for which the first region has been idle.
+    /// Returns whether the standby is behind. Its lag is ignored once it has replayed the newest backup, because the
+    /// lag then only shows how long the first region has been idle.
     fn is_behind(&self, newest: Option<u64>) -> bool {
         let has_newest = self.backup == newest && self.replay_bytes == 0;
         self.state != Ok(FollowerState::Following) || (!has_newest && self.lag.is_none_or(|lag| lag > MAX_LAG))
     }
 
-    /// The description of its problem, if it has been behind for long enough.
+    /// Returns a description of the problem, if the standby has been behind for long enough.
     pub fn problem(&self) -> Option<String> {
         self.behind_since.filter(|since| since.elapsed() >= BEHIND_FOR)?;
         let condition = match (&self.state, self.lag) {
@@ -89,7 +90,7 @@ impl Service {
         self.standbys.lock().iter().filter_map(problem).collect()
     }
 
-    /// Asks the standbys again and again. It returns at once if there is none.
+    /// Polls the standbys indefinitely. Returns at once if there are none.
     pub(super) async fn watch_standbys(&self, settings: &Backups) {
         while !settings.standbys.is_empty() {
             let mut reports = join_all(settings.standbys.iter().map(|address| self.ask_standby(address))).await;

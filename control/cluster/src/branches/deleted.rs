@@ -24,7 +24,7 @@ use crate::storage::{Storage, live};
 
 pub(super) const DELETED_POINTS: &str = "branches/deleted/";
 
-/// The kinds of things that can be brought back.
+/// The kinds of objects that can be undeleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum Kind {
@@ -33,7 +33,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Its name in a sentence.
+    /// Returns the name of the kind for use in a sentence.
     pub fn noun(self) -> &'static str {
         match self {
             Kind::Branch => "branch",
@@ -41,7 +41,8 @@ impl Kind {
         }
     }
 
-    /// The event for something that has happened to one of this kind: `branch.deleted`, "branch trial was deleted".
+    /// Returns the event for an action on an object of this kind, such as `branch.deleted` with the message "branch
+    /// trial was deleted".
     fn event(self, name: &str, action: &str) -> Event {
         let noun = self.noun();
         Event::info(&format!("{}.{action}", noun.replace(' ', "_")), name, format!("{noun} {name} was {action}"))
@@ -51,20 +52,21 @@ impl Kind {
 /// A deleted or expired branch or restore point that can be brought back.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Deleted {
-    /// Whether it is a branch or a restore point.
+    /// Whether the deleted object is a branch or a restore point.
     pub kind: Kind,
-    /// Its identifier among the deleted ones of its kind. That of a branch is its number.
+    /// The identifier among the deleted objects of the same kind. For a branch, this is its number.
     pub id: String,
-    /// The name that it had. Several deleted ones may have had the same name.
+    /// The former name. Several deleted objects may have had the same name.
     pub name: String,
-    /// The branch, or that of the restore point.
+    /// The deleted branch, or the branch of the deleted restore point.
     pub branch: BranchId,
-    /// The start of the period in which it can be brought back; [`WallTime::NEVER`] while a restored cluster has not begun it.
+    /// The start of the period in which the object can be undeleted. It is [`WallTime::NEVER`] until a restored cluster
+    /// has started that period.
     pub since: WallTime,
 }
 
 impl Deleted {
-    /// The time at which a policy purges it.
+    /// Returns the time at which `policy` purges the object.
     pub fn purge_time(&self, policy: &HistoryPolicy) -> WallTime {
         self.since.after(policy.keep_deleted)
     }
@@ -74,10 +76,10 @@ impl Deleted {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DeletedPoint {
     pub point: RestorePoint,
-    /// See [`Deleted::since`].
+    /// The start of the period in which the restore point can be undeleted, as in [`Deleted::since`].
     #[serde(rename = "since_us")]
     pub since: WallTime,
-    /// It was deleted with its branch, and comes back with it.
+    /// Whether the restore point was deleted with its branch, and so is undeleted with that branch.
     pub with_branch: bool,
 }
 
@@ -139,7 +141,7 @@ impl Storage {
         Ok(())
     }
 
-    /// All that can be brought back: branches by number, and then restore points.
+    /// Returns everything that can be undeleted: first the branches by number, and then the restore points.
     pub async fn deleted(&self) -> Result<Vec<Deleted>, Refusal> {
         let mut deleted = Vec::new();
         let found = self.directory.load().await?;
@@ -157,8 +159,8 @@ impl Storage {
         Ok(deleted)
     }
 
-    /// A deleted branch or restore point, by its identifier or its former name. A name that several have had is refused: only a wall
-    /// clock could say which is the latest.
+    /// Finds a deleted branch or restore point by its identifier or its former name. An ambiguous name is refused,
+    /// because only a wall clock could determine the latest match.
     pub async fn find_deleted(&self, kind: Kind, id_or_name: &str) -> Result<Deleted, Refusal> {
         let mut found = self.deleted().await?;
         found.retain(|deleted| deleted.kind == kind);

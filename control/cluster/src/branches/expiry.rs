@@ -27,17 +27,18 @@ use crate::storage::{BranchStatus, Storage, live};
 /// The prefix of the keys of expiry times and of restore points.
 const WATCHED: &str = "branches/";
 const EXPIRY: &str = "branches/expiry/";
-/// The time of a branch whose deletion has been decided.
+/// The expiry time that marks a branch whose deletion has been decided.
 const EXPIRED: WallTime = WallTime::from_unix_us(0);
 /// Interval at which expired branches and restore points are deleted.
 const EXPIRE_EVERY: Duration = Duration::from_secs(1);
-/// Interval at which deleted ones are purged. It is longer, because each round reads the records of all branches.
+/// The interval at which deleted branches and restore points are purged. It is longer than `EXPIRE_EVERY`, because each
+/// round reads the records of all branches.
 const PURGE_EVERY: Duration = Duration::from_secs(60);
 
-/// An end that a user asks for.
+/// An expiry that a user requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expiry {
-    /// There is no end.
+    /// No expiry.
     Never,
     /// A time, in microseconds since 1970 UTC.
     At(u64),
@@ -49,7 +50,8 @@ fn key(branch: BranchId) -> String {
     format!("{EXPIRY}{branch}")
 }
 
-/// Makes the branches and restore points permanent that would expire up to `until`. For the state that a restore begins with.
+/// Removes the expiry of the branches and restore points that would expire by `until`. This is applied to the initial
+/// state of a restore.
 pub async fn cancel_expiries(metadata: &dyn MetadataClient, until: WallTime) -> Result<(), Refusal> {
     // A clock that is ahead keeps more. With one that is behind, they expire and can still be brought back.
     let is_later = |expires: &WallTime| expires.trusting_clocks() > until.trusting_clocks();
@@ -76,7 +78,7 @@ impl Storage {
         Ok(self.clocks().await?.stamp().after(period))
     }
 
-    /// The time of an end; none if there is no end.
+    /// Returns the time of an expiry, or `None` for no expiry.
     pub async fn time_of(&self, expiry: Expiry) -> Result<Option<WallTime>, Refusal> {
         Ok(match expiry {
             Expiry::Never => None,
@@ -94,7 +96,7 @@ impl Storage {
         }
     }
 
-    /// Refuses a branch whose deletion expiry has decided.
+    /// Fails if a branch has expired and is marked for deletion.
     pub(crate) async fn refuse_expired(&self, branch: BranchId) -> Result<(), Refusal> {
         let key = key(branch);
         let is_marked = match self.metadata.get(&key).await? {
@@ -108,14 +110,14 @@ impl Storage {
         Ok(())
     }
 
-    /// Changes the time of a branch, unless it is too late for that.
+    /// Changes the expiry time of a branch, unless the branch is already marked for deletion.
     pub(crate) async fn store_expiry(&self, branch: BranchId, expires: Option<WallTime>) -> Result<(), Refusal> {
         let unless_marked = |found: Option<WallTime>| if found == Some(EXPIRED) { found } else { expires };
         change(&*self.metadata, &key(branch), unless_marked).await?;
         self.refuse_expired(branch).await
     }
 
-    /// Removes the time of a branch that has been deleted.
+    /// Removes the expiry time of a deleted branch.
     pub(crate) async fn forget_expiry(&self, branch: BranchId) -> Result<(), Refusal> {
         change::<WallTime>(&*self.metadata, &key(branch), |_| None).await
     }
@@ -178,8 +180,8 @@ impl Storage {
         Ok(times)
     }
 
-    /// Deletes the branches and restore points whose time has passed by two clocks. A branch stays while it has descendants, an
-    /// instance or a restore point.
+    /// Deletes the branches and restore points whose expiry time has passed on both this process's clock and the log's.
+    /// A branch stays while it has descendants, an instance or a restore point.
     pub async fn expire(&self) -> Result<(), Refusal> {
         let points = self.restore_points().await?;
         let expiries = self.expiries().await?;
@@ -234,7 +236,7 @@ impl Storage {
             || !self.instances_of(record).await?.is_empty())
     }
 
-    /// Decides the deletion of a branch. False if its time has been changed meanwhile.
+    /// Marks an expired branch for deletion. Returns false if its expiry time has changed meanwhile.
     async fn mark_expired(&self, branch: BranchId, clocks: TwoClocks) -> Result<bool, Refusal> {
         let key = key(branch);
         let Some(found) = self.metadata.get(&key).await? else { return Ok(false) };

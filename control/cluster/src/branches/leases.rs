@@ -13,11 +13,11 @@ const COMPUTE_LEASE_PREFIX: &str = "node-";
 /// A lease: the history of a branch stays readable from an LSN on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lease {
-    /// Its name, unique in its branch.
+    /// The name of the lease, which is unique in its branch.
     pub name: String,
     /// The oldest LSN that stays readable.
     pub lsn: Lsn,
-    /// Its end; none: never.
+    /// The time at which the lease ends, or `None` for never.
     pub expires: Option<WallTime>,
 }
 

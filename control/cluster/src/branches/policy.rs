@@ -32,7 +32,7 @@ pub enum PolicyChange {
     Branch {
         /// The branch's name or number.
         branch: String,
-        /// The parts that differ from its present retention; `None` for the retention of the database.
+        /// The parts that differ from the branch's present retention, or `None` to use the retention of the database.
         retention: Option<RetentionOptions>,
     },
 }
@@ -53,9 +53,10 @@ pub struct PolicyEffect {
 pub struct HistoryLoss {
     /// The branch's name, or the number of a deleted one.
     pub branch: String,
-    /// The time of its oldest state; none if that was not looked up, or the page servers did not answer.
+    /// The time of the branch's oldest state. It is `None` if it was not looked up, or the page servers did not
+    /// respond.
     pub earliest: Option<WallTime>,
-    /// The time from which its history is still kept.
+    /// The time from which the branch's history is still kept.
     pub kept_from: WallTime,
 }
 

@@ -19,7 +19,7 @@ pub fn key(branch: BranchId) -> String {
     format!("branches/slots/{branch}")
 }
 
-/// Sends a compute's heartbeat, and returns the computes that have sent one of late.
+/// Sends a compute's heartbeat, and returns the computes that have sent one recently.
 pub async fn heartbeat(log: &dyn LogClient, compute: u64) -> Result<Vec<u64>, LogError> {
     let report = ReplicaReport { name: compute.to_string(), applied_lsn: Lsn::ZERO, lag: Duration::ZERO };
     let heard = log.status_for(HOLDERS, &StatusCaller::Replica(report)).await?.replicas.into_iter();
@@ -27,8 +27,8 @@ pub async fn heartbeat(log: &dyn LogClient, compute: u64) -> Result<Vec<u64>, Lo
 }
 
 impl Storage {
-    /// Copies the slots to the branch of a restore in place, where they are lost. A consumer that found no slot might create one,
-    /// and go on as if nothing had happened.
+    /// Copies the replication slots to the new branch of a restore in place, where they have the state lost. A consumer
+    /// that found no slot might create one, and continue without noticing the restore.
     pub(crate) async fn copy_replication_slots(&self, from: BranchId, to: BranchId) -> Result<(), Refusal> {
         let Some(found) = self.metadata.get(&key(from)).await? else { return Ok(()) };
         let slots: Value = decode(&key(from), &found)?;
@@ -53,7 +53,8 @@ impl Storage {
     }
 }
 
-/// The table of a saved branch, with the slots that were made in the `interim` table as lost ones.
+/// Returns the slot table of a saved branch, extended by the slots that were created in the `interim` table. Those
+/// slots are marked as lost.
 fn resumed(mut own: Value, interim: &Value) -> Value {
     // No compute has written to the interim table, so it is still a copy.
     if interim["timeline"] == own["timeline"] {

@@ -19,7 +19,8 @@ use crate::instances::operation::{Refusal, RefusalKind};
 use crate::instances::record::InstanceType;
 use crate::storage::{BranchStatus, FOLLOWED_WITHIN, POLL_INTERVAL, Source, Storage, live};
 
-/// `NAME-before-NUMBER`, with a further number if that is taken. A branch that has returned by an undoing can be saved again.
+/// Returns `NAME-before-NUMBER`, with a further number if that name is taken. This can happen because a branch can be
+/// saved again after a restore was undone.
 fn default_saved_name(found: &Snapshot, old: &BranchRecord) -> String {
     let first = format!("{}-before-{}", old.name, old.branch);
     let mut names = std::iter::once(first.clone()).chain((2_u64..).map(|number| format!("{first}-{number}")));

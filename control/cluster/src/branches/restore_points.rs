@@ -18,35 +18,37 @@ use crate::storage::{Storage, live};
 pub(super) const POINTS: &str = "branches/points/";
 /// Beginning of the name of a restore point's lease.
 pub(crate) const LEASE_PREFIX: &str = "point:";
-/// As in PostgreSQL.
+/// The maximum length of a restore point's name, as in PostgreSQL.
 const MAX_NAME_BYTES: usize = 63;
-/// Restore points of a cluster, with the deleted ones that have not been purged.
+/// The maximum number of restore points in a cluster, including deleted points that have not been purged.
 const MAX_POINTS: usize = 1000;
 
 /// A restore point. Times are in microseconds since 1970 UTC.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestorePoint {
-    /// Its name, unique in the cluster.
+    /// The name of the restore point, which is unique in the cluster.
     pub name: String,
-    /// The number of its branch. After a restore in place, that is the branch which holds the former state.
+    /// The number of the restore point's branch. After a restore in place, this is the branch that holds the former
+    /// state.
     pub branch: u64,
     lsn: u64,
-    /// The time that it stands for; none if it was given as an LSN.
+    /// The time that the restore point stands for, or `None` if it was given as an LSN.
     pub time_us: Option<u64>,
-    /// The time of its creation.
+    /// The creation time.
     pub created_us: u64,
-    /// The time at which it is deleted; none: never.
+    /// The time at which the restore point is deleted, or `None` for never.
     #[serde(rename = "expires_us")]
     pub expires: Option<WallTime>,
 }
 
 impl RestorePoint {
-    /// Its position in the branch.
+    /// Returns the LSN of the restore point in its branch.
     pub fn position(&self) -> Lsn {
         Lsn(self.lsn)
     }
 
-    /// The name of its lease. It has the LSN in it, because a deleted point keeps its lease and gives up its name.
+    /// Returns the name of the restore point's lease. The name includes the LSN, because a deleted point keeps its
+    /// lease but frees its own name.
     pub(super) fn lease_name(&self) -> String {
         format!("{LEASE_PREFIX}{}:{}", self.name, self.lsn)
     }
@@ -56,7 +58,7 @@ impl RestorePoint {
         RestorePoint { name: name.to_owned(), expires: None, ..self.clone() }
     }
 
-    /// Whether two records have one lease.
+    /// Returns whether two restore points use the same lease.
     fn shares_lease_with(&self, other: &RestorePoint) -> bool {
         self.branch == other.branch && self.lease_name() == other.lease_name()
     }

@@ -56,7 +56,7 @@ async fn restamp_deleted(
 }
 
 impl Storage {
-    /// Gives an end to all that [`hold_restored_history`] has left without one.
+    /// Sets end times for the holds that [`hold_restored_history`] has left unlimited.
     pub(crate) async fn begin_restored_periods(&self, found: &Snapshot, clocks: TwoClocks) -> Result<(), Refusal> {
         for ((branch, name), lease) in found.leases.iter() {
             if name == LEASE

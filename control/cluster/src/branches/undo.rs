@@ -35,7 +35,8 @@ impl Storage {
         change(&*self.metadata, &key(branch), |_| name.map(str::to_owned)).await
     }
 
-    /// The saved branch that returns if `restored` is restored to `source`. `None` if that undoes no restore.
+    /// Returns the saved branch that takes its name back if `restored` is restored to `source`. Returns `None` if this
+    /// does not undo an earlier restore.
     pub(crate) async fn returning<'a>(
         &self,
         found: &'a Snapshot,

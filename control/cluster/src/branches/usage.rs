@@ -20,15 +20,15 @@ const SHARDS_AT_ONCE: usize = 64;
 /// One shard of a branch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShardState {
-    /// The name of its branch.
+    /// The name of the shard's branch.
     pub branch: String,
-    /// Its number.
+    /// The number of the shard.
     pub shard: u64,
-    /// The page server that it is assigned to; empty: none.
+    /// The page server to which the shard is assigned, or empty if there is none.
     pub owner: String,
-    /// The page server that it moves to; empty: none.
+    /// The page server to which the shard is moving, or empty if there is none.
     pub moving_to: String,
-    /// Its owner's answer, or the reason why there is none.
+    /// The usage that the shard's owner has reported, or the reason why there is no report.
     pub usage: Result<ShardUsage, Refusal>,
 }
 

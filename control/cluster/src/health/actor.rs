@@ -18,8 +18,8 @@ tokio::task_local! {
     static CURRENT: Actor;
 }
 
-/// A description for people, such as `10.0.0.7 with the token alice` or `control host:8430 (expiry)`.
-/// The default is empty, and is only read from records that were stored without an actor.
+/// A human-readable description of the cause of an event, such as `10.0.0.7 with the token alice` or
+/// `control host:8430 (expiry)`. The default is empty, and only occurs in records that were stored without an actor.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Actor(String);

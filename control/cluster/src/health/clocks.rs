@@ -15,7 +15,7 @@ use crate::health::events::Severity;
 use crate::health::processes::Process;
 use crate::health::{Problem, ProblemKind};
 
-/// Clocks that differ by more seconds are a problem.
+/// The clock offset, in seconds, beyond which a problem is reported.
 pub const MAX_OFFSET_SECONDS: i64 = 5;
 /// Interval at which the leader's clock is read.
 const READ_EVERY: Duration = Duration::from_secs(10);
@@ -37,7 +37,7 @@ pub struct ClockWatch {
 }
 
 impl ClockWatch {
-    /// A comparison of this clock, without a reading of the other yet.
+    /// Creates a comparison for this clock. The leader's clock has not been read yet.
     pub fn new(clock: WallClock) -> ClockWatch {
         ClockWatch { clock, reading: Mutex::default() }
     }
@@ -68,7 +68,7 @@ impl ClockWatch {
     }
 }
 
-/// The problem that some of these processes have reported a difference.
+/// Returns a problem if any of these processes has reported a clock offset.
 pub(crate) fn problem(reports: &[Process]) -> Option<Problem> {
     let differing: Vec<&Process> = reports.iter().filter(|report| report.clock_offset_s != 0).collect();
     let describe = |report: &&Process| {

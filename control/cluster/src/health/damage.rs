@@ -19,9 +19,9 @@ use crate::storage::{FOLLOWED_WITHIN, Storage, live};
 
 /// The kind of the event of a repair.
 const REPAIRED: &str = "storage.repaired";
-/// Between two requests to a shard that is being attached again.
+/// The interval between requests to a shard that is being attached again.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
-/// Relations that a message names.
+/// The maximum number of relations that a message names.
 const MAX_NAMED: usize = 3;
 /// Bytes that a check on request reads in a second, for each shard.
 pub const SCRUB_BYTES_PER_SECOND: u64 = 256 << 20;
@@ -38,9 +38,9 @@ pub struct DamagedObject {
 /// The tables and indexes that have pages in a damaged object.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Affected {
-    /// Those with a page that cannot be read now, such as `table postgres.public.orders`.
+    /// The relations with a page that cannot be read now, such as `table postgres.public.orders`.
     pub unreadable: Vec<String>,
-    /// The others.
+    /// The affected relations whose pages can still be read.
     pub readable: Vec<String>,
     /// All relations were looked at.
     pub is_complete: bool,
@@ -54,7 +54,7 @@ fn listed(names: &[String]) -> String {
 }
 
 impl DamagedObject {
-    /// Its identity in problems and events.
+    /// Returns the object's identity in problems and events.
     pub fn subject(&self) -> String {
         format!("{}/{}", self.branch, self.damage.object)
     }
@@ -64,7 +64,7 @@ impl DamagedObject {
         &self.damage.pages
     }
 
-    /// The problem of damage that lasts.
+    /// Returns the problem that reports unrepaired damage.
     pub fn problem(&self, affected: &Affected) -> Problem {
         let branch = &self.branch;
         let Damage { object, fault, pages, .. } = &self.damage;
@@ -96,7 +96,7 @@ impl DamagedObject {
         Problem::new(severity, ProblemKind::StorageDamaged, &self.subject(), message)
     }
 
-    /// The event of its repair; none while the damage lasts.
+    /// Returns the event for the object's repair, or `None` while the object is still damaged.
     pub fn repair_event(&self, affected: &Affected) -> Option<Event> {
         let branch = &self.branch;
         let Damage { object, fault, remedy, .. } = &self.damage;
@@ -119,7 +119,8 @@ pub(crate) async fn reported_problems(metadata: &dyn MetadataClient) -> Result<V
         .collect())
 }
 
-/// Replaces the other reports by events. Of concurrent callers, the one that removes a report records its event.
+/// Replaces the damage reports of repaired or unneeded objects by events. Among concurrent callers, the one that
+/// removes a report records its event.
 pub async fn record_reports(metadata: &dyn MetadataClient, now_us: u64) -> Result<(), LogError> {
     for report in findings::reports(metadata).await? {
         let kind = match report.finding.outcome {
@@ -152,7 +153,8 @@ fn add(objects: &mut Vec<DamagedObject>, branch: &str, damage: Damage) {
 }
 
 impl Storage {
-    /// The damage that page servers have published: that which lasts, and that which was repaired in the last minutes.
+    /// Returns the damage that page servers have published: unrepaired damage, and damage that was repaired in the last
+    /// few minutes.
     pub async fn damage(&self) -> Result<Vec<DamagedObject>, Refusal> {
         let found = self.directory.load().await?;
         let mut objects = Vec::new();
@@ -165,7 +167,8 @@ impl Storage {
         Ok(objects)
     }
 
-    /// Has all shards of a branch repair their known damage, and returns what is left. With `scrubs` they read all their layers first.
+    /// Makes all shards of a branch repair their known damage, and returns the remaining damage. With `scrubs`, the
+    /// shards read all their layers first.
     pub async fn repair(&self, branch: &str, scrubs: bool) -> Result<Vec<DamagedObject>, Refusal> {
         let found = self.directory.load().await?;
         let record = live(&found, branch)?;
@@ -178,7 +181,8 @@ impl Storage {
         Ok(objects)
     }
 
-    /// A shard that finds its manifest missing is repaired by being attached again, so a failed request is repeated for a while.
+    /// Asks one shard to repair its damage. A failed request is retried for a while, because a shard with a missing
+    /// manifest is repaired by being attached again.
     async fn repair_shard(&self, branch: BranchId, shard: ShardId, scrubs: bool) -> Result<Vec<Damage>, PageError> {
         let deadline = Instant::now() + FOLLOWED_WITHIN;
         loop {

@@ -16,9 +16,9 @@ use crate::metadata::{decode, encode};
 const EVENTS: &str = "events/";
 /// Number of events that are kept. With the limits on their texts they take about a tenth of the metadata map at most.
 pub const MAX_EVENTS: usize = 500;
-/// The beginning of the kinds of a compute's changes of size.
+/// The prefix of the event kinds for changes of a compute's memory size.
 pub(crate) const MEMORY_KINDS: &str = "memory.";
-/// Number of those that are kept: a load that comes and goes must not displace all other events.
+/// The number of memory resize events that are kept, so that a fluctuating load does not displace all other events.
 pub(crate) const MAX_MEMORY_EVENTS: usize = 100;
 const MAX_SUBJECT_BYTES: usize = 128;
 const MAX_MESSAGE_BYTES: usize = 512;
@@ -42,15 +42,15 @@ pub enum Severity {
 pub struct Event {
     /// Wall clock in microseconds since 1970 UTC; set by [`record`].
     pub time_us: u64,
-    /// Its urgency.
+    /// The urgency of the event.
     pub severity: Severity,
-    /// Its class, for programs: `branch.created`, `primary.failover`.
+    /// The machine-readable class of the event, such as `branch.created` or `primary.failover`.
     pub kind: String,
-    /// Name of the branch, instance or node that it concerns.
+    /// The name of the branch, instance or node that the event concerns.
     pub subject: String,
-    /// One sentence, for people.
+    /// A human-readable description in one sentence.
     pub message: String,
-    /// The caller or process that has caused it.
+    /// The caller or process that caused the event.
     #[serde(default)]
     pub actor: Actor,
 }
@@ -85,7 +85,8 @@ impl Event {
         Event::new(Severity::Error, kind, subject, message)
     }
 
-    /// Equal events have the same key, so a repeated [`record`] stores one.
+    /// Returns the event's key in the metadata map. Equal events have the same key, so a repeated [`record`] stores
+    /// only one.
     fn key(&self) -> String {
         let texts = self.kind.bytes().chain(self.subject.bytes()).chain(self.message.bytes());
         let fnv = texts.fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
@@ -110,7 +111,7 @@ pub async fn record(metadata: &dyn MetadataClient, time_us: u64, event: Event) {
     );
 }
 
-/// [`record`] without a limit of time.
+/// Stores an event like [`record`], but without a timeout.
 pub(crate) async fn store(metadata: &dyn MetadataClient, event: &Event) -> Result<(), LogError> {
     metadata.compare_and_swap(&event.key(), None, Some(encode(event))).await?;
     let mut stored = oldest_first(metadata).await?;

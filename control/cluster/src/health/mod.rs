@@ -19,9 +19,9 @@ pub use self::problem::{Problem, ProblemKind};
 use crate::instances::record::{InstanceType, NodeState};
 use crate::instances::view::{InstanceStatus, NodeStatus};
 
-/// A replica that is further behind is a problem.
+/// The lag beyond which a replica is reported as a problem.
 const MAX_LAG_SECONDS: f64 = 10.0;
-/// The state of a process that is expected and does not show itself.
+/// The state of a process that is expected but does not report.
 pub const MISSING: &str = "MISSING";
 
 /// The tier of a process.
@@ -40,7 +40,7 @@ impl Tier {
     /// All tiers, from the clients down.
     pub const ALL: [Tier; 5] = [Tier::Compute, Tier::Cache, Tier::Pages, Tier::Compactor, Tier::Log];
 
-    /// Its name in the API and in metrics.
+    /// Returns the tier's name in the API and in metrics.
     pub fn name(self) -> &'static str {
         match self {
             Tier::Compute => "compute",
@@ -56,13 +56,13 @@ impl Tier {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Process {
     pub tier: Tier,
-    /// Its name within the tier.
+    /// The name of the process within its tier.
     pub id: String,
-    /// Where it listens; empty if that is not known.
+    /// The address at which the process listens, or empty if it is unknown.
     pub address: String,
-    /// A word in capitals: its role, or [`MISSING`].
+    /// The role of the process in capitals, or [`MISSING`].
     pub state: String,
-    /// A remark for people, such as its instance or its lag.
+    /// A human-readable remark, such as the instance or the lag of the process.
     pub detail: String,
 }
 
@@ -70,15 +70,16 @@ pub struct Process {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PageServerStatus {
     pub id: String,
-    /// Where it answers computes: host:port.
+    /// The `host:port` at which the page server serves computes.
     pub address: String,
-    /// Shards that are assigned to it, of all branches, without dormant ones.
+    /// The number of shards of all branches that are assigned to the page server, excluding dormant shards.
     pub shards: usize,
-    /// Its zone; empty: none.
+    /// The page server's zone, or empty if it has none.
     pub zone: String,
-    /// Shards of other zones of which it has a secondary.
+    /// The number of shards of other zones for which the page server has a secondary.
     pub secondary_shards: usize,
-    /// Whether it has shown itself of late. Known of those that have been looked at for some seconds.
+    /// Whether the page server has sent a heartbeat recently. This is known only after it has been observed for a few
+    /// seconds.
     pub is_present: bool,
 }
 

@@ -22,7 +22,7 @@ use crate::instances::operation::{Operation, Refusal, RefusalKind, Verb};
 use crate::metadata::{change, decode, encode};
 use crate::{Computes, NodeState, Storage, key_hosts};
 
-/// A restored cluster has other processes, so the state is not archived.
+/// The metadata key of the monitor's state. A restored cluster has other processes, so the state is not archived.
 const STATE: &str = "volatile/monitor";
 /// A problem begins or ends only if that has been observed for this long. A failover takes less.
 const SETTLES_AFTER: Duration = Duration::from_secs(3);
@@ -45,13 +45,14 @@ struct State {
 /// The state that one monitor keeps between its rounds.
 #[derive(Default)]
 struct Observations {
-    /// The problems that are observed and not open, or open and not observed, and since when.
+    /// The problems that have appeared or disappeared without that being recorded yet, each with the time of the
+    /// change.
     changing: Vec<(Problem, Instant)>,
     /// Wall clock when the log service stopped answering.
     outage_since_us: Option<u64>,
 }
 
-/// See the module.
+/// Inspects the cluster, tracks which processes are expected, and turns changes into events.
 pub struct Monitor {
     metadata: Arc<dyn MetadataClient>,
     computes: Arc<Computes>,
@@ -69,7 +70,7 @@ async fn in_time<T>(step: impl Future<Output = Result<T, Refusal>>) -> Result<T,
 }
 
 impl Monitor {
-    /// The monitor of the cluster that these belong to.
+    /// Creates the monitor of a cluster.
     pub fn new(
         metadata: Arc<dyn MetadataClient>,
         computes: Arc<Computes>,
@@ -88,7 +89,8 @@ impl Monitor {
         }
     }
 
-    /// The wall clock in microseconds since 1970 UTC, for the times of events and charts. Nothing is deleted by it.
+    /// Returns the wall clock in microseconds since 1970 UTC, for the times of events and charts. No deletion depends
+    /// on this clock.
     pub fn now_us(&self) -> u64 {
         self.clock.now().to_unix_us()
     }

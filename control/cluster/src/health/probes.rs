@@ -21,30 +21,32 @@ use crate::storage::Storage;
 
 /// The longest wait for one answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-/// A shard that fails for a shorter time is being moved or attached.
+/// The time for which a shard's probes must fail before that is a problem. A shorter failure means that the shard is
+/// being moved or attached.
 const FAILS_AFTER: Duration = Duration::from_secs(2);
 /// A shard that is behind the log and has read nothing for so long is stalled.
 const STALLS_AFTER: Duration = Duration::from_secs(10);
-/// Branches besides `main` that one round asks in turn, and again as many whose shards are in doubt.
+/// The number of branches besides `main` that one round probes, in round-robin order. The round also probes up to as
+/// many branches with suspect shards.
 const BRANCHES_IN_ROUND: usize = 8;
 
-/// The outcome of the probes of a shard that is not known to be well.
+/// The outcome of the probes of a shard that is not known to be healthy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Doubt {
     Fails(String),
-    /// It has read the log up to here, and there is more.
+    /// The shard has read the log only up to this LSN, which is not the end.
     Behind(Lsn),
 }
 
 #[derive(Default)]
 struct State {
-    /// With the time since which it has been so.
+    /// The suspect shards, each with its probe outcome and the time since which that has been unchanged.
     doubts: BTreeMap<(BranchId, ShardId), (Doubt, Instant)>,
-    /// The last branch that had its turn.
+    /// The last branch that was probed in round-robin order.
     turn: BranchId,
 }
 
-/// The memory of one monitor's probes.
+/// The state that one monitor keeps between its probes of shards.
 #[derive(Default)]
 pub(crate) struct ShardProbes(Mutex<State>);
 
@@ -93,7 +95,8 @@ fn problem(name: &str, shard: ShardId, doubt: &Doubt, lasted: Duration) -> Optio
 }
 
 impl ShardProbes {
-    /// One round. Returns the problems of all shards, also of those that were asked in earlier rounds.
+    /// Runs one round of probes. Returns the problems of all shards, including those that were probed in earlier
+    /// rounds.
     pub(crate) async fn round(&self, storage: &Storage) -> Result<Vec<Problem>, Refusal> {
         let found = storage.directory.load().await?;
         let chosen = self.0.lock().choose(&found);

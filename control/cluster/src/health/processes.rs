@@ -36,15 +36,16 @@ pub const PAGES: &str = "pages";
 pub struct Process {
     /// `log`, `pages`, `compactor`, `cache`, `compute` or `control`.
     pub tier: String,
-    /// Its name within the tier.
+    /// The name of the process within its tier.
     pub name: String,
-    /// The version of its program; empty until its first report.
+    /// The version of the program. It is empty until the process has first reported.
     pub version: String,
-    /// The oldest and the newest version of the protocol between tiers that it speaks, such as `1-1`.
+    /// The oldest and the newest version of the protocol between tiers that the process supports, such as `1-1`.
     pub protocol: String,
-    /// Fingerprints of the cluster tokens that it accepts. It shows the first.
+    /// The fingerprints of the cluster tokens that the process accepts. It presents the first token to others.
     pub tokens: Vec<String>,
-    /// The seconds by which its clock is ahead of the log's; negative if it is behind, and 0 if the difference is tolerated.
+    /// The seconds by which the process's clock is ahead of the log's clock. The value is negative if it is behind, and
+    /// 0 within the tolerance.
     #[serde(skip_serializing_if = "is_zero")]
     pub clock_offset_s: i64,
 }
@@ -58,7 +59,7 @@ pub(crate) fn reported_name(name: &str) -> &str {
     &name[..name.floor_char_boundary(MAX_NAME_BYTES)]
 }
 
-/// The processes that have reported of late.
+/// Returns the processes that have reported recently.
 pub async fn reported(log: &dyn LogClient) -> Result<Vec<Process>, Refusal> {
     let reports = log.status(REPORTS).await?.replicas.into_iter().filter(|found| found.silence < GONE_AFTER);
     Ok(reports.filter_map(|found| serde_json::from_str(&found.report.name).ok()).collect())
@@ -82,8 +83,8 @@ pub async fn report(log: &dyn LogClient, describe: impl Fn() -> Process) {
 }
 
 impl Storage {
-    /// The processes that have reported of late, by tier and name. Computes and owners of shards that have not reported yet are listed
-    /// without a version.
+    /// Returns the processes that have reported recently, by tier and name. Computes and shard owners that have not
+    /// reported yet are listed without a version.
     pub async fn processes(&self) -> Result<Vec<Process>, Refusal> {
         let mut found: BTreeSet<Process> = reported(&*self.log).await?.into_iter().collect();
         if !self.is_one_process {

@@ -20,18 +20,18 @@ use crate::metadata::{ALL, INSTANCES, NODES, SLOTS, change, decode, encode, read
 
 /// The instance that a new cluster has.
 pub const PRIMARY: &str = "primary";
-/// Between attempts to reach the log service.
+/// The interval between attempts to reach the log service.
 const RETRY: Duration = Duration::from_millis(250);
 
 /// Joins a compute with the cluster.
 pub struct Agent {
     /// The log service, which receives the heartbeats.
     pub log: Arc<dyn LogClient>,
-    /// Its metadata map.
+    /// The metadata map of the log service.
     pub metadata: Arc<dyn MetadataClient>,
-    /// The node's name, which no other has.
+    /// The node's unique name.
     pub name: String,
-    /// Types of the instances whose slots it may claim.
+    /// The types of the instances whose slots the node may claim.
     pub takes: Vec<InstanceType>,
     /// How many nodes the primary of a new cluster has. With two, one is ready to take over.
     pub primary_nodes: u32,
@@ -42,7 +42,7 @@ pub struct Agent {
 }
 
 impl Agent {
-    /// Works until it is dropped. `node` is the record that it publishes.
+    /// Runs the agent until the future is dropped. `node` is the record that the agent publishes.
     pub async fn run(self, mut node: watch::Receiver<Node>) {
         node.mark_changed();
         let mut presence = Presence::default();
@@ -98,7 +98,8 @@ impl Agent {
         }
     }
 
-    /// Waits until no other compute that lives has this name; an error if one has it for longer than the dead are remembered.
+    /// Waits until no other live compute has this name. Fails if another compute keeps the name for longer than it
+    /// takes to detect a dead node.
     pub async fn claim_name(
         log: &dyn LogClient,
         metadata: &dyn MetadataClient,
@@ -151,7 +152,7 @@ impl Agent {
         Ok(self.metadata.watch(ALL).await?)
     }
 
-    /// A new cluster has a primary without being told so.
+    /// Creates the primary instance of a new cluster automatically.
     async fn ensure_primary(&self) -> Result<(), Refusal> {
         if !self.takes.contains(&InstanceType::Primary) || !self.metadata.list(INSTANCES).await?.is_empty() {
             return Ok(());

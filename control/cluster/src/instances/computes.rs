@@ -22,9 +22,9 @@ use crate::instances::view::{InstanceStatus, NodeStatus, View};
 use crate::memory::MemoryDirectory;
 use crate::metadata::{ALL, INSTANCES, OPERATIONS, change, decode, encode, read_all};
 
-/// An operation that has not ended by then has failed, though its effect may still come.
+/// The time after which an unfinished operation counts as failed, although it may still take effect.
 const DEADLINE: Duration = Duration::from_secs(120);
-/// Operations that are remembered.
+/// The maximum number of operations that are kept.
 const MAX_OPERATIONS: usize = 100;
 /// Longest name that a caller gives a request.
 const MAX_REQUEST_ID_BYTES: usize = 64;
@@ -37,7 +37,7 @@ pub struct Computes {
     metadata: Arc<dyn MetadataClient>,
     directory: Directory,
     clock: WallClock,
-    /// Everything runs in one process, with so many replicas at most.
+    /// The maximum number of replicas, if the whole cluster runs in one process.
     replicas_within: Option<u32>,
 }
 
@@ -46,12 +46,12 @@ fn refuse<T>(kind: RefusalKind, message: impl Into<String>) -> Result<T, Refusal
 }
 
 impl Computes {
-    /// Of the cluster that a log service belongs to.
+    /// Creates a handle for the computes of the cluster that a log service belongs to.
     pub fn new(log: Arc<dyn LogClient>, metadata: Arc<dyn MetadataClient>, clock: WallClock) -> Computes {
         Computes { log, directory: Directory::new(metadata.clone()), metadata, clock, replicas_within: None }
     }
 
-    /// The same where some things cannot be changed: all in one process, which is the primary.
+    /// Marks the cluster as running in one process, which is the primary. Some changes are then not possible.
     pub fn of_one_process(self, replicas: u32) -> Computes {
         Computes { replicas_within: Some(replicas), ..self }
     }
@@ -344,8 +344,8 @@ impl Computes {
         Ok(serving.map(|node| (node.name, node.node.peer_address)).collect())
     }
 
-    /// Changes the size of pools that follow their load, as `scaler` says. One process of a cluster is enough to do so; of several, the
-    /// first one changes it. Returns whether there is such a pool.
+    /// Resizes the autoscaled read pools as `scaler` decides, and returns whether there is such a pool. One process in
+    /// a cluster is enough for this. If several do it, the first makes the change.
     async fn scale_pools(&self, scaler: &mut Scaler) -> Result<bool, Refusal> {
         let mut has_pools = false;
         let now = Instant::now();
@@ -378,7 +378,7 @@ impl Computes {
         Ok(has_pools)
     }
 
-    /// One operation, brought as far as it can be now.
+    /// Returns one operation, after advancing it as far as is possible now.
     pub async fn operation(&self, id: &str) -> Result<(Operation, Progress), Refusal> {
         let view = self.load().await?;
         let Some(operation) = view.operations.iter().find(|operation| operation.id == id) else {
@@ -389,7 +389,7 @@ impl Computes {
         Ok((operation, progress))
     }
 
-    /// All that are remembered, the newest first.
+    /// Returns all stored operations, newest first.
     pub async fn operations(&self) -> Result<Vec<(Operation, Progress)>, Refusal> {
         let view = self.load().await?;
         let mut settled = Vec::with_capacity(view.operations.len());
@@ -402,7 +402,7 @@ impl Computes {
         Ok(settled)
     }
 
-    /// Gives an operation its effect if it has none yet, and notes its end if it has come.
+    /// Applies an operation if it has not taken effect yet, and records its end if it has finished.
     async fn settle(&self, operation: Operation, view: &View) -> Result<Operation, Refusal> {
         if operation.ended_us.is_some() {
             return Ok(operation);
@@ -455,7 +455,7 @@ impl Computes {
         Ok(ended)
     }
 
-    /// Makes room for one more.
+    /// Removes old operations to make room for one more.
     async fn forget_old(&self, operations: &[Operation]) -> Result<(), Refusal> {
         let surplus = (operations.len() + 1).saturating_sub(MAX_OPERATIONS);
         let mut ended: Vec<&Operation> = operations.iter().filter(|operation| operation.ended_us.is_some()).collect();

@@ -11,21 +11,22 @@ use serde::{Deserialize, Serialize};
 use crate::health::actor::Actor;
 use crate::instances::record::{Instance, OrderKind};
 
-/// Why something is not done, by what the caller can do about it. The names are those of gRPC's status codes.
+/// The reason why a request was refused, classified by what the caller can do about it. The names are those of gRPC's
+/// status codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum RefusalKind {
-    /// Ask for something else.
+    /// The request is invalid, and must be changed.
     InvalidArgument,
-    /// There is no such thing.
+    /// The object does not exist.
     NotFound,
-    /// There is one already.
+    /// The object already exists.
     AlreadyExists,
     /// Bring the cluster into another state first.
     FailedPrecondition,
     /// A concurrent change came first: read again and retry.
     Aborted,
-    /// It takes effect, but not in time.
+    /// The change takes effect, but has not done so in time.
     DeadlineExceeded,
     /// Try again later.
     Unavailable,
@@ -33,17 +34,17 @@ pub enum RefusalKind {
     Internal,
 }
 
-/// Why something was not done.
+/// The reason why a request was not carried out.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{message}")]
 pub struct Refusal {
     pub kind: RefusalKind,
-    /// For people.
+    /// A human-readable description.
     pub message: String,
 }
 
 impl Refusal {
-    /// With its reason.
+    /// Creates a refusal of this kind with a message.
     pub fn new(kind: RefusalKind, message: impl Into<String>) -> Refusal {
         Refusal { kind, message: message.into() }
     }
@@ -60,7 +61,7 @@ pub enum Verb {
     Switchover,
     /// A standby takes over at once.
     Failover,
-    /// All nodes begin anew.
+    /// All nodes restart.
     Restart,
     /// A node ends as if its machine had died.
     InjectFault,
@@ -85,47 +86,47 @@ pub struct Request {
     pub verb: Verb,
     /// The instance, by its id.
     pub instance: String,
-    /// Of a creation or an update: what it is to be. `order`, `changed_by` and the times do not count.
+    /// The desired state, for a creation or an update. Its `order`, `changed_by` and times are ignored.
     pub wanted: Option<Instance>,
-    /// The version of the instance that the caller has seen; another one is refused.
+    /// The version of the instance that the caller has seen. The request is refused if the current version differs.
     pub etag: Option<String>,
-    /// The caller's name for this request: the same again is the same operation.
+    /// The caller's idempotency key. A repeated request with the same key is the same operation.
     pub request_id: Option<String>,
-    /// Of a fault: the node that it hits; none: the primary, or the first of a pool.
+    /// The node into which a fault is injected. `None` means the primary, or the first node of a read pool.
     pub node: Option<String>,
 }
 
-/// A change on its way, or ended.
+/// A change to an instance that is in progress or has ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Operation {
-    /// Its name.
+    /// The name of the operation.
     pub id: String,
     pub verb: Verb,
-    /// To which instance.
+    /// The instance that the operation changes.
     pub instance: String,
     /// The target state; `None` for a deletion.
     pub wanted: Option<Instance>,
-    /// The version of the instance that it changes; `None`: there was none.
+    /// The version of the instance that the operation changes, or `None` if the instance did not exist.
     pub base: Option<u64>,
-    /// Wall clock at its begin, in microseconds since 1970 UTC.
+    /// The start time of the operation, in microseconds since 1970 UTC.
     pub created_us: u64,
-    /// The same at its end.
+    /// The end time of the operation, in microseconds since 1970 UTC.
     pub ended_us: Option<u64>,
-    /// Why it failed, if it did.
+    /// The reason why the operation failed, if it did.
     pub error: Option<Refusal>,
-    /// Nodes that were ready at its end, and how many were wanted.
+    /// The number of nodes that were ready at the end of the operation, and the number that were wanted.
     pub nodes: Option<(usize, usize)>,
-    /// The caller or process that has begun it.
+    /// The caller or process that started the operation.
     #[serde(default)]
     pub actor: Actor,
 }
 
-/// How far an operation is.
+/// The progress of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Progress {
-    /// Nodes that are as they are to be.
+    /// The number of nodes that have reached the desired state.
     pub ready: usize,
-    /// Nodes that are to be so.
+    /// The number of nodes that must reach the desired state.
     pub wanted: usize,
     /// A description of the condition that is not met yet. Empty at the end.
     pub waits_for: String,

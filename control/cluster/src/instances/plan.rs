@@ -7,15 +7,16 @@ use crate::instances::record::{Instance, InstanceType, Node, NodeState};
 /// Instances, slots and nodes at a moment.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Snapshot {
-    /// By id, each with the version of its value.
+    /// The instances by ID, each with the version of its metadata value.
     pub instances: BTreeMap<String, (Instance, u64)>,
     /// The nodes of each instance, in the order in which they came.
     pub slots: BTreeMap<String, Vec<String>>,
-    /// By name.
+    /// The nodes by name.
     pub nodes: BTreeMap<String, Node>,
     /// The versions of the nodes' values: the higher, the later it was written.
     pub node_versions: BTreeMap<String, u64>,
-    /// The nodes that are known to be alive. One that is not yet counted as gone may have been dead for long.
+    /// The nodes that are known to be alive. A node that merely does not count as gone yet may have been dead for a
+    /// long time.
     pub heard: BTreeSet<String>,
 }
 
@@ -24,12 +25,13 @@ pub struct Snapshot {
 pub enum Step {
     /// Take a slot of an instance.
     Take(String),
-    /// Give its slot up.
+    /// Release the node's slot in an instance.
     Leave(String),
 }
 
 impl Snapshot {
-    /// Nodes that still say that they write while another of the same instance says so since: that one has taken over.
+    /// Returns the nodes that still report being the primary, although another node of the same instance has reported
+    /// that later and so has taken over.
     pub fn replaced_primaries(&self) -> impl Iterator<Item = &String> {
         self.slots.values().flat_map(|slots| {
             let writes = |name: &&String| self.nodes.get(*name).is_some_and(|node| node.state == NodeState::Primary);
@@ -39,8 +41,8 @@ impl Snapshot {
         })
     }
 
-    /// The nodes that make up an instance: as many as are wanted of those that have a slot and are not gone. The one that
-    /// writes comes first, so that fewer nodes never mean another primary.
+    /// Returns the nodes of an instance that hold a slot and are not gone, up to the desired number. The primary comes
+    /// first, so that scaling down never changes the primary.
     pub fn members(&self, id: &str, gone: &BTreeSet<String>) -> Vec<&str> {
         let (Some((instance, _)), Some(slots)) = (self.instances.get(id), self.slots.get(id)) else {
             return Vec::new();
@@ -63,8 +65,8 @@ impl Snapshot {
         self.slots.iter().filter(move |(_, slots)| slots.iter().any(|name| name == node)).map(|(id, _)| id.as_str())
     }
 
-    /// Whether a node should leave a slot of a primary instance to an idle node: its own zone already has one of `others`, and the
-    /// idle node's has none.
+    /// Returns whether a node should leave a slot of a primary instance to an idle node. It should if its own zone
+    /// already contains one of `others`, and the idle node's zone contains none.
     fn yields_to_other_zone(&self, node: &str, id: &str, others: &[&str]) -> bool {
         let zone_of = |name: &str| self.nodes.get(name).map_or("", |node| node.zone.as_str());
         let is_taken = |zone: &str| others.iter().any(|other| zone_of(other) == zone);
@@ -77,7 +79,7 @@ impl Snapshot {
             && self.nodes.iter().any(is_apart)
     }
 
-    /// The next action of `node`, if any. `gone` are nodes that have not shown themselves for long.
+    /// Returns the next action of `node`, if any. `gone` holds the nodes whose heartbeats have timed out.
     pub fn step(&self, node: &str, takes: &[InstanceType], gone: &BTreeSet<String>) -> Option<Step> {
         if let Some(surplus) = self.slots_of(node).nth(1) {
             return Some(Step::Leave(surplus.to_owned()));

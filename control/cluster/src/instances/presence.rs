@@ -8,12 +8,12 @@ use alluvium_logstore::client::{LogClient, LogError, ReplicaReport, StatusCaller
 use alluvium_storage::{BranchId, Lsn};
 use tokio::time::Instant;
 
-/// How often a node shows itself.
+/// The interval between a node's heartbeats.
 pub const SHOW_EVERY: Duration = Duration::from_millis(500);
-/// A node that has not shown itself for so long is gone: another one takes its slot. A primary is followed by its standbys
-/// long before, see the log's silence.
+/// The time without a heartbeat after which a node counts as gone, and another node takes its slot. Standbys replace a
+/// primary much sooner, based on its silence at the log.
 pub const GONE_AFTER: Duration = Duration::from_secs(2);
-/// Where nodes show themselves: no branch has this number.
+/// The stream under which nodes send their heartbeats. No branch has this number.
 const NODES: BranchId = BranchId(0);
 
 /// The heartbeats that one node has observed.
@@ -21,12 +21,12 @@ const NODES: BranchId = BranchId(0);
 pub(crate) struct Presence {
     seen: HashMap<String, Instant>,
     looked: Option<Instant>,
-    /// The nodes whose heartbeats the last look has found.
+    /// The nodes whose heartbeats the last poll found.
     pub heard: BTreeSet<String>,
 }
 
 impl Presence {
-    /// Shows the node `me`, and returns those of `known` that are gone.
+    /// Sends a heartbeat for the node `me`, and returns the nodes in `known` that are gone.
     pub async fn look<'a>(
         &mut self,
         log: &dyn LogClient,
@@ -54,13 +54,14 @@ impl Presence {
     }
 }
 
-/// The nodes that have shown themselves of late. A log node that has just become the leader knows none for a moment.
+/// Returns the nodes that have sent a heartbeat recently. The result is briefly empty after a log node has become the
+/// leader.
 pub(crate) async fn present(log: &dyn LogClient, asker: &StatusCaller) -> Result<BTreeSet<String>, LogError> {
     let nodes = log.status_for(NODES, asker).await?.replicas.into_iter();
     Ok(nodes.filter(|node| node.silence < GONE_AFTER).map(|node| node.report.name).collect())
 }
 
-/// Says that a node ends.
+/// Reports that a node is shutting down.
 pub(crate) async fn leave(log: &dyn LogClient, me: &str) -> Result<(), LogError> {
     log.status_for(NODES, &StatusCaller::ReplicaLeaving(me.to_owned())).await.map(drop)
 }

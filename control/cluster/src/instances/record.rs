@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Most nodes of an instance.
+/// The maximum number of nodes in an instance.
 pub const MAX_NODES: u32 = 20;
 /// Longest name of an instance, as in AlloyDB.
 const MAX_ID_BYTES: usize = 63;
@@ -10,47 +10,48 @@ const MAX_ID_BYTES: usize = 63;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum InstanceType {
-    /// One of them writes, the others are ready to take over.
+    /// One node writes, and the others are ready to take over.
     Primary,
-    /// All are read replicas.
+    /// All nodes are read replicas.
     ReadPool,
 }
 
-/// A wanted instance.
+/// The desired state of an instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Instance {
     pub instance_type: InstanceType,
-    /// The name of the branch that they serve. A request may give its number instead.
+    /// The name of the branch that the instance serves. A request may give the branch's number instead.
     pub branch: String,
-    /// How many there are to be.
+    /// The desired number of nodes.
     pub node_count: u32,
-    /// Between which sizes it follows its load; none: it stays as it is.
+    /// The autoscaling limits, or `None` for a fixed size.
     pub auto_scaling: Option<AutoScaling>,
     /// Time without client sessions after which a primary is suspended; none: never.
     pub suspend_after_seconds: Option<u32>,
-    /// Its compute is stopped. One node keeps its port open, and starts it again at the first connection.
+    /// Whether the instance's compute is stopped. One node keeps the port open, and restarts the compute at the first
+    /// connection.
     pub is_suspended: bool,
-    /// The latest one-time order to its nodes.
+    /// The latest one-time command to the instance's nodes.
     pub order: Option<Order>,
-    /// The operation that made this of it.
+    /// The operation that last changed the instance.
     pub changed_by: String,
-    /// Wall clock when it was made, in microseconds since 1970 UTC.
+    /// The creation time, in microseconds since 1970 UTC.
     pub created_us: u64,
-    /// The same of its last change.
+    /// The time of the last change, in microseconds since 1970 UTC.
     pub updated_us: u64,
 }
 
-/// Sizes between which a read pool follows its load.
+/// The limits within which a read pool scales with its load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AutoScaling {
-    /// Nodes at least.
+    /// The minimum number of nodes.
     pub min_nodes: u32,
-    /// Nodes at most.
+    /// The maximum number of nodes.
     pub max_nodes: u32,
 }
 
 impl Instance {
-    /// One that is asked for; who made it and when is noted by the operation.
+    /// Creates the record of a requested instance. The operation fills in `changed_by` and the times.
     pub fn new(instance_type: InstanceType, branch: &str, node_count: u32) -> Instance {
         Instance {
             instance_type,
@@ -66,19 +67,19 @@ impl Instance {
         }
     }
 
-    /// How many nodes it has now.
+    /// Returns the number of nodes that the instance should have now.
     pub fn wanted_nodes(&self) -> usize {
         if self.is_suspended { 1 } else { self.node_count as usize }
     }
 }
 
-/// Something that nodes do once.
+/// A command that nodes carry out once.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Order {
-    /// The operation it belongs to.
+    /// The operation to which the order belongs.
     pub operation: String,
     pub kind: OrderKind,
-    /// The nodes that are to do it.
+    /// The nodes that must carry out the order.
     pub nodes: Vec<String>,
 }
 
@@ -90,35 +91,36 @@ pub enum OrderKind {
     Drain,
     /// Leave writing to a standby at once.
     Yield,
-    /// Begin anew at once.
+    /// Restart immediately.
     Restart,
-    /// End the process without any care, as when its machine dies.
+    /// End the process without any cleanup, as if its machine had died.
     Crash,
 }
 
 /// The record that a node publishes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Node {
-    /// Where it serves Postgres clients: host:port.
+    /// The `host:port` at which the node serves Postgres clients.
     pub address: String,
-    /// Where it tells its status: host:port.
+    /// The `host:port` at which the node reports its status.
     pub admin_address: String,
-    /// Where it takes shares of other computes' queries: host:port; empty: nowhere.
+    /// The `host:port` at which the node accepts fragments of other computes' queries, or empty if it accepts none.
     pub peer_address: String,
     pub state: NodeState,
-    /// Share of its processors that it uses, about.
+    /// The approximate fraction of its processors that the node uses.
     pub load: f64,
-    /// The operation of the last order that it has obeyed.
+    /// The operation of the last order that the node has carried out.
     pub obeyed: Option<String>,
-    /// Its zone; empty: none.
+    /// The node's zone, or empty if it has none.
     pub zone: String,
-    /// Its memory; 0: not told.
+    /// The node's memory size, or 0 if it was not reported.
     pub memory_bytes: u64,
-    /// Memory to which it can be resized; 0: it cannot.
+    /// The maximum memory to which the node can be resized, or 0 if it cannot be resized.
     pub max_memory_bytes: u64,
-    /// SHA-256 of the certificate that it shows to Postgres clients, in hexadecimal; none: it offers no TLS.
+    /// The SHA-256 of the certificate that the node presents to Postgres clients, in hexadecimal. `None` if the node
+    /// offers no TLS.
     pub certificate: Option<String>,
-    /// An autoscaler may remove it at any time, so its absence is no problem.
+    /// Whether an autoscaler may remove the node at any time, so that its absence is not a problem.
     #[serde(default)]
     pub is_transient: bool,
 }
@@ -146,30 +148,31 @@ impl Node {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum NodeState {
-    /// It has no role.
+    /// The node has no role.
     Idle,
-    /// It keeps the port of a suspended instance open.
+    /// The node keeps the port of a suspended instance open.
     Suspended,
-    /// It gets ready for its role.
+    /// The node is preparing for its role.
     Starting,
-    /// It reads and writes.
+    /// The node serves reads and writes.
     Primary,
-    /// It reads, and takes over when the primary is gone.
+    /// The node serves reads, and takes over when the primary is gone.
     Standby,
-    /// It reads.
+    /// The node serves reads.
     Replica,
-    /// It lets transactions end.
+    /// The node is letting its open transactions finish.
     Draining,
 }
 
 impl NodeState {
-    /// Whether it answers clients.
+    /// Returns whether a node in this state serves clients.
     pub fn serves(self) -> bool {
         matches!(self, NodeState::Primary | NodeState::Standby | NodeState::Replica)
     }
 }
 
-/// Why a text cannot be the name of an instance; `None` if it can: lower-case letters, digits and hyphens, a letter first.
+/// Returns the reason why a text is not a valid instance name, or `None` if it is valid. A name consists of lower-case
+/// letters, digits and hyphens, and begins with a letter.
 pub fn invalid_id(id: &str) -> Option<String> {
     let fits = id.len() <= MAX_ID_BYTES
         && id.starts_with(|first: char| first.is_ascii_lowercase())

@@ -18,17 +18,17 @@ pub enum RoleKind {
 /// The role of a node, with the last order that it was given.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Role {
-    /// The way in which it serves the branch.
+    /// The way in which the node serves the branch.
     pub kind: RoleKind,
     /// The branch to serve, by name or number.
     pub branch: String,
-    /// The instance that it belongs to; empty for a fixed role.
+    /// The instance to which the node belongs. It is empty for a fixed role.
     pub instance: String,
     /// The instance is suspended: the node only keeps its port open.
     pub is_suspended: bool,
     /// Time without client sessions after which the instance is suspended; none: never.
     pub suspend_after: Option<Duration>,
-    /// The last order to this node. One that comes with the first role after its start is an old one.
+    /// The last order to this node. An order that arrives with the node's first role after startup is stale.
     pub order: Option<Order>,
 }
 
@@ -53,7 +53,7 @@ impl Role {
         }
     }
 
-    /// Whether both are of the same kind, instance and branch.
+    /// Returns whether both roles have the same kind, instance and branch.
     pub fn is_same_slot(&self, other: &Role) -> bool {
         (self.kind, &self.branch, &self.instance) == (other.kind, &other.branch, &other.instance)
     }

@@ -7,12 +7,12 @@ use tokio::time::Instant;
 
 use crate::instances::record::AutoScaling;
 
-/// Above this share of their processors, nodes get company.
+/// The processor utilization above which a read pool gains a node.
 const BUSY: f64 = 0.7;
-/// One goes if the others would stay below this.
+/// A node is removed if the processor utilization of the remaining nodes would stay below this value.
 const QUIET: f64 = 0.5;
-/// So long it has to be so before one comes, and before one goes: a moment's load is over before a node helps, and a node that was needed
-/// will be needed again soon.
+/// The time for which a pool must be busy before a node is added, because a brief spike is over before a new node
+/// helps. `QUIET_FOR` likewise delays a removal, because a node that was needed is soon needed again.
 const BUSY_FOR: Duration = Duration::from_secs(5);
 const QUIET_FOR: Duration = Duration::from_secs(60);
 
@@ -24,8 +24,8 @@ pub struct Scaler {
 }
 
 impl Scaler {
-    /// How many nodes the pool `id` is to have now, if another number than it has. `loads` are those of its nodes that serve, each the
-    /// share of the processors that it uses.
+    /// Returns the new number of nodes for the pool `id`, or `None` for no change. `loads` holds the processor
+    /// utilization of each serving node, as a fraction.
     pub fn decide(&mut self, id: &str, limits: AutoScaling, nodes: u32, loads: &[f64], now: Instant) -> Option<u32> {
         let bounded = nodes.clamp(limits.min_nodes, limits.max_nodes);
         if bounded != nodes {

@@ -10,27 +10,27 @@ use crate::instances::operation::{Operation, Progress};
 use crate::instances::plan::Snapshot;
 use crate::instances::record::{Instance, InstanceType, Node, NodeState, Order, OrderKind};
 
-/// Replicas report several times as often.
+/// The time since a replica's last report that is not counted as lag. Replicas report several times within it.
 const USUAL_SILENCE: Duration = Duration::from_millis(300);
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct InstanceStatus {
-    /// Its name.
+    /// The name of the instance.
     pub id: String,
     /// The desired state.
     pub instance: Instance,
-    /// The branch that it serves.
+    /// The branch that the instance serves.
     pub branch: BranchId,
-    /// The name of that.
+    /// The name of the branch.
     pub branch_name: String,
     /// The version of `instance` in the metadata map.
     pub etag: String,
-    /// The nodes that it has.
+    /// The nodes of the instance.
     pub nodes: Vec<NodeStatus>,
 }
 
 impl InstanceStatus {
-    /// Nodes that do what they are for.
+    /// Returns the number of nodes that are fulfilling their role.
     pub fn ready(&self) -> usize {
         let is_ready = |state: NodeState| match self.instance.is_suspended {
             true => state == NodeState::Suspended,
@@ -45,22 +45,22 @@ pub struct NodeStatus {
     pub name: String,
     /// The record that the node publishes.
     pub node: Node,
-    /// Whether it has shown itself of late.
+    /// Whether the node has sent a heartbeat recently.
     pub is_present: bool,
-    /// Of a node that follows the log: how long until what is durable is applied, in seconds.
+    /// The replay lag of a node that follows the log: the seconds until durable log is applied.
     pub lag_seconds: Option<f64>,
 }
 
-/// See the module.
+/// The status of instances, nodes and operations, derived from one snapshot.
 pub(crate) struct View {
     pub(crate) found: Snapshot,
-    /// Those that are known and have not shown themselves of late.
+    /// The known nodes that have not sent a heartbeat recently.
     pub(crate) gone: BTreeSet<String>,
     pub(crate) operations: Vec<Operation>,
 }
 
 impl View {
-    /// A node, with what its branch knows of those that follow the log.
+    /// Returns the status of a node. `following` holds the reports of the replicas that follow its branch's log.
     pub(crate) fn node(&self, name: &str, following: &[ReplicaStatus]) -> Option<NodeStatus> {
         let lag = following.iter().find(|replica| replica.report.name == name);
         Some(NodeStatus {
@@ -74,7 +74,7 @@ impl View {
         })
     }
 
-    /// Nodes that are there and have no role.
+    /// Returns the nodes that are present and have no role.
     pub(crate) fn idle(&self) -> impl Iterator<Item = &String> {
         self.found.nodes.keys().filter(|name| self.found.slot_of(name).is_none() && !self.gone.contains(*name))
     }

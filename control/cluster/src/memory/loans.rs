@@ -18,7 +18,7 @@ const LOANS: &str = "volatile/loans/";
 /// The loan of a compute that has been absent for so long is removed. A new leader of the log finds all absent for a moment.
 const FORGET_AFTER: Duration = Duration::from_secs(30);
 
-/// The need of one compute.
+/// The cache memory that one compute requests from cache nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Loan {
     /// The compute's zone; empty: none.
@@ -26,8 +26,8 @@ pub struct Loan {
     pub bytes: u64,
 }
 
-/// The bytes that the cache node with the record `own` lends. A loan is divided equally among those of `nodes` that can lend and that
-/// its compute uses: the nodes of its zone, or all if there are none.
+/// Returns the bytes that the cache node with the record `own` lends. Each loan is divided equally among the `nodes`
+/// that can lend and that its compute uses. A compute uses the nodes of its zone, or all nodes if its zone has none.
 pub fn share(loans: &[Loan], nodes: &[&CacheRecord], own: &CacheRecord) -> u64 {
     let lenders = || nodes.iter().filter(|node| node.max_memory_bytes > 0);
     let of_loan = |loan: &Loan| match lenders().filter(|node| !loan.zone.is_empty() && node.zone == loan.zone).count() {
@@ -43,7 +43,7 @@ pub fn share(loans: &[Loan], nodes: &[&CacheRecord], own: &CacheRecord) -> u64 {
 pub struct Absences(BTreeMap<String, Instant>);
 
 impl MemoryDirectory {
-    /// Publishes the loan of a compute. One of no bytes is removed.
+    /// Publishes the cache memory that a compute borrows. A loan of zero bytes is removed.
     pub async fn set_loan(&self, name: &str, loan: &Loan) -> Result<(), Refusal> {
         change(&*self.metadata, &format!("{LOANS}{name}"), |_| (loan.bytes > 0).then(|| loan.clone())).await
     }

@@ -42,15 +42,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The record that a cache node publishes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CacheRecord {
-    /// Its address for computes: host:port.
+    /// The `host:port` at which computes reach the cache node.
     pub address: String,
-    /// Its zone; empty: none.
+    /// The cache node's zone, or empty if it has none.
     pub zone: String,
-    /// Memory that it lends.
+    /// The memory that the cache node lends.
     pub memory_bytes: u64,
-    /// Memory that it can be asked to lend.
+    /// The maximum memory that the cache node can be asked to lend.
     pub max_memory_bytes: u64,
-    /// Memory of the pages that it holds, to within a few percent of its size.
+    /// The memory of the cached pages, accurate to a few percent of the node's size.
     pub used_bytes: u64,
 }
 
@@ -58,18 +58,18 @@ pub struct CacheRecord {
 pub struct CacheNodeStatus {
     pub name: String,
     pub record: CacheRecord,
-    /// Whether it has sent a heartbeat of late.
+    /// Whether the cache node has sent a heartbeat recently.
     pub is_present: bool,
 }
 
-/// See the module.
+/// The directory of elastic memory: the cache nodes, and the sizes that operators request for cache nodes and computes.
 #[derive(Clone)]
 pub struct MemoryDirectory {
     log: Arc<dyn LogClient>,
     metadata: Arc<dyn MetadataClient>,
 }
 
-/// Tells the heartbeats of cache nodes from those of computes.
+/// The prefix that distinguishes the heartbeats of cache nodes from those of computes.
 pub(crate) const CACHE_HEARTBEAT: &str = "cache/";
 
 fn heartbeat_name(name: &str) -> String {

@@ -13,7 +13,7 @@ use crate::health::events::{Event, MEMORY_KINDS};
 
 /// The working set is the distinct pages that were used within this time.
 pub const WINDOW: Duration = Duration::from_secs(30);
-/// Interval of readings.
+/// The interval at which the working set is measured.
 pub const READ_EVERY: Duration = Duration::from_secs(5);
 /// Time for which the memory must have been too large before it shrinks.
 const SHRINK_AFTER: Duration = Duration::from_secs(10);
@@ -27,9 +27,9 @@ const STEP_BYTES: u64 = 8 << 20;
 /// The memory of a compute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Allotment {
-    /// Its own size.
+    /// The size of the compute's own memory.
     pub memory_bytes: u64,
-    /// Room for pages that it asks of cache nodes.
+    /// The space for pages that the compute requests from cache nodes.
     pub borrowed_bytes: u64,
 }
 
@@ -47,7 +47,7 @@ pub enum Demand {
 /// The reason of a decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
-    /// A reading.
+    /// A measurement of the demand for memory.
     Demand(Demand),
     /// An operator has changed the greatest size.
     Limit,
@@ -62,7 +62,8 @@ pub struct Decision {
 }
 
 impl Decision {
-    /// `grown` or `shrunk`, by the compute's own size, or else by its loan.
+    /// Returns `grown` or `shrunk`, according to the compute's own memory or, if that is unchanged, its borrowed
+    /// memory.
     pub fn direction(&self) -> &'static str {
         let order = |allotment: Allotment| (allotment.memory_bytes, allotment.borrowed_bytes);
         if order(self.after) > order(self.before) { "grown" } else { "shrunk" }
@@ -92,36 +93,37 @@ impl Decision {
     }
 }
 
-/// See the module.
+/// The policy by which a compute's memory follows its working set. It has no clock and does no I/O.
 #[derive(Debug)]
 pub struct Sizer {
     least_bytes: u64,
     greatest_bytes: u64,
-    /// The page cache's share of a size.
+    /// The fraction of the compute's memory that the page cache gets.
     cache_share: f64,
-    /// The size that the load needs, which may exceed the greatest.
+    /// The size that the load needs, which may exceed the maximum size.
     wanted_bytes: u64,
-    /// While the memory is too large: since when, and the last working set.
+    /// The time since which the memory has been too large, and the last size of the working set.
     surplus: Option<(Duration, u64)>,
     /// The last reading has shrunk the memory, but not yet to the aimed size.
     is_shrinking: bool,
 }
 
 impl Sizer {
-    /// Begins at the greatest size: memory is resident only once it is used, and a warm-up needs the room.
+    /// Creates a sizer that starts at the maximum size. Memory is resident only once it is used, and a warm-up needs
+    /// the room.
     pub fn new(least_bytes: u64, greatest_bytes: u64, cache_share: f64) -> Sizer {
         let wanted_bytes = greatest_bytes;
         Sizer { least_bytes, greatest_bytes, cache_share, wanted_bytes, surplus: None, is_shrinking: false }
     }
 
-    /// The memory as it is to be now.
+    /// Returns the memory that the compute should have now.
     pub fn allotment(&self) -> Allotment {
         let memory_bytes = self.wanted_bytes.max(self.least_bytes).min(self.greatest_bytes);
         let excess_bytes = self.wanted_bytes.saturating_sub(self.greatest_bytes);
         Allotment { memory_bytes, borrowed_bytes: (excess_bytes as f64 * self.cache_share) as u64 }
     }
 
-    /// Changes the greatest size, which goes before the least one.
+    /// Changes the maximum size, which takes precedence over the minimum size.
     pub fn set_greatest(&mut self, greatest_bytes: u64) -> Option<Decision> {
         let before = self.allotment();
         if before.borrowed_bytes == 0 {

@@ -28,20 +28,20 @@ use alluvium_types::functions::EvalContext;
 use tokio::task::block_in_place;
 use tokio::time::{Instant, sleep};
 
-/// Memory of the page server, and again of the compute.
+/// The memory that the page server and the compute each get.
 const MEMORY_BYTES: u64 = 96 << 20;
 const SEGMENT_BYTES: u64 = 32 << 20;
 /// The time that the page server has to attach a shard.
 const ATTACHED_WITHIN: Duration = Duration::from_secs(60);
-/// Problems that an error lists.
+/// The maximum number of problems that an error lists.
 const MAX_PROBLEMS: usize = 20;
 const CHECK: &str = "SELECT concat_ws(', ', database, relation, 'page ' || page, problem) FROM alluvium_check()";
 
-/// The counts of a backup that is sound.
+/// The counts from a successful inspection of a backup.
 pub struct Inspection {
     /// Branches whose log was replayed, and whose tables and indexes were checked.
     pub branches: usize,
-    /// Pages that were made of layers and checked.
+    /// The number of pages that were reconstructed from layers and checked.
     pub pages: u64,
 }
 

@@ -30,7 +30,7 @@ use super::disaster_recovery::time;
 use crate::api::{Api, ApiArguments, Empty, short_time};
 use crate::output::{Consent, Output, cell, printable, row, show_progress, size, table, with_progress};
 
-/// Between two looks at the source's recovery point, and at a job of the admin API.
+/// The interval at which the source's recovery point, or a job of the admin API, is polled.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Settings of `alluvium ctl backup`.
@@ -122,7 +122,7 @@ impl BackupCommand {
     }
 }
 
-/// Does one thing and ends; a continuous backup runs until it is stopped.
+/// Runs a subcommand of `alluvium ctl backup`. A continuous backup runs until it is stopped.
 pub async fn run(arguments: BackupCommandArguments, api: &ApiArguments, output: Output) -> Result<(), CommandError> {
     if let BackupCommand::Delete { id, purge, consent } = arguments.command {
         consent.confirm(&format!("Delete backup {id}{}?", if purge { " for good" } else { "" }))?;
@@ -247,7 +247,7 @@ async fn create(
     }
 }
 
-/// Returns the position of the backup's recovery point.
+/// Makes a backup, and returns the position of its recovery point.
 async fn back_up(
     writer: &mut BackupWriter,
     kind: BackupKind,

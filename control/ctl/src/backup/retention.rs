@@ -10,7 +10,7 @@ use serde_json::json;
 use crate::api::short_time;
 use crate::output::{Consent, Output};
 
-/// The argument of the command. The API takes whole seconds.
+/// Parses the retention period of the command. The API takes whole seconds.
 pub fn parse(text: &str) -> Result<Duration, CommandError> {
     let period = size::parse_duration(text)?;
     if period.subsec_nanos() > 0 || u32::try_from(period.as_secs()).is_err() {

@@ -8,11 +8,11 @@ use clap::{Args, Subcommand};
 use crate::api::{Api, Empty, short_name, short_time};
 use crate::output::{Consent, row, table};
 
-/// A kind of thing that can be brought back.
+/// A kind of object that can be undeleted: branches or restore points.
 pub struct Collection {
-    /// Its name in the API.
+    /// The name of the collection in the API.
     path: &'static str,
-    /// Its command of `alluvium ctl`.
+    /// The collection's command in `alluvium ctl`.
     command: &'static str,
     /// Its name in a sentence.
     noun: &'static str,
@@ -57,7 +57,7 @@ pub enum DeletedCommand {
 }
 
 impl Collection {
-    /// Deletes a live one.
+    /// Deletes a live branch or restore point.
     pub async fn delete(&self, arguments: DeleteArguments, api: &Api) -> Result<(), CommandError> {
         let Collection { path, command, noun } = self;
         let DeleteArguments { name, purge, consent } = arguments;
@@ -73,7 +73,7 @@ impl Collection {
         Ok(())
     }
 
-    /// Runs a command for the deleted ones.
+    /// Runs a command on deleted branches or restore points.
     pub async fn run(&self, command: DeletedCommand, api: &Api) -> Result<(), CommandError> {
         let noun = self.noun;
         let all = format!("deleted/{}", self.path);

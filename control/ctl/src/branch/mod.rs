@@ -195,7 +195,8 @@ async fn warn_of_flows(api: &Api, name: &str, is_undoing: bool) {
     eprintln!("Replication slots, subscriptions and jobs stop until this restore is undone{listed}.");
 }
 
-/// Runs one of them. Only a connection string or a list goes to standard output, so that scripts can use it.
+/// Runs a subcommand of `alluvium ctl branch`. Only a connection string or a list goes to standard output, so that
+/// scripts can use it.
 pub async fn run(command: BranchCommand, api: &Api) -> Result<(), CommandError> {
     let lease_path = |of: &OfBranch, name: &str| of.path(&format!("/leases/{}", percent_encoded(name)));
     match command {

@@ -19,7 +19,7 @@ use sha2::{Digest, Sha256};
 
 use super::{Files, STORE_CREDENTIALS, random_text};
 
-/// The holders of accounts. Compactors belong to `pages`.
+/// The tiers that have an account in the object store. Compactors belong to `pages`.
 pub const TIERS: [&str; 4] = ["log", "pages", "compute", "control"];
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_RESPONSE_BYTES: usize = 64 << 10;
@@ -47,7 +47,8 @@ fn generated_secret<'t>(tier: &str, text: &'t str) -> Option<&'t str> {
     parts(text).filter(|(key, _)| *key == account_name(tier)).map(|(_, secret)| secret)
 }
 
-/// Makes the tiers' missing credentials for the bundled store. Another store does not know those, so they are removed.
+/// Generates the tiers' missing credentials for the bundled store. With any other store, generated credentials are
+/// removed, because that store does not know them.
 pub(super) fn generate(files: &Files, is_bundled: bool) -> Result<(), CommandError> {
     for (tier, name) in TIERS.map(|tier| (tier, file_name(tier))) {
         if is_bundled {
@@ -107,7 +108,8 @@ pub fn policy(tier: &str, store: &str, backups: Option<&str>) -> Result<Value, C
     ]))
 }
 
-/// Creates or updates the accounts whose generated credentials are in `directory/store-TIER`. `store` has the root account's.
+/// Creates or updates the accounts whose generated credentials are in `directory/store-TIER`. `store` holds the
+/// credentials of the root account.
 pub async fn create(store: &StoreArguments, directory: &Path, backups: Option<&str>) -> Result<(), CommandError> {
     for tier in TIERS {
         let own = read_credentials(&directory.join(format!("store-{tier}")).join(STORE_CREDENTIALS))?;
@@ -181,8 +183,9 @@ impl StoreAdmin {
         }
     }
 
-    /// A body with a secret, of at most 16 KiB, as that API requires it: salt, algorithm, nonce, and one last fragment of a stream
-    /// in AES-256-GCM, whose key is derived from the caller's secret by PBKDF2.
+    /// Encrypts a request body of at most 16 KiB as MinIO's admin API requires for secrets. The result consists of the
+    /// salt, the algorithm, the nonce, and one final fragment of an AES-256-GCM stream. The key is derived from the
+    /// caller's secret by PBKDF2.
     fn sealed(&self, body: &[u8]) -> Vec<u8> {
         const PBKDF2_AES_GCM: u8 = 2;
         const ITERATIONS: NonZeroU32 = NonZeroU32::new(8192).expect("not zero");

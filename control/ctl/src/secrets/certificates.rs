@@ -12,7 +12,8 @@ use super::Files;
 
 const KINDS: [&str; 3] = ["clients", "cluster", "store"];
 const PARTS: [&str; 3] = ["authority", "certificate", "key"];
-/// The text of `KIND-hosts` for a certificate that is not ours to replace. Otherwise that file lists the certificate's names.
+/// The text of the file `KIND-hosts` for an imported certificate, which must not be replaced. Otherwise that file lists
+/// the certificate's names.
 const IMPORTED: &str = "(imported)";
 
 /// The names in the certificates. A certificate is issued again when they change.

@@ -18,7 +18,7 @@ use super::{ENCRYPTION_KEY, Files};
 /// The mount point of a pod's service account.
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// A Secret holds at most 1 MiB, and the response has it in Base64.
+/// The size limit for a response of the API server. A Secret holds at most 1 MiB, and the response has it in Base64.
 const MAX_RESPONSE_BYTES: usize = 4 << 20;
 
 /// The place of the secrets in Kubernetes.

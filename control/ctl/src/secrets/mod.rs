@@ -176,8 +176,8 @@ impl Files {
         self.read(name)
     }
 
-    /// Saves the distributed encryption key before it is overwritten: it is the last copy if the directory was lost, or restored
-    /// from an older state. A directory without a key goes on with that one.
+    /// Saves the distributed encryption key before it is overwritten. It is the last copy if the secrets directory was
+    /// lost, or restored from an older state. A directory without a key adopts the distributed key.
     fn save_distributed_key(&self) -> Result<(), CommandError> {
         let copy = self.distribute.as_ref().map(|root| root.join("encryption").join(ENCRYPTION_KEY));
         let Some(copy) = copy.filter(|copy| copy.exists()) else { return Ok(()) };
@@ -410,7 +410,8 @@ pub async fn rotate(arguments: RotateArguments, mut api: ApiArguments, output: O
 /// A cluster's processes during a rotation.
 struct Watcher {
     api: Api,
-    /// Each process that has been seen, by tier and name. One that is cut off by a step must not pass for stopped.
+    /// Each process that has been seen, by tier and name. A process that a rotation step has locked out must not be
+    /// mistaken for a stopped one.
     seen: BTreeSet<String>,
 }
 

@@ -17,12 +17,12 @@ use crate::{Context, StartOptions, failure, schema, transfer};
 /// A valid CHECK constraint of a table or domain of the target.
 pub(crate) struct CheckConstraint {
     pub label: String,
-    /// The tables whose rows it applies to.
+    /// The tables to whose rows the constraint applies.
     pub tables: BTreeSet<String>,
     pub calls_routine: bool,
-    /// The statements that mark it NOT VALID.
+    /// The statements that mark the constraint NOT VALID.
     invalidate: String,
-    /// The statements that then test the rows, as its owner.
+    /// The statements that validate the constraint again, as its owner.
     validate: String,
     /// For a domain, the statements that test its values at any depth, each as the owner of a table.
     searches: Vec<String>,
@@ -88,7 +88,8 @@ pub(crate) fn validate_checks(context: &Context, target: &mut Server, options: &
     Ok(())
 }
 
-/// Creates a definition that follows the copy, which may be a foreign key that rows break.
+/// Creates an object that is added after the rows have been copied. This may be a foreign key that existing rows
+/// violate.
 pub(crate) fn create_late(
     context: &Context,
     target: &mut Server,

@@ -19,9 +19,9 @@ use crate::server::Server;
 /// The rows of each table that the check tries.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Sample {
-    /// About so many, from random pages.
+    /// About this number of rows, from random pages.
     Rows(u64),
-    /// All of them.
+    /// All rows.
     All,
 }
 
@@ -69,7 +69,7 @@ pub(crate) fn guarded_tables(source: &mut Server, trusted: &[String]) -> Result<
     source.names(&with_untrusted(&include_str!("guarded_tables.sql").replace("{tables}", "relations"), trusted))
 }
 
-/// Whether the table with this OID is such a table.
+/// Returns whether a query on the table with this OID could make the planner run code of a role that is not `trusted`.
 pub(crate) fn is_guarded(source: &mut Server, oid: u32, trusted: &[String]) -> Result<bool> {
     let table = format!("(SELECT '{oid}'::oid, '') chosen (oid, name)");
     source.exists(&with_untrusted(&include_str!("guarded_tables.sql").replace("{tables}", &table), trusted))
@@ -80,7 +80,7 @@ pub(crate) fn can_query(source: &mut Server) -> Result<bool> {
     source.exists("SELECT 1 WHERE NOT pg_is_in_recovery() AND has_database_privilege(current_database(), 'TEMPORARY')")
 }
 
-/// A session for queries on the tables that are not guarded.
+/// Opens a session for queries on the tables whose planning runs no untrusted code.
 pub(crate) fn reader(source: &Server, trusted: &[String]) -> Result<(Server, Queries)> {
     let mut reader = source.sibling()?;
     let queries = Queries::prepare(&mut reader, trusted)?;

@@ -9,7 +9,7 @@ use postgres_protocol::escape::escape_literal;
 use crate::server::Server;
 use crate::{Finding, Level};
 
-/// The characters of a statement that a finding shows.
+/// The maximum number of characters of a statement that a finding shows.
 const SHOWN_CHARACTERS: usize = 80;
 
 const ROUTINES: &str =

@@ -18,14 +18,15 @@ use crate::schema::is_transient;
 use crate::server::Server;
 use crate::{Context, Finding, Level, StartOptions, transfer};
 
-/// The text of the rows after which a batch ends.
+/// The amount of row text after which a batch ends.
 const BATCH_BYTES: usize = 8 << 20;
-/// The text of the rows that are gathered for one write to the socket.
+/// The amount of row text that is buffered for one write to the socket.
 const WRITE_BYTES: usize = 64 << 10;
-/// The total size at the source of the smallest tables, which stay loaded for the routines that read them.
+/// The limit on the total source size of the smallest tables, which stay loaded for the routines that read them.
 const KEPT_BYTES: u64 = 32 << 20;
 
-/// The tables that have none of the errors of `control/import/src/sql/findings.sql`. Those would hide rows, or fire triggers.
+/// The query for the tables that have none of the errors of `control/import/src/sql/findings.sql`. Such errors would
+/// hide rows, or fire triggers.
 const READABLE: &str = "SELECT name FROM relations
     WHERE relkind <> 'S' AND has_table_privilege(oid, 'SELECT') AND has_schema_privilege(relnamespace, 'USAGE')
         AND NOT row_security_active(oid) AND oid NOT IN (SELECT tgrelid FROM pg_trigger WHERE tgenabled IN ('A', 'R'))";
@@ -76,7 +77,8 @@ impl Table {
         Vec::from_iter(names.map(|name| format!("{name}{suffix}"))).join(", ")
     }
 
-    /// The statement that replaces its rows by those of `pg_temp.incoming`, as its owner.
+    /// Returns the statement that replaces the table's rows by those of `pg_temp.incoming`, running as the table's
+    /// owner.
     fn replacement(&self) -> String {
         let name = &self.name;
         let columns = Vec::from_iter(self.given.iter().map(|(column, _)| column.as_str())).join(", ");
@@ -240,7 +242,7 @@ impl Trial<'_> {
         Ok(has_more)
     }
 
-    /// Passes rows on, of which each message has one.
+    /// Forwards rows from the source to the scratch database. Each message holds one row.
     fn forward(&mut self, limit_bytes: usize) -> Result<bool> {
         let mut buffer = Vec::new();
         let mut total_bytes = 0;

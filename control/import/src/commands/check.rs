@@ -22,7 +22,7 @@ const LOCALE: &str = "SELECT CASE j ->> 'datlocprovider'
 /// An entry of a GIN or GiST index has 2,500 bytes for a term and the primary key. Longer keys than this leave little for the term.
 const LONG_KEY_BYTES: usize = 2000;
 
-/// The weight of a finding, heaviest first.
+/// The severity of a finding, most severe first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Level {
@@ -39,7 +39,7 @@ pub enum Level {
 /// One result of the check.
 #[derive(Serialize)]
 pub struct Finding {
-    /// Its weight.
+    /// The severity of the finding.
     pub level: Level,
     /// The object or setting.
     pub object: String,

@@ -74,7 +74,8 @@ impl Import<'_> {
         }
     }
 
-    /// Stores the doubt before any row is touched, so that it outlasts a failure or a kill.
+    /// Records that these tables may differ. This happens before any row is touched, so that the mark survives a
+    /// failure or a kill.
     fn mark_as_different(&mut self, publisher: Side, tables: &BTreeSet<String>) -> Result<()> {
         let stamps = evidence::stamps(&mut self.stream(publisher))?;
         for (table, stamp) in stamps.iter().filter(|(table, _)| tables.contains(*table)) {

@@ -15,7 +15,7 @@ use crate::layout::Layout;
 use crate::server::Side;
 use crate::snapshots::Snapshots;
 
-/// The tables that a refusal names.
+/// The maximum number of tables that an error message names.
 const MAX_NAMED_TABLES: usize = 10;
 
 impl Import<'_> {
@@ -38,7 +38,8 @@ impl Import<'_> {
         refuse_differences(unequal)
     }
 
-    /// Fails if a table has become doubtful since [`Import::prove_before_pause`]. The new side must have all rows of the fenced one.
+    /// Fails if a table's verification has become invalid since [`Import::prove_before_pause`]. The new side must
+    /// already have all rows of the fenced side.
     pub(super) fn prove_during_pause(&mut self, old: Side, layout: &Layout, streamed: &BTreeSet<String>) -> Result<()> {
         let stamps = evidence::stamps(&mut self.stream(old))?;
         // A table that was dropped and created again has the same layout, but has left the stream.
@@ -62,7 +63,8 @@ impl Import<'_> {
         refuse_differences(outcomes.into_keys().collect())
     }
 
-    /// Stores the stamps under which the way back begins. Neither side may accept writes.
+    /// Records all streamed tables as equal, with their current stamps, at the start of reverse replication. Neither
+    /// side may accept writes.
     pub(super) fn stamp_way_back(&mut self) -> Result<()> {
         let stamps = evidence::stamps(&mut self.stream(Side::Target))?;
         self.state.plan.way_back_evidence = Evidence::uniform(stamps, None);
@@ -82,7 +84,8 @@ fn refuse_differences(tables: BTreeSet<String>) -> Result<()> {
     require_verified(tables.into_iter().map(|table| (table, Doubt::Differs)).collect()).map(drop)
 }
 
-/// Fails at every doubt but a new file. Returns the tables with a new file, which the caller must compare.
+/// Fails if any table is in doubt for a reason other than a new data file. Returns the tables with a new file, which
+/// the caller must compare.
 fn require_verified(doubts: Doubts) -> Result<BTreeSet<String>> {
     let serious = doubts.iter().filter(|(_, doubt)| **doubt != Doubt::NewFile);
     let mut lines: Vec<String> = serious.map(|(table, doubt)| format!("{table} {doubt}")).collect();

@@ -55,7 +55,8 @@ pub fn abort(context: &Context) -> Result<()> {
     })
 }
 
-/// Removes the way back, and all that the import has created at the target. The source keeps refusing writes.
+/// Removes reverse replication, and everything that the import has created at the target. The source keeps refusing
+/// writes.
 pub fn finish(context: &Context) -> Result<()> {
     Registry::open(context)?.locked()?.load()?.run(&[Step::CutOver, Step::Finishing], |state| {
         let mut source = claim_source(context, state)?;

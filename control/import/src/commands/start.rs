@@ -15,17 +15,17 @@ use crate::{Context, Direction, Finding, Level, Step, ddl, failure, fence, schem
 /// The treatment of tables without a replica identity.
 #[derive(Clone, Copy)]
 pub enum Unkeyed {
-    /// They get the identity FULL, and are streamed.
+    /// The tables get REPLICA IDENTITY FULL, and are streamed.
     Full,
-    /// They are copied at the cutover.
+    /// The tables are copied at the cutover.
     Copy,
 }
 
 /// The options of [`start`].
 pub struct StartOptions {
-    /// The tables that are copied, and the indexes that are built, at a time.
+    /// The number of tables that are copied, or indexes that are built, concurrently.
     pub jobs: u8,
-    /// `None` makes a table without a replica identity an error.
+    /// The treatment of tables without a replica identity. With `None`, such a table is an error.
     pub unkeyed: Option<Unkeyed>,
     /// Whether objects that the target refuses are left out.
     pub skips_unsupported: bool,
@@ -148,7 +148,8 @@ impl Import<'_> {
         Ok(())
     }
 
-    /// Creates all that precedes the rows, in one transaction with the target's fence.
+    /// Creates the objects that must exist before the rows are copied, in one transaction with the target's write
+    /// fence.
     fn create_tables(&mut self, options: &StartOptions) -> Result<()> {
         let dumped = self.dump()?;
         // The source may have changed since the check.
@@ -194,7 +195,8 @@ impl Import<'_> {
         stream.subscribe(&connection, &parameters)
     }
 
-    /// Creates all that follows the rows. The subscription is held meanwhile, or its locks could deadlock with those of DDL.
+    /// Creates the objects that are added after the rows have been copied. The subscription is paused meanwhile,
+    /// because its locks could deadlock with those of DDL.
     fn complete_schema(&mut self, options: &StartOptions) -> Result<()> {
         let context = self.context;
         let mut late = self.dump()?;

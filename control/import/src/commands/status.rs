@@ -23,7 +23,7 @@ pub struct Status {
     pub subscription: Option<String>,
     /// The tables of the initial copy.
     pub tables: Option<u64>,
-    /// Those of them that are complete.
+    /// The number of tables whose initial copy is complete.
     pub copied_tables: Option<u64>,
     /// The rows that have been copied.
     pub copied_rows: Option<u64>,

@@ -57,7 +57,8 @@ pub fn cut_over(
     })
 }
 
-/// Moves the writes back to the source. Returns their pause, unless an earlier command has moved them.
+/// Moves the writes back to the source. Returns the time for which writes were paused, or `None` if an earlier command
+/// has already moved them.
 pub fn roll_back(context: &Context, options: &SwitchOptions) -> Result<Option<Duration>> {
     Registry::open(context)?.locked()?.load()?.run(&[Step::CutOver, Step::RollingBack, Step::RolledBack], |state| {
         if !state.plan.has_way_back {
@@ -77,8 +78,8 @@ fn steps(old: Side) -> [Step; 3] {
     }
 }
 
-/// Whether the source applies the way back as the owner of the subscription. From version 16 on, rows are applied as the owner of their
-/// table, which fails if policies apply to that role.
+/// Returns whether the source applies reverse replication as the owner of the subscription. From version 16 on, rows
+/// are applied as the owner of their table, which fails if policies apply to that role.
 pub(super) fn applies_as_importer(source: &mut Server) -> Result<bool> {
     Ok(source.version < 16 || source.exists("SELECT 1 FROM pg_class WHERE relrowsecurity AND relforcerowsecurity")?)
 }
@@ -234,7 +235,7 @@ impl Import<'_> {
             .map_or(Ok(()), |name| Err(failure(format!("subscription {name} writes to the {old}; disable it"))))
     }
 
-    /// Creates the way back, disabled and without its slot.
+    /// Sets up reverse replication from the target to the source, disabled and without its slot.
     fn prepare_way_back(&mut self, route: &str, tables: &BTreeSet<String>) -> Result<()> {
         let runs_as_owner = applies_as_importer(&mut self.source)?;
         if runs_as_owner && self.state.plan.follows_ddl {
@@ -286,7 +287,7 @@ impl Import<'_> {
         Ok(())
     }
 
-    /// The work after the point of no return.
+    /// Completes a switch that has passed its point of no return.
     fn complete(&mut self, old: Side, options: &SwitchOptions) -> Result<()> {
         let context = self.context;
         let way_back = self.state.stream_name(Side::Target);

@@ -20,17 +20,17 @@ use crate::state::Registry;
 use crate::stream::Stream;
 use crate::{Context, Step, failure, now};
 
-/// The rows that are named for one table.
+/// The maximum number of differing rows that are reported for one table.
 const MAX_DIFFERENCES: usize = 10;
-/// The comparisons of a table that is truncated or altered during each of them.
+/// The maximum number of attempts to compare a table that keeps being truncated or altered.
 const MAX_ATTEMPTS: usize = 3;
 
 /// A row that is not the same on both sides.
 #[derive(Serialize)]
 pub struct Difference {
-    /// The quoted name of its table.
+    /// The quoted name of the row's table.
     pub table: String,
-    /// Its primary key, or the whole row without one, as `(columns)=(values)`. Long values are cut.
+    /// The row's primary key, or the whole row if there is no key, as `(columns)=(values)`. Long values are truncated.
     pub key: String,
     /// The kind of difference.
     pub problem: &'static str,
@@ -47,7 +47,7 @@ impl std::fmt::Display for Difference {
 pub struct Verification {
     /// The tables that were compared.
     pub tables: u64,
-    /// Their rows at the source.
+    /// The number of rows in the compared tables at the source.
     pub rows: u64,
     /// The tables that were not compared, because they are copied at the cutover.
     pub unstreamed: Vec<String>,
@@ -62,7 +62,7 @@ impl Verification {
     }
 }
 
-/// Compares all streamed tables, before the cutover or on the way back.
+/// Compares all streamed tables, before the cutover or during reverse replication.
 pub fn verify(context: &Context) -> Result<Verification> {
     Registry::open(context)?.locked()?.load()?.run(&[Step::Following, Step::CutOver], |state| {
         let publisher = state.publisher()?;
@@ -135,7 +135,7 @@ impl Import<'_> {
 
 /// The result for one table.
 pub(super) struct Outcome {
-    /// Its rows at the source.
+    /// The number of the table's rows at the source.
     rows: u64,
     pub differences: Vec<Difference>,
 }

@@ -15,8 +15,8 @@ use crate::state::Registry;
 use crate::stream::Stream;
 use crate::{Context, Step, failure};
 
-/// Takes tables out of the running way back, and returns their quoted names. The source skips their changes from then on, including
-/// one at which it has stopped.
+/// Removes tables from the running reverse replication, and returns their quoted names. The source skips their changes
+/// from then on, including a change at which it has stopped.
 pub fn unstream(context: &Context, names: &[String]) -> Result<BTreeSet<String>> {
     Registry::open(context)?.locked()?.load()?.run(&[Step::CutOver], |state| {
         let publisher = state.publisher()?;
@@ -52,7 +52,8 @@ pub(crate) fn tables_without_equality(source: &mut Server) -> Result<BTreeSet<St
     source.names(&with_relations(include_str!("../sql/without_equality.sql")))
 }
 
-/// Creates the publications and the subscription of the way back, for the tables that were `streamed` on the way in.
+/// Creates the publications and the subscription for reverse replication, for the tables that were `streamed` to the
+/// target.
 pub(crate) fn create(
     stream: &mut Stream<'_>,
     streamed: &BTreeSet<String>,
@@ -86,7 +87,8 @@ fn announce_copies(stream: &Stream<'_>, tables: &BTreeSet<String>) -> Result<()>
     Ok(())
 }
 
-/// No statement takes a table out of a subscription to all tables. The importing role is a superuser if the stream carries DDL.
+/// Deletes tables from `pg_subscription_rel` directly, because no command removes a table from a subscription to all
+/// tables. The importing role is a superuser if the stream carries DDL.
 fn remove_from_catalog(stream: &mut Stream<'_>, tables: &BTreeSet<String>) -> Result<()> {
     for table in tables {
         stream.to.run(&format!(

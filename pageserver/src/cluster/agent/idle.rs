@@ -23,24 +23,25 @@ pub(in crate::cluster) const SHARDS_AT_ONCE: usize = 64;
 
 /// The agent's observations of one attached shard.
 struct Activity {
-    /// The last request for its branch, or the time at which the shard was attached.
+    /// The time of the last request for the shard's branch, or else the time at which the shard was attached.
     used_at: Instant,
-    /// The number of changes of its layers.
+    /// The number of changes to the shard's layers.
     changes: u64,
-    /// The earliest time of the next attempt to make it dormant.
+    /// The earliest time of the next attempt to make the shard dormant.
     next_attempt_at: Instant,
 }
 
-/// The state of one agent.
+/// The state that an agent keeps for making shards dormant and waking them.
 #[derive(Default)]
 pub(super) struct Idleness {
     shards: BTreeMap<ShardKey, Activity>,
-    /// [`Snapshot::active`] of the last round. It is replaced whenever the record of a branch or of a dormant shard changes.
+    /// The branches that were not entirely dormant in the last round ([`Snapshot::active`]). The map is replaced
+    /// whenever the record of a branch or of a dormant shard changes.
     active: Arc<BTreeMap<BranchId, BranchRecord>>,
     reviewed_at: Option<Instant>,
 }
 
-/// The dormant shards of the branches that also have others.
+/// Returns the dormant shards of the branches that also have active shards.
 pub(super) fn dormant_of_active(snapshot: &Snapshot) -> BTreeSet<ShardKey> {
     let recorded = snapshot.active.keys().flat_map(|branch| snapshot.dormant_records(*branch));
     recorded.filter(|key| snapshot.dormancy(*key).is_some()).collect()
@@ -73,7 +74,7 @@ impl Agent {
         if woken.contains(&true) { self.directory.load_shared().await } else { Ok(snapshot) }
     }
 
-    /// Makes requests wait for this server's dormant shards. It must precede their detaching.
+    /// Makes requests wait for this server's dormant shards. Must be called before those shards are detached.
     pub(super) fn hold_requests(&mut self, snapshot: &Snapshot) {
         if Arc::ptr_eq(&self.idleness.active, &snapshot.active) {
             return;
@@ -89,7 +90,7 @@ impl Agent {
         });
     }
 
-    /// Lets the requests go on that wait for shards which are attached now, or have a stand-in.
+    /// Resumes the requests that wait for shards which are now attached or have a stand-in.
     pub(super) fn release_requests(&self) {
         let attached = self.host.attached();
         let stand_ins = self.host.stand_ins().all();

@@ -35,19 +35,21 @@ use crate::metrics as names;
 use crate::server::StartError;
 use crate::shard::error::OwnerError;
 
-/// How often a server tells that it lives, and looks at the others.
+/// The interval at which a server sends its heartbeat and checks those of other servers.
 pub const BEAT: Duration = Duration::from_millis(500);
-/// A server that has told nothing for so long is thought dead, and its shards are served by others.
+/// The time without a heartbeat after which a server is considered dead, and other servers take over its shards.
 pub const DEAD_AFTER: Duration = Duration::from_millis(2_500);
 
-/// The agent of one server.
+/// A page server's cluster agent. It sends heartbeats, watches those of other servers, and attaches the shards assigned
+/// to its server.
 pub struct Agent {
     identity: Identity,
     directory: Directory,
-    /// See [`Agent::publishing_refusals_to`].
+    /// The directory client through which the rejection of a log is published. A client that detects rollbacks cannot
+    /// write to a rolled-back log.
     refusals: Directory,
     host: Arc<PageHost>,
-    /// `None`: the server has no zone.
+    /// The agent's zone state. `None` if the server has no zone.
     zoning: Option<Zoning>,
     /// Each server's last heartbeat, and when it was seen.
     seen: HashMap<String, ((Uuid, u64), Instant)>,
@@ -62,11 +64,11 @@ pub struct Agent {
     /// [`Snapshot::damage`] and the number of branches when the records of deleted branches were last removed.
     damage_checked: (Arc<BTreeMap<ShardKey, String>>, usize),
     backlog: Backlog,
-    /// See [`Agent::after_store_check`].
+    /// A check that must pass before the agent's first request to the object store.
     store_check: parking_lot::Mutex<Option<StoreCheck>>,
 }
 
-/// Another process has taken this server's name.
+/// Returns the error for a server whose name another process has taken.
 fn usurped(id: &str) -> DirectoryError {
     DirectoryError::Refused(format!("another process has registered as page server {id:?}; each needs a unique --id"))
 }
@@ -82,7 +84,7 @@ fn rounds() -> tokio::time::Interval {
     rounds
 }
 
-/// Tells that the server lives, until another process has its name.
+/// Sends heartbeats until another process takes the server's name.
 async fn beat(identity: Identity, directory: Directory) -> DirectoryError {
     let mut rounds = rounds();
     let mut version = None;
@@ -138,7 +140,8 @@ fn mismatch_of(outcome: Result<(), DirectoryError>) -> Option<DirectoryError> {
     }
 }
 
-/// Accepts each new run of the log, until one does not match the store. Commits wait for this, so it waits for no other work.
+/// Accepts each new run of the log's Raft terms, until a run does not match the object store. Commits wait for this
+/// task, so it waits for no other work.
 async fn witness(directory: Directory, host: Arc<PageHost>) -> DirectoryError {
     let mut rounds = rounds();
     let mut accepted = None;
@@ -158,7 +161,7 @@ async fn witness(directory: Directory, host: Arc<PageHost>) -> DirectoryError {
 }
 
 impl Agent {
-    /// Of a server that is about to begin.
+    /// Creates the agent of a server that is about to start.
     pub fn new(identity: Identity, directory: Directory, host: Arc<PageHost>) -> Agent {
         Agent {
             identity,
@@ -178,7 +181,8 @@ impl Agent {
         }
     }
 
-    /// Publishes the refusal of a log through another client. One that detects a rollback cannot write to that log.
+    /// Sets a separate client through which the rejection of a log is published. A client that detects rollbacks cannot
+    /// write to that log.
     #[must_use]
     pub fn publishing_refusals_to(self, refusals: Directory) -> Agent {
         Agent { refusals, ..self }
@@ -211,8 +215,8 @@ impl Agent {
         })
     }
 
-    /// Takes part until told to stop. An error means that this server must end: another one has its name, or the log is not
-    /// that of its object store. A database that is new gets `layout`.
+    /// Runs the agent until `stop` is set. After an error the server must exit: either another process has its name, or
+    /// the log does not match its object store. A new database gets `layout`.
     pub fn run(
         mut self,
         layout: ShardLayout,
@@ -257,7 +261,7 @@ impl Agent {
         Ok(())
     }
 
-    /// Looks and acts for as long as the log is that of `database`.
+    /// Runs the agent's rounds for as long as the log belongs to `database`.
     async fn work(&mut self, database: &str) -> DirectoryError {
         let mut rounds = rounds();
         loop {
@@ -272,8 +276,8 @@ impl Agent {
         }
     }
 
-    /// Takes the name, from an earlier process if need be, and sees to it that there is a branch to serve. Returns the
-    /// database's identity.
+    /// Registers the server's name, taking it from an earlier process if necessary, and ensures that there is a branch
+    /// to serve. Returns the database's identity.
     async fn enter(&self, layout: ShardLayout) -> Result<String, DirectoryError> {
         let server = self.identity.record(0);
         let main = BranchRecord::new(MAIN_BRANCH, MAIN_NAME, layout);
@@ -310,7 +314,7 @@ impl Agent {
         }
     }
 
-    /// Takes the name off the directory, so that others serve the shards at once.
+    /// Removes the server from the directory, so that other servers take over its shards immediately.
     async fn leave(&self) {
         let incarnation = self.identity.incarnation;
         let change = |found: Option<ServerRecord>| Ok(found.filter(|found| found.incarnation != incarnation));
@@ -391,7 +395,7 @@ impl Agent {
         self.publish_damage(&snapshot).await
     }
 
-    /// Records the damage and the scrubber's position of this server's shards, where the directory has others.
+    /// Publishes the damage and the scrubber position of this server's shards, where the directory's records differ.
     async fn publish_damage(&mut self, snapshot: &Snapshot) -> Result<(), DirectoryError> {
         for (branch, shard) in self.host.attached().into_keys() {
             let record = snapshot.branches.get(&branch).filter(|record| record.is_served());
@@ -431,8 +435,8 @@ impl Agent {
         Ok(())
     }
 
-    /// Splits the descendants of a split branch, in case the split was interrupted: a shard that has no manifest yet
-    /// cannot begin with layers that its ancestor has spread over more shards, and would never be served.
+    /// Splits the descendants of a split branch, in case the split was interrupted. A shard without a manifest cannot
+    /// inherit layers that its ancestor has spread over more shards, so it would never be served.
     async fn finish_splits(&mut self, snapshot: &Snapshot) -> Result<(), DirectoryError> {
         if Arc::ptr_eq(&self.split_checked, &snapshot.branches) {
             return Ok(());
@@ -508,7 +512,7 @@ impl Agent {
         Ok(())
     }
 
-    /// From now on a deletion is not taken back. False if it has been.
+    /// Makes the deletion of a branch irreversible. Returns false if the deletion has already been undone.
     async fn set_swept(&self, branch: BranchId) -> Result<bool, DirectoryError> {
         let sweep =
             |found: Option<BranchRecord>| Ok(found.map(|found| BranchRecord { swept: found.deleting, ..found }));
@@ -516,7 +520,8 @@ impl Agent {
         Ok(self.directory.load().await?.branches.get(&branch).is_some_and(|record| record.swept))
     }
 
-    /// Marks the children of a swept branch that their creators have not removed, and perhaps never will.
+    /// Marks the remaining children of an irreversibly deleted branch for deletion. Their creators have not removed
+    /// them, and may never do so.
     async fn doom(&self, branches: &[BranchId]) -> Result<(), DirectoryError> {
         for branch in branches {
             let mark = |found: Option<BranchRecord>| Ok(found.map(|found| BranchRecord { deleting: true, ..found }));
@@ -525,8 +530,9 @@ impl Agent {
         Ok(())
     }
 
-    /// Removes a branch whose parent was gone when it was created. It was never served, and its creator has withdrawn it or
-    /// never been told of it. It has no objects; if there are some after all, they are left to people, unless it is to be deleted.
+    /// Removes a branch whose parent was already gone when it was created. Such a branch was never served, and its
+    /// creation was either withdrawn or never confirmed. It should have no objects. If it has some, they are left to an
+    /// operator unless the branch is marked for deletion.
     async fn remove_orphan(&self, record: &BranchRecord) -> Result<(), DirectoryError> {
         let branch = record.branch;
         let removed = match record.deleting {
@@ -553,7 +559,8 @@ impl Agent {
         }
     }
 
-    /// Servers that have told something lately. No wall clock: what counts is when their number last changed here.
+    /// Returns the servers that have sent a heartbeat recently. This depends on when this process last saw their
+    /// counters change, not on wall clocks.
     fn alive(&mut self, snapshot: &Snapshot) -> BTreeSet<String> {
         let now = Instant::now();
         self.seen.retain(|id, _| snapshot.servers.contains_key(id));
@@ -642,8 +649,8 @@ impl Agent {
         Ok(())
     }
 
-    /// Claims or attaches a shard. A failure is repeated in the next round, which sees the shard as before. Only a log
-    /// that lacks commands of the shard's layers is an error.
+    /// Claims or attaches a shard. A failed attempt is retried in the next round. The only error returned is that the
+    /// log lacks commands from which the shard's layers were built.
     async fn take(&self, step: &Step, snapshot: &Snapshot) -> Option<Result<(ShardKey, Lsn), LogError>> {
         let (&Step::Claim(key) | &Step::Attach(key)) = step else { return None };
         let record = snapshot.branches.get(&key.0)?;

@@ -44,7 +44,8 @@ impl Agent {
         Agent { store_check: Some(check).into(), ..self }
     }
 
-    /// [`Agent::enter`], with service from local disk for as long as that waits for the store.
+    /// Registers the server with [`Agent::enter`], and serves shards from local disk while that call waits for the
+    /// object store.
     pub(super) async fn enter_through_outage(&self, layout: ShardLayout) -> Result<String, DirectoryError> {
         let check = self.store_check.lock().take();
         let entering = async {
@@ -77,7 +78,8 @@ struct LocalService {
     /// A second agent of the server, which runs no rounds. It follows the heartbeats of the others while the first one is held up.
     agent: Agent,
     local: Arc<LocalManifests>,
-    /// The copy of the key ring is tried once, because each failure runs the key command.
+    /// Whether the local copy of the key ring has been tried. It is tried only once, because each failure runs the key
+    /// command.
     has_tried_ring: bool,
 }
 
@@ -93,7 +95,7 @@ fn note_failure(error: &DirectoryError) {
 }
 
 impl LocalService {
-    /// `None` for a server without a disk cache.
+    /// Creates the service for an agent's server. Returns `None` if the server has no disk cache.
     fn of(agent: &Agent) -> Option<LocalService> {
         let local = agent.host.caches().manifests.clone()?;
         let agent = Agent::new(agent.identity.clone(), agent.directory.clone(), agent.host.clone());
@@ -238,7 +240,8 @@ impl LocalService {
         Ok(())
     }
 
-    /// `None` if the manifest is too old for the log. It is an error if the log is older than the manifest.
+    /// Checks that the log continues a local manifest. Returns `None` if the manifest is too old for the log, and an
+    /// error if the log is older than the manifest.
     async fn check_against_log(
         &self,
         snapshot: &Snapshot,

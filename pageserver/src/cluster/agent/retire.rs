@@ -25,18 +25,19 @@ use crate::cluster::directory::{DirectoryError, Snapshot};
 use crate::cluster::record::{BranchRecord, MAIN_NAME};
 use crate::damage::{STAGED_PREFIX, branch_objects};
 
-/// The progress of one server with each hidden branch.
+/// One server's progress in cleaning up each deleted branch that still has descendants.
 #[derive(Default)]
 pub(super) struct Retirements(HashMap<BranchId, Progress>);
 
 struct Progress {
-    /// When it was first seen, or last worked on.
+    /// The time at which the branch was first seen or last processed.
     since: Instant,
-    /// The heirs for which its layers have been collected. Nothing is requested until they change.
+    /// The descendant shards for which the branch's layers have been garbage collected. No request is made until they
+    /// change.
     collected: Option<DependentShards>,
 }
 
-/// All shards that may name a branch's layers.
+/// Returns all shards whose manifests may reference a branch's layers.
 fn heirs_of(snapshot: &Snapshot, branch: BranchId) -> DependentShards {
     let records = snapshot.heirs(branch).into_iter().map(|heir| &snapshot.branches[&heir]);
     let shards = records.filter(|record| !record.retired).flat_map(|record| {
@@ -46,7 +47,7 @@ fn heirs_of(snapshot: &Snapshot, branch: BranchId) -> DependentShards {
     shards.map(|heir| (heir, snapshot.inherited.get(&heir).copied())).collect()
 }
 
-/// Whether a descendant's shard has all that it inherits from the log of `ancestor` in layers.
+/// Returns whether the layers of a descendant's shard hold everything that it inherits from the log of `ancestor`.
 fn is_settled(snapshot: &Snapshot, ancestor: BranchId, manifest: &Manifest) -> bool {
     let history = snapshot.branch_history(manifest.branch);
     let until = history.and_then(|history| history.ancestors().iter().find(|(of, _)| *of == ancestor).copied());
@@ -54,7 +55,7 @@ fn is_settled(snapshot: &Snapshot, ancestor: BranchId, manifest: &Manifest) -> b
 }
 
 impl Agent {
-    /// Takes each hidden branch one step further, where that is due.
+    /// Performs the next cleanup step, where due, for each deleted branch that still has descendants.
     pub(super) async fn retire(&mut self, snapshot: &Snapshot) {
         let is_due = |record: &&BranchRecord| record.hidden && !record.deleting;
         self.retirements.0.retain(|branch, _| snapshot.branches.get(branch).filter(is_due).is_some());
@@ -81,7 +82,8 @@ impl Agent {
         }
     }
 
-    /// True if nothing is left to do for these heirs.
+    /// Performs the next cleanup step for one deleted branch. Returns true if nothing is left to do for these
+    /// descendants.
     async fn retire_one(
         &self,
         snapshot: &Snapshot,
@@ -162,7 +164,7 @@ impl Agent {
         written.map(drop).map_err(|error| DirectoryError::Refused(error.to_string()))
     }
 
-    /// Leaves a branch out of the ancestry of its children, and marks it to be swept.
+    /// Removes a branch from the ancestry of its children, and marks it for the deletion of its objects.
     async fn splice(&self, snapshot: &Snapshot, branch: BranchId, parent: BranchId) -> Result<(), DirectoryError> {
         let skip = |found: BranchRecord| match found.parent {
             Some((of, begin)) if of == branch => BranchRecord { parent: Some((parent, begin)), spliced: true, ..found },

@@ -26,7 +26,7 @@ const OVERDUE_AFTER: Duration = Duration::from_secs(10);
 pub(super) struct Backlog {
     /// The start of the first round since all shards were last served; `None` between the rounds of a healthy cluster.
     pub since: watch::Sender<Option<Instant>>,
-    /// The orphans, and when each was first seen.
+    /// The shards whose owners are dead, and when each was first seen in that state.
     orphans: BTreeMap<ShardKey, Instant>,
     /// The number of branches and the next branch when local copies of manifests were last removed.
     pruned: Option<(usize, BranchId)>,
@@ -83,8 +83,8 @@ impl Agent {
         }
     }
 
-    /// [`Agent::take`] for all steps at once. The claims are given up if a former owner returns. An attempt to attach can outlast an
-    /// outage, and would then take the shard from a server that has long been back.
+    /// Runs [`Agent::take`] for all steps concurrently. The claims are abandoned if a former owner returns. An attempt
+    /// to attach can outlast an outage, and would otherwise take the shard from a server that recovered long ago.
     pub(super) async fn take_all(
         &self,
         taken: &[Step],

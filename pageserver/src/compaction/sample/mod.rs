@@ -15,7 +15,8 @@ use super::{Job, JobError, JobKind, Tile};
 
 /// Pages chosen at random for each job, besides the last one with records.
 const SAMPLES: u64 = 4;
-/// A page whose records lie in more blocks than that, all layers together, is not compared: it would take long.
+/// The maximum number of blocks, over all layers, that the records of a sampled page may span. A page with more would
+/// take too long to compare, and is skipped.
 const MAX_BLOCKS: usize = 64;
 
 /// Compares pages of `made` with what the job's own layers give: the same records in the same order, or the image that the

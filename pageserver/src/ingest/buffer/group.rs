@@ -13,25 +13,27 @@
 
 use alluvium_storage::page::prefetch::prefetch;
 
-/// Neighbours, as a shard has them.
+/// The number of consecutive pages in a group. It matches the way in which shards hold adjacent pages.
 pub(super) const GROUP_PAGES: usize = 64;
 
 const WORD_BYTES: usize = 8;
 const LONG_BYTES: usize = 16;
 const LONG: u64 = 511;
-/// Where the word's parts begin.
+/// The bit offset of the length field in a record's header word. The next constants are the offsets of the other
+/// fields.
 const LENGTH: u32 = 6;
 const BACK: u32 = 15;
 const DISTANCE: u32 = 37;
-/// A piece of memory is as long as those before together, within these limits: none is moved when there are more.
+/// The minimum size of a memory chunk. Within the limits, each new chunk is as large as all earlier chunks together.
+/// Existing chunks are never moved.
 const LEAST_PIECE_BYTES: usize = 64;
 const MAX_PIECE_BYTES: usize = 32 << 10;
 
 #[derive(Debug, Default)]
 struct Piece {
-    /// Place of the first record: bytes before it in the group.
+    /// The byte offset of this chunk's first record within the group.
     begin: u32,
-    /// Its LSN, told by the distance from the buffer's start.
+    /// The LSN of this chunk's first record, relative to the buffer's start LSN.
     distance: u64,
     bytes: Vec<u8>,
 }
@@ -45,26 +47,26 @@ impl Piece {
     }
 }
 
-/// A record, and what is known of it.
+/// A record with its decoded header.
 #[derive(Clone, Copy, Debug)]
 struct Entry<'a> {
     page: usize,
-    /// To the page's record before; 0: there is none.
+    /// The distance in bytes back to the page's previous record, or 0 if there is none.
     back: u32,
     distance: u64,
     bytes: &'a [u8],
-    /// Place of what follows.
+    /// The offset at which the record ends.
     end: u32,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct PageState {
     records: u32,
-    /// Place of the last one.
+    /// The offset of the page's last record.
     last: u32,
 }
 
-/// Records of up to [`GROUP_PAGES`] pages. Their LSNs are told by the distance from the buffer's start.
+/// The records of up to [`GROUP_PAGES`] pages. Their LSNs are relative to the buffer's start LSN.
 #[derive(Debug, Default)]
 pub(super) struct PageGroup {
     pages: Pages,
@@ -82,12 +84,12 @@ impl Default for Pages {
 }
 
 impl PageGroup {
-    /// Bytes of its records, with their headers.
+    /// Returns the size of the group's records, including their headers.
     pub(super) fn bytes(&self) -> usize {
         self.open.end() as usize
     }
 
-    /// Adds a page's next record; answers by how much the memory held has grown.
+    /// Appends a record of a page. Returns the number of bytes by which the group's memory has grown.
     #[inline]
     pub(super) fn push(&mut self, page: usize, distance: u64, bytes: &[u8]) -> usize {
         let state = &mut self.pages.0[page];
@@ -132,8 +134,8 @@ impl PageGroup {
         self.full.get(number).unwrap_or(&self.open)
     }
 
-    /// The memory from a place on. `piece` is the number of the one where the last place was, or any: most are in the same one or the
-    /// next.
+    /// Returns the memory chunk that holds the offset `place`, and its bytes from there on. `piece` is a hint with the
+    /// index of the last chunk used, because most reads hit that chunk or the next.
     #[inline]
     fn memory(&self, place: u32, piece: &mut usize) -> (&Piece, &[u8]) {
         while place < self.piece(*piece).begin {
@@ -169,7 +171,7 @@ impl PageGroup {
         Entry { page: (word % GROUP_PAGES as u64) as usize, back, distance: first + since, bytes, end }
     }
 
-    /// Places of a page's records within a range of distances, oldest first.
+    /// Returns the offsets of a page's records within a range of relative LSNs, oldest first.
     pub(super) fn trace(&self, page: usize, above: Option<u64>, up_to: u64) -> Vec<u32> {
         let PageState { records, last: mut place } = self.pages.0[page];
         let mut places = Vec::new();
@@ -188,8 +190,8 @@ impl PageGroup {
         places
     }
 
-    /// Puts the places of all records into `places`, by page and then by age, instead of what it holds. Answers each page's number of
-    /// records.
+    /// Replaces the contents of `places` with the offsets of all records, sorted by page and then by age. Returns the
+    /// number of records of each page.
     pub(super) fn sort(&self, places: &mut Vec<u32>) -> [u32; GROUP_PAGES] {
         let counts = self.pages.0.map(|state| state.records);
         let mut next = [0; GROUP_PAGES];
@@ -211,8 +213,8 @@ impl PageGroup {
         counts
     }
 
-    /// Distance and bytes of a record, given the places of several, which are read in turn. In a large group they are far from each other,
-    /// and in no cache: they are asked for before their turn, so that they arrive together.
+    /// Returns the relative LSN and the bytes of record `number` of `places`, which are read in order. It prefetches
+    /// later records, because in a large group they are scattered and not in the CPU cache.
     #[inline]
     pub(super) fn record(&self, places: &[u32], number: usize, position: &mut Position) -> (u64, &[u8]) {
         const AHEAD: usize = 12;

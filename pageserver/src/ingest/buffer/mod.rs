@@ -19,7 +19,7 @@ pub use self::scan::BufferScan;
 use crate::commit_times::{Probe, probe_commits};
 use crate::ingest::decode::PageBatch;
 
-/// A buffer is frozen before it holds more, whatever it is allowed: a batch of the greatest length fits then, too.
+/// The size at which a buffer is frozen regardless of the settings. It leaves room for a batch of the maximum size.
 pub const MAX_BUFFER_BYTES: usize = 1 << 30;
 /// Overhead of a page group beyond its records.
 const GROUP_BYTES: usize = size_of::<PageGroup>() + 32;
@@ -29,7 +29,7 @@ pub type BufferedRecord = (Lsn, Bytes);
 
 #[derive(Debug, Default)]
 struct Contents {
-    /// By page number / [`GROUP_PAGES`].
+    /// The page groups, keyed by page number divided by [`GROUP_PAGES`].
     groups: HashMap<u64, Box<PageGroup>, BuildHasherDefault<NumberHasher>>,
     /// Memory held by groups and commits, roughly.
     bytes: usize,
@@ -73,18 +73,18 @@ pub struct RecordBuffer {
 }
 
 impl RecordBuffer {
-    /// Empty, for records above `start_lsn`.
+    /// Creates an empty buffer for records above `start_lsn`.
     pub fn new(start_lsn: Lsn) -> RecordBuffer {
         let contents = Contents { end_lsn: start_lsn, ..Contents::default() };
         RecordBuffer { start_lsn, contents: RwLock::new(contents) }
     }
 
-    /// Records lie above this.
+    /// Returns the exclusive lower bound of the records' LSNs.
     pub fn start_lsn(&self) -> Lsn {
         self.start_lsn
     }
 
-    /// Records lie at or below this.
+    /// Returns the inclusive upper bound of the records' LSNs.
     pub fn end_lsn(&self) -> Lsn {
         self.contents.read().end_lsn
     }
@@ -105,24 +105,25 @@ impl RecordBuffer {
         self.contents.read().freed_pages
     }
 
-    /// Takes the batches that `each` is called with, whole ones in the log's order. Answers what `fill` does.
+    /// Calls `fill` with a callback that inserts a batch, and returns the result of `fill`. Batches must be complete
+    /// and in log order.
     pub fn insert<T>(&self, fill: impl FnOnce(&mut dyn FnMut(PageBatch<'_>)) -> T) -> T {
         let mut contents = self.contents.write();
         fill(&mut |batch| contents.insert(self.start_lsn, batch))
     }
 
-    /// Nothing more lies at or below `end_lsn`.
+    /// Records that the buffer has all records up to `end_lsn`.
     pub fn advance(&self, end_lsn: Lsn) {
         let mut contents = self.contents.write();
         contents.end_lsn = contents.end_lsn.max(end_lsn);
     }
 
-    /// Its commits, in the order of the log.
+    /// Returns the buffer's commits in log order.
     pub fn commits(&self) -> Vec<Commit> {
         self.contents.read().commits.clone()
     }
 
-    /// Searches its commits above an LSN for a moment.
+    /// Searches the buffer's commits above an LSN for a moment.
     pub(crate) fn probe(&self, above: Lsn, moment: Moment) -> Vec<Probe> {
         let commits = &self.contents.read().commits;
         probe_commits(&commits[commits.partition_point(|commit| commit.lsn <= above)..], moment).collect()
@@ -150,7 +151,8 @@ impl RecordBuffer {
     }
 }
 
-/// Page numbers are counted up, not chosen by clients: one multiplication spreads them.
+/// A hasher for page numbers. They are allocated sequentially and not chosen by clients, so one multiplication is
+/// enough.
 #[derive(Clone, Copy, Debug, Default)]
 struct NumberHasher(u64);
 

@@ -6,19 +6,20 @@ use alluvium_storage::{Lsn, PageNo};
 use super::RecordBuffer;
 use super::group::{GROUP_PAGES, Position};
 
-/// Goes through a buffer that no longer changes. Memory: four bytes for each record of a group of pages, and a piece of a page's records.
+/// A scan of a frozen buffer. It needs four bytes for each record of one page group, plus a portion of one page's
+/// records.
 #[derive(Debug)]
 pub struct BufferScan<'a> {
     buffer: &'a RecordBuffer,
-    /// Those after the group at hand.
+    /// The page groups after the current group.
     groups: std::vec::IntoIter<u64>,
     group: u64,
-    /// Of its records, by page and then by age.
+    /// The offsets of the current group's records, sorted by page and then by age.
     places: Vec<u32>,
     counts: [u32; GROUP_PAGES],
     /// The next page of the group.
     page: usize,
-    /// Of the page at hand, as numbers of `places`: the next record, and where they end.
+    /// The index in `places` of the current page's next record. The following field is the end of that page's records.
     next: usize,
     end: usize,
     position: Position,
@@ -26,7 +27,7 @@ pub struct BufferScan<'a> {
 }
 
 impl<'a> BufferScan<'a> {
-    /// Before the first page.
+    /// Opens a scan, positioned before the first page.
     pub fn new(buffer: &'a RecordBuffer) -> BufferScan<'a> {
         let mut groups: Vec<u64> = buffer.contents.read().groups.keys().copied().collect();
         groups.sort_unstable();
@@ -86,7 +87,7 @@ impl<'a> BufferScan<'a> {
         self.entries.entries()
     }
 
-    /// Looks at the next record of the page, which there must be.
+    /// Calls `at` with the page's next record, which must exist.
     pub fn look<T>(&self, at: impl FnOnce(&[u8]) -> T) -> T {
         let contents = self.buffer.contents.read();
         at(contents.groups[&self.group].record(&self.places, self.next, &mut Position::default()).1)

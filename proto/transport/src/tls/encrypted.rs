@@ -10,16 +10,17 @@ use socket2::SockRef;
 use tokio::io::ReadBuf;
 use tokio::net::TcpStream;
 
-/// Most that a TLS record holds.
+/// The maximum payload of a TLS record.
 const RECORD_BYTES: usize = 16 << 10;
 
-/// See the module. The mutex is held while bytes are encrypted or decrypted, never while the network is waited for.
+/// A shared TLS connection, to which any task may write while one task reads. The mutex is held during encryption and
+/// decryption, but never while waiting for the network.
 pub struct Encrypted {
     pub(super) socket: TcpStream,
     pub(super) session: Mutex<Connection>,
 }
 
-/// The socket as rustls wants it: it never waits.
+/// A non-blocking adapter of the socket for rustls.
 struct NoWait<'s>(&'s TcpStream);
 
 impl Read for NoWait<'_> {
@@ -47,7 +48,7 @@ fn blocks(error: &Error) -> bool {
 }
 
 impl Encrypted {
-    /// Gives the socket what has been encrypted. [`ErrorKind::WouldBlock`] when some is left.
+    /// Writes the pending encrypted bytes to the socket. Fails with [`ErrorKind::WouldBlock`] if some remain.
     fn send(&self, session: &mut Connection) -> Result<()> {
         while session.wants_write() {
             if session.write_tls(&mut NoWait(&self.socket))? == 0 {
@@ -57,8 +58,8 @@ impl Encrypted {
         Ok(())
     }
 
-    /// Takes some of `bytes`, and sends them as far as the socket takes them: [`Encrypted::try_flush`] sends the rest. Takes nothing
-    /// while bytes from before wait.
+    /// Accepts some of `bytes`, and sends as much as the socket takes. [`Encrypted::try_flush`] sends the rest. Nothing
+    /// is accepted while earlier bytes are pending.
     pub(super) fn try_write(&self, bytes: &[u8]) -> Result<usize> {
         let mut session = self.session.lock();
         self.send(&mut session)?;
@@ -124,7 +125,7 @@ impl Encrypted {
         }
     }
 
-    /// Says goodbye, and sends nothing more.
+    /// Notifies the peer that the connection is closing, and sends nothing more.
     pub(super) fn poll_shutdown(&self, context: &mut Context<'_>) -> Poll<Result<()>> {
         self.session.lock().send_close_notify();
         ready!(self.poll_flush(context))?;

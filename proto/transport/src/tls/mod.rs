@@ -51,11 +51,11 @@ struct Configs {
     grpc: Arc<ClientConfig>,
     frames: Arc<ClientConfig>,
     server: Arc<ServerConfig>,
-    /// For HTTP/1.1, without client certificates.
+    /// The server settings of the admin port: HTTP/1.1, without client certificates.
     admin: Arc<ServerConfig>,
 }
 
-/// Without the key.
+/// Omits the private key.
 impl fmt::Debug for Tls {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str("Tls")
@@ -107,20 +107,22 @@ impl Configs {
 }
 
 impl Tls {
-    /// Of the authority's certificate, this process's own with those that vouch for it, and its key: all as PEM. Says what is wrong
-    /// with them.
+    /// Creates the TLS settings from the CA certificate, this process's certificate chain and its private key, all in
+    /// PEM format. An error describes what is wrong with them.
     pub fn new(authority: &[u8], certificate: &[u8], key: &[u8]) -> Result<Tls, UnusableCertificates> {
         Ok(Tls(Arc::new(RwLock::new(Configs::new(authority, certificate, key)?))))
     }
 
-    /// Replaces all three for connections from now on. After an error everything stays as it was.
+    /// Replaces the CA certificate, the process's certificate and its key for new connections. After an error nothing
+    /// has changed.
     pub fn replace(&self, authority: &[u8], certificate: &[u8], key: &[u8]) -> Result<(), UnusableCertificates> {
         let next = Configs::new(authority, certificate, key)?;
         *self.0.write() = next;
         Ok(())
     }
 
-    /// The calling side. `address` is `host:port`, and the other side's certificate must name that host.
+    /// Performs the client side of the TLS handshake. `address` is `host:port`, and the server's certificate must name
+    /// that host.
     pub async fn connect(&self, socket: TcpStream, address: &str, protocol: Protocol) -> IoResult<TierStream> {
         let configs = self.0.read().clone();
         let config = if protocol == Protocol::Grpc { configs.grpc } else { configs.frames };
@@ -142,7 +144,7 @@ impl Tls {
         config
     }
 
-    /// The called side.
+    /// Performs the server side of the TLS handshake.
     pub(crate) async fn accept(&self, socket: TcpStream) -> IoResult<(TierStream, Protocol)> {
         let config = self.0.read().server.clone();
         let (socket, session) = TlsAcceptor::from(config).accept(socket).await?.into_inner();

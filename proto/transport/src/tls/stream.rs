@@ -13,22 +13,22 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
 use super::encrypted::Encrypted;
 
-/// See the module.
+/// A connection between two processes of a cluster, with or without encryption.
 pub enum TierStream {
-    /// TCP as it is.
+    /// An unencrypted TCP connection.
     Plain(TcpStream),
-    /// Below TLS.
+    /// A TLS connection.
     Encrypted(Arc<Encrypted>),
 }
 
-/// One that no runtime knows, to be handed to another.
+/// A connection that is registered with no runtime, so that it can move to another runtime.
 pub struct Detached {
     socket: std::net::TcpStream,
     session: Option<Box<Connection>>,
 }
 
 impl Detached {
-    /// To be called within a tokio runtime.
+    /// Registers the connection with the current runtime. Must be called within a tokio runtime.
     pub fn attach(self) -> Result<TierStream> {
         let socket = TcpStream::from_std(self.socket)?;
         Ok(match self.session {
@@ -101,7 +101,7 @@ impl WriteHalf {
         }
     }
 
-    /// Waits until the socket takes something.
+    /// Waits until the socket is writable.
     pub async fn writable(&self) -> Result<()> {
         match self {
             WriteHalf::Plain(write) => write.writable().await,
@@ -128,7 +128,7 @@ impl AsyncRead for ReadHalf {
     }
 }
 
-/// The same for both that can be written to.
+/// Implements `AsyncWrite` for either of the two writable stream types.
 macro_rules! writes {
     ($stream:ident) => {
         impl AsyncWrite for $stream {

@@ -2,17 +2,18 @@
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose};
 
-/// All as PEM.
+/// Generated certificates and a private key for a cluster without its own certificate authority, all in PEM format.
 pub struct TrialCertificates {
     /// The authority's certificate, which clients need too.
     pub authority: String,
-    /// That of the processes.
+    /// The certificate of the cluster's processes.
     pub certificate: String,
-    /// Its private key.
+    /// The private key of `certificate`.
     pub key: String,
 }
 
-/// Makes one certificate for processes that are reached by these names or addresses, under an authority that forgets its key.
+/// Creates one certificate for the processes with these host names or addresses. It is signed by a new authority whose
+/// key is then discarded.
 pub fn make(hosts: Vec<String>) -> Result<TrialCertificates, rcgen::Error> {
     issue("Alluvium trial authority", &new_key()?, hosts)
 }
@@ -22,7 +23,8 @@ pub fn new_key() -> Result<String, rcgen::Error> {
     KeyPair::generate().map(|key| key.serialize_pem())
 }
 
-/// The same as [`make`] under the authority with this name and private key. Its earlier certificates verify the new one too.
+/// Creates one certificate for `hosts`, signed by the authority with the given name and private key. The authority's
+/// earlier certificates also verify the new certificate.
 pub fn issue(name: &str, authority_key: &str, hosts: Vec<String>) -> Result<TrialCertificates, rcgen::Error> {
     let mut authority = CertificateParams::default();
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);

@@ -33,23 +33,23 @@ use self::settings::AutoAnalyzeSettings;
 
 /// A process number that no client gets.
 const PROCESS: u32 = u32::MAX;
-/// A round begins no further table after this time.
+/// The time after which a round of automatic ANALYZE starts no further table.
 const ROUND_US: i64 = 2 * SECOND_US;
-/// Tables in one round, whose statistics wait in memory.
+/// The maximum number of tables in one round. Their statistics wait in memory until they are stored.
 const ROUND_TABLES: usize = 100;
 /// The time after which the sampling of a table is cancelled.
 const TABLE_TIMEOUT_US: i64 = 30 * SECOND_US;
 
-/// The work of one round.
+/// A summary of one round of automatic ANALYZE.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AnalyzeRound {
     /// Tables that have new statistics.
     pub stored: u64,
-    /// Tables whose statistics were found to hold still.
+    /// The number of tables whose statistics were found to be still accurate.
     pub unchanged: u64,
     /// Errors, which have been logged.
     pub failed: u64,
-    /// Its duration.
+    /// The duration of the round.
     pub spent_us: i64,
 }
 
@@ -65,21 +65,22 @@ pub struct AutoAnalyzer {
 
 #[derive(Default)]
 struct State {
-    /// By database and table.
+    /// The state of each table, by database and table.
     tables: HashMap<(Oid, Oid), TableState>,
-    /// By database and index.
+    /// The purge state of each GIN index, by database and index.
     purges: HashMap<(Oid, Oid), purge::PurgeState>,
     budget: ServerBudget,
     /// The roles whose tables are due or have been sampled recently.
     owners: HashMap<Oid, OwnerBudget>,
     /// The end of the log and the databases in use at the previous round.
     seen: (Lsn, Vec<Oid>),
-    /// Whether two rounds have seen the same, and the second has found no work. A commit is counted shortly after it is logged.
+    /// Whether `seen` was the same in two rounds, and the second found no work. One round is not enough, because a
+    /// commit is counted shortly after it is logged.
     is_idle: bool,
 }
 
 impl AutoAnalyzer {
-    /// One that has examined no table yet.
+    /// Creates an analyzer that has not examined any table yet.
     pub fn new(server: Arc<Server>) -> Self {
         let interrupt = Arc::new(Interrupt::of_process(PROCESS));
         Self { server, interrupt, state: Mutex::default(), sampling: Mutex::default() }
@@ -163,7 +164,7 @@ impl AutoAnalyzer {
         due.into_iter().take(ROUND_TABLES).map(|(_, database, table)| (database, table)).collect()
     }
 
-    /// A table's need. After a panic, the table is left out for a growing pause.
+    /// Determines whether a table needs ANALYZE. After a panic, the table is skipped for an increasing backoff period.
     fn examine(&self, survey: &Survey<'_>, table: &Table, state: &mut TableState, round: &mut AnalyzeRound) -> Need {
         if state.has_failed_survey && state.is_backing_off((self.server.clock)()) {
             return Need::Later;

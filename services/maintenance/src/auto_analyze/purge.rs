@@ -10,12 +10,13 @@ use super::schedule::SECOND_US;
 use super::settings::AutoAnalyzeSettings;
 use super::{AnalyzeRound, AutoAnalyzer, State};
 
-/// A round begins no further step after this time. It is half of the server's budget, so that ANALYZE does not starve.
+/// The time after which a round starts no further purge step. It is half of the server's budget, so that ANALYZE does
+/// not starve.
 const PURGE_US: i64 = SECOND_US / 20;
 
 /// The state that is kept of an index between rounds.
 pub(super) struct PurgeState {
-    /// Its tree and the count of writes to it, before the last complete purge.
+    /// The index's tree and the count of writes to it, as they were before the last complete purge.
     purged: Option<(TreeId, u64)>,
     /// The end of the last purge, or the time at which the index was first seen.
     rested_since_us: i64,

@@ -12,7 +12,7 @@ use alluvium_session::Server;
 use crate::service::MaintenanceService;
 
 pub(super) const SECOND_US: i64 = 1_000_000;
-/// The most that is charged at once, so that a step of the clock does not stop ANALYZE for days.
+/// The maximum time that is charged to a budget at once, so that a jump of the clock does not stop ANALYZE for days.
 const MAX_CHARGE_US: i64 = 60 * SECOND_US;
 /// The longest pause after failures.
 const MAX_BACKOFF_US: i64 = 3600 * SECOND_US;
@@ -41,7 +41,7 @@ impl<const BURST_US: i64, const DUTY_CYCLE: i64> Budget<BURST_US, DUTY_CYCLE> {
         BURST_US - self.spent_us
     }
 
-    /// Whether it is as good as a new one.
+    /// Returns whether the budget is as full as a new one.
     pub fn is_unused(&mut self, now_us: i64) -> bool {
         self.available_us(now_us) == BURST_US
     }
@@ -63,19 +63,20 @@ pub(super) enum Need {
 /// The state that is kept of a table between rounds.
 #[derive(Default)]
 pub(super) struct TableState {
-    /// The estimated changes since its last ANALYZE that no counter has: those before the start of this server, and those of
-    /// TRUNCATE, ATTACH and DETACH. `None` until they have been estimated.
+    /// The estimated number of row changes since the table's last ANALYZE that no counter includes. These are changes
+    /// before this server started, and changes by TRUNCATE, ATTACH and DETACH. `None` until they have been estimated.
     uncounted_rows: Option<f64>,
-    /// The end of its last ANALYZE, and the digest of its trees, at the previous round.
+    /// The end time of the table's last ANALYZE, as of the previous round. `trees` is the digest of the table's trees
+    /// at that round.
     analyzed_us: Option<i64>,
     trees: Option<u64>,
     /// The counted changes at the previous round.
     changed_rows: u64,
     /// The start of the last attempt.
     pub attempted_us: Option<i64>,
-    /// The pause after that attempt; 0 if it has succeeded.
+    /// The delay after the last attempt, or 0 if that attempt succeeded.
     backoff_us: i64,
-    /// Whether its last examination has failed, which counts as an attempt.
+    /// Whether the last examination of the table failed. Such a failure counts as an attempt.
     pub has_failed_survey: bool,
 }
 
@@ -107,7 +108,8 @@ pub(super) struct Survey<'a> {
 }
 
 impl Survey<'_> {
-    /// A table that cannot be read is due, so that ANALYZE reports the error and backs off.
+    /// Determines whether a table needs ANALYZE. A table that cannot be read is due, so that ANALYZE reports the error
+    /// and backs off.
     pub fn need_of(&self, table: &Table, state: &mut TableState) -> Need {
         let server = self.server;
         let catalog = self.catalog;

@@ -27,7 +27,7 @@ impl Default for AutoAnalyzeSettings {
 }
 
 impl AutoAnalyzeSettings {
-    /// The names and values by which a session shows them.
+    /// Returns the names and values of the settings, as a session shows them.
     pub(crate) fn as_settings(&self) -> [(String, String); 4] {
         [
             ("autovacuum", self.is_enabled.to_string()),
@@ -38,7 +38,7 @@ impl AutoAnalyzeSettings {
         .map(|(name, value)| (name.to_owned(), value))
     }
 
-    /// The same with the values of ALTER SYSTEM in place of the server's.
+    /// Returns these settings, overridden by the values of ALTER SYSTEM.
     pub(super) fn under(self, catalog: &Catalog) -> Self {
         let stored = |name: &str| {
             let (_, value) = catalog.system_settings().values.iter().find(|(known, _)| known == name)?;
@@ -54,7 +54,7 @@ impl AutoAnalyzeSettings {
         }
     }
 
-    /// Those in force on a server, by the newest catalog that it has read. No page is read.
+    /// Returns the settings in force on a server, according to the newest catalog that it has loaded. No page is read.
     pub(super) fn of(server: &Server) -> Self {
         let read = server.catalogs.databases_in_use().into_iter().filter_map(|oid| server.catalogs.last_read(oid));
         read.max_by_key(|catalog| catalog.version()).map_or(MaintenanceService::of(server).auto_analyze, |newest| {

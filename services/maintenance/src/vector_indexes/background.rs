@@ -24,7 +24,7 @@ use parking_lot::Mutex;
 use super::step_session::{IndexAddress, STEP_TIMEOUT_US, StepSession};
 use crate::service::MaintenanceService;
 
-/// A round begins no further step of an index after this time.
+/// The time slice of one index in a round. No further maintenance step of the index starts after it.
 const SLICE_US: i64 = 200_000;
 /// The most steps of an index in one round, whatever the clock says.
 const SLICE_STEPS: u64 = 1024;
@@ -33,20 +33,20 @@ const PAUSES_US: (i64, i64) = (1_000_000, 600_000_000);
 
 /// The time after which a step of the quick lane is cancelled.
 pub(super) const QUICK_TIMEOUT_US: i64 = 1_000_000;
-/// A round begins no further index of an owner whose indexes have taken this time.
+/// The time budget of one owner in a round. Once it is used up, no further index of that owner is started.
 const OWNER_US: i64 = 1_000_000;
 
-/// The indexes that a round serves.
+/// The class of vector indexes that a maintenance round serves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Lane {
-    /// Those whose steps are not known to be slow.
+    /// The indexes whose maintenance steps are not known to be slow.
     #[default]
     Quick,
-    /// The others.
+    /// The indexes whose maintenance steps are known to be slow.
     Slow,
 }
 
-/// The work of one round.
+/// A summary of one round of vector index maintenance.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StepRound {
     /// Steps that have placed pending rows.
@@ -62,13 +62,13 @@ pub struct StepRound {
 /// The state that is kept of an index between rounds.
 #[derive(Clone, Copy, Default)]
 struct IndexState {
-    /// Only the rounds of this lane change the state.
+    /// The lane of the index. Only the rounds of this lane change the state.
     lane: Lane,
-    /// The start of its last slice.
+    /// The start of the index's last time slice.
     served_us: i64,
-    /// Its tree and the count of writes to it, when a step last found nothing that it could do.
+    /// The index's tree and the count of writes to it, as they were when a step last found no work that it could do.
     settled: Option<(TreeId, u64)>,
-    /// The time of its last failure, and the pause after that. The pause is 0 after a success.
+    /// The time of the last failure. `pause_us` is the backoff after it, and is 0 after a success.
     failed_us: i64,
     pause_us: i64,
 }
@@ -78,7 +78,8 @@ impl IndexState {
         (now_us - self.failed_us).abs() < self.pause_us
     }
 
-    /// Rows that fail hold up no others: after those, a write ends the pause. After any other failure, nothing does.
+    /// Returns whether the index needs a maintenance step now. If only single rows have failed, a new write ends the
+    /// backoff, so that those rows do not delay others. After any other failure, the whole backoff must pass.
     fn is_due(&self, written: (TreeId, u64), now_us: i64) -> bool {
         match self.settled {
             Some(settled) => settled != written || self.pause_us > 0 && !self.is_pausing(now_us),
@@ -96,21 +97,22 @@ struct Due {
     state: IndexState,
 }
 
-/// Keeps the vector indexes of one server drained.
+/// The background maintenance of one server's vector indexes, which drains their pending entries.
 pub struct VectorStepper {
     server: Arc<Server>,
     interrupt: Arc<Interrupt>,
-    /// By database and index.
+    /// The state of each index, by database and index.
     indexes: Mutex<HashMap<(Oid, Oid), IndexState>>,
 }
 
 impl VectorStepper {
-    /// One that has examined no index yet.
+    /// Creates a stepper that has not examined any index yet.
     pub fn new(server: Arc<Server>) -> Self {
         Self { server, interrupt: Arc::default(), indexes: Mutex::default() }
     }
 
-    /// Runs the steps that are due in a lane, which must have no other round. It blocks, and needs the stack of a statement.
+    /// Runs the maintenance steps that are due in a lane. No other round may be running in that lane. The call blocks,
+    /// and needs as much stack as a statement.
     pub fn run_round(&self, lane: Lane) -> StepRound {
         let server = &self.server;
         let mut round = StepRound::default();
@@ -150,7 +152,8 @@ impl VectorStepper {
         self.supervise();
     }
 
-    /// The indexes to serve, those first that have waited longest. It forgets the indexes of the lane that are gone.
+    /// Returns the indexes to maintain, the longest waiting first. Also removes the state of the lane's indexes that no
+    /// longer exist.
     fn find_due(&self, lane: Lane) -> Vec<Due> {
         let server = &self.server;
         let mut all = Vec::new();
@@ -182,7 +185,7 @@ impl VectorStepper {
         all
     }
 
-    /// Runs a slice of an index's steps. An error is returned at most once in its pause.
+    /// Runs an index's maintenance steps for one time slice. An error is returned at most once in each backoff period.
     fn tend(&self, Due { database, index, written, state, .. }: &mut Due, round: &mut StepRound) -> Result<()> {
         let served_us = (self.server.clock)();
         let lane = state.lane;

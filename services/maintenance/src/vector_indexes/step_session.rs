@@ -17,24 +17,24 @@ use parking_lot::Mutex;
 
 use crate::service::MaintenanceService;
 
-/// The most sessions at a time. A further one is not opened.
+/// The maximum number of concurrent maintenance sessions. No further session is opened beyond it.
 pub(super) const MAX_SESSIONS: u32 = 256;
 /// The time after which a step is cancelled. Only a function in an index can take so long.
 pub(super) const STEP_TIMEOUT_US: i64 = 30_000_000;
 /// The time for which a step may make other transactions wait. Most steps end within it, so the locks are seldom listed.
 const GRACE_US: i64 = 100_000;
 
-/// An open session as its supervision sees it.
+/// The state by which an open maintenance session is supervised.
 struct Watched {
     interrupt: Arc<Interrupt>,
-    /// The interrupt of the writer or the background task that waits for it.
+    /// The interrupt of the writer or the background task that waits for the session.
     caller: Arc<Interrupt>,
-    /// `None` while it is being opened.
+    /// The session's activity, or `None` while the session is being opened.
     activity: Option<Arc<SessionActivity>>,
-    /// The start of its last step.
+    /// The start time of the session's last step.
     since_us: i64,
     timeout_us: i64,
-    /// Whether it has been ended for a transaction that waits.
+    /// Whether the session was interrupted because a transaction was waiting for it.
     has_yielded: bool,
 }
 
@@ -51,7 +51,7 @@ pub(super) struct IndexAddress {
 pub(crate) struct StepSessions(Mutex<BTreeMap<u32, Watched>>);
 
 impl StepSessions {
-    /// Their rows of `pg_stat_activity`.
+    /// Returns the `pg_stat_activity` rows of the open sessions.
     pub(crate) fn activities(&self) -> Vec<Arc<SessionActivity>> {
         self.0.lock().values().filter_map(|watched| watched.activity.clone()).collect()
     }
@@ -96,9 +96,9 @@ impl Drop for Registration {
     }
 }
 
-/// The steps of one index. It must not be used after an error or [`Step::Busy`].
+/// A session that runs the maintenance steps of one vector index. It must not be used after an error or `Step::Busy`.
 pub(super) struct StepSession {
-    /// Dropped first: its process number must not be given out while it has locks.
+    /// The session. It is dropped first, because its process number must not be reused while it holds locks.
     session: Session,
     registration: Registration,
     table: Oid,
@@ -106,7 +106,8 @@ pub(super) struct StepSession {
 }
 
 impl StepSession {
-    /// A session each of whose steps may take `timeout_us`. `None` if the index has been dropped, or too many sessions are open.
+    /// Opens a session in which each step may take `timeout_us`. Returns `None` if the index has been dropped, or too
+    /// many sessions are open.
     pub(super) fn open(
         server: &Arc<Server>,
         target: IndexAddress,
@@ -151,7 +152,7 @@ impl StepSession {
         }
     }
 
-    /// Whether more than so many entries are pending.
+    /// Returns whether the index has more than `entries` pending entries.
     pub(super) fn has_more_pending_than(&mut self, entries: usize) -> Result<bool> {
         let table = self.table;
         let index = self.index;

@@ -15,10 +15,11 @@ use alluvium_vector::{MAX_PENDING_ROWS, STEP_ROWS, Step};
 
 use super::step_session::{IndexAddress, STEP_TIMEOUT_US, StepSession};
 
-/// Rows that a writer places for each that it has added, at most. It makes up for the writers that found a step running.
+/// The maximum number of pending rows that a writer places in the index for each row that it has added. The surplus
+/// makes up for writers that found a step already running.
 const REPAYMENT: usize = 2;
 
-/// The number of steps that a transaction owes, by table and index.
+/// The number of vector index maintenance steps that a transaction must run, by table and index.
 #[derive(Default)]
 pub(crate) struct OwedSteps(BTreeMap<(Oid, Oid), usize>);
 

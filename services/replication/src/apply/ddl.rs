@@ -17,9 +17,10 @@ use super::parameters::remove_parameters;
 use super::{Applier, violation};
 use crate::subscriptions::progress::Copied;
 
-/// A body may name objects that only the source has. The query of a materialized view is planned like any other.
+/// The settings that are forced for replicated DDL. Function bodies are not checked, because they may name objects that
+/// only the source has. The query of a materialized view is planned like any other query.
 const SETTINGS: [(&str, &str); 2] = [("check_function_bodies", "off"), ("enable_seqscan", "on")];
-/// The part of a statement that its error shows.
+/// The maximum length of a statement that is quoted in an error.
 const SHOWN_BYTES: usize = 1000;
 
 impl Applier {
@@ -143,7 +144,8 @@ fn run(runner: &Runner, role: Oid, row: &DdlRow) -> Result<()> {
     as_at_source(runner, role, row, || runner.execute_ddl(&statement, text, None).map(drop))
 }
 
-/// 42501 unless a role could have rewritten a table. Every role of PostgreSQL can send statements, and these pass triggers and foreign keys.
+/// Fails with 42501 unless a role could have rewritten a table as its owner. Any role at a PostgreSQL source can send
+/// statements, and these bypass triggers and foreign keys.
 fn require_owner(runner: &Runner, role: Oid, name: &QualifiedName) -> Result<()> {
     let catalog = runner.context.catalog()?;
     let missing = || SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation \"{}\" does not exist", name.dotted()));
@@ -154,7 +156,7 @@ fn require_owner(runner: &Runner, role: Oid, name: &QualifiedName) -> Result<()>
     Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("must be owner of table {}", name.name)))
 }
 
-/// Runs `work` with the role, the settings and the time of a statement.
+/// Runs `work` with the role, the settings and the time that a statement had at the source.
 fn as_at_source(runner: &Runner, role: Oid, row: &DdlRow, work: impl FnOnce() -> Result<()>) -> Result<()> {
     let context = &runner.context;
     context.restricted(role, || {

@@ -43,18 +43,19 @@ struct SourceTransaction {
     is_skipped: bool,
 }
 
-/// See the module. After an error it must be dropped, which rolls its transaction back.
+/// Applies the messages of a subscription's stream. After an error it must be dropped, which rolls its transaction
+/// back.
 pub struct Applier {
     worker: WorkerSession,
     relations: Relations,
     window: Window,
-    /// The origin that the next commit stores.
+    /// The position in the source's log that the next commit stores.
     origin: OriginProgress,
     durable_lsn: Lsn,
     current: Option<SourceTransaction>,
-    /// The source transactions that have begun in the local one.
+    /// The number of source transactions that have begun in the local transaction.
     transactions: u64,
-    /// The rows that they did not find.
+    /// The number of rows that the source transactions in the local transaction did not find.
     missing_rows: u64,
 }
 
@@ -84,12 +85,12 @@ impl Applier {
         })
     }
 
-    /// The stored origin: the most that the source may be told.
+    /// Returns the stored position in the source's log. No higher position may be confirmed to the source.
     pub fn durable_lsn(&self) -> Lsn {
         self.durable_lsn
     }
 
-    /// The origin that [`Applier::commit`] would store.
+    /// Returns the position in the source's log that `Applier::commit` would store.
     pub fn pending_lsn(&self) -> Lsn {
         self.origin.lsn
     }
@@ -104,7 +105,7 @@ impl Applier {
         self.transactions
     }
 
-    /// The commit LSN of the last of those.
+    /// Returns the commit LSN of the last source transaction in the local transaction.
     pub fn newest_commit(&self) -> Option<Lsn> {
         (self.transactions > 0).then(|| self.current.map_or(self.origin.last_commit, |current| current.commit))
     }
@@ -182,7 +183,8 @@ impl Applier {
         Ok(())
     }
 
-    /// Takes the position of a keepalive or of the end of a commit: every commit below it has been sent.
+    /// Advances to the position of a keepalive or of the end of a commit. The source has sent every commit below that
+    /// position.
     pub fn advance(&mut self, lsn: Lsn, sent_us: i64) {
         if !self.is_in_transaction() {
             self.origin.lsn = self.origin.lsn.max(lsn);
@@ -191,7 +193,7 @@ impl Applier {
         self.worker.monitor.lock().statistics.received = Some(Receipt { lsn: self.origin.lsn, sent_us, received_us });
     }
 
-    /// Notes that all that has arrived is applied.
+    /// Records that all received changes have been applied.
     pub fn note_idle(&self) {
         self.worker.monitor.lock().pending_since_us = None;
     }

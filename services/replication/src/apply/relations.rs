@@ -19,11 +19,12 @@ use crate::subscriptions::RelationName;
 use crate::subscriptions::progress::Copied;
 use crate::subscriptions::routing::{Routing, refusal};
 
-/// The memory of all descriptions. Beyond it the connection fails, and the next one begins without any.
+/// The memory limit for the descriptions of all source tables. Beyond it, the connection fails, and the next connection
+/// begins without descriptions.
 pub(super) const MAX_DESCRIPTION_BYTES: usize = 32 << 20;
-/// The prepared statements of all tables. Beyond it they are prepared anew.
+/// The maximum number of prepared statements for all tables. Beyond it, they are discarded and prepared again.
 pub(super) const MAX_STATEMENTS: usize = 1024;
-/// The part of a value that a message shows.
+/// The maximum length of a value that is quoted in a message.
 const SHOWN_BYTES: usize = 64;
 
 struct SourceTable {
@@ -31,7 +32,8 @@ struct SourceTable {
     columns: Vec<String>,
     /// The fields of the replica identity.
     identity: Vec<usize>,
-    /// The local table of that name in the epoch of the writer, which may write to a routed table above it.
+    /// The local table with the source table's name, as of the writer's epoch. The writer may write through a
+    /// partitioned ancestor of this table instead.
     local: Oid,
     writer: Option<TableWriter>,
 }
@@ -88,23 +90,25 @@ impl SourceTable {
 struct Subscribed(BTreeMap<Oid, Option<Copied>>);
 
 impl Subscribed {
-    /// Whether a commit applies to a table: the table is subscribed, and its copy does not hold the commit.
+    /// Returns whether a commit must be applied to a table: the table is subscribed, and its initial copy does not
+    /// include the commit.
     fn applies(&self, table: Oid, commit: Lsn) -> bool {
         matches!(self.0.get(&table), Some(Some(copied)) if commit >= copied.snapshot)
     }
 }
 
-/// See the module.
+/// The tables that the source has described on one connection, with the writers of their local tables.
 #[derive(Default)]
 pub(super) struct Relations {
     subscribed: Subscribed,
     routing: Routing,
-    /// By the source's OID.
+    /// The described tables, by their OID at the source.
     described: HashMap<u32, SourceTable>,
     described_bytes: usize,
     /// The statements that have been prepared since all writers were last dropped.
     pub statements: usize,
-    /// See [`TableWriter::epoch`].
+    /// The number of the current epoch, within which table locks and plans stay valid. An epoch ends with the local
+    /// transaction, or at a change of the catalog.
     epoch: u64,
     /// The catalog of the epoch.
     catalog: Option<Arc<Catalog>>,
@@ -119,7 +123,8 @@ impl Relations {
         &self.routing
     }
 
-    /// The table that should become routed after [`Relations::write`] has failed with this error.
+    /// Returns the partitioned table that should be written through its root from now on, after `Relations::write` has
+    /// failed with this error.
     pub fn routing_needed_after(&self, error: &SqlError, relation: u32) -> Option<Oid> {
         let table = self.described.get(&relation)?.local;
         self.routing.needed_after(error, self.catalog.as_ref()?, table, |oid| self.subscribed.0.contains_key(&oid))
@@ -148,7 +153,7 @@ impl Relations {
         self.described.get(&relation).is_some_and(|table| table.name.is_ddl())
     }
 
-    /// Reads a row of that relation.
+    /// Decodes a row of `alluvium.ddl`.
     pub fn ddl_row(&self, relation: u32, row: &[Value<'_>]) -> Result<DdlRow> {
         let columns = &self.described.get(&relation).ok_or_else(|| undescribed(relation))?.columns;
         let texts = DdlRow::COLUMNS.map(|name| match row.get(columns.iter().position(|column| column == name)?)? {

@@ -35,7 +35,8 @@ const SETTINGS: [(&str, &str); 6] = [
     ("alluvium.columnar", "off"),
 ];
 
-/// The `work_mem` of all copy jobs of a subscription is at most this part of the server's memory. A load may hold a few times as much.
+/// The total `work_mem` of a subscription's copy jobs is at most the server's memory divided by this number. A load may
+/// use a few times as much.
 const COPY_MEMORY_SHARE: usize = 16;
 
 /// A session of a subscription's owner. Its calls block, and need the stack of a statement. After an error it must be dropped.
@@ -45,7 +46,7 @@ pub struct WorkerSession {
     pub(super) monitor: Arc<Mutex<Monitor>>,
     /// The progress when the session began.
     pub(super) progress: Progress,
-    /// The routed tables at that time.
+    /// The partitioned tables that are written through their root, as of the start of the session.
     pub(super) routing: Routing,
 }
 
@@ -84,12 +85,12 @@ impl WorkerSession {
         Ok(worker)
     }
 
-    /// The stored origin; `None` if the slot has not been seen yet.
+    /// Returns the stored position in the source's log, or `None` if the slot has not been seen yet.
     pub fn origin(&self) -> Option<OriginProgress> {
         self.progress.origin
     }
 
-    /// Stores the first origin.
+    /// Stores the initial position in the source's log.
     pub fn start_at(&mut self, origin: OriginProgress) -> Result<()> {
         self.with_progress(|rows| rows.put_origin(origin))?;
         self.progress.origin = Some(origin);
@@ -124,7 +125,8 @@ impl WorkerSession {
         Err(root.map_or(error, |root| self.begin_routing(root)))
     }
 
-    /// Makes a table routed from the next attempt on, and returns the transient error that ends this one.
+    /// Makes later attempts write a partitioned table through its root. Returns the transient error that ends the
+    /// current attempt.
     pub(super) fn begin_routing(&self, root: Oid) -> SqlError {
         self.monitor.lock().tables_to_route.insert(root);
         SqlError::new(SqlState::SERIALIZATION_FAILURE, "a row belongs to another partition than at the publisher")
@@ -200,7 +202,8 @@ impl WorkerSession {
         Ok(runner)
     }
 
-    /// Changes the definition in the transaction, which is then the last of this session.
+    /// Changes the subscription's definition in the current transaction, which is then the last transaction of this
+    /// session.
     pub(super) fn alter(&mut self, change: impl FnOnce(&mut Subscription)) -> Result<()> {
         let runner = self.lock_subscription()?;
         runner.with_ddl(|context| alluvium_ddl::update_subscription(self.subscription.oid, context, change)).map(drop)
@@ -217,7 +220,8 @@ impl WorkerSession {
         self.commit()
     }
 
-    /// Commits, and waits until that is durable: the next snapshot must hold the commit, and the source may then be told.
+    /// Commits, and waits until the commit is durable. The next snapshot must include the commit, and it may then be
+    /// confirmed to the source.
     fn commit(&mut self) -> Result<()> {
         let context = self.session.context().clone();
         self.session.end_statement_group()?;

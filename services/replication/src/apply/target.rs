@@ -37,30 +37,32 @@ pub(super) fn concurrent_rename(name: &RelationName) -> SqlError {
 /// A kind of statement. A *field* is the position of a column in the source's rows.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) enum Shape {
-    /// Takes all fields.
+    /// An INSERT, whose parameters are all fields.
     Insert,
-    /// Takes the row's locator, and then all fields but the unchanged ones.
+    /// An UPDATE, whose parameters are the row's locator and then all fields except the unchanged ones.
     Update { unchanged: Vec<usize> },
-    /// Takes the row's locator.
+    /// A DELETE, whose parameters are the row's locator.
     Delete,
-    /// Takes the key, of which some fields are NULL. Locks one of the rows that have it, and returns its locator.
+    /// A search by key, in which the fields in `nulls` are NULL. It locks one of the matching rows, and returns that
+    /// row's locator.
     Search { nulls: Vec<usize> },
 }
 
-/// See the module.
+/// The local table that corresponds to a published table, and the statements that write to it. Columns are matched by
+/// name.
 pub(super) struct Target {
     pub table: Arc<Table>,
     pub name: RelationName,
-    /// The column of each field.
+    /// The position of the local column for each field of a source row.
     pub positions: Vec<usize>,
     /// The fields by which a row is found.
     pub key: Vec<usize>,
-    /// Whether the key is unique here. It is then the locator of a row; otherwise `tableoid` and `ctid` are.
+    /// Whether the key is unique in the local table. If so, the key locates a row. Otherwise `tableoid` and `ctid` do.
     pub is_unique: bool,
 }
 
 impl Target {
-    /// `identity` has the fields of the source's replica identity.
+    /// Matches the source's columns to a local table. `identity` holds the fields of the source's replica identity.
     pub fn new(table: Arc<Table>, name: &RelationName, columns: &[String], identity: &[usize]) -> Result<Self> {
         let position = |column: &String| {
             table.column(column).filter(|at| table.columns[*at].generated.is_none()).ok_or_else(|| {
@@ -177,7 +179,8 @@ impl Target {
     }
 }
 
-/// A table as a statement names it. The children of a table are published by themselves; partitions need not be.
+/// Returns the reference to a table for use in a statement, excluding inheritance children. Such children are published
+/// separately, whereas partitions need not be.
 pub(super) fn without_children(table: &Table, name: &RelationName) -> String {
     if table.is_partitioned() { name.to_string() } else { format!("ONLY {name}") }
 }

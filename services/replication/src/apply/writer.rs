@@ -33,11 +33,12 @@ impl<'a> RowChange<'a> {
 
 struct KnownStatement {
     prepared: Prepared,
-    /// Its plan, and the epoch in which that was validated and its tables were locked.
+    /// The statement's plan, and the epoch in which the plan was validated and its tables were locked.
     locked: Option<(u64, Arc<CachedPlan>)>,
 }
 
-/// See the module.
+/// Applies the row changes of one table. It uses prepared statements, so the changes go through every step of an
+/// ordinary row write.
 pub(super) struct TableWriter {
     pub target: Target,
     /// The epoch in which the table was last locked. An epoch ends with the local transaction, or at a change of the catalog.
@@ -152,7 +153,8 @@ impl TableWriter {
     }
 }
 
-/// The error for an update that has moved a row into a filter. PostgreSQL sends it as an insertion without its unchanged long values.
+/// Returns the error for an update that has made a row match a row filter. PostgreSQL sends such an update as an
+/// insertion without the unchanged TOAST values.
 fn unsent_value(column: &str) -> SqlError {
     let message = format!("the publisher did not send column \"{column}\" of a row that has entered its row filter");
     SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)

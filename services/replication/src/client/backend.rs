@@ -9,7 +9,7 @@ const HEADER_BYTES: usize = 5;
 /// A message: its type and its body.
 pub(super) type Frame = (u8, Bytes);
 
-/// 08P01.
+/// Returns the error 08P01 for a protocol violation.
 pub(crate) fn violation(reason: impl std::fmt::Display) -> SqlError {
     SqlError::new(SqlState::PROTOCOL_VIOLATION, format!("invalid response from the remote server: {reason}"))
 }
@@ -102,12 +102,12 @@ impl Row {
         self.0.get(column).map(Option::as_deref).ok_or_else(|| violation("a row has too few columns"))
     }
 
-    /// A value. 08P01 for NULL.
+    /// Returns the value of a column. Fails with 08P01 for NULL.
     pub fn text(&self, column: usize) -> Result<&str> {
         self.optional(column)?.ok_or_else(|| violation(format_args!("column {} is null", column + 1)))
     }
 
-    /// A number or an LSN. 08P01 for anything else.
+    /// Parses the value of a column as a number or an LSN. Fails with 08P01 for anything else.
     pub fn parse<T: std::str::FromStr>(&self, column: usize) -> Result<T> {
         self.text(column)?.parse().map_err(|_| violation(format_args!("column {} has an invalid value", column + 1)))
     }

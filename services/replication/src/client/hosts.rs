@@ -10,7 +10,7 @@ use super::options::{Options, bad_value};
 use super::transport::failure;
 use super::{Client, ConnectionString, Network, Tcp};
 
-/// The hosts of one connection string.
+/// The maximum number of hosts in one connection string.
 pub(super) const MAX_HOSTS: usize = 32;
 
 const IS_STANDBY: &str = "pg_catalog.pg_is_in_recovery()";

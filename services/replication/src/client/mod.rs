@@ -31,12 +31,12 @@ pub use self::network::{Network, Tcp};
 pub use self::transport::Transport;
 use self::transport::{POLL_INTERVAL, WaitLimit, failure};
 
-/// The most bytes of one read.
+/// The maximum size of one read.
 const READ_BYTES: usize = 128 << 10;
-/// A look ahead in a stream stops reading at this many bytes, or after this time.
+/// The number of bytes at which the read-ahead in a stream stops. It also stops after `PEEK_TIME`.
 const PEEK_BYTES: usize = 1 << 20;
 const PEEK_TIME: Duration = Duration::from_millis(1);
-/// The notices that are kept of one command. Later ones are dropped.
+/// The maximum size of the notices that are kept for one command. Later notices are dropped.
 const MAX_NOTICE_BYTES: usize = 1 << 20;
 
 /// A connection to a server.
@@ -44,9 +44,9 @@ pub struct Client {
     stream: Box<dyn Transport>,
     limit: WaitLimit,
     timeout: Option<Duration>,
-    /// The wait that the stream has been set to.
+    /// The read timeout that is currently set on the stream.
     read_wait: Duration,
-    /// The bound of a message, and of a result.
+    /// The maximum size of a message, and of a result.
     max_bytes: usize,
     scratch: Box<[u8]>,
     input: BytesMut,
@@ -139,7 +139,8 @@ impl Client {
         self.begin_copy(command, b'W')
     }
 
-    /// The next frame of a replication stream; `None` if one read of up to `wait`, which must not be zero, completes none.
+    /// Returns the next frame of a replication stream, or `None` if a single read does not complete a frame. The read
+    /// waits for up to `wait`, which must not be zero.
     pub fn poll_stream(&mut self, wait: Duration) -> Result<Option<Bytes>> {
         self.limit.deadline = None;
         match self.poll(wait)? {
@@ -252,7 +253,7 @@ impl Client {
         Ok(Some(bytes))
     }
 
-    /// The next message in the buffer, apart from those that may come at any time.
+    /// Returns the next message in the buffer, other than asynchronous messages.
     fn buffered(&mut self) -> Result<Option<Frame>> {
         loop {
             match backend::split_frame(&mut self.input, self.max_bytes)? {

@@ -10,7 +10,7 @@ use super::connection_string::{ConnectionString, invalid};
 const SUPPORTED: &str = "host hostaddr port user password dbname options application_name fallback_application_name \
     connect_timeout keepalives keepalives_idle keepalives_interval sslmode sslrootcert sslcert sslkey channel_binding \
     target_session_attrs";
-/// libpq's other keywords.
+/// The libpq keywords that this client does not support.
 const UNSUPPORTED: &str = "passfile service client_encoding replication keepalives_count tcp_user_timeout require_auth \
     requiressl requirepeer sslnegotiation sslcompression sslpassword sslcertmode sslcrl sslcrldir sslsni \
     ssl_min_protocol_version ssl_max_protocol_version gssencmode gsslib gssdelegation krbsrvname load_balance_hosts";

@@ -27,7 +27,7 @@ const SASL_CONTINUE: u32 = 11;
 const SASL_FINAL: u32 = 12;
 
 impl Client {
-    /// [`Client::connect`] for a string with one host.
+    /// Connects and authenticates like [`Client::connect`], for a connection string with one host.
     pub(super) fn connect_to_host(
         string: &ConnectionString,
         parameters: &[(&str, &str)],

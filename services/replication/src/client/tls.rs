@@ -46,7 +46,7 @@ fn certificates(pem: &str, keyword: &str) -> Result<Vec<CertificateDer<'static>>
 
 #[derive(Debug)]
 struct Verifier {
-    /// `None` accepts any certificate.
+    /// The trusted certificates. With `None`, any certificate is accepted.
     trusted: Option<Vec<CertificateDer<'static>>>,
     checks_name: bool,
     algorithms: WebPkiSupportedAlgorithms,

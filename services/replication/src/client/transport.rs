@@ -45,7 +45,7 @@ impl Transport for StreamOwned<ClientConnection, TcpStream> {
     }
 }
 
-/// 08006.
+/// Returns the error 08006 for a connection failure.
 pub(super) fn failure(reason: impl std::fmt::Display) -> SqlError {
     SqlError::new(SqlState::CONNECTION_FAILURE, format!("connection to the remote server failed: {reason}"))
 }
@@ -81,7 +81,8 @@ impl WaitLimit {
     }
 }
 
-/// Opens a TCP connection. Neither that nor the lookup of a name can be interrupted, so they have a thread of their own.
+/// Opens a TCP connection. Neither connecting nor resolving a name can be interrupted, so both run on a separate
+/// thread.
 pub(super) fn open(options: &Options<'_>, limit: &WaitLimit) -> Result<TcpStream> {
     let target = (options.address.to_owned(), options.port);
     let (sender, receiver) = sync_channel(1);

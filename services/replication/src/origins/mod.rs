@@ -31,7 +31,8 @@ pub(crate) type ActiveOrigins = Mutex<BTreeMap<String, u32>>;
 /// The origin of a session. Dropping it frees the origin for other sessions.
 pub(crate) struct SessionOrigin {
     active: Arc<ActiveOrigins>,
-    /// Its position is the one for the next commits, or zero. As in PostgreSQL, it outlasts the transaction that has set it.
+    /// The origin, with the position that the next commits record, or zero. As in PostgreSQL, the position outlasts the
+    /// transaction that set it.
     origin: Origin,
 }
 

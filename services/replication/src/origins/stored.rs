@@ -14,7 +14,7 @@ use alluvium_types::functions::system::replication::OriginEntry;
 use bytes::Bytes;
 
 const PREFIX: &[u8] = b"origin";
-/// The origins of a branch. Their numbers are below the OID of any subscription.
+/// The maximum number of replication origins in a branch. Their numbers are below the OID of any subscription.
 const MAX_ORIGINS: u32 = 1024;
 
 /// The origins as one transaction reads and writes them.
@@ -38,7 +38,7 @@ impl StoredOrigins {
         self.transaction.get_latest(self.tree, &key)?.map(|value| decode(&key, &value)).transpose()
     }
 
-    /// [`StoredOrigins::find`] that answers 42704 if there is no such origin.
+    /// Returns the newest state of an origin. Fails with 42704 if there is no such origin.
     pub(super) fn require(&self, name: &str) -> Result<OriginEntry> {
         let missing =
             || SqlError::new(SqlState::UNDEFINED_OBJECT, format!("replication origin \"{name}\" does not exist"));

@@ -18,7 +18,7 @@ use super::slots::{SessionSlots, create_slot, drop_slot, require_replication_rol
 
 /// The outcome of a replication command.
 pub enum ReplicationReply {
-    /// A command tag, after one row unless there are no columns.
+    /// The command has finished. One row precedes the command tag, unless there are no columns.
     Complete { tag: &'static str, columns: Vec<OutputColumn>, row: Row },
     /// A stream of changes begins.
     Stream(Box<Sender>),
@@ -50,7 +50,7 @@ pub fn is_replication(session: &Session) -> bool {
     session.context().activity.now.lock().sender.is_some()
 }
 
-/// Runs a Query message of such a session; `None` if it is SQL.
+/// Runs a Query message of a replication connection. Returns `None` if the text is ordinary SQL.
 pub fn run_replication_command(session: &mut Session, text: &str) -> Result<Option<ReplicationReply>> {
     session.context().extension::<SessionSlots>().end_export();
     let Some(command) = Command::parse(text)? else { return Ok(None) };
@@ -106,7 +106,7 @@ fn timeline_history(session: &Session, timeline: u32) -> Result<ReplicationReply
     Ok(complete("TIMELINE_HISTORY", values))
 }
 
-/// Returns the consistent point, and the name of the snapshot if that is exported.
+/// Creates a slot. Returns its consistent point, and the name of the snapshot if one is exported.
 fn create_slot_with(
     session: &mut Session,
     name: &str,

@@ -21,7 +21,8 @@ pub(super) fn control_system(context: &SessionContext) -> Result<Row> {
     ])
 }
 
-/// There is no recovery, so the durable LSN stands for the checkpoint.
+/// Returns the row of `pg_control_checkpoint`. There is no crash recovery, so the durable LSN stands for the
+/// checkpoint.
 pub(super) fn control_checkpoint(context: &SessionContext) -> Result<Row> {
     let timeline = slots_of(&context.server)?.config().timeline.number;
     let durable = context.server.store.durable_lsn();

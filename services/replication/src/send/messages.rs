@@ -6,11 +6,12 @@ use alluvium_catalog::changes::{MessageSizes, encode_message};
 use alluvium_session::SessionContext;
 use alluvium_types::Datum;
 
-/// The part of the largest value (1/n) that a message may have. Any role can emit one, JSON may make it six times as long, and a
-/// consumer cannot pass a message that it fails to decode.
+/// A message may be as large as the maximum value size divided by this number. Any role can emit a message, and JSON
+/// may make it six times as long. A consumer cannot get past a message that it fails to decode.
 const VALUE_SHARE: usize = 8;
 
-/// Emits a message, and returns its position. A transactional one has none before its commit, so a lower one is returned.
+/// Emits a logical decoding message, and returns its LSN. A transactional message has no LSN before its commit, so a
+/// lower LSN is returned.
 pub(crate) fn emit_message(
     context: &SessionContext,
     is_transactional: bool,

@@ -14,16 +14,18 @@ use alluvium_types::functions::system::replication::{SenderProgress, SenderState
 
 use super::slots::{acquire_slot, open_decoder, release, require_publications};
 
-/// The changes that one call decodes at most, so that the consumer is answered while all of them are filtered out.
+/// The maximum number of changes that one call decodes, so that the consumer gets replies even if all changes are
+/// filtered out.
 const STEPS_PER_CALL: usize = 4096;
 
-/// See the module.
+/// The state of one logical replication stream. The connection drives it, and owns the socket and the timers.
 pub struct Sender {
     context: Arc<SessionContext>,
     slot: Arc<HeldSlot>,
     decoder: Decoder,
     progress: SenderProgress,
-    /// For each of the consumer's three positions, one that it has yet to report, and the time at which that was sent.
+    /// The samples that measure the lag of the consumer's three positions. Each holds an LSN that the consumer has not
+    /// reported yet, and the time at which that LSN was sent.
     probes: [Option<(u64, i64)>; 3],
 }
 
@@ -113,7 +115,7 @@ impl Sender {
         SenderFrame::Keepalive { end: Lsn(self.sent_lsn()), time_us: (self.context.server.clock)(), reply_requested }
     }
 
-    /// Takes the consumer's progress. It cannot confirm a commit that has not been sent.
+    /// Records the consumer's progress. The consumer cannot confirm a commit that has not been sent.
     pub fn receive(&mut self, status: StatusUpdate) {
         self.slot.confirm(status.flushed.min(Lsn(self.sent_lsn())));
         let progress = &mut self.progress;

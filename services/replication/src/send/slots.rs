@@ -19,7 +19,8 @@ use super::server::{known_databases, slots_of};
 
 /// The time between two attempts at a slot that is in use.
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
-/// The retries of a command that does not wait. A release takes a write to the log, and clients reconnect at once.
+/// The number of retries for a command that does not wait for a slot. Releasing a slot takes a write to the log, and
+/// clients reconnect immediately.
 const RETRIES: u64 = 50;
 
 /// The state that a session keeps between commands.
@@ -70,14 +71,15 @@ impl SessionExtension for SessionSlots {
     }
 }
 
-/// Frees a slot, unless it is a temporary one that its session still has. After a failure, maintenance does so.
+/// Releases a slot, unless it is a temporary slot that its session still holds. If the release fails, slot maintenance
+/// does it later.
 pub(super) fn release(slot: Arc<HeldSlot>) {
     if let Some(Err(error)) = Arc::into_inner(slot).map(HeldSlot::release) {
         tracing::warn!(%error, "cannot store the release of a replication slot");
     }
 }
 
-/// 42501 unless a role may replicate.
+/// Fails with 42501 unless a role may use replication.
 pub(super) fn require_replication_role(context: &SessionContext, role: Oid, action: &str) -> Result<()> {
     let catalog = context.server.catalogs.committed(context.database)?;
     if catalog.role(role).is_some_and(|role| role.superuser || role.replication) {
@@ -86,8 +88,8 @@ pub(super) fn require_replication_role(context: &SessionContext, role: Oid, acti
     Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("must be superuser or replication role to {action}")))
 }
 
-/// Creates a slot, and returns its consistent point. That is the snapshot of `reader`, if one is given, which must not have a
-/// snapshot yet.
+/// Creates a slot, and returns its consistent point. If `reader` is given, that point becomes its snapshot, so `reader`
+/// must not have a snapshot yet.
 pub(super) fn create_slot(
     context: &SessionContext,
     name: &str,

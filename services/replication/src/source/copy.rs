@@ -61,7 +61,8 @@ impl Source {
         Ok((columns, format!("COPY (SELECT {list} FROM {rows}{filter}) TO STDOUT")))
     }
 
-    /// The WHERE clause for the rows that any of a table's publications has; empty if one of them has all.
+    /// Returns the WHERE clause for the rows that any of a table's publications includes. It is empty if some
+    /// publication includes all rows.
     fn row_filter(&mut self, name: &RelationName, published: &str) -> Result<String> {
         let options = if self.version >= 15 { "attnames, rowfilter" } else { "NULL, NULL" };
         let rows = self.client.query(&format!("SELECT {options} FROM {published}"))?;
@@ -78,9 +79,9 @@ impl Source {
         Ok(filters.map_or_else(String::new, |filters| format!(" WHERE ({})", filters.join(") OR ("))))
     }
 
-    /// The same as [`Source::copy_statement`] for the columns that `column_query` finds, unless only a query can read them.
-    ///
-    /// PostgreSQL's planner calls functions of a table's indexes as the querying role, which would give their owner our rights.
+    /// Returns the columns that `column_query` finds, and a COPY that reads them without the planner. Returns `None` if
+    /// only a query can read them. PostgreSQL's planner calls functions of a table's indexes as the querying role,
+    /// which would give their owner that role's privileges.
     fn copy_without_plan(&mut self, relation: &str, column_query: &str) -> Result<Option<(Vec<String>, String)>> {
         let obstacles = format!(
             "{column_query} AND attgenerated <> '' UNION ALL SELECT relname FROM pg_class WHERE oid = {}::regclass AND relkind <> 'r'",

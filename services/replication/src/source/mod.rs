@@ -38,7 +38,7 @@ const PARAMETERS: [(&str, &str); 11] = [
     ("idle_session_timeout", "0"),
 ];
 
-/// See the module.
+/// A replication connection to the publisher of a subscription, which is PostgreSQL 14 or later, or Alluvium.
 pub struct Source {
     client: Client,
     publications: Vec<String>,
@@ -46,7 +46,7 @@ pub struct Source {
     version: u32,
     /// The system identifier.
     system: u64,
-    /// The end of its log when the connection began.
+    /// The end of the source's log when the connection began.
     log_end: Lsn,
 }
 
@@ -104,7 +104,7 @@ impl Source {
     }
 }
 
-/// A name that is quoted in any case, since the source may have other keywords.
+/// Returns a qualified name that is always quoted, since the source may have other keywords.
 fn qualified(relation: &RelationName) -> String {
     format!("{}.{}", escape_identifier(&relation.schema), escape_identifier(&relation.name))
 }
@@ -136,7 +136,7 @@ impl Publisher for Source {
     }
 
     fn positions(&mut self, sequences: &[RelationName]) -> Result<Vec<SequencePosition>> {
-        /// The sequences of one round trip, each of which takes a lock at the source.
+        /// The number of sequences that are read in one round trip. Each takes a lock at the source.
         const BATCH: usize = 500;
         let select = |name| format!("SELECT last_value, is_called FROM {}", qualified(name));
         let mut positions = Vec::new();

@@ -23,7 +23,7 @@ fn gap(detail: String) -> SqlError {
 }
 
 impl Source {
-    /// 55000 unless the source's log is the one that the origin lies in.
+    /// Fails with 55000 unless the position `origin` belongs to this source's log.
     pub(crate) fn check_system(&self, origin: OriginProgress) -> Result<()> {
         let system = self.system;
         let end = self.log_end;
@@ -36,7 +36,8 @@ impl Source {
         Ok(())
     }
 
-    /// Checks that a slot still has every commit from the origin on, and returns the origin. Without one, the slot's position is it.
+    /// Checks that a slot still has every commit from `origin` on, and returns that origin. If `origin` is `None`, the
+    /// slot's position becomes the origin.
     pub(crate) fn check_slot(&mut self, slot: &str, origin: Option<OriginProgress>) -> Result<OriginProgress> {
         origin.map_or(Ok(()), |origin| self.check_system(origin))?;
         let rows = self.client.query(&format!(

@@ -17,7 +17,7 @@ use crate::Source;
 use crate::apply::target::local_table;
 use crate::service::ReplicationService;
 
-/// The subscriptions of a branch. Each has a thread, and more during its initial copy.
+/// The maximum number of subscriptions in a branch. Each has one thread, and more threads during its initial copy.
 const MAX_SUBSCRIPTIONS: usize = 64;
 
 /// Whether a statement creates, alters or drops a subscription.
@@ -92,7 +92,8 @@ fn check_connection(runner: &Runner, subscription: &Subscription) -> Result<()> 
     host.map_or(Ok(()), |host| host.check_connection(&subscription.connection.0))
 }
 
-/// ENABLE takes a subscription over after a restore. Another branch of the same store would take the slot from a running one.
+/// Assigns a subscription to this branch, as ENABLE does after a restore. Fails in another branch of the same store,
+/// which would take the slot from a running subscription.
 fn adopt_subscription(runner: &Runner, subscription: &mut Subscription) -> Result<()> {
     let here = subscription_home(&runner.context.server)?;
     if let (Some(here), Some(home)) = (&here, &subscription.home)

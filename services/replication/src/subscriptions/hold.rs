@@ -18,7 +18,7 @@ use super::progress::progress_of;
 use super::status::Monitor;
 use crate::service::ReplicationService;
 
-/// The time between two looks at the progress.
+/// The time between two checks of the subscription's progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A request to apply only the commits below a position. It ends with its session.
@@ -71,7 +71,7 @@ pub(crate) fn hold_subscription(context: &SessionContext, name: &str, until: Opt
     Ok(Datum::PgLsn(reached.0))
 }
 
-/// `alluvium_release`: whether this session had a hold.
+/// Implements `alluvium_release`. Returns whether this session had a hold on the subscription.
 pub(crate) fn release_subscription(context: &SessionContext, name: &str) -> Result<Datum> {
     let monitor =
         ReplicationService::of(&context.server).monitors.of(subscription_for(context, "alluvium_release", 1, name)?);
@@ -106,7 +106,7 @@ fn wait_for_hold(context: &SessionContext, oid: Oid, name: &str, until: Option<L
     }
 }
 
-/// The origin, if it has reached `until`.
+/// Returns the subscription's position in the source's log, if it has reached `until`.
 fn held_position(context: &SessionContext, subscription: &Subscription, until: Option<Lsn>) -> Result<Option<Lsn>> {
     let catalog = context.catalog()?;
     let name = &subscription.name;

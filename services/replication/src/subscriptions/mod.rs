@@ -29,7 +29,7 @@ pub struct RelationName {
 }
 
 impl RelationName {
-    /// Whether it is `alluvium.ddl`, whose rows are executed and never copied or stored.
+    /// Returns whether the relation is `alluvium.ddl`, whose rows are executed and never copied or stored.
     pub(crate) fn is_ddl(&self) -> bool {
         self.name == DdlRow::TABLE && self.schema == DdlRow::SCHEMA
     }

@@ -21,7 +21,7 @@ use bytes::Bytes;
 
 use super::routing::Routing;
 
-/// The number in the key of the origin, which no table has.
+/// The value that replaces a table's OID in the key of the origin's row. No table has this OID.
 const ORIGIN: Oid = 0;
 
 /// The position of a subscription in the log of its source.
@@ -29,31 +29,31 @@ const ORIGIN: Oid = 0;
 pub struct OriginProgress {
     /// The source's system identifier.
     pub system: u64,
-    /// Every commit below it has been applied, and no other.
+    /// The applied position. Every commit below this LSN has been applied, and no other commit has.
     pub lsn: Lsn,
-    /// The last of these commits; zero before the first.
+    /// The LSN of the last applied commit, or zero before the first.
     pub last_commit: Lsn,
 }
 
 /// The initial copy of a table. All zero for a table that was not to be copied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Copied {
-    /// The copy holds exactly the commits below it.
+    /// The source LSN of the copy's snapshot. The copy includes exactly the commits below this LSN.
     pub snapshot: Lsn,
     pub rows: u64,
     pub bytes: u64,
 }
 
-/// All rows of one subscription.
+/// The complete stored progress of one subscription.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Progress {
-    /// `None` until the slot has been seen.
+    /// The position in the source's log, or `None` until the slot has been seen.
     pub origin: Option<OriginProgress>,
-    /// A dropped table stays until the next refresh.
+    /// The subscribed tables and their initial copies. A dropped table stays here until the next refresh.
     pub tables: BTreeMap<Oid, Option<Copied>>,
 }
 
-/// The rows of one subscription in a statement.
+/// Access to the progress rows of one subscription within a statement.
 pub(crate) struct ProgressRows<'a> {
     statement: &'a Statement,
     tree: TreeId,

@@ -15,12 +15,13 @@ use alluvium_catalog::{Catalog, Oid, Table};
 
 use super::RelationName;
 
-/// The OIDs of the routed tables of one subscription.
+/// The OIDs of a subscription's routed tables: the partitioned tables whose rows it writes through the root.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Routing(pub BTreeSet<Oid>);
 
 impl Routing {
-    /// The table to which the rows of a subscribed table are written, with its name: a routed table above it, or that table itself.
+    /// Returns the table to which the rows of a subscribed table are written, with its name. This is a routed ancestor,
+    /// or else the subscribed table itself.
     pub fn destination(
         &self,
         catalog: &Catalog,
@@ -36,7 +37,8 @@ impl Routing {
         Ok((root.oid, RelationName { schema, name: root.name.clone() }))
     }
 
-    /// The table that should become routed after a write to `table` has failed with this error.
+    /// Returns the partitioned table that should be written through its root from now on, after a write to `table` has
+    /// failed with this error.
     pub fn needed_after(
         &self,
         error: &SqlError,
@@ -55,7 +57,8 @@ impl Routing {
             .then_some(root.oid)
     }
 
-    /// The routed tables of which an action affects all partitions. 0A000 if it affects only some of one.
+    /// Returns the routed tables in which an action affects all partitions. Fails with 0A000 if it affects only some
+    /// partitions of a routed table.
     pub fn wholly_affected(
         &self,
         action: &str,
@@ -73,7 +76,8 @@ impl Routing {
         Ok(whole)
     }
 
-    /// 0A000 if a replicated statement has dropped, detached or emptied single partitions of a routed table.
+    /// Fails with 0A000 if a replicated statement has dropped, detached or truncated single partitions of a table that
+    /// is written through its root.
     pub fn check_ddl(&self, before: &Catalog, after: &Catalog) -> Result<()> {
         let has_lost_rows = |old: &Table| {
             self.root_of(after, old.oid).is_none()
@@ -87,7 +91,7 @@ impl Routing {
     }
 }
 
-/// 0A000 for something that a routed table cannot have.
+/// Returns the error 0A000 for a feature that is unsupported on a table that is written through its root.
 pub(crate) fn refusal(feature: &str, root: &Table) -> SqlError {
     SqlError::unsupported(format!("{feature} in routed table \"{}\"", root.name)).with_detail(
         "The partitions of the table have other rows here than at the publisher, so the subscription writes through its root.",
@@ -98,7 +102,8 @@ fn leaves<'c>(catalog: &'c Catalog, root: &Table) -> impl Iterator<Item = &'c Ar
     catalog.descendants(root.oid).into_iter().filter(|table| !table.is_partitioned())
 }
 
-/// Whether writes through a root reach only subscribed tables. They run as its owner, so they must run no code of another role.
+/// Returns whether writes through a partitioned root table reach only subscribed tables. The writes run as the root's
+/// owner, so they must also run no code of another role.
 fn may_route(catalog: &Catalog, root: &Table, is_subscribed: impl Fn(Oid) -> bool) -> bool {
     let is_covered =
         |table: &&Arc<Table>| table.owner == root.owner && (table.is_partitioned() || is_subscribed(table.oid));

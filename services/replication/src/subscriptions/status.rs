@@ -28,7 +28,7 @@ pub(crate) struct Monitor {
     pub pending_since_us: Option<i64>,
     /// The running copies by table, with their sessions.
     pub copies: BTreeMap<Oid, (u32, Weak<CopyProgress>)>,
-    /// The tables that the next session of a worker must store as [routed](super::routing).
+    /// The partitioned tables that the next worker session must record as written through their root.
     pub tables_to_route: BTreeSet<Oid>,
     pub(super) hold: Option<Hold>,
 }
@@ -49,7 +49,8 @@ impl Monitors {
         }
     }
 
-    /// Forgets the monitors of subscriptions that do not exist. One with a hold may be newer than the caller's catalog.
+    /// Removes the monitors of subscriptions that do not exist. A monitor with a hold is kept, because it may be newer
+    /// than the caller's catalog.
     pub(super) fn retain(&self, exists: impl Fn(Oid) -> bool) {
         self.0.lock().retain(|oid, monitor| {
             exists(*oid) || Arc::strong_count(monitor) > 1 || monitor.lock().held_at().is_some()

@@ -30,18 +30,18 @@ use crate::thread::Thread;
 pub struct Delegation(Supervisor);
 
 impl Delegation {
-    /// Work whose memory counts for the session of `statement`.
+    /// Creates a delegation whose memory is charged to the session of `statement`.
     pub fn of(statement: &Interrupt) -> Self {
         Self(Supervisor(statement.delegate(statement.account.clone())))
     }
 
-    /// Work with a memory account of its own, which is closed with it. Beyond the memory limit it fails alone, and what it leaves in
-    /// a shared cache counts for no session.
+    /// Creates a delegation with a separate memory account, which is closed with the delegation. If the work exceeds
+    /// the memory limit, only that work fails. Memory that it leaves in a shared cache is charged to no session.
     pub fn apart_from(statement: &Interrupt) -> Self {
         Self(Supervisor(statement.delegate(Arc::default())))
     }
 
-    /// Work for a statement that runs on another compute.
+    /// Creates a delegation for a statement that runs on another compute.
     pub fn remote() -> Self {
         Self(Supervisor::background())
     }

@@ -6,8 +6,8 @@
 #[cfg(target_os = "linux")]
 pub fn lower_priority() {
     const NICE: i32 = 10;
-    /// The longest slice that Linux gives. From version 6.12 on a thread that wakes up goes before one whose slice is longer, at once; older
-    /// versions do not look at it.
+    /// The longest scheduler time slice that Linux grants. Since Linux 6.12, a waking thread immediately preempts a
+    /// thread with a longer slice. Older versions ignore the value.
     const SLICE_NS: u64 = 100_000_000;
     let attributes = libc::sched_attr {
         size: size_of::<libc::sched_attr>() as u32,

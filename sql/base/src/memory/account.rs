@@ -11,7 +11,8 @@ use super::LARGE_BYTES;
 
 /// The unit of accounting is 2 to this power, in bytes.
 pub(super) const GRANULE_BITS: u32 = 16;
-/// As many slots as Linux allows a process to have sockets by default.
+/// The base-2 logarithm of the number of account slots. That number equals Linux's default limit on the sockets of a
+/// process.
 const SLOT_BITS: u32 = 20;
 const GENERATIONS: u32 = 1 << (u32::BITS - SLOT_BITS);
 
@@ -19,7 +20,8 @@ const GENERATIONS: u32 = 1 << (u32::BITS - SLOT_BITS);
 static SLOTS: [AtomicU64; 1 << SLOT_BITS] = [const { AtomicU64::new(0) }; 1 << SLOT_BITS];
 /// The number of slots that were ever used, and the keys of those that are free again.
 static FREE: Mutex<(u32, Vec<Key>)> = Mutex::new((0, Vec::new()));
-/// The granules of all open accounts. A charge is added here first and a credit last, so it is never below their sum.
+/// The total number of granules in all open accounts. A charge updates this total first and a credit updates it last,
+/// so it is never below the sum of the accounts.
 static TOTAL: AtomicUsize = AtomicUsize::new(0);
 
 pub(super) fn total_bytes() -> usize {
@@ -53,7 +55,7 @@ impl Key {
 /// The memory of one session. Only [`Account::open`] and the drop may allocate or lock: the allocator calls the rest.
 #[derive(Default)]
 pub(crate) struct Account {
-    /// Its [`Key`]; 0 until it is opened.
+    /// The account's [`Key`], or 0 until the account is opened.
     key: AtomicU32,
     /// The bytes that were held when the running statement began.
     baseline_bytes: AtomicUsize,
@@ -64,7 +66,7 @@ pub(crate) struct Account {
 }
 
 impl Account {
-    /// Gives it a slot, if it has none.
+    /// Assigns a slot to the account, if it has none.
     #[inline]
     pub fn open(&self) {
         if self.key.load(Relaxed) == 0 {

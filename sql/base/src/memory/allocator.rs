@@ -60,7 +60,8 @@ fn allocated(address: *mut u8, bytes: usize) -> *mut u8 {
 }
 
 impl<A: GlobalAlloc> Metered<A> {
-    /// Apart from `dealloc`, so that its common path saves no registers.
+    /// Frees a sampled allocation and removes its granules from their account. This is separate from `dealloc`, so that
+    /// the common path of `dealloc` need not save registers.
     #[cold]
     #[inline(never)]
     unsafe fn free_sample(&self, address: *mut u8, layout: Layout) {

@@ -10,7 +10,7 @@ const SPARE_BYTES: usize = 128 << 10;
 
 /// A `String` or a `Vec<u8>`.
 pub trait Buffer {
-    /// The bytes that it holds.
+    /// Returns the number of bytes in the buffer.
     fn used_bytes(&self) -> usize;
     /// The bytes that can be added without a new allocation.
     fn free_bytes(&self) -> usize;
@@ -65,7 +65,8 @@ fn grow_large(out: &mut dyn Buffer, bytes: usize) -> Result<Reserved> {
     Ok(reserved)
 }
 
-/// [`grow`] for the escaped form of `input`, in which a byte takes `width(byte)` bytes, at most 8.
+/// Calls [`grow`] to make room for the escaped form of `input`. Each input byte takes `width(byte)` bytes, which must
+/// be at most 8.
 #[inline]
 pub fn grow_escaped(out: &mut impl Buffer, input: &[u8], width: impl Fn(u8) -> usize) -> Result<Reserved> {
     if input.len() < LARGE_BYTES / 8 {
@@ -76,7 +77,7 @@ pub fn grow_escaped(out: &mut impl Buffer, input: &[u8], width: impl Fn(u8) -> u
     grow(out, bytes)
 }
 
-/// `input` in pieces that take a few milliseconds to convert. The interrupt is polled between them.
+/// Splits `input` into pieces that take a few milliseconds to convert. The interrupt is polled between them.
 #[inline]
 pub fn pieces(input: &[u8]) -> impl Iterator<Item = Result<&[u8]>> {
     input.chunks(LARGE_BYTES).enumerate().map(|(at, piece)| if at == 0 { Ok(piece) } else { poll().map(|()| piece) })

@@ -33,7 +33,8 @@ use crate::supervision;
 pub const LARGE_BYTES: usize = 1 << 20;
 /// The largest value in PostgreSQL (`MaxAllocSize`).
 const LARGEST_VALUE_BYTES: usize = 0x3FFF_FFFF;
-/// A step that does not poll takes up to about this many times the largest allocation before it: a larger result, and its copies.
+/// The approximate maximum memory of a step that does not poll, as a multiple of the largest earlier allocation. The
+/// factor allows for a larger result and its copies.
 const STEP_FACTOR: usize = 4;
 /// The lowest limit. Below it, the fixed costs of the process would leave nothing for statements.
 const LEAST_LIMIT_BYTES: usize = 256 << 20;
@@ -45,14 +46,15 @@ static RESERVED_BYTES: AtomicUsize = AtomicUsize::new(0);
 static REFUSALS: AtomicU64 = AtomicU64::new(0);
 static SHORTAGES: AtomicU64 = AtomicU64::new(0);
 
-/// Sets the memory of the process, and the function that reads its resident size. Without a call there is no limit.
+/// Sets the memory limit of the process, and the function that reads its resident size. There is no limit until this is
+/// called.
 pub fn set_limit(limit_bytes: u64, resident_bytes: fn() -> Option<u64>) {
     RESIDENT_BYTES.get_or_init(|| resident_bytes);
     LIMIT_BYTES
         .store(usize::try_from(limit_bytes).unwrap_or(usize::MAX).clamp(LEAST_LIMIT_BYTES, usize::MAX / 2), Relaxed);
 }
 
-/// The memory of the process, as [`set_limit`] has set it.
+/// Returns the memory limit of the process, as set by [`set_limit`].
 pub fn limit_bytes() -> usize {
     LIMIT_BYTES.load(Relaxed)
 }
@@ -72,20 +74,21 @@ pub fn refusals() -> u64 {
     REFUSALS.load(Relaxed)
 }
 
-/// The most memory of one value: a sixth of the limit, so that it and one copy fit what sessions may always hold; at most 1 GB.
+/// Returns the maximum size of one value: a sixth of the memory limit, but at most 1 GB. A value and one copy then fit
+/// in the memory that is guaranteed to sessions.
 #[inline]
 pub fn max_value_bytes() -> usize {
     (LIMIT_BYTES.load(Relaxed) / 6).min(LARGEST_VALUE_BYTES)
 }
 
-/// 54000 if a value of this size is beyond [`max_value_bytes`].
+/// Fails with 54000 if `bytes` exceeds [`max_value_bytes`].
 #[inline]
 pub fn check_value_bytes(bytes: usize) -> Result<()> {
     if bytes < LARGE_BYTES || bytes <= max_value_bytes() { Ok(()) } else { Err(value_too_large()) }
 }
 
-/// To be called after each column of a row for a client, which may repeat a large value many times. 54000 beyond 1 GB, and the
-/// error of an interrupt.
+/// Fails with 54000 if a row for the client exceeds 1 GB, and also fails if an interrupt is pending. Call this after
+/// each column, because a row may repeat a large value many times.
 #[inline]
 pub fn check_output_row(bytes: usize) -> Result<()> {
     match bytes {
@@ -122,13 +125,14 @@ impl Drop for Reserved {
     }
 }
 
-/// Asks for memory before it is allocated. 53200 if the statement of this thread may not have it.
+/// Reserves memory before it is allocated. Fails with 53200 if this thread's statement is refused the memory.
 #[inline]
 pub fn reserve(bytes: usize) -> Result<Reserved> {
     if bytes < LARGE_BYTES { Ok(Reserved(0)) } else { reserve_large(bytes.min(isize::MAX as usize >> 16)) }
 }
 
-/// [`reserve`] for a new value of this size, which is built in a buffer and then copied. 54000 beyond [`max_value_bytes`].
+/// Reserves memory with [`reserve`] for a new value that is built in a buffer and then copied. Fails with 54000 if
+/// `bytes` exceeds [`max_value_bytes`].
 #[inline]
 pub fn reserve_value(bytes: usize) -> Result<Reserved> {
     check_value_bytes(bytes)?;
@@ -152,7 +156,7 @@ fn reserve_large(bytes: usize) -> Result<Reserved> {
     }
 }
 
-/// Whether sessions hold more than the part of the limit that is theirs in any case.
+/// Returns whether sessions hold more than their guaranteed share of the memory limit.
 #[inline]
 fn is_beyond_guarantee() -> bool {
     account::total_bytes() + RESERVED_BYTES.load(Relaxed) > Limit(LIMIT_BYTES.load(Relaxed)).guaranteed_bytes()
@@ -177,8 +181,8 @@ pub(crate) fn is_refused(account: &Account, wanted_bytes: usize, untouched_bytes
     is_refused
 }
 
-/// The part of the memory that sessions keep between statements that holds the process beyond its limit. No statement that fails can
-/// free it.
+/// Returns how much of the memory that sessions retain between statements keeps the process above its limit. Failing a
+/// statement cannot free this memory.
 pub fn hoarded_bytes(retained_bytes: usize) -> usize {
     match retained_bytes.saturating_sub(Limit(limit_bytes()).guaranteed_bytes()) {
         excess_bytes @ 1.. if is_short() => excess_bytes.min(resident_bytes().saturating_sub(limit_bytes())),
@@ -205,7 +209,7 @@ fn resident_bytes() -> usize {
     RESIDENT_BYTES.get().and_then(|read| read()).map_or(0, |bytes| bytes as usize)
 }
 
-/// 53200.
+/// Returns the out-of-memory error, 53200.
 #[cold]
 pub fn out_of_memory() -> SqlError {
     SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory").with_detail(format!(
@@ -214,7 +218,7 @@ pub fn out_of_memory() -> SqlError {
     ))
 }
 
-/// The memory of the process, in bytes.
+/// The memory limit of the process, in bytes.
 #[derive(Clone, Copy)]
 struct Limit(usize);
 
@@ -230,12 +234,14 @@ struct Usage {
 }
 
 impl Limit {
-    /// The memory that sessions may hold together however full the caches are: the quarter for hash tables and sorts, and an eighth.
+    /// Returns the memory that all sessions together may hold, however full the caches are. This is a quarter of the
+    /// limit for hash tables and sorts, plus another eighth.
     fn guaranteed_bytes(self) -> usize {
         self.0 / 8 * 3
     }
 
-    /// The further the process is beyond the limit, the smaller the statements that fail. So the largest fail first.
+    /// Returns whether a statement with this usage is refused memory. The further the process exceeds its limit, the
+    /// smaller the statements that fail, so the largest statements fail first.
     fn refuses(self, usage: Usage) -> bool {
         let Self(limit) = self;
         match usage.process_bytes.saturating_sub(limit) {

@@ -7,14 +7,15 @@ use bytes::Bytes;
 pub trait CatalogVersions {
     /// The tree that holds the SQL catalog; exists from the first start.
     fn catalog_tree(&self) -> TreeId;
-    /// The LSN of the newest *applied* commit that wrote to the catalog tree (at start: any LSN not below
-    /// it), published before that commit's locks are released. Catalog and plan caches are keyed by it:
-    /// a statement that holds a table lock and finds its catalog's version here can rely on the table's definition.
+    /// Returns the LSN of the newest *applied* commit that wrote to the catalog tree. At startup it may be any LSN at
+    /// or above that commit. The value is published before the commit's locks are released, and catalog and plan caches
+    /// are keyed by it. A statement that holds a table lock, and whose catalog has this version, can rely on the
+    /// table's definition.
     fn catalog_version(&self) -> u64;
     /// As [`CatalogVersions::catalog_version`], but commits that wrote only statistics need not count.
     fn schema_version(&self) -> u64;
-    /// Rows of the catalog tree that commits after the LSN `after`, up to `until`, have written; `None` when that is not
-    /// known: then the whole tree must be read. `until` is durable.
+    /// Returns the catalog rows that commits after `after` and up to `until` have written. `until` must be durable.
+    /// Returns `None` if the changes are unknown, in which case the caller must read the whole catalog tree.
     fn catalog_changes(&self, after: Lsn, until: Lsn) -> Option<CatalogDelta>;
 }
 

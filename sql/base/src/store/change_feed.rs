@@ -54,28 +54,29 @@ pub struct NewChange<'a> {
 /// A transaction in the feed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FeedCommit {
-    /// The start of its batch in the log. Its changes have the positions that follow.
+    /// The start of the transaction's batch in the log. The transaction's changes take the following positions.
     pub start_lsn: Lsn,
-    /// The number of its changes, at least 1.
+    /// The number of changes in the transaction, at least 1.
     pub changes: u64,
     /// The unused positions between its last change and the commit: the length of its longest message.
     ///
     /// Many consumers confirm the position of a message plus its length. If that passed the commit, they would lose the rest of the
     /// transaction when they start again.
     pub gap_bytes: u32,
-    /// The OID of its database.
+    /// The OID of the transaction's database.
     pub database: u32,
-    /// The low half of its transaction number; 0 for a message outside a transaction.
+    /// The low 32 bits of the transaction number, or 0 for a message outside a transaction.
     pub xid: u32,
     /// The commit time in microseconds since 2000-01-01 UTC.
     pub time_us: i64,
     pub origin: Option<Origin>,
-    /// False for a message outside a transaction, which is its only change.
+    /// Whether this is a real transaction. If false, the only change is a message that was written outside a
+    /// transaction.
     pub is_transactional: bool,
 }
 
 impl FeedCommit {
-    /// The position of its Begin message, which is that of its first change.
+    /// Returns the position of the transaction's Begin message, which equals the position of its first change.
     pub fn begin_lsn(&self) -> Lsn {
         self.start_lsn.advance(1)
     }
@@ -85,7 +86,7 @@ impl FeedCommit {
         self.start_lsn.advance(self.changes + u64::from(self.gap_bytes) + 1)
     }
 
-    /// The first position after it.
+    /// Returns the first position after the commit.
     pub fn end_lsn(&self) -> Lsn {
         self.commit_lsn().advance(1)
     }
@@ -94,7 +95,8 @@ impl FeedCommit {
 /// A change that has been read.
 #[derive(Clone, Debug)]
 pub struct FeedChange {
-    /// Its position. That of a message outside a transaction is [`FeedCommit::end_lsn`], so confirming it passes the message.
+    /// The position of the change. A message outside a transaction has the position [`FeedCommit::end_lsn`], so
+    /// confirming that position moves past the message.
     pub lsn: Lsn,
     pub descriptions: Vec<DescriptionId>,
     pub bytes: Bytes,
@@ -104,14 +106,15 @@ pub struct FeedChange {
 ///
 /// A call may wait for pages. It fails with 55000 if the part that it needs has been trimmed. After any error, open another cursor.
 pub trait FeedCursor: Send {
-    /// The next commit; unread changes of the last one are skipped. `None` if there is none yet: a later call may find one.
+    /// Returns the next commit, skipping any unread changes of the previous commit. Returns `None` if no commit is
+    /// available yet. A later call may find one.
     fn next_commit(&mut self) -> Result<Option<FeedCommit>>;
-    /// The next change of that commit.
+    /// Returns the next change of the current commit.
     fn next_change(&mut self) -> Result<Option<FeedChange>>;
-    /// A description that a change of that commit names.
+    /// Returns a description that a change of the current commit refers to.
     fn description(&mut self, id: DescriptionId) -> Result<Bytes>;
-    /// A position below which all commits have been returned: the end of the last one, or after `None` a recent durable LSN. It is
-    /// never below the position at which the cursor began.
+    /// Returns a position below which all commits have been returned. This is the end of the last commit, or a recent
+    /// durable LSN once `next_commit` has returned `None`. It is never below the position at which the cursor began.
     fn position(&self) -> Lsn;
 }
 

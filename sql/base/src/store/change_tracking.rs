@@ -18,19 +18,21 @@ pub trait ChangeTracking {
     fn change_feed(&self) -> Arc<dyn ChangeFeed>;
 }
 
-/// Which keys commits have written, for those who keep rows in another form.
+/// Tracks the keys that commits have written, for components that keep a copy of the rows in another form.
 pub trait ChangedKeys: Send + Sync {
     /// Notes the keys that are written to a tree from now on. Snapshots that hold every commit applied by now can be kept up to date.
     fn watch(&self, tree: TreeId) -> Result<()>;
-    /// Notes nothing more about a tree, and forgets what was noted.
+    /// Stops tracking a tree and discards its recorded keys.
     fn unwatch(&self, tree: TreeId);
-    /// [`ChangedKeys::watch`] for a while: it lasts until [`ChangedKeys::unfollow`], whatever else watches or unwatches the tree.
+    /// Tracks a tree like [`ChangedKeys::watch`] until the matching [`ChangedKeys::unfollow`], regardless of other
+    /// calls that watch or unwatch the tree.
     fn follow(&self, tree: TreeId) -> Result<()>;
     /// Ends one [`ChangedKeys::follow`].
     fn unfollow(&self, tree: TreeId);
-    /// Calls `found` with each key that commits after `after` and up to `until` have written, some of them several times. False when
-    /// that is not known any more: the rows have to be read anew.
+    /// Calls `found` with each key that commits after `after` and up to `until` have written. A key may be reported
+    /// several times. Returns false if the keys are no longer known, in which case the caller must read the rows again.
     fn between(&self, tree: TreeId, after: Lsn, until: Lsn, found: &mut dyn FnMut(&[u8])) -> bool;
-    /// Forgets what commits up to `until` have written, but for what the snapshot of a running transaction may ask for.
+    /// Discards the keys that commits up to `until` have written, except for keys that the snapshot of a running
+    /// transaction may still need.
     fn forget(&self, tree: TreeId, until: Lsn);
 }

@@ -12,7 +12,7 @@ pub trait Cursor: Send {
     fn advance(&mut self) -> Result<bool>;
     /// The current key. Panics before the first [`Cursor::advance`] that gave true.
     fn key(&self) -> &[u8];
-    /// The current value, large ones assembled.
+    /// Returns the current value. A large value is reassembled from its parts.
     fn value(&self) -> &[u8];
     /// [`Statement::peek`](super::Statement::peek) at the rows after the current one. The cursor does not move.
     fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<()>;

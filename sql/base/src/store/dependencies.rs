@@ -16,11 +16,11 @@ use alluvium_storage::Lsn;
 /// Invariant: `required` ≤ `seen` ≤ `snapshot_floor`.
 #[derive(Debug, Default)]
 pub struct SessionDependencies {
-    /// Every later snapshot of the session includes this commit.
+    /// The LSN of a commit that every later snapshot of the session includes.
     snapshot_floor: AtomicU64,
-    /// An error or a notice may rest on this commit.
+    /// The LSN of a commit that the session has seen, and on which an error or a notice may depend.
     seen: AtomicU64,
-    /// No answer of any kind may leave before this commit is visible.
+    /// The LSN of a commit that must be visible before any response is sent to the client.
     required: AtomicU64,
 }
 
@@ -47,7 +47,8 @@ impl SessionDependencies {
         raise(&self.seen, lsn);
     }
 
-    /// Does what [`SessionDependencies::note_seen`] does, and makes every kind of answer wait for the commit.
+    /// Records the commit as [`SessionDependencies::note_seen`] does, and also makes every kind of response wait for
+    /// it.
     #[inline]
     pub fn require(&self, lsn: Lsn) {
         self.note_seen(lsn);

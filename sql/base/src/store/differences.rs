@@ -9,7 +9,8 @@ use bytes::Bytes;
 use super::{IsolationLevel, KeyRange, Leaf, OpenStatement, Store, TransactionOptions};
 use crate::error::Result;
 
-/// A statement that reads committed rows at an LSN, in a transaction of its own. Reads answer 72000 when history does not reach so far.
+/// Opens a statement that reads the committed rows at an LSN, in its own transaction. Reads fail with 72000 if the
+/// history at that LSN is no longer available.
 pub fn snapshot_reader(store: &dyn Store, at: Lsn) -> Result<OpenStatement> {
     let options = TransactionOptions { isolation: IsolationLevel::RepeatableRead, read_only: true };
     let reader = store.begin(options, Arc::default())?;
@@ -17,8 +18,8 @@ pub fn snapshot_reader(store: &dyn Store, at: Lsn) -> Result<OpenStatement> {
     reader.begin_query()
 }
 
-/// The ranges of keys whose rows may differ between two snapshots, by their leaves: a leaf that both have with the same keys and that has
-/// not changed since the earlier one, `since`, is the same.
+/// Returns the key ranges whose rows may differ between two snapshots, by comparing their leaves. A leaf is unchanged
+/// if it has the same keys in both snapshots and was not modified after `since`, the earlier snapshot.
 pub fn changed_ranges(before: &[Leaf], now: &[Leaf], since: Lsn) -> Vec<KeyRange> {
     fn upper(leaves: &[Leaf], at: usize) -> Option<&[u8]> {
         leaves.get(at + 1).map(|next| &*next.lower)

@@ -12,7 +12,7 @@ pub trait Durability {
     fn durable_lsn(&self) -> Lsn;
     /// The LSN of new snapshots: the durable one, or that of a later asynchronous commit.
     fn visible_lsn(&self) -> Lsn;
-    /// Resolves when `lsn` is durable; 08007 when its fate cannot be known any more.
+    /// Resolves when `lsn` is durable. Fails with 08007 if the outcome can no longer be determined.
     fn wait_durable(&self, lsn: Lsn) -> Pin<Box<dyn Future<Output = Result<()>> + Send>>;
     /// Waits on this thread until `lsn` is durable. A worker of a runtime first gives its other tasks away.
     fn block_until_durable(&self, lsn: Lsn) -> Result<()>;

@@ -8,8 +8,8 @@ use crate::error::Result;
 
 /// Reads and writes of single rows outside any transaction. Sequences and counters use them, because no rollback may undo their steps.
 pub trait ImmediateRows: Durability {
-    /// Writes one row at once and for good, outside any transaction (sequence reservations). Answers its
-    /// commit LSN; a later commit is durable only after it.
+    /// Writes and commits one row immediately, outside any transaction. This is used to reserve sequence values.
+    /// Returns the commit LSN. No later commit becomes durable before this write.
     fn put_immediate(&self, tree: TreeId, key: &[u8], value: Bytes) -> Result<Lsn>;
     /// The newest committed value, outside any snapshot. Waits until the commit that wrote it is visible.
     fn get_newest(&self, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>>;

@@ -35,7 +35,7 @@ impl KeyBatch {
         self.keys.len()
     }
 
-    /// Whether it has no key.
+    /// Returns whether the batch has no keys.
     pub fn is_empty(&self) -> bool {
         self.keys.is_empty()
     }

@@ -58,9 +58,9 @@ pub enum TableLockMode {
 pub struct AdvisoryKey {
     /// The database's OID.
     pub database: u32,
-    /// The number, or both, the first in the upper half.
+    /// The lock's number. If the key has two numbers, the first is in the upper 32 bits.
     pub key: u64,
-    /// Whether it was given as two numbers: `(0, 1)` is not `1`.
+    /// Whether the key was given as two numbers. The key `(0, 1)` differs from the key `1`.
     pub pair: bool,
 }
 
@@ -78,15 +78,15 @@ pub enum LockTarget {
 /// A lock that a session holds or waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LockStatus {
-    /// On what.
+    /// The object that the lock applies to.
     pub target: LockTarget,
     /// The session's process number.
     pub process: u32,
-    /// How strong, in table lock modes.
+    /// The strength of the lock, expressed as a table lock mode.
     pub mode: TableLockMode,
-    /// False: it waits.
+    /// True if the session holds the lock, and false if it is waiting for the lock.
     pub granted: bool,
-    /// Processes that it waits for.
+    /// The processes that the session is waiting for.
     pub blocked_by: Vec<u32>,
 }
 

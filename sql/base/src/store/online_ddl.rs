@@ -21,6 +21,7 @@ pub trait OnlineDdl {
 pub struct OmittedIndex {
     pub table: TreeId,
     pub index: TreeId,
-    /// The table lock that such a commit takes first, in ROW EXCLUSIVE mode. A stronger mode pauses these commits.
+    /// The table lock that a commit which writes to both trees takes first, in ROW EXCLUSIVE mode. Holding the lock in
+    /// a stronger mode pauses these commits.
     pub lock: u64,
 }

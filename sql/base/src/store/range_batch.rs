@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::{Cursor, Direction, KeyBatch, KeyRange, LeafHint, PeekVisitor, Statement};
 use crate::error::Result;
 
-/// The ranges whose ends a [`RangeByRange`] loads together.
+/// The number of ranges whose end keys a [`RangeByRange`] loads together.
 const RANGES_AHEAD: usize = 128;
 
 /// Ranges for [`Statement::scan_ranges`]. Both ends of each are included. They may come in any order, but share pages only if they ascend.
@@ -18,7 +18,8 @@ pub struct RangeBatch {
     bytes: Vec<u8>,
     /// For each range, the ends of its first and its last key in `bytes`. A single key is stored once.
     ends: Vec<[usize; 2]>,
-    /// Only the first row of each range is read. The pages of the others are brought into memory in the same round trips.
+    /// Whether only the first row of each range is read. The pages of the remaining rows are loaded into memory in the
+    /// same round trips.
     pub only_firsts: bool,
 }
 
@@ -42,7 +43,7 @@ impl RangeBatch {
         self.ends.len()
     }
 
-    /// Whether it has no range.
+    /// Returns whether the batch has no ranges.
     pub fn is_empty(&self) -> bool {
         self.ends.is_empty()
     }
@@ -55,7 +56,7 @@ impl RangeBatch {
         (&self.bytes[start..middle], (middle < end).then(|| &self.bytes[middle..end]))
     }
 
-    /// [`RangeBatch::get`] of each range.
+    /// Iterates over the ranges, in the form that [`RangeBatch::get`] returns.
     pub fn iter(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
         (0..self.len()).map(|at| self.get(at))
     }
@@ -69,14 +70,14 @@ impl<K: AsRef<[u8]>> FromIterator<K> for RangeBatch {
     }
 }
 
-/// The cursor of a batch for which the store has none of its own: one read for each range.
+/// The fallback cursor for a batch that the store cannot scan itself. It performs one read for each range.
 pub(super) struct RangeByRange {
     statement: Statement,
     tree: TreeId,
     ranges: Arc<RangeBatch>,
     /// The number of ranges that have been begun.
     begun: usize,
-    /// The scan of the last of those, unless it is a single key.
+    /// The scan of the current range. `None` if that range is a single key.
     scan: Option<Box<dyn Cursor>>,
     hint: LeafHint,
     value: Vec<u8>,

@@ -10,7 +10,7 @@ use crate::error::Result;
 pub trait ReplicationStatus {
     /// Whether this is a read replica: all transactions are read-only.
     fn is_standby(&self) -> bool;
-    /// How old the state is that a read replica shows, at most; zero on a primary.
+    /// Returns an upper bound on the age of the data that a read replica shows. Returns zero on a primary.
     fn lag(&self) -> Duration;
     /// The progress of a read replica; `None` on a primary.
     fn replay_status(&self) -> Option<ReplayStatus>;
@@ -24,11 +24,11 @@ pub trait ReplicationStatus {
 #[derive(Clone, Debug, PartialEq)]
 pub struct LogLimit {
     pub component: String,
-    /// Of what it is behind, for people.
+    /// A human-readable description of the work in which the component lags.
     pub reason: String,
-    /// How far.
+    /// The component's lag, in bytes.
     pub lag_bytes: u64,
-    /// How far it should be at most; writers are slowed from a quarter of it on.
+    /// The maximum intended lag, in bytes. Writers are throttled once the lag reaches a quarter of this limit.
     pub limit_bytes: u64,
     /// The component's recent throughput, if known.
     pub drain_bytes_per_second: Option<u64>,
@@ -41,7 +41,7 @@ pub struct LogLimit {
 /// A read replica, as `pg_stat_replication` shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaStatus {
-    /// The address at which it serves clients.
+    /// The address at which the replica serves clients.
     pub name: String,
     /// End of what it has applied.
     pub applied_lsn: Lsn,
@@ -49,7 +49,7 @@ pub struct ReplicaStatus {
     pub lag: Duration,
 }
 
-/// The progress of a read replica, as it knows it itself.
+/// A read replica's own view of its replay progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplayStatus {
     /// End of the applied log.

@@ -12,7 +12,7 @@ pub struct Reservation<'a> {
     pub value: &'a [u8],
     /// The keys under which later requests find the value. No other value has any of them.
     pub keys: &'a [Vec<u8>],
-    /// Ranges that have a key of every conflicting value.
+    /// Key ranges that contain at least one key of every conflicting value.
     pub rivals: &'a [KeyRange],
     /// Whether another value conflicts with this one. It must neither wait nor use the transaction.
     pub conflicts: &'a dyn Fn(&[u8]) -> Result<bool>,

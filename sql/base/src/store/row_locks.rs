@@ -40,7 +40,7 @@ pub enum RowLockMode {
 }
 
 impl RowLockMode {
-    /// The mode of the same strength that does not tell that the row is being written.
+    /// Returns the mode of the same strength that does not mark the row as being written.
     pub const fn strength(self) -> Self {
         match self {
             Self::Update => Self::NoKeyUpdate,
@@ -49,7 +49,7 @@ impl RowLockMode {
         }
     }
 
-    /// Whether the mode tells that the row is being written, so that claims wait for it.
+    /// Returns whether the mode marks the row as being written, so that claims of its key must wait.
     pub const fn is_write(self) -> bool {
         matches!(self, Self::Update | Self::Delete)
     }
@@ -71,8 +71,9 @@ pub trait RowLocks {
     /// Records for [`Statement::follow_row`](super::Statement::follow_row) that a row gets another key. The caller holds the locks of both.
     /// An empty `to` records a move to another tree, which cannot be followed.
     fn note_move(&self, tree: TreeId, from: &[u8], to: &[u8]);
-    /// The key at which the next statement finds the row that a cursor read at `key`, unless it was deleted; `None` if another row has
-    /// moved there. A row that other transactions could still move is locked in `mode`. 40001 or 54000 when it cannot be followed.
+    /// Returns the key at which the next statement finds the row that a cursor read at `key`, unless the row was
+    /// deleted. Returns `None` if another row has moved to that key. A row that other transactions could still move is
+    /// locked in `mode`. Fails with 40001 or 54000 if the row cannot be followed.
     fn find_cursor_row(&self, tree: TreeId, key: &[u8], mark: CursorMark, mode: RowLockMode) -> Result<Option<Bytes>>;
     /// Waits for the lock of a row that was reached through another key. False if `is_wanted` has ended the wait, as in
     /// [`UniqueKeys::wait_for_writer_while`](super::UniqueKeys::wait_for_writer_while).

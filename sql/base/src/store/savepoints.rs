@@ -4,12 +4,13 @@
 pub trait Savepoints {
     /// Marks a point to return to.
     fn savepoint(&self) -> SavepointId;
-    /// Drops all writes after the point, which stays, ends the statements begun since and gives back the locks taken since.
+    /// Rolls back to a savepoint, which remains valid. Discards the later writes, ends the later statements and
+    /// releases the later locks.
     fn rollback_to(&self, savepoint: SavepointId);
-    /// Forgets the point and those after it; their writes stay.
+    /// Releases a savepoint and all later savepoints. Their writes are kept.
     fn release(&self, savepoint: SavepointId);
 }
 
-/// A point to return to: a position in the sequence that also numbers the transaction's statements.
+/// The identifier of a savepoint. It is a position in the sequence that also numbers the transaction's statements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SavepointId(pub u64);

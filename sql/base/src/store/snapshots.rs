@@ -11,11 +11,12 @@ pub trait SnapshotControl {
     /// The snapshot of the newest open statement, which is final from now on and stays readable until the transaction ends.
     /// Waits until it is durable.
     fn retain_snapshot(&self) -> Result<Lsn>;
-    /// Makes a REPEATABLE READ transaction in which no statement has begun read at an older LSN. Whether history still
-    /// reaches it is told by the first read.
+    /// Makes a REPEATABLE READ transaction read at an older LSN. No statement may have begun yet. If the history at
+    /// that LSN is no longer available, the first read reports it.
     fn read_at(&self, lsn: Lsn) -> Result<()>;
-    /// Gives a read-only serializable transaction without a snapshot one at which it cannot fail; does nothing for any other. Waits
-    /// until there is one that holds all commits so far on a primary, or those up to `at_least` on a replica.
+    /// Takes a safe snapshot, at which a read-only serializable transaction cannot fail. Does nothing for other
+    /// transactions, or if there is a snapshot already. Waits for a safe snapshot that includes all commits so far on a
+    /// primary, or the commits up to `at_least` on a replica.
     fn take_safe_snapshot(&self, at_least: Lsn) -> Result<()>;
     /// [`SnapshotControl::read_at`] for a transaction whose trees are those of that LSN. It is read-only.
     fn read_history(&self, lsn: Lsn) -> Result<()>;

@@ -49,11 +49,12 @@ pub enum IsolationLevel {
     /// A new snapshot for every statement.
     #[default]
     ReadCommitted,
-    /// The same under another name, as in Postgres.
+    /// Behaves like READ COMMITTED, as in PostgreSQL.
     ReadUncommitted,
-    /// One snapshot for the transaction; 40001 on a row changed since.
+    /// The transaction uses one snapshot. A conflict with a row that has changed since that snapshot raises 40001.
     RepeatableRead,
-    /// REPEATABLE READ, and 40001 where the dependencies among serializable transactions could form a cycle.
+    /// Behaves like REPEATABLE READ, and also raises 40001 where the dependencies among serializable transactions could
+    /// form a cycle.
     Serializable,
 }
 
@@ -69,6 +70,6 @@ impl IsolationLevel {
 pub struct TransactionOptions {
     /// Isolation level.
     pub isolation: IsolationLevel,
-    /// Writes answer 25006, except those to temporary trees.
+    /// Whether the transaction is read-only. Writes then fail with 25006, except for writes to temporary trees.
     pub read_only: bool,
 }

@@ -56,7 +56,8 @@ pub trait BulkLoader: Send {
     /// Adds one row. Keys must ascend strictly; a key not above the last answers [`BulkPush::OutOfOrder`]
     /// and is not added.
     fn push(&mut self, key: &[u8], value: &[u8]) -> Result<BulkPush>;
-    /// Attaches what was pushed; visible to statements that begin afterwards and, at commit, to all.
+    /// Attaches the pushed rows to the tree. They are visible to statements that begin afterwards, and to other
+    /// transactions after the commit.
     fn finish(self: Box<Self>) -> Result<()>;
 }
 

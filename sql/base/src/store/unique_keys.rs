@@ -14,10 +14,12 @@ pub trait UniqueKeys {
     /// Whether the snapshot of a REPEATABLE READ transaction has a key. `None` where only the newest state counts: under READ
     /// COMMITTED, for a key that the transaction has written, and in a tree that is newer than the snapshot.
     fn snapshot_has(&self, tree: TreeId, key: &[u8]) -> Result<Option<bool>>;
-    /// 40001 if the snapshot of a REPEATABLE READ transaction still shows one of these unique keys, which are claimed and free. A write
-    /// would hide the snapshot's row or entry, while the table's other trees went on showing theirs.
+    /// Fails with 40001 if the snapshot of a REPEATABLE READ transaction still shows one of these unique keys, which
+    /// are claimed and free. Writing such a key would hide the snapshot's row or index entry, while the table's other
+    /// trees would still show the old row.
     fn check_key_reuse(&self, tree: TreeId, keys: &[&[u8]]) -> Result<()>;
-    /// Locks a key against every other use, whether or not something stands at it: it is both a claim and [`RowLockMode::Delete`].
+    /// Locks a key against every other use, whether or not the key exists. The lock acts both as a claim of the key and
+    /// as [`RowLockMode::Delete`].
     fn lock_key(&self, tree: TreeId, key: &[u8]) -> Result<()>;
     /// Claims a unique key, unless something stands at it. The newest state decides ([`UniqueKeys::get_latest`]), so a commit of the
     /// same key after the snapshot is a duplicate under REPEATABLE READ, too.
@@ -25,7 +27,8 @@ pub trait UniqueKeys {
     /// Locks the row at a key in `mode` and returns its newest value, or claims the key if there is no row. Both are one request, so
     /// the upserts of one row are served in the order in which they came.
     fn lock_or_claim(&self, tree: TreeId, key: &[u8], mode: RowLockMode) -> Result<Option<Bytes>>;
-    /// Waits as a claim of the key would, and takes nothing. False only with [`WaitPolicy::Skip`], if the key has another writer.
+    /// Waits as a claim of the key would, but takes no lock. Returns false only with [`WaitPolicy::Skip`], if another
+    /// transaction is writing the key.
     fn wait_for_writer(&self, tree: TreeId, key: &[u8], wait: WaitPolicy) -> Result<bool>;
     /// [`UniqueKeys::wait_for_writer`] for a row that was reached through another key. Whenever a writer has gone that may have put
     /// another row at `key`, `is_wanted` is asked. If it answers false, the wait ends and the result is false.
@@ -43,9 +46,9 @@ pub trait UniqueKeys {
 /// The outcome of [`UniqueKeys::claim_key`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyClaim {
-    /// Nothing stands at the key. The transaction holds the claim until it ends.
+    /// The key does not exist. The transaction holds the claim until it ends.
     Free,
-    /// This value stands at the key. The transaction holds no more than it did before.
+    /// The key exists and has this value. The transaction has acquired no new lock.
     Taken(Bytes),
     /// Another transaction is writing the key, and the request was not to wait.
     Busy,

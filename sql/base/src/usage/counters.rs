@@ -6,7 +6,7 @@ use std::ops::{AddAssign, Index, IndexMut};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct AccessPath {
     pub table: u32,
-    /// 0: the table itself is scanned or written.
+    /// The OID of the index, or 0 if the table itself is scanned or written.
     pub index: u32,
 }
 
@@ -23,9 +23,9 @@ impl AccessPath {
 pub enum Counter {
     /// Sequential scans of a table, or searches of an index.
     Scans,
-    /// The rows or entries that those have read, before any filter.
+    /// The rows or index entries that scans have read, before any filter.
     Returned,
-    /// Rows that were read by the keys from an index. Those of a bitmap scan count for the table.
+    /// The table rows that were fetched by keys from an index. The rows of a bitmap scan are counted for the table.
     Fetched,
     Inserted,
     Updated,
@@ -45,7 +45,7 @@ pub enum Counter {
 pub struct Counters([u64; Counter::IndexReads as usize + 1]);
 
 impl Counters {
-    /// Some counters; the others are 0.
+    /// Creates counters with the given values. All other counters are 0.
     pub fn of<const N: usize>(counts: [(Counter, u64); N]) -> Self {
         let mut counters = Self::default();
         counts.into_iter().for_each(|(counter, count)| counters[counter] = count);
@@ -99,16 +99,16 @@ impl AddAssign for Counters {
     }
 }
 
-/// Uses of pages.
+/// Counts of page accesses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Pages {
-    /// Of pages in memory.
+    /// The number of accesses to pages that were in memory.
     pub hits: u64,
-    /// Of pages from the disk cache, a cache node or a page server.
+    /// The number of pages read from the disk cache, a cache node or a page server.
     pub reads: u64,
 }
 
-/// The counts of some sessions that belong to no relation.
+/// The statistics of one or more sessions that are not attributed to a relation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SessionCounts {
     pub pages: Pages,
@@ -130,12 +130,12 @@ impl AddAssign for SessionCounts {
 /// A row of `pg_stat_database`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DatabaseUsage {
-    /// The sums over its tables and indexes, including dropped ones.
+    /// The totals over the database's tables and indexes, including dropped ones.
     pub relations: Counters,
     pub counts: SessionCounts,
-    /// Transactions of clients.
+    /// The number of client transactions that have committed.
     pub committed: u64,
-    /// Transactions of clients.
+    /// The number of client transactions that have rolled back.
     pub rolled_back: u64,
     /// Sessions that clients have begun.
     pub sessions: u64,
@@ -151,6 +151,6 @@ pub struct IoUsage {
     pub clients: SessionCounts,
     /// The server's own sessions, such as those of automatic ANALYZE and of subscriptions.
     pub background: SessionCounts,
-    /// As [`DatabaseUsage::reset_us`].
+    /// The time of the last reset, in microseconds since 2000-01-01 UTC. `None` if there has been no reset.
     pub reset_us: Option<i64>,
 }

@@ -11,7 +11,7 @@ pub struct CpuMeter {
 }
 
 impl CpuMeter {
-    /// `thread_cpu_us` returns the CPU time of the calling thread, in microseconds.
+    /// Creates a meter. `thread_cpu_us` must return the CPU time of the calling thread, in microseconds.
     pub fn new(thread_cpu_us: fn() -> i64) -> Self {
         Self { thread_cpu_us, total_us: AtomicI64::new(0), running: AtomicU32::new(0) }
     }

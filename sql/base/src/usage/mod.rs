@@ -23,7 +23,7 @@ pub use self::cpu_meter::CpuMeter;
 use crate::interrupt::Interrupt;
 use crate::supervision::with_current;
 
-/// The paths that a session adds before it hands its counts to the server.
+/// The number of access paths that a session adds before it flushes its counts to the server.
 const MAX_PENDING_PATHS: usize = 128;
 
 /// A counter that only the session writes, which saves a locked instruction.
@@ -47,7 +47,7 @@ impl OwnCounter {
     }
 }
 
-/// See the module.
+/// The statistics of one session that have not yet been added to the server's totals.
 #[derive(Default)]
 pub struct Usage {
     hits: OwnCounter,
@@ -70,7 +70,7 @@ struct Pending {
 
 #[derive(Default)]
 struct Entry {
-    /// The last transaction that has used the path, and its counts.
+    /// The last transaction that has used the access path. Its counts are in `last`.
     transaction: u64,
     last: Counters,
     earlier: Counters,
@@ -86,7 +86,8 @@ impl Entry {
 }
 
 impl Usage {
-    /// The pages that the session has used so far. Unlike those of a thread, they follow a statement that changes its thread.
+    /// Returns the session's page accesses so far. Unlike per-thread counters, these counts remain correct when a
+    /// statement moves to another thread.
     #[inline]
     pub fn pages(&self) -> Pages {
         Pages { hits: self.hits.get(), reads: self.reads.get() }
@@ -131,7 +132,7 @@ impl Usage {
         is_full
     }
 
-    /// Visits the counts of the running transaction by relation. One may come several times.
+    /// Visits the counts of the running transaction by relation. A relation may be visited several times.
     pub fn visit_transaction(&self, mut visit: impl FnMut(u32, Counters)) {
         let pending = self.pending.lock();
         let transaction = self.transaction.get();
@@ -173,17 +174,18 @@ pub fn count_hit() {
     with_current(|interrupt| interrupt.usage.hits.add(1));
 }
 
-/// As [`count_hit`], for pages that were not in memory.
+/// Counts pages that were not in memory, for the session that this thread works for, if any.
 pub fn count_reads(pages: u64) {
     with_current(|interrupt| interrupt.usage.reads.add(pages));
 }
 
-/// As [`count_hit`], for a wait for such pages.
+/// Counts the time spent waiting for pages, for the session that this thread works for, if any.
 pub fn count_read_wait(wait_us: u64) {
     with_current(|interrupt| interrupt.usage.read_wait_us.add(wait_us));
 }
 
-/// The counts of one path, for code that has no execution. They are added to the session's when it is dropped.
+/// The counters of one access path, for code that runs outside a query execution. They are added to the session's
+/// counters when the meter is dropped.
 pub struct Meter {
     interrupt: Arc<Interrupt>,
     path: AccessPath,
@@ -196,7 +198,7 @@ impl Meter {
         Self { interrupt: Arc::clone(interrupt), path, counters: Counters::default() }
     }
 
-    /// The same with one scan counted.
+    /// Creates a meter for the session of `interrupt`, with one scan already counted.
     pub fn of_scan(interrupt: &Arc<Interrupt>, path: AccessPath) -> Self {
         Self { interrupt: Arc::clone(interrupt), path, counters: Counters::of([(Counter::Scans, 1)]) }
     }

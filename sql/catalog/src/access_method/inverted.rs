@@ -124,7 +124,7 @@ fn term_search(index: IndexReader<'_>, condition: &IndexCondition<Datum>) -> Res
     class(&index.keys[condition.column]).search(condition.operator, &condition.value, condition.value_type, index.eval)
 }
 
-/// The beginning of the entries of a term.
+/// Returns the key prefix that all index entries of a term share.
 fn prefix(column: usize, term: &[u8]) -> Bytes {
     let mut prefix = Vec::with_capacity(term.len() + 8);
     put_term(column, term, &mut prefix);
@@ -143,7 +143,7 @@ fn for_each_leaf(search: &TermSearch, visit: &mut dyn FnMut(&TermSearch)) -> Res
     Ok(())
 }
 
-/// Starts searches of columns, all of which a row must pass.
+/// Starts a search on each given column. A row must match all of the searches.
 fn open_all(index: IndexReader<'_>, searches: &[(usize, TermSearch)]) -> Result<Option<RowKeys>> {
     let mut beginnings = KeyBatch::default();
     for (column, search) in searches {
@@ -161,7 +161,8 @@ fn open_all(index: IndexReader<'_>, searches: &[(usize, TermSearch)]) -> Result<
     Ok(RowKeys::all(parts.collect::<Result<_>>()?))
 }
 
-/// `None` if the search does not narrow the rows down, or would sort more than `free_bytes` to do so.
+/// Starts a term search on one column. Returns `None` if the search does not narrow down the rows, or would have to
+/// sort more than `free_bytes`.
 fn open(index: IndexReader<'_>, column: usize, search: &TermSearch, free_bytes: &mut usize) -> Result<Option<RowKeys>> {
     alluvium_base::stack::check()?;
     let IndexReader { statement, tree, has_lists, .. } = index;
@@ -198,7 +199,7 @@ struct SimilarTexts {
     trigrams: usize,
     /// Keys by the number of shared trigrams. Lists are removed from the end as they are used up.
     by_shared: Vec<Vec<Vec<u8>>>,
-    /// Rows that share so many trigrams or fewer are not listed.
+    /// The number of shared trigrams at or below which a row is not listed.
     unlisted: usize,
 }
 

@@ -12,11 +12,11 @@ use crate::{Index, OperatorClass, Table};
 /// A column or an expression in the key of an index.
 #[derive(Clone, Debug)]
 pub struct KeyColumn {
-    /// As [`crate::IndexColumn::column`].
+    /// The position of the table column or the expression, encoded as in [`crate::IndexColumn::column`].
     pub column: usize,
     pub data_type: DataType,
     pub order: KeyOrder,
-    /// Set where the key holds the sort key of the value.
+    /// The collator, if the key stores the value's sort key.
     pub collator: Option<Collator>,
     /// The operator class, in a method whose classes differ in their entries.
     pub class: Option<&'static OperatorClass>,
@@ -32,7 +32,8 @@ impl KeyColumn {
         }
     }
 
-    /// Reads a value. With a collator, only where [`alluvium_types::collation::key_holds_value`].
+    /// Reads a value from a key. With a collator, this is possible only if
+    /// [`alluvium_types::collation::key_holds_value`] is true.
     #[inline]
     pub fn decode(&self, reader: &mut KeyReader<'_>) -> Result<Datum> {
         if self.collator.is_none() {
@@ -51,7 +52,8 @@ impl KeyColumn {
 }
 
 impl Table {
-    /// The key of an index, or without one the primary key. That of a table with row ids is empty.
+    /// Returns the key columns of an index, or of the primary key if `index` is `None`. A table that is keyed by row
+    /// ids has no primary key columns.
     pub fn key_columns(&self, index: Option<&Index>) -> Vec<KeyColumn> {
         let Some(index) = index else { return self.row_key_columns().collect() };
         let columns = index.columns.iter().enumerate().map(|(at, column)| KeyColumn {
@@ -64,8 +66,9 @@ impl Table {
         columns.collect()
     }
 
-    /// [`Table::key_columns`], followed in an ordered secondary index by the primary key, which orders entries with equal values.
-    /// A unique index cannot be searched by those: it has them in the values of most entries.
+    /// Returns the [`Table::key_columns`] and, for an ordered secondary index, the primary key columns, which order
+    /// entries with equal values. A unique index cannot be searched by the primary key columns, because most of its
+    /// entries store them in the value.
     pub fn entry_columns(&self, index: Option<&Index>) -> Vec<KeyColumn> {
         let mut columns = self.key_columns(index);
         if index.is_some() && super::of(index).ranges() == Ranges::Ordered {

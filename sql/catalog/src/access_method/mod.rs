@@ -39,8 +39,8 @@ pub const BACK_REFERENCES: &[u8] = &[0xFF; 32];
 
 /// A kind of index. The defaults are those of a method that is searched only by ranges.
 pub trait AccessMethod: std::fmt::Debug + Send + Sync {
-    /// The entries of a row, in ascending order. For each, appends the beginning of its key to the original contents of `out` and
-    /// calls `each`, which may append more. `values` has one value for each of `keys`.
+    /// Produces the index entries of a row, in ascending order. For each entry, appends its key prefix to the original
+    /// contents of `out` and calls `each`, which may append more. `values` has one value for each of `keys`.
     fn put_entries(
         &self,
         keys: &[KeyColumn],
@@ -49,7 +49,8 @@ pub trait AccessMethod: std::fmt::Debug + Send + Sync {
         each: &mut dyn FnMut(&mut Vec<u8>) -> Result<()>,
     ) -> Result<()>;
 
-    /// The rest of an entry's key after that beginning. XX001 if it is malformed.
+    /// Returns the part of an entry's key that follows the prefix written by `put_entries`. Fails with XX001 if the key
+    /// is malformed.
     fn row_key<'e>(&self, keys: &[KeyColumn], entry: &'e [u8]) -> Result<&'e [u8]>;
 
     /// The comparisons that select a range of entries.
@@ -70,28 +71,31 @@ pub trait AccessMethod: std::fmt::Debug + Send + Sync {
         false
     }
 
-    /// The estimated work of a search that finds so many rows.
+    /// Estimates the work of a search that finds `found` rows.
     fn search_work(&self, found: f64) -> SearchWork {
         SearchWork { descents: 1.0, entries: found }
     }
 
-    /// The estimated work before the first neighbour by a key, in an index of so many rows.
+    /// Estimates the work needed to find the first nearest neighbour by a key, in an index of `rows` rows.
     fn nearest_work(&self, _key: &KeyColumn, rows: f64) -> SearchWork {
         self.search_work(rows)
     }
 
-    /// At least the rows that meet all conditions. `None` if the index does not narrow them down: the caller then reads the table.
+    /// Returns a superset of the rows that meet all conditions. Returns `None` if the index does not narrow down the
+    /// rows, in which case the caller scans the table.
     fn search(&self, _index: IndexReader<'_>, _conditions: &[IndexCondition<Datum>]) -> Result<Option<RowKeys>> {
         Ok(None)
     }
 
-    /// The entries that a search by a condition will read, as far as they are known. For `&&` they must all be known:
-    /// writers of an EXCLUDE constraint find each other by them. Otherwise they are used only for read-ahead.
+    /// Returns the ranges of entries that a search by a condition will read, as far as they are known. For `&&` the
+    /// ranges must be complete, because writers under an EXCLUDE constraint use them to detect each other. Otherwise
+    /// they serve only for read-ahead.
     fn entry_ranges(&self, _index: IndexReader<'_>, _condition: &IndexCondition<Datum>) -> Result<Vec<KeyRange>> {
         Ok(Vec::new())
     }
 
-    /// The rows that may be nearest by a distance. `None` if the index does not tell: the caller then sorts the table.
+    /// Returns the candidates for the nearest rows by a distance. Returns `None` if the index cannot provide them, in
+    /// which case the caller sorts the table.
     fn nearest(
         &self,
         _index: IndexReader<'_>,
@@ -104,11 +108,12 @@ pub trait AccessMethod: std::fmt::Debug + Send + Sync {
 /// The comparisons that select a range of an index's entries. A method that has any gives a row exactly one entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ranges {
-    /// All: entries begin with the [encoded](KeyColumn::encode) values, so they also hold these and have their order.
+    /// All comparisons select a range. Entries begin with the [encoded](KeyColumn::encode) values, so they contain the
+    /// values and are sorted by them.
     Ordered,
     /// Equality on the index's only column.
     Equality,
-    /// None.
+    /// No comparison selects a range.
     Unsupported,
 }
 
@@ -133,7 +138,7 @@ pub struct IndexCondition<V> {
 }
 
 impl<V> IndexCondition<V> {
-    /// The same with its value in another form.
+    /// Returns the condition with its value converted by `map`.
     pub fn try_map<W>(&self, map: impl FnOnce(&V) -> Result<W>) -> Result<IndexCondition<W>> {
         let Self { column, operator, value_type, .. } = *self;
         Ok(IndexCondition { column, operator, value: map(&self.value)?, value_type })
@@ -146,7 +151,7 @@ impl<V> IndexCondition<V> {
 pub struct IndexReader<'a> {
     pub statement: &'a Statement,
     pub tree: TreeId,
-    /// See [`Index::has_posting_lists`].
+    /// Whether the index stores compressed posting lists, as reported by [`Index::has_posting_lists`].
     pub has_lists: bool,
     pub keys: &'a [KeyColumn],
     pub eval: &'a EvalContext,
@@ -165,7 +170,7 @@ pub trait Neighbours: Send {
     fn least_distance(&self) -> f64;
 }
 
-/// The method of an index, or without one that of the primary key.
+/// Returns the access method of an index, or of the primary key if `index` is `None`.
 pub fn of(index: Option<&Index>) -> &'static dyn AccessMethod {
     match index.map_or(IndexMethod::BTree, |index| index.method) {
         IndexMethod::BTree | IndexMethod::Brin => &btree::BTree,
@@ -176,17 +181,20 @@ pub fn of(index: Option<&Index>) -> &'static dyn AccessMethod {
 }
 
 impl Index {
-    /// Whether its build writes [`posting_lists`]. Most terms of GiST have one row, and EXCLUDE checks read its entries directly.
+    /// Returns whether building the index writes [`posting_lists`]. GiST has none, because most of its terms have one
+    /// row, and EXCLUDE checks read its entries directly.
     pub fn has_posting_lists(&self) -> bool {
         self.method == IndexMethod::Gin
     }
 
-    /// Whether its expressions or its condition call a user-defined function. They can then give another result for the same row.
+    /// Returns whether the index's expressions or predicate call a user-defined function. They may then give different
+    /// results for the same row.
     pub fn calls_routines(&self) -> bool {
         self.definitions().any(Definition::calls_routines)
     }
 
-    /// The INCLUDE columns that its entries hold: all, if its method has index-only scans.
+    /// Returns the INCLUDE columns that the index entries store. All of them are stored if the access method supports
+    /// index-only scans.
     pub fn stored_columns(&self) -> &[usize] {
         if of(Some(self)).ranges() == Ranges::Ordered { &self.include } else { &[] }
     }

@@ -17,7 +17,7 @@ enum Source {
     },
     Sorted(Box<dyn Iterator<Item = Result<Vec<u8>>> + Send>),
     All(Vec<RowKeys>),
-    /// Lists that have been read to the end are removed.
+    /// The keys that occur in at least the given number of lists. Exhausted lists are removed.
     AtLeast(usize, Vec<RowKeys>),
     Ended,
 }
@@ -27,7 +27,7 @@ pub struct RowKeys {
     source: Source,
     /// The current key; empty before the first.
     key: Vec<u8>,
-    /// A buffer for the least key after it.
+    /// A buffer for the smallest key after the current key.
     successor: Vec<u8>,
     meter: Option<Box<Meter>>,
 }
@@ -37,7 +37,7 @@ impl RowKeys {
         Self { source, key: Vec::new(), successor: Vec::new(), meter: None }
     }
 
-    /// Counts the keys and the pages that are read from now on as those of an index.
+    /// Counts the keys and pages that are read from now on in the statistics of an index.
     pub fn metered(self, meter: Meter) -> Self {
         Self { meter: Some(Box::new(meter)), ..self }
     }
@@ -103,7 +103,7 @@ impl RowKeys {
         Ok(is_found)
     }
 
-    /// [`RowKeys::seek`] for a target beyond the current key.
+    /// Implements [`RowKeys::seek`] for a target beyond the current key.
     fn advance(source: &mut Source, key: &mut Vec<u8>, target: &[u8], statement: &Statement) -> Result<bool> {
         match source {
             Source::Ended => return Ok(false),

@@ -49,19 +49,20 @@ fn no_entries() -> SqlError {
     SqlError::internal("a vector index has no entries of single rows")
 }
 
-/// The distance of a class, if cells can estimate it. An index of any other class stores nothing.
+/// Returns the distance metric of an operator class, if the cells of a vector index can estimate it. An index of any
+/// other class stores nothing.
 fn cell_metric(class: &OperatorClass, data_type: DataType) -> Option<Metric> {
     let is_estimated = |metric: &Metric| !matches!(metric, Metric::L1 | Metric::Jaccard);
     class.metric.filter(|metric| is_estimated(metric) && data_type.base != BaseType::Sparsevec)
 }
 
 impl IndexMethod {
-    /// Whether it is `hnsw` or `ivfflat`.
+    /// Returns whether the method is `hnsw` or `ivfflat`.
     pub fn is_vector(self) -> bool {
         matches!(self, Self::Hnsw | Self::Ivfflat)
     }
 
-    /// The extension that it belongs to.
+    /// Returns the extension that provides the access method.
     pub fn extension(self) -> Option<&'static str> {
         match self {
             Self::Bloom => Some(bloom::EXTENSION.name),
@@ -76,7 +77,7 @@ impl Index {
         self.method.is_vector() && at + 1 < self.columns.len()
     }
 
-    /// The prefix of a vector index, and all columns of any other.
+    /// Returns the columns before the vector in a vector index, and all columns of any other index.
     pub fn columns_besides_vector(&self) -> &[IndexColumn] {
         &self.columns[..self.columns.len().saturating_sub(usize::from(self.method.is_vector()))]
     }
@@ -101,7 +102,8 @@ impl Index {
 }
 
 impl Table {
-    /// The vector indexes whose pending rows are moved into cells. An unfinished one belongs to its build.
+    /// Returns the vector indexes whose pending rows are moved into cells by maintenance steps. An unfinished index is
+    /// excluded, because its build owns it.
     pub fn stepped_indexes(&self) -> impl Iterator<Item = &Arc<Index>> {
         let has_cells = |index: &&Arc<Index>| index.valid && index.is_complete() && index.cell_shape(self).is_some();
         self.indexes.iter().filter(has_cells).filter(|_| !self.is_partitioned())

@@ -9,9 +9,9 @@ use alluvium_storage::Lsn;
 use crate::persistence::object::Object;
 use crate::{CatalogManager, Database, Oid};
 
-/// The key of the lock that stands for the tables of a database that open transactions have created or moved to another schema.
-/// These hold it in ROW EXCLUSIVE mode, as do all that have run DDL which could be published.
-/// No object has such a key, because no OID is 0.
+/// Returns the key of the lock that represents the tables that open transactions have created or moved to another
+/// schema in a database. Those transactions hold the lock in ROW EXCLUSIVE mode, as does every transaction that has run
+/// publishable DDL. The key belongs to no object, because no OID is 0.
 pub fn new_tables_lock(database: Oid) -> u64 {
     u64::from(database) << Oid::BITS
 }

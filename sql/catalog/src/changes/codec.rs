@@ -37,7 +37,7 @@ pub(super) fn damaged(reason: impl std::fmt::Display) -> SqlError {
 /// A row change before it is stored. Its rows are those of the table, with dropped columns.
 pub struct RowChangeEncoder<'a> {
     pub action: RowAction,
-    /// Only the columns of the replica identity are read.
+    /// The old row, of which only the replica identity columns are read.
     pub old: Option<&'a [Datum]>,
     pub new: Option<&'a [Datum]>,
     /// The positions in `new` that are [`Value::Unchanged`].

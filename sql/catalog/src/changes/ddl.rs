@@ -13,7 +13,8 @@ use crate::{Catalog, Oid, Table};
 pub struct DdlRow {
     /// The `current_user` of the statement.
     pub role: String,
-    /// Whether that role is a superuser at the publisher, or can become one. It is sent as `superuser` among the settings.
+    /// Whether the statement's role is a superuser at the publisher, or can become one. It is sent as `superuser` among
+    /// the settings.
     pub is_superuser: bool,
     /// Values of [`DdlRow::SETTINGS`]. The column holds them as a JSON object.
     pub settings: BTreeMap<String, String>,
@@ -43,7 +44,7 @@ impl DdlRow {
         "transform_null_equals",
     ];
 
-    /// The values of its columns.
+    /// Returns the values of the row's columns.
     pub fn encode(&self) -> Row {
         let mut settings = self.settings.clone();
         settings.insert("superuser".to_owned(), self.is_superuser.to_string());
@@ -54,7 +55,7 @@ impl DdlRow {
     /// Reads the texts of the columns. 08P01 for malformed or unknown settings.
     pub fn decode([role, settings, statement]: [&str; 3]) -> Result<Self> {
         const MAX_SETTINGS_BYTES: usize = 1 << 20;
-        /// About a thousand years.
+        /// The limit on a transaction time, which is about a thousand years in microseconds.
         const MAX_TIME_US: i64 = 1 << 55;
         let invalid = || SqlError::new(SqlState::PROTOCOL_VIOLATION, "invalid settings of a replicated statement");
         let mut settings = (settings.len() <= MAX_SETTINGS_BYTES)
@@ -89,7 +90,8 @@ impl Catalog {
         table.name == DdlRow::TABLE && self.schema_name(table.schema) == Some(DdlRow::SCHEMA)
     }
 
-    /// The table `alluvium.ddl`. 55000 unless it has its columns, and superusers own it and its schema.
+    /// Returns the table `alluvium.ddl`. Fails with 55000 unless the table has the expected columns, and superusers own
+    /// both the table and its schema.
     pub fn ddl_table(&self) -> Result<&Arc<Table>> {
         let is_sound = |table: &&Arc<Table>| {
             let columns = table.columns.iter().map(|column| (column.name.as_str(), column.data_type, column.dropped));

@@ -11,8 +11,8 @@ use alluvium_types::functions::EvalContext;
 
 use super::{ColumnDescription, Description, RowChangeEncoder};
 
-/// The part of the largest value (1/n) that a decoded change may have. Decoding holds up to eight copies of it, which then fit into
-/// the memory that sessions may always use.
+/// The ratio of the maximum value size to the maximum size of a decoded change. Decoding holds up to eight copies of a
+/// change, which then fit in the memory that is guaranteed to sessions.
 const VALUE_SHARE: usize = 4;
 /// The length of the longest escape of one byte in JSON.
 const ESCAPE_BYTES: usize = 6;
@@ -24,7 +24,7 @@ const NUMERIC_BYTES: usize = 150_000;
 const MAX_EXPANSION: usize = NUMERIC_BYTES / 4;
 
 impl RowChangeEncoder<'_> {
-    /// 54000 if an output plugin could fail to decode the change for its size.
+    /// Fails with 54000 if the change is so large that an output plugin might be unable to decode it.
     pub fn require_decodable(&self, description: &Description, eval: &EvalContext) -> Result<()> {
         let limit_bytes = memory::max_value_bytes() / VALUE_SHARE;
         let estimates = self.values(description).map(|(column, value)| {
@@ -93,7 +93,8 @@ fn escaped_bytes(text: &str) -> usize {
     text.bytes().map(width).sum()
 }
 
-/// A bound of [`escaped_bytes`] of a value's text, and of its memory. It is `usize::MAX` where only the text can tell.
+/// Returns an upper bound on both the [`escaped_bytes`] of a value's text and the value's memory. Returns `usize::MAX`
+/// if no bound is known without producing the text.
 fn estimated_bytes(value: &Datum) -> usize {
     // Quoting at most doubles the text of a part.
     let of_parts = |parts: &[Datum]| match stack::check() {

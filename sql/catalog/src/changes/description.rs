@@ -14,11 +14,12 @@ use super::codec::damaged;
 use crate::persistence::object::Object;
 use crate::{Catalog, CustomType, CustomTypeKind, Oid, PublishedActions, ReplicaIdentity};
 
-/// See the module. Two descriptions of a table are equal unless DDL has changed something that they hold.
+/// The definition of a table at the time of a change, stored as JSON. Two descriptions of a table are equal unless DDL
+/// has changed something that they hold.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Description {
     pub table: TableDescription,
-    /// The tables that it is a partition of, the nearest first, as far as a publication uses their names.
+    /// The table's partitioned ancestors, nearest first, up to the highest ancestor whose name a publication uses.
     pub ancestors: Vec<AncestorDescription>,
     pub publications: Vec<Publishing>,
 }
@@ -30,7 +31,7 @@ pub struct TableDescription {
     pub schema: String,
     pub name: String,
     pub identity: ReplicaIdentity,
-    /// Without dropped ones.
+    /// The table's columns, without the dropped ones.
     pub columns: Vec<ColumnDescription>,
 }
 
@@ -38,7 +39,7 @@ pub struct TableDescription {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AncestorDescription {
     pub table: TableDescription,
-    /// For each of its columns, the position in the partition's description.
+    /// For each column of the ancestor, its position in the partition's description.
     pub positions: Vec<usize>,
 }
 
@@ -48,9 +49,10 @@ pub struct Publishing {
     pub oid: Oid,
     pub name: String,
     pub actions: PublishedActions,
-    /// The table whose name it uses: see [`Description::at_level`].
+    /// The level of the table under whose name changes are published: 0 for the table itself, 1 for its parent, and so
+    /// on. See [`Description::at_level`].
     pub level: usize,
-    /// The column list, as [`ColumnDescription::number`]s in that table.
+    /// The publication's column list, as [`ColumnDescription::number`]s of the table at `level`.
     pub columns: Option<Vec<u16>>,
     pub has_filter: bool,
 }
@@ -64,14 +66,15 @@ pub struct ColumnDescription {
     pub data_type: DataType,
     /// `format_type(atttypid, NULL)` under the search path `public`.
     pub type_name: String,
-    /// The schema and `typname` of the type beneath its domains, unless the type is in `pg_catalog`: the Type message of pgoutput.
+    /// The schema and `typname` of the column's base type, for the Type message of pgoutput. `None` if the type is in
+    /// `pg_catalog`.
     pub base_type: Option<(String, String)>,
-    /// Whether it belongs to the replica identity. Under FULL, all columns do.
+    /// Whether the column belongs to the replica identity. Under FULL, all columns do.
     pub is_identity: bool,
     pub is_primary_key: bool,
     pub is_generated: bool,
     pub not_null: bool,
-    /// The text of its default.
+    /// The text of the column's default.
     pub default: Option<String>,
     pub(super) shape: Option<Shape>,
     pub(super) enums: Enums,
@@ -82,7 +85,7 @@ pub struct ColumnDescription {
 #[serde(transparent)]
 pub(super) struct Enums {
     pub(super) labels: Vec<(Oid, Vec<EnumLabel>)>,
-    /// A catalog of these types alone.
+    /// A catalog that contains only these enum types.
     #[serde(skip)]
     pub(super) catalog: OnceLock<Arc<Catalog>>,
 }
@@ -156,7 +159,7 @@ impl Description {
         Ok(FeedDescription { hash, bytes: bytes.into() })
     }
 
-    /// Inverse of [`Description::encode`]. XX001 for other bytes.
+    /// Decodes the output of [`Description::encode`]. Fails with XX001 for any other bytes.
     pub fn decode(bytes: &[u8]) -> Result<Self> {
         let read: Self = serde_json::from_slice(bytes).map_err(damaged)?;
         let fits = |above: &AncestorDescription| {

@@ -56,13 +56,14 @@ pub enum RowAction {
 #[derive(Clone, Debug)]
 pub struct RowChange {
     pub action: RowAction,
-    /// The action that a publication must have to send it. It differs in the two halves of an update that has been split.
+    /// The action that a publication must include for this change to be sent. It differs from the change's own action
+    /// in the two halves of a split update.
     pub cause: RowAction,
     pub description: Arc<Description>,
-    /// Under REPLICA IDENTITY FULL the whole old row. Otherwise its key, with NULL in the other columns, if the table has a replica
-    /// identity and the row is deleted or the key changes.
+    /// The old row. Under REPLICA IDENTITY FULL it is complete. Otherwise it has the key and NULL in the other columns,
+    /// and is present only if the table has a replica identity and the row is deleted or its key changes.
     pub old: Option<Vec<Value>>,
-    /// Absent from a deletion.
+    /// The new row, or `None` for a deletion.
     pub new: Option<Vec<Value>>,
     /// One result for each of the description's publications that has a row filter.
     pub filters: Vec<FilterResult>,
@@ -72,9 +73,9 @@ pub struct RowChange {
 #[derive(Clone, Debug)]
 pub enum Value {
     Null,
-    /// A value that is stored apart from its row, and that an update has not assigned.
+    /// An out-of-line value that the update has not assigned.
     Unchanged,
-    /// Never NULL.
+    /// A value that is not NULL.
     Datum(Datum),
 }
 

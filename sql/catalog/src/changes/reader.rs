@@ -12,7 +12,7 @@ use super::{Change, Description};
 /// The stored size of the descriptions that one reader keeps. Beyond it, all are read again.
 const CACHE_BYTES: usize = 8 << 20;
 
-/// See the module. Waits and errors are those of [`FeedCursor`].
+/// A cursor over the change feed that decodes the changes. It waits and fails in the same cases as [`FeedCursor`].
 pub struct ChangeReader {
     cursor: Box<dyn FeedCursor>,
     descriptions: HashMap<DescriptionId, Arc<Description>>,
@@ -25,12 +25,13 @@ impl ChangeReader {
         Self { cursor, descriptions: HashMap::new(), cached_bytes: 0 }
     }
 
-    /// See [`FeedCursor::next_commit`].
+    /// Returns the next commit, or `None` if there is none yet. As in [`FeedCursor::next_commit`], unread changes of
+    /// the previous commit are skipped.
     pub fn next_commit(&mut self) -> Result<Option<FeedCommit>> {
         self.cursor.next_commit()
     }
 
-    /// See [`FeedCursor::position`].
+    /// Returns a position below which all commits have been returned, as [`FeedCursor::position`] does.
     pub fn position(&self) -> Lsn {
         self.cursor.position()
     }

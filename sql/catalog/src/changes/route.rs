@@ -5,12 +5,14 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use super::{Description, FilterResult, Publishing, RowAction, RowChange};
 use crate::PublishedActions;
 
-/// See the module. It holds for the changes with one description.
+/// The combined effect of a consumer's publications on the changes of one table, by the rules of pgoutput. A route is
+/// valid for the changes that share one description.
 #[derive(Clone, Debug)]
 pub struct Route {
     /// The table in whose name the changes are sent: see [`Description::at_level`].
     pub level: usize,
-    /// The columns that are sent. Each has its position in that table, and then its position in the rows of a change.
+    /// The columns that are sent. Each entry has the column's position in the table at `level`, and its position in the
+    /// rows of a change.
     pub columns: Vec<(usize, usize)>,
     /// The actions of each publication.
     actions: Vec<PublishedActions>,
@@ -19,7 +21,7 @@ pub struct Route {
 }
 
 impl RowAction {
-    /// Whether it is among the actions of a publication.
+    /// Returns whether this action is among the actions of a publication.
     pub fn is_in(self, actions: PublishedActions) -> bool {
         match self {
             Self::Insert => actions.insert,
@@ -54,7 +56,8 @@ impl Route {
         Ok(Some(Self { level, columns, actions, filters }))
     }
 
-    /// Whether a TRUNCATE names the table. One of a partition that is published as its ancestor is not sent.
+    /// Returns whether a TRUNCATE of the table is sent. It is not sent for a partition that is published as its
+    /// ancestor.
     pub fn truncates(&self) -> bool {
         self.level == 0 && self.actions.iter().any(|actions| actions.truncate)
     }

@@ -8,7 +8,7 @@ use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use super::{C, Collation, DEFAULT, Provider};
 use crate::{Oid, PG_CATALOG_OID};
 
-/// OID, name, provider and locale.
+/// The built-in collations with fixed OIDs, as OID, name, provider and locale.
 const FIXED: &[(Oid, &str, Provider, &str)] = &[
     (DEFAULT, "default", Provider::Default, ""),
     (811, "pg_c_utf8", Provider::Libc, "C.utf8"),
@@ -28,7 +28,7 @@ const FIRST_ICU: Oid = 14_000;
 /// The OID of the first locale under its names in the C library. Each has two: `de_DE.utf8` and `de_DE`.
 const FIRST_LIBC: Oid = 15_000;
 
-/// All of them, by OID.
+/// Returns all built-in collations, ordered by OID.
 pub(super) fn all() -> &'static [Collation] {
     static ALL: LazyLock<Vec<Collation>> = LazyLock::new(|| {
         let fixed = FIXED.iter().map(|(oid, name, provider, locale)| new(*oid, (*name).to_owned(), *provider, locale));

@@ -51,9 +51,9 @@ pub struct Collation {
 /// The behaviour of a collation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rules {
-    /// `None`: text is ordered by its bytes.
+    /// The collator, or `None` if text is ordered by its bytes.
     pub collator: Option<Collator>,
-    /// See [`case`]. `None`: each character is mapped on its own, as Unicode has it.
+    /// The name of the [`case`] mapping rules. With `None`, each character is mapped individually, as Unicode defines.
     pub case: Option<&'static str>,
 }
 
@@ -74,7 +74,8 @@ impl Rules {
 }
 
 impl Collation {
-    /// Its behaviour, unless it is the default collation. 22023 or 0A000 for a locale that has no collator.
+    /// Returns the behaviour of a collation other than the default collation. Fails with 22023 or 0A000 if the locale
+    /// has no collator.
     pub fn rules(&self) -> Result<Rules> {
         if self.provider == Provider::Icu {
             return Rules::of_icu(&self.locale, self.deterministic);
@@ -87,7 +88,7 @@ impl Collation {
         })
     }
 
-    /// The version of its collator now; `None` if it has none.
+    /// Returns the current version of the collation's collator, or `None` if it has no collator.
     pub fn actual_version(&self) -> Option<&'static str> {
         let is_versioned =
             self.provider == Provider::Icu || self.provider == Provider::Libc && !locale::is_bytewise(&self.locale);
@@ -104,30 +105,31 @@ impl Locale {
         }
     }
 
-    /// The version of its collator; `None` if it orders by bytes.
+    /// Returns the version of the locale's collator, or `None` if the locale orders by bytes.
     pub fn version(&self) -> Option<&'static str> {
         (self.icu.is_some() || !locale::is_bytewise(&self.collate)).then_some(VERSION)
     }
 }
 
 impl Index {
-    /// The collator whose sort keys are stored for one of its columns.
+    /// Returns the collator whose sort keys the index stores for the column at `at`.
     pub fn collator(&self, at: usize) -> Option<&Collator> {
         self.collators.iter().find(|(of, _)| *of == at).map(|(_, collator)| collator)
     }
 
-    /// Whether its sort keys were made by another version of the collator. It is then neither read nor written until REINDEX.
+    /// Returns whether the index's sort keys were made by another version of the collator. Such an index is neither
+    /// read nor written until REINDEX.
     pub fn has_stale_keys(&self) -> bool {
         !self.collators.is_empty() && self.collator_version != VERSION
     }
 }
 
-/// The dependency on a collation, if users have made it.
+/// Returns the dependency on a collation, if the collation is user-defined.
 pub(crate) fn dependency(collation: Option<Oid>) -> Option<Dependency> {
     collation.filter(|oid| *oid >= FIRST_USER_OID).map(Dependency::Collation)
 }
 
-/// 42704 for a collation that does not exist.
+/// Creates error 42704 for a collation that does not exist.
 pub fn undefined(name: &str) -> SqlError {
     SqlError::new(SqlState::UNDEFINED_OBJECT, format!("collation \"{name}\" for encoding \"UTF8\" does not exist"))
 }
@@ -234,14 +236,15 @@ impl Catalog {
 }
 
 impl super::View {
-    /// The collation of a column, where it is not that of its type.
+    /// Returns the collation of a view column, if it differs from the collation of the column's type.
     pub fn collation(&self, at: usize) -> Option<Oid> {
         self.collations.iter().find(|(of, _)| *of == at).map(|(_, collation)| *collation)
     }
 }
 
 impl super::persistence::object::Object {
-    /// Its OID, if it gives values of the database another collation than the byte order of C.UTF-8.
+    /// Returns the object's OID, if the object gives values in the database a collation other than the byte order of
+    /// C.UTF-8.
     pub(crate) fn with_collation(&self, database: Oid) -> Option<Oid> {
         let (oid, has_one) = match self {
             Self::Database(own) => (own.oid, own.oid == database && own.locale.rules().ok() != Some(Rules::default())),

@@ -21,7 +21,8 @@ pub struct Check {
     /// NOT ENFORCED: no row is checked. Implies `not_valid`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub not_enforced: bool,
-    /// It was declared as a column's NOT NULL with NOT VALID or NO INHERIT, which a column cannot record.
+    /// Whether the check was declared as a column's NOT NULL with NOT VALID or NO INHERIT, which a column descriptor
+    /// cannot record.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_not_null: bool,
 }
@@ -51,7 +52,7 @@ pub struct ForeignKey {
     #[serde(default, skip_serializing_if = "is_default")]
     pub set_columns: Vec<usize>,
     pub on_update: ForeignKeyAction,
-    /// When it is checked.
+    /// When the constraint is checked.
     #[serde(default, skip_serializing_if = "is_default")]
     pub deferral: Deferral,
     /// NOT VALID: rows that were there before have not been checked.

@@ -12,7 +12,7 @@ type Slot = Mutex<Option<Arc<dyn Any + Send + Sync>>>;
 
 /// The slots that hold a value, in all versions of all catalogs, and some that no longer exist.
 static FILLED: Mutex<Vec<Weak<Slot>>> = Mutex::new(Vec::new());
-/// The value of [`shortages`] when they were last emptied.
+/// The value of [`shortages`] when the cached values were last dropped.
 static EMPTIED_AT: AtomicU64 = AtomicU64::new(0);
 
 /// A value that is computed from a descriptor on first use, such as its bound expressions. It can be a hundred times as large as its
@@ -60,7 +60,8 @@ fn fill(slot: &Arc<Slot>, computed: Arc<dyn Any + Send + Sync>) -> Arc<dyn Any +
     value
 }
 
-/// Drops all values if memory has been short since the last call. They may be deep: the thread needs the stack of a statement.
+/// Drops all cached values if memory has been short since the last call. The values may be deeply nested, so the
+/// calling thread needs as much stack as a statement.
 #[inline]
 pub(crate) fn drop_if_short() {
     if EMPTIED_AT.load(Ordering::Relaxed) != shortages() {

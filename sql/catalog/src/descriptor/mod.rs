@@ -26,7 +26,7 @@ pub const PG_CATALOG_OID: Oid = 11;
 pub const PUBLIC_SCHEMA_OID: Oid = 2200;
 /// `pg_namespace.oid` of `information_schema`.
 pub const INFORMATION_SCHEMA_OID: Oid = 13_000;
-/// OIDs below are Postgres' own, for system objects.
+/// The first OID for user objects. Lower OIDs belong to PostgreSQL's system objects.
 pub const FIRST_USER_OID: Oid = 16_384;
 
 /// A table. Rows live in `tree`, keyed by the primary key's columns or, without one, by an 8-byte row id.
@@ -45,8 +45,8 @@ pub struct Table {
     pub columns: Vec<Column>,
     /// The tree of the rows.
     pub tree: TreeId,
-    /// The tree of values that are too long for their rows (see `table/out_of_line.rs`); none where no column can have
-    /// such, and in tables that have not been changed since before there were any.
+    /// The tree of values that are too long to store in their rows (see `table/out_of_line.rs`). `None` if no column
+    /// can have such values, or if the table has not been changed since out-of-line storage was introduced.
     pub out_of_line: Option<TreeId>,
     /// The primary key; its columns, in order, are the rows' key.
     pub primary_key: Option<PrimaryKey>,
@@ -58,11 +58,11 @@ pub struct Table {
     pub foreign_keys: Vec<ForeignKey>,
     /// Row-level security.
     pub row_security: super::RowSecurity,
-    /// Sorted by name.
+    /// The table's triggers, sorted by name.
     pub triggers: Vec<super::Trigger>,
-    /// The foreign keys, from it or to it, that DISABLE TRIGGER ALL has turned off for its changes.
+    /// The foreign keys from or to this table that DISABLE TRIGGER ALL has turned off for changes to this table.
     pub disabled_keys: Vec<Oid>,
-    /// Its parents, its partition key and its bound.
+    /// The table's parents, partition key and partition bound.
     pub inheritance: super::Inheritance,
     /// Statistics from ANALYZE.
     pub statistics: Option<Arc<TableStatistics>>,
@@ -81,9 +81,9 @@ pub struct Table {
     pub marks: TableMarks,
     /// The tree of the files that `COPY … (NEW_FILES)` has read. No plan reads it, so it is not among [`Table::trees`].
     pub ledger: Option<TreeId>,
-    /// Number of times that TRUNCATE has emptied it.
+    /// The number of times that TRUNCATE has emptied the table.
     pub truncations: u64,
-    /// Number of times that DDL has computed its rows anew.
+    /// The number of times that DDL has rewritten the table's rows.
     pub rewrites: u64,
     /// The catalog's descriptor, if this one is adapted to an older snapshot (`older_snapshot`). Never stored.
     pub adapted_from: Option<Arc<Table>>,
@@ -92,14 +92,14 @@ pub struct Table {
 /// The query whose rows a materialized view holds.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Materialized {
-    /// As [`View::query`].
+    /// The defining query, in the same form as [`View::query`].
     pub query: Definition,
-    /// False: it cannot be read before it is refreshed.
+    /// Whether the materialized view is populated. If not, it cannot be read until it is refreshed.
     pub populated: bool,
 }
 
 impl Table {
-    /// Whether its primary key is one integer, which is then its `ctid`.
+    /// Returns whether the table's primary key is a single integer, which then determines `ctid`.
     pub fn has_integer_key(&self) -> bool {
         let integers = [DataType::INT2, DataType::INT4, DataType::INT8];
         matches!(self.primary_key.as_ref().map(|key| &key.columns[..]), Some([only])
@@ -143,7 +143,7 @@ impl Table {
         self.columns.iter().enumerate().filter(|(_, column)| !column.dropped)
     }
 
-    /// All its trees: of the rows, the long values and the indexes.
+    /// Returns all of the table's trees: for its rows, its out-of-line values and its indexes.
     pub fn trees(&self) -> impl Iterator<Item = TreeId> {
         std::iter::once(self.tree).chain(self.out_of_line).chain(self.indexes.iter().map(|index| index.tree()))
     }
@@ -159,12 +159,12 @@ impl Table {
         self.live_columns().find(|(_, column)| column.name == name).map(|(position, _)| position)
     }
 
-    /// Whether it has a constraint on keys that is checked at the end of the statement or later.
+    /// Returns whether the table has a key constraint that is checked at the end of the statement or later.
     pub fn has_deferrable_key(&self) -> bool {
         self.indexes.iter().any(|index| index.is_checked_later())
     }
 
-    /// Whether it has a primary key, deferrable or not.
+    /// Returns whether the table has a primary key, deferrable or not.
     pub fn has_primary_key(&self) -> bool {
         self.primary_key.is_some() || self.indexes.iter().any(|index| index.primary)
     }
@@ -192,20 +192,21 @@ pub enum Privilege {
     Temporary,
     Connect,
     Execute,
-    /// Tables: ANALYZE, CLUSTER, LOCK, REFRESH, REINDEX and VACUUM. The owner always has it, and neither ALL nor an `aclitem` does.
+    /// Allows ANALYZE, CLUSTER, LOCK, REFRESH, REINDEX and VACUUM on a table. The owner always has this privilege. It
+    /// is not included in ALL, and not shown in an `aclitem`.
     Maintain,
 }
 
 /// Privileges of one role on one object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grant {
-    /// To whom; 0 is PUBLIC.
+    /// The role that receives the privileges, or 0 for PUBLIC.
     pub grantee: Oid,
-    /// By whom.
+    /// The role that granted the privileges.
     pub grantor: Oid,
     /// The privileges, each with its grant option.
     pub privileges: Vec<(Privilege, bool)>,
-    /// The column that they are on; none: the whole object.
+    /// The column that the privileges apply to, or `None` for the whole object.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub column: Option<usize>,
 }
@@ -213,7 +214,7 @@ pub struct Grant {
 /// A primary key: the clustering order of its table.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PrimaryKey {
-    /// OID of its index as `pg_class` shows it.
+    /// The OID of the primary key's index, as `pg_class` shows it.
     pub oid: Oid,
     /// `pg_constraint.oid`
     pub constraint_oid: Oid,
@@ -221,10 +222,10 @@ pub struct PrimaryKey {
     pub name: String,
     /// Positions in [`Table::columns`].
     pub columns: Vec<usize>,
-    /// As [`Index::include`].
+    /// The positions of the INCLUDE columns in the table, as in [`Index::include`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub include: Vec<usize>,
-    /// As [`Index::options`].
+    /// The storage parameters, as in [`Index::options`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub options: Vec<String>,
 }
@@ -242,7 +243,7 @@ pub struct Column {
     pub generated: Option<Definition>,
     /// GENERATED … AS IDENTITY.
     pub identity: Option<Identity>,
-    /// COLLATE, where it is not the type's own collation: `pg_collation.oid`.
+    /// The `pg_collation.oid` of the COLLATE clause, if it differs from the type's collation.
     pub collation: Option<Oid>,
     /// Statistics target, storage mode, compression and options.
     pub tuning: ColumnTuning,
@@ -250,7 +251,8 @@ pub struct Column {
     pub missing: Datum,
     /// Dropped: kept only so that old rows decode.
     pub dropped: bool,
-    /// A copy of the definition of its row type or range type, by which its values are stored. DDL keeps it current.
+    /// A copy of the definition of the column's row type or range type, which determines how its values are stored. DDL
+    /// keeps it current.
     pub shape: Option<Arc<Shape>>,
 }
 
@@ -272,7 +274,7 @@ impl Column {
         }
     }
 
-    /// Whether its values can be so long that they are kept apart from their rows.
+    /// Returns whether the column's values can be long enough to be stored out of line.
     pub fn may_be_long(&self) -> bool {
         !self.dropped && super::may_be_long(self.data_type)
     }
@@ -283,12 +285,12 @@ impl Column {
 pub struct Identity {
     /// ALWAYS: an explicit value needs OVERRIDING SYSTEM VALUE.
     pub always: bool,
-    /// The sequence behind it.
+    /// The sequence that generates the column's values.
     pub sequence: Oid,
 }
 
-/// A secondary index. Entry key: the indexed columns, then the row's key (left out in a unique index
-/// unless a column is NULL). Entry value: the row's key in a unique index's entries without NULL, else empty.
+/// A secondary index. An entry's key normally consists of the indexed columns and the row's key, and its value is
+/// empty. In a unique index, an entry without NULLs stores the row's key in its value instead.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Index {
     /// `pg_class.oid`
@@ -297,15 +299,16 @@ pub struct Index {
     pub table: Oid,
     /// The key columns, in order.
     pub columns: Vec<IndexColumn>,
-    /// UNIQUE, and so at every moment: a deferrable constraint's index is not.
+    /// Whether the index is unique at every moment. This is false for the index of a deferrable constraint.
     pub unique: bool,
     /// Made by a UNIQUE constraint (of the same name), not by CREATE INDEX.
     pub constraint: bool,
-    /// `pg_constraint.oid` of that constraint, else 0.
+    /// The `pg_constraint.oid` of the constraint that created the index, or 0.
     pub constraint_oid: Oid,
-    /// Root of its tree.
+    /// The root page of the index's tree.
     pub tree: u64,
-    /// False until its build is complete, and in a descriptor that is adapted to an older snapshot: written to, never read.
+    /// Whether the index may be read. An invalid index is still written to. This is false until the build is complete,
+    /// and in a descriptor that is adapted to an older snapshot.
     pub valid: bool,
     #[serde(default, skip_serializing_if = "is_default")]
     pub stage: BuildStage,
@@ -320,13 +323,14 @@ pub struct Index {
     /// INCLUDE: positions in [`Table::columns`]. The value of an entry also holds the [`Index::stored_columns`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub include: Vec<usize>,
-    /// The method that it was asked for.
+    /// The access method that was requested for the index.
     #[serde(default, skip_serializing_if = "is_default")]
     pub method: IndexMethod,
     /// Operator classes other than the default ones, by position in [`Index::columns`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub classes: Vec<(usize, String)>,
-    /// COLLATE of its columns where it is not that of the table's column, by position in [`Index::columns`].
+    /// The collations of index columns that differ from the table column's collation, by position in
+    /// [`Index::columns`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub collations: Vec<(usize, Oid)>,
     /// The columns that are stored as sort keys, by position in [`Index::columns`]. All others are in byte order.
@@ -338,19 +342,21 @@ pub struct Index {
     /// UNIQUE NULLS NOT DISTINCT.
     #[serde(default, skip_serializing_if = "is_default")]
     pub nulls_not_distinct: bool,
-    /// Of a deferrable UNIQUE or PRIMARY KEY constraint: when it is checked.
+    /// When the constraint is checked, for the index of a deferrable UNIQUE or PRIMARY KEY constraint.
     #[serde(default, skip_serializing_if = "is_default")]
     pub deferral: Deferral,
-    /// Of a PRIMARY KEY constraint that is deferrable or has a nondeterministic collation. Any other one is the table's own order.
+    /// Whether the index enforces a PRIMARY KEY that is deferrable or has a nondeterministic collation. Any other
+    /// primary key is the table's own key order.
     #[serde(default, skip_serializing_if = "is_default")]
     pub primary: bool,
-    /// Of an EXCLUDE constraint: the symbol of a built-in operator for each column.
+    /// For an EXCLUDE constraint, the symbol of a built-in operator for each column.
     #[serde(default, skip_serializing_if = "is_default")]
     pub exclusion: Vec<String>,
-    /// Of a key WITHOUT OVERLAPS: an exclusion constraint with `&&` for the last column, which must not be empty, and `=` for the others.
+    /// Whether the index enforces a key WITHOUT OVERLAPS. This is an exclusion constraint with `&&` for the last
+    /// column, which must not be empty, and `=` for the other columns.
     #[serde(default, skip_serializing_if = "is_default")]
     pub without_overlaps: bool,
-    /// Its expressions and condition, bound when they are first needed.
+    /// The index's expressions and predicate, bound on first use.
     #[serde(skip)]
     pub program: super::Derived,
 }
@@ -372,7 +378,7 @@ pub struct IndexExpression {
     /// The expression.
     #[serde(rename = "text")]
     pub definition: Definition,
-    /// Type of its values.
+    /// The result type of the expression.
     pub data_type: DataType,
     /// SET STATISTICS.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -388,17 +394,18 @@ pub enum IndexMethod {
     /// Entries begin with a hash of the value, which may therefore have any length. Only equality finds them.
     #[serde(rename = "Sha256")]
     Hash,
-    /// Of ranges of pages in Postgres: a B-tree finds what it finds, and takes more room.
+    /// BRIN, which summarizes page ranges in PostgreSQL. Here it is a B-tree, which finds the same rows but takes more
+    /// space.
     Brin,
     /// Inverted: an entry for each term of a value, see [`crate::terms`].
     Gin,
-    /// Inverted, too.
+    /// GiST, which is implemented as an inverted index.
     Gist,
-    /// The same, with other operator classes.
+    /// SP-GiST, which is an inverted index like GiST, with different operator classes.
     SpGist,
-    /// Cells of near vectors, and no graph: see [`crate::access_method`].
+    /// `hnsw`, which is implemented as cells of nearby vectors rather than as a graph. See [`crate::access_method`].
     Hnsw,
-    /// The same structure, with other settings.
+    /// `ivfflat`, which has the same structure as `hnsw` here, but different settings.
     Ivfflat,
     /// Inverted, with each value as a term. It has no signatures.
     Bloom,
@@ -418,7 +425,7 @@ impl IndexMethod {
         Self::Bloom,
     ];
 
-    /// Its name in `pg_am`.
+    /// Returns the method's name in `pg_am`.
     pub fn name(self) -> &'static str {
         match self {
             Self::BTree => "btree",
@@ -435,27 +442,28 @@ impl IndexMethod {
 }
 
 impl Index {
-    /// Whether it has an entry for every row, made of columns alone.
+    /// Returns whether the index has an entry for every row and contains only columns, not expressions.
     pub fn is_plain(&self) -> bool {
         self.predicate.is_none() && self.expressions.is_empty()
     }
 
-    /// Whether it is that of an EXCLUDE constraint.
+    /// Returns whether the index belongs to an EXCLUDE constraint.
     pub fn is_exclusion(&self) -> bool {
         !self.exclusion.is_empty()
     }
 
-    /// Whether its constraint is checked after rows have been written: it is deferrable, or an EXCLUDE constraint.
+    /// Returns whether the index's constraint is checked after rows have been written. This applies to deferrable and
+    /// EXCLUDE constraints.
     pub fn is_checked_later(&self) -> bool {
         self.deferral.is_deferrable() || self.is_exclusion()
     }
 
-    /// Whether it is searched by the columns' whole values; an inverted index is searched by terms.
+    /// Returns whether the index is searched by whole column values. An inverted index is searched by terms instead.
     pub fn is_by_value(&self) -> bool {
         crate::access_method::of(Some(self)).ranges() != crate::access_method::Ranges::Unsupported
     }
 
-    /// Type of one of its columns or expressions.
+    /// Returns the type of an index column or expression.
     pub fn data_type(&self, table: &Table, column: &IndexColumn) -> DataType {
         match column.expression() {
             Some(number) => self.expressions[number].data_type,
@@ -463,12 +471,13 @@ impl Index {
         }
     }
 
-    /// Its expressions and its condition.
+    /// Returns the index's expressions and its predicate.
     pub fn definitions(&self) -> impl Iterator<Item = &Definition> {
         self.expressions.iter().map(|expression| &expression.definition).chain(&self.predicate)
     }
 
-    /// One of its columns or expressions as messages show it: an expression that is no call stands in parentheses.
+    /// Returns an index column or expression as messages show it. An expression other than a function call is
+    /// parenthesized.
     pub fn column_name(
         &self,
         table: &Table,
@@ -489,23 +498,25 @@ impl Index {
         shown.unwrap_or_else(|_| self.attribute_name(table, column))
     }
 
-    /// Name of one of its columns as `pg_attribute` has it: an expression is called after its function or the operand of its cast.
+    /// Returns the name of an index column in `pg_attribute`. An expression is named after its function, or after the
+    /// operand of its cast.
     pub fn attribute_name(&self, table: &Table, column: &IndexColumn) -> String {
         let Some(number) = column.expression() else { return table.columns[column.column].name.clone() };
         self.expressions[number].definition.attribute_name(table).unwrap_or_else(|| "expr".to_owned())
     }
 
-    /// Whether no two rows of the table have the same values in its columns, which are all columns of the table.
+    /// Returns whether the index contains only table columns, and no two rows of the table have the same values in
+    /// them.
     pub fn is_key(&self) -> bool {
         self.unique && self.valid && self.is_plain()
     }
 
-    /// Whether its newest tree has exactly the entries of the table's rows.
+    /// Returns whether the newest state of the index's tree has exactly the entries for the table's rows.
     pub fn is_complete(&self) -> bool {
         self.stage == BuildStage::Complete
     }
 
-    /// Whether writers must not look for duplicates in it yet.
+    /// Returns whether writers must not check the index for duplicates yet.
     pub fn is_unchecked(&self) -> bool {
         self.stage == BuildStage::Unchecked
     }
@@ -526,7 +537,7 @@ pub struct IndexColumn {
     pub nulls_first: bool,
 }
 
-/// Positions from here on are no columns but expressions: no table has so many columns.
+/// The first position that denotes an expression rather than a column. No table has this many columns.
 const FIRST_EXPRESSION: usize = 1 << 16;
 
 impl IndexColumn {
@@ -535,7 +546,7 @@ impl IndexColumn {
         Self { column: FIRST_EXPRESSION + number, descending, nulls_first }
     }
 
-    /// The number in [`Index::expressions`], if it is one of them and not a column.
+    /// Returns the position in [`Index::expressions`], if this index column is an expression.
     pub fn expression(&self) -> Option<usize> {
         self.column.checked_sub(FIRST_EXPRESSION)
     }
@@ -554,7 +565,7 @@ pub enum Deferral {
 }
 
 impl Deferral {
-    /// As `pg_get_constraintdef` ends.
+    /// Returns the clause that `pg_get_constraintdef` appends to a constraint.
     pub fn sql(self) -> &'static str {
         match self {
             Self::Never => "",
@@ -569,7 +580,8 @@ impl Deferral {
     }
 }
 
-/// Fields that came later are written only where they say something, so that older rows and most new ones look alike.
+/// Returns whether a field has its default value. Fields that were added later are omitted in that case, so that older
+/// catalog rows and most new rows look alike.
 pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
@@ -589,7 +601,7 @@ pub enum ForeignKeyAction {
 }
 
 impl ForeignKeyAction {
-    /// As in SQL.
+    /// Returns the action as it is written in SQL.
     pub fn sql(self) -> &'static str {
         match self {
             Self::NoAction => "NO ACTION",
@@ -600,7 +612,7 @@ impl ForeignKeyAction {
         }
     }
 
-    /// As in `pg_constraint`.
+    /// Returns the action's letter in `pg_constraint`.
     pub fn letter(self) -> &'static str {
         match self {
             Self::NoAction => "a",
@@ -627,12 +639,12 @@ pub struct Sequence {
     pub max: i64,
     pub cache: i64,
     pub cycle: bool,
-    /// Table and column position that own it (serial, identity, OWNED BY).
+    /// The table and column position that own the sequence (serial, identity or OWNED BY).
     pub owned_by: Option<(Oid, usize)>,
-    /// Made for an identity column: it goes and comes with the column only.
+    /// Whether the sequence belongs to an identity column. It is then created and dropped only with that column.
     pub identity: bool,
-    /// Names the row that holds its current value. ALTER SEQUENCE … RESTART and TRUNCATE … RESTART IDENTITY
-    /// take a new one, so that they roll back with their transaction although nextval does not.
+    /// The identifier of the row that holds the sequence's current value. ALTER SEQUENCE … RESTART and TRUNCATE …
+    /// RESTART IDENTITY allocate a new row, so that they roll back with their transaction although `nextval` does not.
     pub state: u64,
     pub privileges: Vec<Grant>,
 }
@@ -646,7 +658,7 @@ pub struct View {
     pub owner: Oid,
     /// Output columns.
     pub columns: Vec<(String, DataType)>,
-    /// The collations of the columns where they are not those of their types, by position.
+    /// The column collations that differ from the collation of the column's type, by position.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub collations: Vec<(usize, Oid)>,
     /// For each output column that is a table's column, the table and the column's number.
@@ -655,19 +667,19 @@ pub struct View {
     /// The defining query.
     pub query: Definition,
     pub privileges: Vec<Grant>,
-    /// Defaults of columns, by position. They take the place of those of the table below.
+    /// The column defaults, by position. They override the defaults of the underlying table.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub defaults: Vec<(usize, Definition)>,
-    /// Sorted by name.
+    /// The view's triggers, sorted by name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub triggers: Vec<super::Trigger>,
-    /// As `pg_class.reloptions` shows them: `check_option=local`, `security_invoker=true`.
+    /// The view's options as `pg_class.reloptions` shows them, such as `check_option=local` or `security_invoker=true`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub options: Vec<String>,
 }
 
 impl View {
-    /// Whether an option is set that is true or false.
+    /// Returns whether a boolean option is set.
     pub fn has_option(&self, name: &str) -> bool {
         let value = self.options.iter().find_map(|option| option.strip_prefix(name)?.strip_prefix('='));
         value.is_some_and(|value| matches!(alluvium_types::text::parse_bool(value), Ok(true)))
@@ -689,7 +701,7 @@ pub struct Extension {
     pub owner: Oid,
     pub schema: Oid,
     pub version: String,
-    /// The objects that its script has created, if it has one.
+    /// The objects that the extension's script has created, if it has a script.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub members: Vec<crate::ExtensionMember>,
 }
@@ -714,15 +726,16 @@ pub struct Database {
     /// Refuses connections when false.
     pub allow_connections: bool,
     pub template: bool,
-    /// -1 is no limit.
+    /// The maximum number of connections, or -1 for no limit.
     pub connection_limit: i32,
-    /// The locale of its default collation.
+    /// The locale of the database's default collation.
     #[serde(default, skip_serializing_if = "is_default")]
     pub locale: Locale,
-    /// Whether it was copied from a template, whose objects have the same OIDs as its own.
+    /// Whether the database was copied from a template, so that its objects have the same OIDs as the template's
+    /// objects.
     #[serde(default, skip_serializing_if = "is_default")]
     pub shares_oids: bool,
-    /// Whether the changes of all its tables are captured, and not only those of published ones.
+    /// Whether changes are captured for all tables of the database, and not only for published tables.
     #[serde(default, skip_serializing_if = "is_default")]
     pub captures_all: bool,
     /// ALTER DATABASE … SET.

@@ -23,11 +23,11 @@ pub struct Address<'a> {
 pub(super) struct Found {
     pub kind: &'static str,
     pub schema: Option<Oid>,
-    /// Its name, where that and the schema identify it.
+    /// The object's name, if the name and the schema identify the object.
     pub name: Option<String>,
-    /// Its name as the search path shows it.
+    /// The object's name as it is displayed under the search path.
     pub shown: String,
-    /// The relation that it is a part of.
+    /// The relation that the object is a part of.
     pub within: Option<Relation>,
 }
 

@@ -12,7 +12,7 @@ use crate::{Catalog, Oid, Privilege, READ_ALL_STATS_OID, Relation, Table, denied
 
 const PAGE_BYTES: f64 = 8192.0;
 
-/// Calls such a function; 0A000 when it is none of them.
+/// Calls a catalog function for pg_dump or administration tools. Fails with 0A000 for any other function.
 pub fn call(function: F, args: &[Datum], catalog: &Catalog, context: &EvalContext) -> Result<Datum> {
     let information = context.session.system_information();
     let size = |size: Option<f64>| Ok(size.map_or(Datum::Null, |bytes| Datum::Int8(bytes as i64)));
@@ -61,7 +61,7 @@ pub fn call(function: F, args: &[Datum], catalog: &Catalog, context: &EvalContex
     }
 }
 
-/// The size of the tables and indexes of any database. `own` is the catalog of the session's.
+/// Returns the size of the tables and indexes of any database. `own` is the catalog of the session's database.
 fn database_bytes(database: Oid, own: &Catalog, information: &dyn SystemInformation) -> Result<f64> {
     let other = (database != own.database_oid()).then(|| information.catalog_of(database)).transpose()?;
     let tables = other.as_deref().and_then(Catalog::behind).unwrap_or(own).tables();
@@ -72,7 +72,7 @@ fn tree_bytes(information: &dyn SystemInformation, tree: alluvium_storage::TreeI
     information.tree_pages(tree).map(|pages| pages * PAGE_BYTES)
 }
 
-/// Views take no room, and sequences a row among others.
+/// Returns the size of a relation. A view takes no space, and a sequence is only one row in shared storage.
 fn relation_bytes(relation: &Relation, information: &dyn SystemInformation) -> f64 {
     match relation {
         Relation::Index(index) if index.table.is_partitioned() => 0.0,
@@ -85,7 +85,7 @@ fn relation_bytes(relation: &Relation, information: &dyn SystemInformation) -> f
     }
 }
 
-/// By the pages of its rows and long values, or else as ANALYZE found it.
+/// Returns the size of a table from the pages of its rows and out-of-line values, or else from the last ANALYZE.
 fn table_bytes(table: &Table, information: &dyn SystemInformation) -> f64 {
     if table.is_partitioned() {
         return 0.0;
@@ -104,7 +104,7 @@ fn index_bytes(table: &Table, information: &dyn SystemInformation) -> f64 {
         .sum()
 }
 
-/// The privileges that an object of a kind begins with: the owner's, and what everyone may do.
+/// Returns the initial privileges of the owner and of PUBLIC on an object of this kind.
 fn default_acl(kind: &str, owner: Oid, catalog: &Catalog) -> Result<Datum> {
     let (public, own) = match kind {
         "c" => ("", ""),

@@ -19,7 +19,7 @@ use crate::{
 pub enum Constraint<'a> {
     PrimaryKey(&'a Table),
     Unique(&'a Table, &'a crate::Index),
-    /// Of a table, or else of a domain.
+    /// A CHECK constraint of a table or, if the table is `None`, of a domain.
     Check(Option<&'a Table>, &'a crate::Check),
     ForeignKey(&'a Table, &'a crate::ForeignKey),
     Trigger(Deferral),
@@ -57,7 +57,7 @@ impl Catalog {
         table.checks.iter().find(|check| check.oid == oid).map(|check| Constraint::Check(Some(table), check))
     }
 
-    /// The parts that partitions have of a foreign key or unique constraint.
+    /// Returns the partitions' child constraints of a foreign key or unique constraint.
     pub fn constraint_parts(&self, constraint: Oid) -> Vec<Oid> {
         let (table, object) = match self.constraint(constraint) {
             Some(Constraint::ForeignKey(table, key)) => (table.oid, key.oid),
@@ -217,7 +217,7 @@ impl Deparser<'_> {
         Ok(text + definition.deferral.sql())
     }
 
-    /// The referenced table is qualified where the search path would not find it.
+    /// Returns the definition of a foreign key. The referenced table is qualified if the search path would not find it.
     fn foreign_key_definition(&self, table: &Table, key: &ForeignKey) -> String {
         let parent = self.catalog.table(key.parent);
         let name = self.catalog.relation_name(key.parent, self.search_path).unwrap_or_default();
@@ -272,7 +272,7 @@ impl Catalog {
         self.acl_items(relation.securable(), relation.owner(), self.privileges_on(relation), None)
     }
 
-    /// The same of any object, or of one column.
+    /// Returns the privileges on any object, or on one column, as `aclitem`s. `None` stands for the default privileges.
     pub fn acl_items(
         &self,
         kind: Securable,
@@ -300,7 +300,7 @@ impl Catalog {
 }
 
 impl Privilege {
-    /// All, in the order in which an `aclitem` has their letters.
+    /// All privileges, in the order of their letters in an `aclitem`.
     pub const ALL: [Privilege; 13] = {
         use Privilege::*;
         [
@@ -309,7 +309,7 @@ impl Privilege {
         ]
     };
 
-    /// Its letter in an `aclitem`.
+    /// Returns the privilege's letter in an `aclitem`.
     pub fn letter(self) -> char {
         match self {
             Privilege::Insert => 'a',
@@ -328,7 +328,7 @@ impl Privilege {
         }
     }
 
-    /// Its word in GRANT.
+    /// Returns the privilege's keyword in GRANT.
     pub fn word(self) -> &'static str {
         match self {
             Privilege::Insert => "INSERT",

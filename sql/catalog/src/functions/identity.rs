@@ -28,14 +28,17 @@ const KEYWORD_TYPES: [&str; 16] = [
     "varchar",
 ];
 
-/// See the module.
+/// The identity of an object, as `pg_identify_object` and event triggers show it. It does not depend on the search
+/// path.
 #[derive(Clone, Debug, Default)]
 pub struct ObjectIdentity {
-    /// Such as `table column`.
+    /// The kind of object, such as `table column`.
     pub kind: String,
-    /// Its schema, or that of the object that it is a part of. The session's temporary one is `pg_temp`.
+    /// The schema of the object, or of the object that contains it. The session's temporary schema is shown as
+    /// `pg_temp`.
     pub schema: Option<String>,
-    /// Its name, where that and the schema identify it. For a column, that of its relation.
+    /// The object's name, if the name and the schema identify the object. For a column, this is the name of its
+    /// relation.
     pub name: Option<String>,
     /// The identity as SQL writes it.
     pub text: String,
@@ -67,7 +70,7 @@ impl ObjectIdentity {
         Self { kind: format!("{} column", self.kind), text: dotted(&self.names), ..self }
     }
 
-    /// Its schema, if the system catalog `of` has a column for that.
+    /// Returns the object's schema, if the system catalog `of` has a schema column.
     pub fn own_schema(&self, of: Oid) -> Option<&str> {
         self.schema.as_deref().filter(|_| !matches!(of, class::TRIGGER | class::POLICY | class::DEFAULT))
     }

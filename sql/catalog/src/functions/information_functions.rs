@@ -9,7 +9,8 @@ use alluvium_types::text::encoding;
 use crate::stored::Deparser;
 use crate::{Catalog, Oid, Privilege, TEMPORARY_SCHEMA_PREFIX, TriggerEvent, class};
 
-/// Calls such a function with arguments of its signature; 0A000 when it is none of them.
+/// Calls a catalog information function, with arguments that match its signature. Fails with 0A000 for any other
+/// function.
 pub fn call(
     function: F,
     args: &[Datum],
@@ -304,7 +305,7 @@ pub(crate) struct Call<'a> {
 }
 
 impl Call<'_> {
-    /// The session's own, if there is one.
+    /// Returns the session's temporary schema, if it has one.
     fn temporary_schema(&self) -> Option<Oid> {
         let name = self.search_path.iter().find(|name| name.starts_with(TEMPORARY_SCHEMA_PREFIX))?;
         self.catalog.schema_oid(name)

@@ -85,7 +85,7 @@ impl Call<'_> {
         Ok(Some(answer.map_or(Datum::Null, Datum::Bool)))
     }
 
-    /// The same for functions, types, languages and tablespaces.
+    /// Implements the `has_…_privilege` functions for functions, types, languages and tablespaces.
     pub(crate) fn has_fixed_privilege(&self, function: F, args: &[Datum], context: &EvalContext) -> Result<Datum> {
         let (role, object, privileges) = match args {
             [object, Datum::Text(privileges)] => (self.caller, object, privileges),
@@ -231,7 +231,7 @@ impl Catalog {
         })
     }
 
-    /// Whether a role may grant a privilege on.
+    /// Returns whether a role may grant a privilege to other roles.
     fn has_option(&self, role: Oid, kind: Securable, owner: Oid, stored: &[Grant], asked: &Asked) -> bool {
         let acl = Acl::of(kind, owner, stored, None);
         self.acts_as(role, owner)

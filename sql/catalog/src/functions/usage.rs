@@ -12,7 +12,7 @@ use crate::{Catalog, Oid, Table};
 const HITS: &[Counter] = &[Counter::TableHits, Counter::IndexHits];
 const BLOCKS: &[Counter] = &[Counter::TableHits, Counter::TableReads, Counter::IndexHits, Counter::IndexReads];
 
-/// Calls such a function; `None` if it is none of them.
+/// Calls one of the `pg_stat_get_…` functions. Returns `None` for any other function.
 pub(super) fn call(function: F, args: &[Datum], catalog: &Catalog, context: &EvalContext) -> Result<Option<Datum>> {
     let (&[Datum::Oid(oid)], information) = (args, context.session.system_information()) else { return Ok(None) };
     let ended = |counters| sum(information.relation_usage(oid), counters);
@@ -93,7 +93,8 @@ pub(crate) fn transaction_usage(context: &EvalContext) -> HashMap<Oid, Counters>
     relations
 }
 
-/// The number of rows of a table: that of the last ANALYZE, scaled by the growth of its tree since. Otherwise the tree's estimate.
+/// Estimates the number of rows in a table. The count of the last ANALYZE is scaled by the tree's growth since then.
+/// Without that count, the tree's own estimate is used.
 pub(crate) fn live_rows(table: &Table, information: &dyn SystemInformation) -> i64 {
     let rows = match (information.tree_rows(table.tree), &table.statistics) {
         (Some(now), Some(analysed)) if analysed.fingerprint.estimated_rows > 0.0 && analysed.rows > 0.0 => {

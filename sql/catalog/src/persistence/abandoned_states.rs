@@ -13,23 +13,25 @@ use parking_lot::Mutex;
 
 use crate::relations::sequence::key_of;
 
-/// The rows that one commit deletes. Fewer than these wait for more.
+/// The number of rows that one commit deletes. Deletion waits until a full batch has accumulated.
 const BATCH: usize = 64;
 
-/// The states of one store whose rows are to be deleted. There are at most [`BATCH`] more than transactions have held at one time.
+/// The rolled-back sequence states of one store, whose rows are to be deleted. Their number is at most [`BATCH`] more
+/// than transactions have held at one time.
 #[derive(Clone, Default)]
 pub(crate) struct AbandonedStates(Arc<Mutex<Vec<u64>>>);
 
-/// The states that a transaction has taken. Dropping it abandons none, because its commit may have succeeded.
+/// The sequence states that a transaction has allocated. Dropping this value abandons none of them, because the commit
+/// may have succeeded.
 #[derive(Default)]
 pub(crate) struct TakenStates {
-    /// Each with the transaction's mark before it was taken.
+    /// The sequence states, each with the transaction's rollback mark from before its allocation.
     states: Vec<(usize, u64)>,
     queue: Option<AbandonedStates>,
 }
 
 impl AbandonedStates {
-    /// Deletes one batch of rows in a transaction of its own, if there are so many.
+    /// Deletes one batch of rows in a separate transaction, if a full batch has accumulated.
     pub fn delete_batch(&self, store: &dyn Store, counters: TreeId, interrupt: &Arc<Interrupt>) -> Result<()> {
         let batch = {
             let mut states = self.0.lock();
@@ -48,7 +50,8 @@ impl AbandonedStates {
 }
 
 impl TakenStates {
-    /// Their number. It is a part of the transaction's mark, so a later savepoint has a higher mark than any of them.
+    /// Returns the number of allocated states. This number is part of the transaction's mark, so a later savepoint has
+    /// a higher mark than any of these states.
     pub fn count(&self) -> usize {
         self.states.len()
     }
@@ -59,7 +62,7 @@ impl TakenStates {
         self.states.push((mark, state));
     }
 
-    /// Abandons those that were taken since a mark.
+    /// Abandons the sequence states that were allocated since a mark.
     pub fn rollback_to(&mut self, mark: usize) {
         let Some(queue) = &self.queue else { return };
         let earlier = self.states.partition_point(|(taken_at, _)| *taken_at < mark);

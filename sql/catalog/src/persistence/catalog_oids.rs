@@ -31,27 +31,27 @@ use super::oid_cycle::{CYCLE_END, OidCycle};
 use crate::Oid;
 use crate::temporary::{TEMPORARY_OIDS, TemporaryRegistry};
 
-/// The position in the present cycle.
+/// The stored counter that holds the position in the current OID cycle.
 const COUNTER: Counter = Counter(b"oid");
 /// The position among the OIDs from [`CYCLE_END`] on.
 const UNIQUE_COUNTER: Counter = Counter(b"unique oid");
 /// The end of the OIDs of permanent objects.
 const END: Oid = TEMPORARY_OIDS.start;
-/// The returned OIDs that are not taken while the cycle has others.
+/// The number of released OIDs that are withheld from reuse while the cycle has other free OIDs.
 const QUARANTINE: usize = 1 << 16;
-/// The last unique OIDs, which only superusers get.
+/// The number of OIDs at the end of the unique range that are reserved for superusers.
 const FOR_SUPERUSERS: Oid = 1 << 20;
 
-/// The demand on a new OID.
+/// The uniqueness requirement for a new OID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OidUse {
-    /// No object has it now.
+    /// No existing object has the OID.
     Ordinary,
-    /// No committed object has ever had it.
+    /// No committed object has ever had the OID.
     Unique,
 }
 
-/// The surroundings of a request for an OID.
+/// The context of a request for an OID.
 pub(crate) struct Request<'a> {
     pub store: &'a dyn Store,
     pub counters: TreeId,
@@ -63,11 +63,12 @@ pub(crate) struct Request<'a> {
 /// The OIDs of one store that no transaction has.
 #[derive(Default)]
 pub(crate) struct CatalogOids {
-    /// `None` until the stored state has been read. The mutex is held while that is read or written, and during a wrap.
+    /// The position in the OID cycle, or `None` until the stored state has been read. The mutex is held while that
+    /// state is read or written, and during a wraparound.
     position: Mutex<Option<Position>>,
-    /// The oldest first. There are at most [`QUARANTINE`] more than transactions have held at one time.
+    /// The released OIDs, oldest first. There are at most [`QUARANTINE`] more than transactions have held at one time.
     returned: Arc<Mutex<VecDeque<Oid>>>,
-    /// The transactions that have taken OIDs. No catalog shows theirs yet.
+    /// The transactions that have allocated OIDs. These OIDs do not appear in any catalog yet.
     holders: Mutex<Vec<Weak<Holder>>>,
     /// The last OID that this process has taken outside the cycles.
     last_unique: Mutex<Option<Oid>>,
@@ -83,19 +84,20 @@ struct Position {
 
 /// The OIDs of one transaction.
 struct Holder {
-    /// Each with the transaction's mark before it was taken.
+    /// The OIDs, each with the transaction's rollback mark from before its allocation.
     oids: Mutex<Vec<(usize, Oid)>>,
-    /// The queue of their store.
+    /// The store's queue of released OIDs.
     returned: Arc<Mutex<VecDeque<Oid>>>,
 }
 
-/// The OIDs that a transaction has taken. Dropping it returns none, because its commit may have succeeded.
+/// The OIDs that a transaction has allocated. Dropping this value releases none of them, because the commit may have
+/// succeeded.
 #[derive(Default)]
 pub(crate) struct TakenOids {
     holder: Option<Arc<Holder>>,
-    /// The number of the first ones that a rollback does not return.
+    /// The number of leading OIDs that a rollback does not release.
     kept: usize,
-    /// The highest one that the stored counter may not cover.
+    /// The highest allocated OID that the stored counter may not cover yet.
     unreserved: Option<Oid>,
     has_reused: bool,
 }
@@ -230,22 +232,22 @@ fn take_unique(request: &Request<'_>) -> Result<Oid> {
 }
 
 impl TakenOids {
-    /// Their number.
+    /// Returns the number of OIDs that the transaction has allocated.
     pub fn count(&self) -> usize {
         self.holder.as_ref().map_or(0, |holder| holder.oids.lock().len())
     }
 
-    /// Whether one of them may have belonged to another object.
+    /// Returns whether any of the allocated OIDs may have belonged to another object.
     pub fn has_reused(&self) -> bool {
         self.has_reused
     }
 
-    /// Keeps a rollback from returning those that have been taken so far.
+    /// Prevents a rollback from releasing the OIDs that have been allocated so far.
     pub fn keep(&mut self) {
         self.kept = self.count();
     }
 
-    /// Returns those that were taken since a mark.
+    /// Releases the OIDs that were allocated since a mark.
     pub fn rollback_to(&mut self, mark: usize) {
         let Some(holder) = &self.holder else { return };
         let mut oids = holder.oids.lock();

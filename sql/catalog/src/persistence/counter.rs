@@ -27,7 +27,7 @@ impl Counter {
         store.put_immediate(counters, self.0, Bytes::copy_from_slice(&end.to_be_bytes())).map(drop)
     }
 
-    /// Sets it as a part of a transaction.
+    /// Sets the counter as part of a transaction.
     pub fn put(&self, statement: &Statement, counters: TreeId, end: Oid) -> Result<()> {
         statement.put(counters, self.0, Bytes::copy_from_slice(&end.to_be_bytes()))
     }
@@ -38,7 +38,7 @@ const LARGE_OBJECTS: Counter = Counter(b"large object");
 /// The OIDs of large objects, which may be created as often as rows and must not use up the catalog's OIDs.
 #[derive(Default)]
 pub(crate) struct LargeObjectOids {
-    /// Reserved and not yet handed out.
+    /// The OIDs that are reserved but not yet allocated.
     block: Mutex<std::ops::Range<Oid>>,
 }
 

@@ -17,7 +17,7 @@ pub(crate) fn encode_datum(datum: &Datum, shape: Option<&Shape>) -> Option<Strin
     Some(encode_bytes(&bytes))
 }
 
-/// The inverse of [`encode_datum`].
+/// Decodes a value that [`encode_datum`] has written into a catalog row.
 pub(crate) fn decode_datum(text: Option<&str>, data_type: DataType, shape: Option<&Shape>) -> Result<Datum> {
     let Some(text) = text else { return Ok(Datum::Null) };
     decode_shaped(data_type, shape, &decode_bytes(text)?)
@@ -29,7 +29,7 @@ pub(crate) fn encode_bytes(bytes: &[u8]) -> String {
     digits.map(|digit| char::from(DIGITS[usize::from(digit)])).collect()
 }
 
-/// The inverse of [`encode_bytes`].
+/// Decodes the hexadecimal text that [`encode_bytes`] produces.
 pub(crate) fn decode_bytes(text: &str) -> Result<Vec<u8>> {
     // The catalog is read without polls, and a padded default has megabytes. So the digits are looked up, and checked together.
     const INVALID: u8 = 0xff;

@@ -6,12 +6,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::Table;
 
-/// The options of which `pg_attribute` shows one for a column of a table that has a ledger. Dumps keep it, so a restored table can be
-/// told from a new one. PostgreSQL refuses unknown options, and storage parameters for partitioned tables. These spell the defaults.
+/// The column options that mark a table with a ledger of loaded files. `pg_attribute` shows one of them on one column.
+/// Dumps preserve the mark, so a restored table can be distinguished from a new one. The marks are standard options
+/// with their default values, because PostgreSQL rejects unknown options, and storage parameters on partitioned tables.
 const LEDGER_MARKS: [&str; 2] = ["n_distinct_inherited=0.000", "n_distinct=0.000"];
 
 impl Table {
-    /// The position of the column that shows a mark without storing it, and that mark. No change of the table can then remove it.
+    /// Returns the position of the column that displays the ledger mark, and the mark. The mark is not stored, so no
+    /// change to the table can remove it.
     pub(crate) fn ledger_mark(&self) -> Option<(usize, &'static str)> {
         self.ledger.filter(|_| !self.stores_ledger_mark())?;
         LEDGER_MARKS.into_iter().find_map(|mark| {
@@ -31,20 +33,20 @@ impl Table {
 /// The outcome for a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FileState {
-    /// Its rows were inserted.
+    /// The file's rows were inserted.
     Loaded,
-    /// Its rows were inserted, and it has been replaced since. It is not read again.
+    /// The file's rows were inserted, and the file has been replaced since. It is not read again.
     Changed,
-    /// Its contents were refused. It is read again when it has been replaced.
+    /// The file's contents were rejected. It is read again when it has been replaced.
     Failed,
-    /// The store lists it, and refuses to return it. Every run tries again.
+    /// The store lists the file, but refuses to return it. Every run tries again.
     Unreadable,
-    /// `alluvium_skip_files` has named it. It is not read.
+    /// The file was named in `alluvium_skip_files`, and is not read.
     Skipped,
 }
 
 impl FileState {
-    /// Its name in SQL.
+    /// Returns the state's name in SQL.
     pub fn name(self) -> &'static str {
         match self {
             Self::Loaded => "loaded",
@@ -60,19 +62,19 @@ impl FileState {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LedgerEntry {
     pub state: FileState,
-    /// Without quotes; `None` if the store gave none.
+    /// The file's ETag without quotes, or `None` if the store returned none.
     pub e_tag: Option<String>,
     pub bytes: u64,
     /// The number of rows inserted.
     pub rows: u64,
-    /// Microseconds since 2000-01-01 UTC.
+    /// The time at which the file was read, in microseconds since 2000-01-01 UTC.
     pub read_us: i64,
     /// The explanation of a problem.
     pub reason: Option<String>,
 }
 
 impl LedgerEntry {
-    /// Its stored form.
+    /// Returns the entry's stored form.
     pub fn encode(&self) -> Bytes {
         serde_json::to_vec(self).expect("an entry has only texts and numbers").into()
     }

@@ -32,7 +32,8 @@ macro_rules! impl_atomic {
 
 impl_atomic!(AtomicU64);
 
-/// See the module. `next` is written before `end` and read after it, so no number between two ranges is taken.
+/// A range of numbers that threads take without a lock. `next` is written before `end` and read after it, so no number
+/// between two ranges is taken.
 #[derive(Default)]
 pub(super) struct NumberBlock<A = AtomicU64> {
     next: A,

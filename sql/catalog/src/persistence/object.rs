@@ -37,7 +37,7 @@ pub enum ObjectKind {
     Database = 2,
     Role = 3,
     Schema = 4,
-    /// Before tables, which pick theirs up.
+    /// Table statistics. These rows sort before the tables, so that each table finds its statistics when it is loaded.
     Statistics = 5,
     Table = 6,
     View = 7,
@@ -95,7 +95,8 @@ impl ObjectKind {
         ]
     };
 
-    /// Whether its rows describe an object of any system catalog, so that their keys have both OIDs.
+    /// Returns whether rows of this kind may describe an object of any system catalog. Their keys then contain the OIDs
+    /// of both the catalog and the object.
     fn has_long_key(self) -> bool {
         matches!(self, ObjectKind::Comment | ObjectKind::BuiltInAcl)
     }
@@ -105,13 +106,13 @@ impl ObjectKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ObjectKey {
     pub kind: ObjectKind,
-    /// 0: the whole cluster's.
+    /// The OID of the database, or 0 for a cluster-wide object.
     pub database: Oid,
-    /// The object's OID; in a long key the catalog's.
+    /// The object's OID or, in a long key, the OID of its system catalog.
     pub oid: Oid,
-    /// Long keys: the object.
+    /// The object's OID, in a long key.
     pub object: Oid,
-    /// Comments: the attribute number.
+    /// The attribute number, in the key of a comment.
     pub sub: i32,
 }
 
@@ -185,7 +186,7 @@ pub enum Object {
 }
 
 impl Object {
-    /// Its key in `database`.
+    /// Returns the key of the object's catalog row in `database`.
     pub fn key(&self, database: Oid) -> ObjectKey {
         match self {
             Object::Counters(_) => ObjectKey::new(ObjectKind::Counters, 0, 0),
@@ -216,7 +217,7 @@ impl Object {
         }
     }
 
-    /// Its value.
+    /// Encodes the object as the value of its catalog row.
     pub fn encode(&self) -> Result<Bytes> {
         let body = match self {
             Object::Counters(tree) | Object::LargeObjects(tree) => serde_json::to_vec(&tree.0.0),
@@ -257,7 +258,7 @@ impl Object {
     }
 }
 
-/// Comments on global objects (databases, roles) have no database of their own.
+/// Returns the key of a comment. Comments on global objects (databases and roles) belong to no database.
 pub fn comment_key(database: Oid, class: Oid, object: Oid, sub: i32) -> ObjectKey {
     let shared = [crate::class::DATABASE, crate::class::ROLE].contains(&class);
     ObjectKey { kind: ObjectKind::Comment, database: if shared { 0 } else { database }, oid: class, object, sub }

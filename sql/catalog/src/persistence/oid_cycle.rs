@@ -17,17 +17,20 @@ use super::object::{Object, ObjectKey, ObjectKind, decode_row};
 use crate::temporary::TEMPORARY_OIDS;
 use crate::{Catalog, FIRST_USER_OID, Oid};
 
-/// The end of the OIDs that are used again. Those from here to the temporary ones are for objects whose OIDs must stay unique.
+/// The end of the reusable OIDs. The OIDs from here up to the temporary range are for objects whose OIDs must stay
+/// unique.
 pub const CYCLE_END: Oid = TEMPORARY_OIDS.start - (1 << 24);
-/// The ranges of a cycle. It takes the longest ones, and the others wait for a later cycle.
+/// The maximum number of OID ranges in a cycle. A cycle takes the longest free ranges, and leaves the others for a
+/// later cycle.
 const MAX_RANGES: usize = 1024;
 
-/// See the module.
+/// One pass of the OID counter over the OIDs that were free when the pass began. Within a cycle, an OID identifies at
+/// most one object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OidCycle {
-    /// The number of cycles before it.
+    /// The number of earlier cycles.
     pub number: u64,
-    /// Its OIDs, ascending.
+    /// The cycle's OIDs, in ascending order.
     pub ranges: Vec<Range<Oid>>,
 }
 
@@ -44,7 +47,8 @@ impl OidCycle {
         }
     }
 
-    /// A cycle without some OIDs, and without those of the catalogs of all databases at a statement's snapshot.
+    /// Builds a cycle that excludes the OIDs in `used`, and the OIDs in the catalogs of all databases at the
+    /// statement's snapshot.
     pub(super) fn search(
         number: u64,
         mut used: Vec<Oid>,
@@ -72,8 +76,8 @@ impl OidCycle {
     }
 }
 
-/// Adds the OIDs that a catalog row defines or refers to. Every number of its JSON outside strings is taken for one, so that no field
-/// of any kind of object can be forgotten. A number that is no OID costs only that OID.
+/// Adds the OIDs that a catalog row defines or refers to. Every JSON number outside strings is treated as an OID, so
+/// that no field can be overlooked. A false positive only makes that one OID unavailable.
 pub(crate) fn add_oids_of_row(key: ObjectKey, value: &[u8], oids: &mut Vec<Oid>) {
     oids.extend([key.oid, key.object]);
     // These have many numbers, and no OID that another row lacks.
@@ -95,7 +99,7 @@ pub(crate) fn add_oids_of_row(key: ObjectKey, value: &[u8], oids: &mut Vec<Oid>)
 }
 
 impl Catalog {
-    /// 72000 if an OID can mean another object in a later catalog.
+    /// Fails with 72000 if an OID can mean another object in a later catalog.
     pub(crate) fn require_cycle_of(&self, later: &Catalog) -> Result<()> {
         if self.oid_cycle >= later.oid_cycle {
             return Ok(());

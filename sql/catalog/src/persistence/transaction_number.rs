@@ -20,23 +20,24 @@ use super::number_block::NumberBlock;
 
 /// Key of the next number not yet reserved.
 const KEY: &[u8] = b"transaction";
-/// As in PostgreSQL, where lower ones have a meaning of their own.
+/// The first transaction number. As in PostgreSQL, lower numbers have special meanings.
 pub const FIRST: u64 = 3;
 /// Numbers reserved at once.
 const BLOCK: u64 = 4096;
-/// Commits whose LSNs are kept, and rollbacks that are kept.
+/// The number of recent commits whose LSNs are remembered, and the number of rollbacks that are remembered.
 const OUTCOMES: usize = 1 << 16;
 /// Outcomes that a stripe passes on at once.
 const BATCH: usize = 64;
 
-/// The numbers of one primary.
+/// The transaction numbers of one primary.
 #[derive(Default)]
 pub struct TransactionNumbers {
-    /// The durably reserved numbers, refilled under `states`. One is taken under the mutex of a stripe, so a holder of all stripes
-    /// finds every earlier one.
+    /// The durably reserved numbers, refilled under `states`. A number is taken under the mutex of a stripe, so a
+    /// thread that locks all stripes sees every number taken earlier.
     block: NumberBlock,
     stripes: Striped<Stripe>,
-    /// Locked after the stripes. Never held during a wait: writers take it also on the threads of the runtime.
+    /// The shared state, which is locked after the stripes. The mutex is never held during a wait, because writers also
+    /// take it on the runtime's threads.
     states: Mutex<States>,
 }
 
@@ -52,7 +53,8 @@ pub struct NumberSource<'a> {
 
 #[derive(Default)]
 struct Stripe {
-    /// Each with the LSN of its commit, which snapshots may see before the transaction has ended.
+    /// The running transactions, each with a cell for its commit LSN. Snapshots may see the commit before the
+    /// transaction has ended.
     running: Vec<(u64, Arc<OnceLock<Lsn>>)>,
     /// Outcomes that [`States`] does not have yet, as [`TransactionNumbers::end`] got them.
     ended: Vec<(u64, Option<Lsn>)>,
@@ -61,7 +63,7 @@ struct Stripe {
 struct Commit {
     number: u64,
     lsn: Lsn,
-    /// The greatest LSN of this one and of all that were recorded before it.
+    /// The greatest LSN among this commit and all commits recorded before it.
     greatest_lsn: Lsn,
 }
 
@@ -71,9 +73,9 @@ struct States {
     spare: Option<(u64, Lsn)>,
     /// The latest commits, in the order in which they were recorded.
     commits: VecDeque<Commit>,
-    /// The newest commit that is no longer among them.
+    /// The LSN of the newest commit that has been evicted from `commits`.
     forgotten: u64,
-    /// The greatest number among those commits.
+    /// The greatest transaction number among the commits evicted from `commits`.
     forgotten_number: u64,
     /// The old snapshots in use, each with its `xmax` and the lower numbers that it does not see.
     preserved: BTreeMap<Lsn, (u64, BTreeSet<u64>)>,
@@ -146,7 +148,8 @@ impl Census<'_> {
         Ok((xmax, unseen))
     }
 
-    /// [`Census::translate`] with a low `xmax`, so that only transactions that were running at the snapshot are listed.
+    /// Translates a snapshot like [`Census::translate`], but with a low `xmax`, so that only the transactions that were
+    /// running at the snapshot are listed.
     fn translate_briefly(&self, at: Lsn) -> (u64, BTreeSet<u64>) {
         let running = self.running.iter().filter(|(_, commit)| commit.get().is_some_and(|lsn| *lsn <= at));
         let ended = self.states.commits.iter().filter(|commit| commit.lsn <= at).map(|commit| commit.number);
@@ -155,7 +158,8 @@ impl Census<'_> {
         (xmax, self.unseen(at).filter(|number| *number < xmax).collect())
     }
 
-    /// Translates the snapshots in use that are half as old as they can get, and drops those that have ended. `in_use` ascends.
+    /// Saves the translation of each snapshot in use that has reached half the maximum age. Discards the translations
+    /// of snapshots that have ended. `in_use` must be ascending.
     fn preserve(&mut self, in_use: &[Lsn]) {
         self.states.preserved.retain(|at, _| in_use.binary_search(at).is_ok());
         let Some(old) = self.states.commits.iter().nth_back(OUTCOMES / 2).map(|commit| commit.greatest_lsn) else {
@@ -171,7 +175,8 @@ impl Census<'_> {
 }
 
 impl TransactionNumbers {
-    /// The work that is due once for each block. An early reservation is durable when it is needed, so writers do not wait for it.
+    /// Reserves the next block and preserves old snapshots. This runs once per block. An early reservation is durable
+    /// by the time that it is needed, so writers do not wait for it.
     #[cold]
     fn look_ahead(&self, source: NumberSource<'_>) -> Result<()> {
         self.reserve(source)?;

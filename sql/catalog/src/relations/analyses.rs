@@ -32,7 +32,7 @@ struct Entry {
 /// The last copy of a table's unchanged rows to another tree.
 struct RowCopy {
     from: TreeId,
-    /// The count of that tree.
+    /// The count of written rows of the tree `from`.
     written: u64,
     /// The new tree, and the table's truncations and rewrites. They never match if the copy is rolled back.
     to: (TreeId, u64, u64),
@@ -44,7 +44,7 @@ fn copy_into<'e>(table: &Table, tables: Option<&'e HashMap<Oid, Entry>>) -> Opti
     tables?.get(&table.oid)?.copy.as_ref().filter(|copy| copy.to == (table.tree, table.truncations, table.rewrites))
 }
 
-/// The entries by database and table.
+/// The records of ANALYZE runs, by database and table.
 #[derive(Default)]
 pub struct Analyses(Mutex<HashMap<Oid, HashMap<Oid, Entry>>>);
 
@@ -81,7 +81,7 @@ impl Analyses {
         copy_into(table, self.0.lock().get(&catalog.database_oid())).map_or(table.tree, |copy| copy.from)
     }
 
-    /// Entries of dropped objects are removed before their map grows.
+    /// Changes the entry of a table. Entries of dropped objects are removed before their map grows.
     fn update(&self, catalog: &Catalog, table: Oid, change: impl FnOnce(&mut Entry)) {
         let mut databases = self.0.lock();
         databases.retain(|database, _| catalog.database(*database).is_some());
@@ -92,7 +92,7 @@ impl Analyses {
         change(tables.entry(table).or_default());
     }
 
-    /// The state of a table.
+    /// Returns the ANALYZE history of a table.
     pub fn of(&self, table: &Table, catalog: &Catalog, store: &dyn TreeStatus) -> TableAnalyses {
         let databases = self.0.lock();
         let none = Entry::default();

@@ -18,7 +18,7 @@ use crate::{Catalog, ColumnStatistics, Derived, Oid, Table};
 /// A set of the keys of an object, with one bit for each.
 pub type KeySet = u8;
 
-/// Most keys of an object, as in PostgreSQL.
+/// The maximum number of keys in a statistics object, as in PostgreSQL.
 pub const MAX_STATISTICS_KEYS: usize = KeySet::BITS as usize;
 
 /// The numbers of the keys in a set, ascending.
@@ -39,7 +39,7 @@ impl StatisticsKind {
     /// All kinds, in the order of `stxkind`.
     pub const ALL: [Self; 3] = [Self::Distinct, Self::Dependencies, Self::CommonValues];
 
-    /// Its name in CREATE STATISTICS.
+    /// Returns the kind's name in CREATE STATISTICS.
     pub fn name(self) -> &'static str {
         match self {
             Self::Distinct => "ndistinct",
@@ -48,7 +48,7 @@ impl StatisticsKind {
         }
     }
 
-    /// Its letter in `stxkind`.
+    /// Returns the kind's letter in `stxkind`.
     pub fn letter(self) -> &'static str {
         match self {
             Self::Distinct => "d",
@@ -66,14 +66,14 @@ pub struct StatisticsObject {
     pub schema: Oid,
     pub name: String,
     pub owner: Oid,
-    /// Empty if its only key is an expression.
+    /// The kinds of statistics to collect. Empty if the object's only key is an expression.
     pub kinds: Vec<StatisticsKind>,
     /// Positions in [`Table::columns`], ascending.
     pub columns: Vec<usize>,
     pub expressions: Vec<Definition>,
     /// `stxstattarget`, where it is set.
     pub target: Option<i32>,
-    /// Its expressions, bound when they are first needed.
+    /// The object's expressions, bound on first use.
     #[serde(skip)]
     pub program: Derived,
 }
@@ -90,7 +90,7 @@ impl StatisticsObject {
 pub struct ExtendedStatistics {
     /// The OID of the object.
     pub object: Oid,
-    /// The types of the keys at the time.
+    /// The types of the keys at the time of ANALYZE.
     pub types: Vec<DataType>,
     /// The number of distinct combinations for each set of two or more keys.
     pub distinct: Vec<(KeySet, f64)>,
@@ -98,7 +98,7 @@ pub struct ExtendedStatistics {
     pub dependencies: Vec<FunctionalDependency>,
     /// The most common combinations, most common first.
     pub common: Vec<Combination>,
-    /// One for each expression.
+    /// The statistics of each expression.
     pub expressions: Vec<ColumnStatistics>,
 }
 
@@ -112,14 +112,14 @@ pub struct FunctionalDependency {
     pub degree: f64,
 }
 
-/// A value of each key.
+/// A combination of values, with one value for each key of a statistics object.
 #[derive(Clone, Debug)]
 #[allow(missing_docs)]
 pub struct Combination {
     pub values: Vec<Datum>,
-    /// The share of the rows that have them.
+    /// The fraction of rows that have this combination of values.
     pub frequency: f64,
-    /// The share that independent keys would give.
+    /// The fraction of rows that would have this combination if the keys were independent.
     pub base_frequency: f64,
 }
 
@@ -162,7 +162,7 @@ impl StoredExtendedStatistics {
 }
 
 impl Table {
-    /// The results of the last ANALYZE for one of its objects.
+    /// Returns the results of the last ANALYZE for one of the table's statistics objects.
     pub fn extended_statistics(&self, object: &StatisticsObject) -> Option<&ExtendedStatistics> {
         self.statistics.as_ref()?.extended.iter().find(|found| found.object == object.oid)
     }

@@ -21,20 +21,20 @@ enum Input {
     AnyMultirange,
 }
 
-/// A row of `pg_opclass` for one of these methods.
+/// A row of `pg_opclass` for an inverted or a vector index method.
 #[derive(Debug)]
 #[allow(missing_docs)]
 pub struct OperatorClass {
     pub oid: Oid,
-    /// OID of its family, which has the same name.
+    /// The OID of the operator family, which has the same name as the class.
     pub family: Oid,
     pub name: String,
     pub method: IndexMethod,
     input: Input,
     pub is_default: bool,
-    /// The extension that it belongs to.
+    /// The extension that provides the operator class.
     pub extension: Option<&'static str>,
-    /// The terms of a value. A class that has a metric has none, whatever this is.
+    /// How a value is split into index terms. A class with a metric has no terms, and ignores this field.
     pub terms: TermClass,
     /// The distance of a class of `hnsw` or `ivfflat`.
     pub metric: Option<Metric>,
@@ -133,7 +133,7 @@ impl OperatorClass {
         }
     }
 
-    /// Whether it can index a type.
+    /// Returns whether the operator class can index a type.
     pub fn accepts(&self, data_type: DataType) -> bool {
         use BaseType::{Cidr, Citext, Inet, Text, Varchar};
         let DataType { base, array, .. } = data_type;
@@ -164,7 +164,7 @@ impl OperatorClass {
         }
     }
 
-    /// The commutative operators of its family, which an exclusion constraint may use.
+    /// Returns the commutative operators of the class's family, which an exclusion constraint may use.
     pub fn exclusion_operators(&self) -> &'static [&'static str] {
         match self.terms {
             TermClass::Range => &["&&", "=", "-|-"],

@@ -22,7 +22,7 @@ pub enum Relation {
 #[derive(Clone, Debug)]
 pub struct TableIndex {
     pub table: Arc<Table>,
-    /// The secondary index; none is the primary key.
+    /// The secondary index, or `None` for the primary key.
     pub index: Option<Arc<Index>>,
 }
 
@@ -42,13 +42,14 @@ impl TableIndex {
         }
     }
 
-    /// The operator class of one of its columns, where it is not the type's own.
+    /// Returns the operator class of an index column, if it is not the type's default.
     pub fn class(&self, at: usize) -> Option<&str> {
         let classes = self.index.as_ref().map_or(&[][..], |index| &index.classes);
         classes.iter().find(|(of, _)| *of == at).map(|(_, class)| class.as_str())
     }
 
-    /// The collation of one of its columns, whose type has another one.
+    /// Returns the collation of an index column. Falls back to the table column's collation, and then to `of_type`, the
+    /// collation of the type.
     pub fn collation(&self, at: usize, of_type: Oid) -> Oid {
         let own = self.index.as_ref().and_then(|index| index.collations.iter().find(|(of, _)| *of == at));
         let column = self.columns()[at];
@@ -56,24 +57,24 @@ impl TableIndex {
         own.map(|(_, collation)| *collation).or_else(of_column).unwrap_or(of_type)
     }
 
-    /// Whether it is that of an EXCLUDE constraint.
+    /// Returns whether the index belongs to an EXCLUDE constraint.
     pub fn is_exclusion(&self) -> bool {
         self.index.as_ref().is_some_and(|index| index.is_exclusion())
     }
 
-    /// UNIQUE, which a primary key is.
+    /// Returns whether the index is unique. A primary key always is.
     pub fn unique(&self) -> bool {
         self.index.as_ref().is_none_or(|index| {
             index.unique || index.without_overlaps || index.deferral.is_deferrable() && !index.is_exclusion()
         })
     }
 
-    /// Whether it is the index of a primary key.
+    /// Returns whether this is the index of a primary key.
     pub fn is_primary(&self) -> bool {
         self.index.as_ref().is_none_or(|index| index.primary)
     }
 
-    /// When its constraint is checked.
+    /// Returns when the index's constraint is checked.
     pub fn deferral(&self) -> Deferral {
         self.index.as_ref().map_or(Deferral::Never, |index| index.deferral)
     }
@@ -89,17 +90,17 @@ impl TableIndex {
         }
     }
 
-    /// Positions of the columns that it only includes.
+    /// Returns the positions of the index's INCLUDE columns.
     pub fn included(&self) -> &[usize] {
         self.index.as_ref().map_or_else(|| self.primary_key().include.as_slice(), |index| &index.include)
     }
 
-    /// Its storage parameters.
+    /// Returns the index's storage parameters.
     pub fn options(&self) -> &[String] {
         self.index.as_ref().map_or_else(|| self.primary_key().options.as_slice(), |index| &index.options)
     }
 
-    /// `pg_constraint.oid` of the constraint that it enforces.
+    /// Returns the `pg_constraint.oid` of the constraint that the index enforces.
     pub fn constraint_oid(&self) -> Option<Oid> {
         match &self.index {
             Some(index) => index.constraint.then_some(index.constraint_oid),
@@ -177,7 +178,7 @@ impl Relation {
         }
     }
 
-    /// Its kind in messages: `table`, `materialized view`, `index`, `view`, `sequence`.
+    /// Returns the relation's kind for messages: `table`, `materialized view`, `index`, `view` or `sequence`.
     pub fn kind_name(&self) -> &'static str {
         match self {
             Relation::Table(table) if table.materialized.is_some() => "materialized view",

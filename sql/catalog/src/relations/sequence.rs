@@ -23,9 +23,10 @@ use crate::{Oid, Sequence};
 
 /// Values reserved at first, as Postgres' `SEQ_LOG_VALS`.
 const FIRST_BLOCK: u64 = 32;
-/// Values reserved at most.
+/// The maximum number of values that are reserved at once.
 const LAST_BLOCK: u64 = 4096;
-/// The states beyond which all idle ones are forgotten. Nothing else frees the state of a sequence that has a stored position.
+/// The number of sequence states in memory above which all idle states are evicted. Nothing else frees the state of a
+/// sequence that has a stored position.
 const MAX_STATES: usize = if cfg!(test) { 1 << 8 } else { 1 << 16 };
 
 /// Shared state of one sequence.
@@ -46,7 +47,7 @@ struct Run {
     /// The value before the first one.
     base: i64,
     values: u64,
-    /// At least `values` once the run is used up or closed.
+    /// The number of values taken from the run. It is at least `values` once the run is exhausted or closed.
     taken: AtomicU64,
 }
 
@@ -74,7 +75,8 @@ impl Run {
         (taken < self.values).then(|| self.value_after(taken + 1))
     }
 
-    /// The product may overflow, but the sum is within the limit.
+    /// Returns the value `steps` increments after the base. The intermediate product may overflow, but the result is
+    /// within the sequence's limit.
     fn value_after(&self, steps: u64) -> i64 {
         self.base.wrapping_add(self.definition.increment.wrapping_mul(steps.cast_signed()))
     }
@@ -83,7 +85,7 @@ impl Run {
 /// The sequences of a store.
 #[derive(Default)]
 pub struct Sequences {
-    /// By [`Sequence::state`].
+    /// The state of each sequence, keyed by [`Sequence::state`].
     states: Mutex<HashMap<u64, Arc<Mutex<State>>>>,
     pruning: Pruning,
 }
@@ -91,7 +93,7 @@ pub struct Sequences {
 /// A session's sequence state, for `currval`, `lastval` and CACHE.
 #[derive(Default)]
 pub struct SequenceSession {
-    /// Sequence → its last value here.
+    /// The last value of each sequence in this session.
     current: HashMap<Oid, i64>,
     last: Option<Oid>,
     /// Sequence → values taken for CACHE and not yet given out, with the state they belong to.
@@ -101,7 +103,7 @@ pub struct SequenceSession {
 }
 
 impl Sequences {
-    /// Nothing in memory yet: positions are read when first needed.
+    /// Creates an empty set of sequence states. Positions are read on first use.
     pub fn new() -> Self {
         Self::default()
     }
@@ -180,7 +182,7 @@ impl Sequences {
         store.put_immediate(counters, &key(sequence), encode(position)).map(drop)
     }
 
-    /// Where the sequence stands.
+    /// Returns the current position of a sequence.
     pub fn position(
         &self,
         store: &dyn ImmediateRows,
@@ -251,7 +253,7 @@ impl Drop for State {
 }
 
 impl State {
-    /// The next value, and the run that has those after it.
+    /// Returns the next value, and the run of reserved values that follow it.
     fn join_run(
         &mut self,
         store: &dyn ImmediateRows,
@@ -329,14 +331,14 @@ impl State {
 pub struct TemporarySequences(pub(crate) HashMap<u64, SequencePosition>);
 
 impl TemporarySequences {
-    /// As [`Sequences::nextval`].
+    /// Implements `nextval` for a temporary sequence, like [`Sequences::nextval`].
     pub fn nextval(&mut self, sequence: &Sequence, session: &mut SequenceSession) -> Result<i64> {
         let last_value = step(sequence, self.position(sequence))?;
         session.last = Some(sequence.oid);
         self.setval(sequence, SequencePosition { last_value, is_called: true }, session)
     }
 
-    /// As [`Sequences::setval`].
+    /// Implements `setval` for a temporary sequence, like [`Sequences::setval`].
     pub fn setval(
         &mut self,
         sequence: &Sequence,
@@ -351,12 +353,12 @@ impl TemporarySequences {
         Ok(position.last_value)
     }
 
-    /// As [`Sequences::prepare`].
+    /// Sets the initial position of a temporary sequence, like [`Sequences::prepare`].
     pub fn prepare(&mut self, sequence: &Sequence, position: SequencePosition) {
         self.0.insert(sequence.state, position);
     }
 
-    /// As [`Sequences::position`].
+    /// Returns the current position of a temporary sequence, like [`Sequences::position`].
     pub fn position(&self, sequence: &Sequence) -> SequencePosition {
         self.0
             .get(&sequence.state)
@@ -365,7 +367,7 @@ impl TemporarySequences {
     }
 }
 
-/// 22003 for a value that `setval` must not set.
+/// Fails with 22003 for a value that `setval` must not set.
 fn check_bounds(sequence: &Sequence, value: i64) -> Result<()> {
     if value < sequence.min || value > sequence.max {
         let name = &sequence.name;

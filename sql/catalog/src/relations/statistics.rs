@@ -11,17 +11,17 @@ use crate::{Catalog, Index, Oid, Table};
 /// Table statistics from ANALYZE.
 #[derive(Clone, Debug, Default)]
 pub struct TableStatistics {
-    /// Rows at the time.
+    /// The number of rows at the time of ANALYZE.
     pub rows: f64,
     /// Mean encoded row width, bytes.
     pub row_bytes: f64,
-    /// One per column of the table.
+    /// The statistics of each column of the table.
     pub columns: Vec<ColumnStatistics>,
-    /// One for each statistics object that the table had.
+    /// The results for each statistics object that the table had at the time of ANALYZE.
     pub extended: Vec<ExtendedStatistics>,
     /// The OID of each of [`Catalog::analyzed_indexes`], with one entry for each of its expressions.
     pub indexes: Vec<(Oid, Vec<ColumnStatistics>)>,
-    /// The state of the table that they describe.
+    /// A fingerprint of the table contents that these statistics describe.
     pub fingerprint: Fingerprint,
 }
 
@@ -38,7 +38,7 @@ pub struct Fingerprint {
 /// Column statistics from ANALYZE.
 #[derive(Clone, Debug)]
 pub struct ColumnStatistics {
-    /// Type of the values at the time.
+    /// The column's type at the time of ANALYZE.
     pub data_type: DataType,
     /// Share of NULLs, 0 to 1.
     pub null_fraction: f64,
@@ -52,7 +52,7 @@ pub struct ColumnStatistics {
     pub common: Vec<(Datum, f64)>,
     /// Bounds of equally full buckets of the other values, ascending.
     pub histogram: Vec<Datum>,
-    /// The parts of arrays and documents.
+    /// The statistics of the elements of arrays and documents.
     pub elements: Option<ElementStatistics>,
 }
 
@@ -103,7 +103,7 @@ pub struct ElementStatistics {
 }
 
 impl ElementStatistics {
-    /// The class that takes values of a type apart; `None` if they have no elements.
+    /// Returns the term class that splits values of a type into elements, or `None` if the values have no elements.
     pub fn class_of(data_type: DataType) -> Option<TermClass> {
         match data_type.base {
             _ if data_type.array => Some(TermClass::Array),
@@ -130,7 +130,8 @@ impl Catalog {
         descendants.filter(|descendant| !descendant.is_partitioned()).collect()
     }
 
-    /// The indexes whose expressions ANALYZE evaluates. Those of an index that leaves rows out could fail on these rows.
+    /// Returns the indexes whose expressions ANALYZE evaluates. An index that omits rows is excluded, because its
+    /// expressions could fail on those rows.
     pub fn analyzed_indexes<'a>(&'a self, table: &'a Table) -> impl Iterator<Item = &'a Arc<Index>> {
         table.indexes.iter().filter(move |index| {
             !index.expressions.is_empty() && index.predicate.is_none() && self.is_index_complete(table, index.oid)

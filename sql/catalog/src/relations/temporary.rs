@@ -20,7 +20,7 @@ pub enum OnCommit {
     Drop,
 }
 
-/// See the module.
+/// The name of a session's temporary schema, and the session's ON COMMIT actions.
 #[derive(Debug)]
 pub struct TemporaryObjects {
     schema: String,
@@ -30,7 +30,7 @@ pub struct TemporaryObjects {
 }
 
 impl TemporaryObjects {
-    /// Those of the session with this number, which has none yet.
+    /// Creates the state for the session with this number, which has no temporary objects yet.
     pub fn new(session: u32) -> Self {
         let schema = format!("{TEMPORARY_SCHEMA_PREFIX}{session}");
         Self { schema, used: AtomicBool::new(false), on_commit: Mutex::default() }
@@ -46,7 +46,7 @@ impl TemporaryObjects {
         self.used.load(Ordering::Relaxed)
     }
 
-    /// [`TemporaryObjects::is_used`], and from now on not any more.
+    /// Returns the flag [`TemporaryObjects::is_used`], and clears it.
     pub fn take_used(&self) -> bool {
         self.used.swap(false, Ordering::Relaxed)
     }

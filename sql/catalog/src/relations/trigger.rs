@@ -16,20 +16,20 @@ use crate::{Catalog, Column, Deferral, Oid, Relation, Table, View};
 pub struct Trigger {
     /// `pg_trigger.oid`
     pub oid: Oid,
-    /// Unique among the triggers of its relation, which fire in the order of their names.
+    /// The trigger's name, which is unique within its relation. Triggers fire in the order of their names.
     pub name: String,
     /// The trigger function: one of the catalog, or a [`BuiltinTrigger`].
     pub function: Oid,
     /// The arguments that the function receives.
     #[serde(default, skip_serializing_if = "is_default")]
     pub arguments: Vec<String>,
-    /// The moment at which it fires.
+    /// When the trigger fires.
     pub timing: TriggerTiming,
-    /// Whether it fires for each row rather than once for a statement.
+    /// Whether the trigger fires for each row rather than once per statement.
     pub for_each_row: bool,
-    /// Sorted.
+    /// The events that fire the trigger, sorted.
     pub events: Vec<TriggerEvent>,
-    /// UPDATE OF: positions of columns. Empty: any.
+    /// The positions of the columns in UPDATE OF. An empty list matches any column.
     #[serde(default, skip_serializing_if = "is_default")]
     pub columns: Vec<usize>,
     /// WHEN, over the rows `old` and `new` (see [`Definition::condition`]).
@@ -41,10 +41,10 @@ pub struct Trigger {
     /// The name of the transition table of new rows.
     #[serde(default, skip_serializing_if = "is_default")]
     pub new_table: Option<String>,
-    /// Present in a constraint trigger.
+    /// The constraint, if this is a constraint trigger.
     #[serde(default, skip_serializing_if = "is_default")]
     pub constraint: Option<TriggerConstraint>,
-    /// The sessions in which it fires.
+    /// The sessions in which the trigger fires.
     #[serde(default, skip_serializing_if = "is_default")]
     pub firing: Firing,
 }
@@ -70,7 +70,7 @@ pub enum TriggerTiming {
 }
 
 impl TriggerTiming {
-    /// As in SQL.
+    /// Returns the timing as it is written in SQL.
     pub fn sql(self) -> &'static str {
         match self {
             Self::Before => "BEFORE",
@@ -91,7 +91,7 @@ pub enum TriggerEvent {
 }
 
 impl TriggerEvent {
-    /// As in SQL.
+    /// Returns the event as it is written in SQL.
     pub fn sql(self) -> &'static str {
         match self {
             Self::Insert => "INSERT",
@@ -110,9 +110,9 @@ pub enum Firing {
     Origin,
     /// `replica`.
     Replica,
-    /// All.
+    /// The trigger fires under every replication role.
     Always,
-    /// None.
+    /// The trigger never fires.
     Disabled,
 }
 
@@ -134,11 +134,11 @@ pub enum BuiltinTrigger {
 }
 
 impl BuiltinTrigger {
-    /// All of them. The value of each is its OID.
+    /// All built-in trigger functions. The discriminant of each is its OID.
     pub const ALL: [Self; 4] =
         [Self::SuppressRedundantUpdates, Self::TsvectorUpdate, Self::TsvectorUpdateColumn, Self::Moddatetime];
 
-    /// The one with this OID.
+    /// Returns the built-in trigger function with this OID.
     pub fn of(oid: Oid) -> Option<Self> {
         Self::ALL.into_iter().find(|function| *function as Oid == oid)
     }
@@ -152,27 +152,27 @@ impl BuiltinTrigger {
         }
     }
 
-    /// The extension that it belongs to.
+    /// Returns the extension that provides the trigger function.
     pub fn extension(self) -> Option<&'static str> {
         (self == Self::Moddatetime).then_some(alluvium_types::functions::extensions::moddatetime::EXTENSION.name)
     }
 }
 
 impl Trigger {
-    /// Whether it has a transition table.
+    /// Returns whether the trigger has a transition table.
     pub fn has_transition(&self) -> bool {
         self.old_table.is_some() || self.new_table.is_some()
     }
 
-    /// The time at which it fires.
+    /// Returns whether and how the trigger's firing is deferred.
     pub fn deferral(&self) -> Deferral {
         self.constraint.map_or(Deferral::Never, |constraint| constraint.deferral)
     }
 }
 
 impl Table {
-    /// Whether a foreign key is enforced for changes of this table, which is either of its two. PostgreSQL does that with
-    /// internal triggers, so the same switches apply.
+    /// Returns whether a foreign key is enforced for changes to this table, which may be the referencing or the
+    /// referenced table. PostgreSQL enforces foreign keys with internal triggers, so the switches for triggers apply.
     pub fn enforces_key(&self, key: &crate::ForeignKey, in_replica: bool) -> bool {
         !key.not_enforced && !in_replica && !self.disabled_keys.contains(&key.oid)
     }
@@ -182,21 +182,22 @@ impl Table {
         self.triggers.iter().find(|trigger| trigger.name == name)?.constraint
     }
 
-    /// Whether it stands for a view whose INSTEAD OF triggers take the rows that are written.
+    /// Returns whether this descriptor represents a view whose INSTEAD OF triggers receive the written rows.
     pub fn is_view(&self) -> bool {
         self.triggers.iter().any(|trigger| trigger.timing == TriggerTiming::InsteadOf)
     }
 }
 
 impl View {
-    /// Whether it has an INSTEAD OF trigger for an event.
+    /// Returns whether the view has an INSTEAD OF trigger for an event.
     pub fn has_instead_of(&self, event: TriggerEvent) -> bool {
         self.triggers
             .iter()
             .any(|trigger| trigger.timing == TriggerTiming::InsteadOf && trigger.events.contains(&event))
     }
 
-    /// Its columns and triggers as a table without storage: the target of a statement that its triggers carry out.
+    /// Returns the view's columns and triggers as a table without storage. This is the target of a statement that the
+    /// view's triggers carry out.
     pub fn as_table(&self) -> Table {
         let mut columns: Vec<_> = self.columns.iter().map(|(name, data_type)| Column::new(name, *data_type)).collect();
         self.collations.iter().for_each(|(at, collation)| columns[*at].collation = Some(*collation));
@@ -207,7 +208,7 @@ impl View {
 }
 
 impl Relation {
-    /// Its triggers, by name.
+    /// Returns the relation's triggers, sorted by name.
     pub fn triggers(&self) -> &[Trigger] {
         match self {
             Self::Table(table) => &table.triggers,

@@ -22,7 +22,7 @@ pub struct ColumnTuning {
 }
 
 impl ColumnTuning {
-    /// The number of distinct values that `n_distinct` gives for a table of so many rows.
+    /// Returns the number of distinct values that `n_distinct` implies for a table of `rows` rows.
     pub fn distinct(&self, rows: f64) -> Option<f64> {
         let given: f64 =
             self.options.iter().find_map(|option| option.strip_prefix("n_distinct="))?.trim().parse().ok()?;
@@ -75,7 +75,7 @@ impl ReplicaIdentity {
 pub struct Locale {
     pub collate: String,
     pub ctype: String,
-    /// Set where the provider is ICU.
+    /// The ICU locale, if the provider is ICU.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub icu: Option<String>,
 }

@@ -13,7 +13,7 @@ pub enum Write {
     Insert,
     Update,
     Delete,
-    /// With the kinds of its actions in the order of their first clauses; DO NOTHING is none.
+    /// A MERGE, with its kinds of actions in the order of their first clauses. DO NOTHING does not count as an action.
     Merge([Option<TriggerEvent>; 3]),
 }
 
@@ -23,7 +23,7 @@ pub struct Layer {
     pub select: Box<ast::Select>,
     /// The underlying relation.
     pub below: Oid,
-    /// By column of the view: which column of the table it is.
+    /// For each column of the view, the table column that it corresponds to.
     pub columns: Vec<Option<usize>>,
 }
 
@@ -49,7 +49,7 @@ impl Write {
         SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_detail(reason).with_hint(hint)
     }
 
-    /// The kinds of changes that it makes.
+    /// Returns the kinds of changes that the statement makes.
     pub fn events(self) -> impl Iterator<Item = TriggerEvent> {
         let events = match self {
             Write::Insert => [Some(TriggerEvent::Insert), None, None],
@@ -60,7 +60,7 @@ impl Write {
         events.into_iter().flatten()
     }
 
-    /// The privileges that it takes on its target. A MERGE that changes nothing only reads.
+    /// Returns the privileges that the statement requires on its target. A MERGE that changes nothing only reads.
     pub fn privileges(self) -> Vec<Privilege> {
         let needed = |event| match event {
             TriggerEvent::Insert => Privilege::Insert,

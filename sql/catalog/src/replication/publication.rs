@@ -17,7 +17,7 @@ pub struct Publication {
     pub oid: Oid,
     pub name: String,
     pub owner: Oid,
-    /// FOR ALL TABLES. It then has no members.
+    /// Whether the publication is FOR ALL TABLES. It then has no members.
     pub all_tables: bool,
     pub actions: PublishedActions,
     /// `publish_via_partition_root`
@@ -58,7 +58,7 @@ pub struct PublicationMember {
 }
 
 impl PublicationMember {
-    /// The positions of the columns in its column list and its filter.
+    /// Returns the positions of the columns in the member's column list and row filter.
     pub fn used_columns(&self) -> impl Iterator<Item = usize> {
         self.columns.iter().flatten().copied().chain(self.filter.iter().flat_map(|filter| filter.columns()))
     }
@@ -68,7 +68,8 @@ impl PublicationMember {
 #[derive(Clone, Copy, Debug)]
 pub struct Published<'a> {
     pub publication: &'a Arc<Publication>,
-    /// The table in whose name and form they are sent: the table itself, or one that it is a partition of.
+    /// The table whose name and row format the changes are sent with. This is the table itself or a partitioned
+    /// ancestor.
     pub root: &'a Table,
     /// The number of levels between the table and `root`. Of several publications, the highest decides.
     pub level: usize,
@@ -89,20 +90,21 @@ impl<'a> Published<'a> {
 }
 
 impl Table {
-    /// Whether a publication can cover it.
+    /// Returns whether a publication can include the table.
     pub fn is_publishable(&self) -> bool {
         self.materialized.is_none() && !is_temporary_oid(self.oid) && !self.newest().marks.is_unlogged
     }
 
-    /// Its replica identity under the publications that cover it. Where DDL is published, DEFAULT without a primary key counts as
-    /// FULL: a migration could not otherwise change the rows of such a table.
+    /// Returns the table's replica identity under the publications that cover it. Where DDL is published, DEFAULT
+    /// without a primary key counts as FULL: a migration could not otherwise change the rows of such a table.
     pub fn published_identity(&self, published: &[Published<'_>]) -> ReplicaIdentity {
         let identity = self.marks.replica_identity;
         let is_keyless = identity == ReplicaIdentity::Default && self.replica_identity_index().is_none();
         if is_keyless && published.iter().any(|by| by.publication.ddl) { ReplicaIdentity::Full } else { identity }
     }
 
-    /// The OID and the columns of the index that is its replica identity. `None` under FULL and NOTHING, and if the index is missing.
+    /// Returns the OID and the columns of the table's replica identity index. `None` under FULL and NOTHING, and if the
+    /// index is missing.
     pub fn replica_identity_index(&self) -> Option<(Oid, Vec<usize>)> {
         let is_chosen = |oid: Oid, is_primary: bool| match self.marks.replica_identity {
             ReplicaIdentity::Default => is_primary,

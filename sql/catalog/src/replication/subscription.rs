@@ -10,26 +10,26 @@ use crate::{Catalog, Oid};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subscription {
     pub oid: Oid,
-    /// The database that it writes to.
+    /// The database that the subscription writes to.
     pub database: Oid,
-    /// Unique in its database.
+    /// The subscription's name, which is unique in its database.
     pub name: String,
     pub owner: Oid,
     pub connection: ConnectionString,
-    /// Names at the source.
+    /// The names of the publications at the source.
     pub publications: Vec<String>,
     /// The slot at the source. An enabled subscription has one.
     pub slot_name: Option<String>,
-    /// See [`Subscription::runs_at`].
+    /// Whether the subscription is enabled. Even then it runs only on its home branch; see [`Subscription::runs_at`].
     pub enabled: bool,
-    /// A hint, kept for dumps.
+    /// The option `binary`. It is only a hint, and is kept for dumps.
     pub binary: bool,
-    /// A hint, kept for dumps.
+    /// The option `streaming`. It is only a hint, and is kept for dumps.
     pub streaming: bool,
     /// `origin = none`: changes that the source has itself received by replication are left out.
     pub local_origin_only: bool,
     pub disable_on_error: bool,
-    /// A hint, kept for dumps.
+    /// The option `synchronous_commit`. It is only a hint, and is kept for dumps.
     pub synchronous_commit: String,
     /// The commit LSN of the source transaction that is to be skipped.
     pub skip_lsn: Option<u64>,
@@ -40,9 +40,11 @@ pub struct Subscription {
     pub skips_checks: bool,
     /// The role that bounds the rights of replicated DDL. Without one, such DDL stops the subscription.
     pub ddl_role: Option<Oid>,
-    /// The number of times that its list of tables was read. Like any other change, a new one restarts the worker.
+    /// The number of times that the subscription's list of tables has been read. Like any other change, a refresh
+    /// restarts the worker.
     pub refreshes: u64,
-    /// Set by the session in the transaction that creates the subscription.
+    /// The branch that the subscription belongs to. The session sets it in the transaction that creates the
+    /// subscription.
     pub home: Option<SubscriptionHome>,
 }
 
@@ -70,7 +72,7 @@ impl Subscription {
         format!("pg_{oid}")
     }
 
-    /// Whether the primary of a branch must run it.
+    /// Returns whether the primary of the branch `here` must run the subscription.
     pub fn runs_at(&self, here: &SubscriptionHome) -> bool {
         self.enabled && self.home.as_ref() == Some(here)
     }

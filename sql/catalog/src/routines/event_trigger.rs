@@ -15,7 +15,7 @@ pub struct EventTrigger {
     pub event: DdlEvent,
     pub function: Oid,
     pub firing: Firing,
-    /// The command tags that it fires for, in upper case. Empty: all.
+    /// The command tags that the trigger fires for, in upper case. An empty list matches all commands.
     pub tags: Vec<String>,
 }
 
@@ -23,7 +23,7 @@ pub struct EventTrigger {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DdlEvent {
     Start,
-    /// Before the rows of a table are computed anew.
+    /// Before a table is rewritten.
     Rewrite,
     /// Before `End`, if the statement has dropped anything.
     Drop,
@@ -34,7 +34,7 @@ impl DdlEvent {
     /// All events, in the order of firing.
     pub const ALL: [Self; 4] = [Self::Start, Self::Rewrite, Self::Drop, Self::End];
 
-    /// Its name in SQL.
+    /// Returns the event's name in SQL.
     pub fn name(self) -> &'static str {
         match self {
             Self::Start => "ddl_command_start",

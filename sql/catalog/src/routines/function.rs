@@ -23,7 +23,7 @@ pub struct Function {
     pub owner: Oid,
     /// Function, procedure or aggregate.
     pub kind: RoutineKind,
-    /// The language of its body.
+    /// The language of the routine's body.
     pub language: Language,
     /// All parameters, in order. Their types have no modifiers, except those of domains.
     pub parameters: Vec<Parameter>,
@@ -42,7 +42,7 @@ pub struct Function {
     pub parallel: char,
     /// `COST`
     pub cost: f32,
-    /// `ROWS`; 0 unless it returns a set.
+    /// The `ROWS` estimate, or 0 if the function does not return a set.
     pub rows: f32,
     /// The SET clauses: names and values.
     pub settings: Vec<(String, String)>,
@@ -87,7 +87,7 @@ impl RoutineKind {
 pub enum Language {
     Sql,
     Plpgsql,
-    /// That of aggregates and of the constructors of range types, which have no body.
+    /// The language of aggregates and of range type constructors, which have no body.
     Internal,
 }
 
@@ -105,11 +105,11 @@ impl Language {
 /// A parameter of a routine.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Parameter {
-    /// Empty if it has none.
+    /// The parameter's name, or an empty string if it is unnamed.
     pub name: String,
-    /// Its direction.
+    /// The parameter's mode.
     pub mode: ParameterMode,
-    /// Its declared type; of a VARIADIC one, the array.
+    /// The parameter's declared type. For a VARIADIC parameter, this is the array type.
     pub data_type: DataType,
     /// `DEFAULT`
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -129,12 +129,12 @@ pub enum ParameterMode {
 }
 
 impl ParameterMode {
-    /// Whether a call passes a value for it.
+    /// Returns whether a call passes a value for a parameter of this mode.
     pub fn is_input(self) -> bool {
         matches!(self, Self::In | Self::InOut | Self::Variadic)
     }
 
-    /// Whether it is part of the result.
+    /// Returns whether a parameter of this mode is part of the result.
     pub fn is_output(self) -> bool {
         matches!(self, Self::Out | Self::InOut | Self::Table)
     }
@@ -203,29 +203,30 @@ impl Function {
         self.parameters.iter().filter(|parameter| parameter.mode.is_output())
     }
 
-    /// The types of the input parameters, which tell it from others of its name.
+    /// Returns the types of the input parameters, which distinguish the function from its overloads.
     pub fn argument_types(&self) -> Vec<DataType> {
         self.inputs().map(|parameter| parameter.data_type).collect()
     }
 
-    /// Whether its input parameters have these types, modifiers aside.
+    /// Returns whether the function's input parameters have these types, ignoring modifiers.
     pub fn takes(&self, types: &[DataType]) -> bool {
         self.inputs()
             .map(|parameter| parameter.data_type.declared_oid())
             .eq(types.iter().map(|given| given.declared_oid()))
     }
 
-    /// The range or multirange type whose constructor it is.
+    /// Returns the range or multirange type, if the function is the constructor of one.
     pub fn constructed_type(&self) -> Option<Oid> {
         (self.language == Language::Internal && self.kind == RoutineKind::Function).then_some(self.result.custom)
     }
 
-    /// Whether the types of its arguments are decided by each call.
+    /// Returns whether each call determines the function's argument types.
     pub fn is_polymorphic(&self) -> bool {
         self.inputs().any(|parameter| parameter.data_type.base.is_polymorphic())
     }
 
-    /// The columns of its result, if that is a row of output parameters. `types` are those of all parameters.
+    /// Returns the columns of the function's result, if the result is a row of output parameters. `types` has the types
+    /// of all parameters.
     pub fn output_row(&self, types: &[DataType]) -> Option<Arc<RowType>> {
         let outputs = self.parameters.iter().zip(types).filter(|(parameter, _)| parameter.mode.is_output());
         let column = |(at, (parameter, data_type)): (usize, (&Parameter, &DataType))| match parameter.name.as_str() {
@@ -261,7 +262,7 @@ impl Function {
         }
     }
 
-    /// The dependencies of its signature, its defaults, a bound body, and the parts of an aggregate.
+    /// Returns the dependencies of the function's signature, defaults and bound body, and of an aggregate's components.
     pub fn edges(&self) -> Vec<Edge> {
         let own = Dependent::Function(self.oid);
         let mut edges = Vec::new();

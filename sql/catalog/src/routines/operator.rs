@@ -15,7 +15,7 @@ pub struct Operator {
     pub oid: Oid,
     /// Schema's OID.
     pub schema: Oid,
-    /// Its symbol.
+    /// The operator's symbol.
     pub name: String,
     /// Owning role's OID.
     pub owner: Oid,
@@ -36,11 +36,11 @@ pub struct Operator {
 pub struct OperatorHints {
     /// `COMMUTATOR`: the schema and the symbol of an operator that need not exist yet.
     pub commutator: Option<(Oid, String)>,
-    /// `NEGATOR`, likewise.
+    /// `NEGATOR`: the schema and the symbol of an operator that need not exist yet.
     pub negator: Option<(Oid, String)>,
     /// `RESTRICT`: a built-in estimator, or 0.
     pub restrict: Oid,
-    /// `JOIN`, likewise.
+    /// `JOIN`: a built-in estimator, or 0.
     pub join: Oid,
     /// `HASHES`
     pub hashes: bool,
@@ -55,11 +55,11 @@ pub struct Cast {
     pub oid: Oid,
     /// The type that is converted.
     pub source: DataType,
-    /// The type that it is converted to.
+    /// The target type of the cast.
     pub target: DataType,
     /// The conversion.
     pub method: CastMethod,
-    /// The least context in which it is applied.
+    /// The weakest context in which the cast is applied.
     pub context: CastContext,
 }
 
@@ -80,19 +80,19 @@ fn edges(own: Dependent, types: &[DataType], function: Option<Oid>) -> Vec<Edge>
 }
 
 impl Operator {
-    /// The types of its operands.
+    /// Returns the operator's operand types.
     pub fn operands(&self) -> Vec<DataType> {
         self.left.into_iter().chain([self.right]).collect()
     }
 
-    /// The dependencies on its types and its function.
+    /// Returns the operator's dependencies on its types and its function.
     pub fn edges(&self) -> Vec<Edge> {
         edges(Dependent::Operator(self.oid), &self.operands(), Some(self.function))
     }
 }
 
 impl Cast {
-    /// Its function, if it has one.
+    /// Returns the cast's function, if it has one.
     pub fn function(&self) -> Option<Oid> {
         match self.method {
             CastMethod::Function(oid) => Some(oid),
@@ -100,7 +100,7 @@ impl Cast {
         }
     }
 
-    /// The dependencies on its types and its function.
+    /// Returns the cast's dependencies on its types and its function.
     pub fn edges(&self) -> Vec<Edge> {
         edges(Dependent::Cast(self.oid), &[self.source, self.target], self.function())
     }

@@ -30,9 +30,9 @@ pub(crate) struct Routines {
 /// The user-defined functions that a call by name can see.
 #[derive(Default)]
 pub struct VisibleFunctions<'a> {
-    /// In the order of the search path.
+    /// The visible functions, in the order of the search path.
     pub functions: Vec<&'a Arc<Function>>,
-    /// The number of those that come before the built-in functions; `None` if those are not visible.
+    /// The number of `functions` that precede the built-in functions. `None` if the built-in functions are not visible.
     pub builtins_at: Option<usize>,
 }
 
@@ -81,12 +81,12 @@ impl Catalog {
         self.routines.functions.get(&oid)
     }
 
-    /// All of them, by OID.
+    /// Returns all user-defined functions, procedures and aggregates, ordered by OID.
     pub fn functions(&self) -> impl Iterator<Item = &Arc<Function>> {
         self.routines.functions.values()
     }
 
-    /// Their number.
+    /// Returns the number of user-defined functions, procedures and aggregates.
     pub(crate) fn function_count(&self) -> usize {
         self.routines.functions.len()
     }
@@ -96,7 +96,7 @@ impl Catalog {
         self.routines.operators.get(&oid)
     }
 
-    /// All of them, by OID.
+    /// Returns all user-defined operators, ordered by OID.
     pub fn operators(&self) -> impl Iterator<Item = &Arc<Operator>> {
         self.routines.operators.values()
     }
@@ -106,7 +106,7 @@ impl Catalog {
         self.routines.casts.get(&oid)
     }
 
-    /// All of them, by OID.
+    /// Returns all user-defined casts, ordered by OID.
     pub fn casts(&self) -> impl Iterator<Item = &Arc<Cast>> {
         self.routines.casts.values()
     }
@@ -305,8 +305,8 @@ impl Catalog {
 
 /// Versions, for the plan cache.
 impl Catalog {
-    /// A digest of the functions of these names, and of all that can change the meaning of a statement that names none: casts,
-    /// operators, extensions, and the namesakes of built-in functions.
+    /// Returns a digest of the functions with these names. It also covers the objects that can affect a statement that
+    /// names no such function: casts, operators, extensions, and functions named like built-in ones.
     pub fn routines_version(&self, names: &[Box<str>]) -> u64 {
         let mut hasher = foldhash::quality::FixedState::with_seed(1).build_hasher();
         let mut add = |kind: ObjectKind, oid: Oid, schema: Option<Oid>| {

@@ -24,7 +24,7 @@ impl Catalog {
         }
     }
 
-    /// Whether its unqualified name and its argument types find a function along the path.
+    /// Returns whether the search path finds a function by its unqualified name and argument types.
     pub fn is_function_visible(&self, function: &Function, search_path: &[String]) -> bool {
         let found = self.function_with_arguments(None, &function.name, &function.argument_types(), search_path);
         found.is_some_and(|found| found.oid == function.oid)
@@ -39,7 +39,7 @@ impl Catalog {
         })
     }
 
-    /// Whether its unqualified symbol and its operands find an operator along the path.
+    /// Returns whether the search path finds an operator by its unqualified symbol and operand types.
     pub fn is_operator_visible(&self, operator: &Operator, search_path: &[String]) -> bool {
         let operands = operator.operands();
         let found = self.operator_with_operands(None, &operator.name, &operands, search_path);
@@ -88,7 +88,8 @@ impl Catalog {
         Some(if is_unique { name } else { self.qualified_name(function.schema, &function.name) })
     }
 
-    /// The only function of a name, as `regproc` reads it. 42883, 42725.
+    /// Looks up the only function with a name, as `regproc` input does. Fails with 42883 if there is none, and with
+    /// 42725 if there are several.
     pub fn only_function(&self, text: &str, search_path: &[String]) -> Result<Oid> {
         let parts = split_qualified_name(text)?;
         let visible = match parts.as_slice() {

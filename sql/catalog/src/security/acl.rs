@@ -26,7 +26,7 @@ impl Privileges {
     /// MAINTAIN, which PostgreSQL 15 does not have.
     pub const MAINTAIN: Privileges = Privileges::of(&[Privilege::Maintain]);
 
-    /// The set of these.
+    /// Returns the set of the given privileges.
     pub const fn of(privileges: &[Privilege]) -> Self {
         let mut bits = 0;
         let mut at = 0;
@@ -37,37 +37,37 @@ impl Privileges {
         Self(bits)
     }
 
-    /// Those in either set.
+    /// Returns the privileges that are in either set.
     pub const fn union(self, other: Self) -> Self {
         Self(self.0 | other.0)
     }
 
-    /// Those in both sets.
+    /// Returns the privileges that are in both sets.
     pub const fn intersection(self, other: Self) -> Self {
         Self(self.0 & other.0)
     }
 
-    /// Those that `other` does not have.
+    /// Returns the privileges of this set that are not in `other`.
     pub const fn minus(self, other: Self) -> Self {
         Self(self.0 & !other.0)
     }
 
-    /// Whether all of `other` are among them.
+    /// Returns whether this set contains all privileges of `other`.
     pub const fn contains(self, other: Self) -> bool {
         self.0 & other.0 == other.0
     }
 
-    /// Whether there are none.
+    /// Returns whether the set has no privileges.
     pub const fn is_empty(self) -> bool {
         self.0 == 0
     }
 
-    /// How many there are.
+    /// Returns the number of privileges in the set.
     pub const fn len(self) -> u32 {
         self.0.count_ones()
     }
 
-    /// Each of them, in the order in which an `aclitem` shows them.
+    /// Iterates over the privileges in the order in which an `aclitem` shows them.
     pub fn iter(self) -> impl Iterator<Item = Privilege> {
         Privilege::ALL.into_iter().filter(move |privilege| self.contains(Self::of(&[*privilege])))
     }
@@ -130,7 +130,7 @@ impl Securable {
         }
     }
 
-    /// Its name in messages.
+    /// Returns the name of this kind of object in messages.
     pub fn word(self) -> &'static str {
         match self {
             Self::Relation => "table",
@@ -161,12 +161,12 @@ impl Securable {
     }
 }
 
-/// One entry of a list.
+/// One entry of an access control list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AclEntry {
-    /// To whom; [`PUBLIC_ROLE`] is everyone.
+    /// The role that receives the privileges. [`PUBLIC_ROLE`] stands for all roles.
     pub grantee: Oid,
-    /// By whom.
+    /// The role that granted the privileges.
     pub grantor: Oid,
     pub held: Privileges,
     /// Privileges held WITH GRANT OPTION.
@@ -180,7 +180,7 @@ impl AclEntry {
     }
 }
 
-/// The list of one object, or of one column.
+/// The access control list of one object, or of one column.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Acl {
     owner: Oid,
@@ -190,12 +190,12 @@ pub struct Acl {
 /// A change by GRANT or REVOKE for one grantee.
 #[derive(Clone, Copy, Debug)]
 pub struct AclChange {
-    /// To or from whom.
+    /// The role that gains or loses the privileges.
     pub grantee: Oid,
-    /// In whose name.
+    /// The role on whose behalf the privileges are granted or revoked.
     pub grantor: Oid,
     pub held: Privileges,
-    /// Which grant options.
+    /// The grant options that are granted or revoked.
     pub options: Privileges,
 }
 
@@ -203,7 +203,8 @@ pub struct AclChange {
 pub type ActsAs<'a> = &'a dyn Fn(Oid, Oid) -> bool;
 
 impl Acl {
-    /// The list that a descriptor keeps for `column`, or for the whole object; written out where it is the default.
+    /// Returns the access control list that a descriptor stores for `column`, or for the whole object. A default list
+    /// is expanded into explicit entries.
     pub fn of(kind: Securable, owner: Oid, stored: &[Grant], column: Option<usize>) -> Self {
         let entry = |grant: &Grant| AclEntry {
             grantee: grant.grantee,
@@ -223,7 +224,8 @@ impl Acl {
         Self { owner, entries }
     }
 
-    /// As a descriptor keeps it. The owner's entry stays even when it is empty: without one the owner would have all.
+    /// Converts the list to the form that a descriptor stores. The owner's entry is kept even if it is empty, because
+    /// an owner without an entry has all privileges.
     pub fn grants(&self, column: Option<usize>) -> Vec<Grant> {
         let mut grants: Vec<_> = self
             .entries
@@ -245,7 +247,7 @@ impl Acl {
         grants
     }
 
-    /// The entries that say something, as the catalogs of PostgreSQL 15 show them: without MAINTAIN.
+    /// Returns the non-empty entries without MAINTAIN, as the catalogs of PostgreSQL 15 show them.
     pub fn entries(&self) -> impl Iterator<Item = AclEntry> {
         let shown = |entry: &AclEntry| AclEntry { held: entry.held.minus(Privileges::MAINTAIN), ..*entry };
         self.entries.iter().map(shown).filter(|entry| !entry.held.is_empty())
@@ -294,7 +296,8 @@ impl Acl {
         Ok(())
     }
 
-    /// A grant option must not come back to the role that it came from: neither could be revoked any more.
+    /// Fails if a grant option would be granted back to the role that it came from, because neither grant could then be
+    /// revoked.
     fn refuse_circle(&self, change: AclChange, acts_as: ActsAs<'_>) -> Result<()> {
         if change.options.is_empty() || change.grantor == self.owner {
             return Ok(());
@@ -314,8 +317,8 @@ impl Acl {
         Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message))
     }
 
-    /// Takes privileges and grant options away, and what has been passed on by them; without `cascade` the latter is
-    /// an error (2BP01).
+    /// Revokes privileges and grant options, and the grants that depend on them. Without `cascade`, dependent grants
+    /// cause error 2BP01.
     pub fn revoke(&mut self, change: AclChange, cascade: bool, acts_as: ActsAs<'_>) -> Result<()> {
         let known = |entry: &AclEntry| entry.grantee == change.grantee && entry.grantor == change.grantor;
         let Some(at) = self.entries.iter().position(known) else { return Ok(()) };
@@ -347,7 +350,7 @@ impl Acl {
         Ok(())
     }
 
-    /// The list after the object has got another owner: what was the old owner's is the new one's.
+    /// Updates the list for a new owner, which replaces the old owner as grantee and as grantor.
     pub fn change_owner(&mut self, to: Oid) {
         let from = std::mem::replace(&mut self.owner, to);
         let renamed = |role: Oid| if role == from { to } else { role };
@@ -366,7 +369,7 @@ impl Acl {
     }
 }
 
-/// A list that is not the default, after its object has got another owner.
+/// Returns a non-default access control list, updated for a change of its object's owner.
 pub fn grants_of_new_owner(kind: Securable, stored: &[Grant], from: Oid, to: Oid) -> Vec<Grant> {
     let mut columns: Vec<Option<usize>> = stored.iter().map(|grant| grant.column).collect();
     columns.sort_unstable();

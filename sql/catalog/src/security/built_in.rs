@@ -62,14 +62,14 @@ impl BuiltInAcl {
     }
 }
 
-/// The lists of a database.
+/// The access control lists of the built-in objects in one database.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct BuiltInAcls {
-    /// By system catalog and OID.
+    /// The access control lists, keyed by system catalog and OID.
     lists: SharedMap<(Oid, Oid), Arc<BuiltInAcl>>,
-    /// The number of restricted functions.
+    /// The number of restricted functions: built-in functions with a stored list that does not let PUBLIC execute them.
     restricted_count: usize,
-    /// The exclusive OR of the hashes of their OIDs.
+    /// The exclusive OR of the hashes of the restricted functions' OIDs.
     pub restricted_digest: u64,
 }
 
@@ -102,7 +102,7 @@ fn grant(grantee: Oid, privileges: Privileges) -> Grant {
 }
 
 impl SystemView {
-    /// Its privileges in a new database.
+    /// Returns the privileges on the system view in a new database.
     pub(crate) fn initial_privileges(&self) -> &'static [Grant] {
         const SELECT: Privileges = Privileges::of(&[Privilege::Select]);
         static READABLE: LazyLock<[Grant; 2]> =
@@ -146,7 +146,7 @@ pub(crate) fn administrative_functions() -> &'static [Oid] {
 }
 
 impl Catalog {
-    /// The lists that have been changed.
+    /// Returns the access control lists of built-in objects that have been changed.
     pub fn built_in_acls(&self) -> impl Iterator<Item = &Arc<BuiltInAcl>> {
         self.built_in_acls.lists.values()
     }
@@ -166,7 +166,7 @@ impl Catalog {
         self.allows(role, kind, BOOTSTRAP_ROLE_OID, self.built_in_privileges(kind, oid), privilege)
     }
 
-    /// 42501 unless a role may execute the built-in function of this OID.
+    /// Fails with 42501 unless a role may execute the built-in function of this OID.
     pub fn require_built_in_function(&self, role: Oid, oid: Oid) -> Result<()> {
         if self.has_built_in_privilege(role, Securable::Function, oid, Privilege::Execute) {
             return Ok(());
@@ -175,14 +175,15 @@ impl Catalog {
         Err(denied(noun, name))
     }
 
-    /// 42501 unless a role may call a built-in function with so many arguments. Omitted arguments have defaults.
+    /// Fails with 42501 unless a role may call a built-in function with `argument_count` arguments. Omitted arguments
+    /// have defaults.
     pub fn require_built_in_call(&self, role: Oid, name: &str, argument_count: usize) -> Result<()> {
         let fitting = system::signatures_of(name).filter(|(_, count)| *count >= argument_count);
         let (oid, _) = fitting.min_by_key(|(_, count)| *count).ok_or_else(|| denied("function", name))?;
         self.require_built_in_function(role, oid)
     }
 
-    /// 42501 unless a role has USAGE on a language.
+    /// Fails with 42501 unless a role has USAGE on a language.
     pub fn require_language(&self, role: Oid, name: &str) -> Result<()> {
         let may_use = |oid: Oid| self.has_built_in_privilege(role, Securable::Language, oid, Privilege::Usage);
         match system::LANGUAGES.iter().any(|(oid, known, ..)| *known == name && may_use(*oid)) {
@@ -191,7 +192,7 @@ impl Catalog {
         }
     }
 
-    /// Whether any function is restricted.
+    /// Returns whether any built-in function has a stored access control list that does not let PUBLIC execute it.
     #[inline]
     pub fn restricts_functions(&self) -> bool {
         self.built_in_acls.restricted_count > 0

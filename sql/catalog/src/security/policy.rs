@@ -13,9 +13,9 @@ use crate::{Catalog, Oid, Table};
 pub struct RowSecurity {
     /// Whether the policies apply. A row that no permissive policy admits is then denied.
     pub enabled: bool,
-    /// Whether they apply to the owner, too.
+    /// Whether the policies also apply to the table's owner.
     pub forced: bool,
-    /// Sorted by name.
+    /// The table's policies, sorted by name.
     pub policies: Vec<Policy>,
 }
 
@@ -24,13 +24,14 @@ pub struct RowSecurity {
 pub struct Policy {
     /// `pg_policy.oid`
     pub oid: Oid,
-    /// Unique among the policies of its table.
+    /// The policy's name, which is unique within its table.
     pub name: String,
-    /// The statements that it applies to.
+    /// The statements that the policy applies to.
     pub command: PolicyCommand,
-    /// A row must meet all restrictive policies, and one of the others.
+    /// Whether the policy is restrictive. A row must satisfy all restrictive policies and at least one permissive
+    /// policy.
     pub restrictive: bool,
-    /// The roles that it applies to; PUBLIC stands alone.
+    /// The roles that the policy applies to. If PUBLIC is listed, it is the only entry.
     pub roles: Vec<Oid>,
     /// The condition on existing rows (see [`Definition::condition`]).
     pub using: Option<Definition>,
@@ -50,7 +51,7 @@ pub enum PolicyCommand {
 }
 
 impl Policy {
-    /// Its conditions.
+    /// Returns the policy's conditions.
     pub fn definitions(&self) -> impl Iterator<Item = &Definition> {
         self.using.iter().chain(&self.check)
     }
@@ -65,7 +66,8 @@ impl Catalog {
             && (security.forced || !self.acts_as(role, table.owner))
     }
 
-    /// As [`Catalog::is_subject_to_policies`], for a statement of a session. 42501 if so and `row_security` is off.
+    /// Returns whether a table's policies restrict a role in a session's statement, like
+    /// [`Catalog::is_subject_to_policies`]. Fails with 42501 if they do and `row_security` is off.
     pub fn applies_policies(&self, role: Oid, table: &Table, session: &dyn SystemInformation) -> Result<bool> {
         if !self.is_subject_to_policies(role, table) {
             return Ok(false);

@@ -48,12 +48,12 @@ const ROLES: &[(Oid, &str)] = &[
     (READ_HISTORY_OID, "pg_read_history"),
 ];
 
-/// Whether a role is one of them: it can be neither altered nor dropped.
+/// Returns whether a role is predefined. Such a role can be neither altered nor dropped.
 pub fn is_predefined(role: Oid) -> bool {
     ROLES.iter().any(|(oid, _)| *oid == role)
 }
 
-/// All of them.
+/// Returns all predefined roles.
 pub fn roles() -> impl Iterator<Item = Role> {
     ROLES.iter().map(|(oid, name)| {
         let of = |role| Membership::new(role, BOOTSTRAP_ROLE_OID);

@@ -15,7 +15,7 @@ use crate::{
 /// it resolves names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// Looks into a schema that it names.
+    /// The statement looks up an object in a schema that it names.
     Schema(Oid),
     /// Calls a user-defined aggregate. Other routines are checked when they are called.
     Aggregate(Oid),
@@ -23,12 +23,12 @@ pub enum Access {
     BuiltInFunction(Oid),
     /// Reads or changes a relation.
     Relation {
-        /// Which.
+        /// The OID of the relation.
         relation: Oid,
-        /// The owner of the view that it stands in; `None`: the role that runs the statement.
+        /// The owner of the view that refers to the relation, or `None` for the role that runs the statement.
         role: Option<Oid>,
         privileges: Privileges,
-        /// Positions of the columns that it reads.
+        /// The positions of the columns that the statement reads.
         read: Vec<usize>,
         /// Positions of the columns that INSERT gives values for.
         inserted: Vec<usize>,
@@ -67,7 +67,7 @@ impl Catalog {
         self.role(role).is_some_and(|role| role.superuser)
     }
 
-    /// The role and all whose rights it has as a member.
+    /// Returns the role itself and all roles whose privileges it inherits.
     pub fn inherited_roles(&self, role: Oid) -> Vec<Oid> {
         let mut seen = vec![role];
         let mut at = 0;
@@ -92,7 +92,8 @@ impl Catalog {
             })
     }
 
-    /// Roles that it is a member of directly. The owner of the database is a member of `pg_database_owner`.
+    /// Returns the roles that `role` is a direct member of. The owner of the database is a member of
+    /// `pg_database_owner`.
     fn memberships(&self, role: Oid, follow: Follow) -> impl Iterator<Item = Oid> + '_ {
         let owns_database = self.database(self.database_oid()).is_some_and(|database| database.owner == role);
         let implied = owns_database.then(|| Membership::new(DATABASE_OWNER_OID, BOOTSTRAP_ROLE_OID));
@@ -146,12 +147,12 @@ impl Catalog {
         acl.rights_of(role, &|role, other| self.acts_as(role, other)).0.contains(Privileges::of(&[privilege]))
     }
 
-    /// [`Relation::privileges`], also of a system relation.
+    /// Returns the grants on a relation. Unlike [`Relation::privileges`], this also covers system relations.
     pub fn privileges_on<'a>(&'a self, relation: &'a Relation) -> &'a [Grant] {
         if let Relation::System(view) = relation { self.system_privileges(view) } else { relation.privileges() }
     }
 
-    /// Whether `role` may do this with a whole table, view or sequence.
+    /// Returns whether `role` has a privilege on a whole table, view or sequence.
     pub fn has_privilege(&self, role: Oid, relation: Oid, privilege: Privilege) -> bool {
         let Some(relation) = self.relation_by_oid(relation) else { return self.is_superuser(role) };
         self.has_relation_privilege(role, &relation, privilege)
@@ -183,7 +184,7 @@ impl Catalog {
         }
     }
 
-    /// Whether `role` may do this with one column, by a grant on the column alone.
+    /// Returns whether `role` has a privilege on a column through a grant on the column itself.
     fn has_column_grant(&self, role: Oid, relation: &Relation, column: usize, privilege: Privilege) -> bool {
         let stored = self.privileges_on(relation);
         if !stored.iter().any(|grant| grant.column == Some(column)) {
@@ -193,7 +194,7 @@ impl Catalog {
         acl.rights_of(role, &|role, other| self.acts_as(role, other)).0.contains(Privileges::of(&[privilege]))
     }
 
-    /// Whether `role` may do this with one column: by a grant on the table or on the column.
+    /// Returns whether `role` has a privilege on a column, through a grant on the table or on the column.
     pub fn has_column_privilege(&self, role: Oid, relation: Oid, column: usize, privilege: Privilege) -> bool {
         self.relation_by_oid(relation).is_some_and(|relation| {
             self.has_relation_privilege(role, &relation, privilege)
@@ -201,7 +202,7 @@ impl Catalog {
         })
     }
 
-    /// Whether `role` may do this with any column.
+    /// Returns whether `role` has a privilege on any column of a relation.
     pub fn has_any_column_privilege(&self, role: Oid, relation: Oid, privilege: Privilege) -> bool {
         self.relation_by_oid(relation).is_some_and(|relation| {
             self.has_relation_privilege(role, &relation, privilege)
@@ -209,7 +210,7 @@ impl Catalog {
         })
     }
 
-    /// Whether `role` may do this in a schema.
+    /// Returns whether `role` has a privilege on a schema.
     pub fn has_schema_privilege(&self, role: Oid, schema: Oid, privilege: Privilege) -> bool {
         match self.schema(schema) {
             Some(schema) => {
@@ -243,17 +244,17 @@ impl Catalog {
             || self.allows(role, Securable::Function, function.owner, &function.privileges, Privilege::Execute)
     }
 
-    /// 42501 unless [`Catalog::may_execute`].
+    /// Fails with 42501 unless `role` may call the routine, according to [`Catalog::may_execute`].
     pub fn require_execute(&self, role: Oid, function: &crate::Function) -> Result<()> {
         if self.may_execute(role, function) { Ok(()) } else { Err(denied(function.kind.noun(), &function.name)) }
     }
 
-    /// Whether `role` may do this with a database.
+    /// Returns whether `role` has a privilege on a database.
     pub fn has_database_privilege(&self, role: Oid, database: &Database, privilege: Privilege) -> bool {
         self.allows(role, Securable::Database, database.owner, &database.privileges, privilege)
     }
 
-    /// 42501 unless [`Catalog::has_privilege`].
+    /// Fails with 42501 unless `role` has the privilege on the relation, according to [`Catalog::has_privilege`].
     pub fn require_privilege(&self, role: Oid, relation: Oid, privilege: Privilege) -> Result<()> {
         if self.has_privilege(role, relation, privilege) {
             return Ok(());
@@ -261,7 +262,7 @@ impl Catalog {
         Err(self.denied_relation(relation))
     }
 
-    /// 42501 unless the role has one of these privileges on the relation.
+    /// Fails with 42501 unless the role has one of these privileges on the relation.
     pub fn require_one_of(&self, role: Oid, relation: Oid, privileges: &[Privilege]) -> Result<()> {
         if privileges.iter().any(|privilege| self.has_privilege(role, relation, *privilege)) {
             return Ok(());
@@ -269,7 +270,7 @@ impl Catalog {
         Err(self.denied_relation(relation))
     }
 
-    /// 42501 unless [`Catalog::has_schema_privilege`].
+    /// Fails with 42501 unless `role` has the privilege on the schema, according to [`Catalog::has_schema_privilege`].
     pub fn require_schema_privilege(&self, role: Oid, schema: Oid, privilege: Privilege) -> Result<()> {
         if self.has_schema_privilege(role, schema, privilege) {
             return Ok(());
@@ -285,7 +286,7 @@ impl Catalog {
         }
     }
 
-    /// 42501 if a name given as text is qualified by a schema that the role may not use.
+    /// Fails with 42501 if a name given as text is qualified by a schema that the role may not use.
     pub fn require_usage_of_name(&self, role: Oid, name: &str) -> Result<()> {
         self.schema_of_name(name).map_or(Ok(()), |schema| self.require_schema_privilege(role, schema, Privilege::Usage))
     }
@@ -298,7 +299,8 @@ impl Catalog {
         denied(kind, name)
     }
 
-    /// 42501 unless `caller` may do all that a statement needs. What stands in a view is done with its owner's rights.
+    /// Fails with 42501 unless `caller` has all privileges that a statement needs. Accesses inside a view are checked
+    /// against the view's owner.
     pub fn require_access(&self, caller: Oid, needed: &[Access]) -> Result<()> {
         let superuser = self.is_superuser(caller);
         for access in needed {
@@ -341,12 +343,13 @@ impl Catalog {
 }
 
 impl Relation {
-    /// The kind of object that determines its privileges.
+    /// Returns the kind of object that determines which privileges the relation can have.
     pub fn securable(&self) -> Securable {
         if matches!(self, Relation::Sequence(_)) { Securable::Sequence } else { Securable::Relation }
     }
 
-    /// Privileges on it and on its columns; an index has its table's. Those of a system relation are in the catalog.
+    /// Returns the grants on the relation and its columns. An index has the grants of its table. The grants on a system
+    /// relation are kept in the catalog instead.
     pub fn privileges(&self) -> &[Grant] {
         match self {
             Relation::Table(table) => &table.privileges,
@@ -357,7 +360,7 @@ impl Relation {
         }
     }
 
-    /// Positions of its columns, dropped ones left out.
+    /// Returns the positions of the relation's columns, without the dropped ones.
     pub fn column_positions(&self) -> Box<dyn Iterator<Item = usize> + '_> {
         match self {
             Relation::Table(table) => Box::new(table.live_columns().map(|(position, _)| position)),
@@ -403,13 +406,13 @@ impl Schema {
 }
 
 impl Role {
-    /// 42501 with this message unless the role is a superuser.
+    /// Fails with 42501 with this message unless the role is a superuser.
     pub fn require_superuser(&self, message: &str) -> Result<()> {
         if self.superuser { Ok(()) } else { Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)) }
     }
 }
 
-/// 42501.
+/// Creates the permission-denied error, 42501.
 pub fn denied(kind: &str, name: &str) -> SqlError {
     SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("permission denied for {kind} {name}"))
 }

@@ -16,17 +16,17 @@ pub struct Role {
     pub inherit: bool,
     pub replication: bool,
     pub bypass_rls: bool,
-    /// -1 is no limit.
+    /// The maximum number of connections, or -1 for no limit.
     pub connection_limit: i32,
     /// `SCRAM-SHA-256$…` verifier as in `pg_authid.rolpassword`.
     pub password: Option<String>,
     /// VALID UNTIL, microseconds since 2000-01-01 UTC.
     pub valid_until_us: Option<i64>,
-    /// Roles that it is a member of.
+    /// The role's memberships in other roles.
     pub member_of: Vec<Membership>,
     /// ALTER ROLE … SET.
     pub settings: Vec<(String, String)>,
-    /// Default privileges of the objects that it creates.
+    /// The default privileges of the objects that the role creates.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub default_privileges: Vec<DefaultPrivileges>,
 }
@@ -34,9 +34,10 @@ pub struct Role {
 /// ALTER DEFAULT PRIVILEGES of one role for one kind of object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DefaultPrivileges {
-    /// In which database.
+    /// The database in which the default privileges apply.
     pub database: Oid,
-    /// In which schema: added to what holds everywhere. 0: everywhere, in place of the built-in defaults.
+    /// The schema in which the privileges apply, in addition to the database-wide defaults. With 0, they apply in all
+    /// schemas and replace the built-in defaults.
     pub schema: Oid,
     /// Kind of object.
     pub kind: super::acl::Securable,
@@ -65,12 +66,13 @@ impl Membership {
         Self { role, admin_option: false, grantor, inherit_option: None, forbids_set: false }
     }
 
-    /// Whether its member has the role's privileges without SET ROLE.
+    /// Returns whether `member` has the role's privileges without SET ROLE.
     pub fn is_inherited_by(&self, member: &Role) -> bool {
         self.inherit_option.unwrap_or(member.inherit)
     }
 
-    /// Whether a GRANT without INHERIT and SET, which is all that `pg_auth_members` can describe, would give its member more.
+    /// Returns whether this membership gives `member` less than a GRANT without the options INHERIT and SET would.
+    /// `pg_auth_members` can describe only such a plain GRANT.
     pub fn is_restricted_for(&self, member: &Role) -> bool {
         self.forbids_set || member.inherit && !self.is_inherited_by(member)
     }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// One row for the whole branch, so all of its computes have it.
+/// The values set by ALTER SYSTEM. They are one catalog row for the whole branch, so all of its computes see them.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct SystemSettings {
     /// Names as their definitions spell them, each once, and values as they were written.

@@ -18,7 +18,7 @@ use crate::{Catalog, Oid, TableStatistics};
 const ENTRY_BYTES: usize = 512;
 /// Growth of an object that is not refused at the first threshold, because DROP COLUMN and REVOKE need it.
 const SLIGHT_GROWTH_BYTES: usize = 512;
-/// The owner of casts, extensions and comments on rarer objects.
+/// The placeholder owner that is charged for casts, extensions and comments on less common objects.
 const NO_OWNER: Oid = 0;
 
 struct Ledger {
@@ -35,8 +35,9 @@ impl Ledger {
         Arc::new(Charge { owner, bytes })
     }
 
-    /// Whether a row of `bytes` may not replace one of `old_bytes`. The old one stays for as long as a transaction uses it, so an owner
-    /// of much is stopped before the others are, also if its rows do not grow.
+    /// Returns whether replacing a row of `old_bytes` with a row of `bytes` must be refused. The old row stays in
+    /// memory while a transaction uses it. An owner with a large footprint is therefore refused earlier than other
+    /// owners, even if its rows do not grow.
     fn refuses(&self, owner: Oid, old_bytes: usize, bytes: usize, limit_bytes: usize) -> bool {
         let growth_bytes = bytes.saturating_sub(old_bytes);
         if self.bytes_by_owner.get(&owner).unwrap_or(&0) + bytes <= limit_bytes / 64 {
@@ -146,7 +147,7 @@ impl Catalog {
             .or_else(|| Some(self.publication(oid)?.owner))
     }
 
-    /// [`Catalog::insert`] for an object that is stored as `row`, which counts against the limit.
+    /// Adds an object like [`Catalog::insert`], and charges its stored form `row` against the memory limit.
     pub fn insert_row(&mut self, object: Object, row: &[u8]) {
         let owner = self.owner_to_charge(&object);
         let bytes = estimate(&object, row);
@@ -154,7 +155,7 @@ impl Catalog {
         self.insert_admitted(object, charge);
     }
 
-    /// [`Catalog::insert`] for an object with the result of [`Catalog::admit`].
+    /// Adds an object like [`Catalog::insert`], with the memory charge that [`Catalog::admit`] returned.
     pub fn insert_admitted(&mut self, object: Object, charge: Arc<Charge>) {
         self.charges.insert(object.key(self.database_oid()), charge);
         self.insert(object);
@@ -167,7 +168,7 @@ impl Catalog {
         }
     }
 
-    /// [`Catalog::remove`] for a row that was deleted.
+    /// Removes the object of a deleted catalog row like [`Catalog::remove`], and drops the row's memory charge.
     pub fn remove_row(&mut self, key: ObjectKey) {
         self.remove(key);
         self.charges.remove(&key);

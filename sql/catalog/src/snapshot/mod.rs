@@ -39,7 +39,8 @@ pub struct Catalog {
     version: u64,
     database: Oid,
     counters: TreeId,
-    /// See [`crate::persistence::oid_cycle`].
+    /// The number of the catalog's OID cycle. Catalogs of different cycles must not be compared by OID; see
+    /// [`crate::persistence::oid_cycle`].
     pub(crate) oid_cycle: u64,
     databases: SharedMap<Oid, Arc<Database>>,
     roles: SharedMap<Oid, Arc<Role>>,
@@ -62,7 +63,7 @@ pub struct Catalog {
     subscriptions: SharedMap<Oid, Arc<Subscription>>,
     event_triggers: SharedMap<Oid, Arc<EventTrigger>>,
     pub(crate) routines: super::routines::routine::Routines,
-    /// By object, catalog and sub-object.
+    /// The comments, keyed by object, system catalog and sub-object.
     comments: SharedMap<(Oid, Oid, i32), Arc<str>>,
     statistics: SharedMap<Oid, Arc<TableStatistics>>,
     /// Index and primary key OID → its table.
@@ -71,7 +72,7 @@ pub struct Catalog {
     constraint_tables: SharedMap<Oid, Oid>,
     /// Pairs of an OID or the hash of a name, and its owner: see [`owners`].
     owners: SharedMap<(u32, Oid), ()>,
-    /// By [`namesakes::NameClass`].
+    /// The counts of objects that share a name, for each [`namesakes::NameClass`].
     name_counts: [namesakes::Namesakes; 4],
     pub(super) dependents: Dependents,
     pub(super) child_index: super::relations::inheritance::ChildIndex,
@@ -79,22 +80,23 @@ pub struct Catalog {
     referencing: SharedMap<Oid, Arc<Vec<Oid>>>,
     /// Schema and relation name → OID.
     names: SharedMap<(Oid, Arc<str>), Oid>,
-    /// Schema and name of a type that users have made → OID.
+    /// The OIDs of user-defined types, keyed by schema and name.
     type_names: SharedMap<(Oid, Arc<str>), Oid>,
     /// Schema name → OID.
     schema_names: SharedMap<Arc<str>, Oid>,
-    /// Versions of what plans are made from.
+    /// The versions of the catalog rows that plans depend on.
     versions: SharedMap<(ObjectKind, Oid), RowVersion>,
     /// The memory of each row.
     pub(super) charges: SharedMap<ObjectKey, Arc<super::snapshot::footprint::Charge>>,
     /// The committed catalog below a transaction's own changes; none if this one is committed.
     pub committed: Option<Arc<Catalog>>,
-    /// Only in a catalog of the past: the tables whose present policies need objects that it lacks.
+    /// The tables whose current policies need objects that this catalog lacks. This is set only in a historical
+    /// catalog.
     pub(super) past: Option<Arc<[Oid]>>,
     /// Whether temporary objects need [repairs](crate::temporary::Repair) before they are used.
     pub needs_repair: bool,
     captures_changes: bool,
-    /// The executor's means to capture the changes of tables. Any change of the catalog drops them.
+    /// The executor's cached state for capturing table changes. Any change to the catalog discards it.
     pub captures: crate::Derived,
 }
 
@@ -174,7 +176,7 @@ impl Catalog {
         self.captures_changes
     }
 
-    /// Follows the insertion or removal of an object.
+    /// Updates the change capture state after an object has been inserted or removed.
     fn update_captures(&mut self, kind: ObjectKind) {
         self.captures = crate::Derived::default();
         if matches!(kind, ObjectKind::Database | ObjectKind::Publication) {
@@ -187,7 +189,8 @@ impl Catalog {
         self.version = version;
     }
 
-    /// Takes a row of the catalog tree; `None`: it was deleted. Rows of other databases are skipped.
+    /// Applies a row of the catalog tree. `value` is `None` if the row was deleted. Rows of other databases are
+    /// skipped.
     pub(super) fn apply_row(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<()> {
         let key = ObjectKey::decode(key)?;
         if key.database != 0 && key.database != self.database {
@@ -300,7 +303,7 @@ impl Catalog {
         self.update_captures(object_key.kind);
     }
 
-    /// Takes an object away; a missing one is no error.
+    /// Removes an object. A missing object is not an error.
     pub fn remove(&mut self, key: ObjectKey) {
         self.index_owner(key, false);
         let oid = key.oid;
@@ -407,7 +410,7 @@ impl Catalog {
         self.names.find(|(other, found)| other.cmp(&schema).then_with(|| (**found).cmp(name))).copied()
     }
 
-    /// OID of a type that users have made.
+    /// Returns the OID of a user-defined type.
     pub(super) fn type_oid_in(&self, schema: Oid, name: &str) -> Option<Oid> {
         self.type_names.find(|(other, found)| other.cmp(&schema).then_with(|| (**found).cmp(name))).copied()
     }
@@ -435,7 +438,7 @@ macro_rules! collections {
                 self.$all.get(&oid)
             }
 
-            /// All of them, by OID.
+            /// Returns all objects of this kind, ordered by OID.
             pub fn $all(&self) -> impl Iterator<Item = &Arc<$type>> {
                 self.$all.values()
             })*
@@ -456,13 +459,13 @@ collections! {
     role, roles: Role;
     /// The schema of this OID; built-in ones are not among them.
     schema, schemas: Schema;
-    /// The text search configuration or dictionary of this OID, if users have made it.
+    /// Returns the user-defined text search configuration or dictionary with this OID.
     text_search_object, text_search_objects: TextSearchObject;
-    /// The collation of this OID, if users have made it.
+    /// Returns the user-defined collation with this OID.
     user_collation, user_collations: Collation;
     /// The extension of this OID.
     extension, extensions: Extension;
-    /// The type of this OID, if users have made it.
+    /// Returns the user-defined type with this OID.
     custom_type, custom_types: CustomType;
     /// The publication of this OID.
     publication, publications: Publication;
@@ -553,7 +556,7 @@ impl Catalog {
         Some(TableIndex { table, index })
     }
 
-    /// As [`Catalog::relation`], or the error that Postgres gives.
+    /// Looks up a relation like [`Catalog::relation`], and fails with PostgreSQL's error if there is none.
     pub fn require_relation(&self, schema: Option<&str>, name: &str, search_path: &[String]) -> Result<Relation> {
         self.relation(schema, name, search_path).ok_or_else(|| {
             // A catalog has only the temporary schema of its own session.

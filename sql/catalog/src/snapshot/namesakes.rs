@@ -16,7 +16,7 @@ pub(crate) enum NameClass {
 /// The counts for one [`NameClass`].
 #[derive(Clone, Debug, Default)]
 pub(super) struct Namesakes {
-    /// By the hash of the name; none is 0.
+    /// The number of objects for each name hash. No stored count is 0.
     counts: SharedMap<u32, u32>,
     sum: u64,
     sum_of_squares: u64,
@@ -38,7 +38,7 @@ impl Namesakes {
         self.sum_of_squares = self.sum_of_squares + new * new - old * old;
     }
 
-    /// The objects whose name has this hash.
+    /// Returns the number of objects whose name has this hash.
     pub fn count(&self, key: u32) -> u32 {
         self.counts.get(&key).copied().unwrap_or(0)
     }

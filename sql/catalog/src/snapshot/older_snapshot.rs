@@ -35,17 +35,18 @@ pub(crate) type SnapshotTables = HashMap<Oid, (Arc<Table>, Visibility)>;
 /// The way in which a snapshot reads a table.
 #[derive(Clone)]
 pub(crate) enum Visibility {
-    /// By the catalog's descriptor.
+    /// The table is read with the catalog's current descriptor.
     Current,
-    /// By this descriptor, which has the same tree of rows.
+    /// The table is read with this descriptor, which has the same row tree as the current one.
     Restricted(Arc<Table>),
-    /// The same, but the tree is newer than the snapshot and shows the transaction's own rows only.
+    /// The table is read with this descriptor, which has the current row tree. That tree is newer than the snapshot,
+    /// and shows only the transaction's own rows.
     Empty(Arc<Table>),
-    /// By this descriptor, whose trees have been dropped since.
+    /// The table is read with this descriptor, whose trees have been dropped since the snapshot.
     OldTrees(Arc<Table>),
-    /// Not at all.
+    /// The table cannot be read, because it has been rewritten.
     Rewritten,
-    /// Not at all: it has lost a child whose rows the snapshot counts as its own.
+    /// The table cannot be read, because it has lost a child whose rows belong to it at the snapshot.
     Detached,
 }
 
@@ -53,13 +54,14 @@ pub(crate) enum Visibility {
 pub struct AdaptedCatalog {
     /// The catalog to plan with.
     pub catalog: Catalog,
-    /// Whether all trees of rows exist both now and at the snapshot, as copies by column require.
+    /// Whether all row trees exist both now and at the snapshot, as columnar copies require.
     pub allows_columnar: bool,
 }
 
 impl CatalogManager {
-    /// The catalog to plan a statement with again; `None` if its plan is right for the transaction's snapshot. 40001 if no plan
-    /// is. The statement's `tables` must be locked. `locks_rows_of` tells whether it writes or locks rows of one.
+    /// Returns the catalog with which to replan a statement, or `None` if its plan is valid for the transaction's
+    /// snapshot. Fails with 40001 if no plan can be valid. The statement's `tables` must be locked. `locks_rows_of`
+    /// reports whether the statement writes or locks rows of a table.
     pub fn adapt_to_snapshot(
         &self,
         catalog: &Catalog,
@@ -103,8 +105,8 @@ impl CatalogManager {
         Ok(adapted)
     }
 
-    /// 40001 if commits have changed a materialized view since the snapshot of a REPEATABLE READ transaction. The view must be
-    /// locked against writers, and their commits be durable.
+    /// Fails with 40001 if commits have changed a materialized view since the snapshot of a REPEATABLE READ
+    /// transaction. The view must be locked against writers, and their commits be durable.
     pub fn require_same_rows(&self, view: &Table, transaction: &dyn Transaction) -> Result<()> {
         let snapshot = transaction.transaction_snapshot()?.filter(|_| !transaction.is_own_tree(view.tree));
         let Some(snapshot) = snapshot else { return Ok(()) };
@@ -268,7 +270,7 @@ fn over_old_trees(now: &Arc<Table>, then: &Table) -> Table {
     table
 }
 
-/// 40001 for a schema change that is newer than the snapshot.
+/// Creates error 40001 for a schema change that is newer than the snapshot.
 pub fn conflict(change: &str) -> SqlError {
     SqlError::new(SqlState::SERIALIZATION_FAILURE, "could not serialize access due to concurrent schema change")
         .with_detail(format!("{change} after the transaction took its snapshot."))

@@ -80,7 +80,8 @@ impl Catalog {
         }
     }
 
-    /// The number of objects that have a name, or else that of a random object; at least 1.
+    /// Returns the number of objects named `name` or, without a name, the number that share a random object's name. The
+    /// result is at least 1.
     pub(crate) fn namesake_count(&self, class: NameClass, name: Option<&str>) -> f64 {
         let counts = &self.name_counts[class as usize];
         name.map_or_else(|| counts.mean(), |name| f64::from(counts.count(name_key(name)))).max(1.0)

@@ -19,7 +19,8 @@ use crate::persistence::object::{Object, ObjectKind};
 use crate::stored::Dependency;
 use crate::{Catalog, Function, Grant, Oid, Privilege, Sequence, Table, View};
 
-/// See the module.
+/// The catalog of a session that reads a past state (`alluvium.as_of`). It combines the definitions of that time with
+/// the current privileges.
 pub struct PastCatalog {
     then: Arc<Catalog>,
     /// The last result, and the version of the catalog whose rights it has.
@@ -27,7 +28,7 @@ pub struct PastCatalog {
 }
 
 impl PastCatalog {
-    /// Of a catalog that was read at an old snapshot.
+    /// Wraps a catalog that was read at an old snapshot.
     pub fn new(then: Arc<Catalog>) -> Self {
         Self { then, known: Mutex::default() }
     }
@@ -52,12 +53,12 @@ impl PastCatalog {
 }
 
 impl Catalog {
-    /// Whether it comes from a [`PastCatalog`].
+    /// Returns whether this catalog comes from a [`PastCatalog`].
     pub fn is_past(&self) -> bool {
         self.past.is_some()
     }
 
-    /// Whether its row policies, views and routines are all still in force in a later catalog.
+    /// Returns whether this catalog's row policies, views and routines are all still in force in a later catalog.
     pub fn has_same_guards(&self, today: &Catalog) -> bool {
         let has_same_grants =
             |old: &Function| today.function(old.oid).is_some_and(|new| new.privileges == old.privileges);

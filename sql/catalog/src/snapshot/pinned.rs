@@ -10,10 +10,11 @@ use alluvium_base::error::Result;
 use crate::persistence::object::{Object, ObjectKey, ObjectKind};
 use crate::{Catalog, Database, Grant, Role, Schema, Sequence, Table, View};
 
-/// See the module.
+/// The catalog of a REPEATABLE READ transaction on a read replica. It has the definitions of the transaction's
+/// snapshot, but the newest roles, owners and privileges.
 pub(crate) struct PinnedCatalog {
     catalog: Arc<Catalog>,
-    /// Version of the catalog whose rights it has.
+    /// The version of the catalog from which the privileges were taken.
     rights_version: u64,
 }
 

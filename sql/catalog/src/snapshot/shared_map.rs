@@ -12,10 +12,10 @@ const CHUNK: usize = 64;
 /// A list of entries, ascending by key.
 type Chunk<K, V> = Arc<Vec<(K, V)>>;
 
-/// See the module.
+/// A copy-on-write ordered map that is cheap to clone. It suits maps that are read often and changed rarely.
 #[derive(Debug)]
 pub(crate) struct SharedMap<K, V> {
-    /// Ascending, none empty.
+    /// The chunks in ascending key order. No chunk is empty.
     chunks: Arc<Vec<Chunk<K, V>>>,
     len: usize,
 }
@@ -33,13 +33,14 @@ impl<K, V> Default for SharedMap<K, V> {
 }
 
 impl<K, V> SharedMap<K, V> {
-    /// The entry whose key `compare` calls equal; it tells how a key compares with the one looked for.
+    /// Returns the value of the entry for which `compare` returns `Equal`. `compare` orders a key relative to the key
+    /// being sought.
     pub fn find(&self, compare: impl Fn(&K) -> Ordering) -> Option<&V> {
         let (chunk, position) = self.position(compare).ok()?;
         Some(&self.chunks[chunk][position].1)
     }
 
-    /// The entries whose keys `compare` calls equal, which are neighbours.
+    /// Returns the adjacent entries for which `compare` returns `Equal`.
     pub fn find_all<'m>(&'m self, compare: impl Fn(&K) -> Ordering + 'm) -> impl Iterator<Item = (&'m K, &'m V)> + 'm {
         let below = |chunk: &Chunk<K, V>| chunk.last().is_some_and(|(key, _)| compare(key).is_lt());
         let chunks = &self.chunks[self.chunks.partition_point(below)..];
@@ -88,7 +89,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         Some(&mut Arc::make_mut(chunk)[position].1)
     }
 
-    /// Adds or replaces an entry; answers what it replaces.
+    /// Adds or replaces an entry, and returns the previous value.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         let found = self.position(|other| other.cmp(&key));
         let chunks = Arc::make_mut(&mut self.chunks);
@@ -168,7 +169,8 @@ mod tests {
 
     use super::SharedMap;
 
-    /// Against `BTreeMap`, through growth and shrinking; copies taken on the way keep what they had.
+    /// Compares the map with a `BTreeMap` while it grows and shrinks. Copies taken along the way must keep their
+    /// contents.
     #[test]
     fn behaves_as_an_ordered_map_and_copies_stay_as_they_were() {
         let mut map = SharedMap::default();

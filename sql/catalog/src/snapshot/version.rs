@@ -7,19 +7,19 @@ use foldhash::quality::FixedState;
 use crate::persistence::object::{ObjectKey, ObjectKind};
 use crate::{Catalog, Oid};
 
-/// Digest of an object's row in the catalog tree: equal rows are the same version. Two of 64 bits, so that two versions
-/// are never taken for one.
+/// A digest of an object's catalog row, so that equal rows have the same version. It consists of two 64-bit hashes, so
+/// that different versions do not collide.
 pub(crate) type RowVersion = [u64; 2];
 
-/// All that planning reads of a relation. Equal versions plan alike.
+/// The version of everything that planning reads about a relation. Equal versions give the same plans.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RelationVersion {
     object: Option<RowVersion>,
     statistics: Option<RowVersion>,
     schema: Option<Box<str>>,
-    /// Tables with foreign keys to it: what is deleted here is looked for there.
+    /// The tables with foreign keys to the relation. They are searched when rows of the relation are deleted.
     referencing: Vec<(Oid, Option<RowVersion>)>,
-    /// Its descendants and ancestors.
+    /// A digest of the relation's descendants and ancestors.
     hierarchy: Option<u64>,
 }
 
@@ -46,7 +46,7 @@ impl Catalog {
         self.row_version(ObjectKind::Table, table) == other.row_version(ObjectKind::Table, table)
     }
 
-    /// The version of a relation; that of one which does not exist equals no other's.
+    /// Returns the version of a relation. The version of a missing relation differs from that of any other relation.
     pub fn relation_version(&self, oid: Oid) -> RelationVersion {
         let row = |kind, oid| self.row_version(kind, oid);
         let schema = self.relation_by_oid(oid).and_then(|relation| self.schema_name(relation.schema()));

@@ -68,7 +68,7 @@ impl Comparisons {
         *operand = if is_folded && !self.are_visible { lower(plain) } else { plain };
     }
 
-    /// The operand of IN or BETWEEN has no mark of its own.
+    /// Rewrites the operand and the other values of IN or BETWEEN for display. The operand has no mark of its own.
     fn show_all(&self, operand: &mut Expr, others: Vec<&mut Expr>) {
         let is_folded = others.iter().all(|other| is_of_type(other, self.of));
         others.into_iter().chain([operand]).for_each(|value| self.show(value, is_folded));

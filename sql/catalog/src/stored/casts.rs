@@ -13,12 +13,12 @@ use super::{Definition, Dependency};
 use crate::{Oid, Table};
 
 impl Definition {
-    /// The origin of its loaded tree.
+    /// Returns the origin to assign to the definition's loaded syntax tree.
     pub fn origin(&self) -> Origin {
         Origin::Stored { casts: self.casts().collect() }
     }
 
-    /// The OIDs of the user-defined casts that it applies, ascending.
+    /// Returns the OIDs of the user-defined casts that the definition applies, in ascending order.
     fn casts(&self) -> impl Iterator<Item = Oid> + '_ {
         self.dependencies.iter().filter_map(|dependency| match dependency {
             Dependency::Cast(oid) => Some(*oid),
@@ -26,12 +26,13 @@ impl Definition {
         })
     }
 
-    /// The expression, with the current names of the columns of its table. Defaults and the checks of domains need none.
+    /// Returns the expression with the current column names of its table. Defaults and domain checks need no table.
     pub fn expression(&self, table: Option<&Table>) -> Result<Expr> {
         self.expression_with_casts(table, [])
     }
 
-    /// The same, for binding it anew with `further` casts. Only the owner of its table may ask for that, by changing a column's type.
+    /// Returns the expression with current column names, for binding it again with the `further` casts allowed. Only
+    /// the table's owner may cause this, by changing a column's type.
     pub fn expression_with_casts(&self, table: Option<&Table>, further: impl IntoIterator<Item = Oid>) -> Result<Expr> {
         Ok(with_casts(self.named_expression(table, false)?, self.casts().chain(further).collect()))
     }

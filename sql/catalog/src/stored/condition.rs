@@ -29,7 +29,7 @@ pub fn condition_query(condition: &Expr, relation: &QualifiedName, aliases: &[&s
 pub struct Condition {
     /// The expression.
     pub expr: Expr,
-    /// The name by which it refers to its first row.
+    /// The name by which the condition refers to its first row.
     pub alias: String,
     /// The name of the relation.
     pub relation: String,
@@ -51,7 +51,8 @@ impl Condition {
         Err(SqlError::internal("a stored condition is not a query with WHERE"))
     }
 
-    /// The expression as CREATE POLICY takes it: the row has its table's name, and outside subqueries none.
+    /// Returns the expression as CREATE POLICY accepts it. Columns of the row are qualified by the table's name inside
+    /// subqueries, and are unqualified elsewhere.
     pub(super) fn over_table(self) -> Result<Expr> {
         let Self { mut expr, alias, relation } = self;
         expr.walk_mut(&mut OverTable { alias, relation, depth: 0 })?;
@@ -80,7 +81,8 @@ impl Definition {
     }
 }
 
-/// The row has an alias only if an entry of a subquery has taken the table's name. The two exchange their names.
+/// A visitor that makes a condition refer to its row by the table's name. The row has an alias only if a FROM item of a
+/// subquery has taken that name. The two then exchange their names.
 struct OverTable {
     alias: String,
     relation: String,

@@ -22,7 +22,7 @@ pub fn store(value: &Datum, data_type: DataType, catalog: &Catalog) -> Result<Op
     Ok(Some(TypedValue { type_oid: data_type.oid(), bytes: bytes.into() }))
 }
 
-/// The inverse of [`store`].
+/// Decodes a constant that [`store`] has encoded, and returns its value and type.
 pub fn load(stored: &TypedValue, catalog: &Catalog) -> Result<(Datum, DataType)> {
     let oid = stored.type_oid;
     let missing = || SqlError::internal(format!("a stored definition has a value of type {oid}, which does not exist"));

@@ -20,33 +20,34 @@ use super::using::ShowUsing;
 use super::{Definition, Dependency, constant, identity, names, query_of};
 use crate::{Catalog, Function, Oid, Table};
 
-/// The session for which definitions are shown.
+/// Converts stored definitions to SQL text for one session.
 #[derive(Clone, Copy)]
 pub struct Deparser<'a> {
     /// The source of the names.
     pub catalog: &'a Catalog,
-    /// Objects that it finds are shown without their schemas.
+    /// The search path. Objects that it finds are shown without their schemas.
     pub search_path: &'a [String],
     /// The settings in which constants are shown.
     pub eval: &'a EvalContext,
 }
 
 impl Deparser<'_> {
-    /// An expression over the rows of a table, or over none. `pretty` omits the parentheses that precedence does not need.
+    /// Deparses an expression over the rows of a table, or over none. `pretty` omits the parentheses that precedence
+    /// does not need.
     pub fn expression(&self, definition: &Definition, table: Option<&Table>, pretty: bool) -> Result<String> {
         let mut out = Printer::new(Style { parenthesizes: !pretty, of_domain: table.is_none(), indents: true });
         out.node(&self.tree(definition, table)?);
         Ok(out.finish())
     }
 
-    /// An expression as a key of an index: in parentheses of its own unless it is a call.
+    /// Deparses an expression as a key of an index: in parentheses of its own unless it is a call.
     pub fn index_key(&self, definition: &Definition, table: &Table, pretty: bool) -> Result<String> {
         let mut out = Printer::new(Style { parenthesizes: !pretty, of_domain: false, indents: true });
         out.index_key(&self.tree(definition, Some(table))?);
         Ok(out.finish())
     }
 
-    /// The query of a view whose columns have these names.
+    /// Deparses the query of a view whose columns have these names.
     pub fn query(&self, definition: &Definition, columns: &[&str], pretty: bool) -> Result<String> {
         let mut query = self.named_query(definition)?;
         name_outputs(&mut query, columns);
@@ -62,7 +63,7 @@ impl Deparser<'_> {
         Ok(out.finish())
     }
 
-    /// The WHEN condition of a trigger.
+    /// Deparses the WHEN condition of a trigger.
     pub fn trigger_condition(&self, definition: &Definition, pretty: bool) -> Result<String> {
         let mut out = Printer::new(Style { parenthesizes: !pretty, of_domain: false, indents: true });
         out.node(&self.condition(definition)?.expr);
@@ -96,7 +97,7 @@ impl Deparser<'_> {
         })
     }
 
-    /// A statement of the bound body of a routine; with `only_value`, the one expression of its select list.
+    /// Deparses a statement of the bound body of a routine; with `only_value`, the one expression of its select list.
     pub fn body_statement(&self, definition: &Definition, function: &Function, only_value: bool) -> Result<String> {
         let mut statement = self.named(definition.stored_statement()?)?;
         statement.walk_mut(&mut Shown { deparser: *self })?;

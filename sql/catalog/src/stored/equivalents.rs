@@ -53,7 +53,8 @@ fn not(operand: ExprKind) -> Expr {
 struct Parts {
     reads_column: bool,
     has_call: bool,
-    /// A subquery, a function that may return a set, or a form that repeats its own operand.
+    /// Whether the expression contains a subquery, a function that may return a set, or a form that repeats its own
+    /// operand.
     is_complex: bool,
 }
 
@@ -109,7 +110,7 @@ fn uniform_type(list: &[Expr]) -> Option<String> {
     list.iter().all(|item| evident_type(item).as_ref() == Some(&first)).then_some(first)
 }
 
-/// IN is a comparison with an array of constants, or one comparison for each column.
+/// Rewrites IN as a comparison with an array of constants, or as one comparison for each column.
 fn in_list(operand: &Expr, list: &[Expr], negated: bool) -> Result<Option<Expr>> {
     let symbol = if negated { "<>" } else { "=" };
     let mut columns = 0;
@@ -237,7 +238,8 @@ fn grouping_keys<'e>(groupings: &'e mut [Grouping], keys: &mut Vec<&'e mut Expr>
 }
 
 impl VisitorMut for Equivalents {
-    /// Shows the outputs that keys name by position, and takes the position from the keys to tell them from other nodes.
+    /// Replaces keys that refer to an output by its number with the output's expression. Also clears the source
+    /// position of all keys, to distinguish them from other nodes.
     fn query(&mut self, query: &mut Query) -> Result<()> {
         let QueryBody::Select(select) = &mut query.body else { return Ok(()) };
         // Under grouping sets, two outputs of the same expression can differ.

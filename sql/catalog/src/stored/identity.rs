@@ -30,7 +30,7 @@ pub fn column(relation: Oid, position: usize) -> Ident {
     Ident::of(Identity::Column { relation, position })
 }
 
-/// The inverse of [`column()`].
+/// Returns the relation and the position in a column reference made by [`column()`].
 pub fn column_of(name: &Ident) -> Option<(Oid, usize)> {
     match name.identity.as_deref() {
         Some(Identity::Column { relation, position }) => Some((*relation, *position)),
@@ -43,7 +43,7 @@ pub fn constraint(table: Oid, oid: Oid) -> Ident {
     Ident::of(Identity::Constraint { table, oid })
 }
 
-/// The inverse of [`constraint`].
+/// Returns the OIDs of the table and the constraint in a reference made by [`constraint`].
 pub(super) fn constraint_of(name: &Ident) -> Option<(Oid, Oid)> {
     match name.identity.as_deref() {
         Some(Identity::Constraint { table, oid }) => Some((*table, *oid)),
@@ -59,7 +59,7 @@ pub fn field_of(name: &Ident) -> Option<usize> {
     }
 }
 
-/// The alias of an entry of FROM that is called after its relation.
+/// Returns the alias for a FROM item that takes its name from its relation.
 pub fn entry(number: usize) -> Ident {
     Ident::of(Identity::Entry(number))
 }

@@ -58,7 +58,7 @@ use super::{Catalog, Oid, Table};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Definition {
     tree: EncodedTree,
-    /// Sorted.
+    /// The objects that the definition refers to, sorted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     dependencies: Vec<Dependency>,
     /// The tree is as a client wrote it. Such a definition exists only while a statement builds a table.
@@ -71,7 +71,7 @@ pub struct Definition {
 pub enum Dependency {
     /// A relation that is read.
     Relation(Oid),
-    /// A column of such a relation or an attribute of a composite type, by position.
+    /// A column of a relation that is read, or an attribute of a composite type, by position.
     Column(Oid, usize),
     /// A column of the table that the definition belongs to, by position.
     OwnColumn(usize),
@@ -152,7 +152,8 @@ impl Definition {
         Ok(Self { tree: encoded, dependencies, unbound: false })
     }
 
-    /// An expression that cannot be bound yet, because its table is incomplete. It is a client's, or was loaded from another table.
+    /// Creates a definition for an expression that cannot be bound yet, because its table is incomplete. The expression
+    /// was written by a client or loaded from another table.
     pub fn pending(expr: &Expr) -> Result<Self> {
         let tree = EncodedTree::new(&Tree::Expression(expr.clone()))?;
         Ok(Self { tree, dependencies: Vec::new(), unbound: !expr.pos.is_stored() })
@@ -167,24 +168,25 @@ impl Definition {
         Self::bound(&Tree::Expression(ExprKind::Call(Box::new(call)).into()), Vec::new(), catalog)
     }
 
-    /// Whether it has identities. An expression that a client wrote has none while it is [`Definition::pending`].
+    /// Returns whether the definition's names have been resolved to identities. This is false for a client's expression
+    /// while it is [`Definition::pending`].
     fn is_bound(&self) -> bool {
         !self.unbound
     }
 
-    /// The objects that it refers to.
+    /// Returns the objects that the definition refers to.
     pub fn dependencies(&self) -> &[Dependency] {
         &self.dependencies
     }
 
-    /// Whether evaluating it may run a user-defined function.
+    /// Returns whether evaluating the definition may run a user-defined function.
     pub fn calls_routines(&self) -> bool {
         let calls =
             |on: &Dependency| matches!(on, Dependency::Function(_) | Dependency::Operator(_) | Dependency::Cast(_));
         self.dependencies.iter().any(calls)
     }
 
-    /// Whether evaluating it may run a user-defined function or the check of a domain.
+    /// Returns whether evaluating the definition may run a user-defined function or a domain check.
     pub fn may_run_code(&self) -> bool {
         self.calls_routines() || self.dependencies.iter().any(|on| matches!(on, Dependency::Type(_)))
     }
@@ -255,8 +257,8 @@ impl Definition {
         }
     }
 
-    /// The name that an expression over a table has as a column of an index: that of its function or column, also beneath casts,
-    /// and otherwise that of the type that it is cast to.
+    /// Returns the name of an expression as an index column. This is the name of its function or column, looking
+    /// through casts. Otherwise it is the name of the cast's target type.
     pub(crate) fn attribute_name(&self, table: &crate::Table) -> Option<String> {
         let mut expr = self.stored_expression().ok()?;
         let mut cast_to = None;
@@ -294,7 +296,8 @@ impl Tree {
     }
 }
 
-/// Makes a tree a client's again, whose names are looked up along the search path.
+/// A visitor that turns a tree back into the form that a client writes, in which names are looked up along the search
+/// path.
 struct AsWritten;
 
 impl VisitorMut for AsWritten {

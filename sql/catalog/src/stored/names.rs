@@ -43,7 +43,7 @@ impl UniqueNames {
         self.levels.push(Vec::new());
     }
 
-    /// Closes a query level, and frees its names for those beside it.
+    /// Closes a query level, and frees its names for sibling levels.
     pub fn leave(&mut self) {
         for (asked, given) in self.levels.pop().unwrap_or_default() {
             self.taken.remove(&given);
@@ -89,7 +89,7 @@ pub fn own_entries(query: &Query) -> Vec<&FromItem> {
     if let QueryBody::Select(select) = &query.body { entries(&select.from) } else { Vec::new() }
 }
 
-/// Names the entries that are called after their relations.
+/// A visitor that names the FROM items that take their names from their relations.
 struct Unnamed<'s, 'a> {
     source: &'s Source<'a>,
     names: UniqueNames,
@@ -213,12 +213,12 @@ impl Source<'_> {
 
 struct Names<'a> {
     source: Source<'a>,
-    /// The names of the entries that are called after their relations, by their numbers.
+    /// The names of the FROM items that take their names from their relations, by item number.
     aliases: HashMap<usize, String>,
 }
 
 impl Names<'_> {
-    /// The name of the entry with an identity, if that is one of an entry.
+    /// Returns the name of a FROM item, if `identity` identifies one.
     fn entry_name(&self, identity: Option<&Identity>) -> Option<Ident> {
         self.aliases.get(&identity::entry_of(identity)?).map(Ident::new)
     }

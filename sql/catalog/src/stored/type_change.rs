@@ -61,8 +61,9 @@ impl TypeChange {
         items.extend(attributes.map(|(at, name, of)| old.remove(&at).unwrap_or_else(|| added(name, of))));
     }
 
-    /// Prepares the fields of a `ROW(…)` for the new types of their attributes. 0A000 unless each has a built-in implicit cast to its new
-    /// type, and that is immutable: the expression may be one that has to be.
+    /// Prepares the fields of a `ROW(…)` for the new types of their attributes. Fails with 0A000 unless each field has
+    /// an immutable, built-in implicit cast to its new type. The cast must be immutable because the enclosing
+    /// expression may have to be.
     fn retype_fields(&self, fields: &mut [Expr]) -> Result<()> {
         let new_attributes = self.now.attributes(self.object).unwrap_or_default();
         for (field, (at, name, old)) in fields.iter_mut().zip(self.then.attributes(self.object).unwrap_or_default()) {
@@ -119,7 +120,8 @@ impl TypeChange {
         Parts::collect(self.now.attributes(object).into_iter().flatten().map(field))?.into_record(&row_type)
     }
 
-    /// A field whose attribute has a new type. 0A000 if that is a domain, whose checks cannot run here.
+    /// Converts a field to the new type of its attribute. Fails with 0A000 if that type is a domain, because its checks
+    /// cannot run here.
     fn converted(&self, field: &Datum, from: DataType, to: DataType) -> Result<Datum> {
         if to.has_domain() {
             return Err(SqlError::unsupported(

@@ -58,7 +58,8 @@ impl ShowUsing<'_> {
         Ok(is_visible && merged.0[first..].iter().all(has_name))
     }
 
-    /// Whether an entry has a column of this name that has not been merged. Only those of relations can be new.
+    /// Returns whether a FROM item has an unmerged column with this name. Only a relation can have gained such a
+    /// column.
     fn has_another(&self, entry: &FromItem, name: &str, merged: &[(Ident, Ident)]) -> bool {
         let FromItem::Relation { relation, alias: Some(alias), .. } = entry else { return false };
         let column = relation.name.oid().and_then(|oid| self.column_named(oid, name));

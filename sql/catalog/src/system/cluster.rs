@@ -318,7 +318,8 @@ fn pg_stat_progress_copy(context: &SystemContext<'_>, rows: &mut Rows) -> Result
     Ok(())
 }
 
-/// Totals are estimates, and the pages done follow from the rows done.
+/// Adds a row for each running index build. The totals are estimates, and the pages done are derived from the rows
+/// done.
 fn pg_stat_progress_create_index(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for build in context.information().index_builds() {
         let name = context.catalog.database(build.database).map(|database| database.name.clone());
@@ -356,8 +357,9 @@ fn pg_stat_ssl(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-/// Planning is part of a statement's time here; writes and log are not counted by statement. Their columns are zero, as
-/// PostgreSQL's are where tracking is off, so that sums over them have a value.
+/// Adds the rows of `pg_stat_statements`. Planning is included in a statement's time, and writes and WAL are not
+/// counted per statement. Those columns are zero, as in PostgreSQL when tracking is off, so that sums over them are not
+/// NULL.
 fn pg_stat_statements(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     let reader = context.information().current_role();
     let sees_all = context.catalog.acts_as(reader, READ_ALL_STATS_OID);
@@ -436,7 +438,8 @@ fn pg_timezone_names(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()>
     Ok(())
 }
 
-/// Replication connections, and the read replicas: what is sent to those is what the log holds.
+/// Adds a row for each replication connection and each read replica. For a read replica, everything in the log counts
+/// as sent.
 fn pg_stat_replication(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     super::replication::slots::add_senders(context, rows);
     let sent = Datum::PgLsn(context.store.durable_lsn().0);
@@ -459,7 +462,7 @@ fn pg_stat_replication(context: &SystemContext<'_>, rows: &mut Rows) -> Result<(
     Ok(())
 }
 
-/// A replica that has not heard from the log for so long counts as disconnected.
+/// The time without a response from the log after which a replica counts as disconnected.
 const RECEIVER_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 
 /// One row on a read replica that is connected to the log.
@@ -475,7 +478,7 @@ fn pg_stat_wal_receiver(context: &SystemContext<'_>, rows: &mut Rows) -> Result<
     Ok(())
 }
 
-/// Tables of which queries have asked for columns.
+/// Adds a row for each table of which queries have requested a columnar copy.
 fn alluvium_columnar_tables(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for found in context.information().columnar_tables() {
         let Some(table) = context.catalog.relation_by_oid(found.oid) else { continue };
@@ -489,7 +492,8 @@ fn alluvium_columnar_tables(context: &SystemContext<'_>, rows: &mut Rows) -> Res
     Ok(())
 }
 
-/// Their columns that queries have asked for; without bytes: not read yet.
+/// Adds a row for each column that queries have requested in a columnar copy. A column without a size has not been read
+/// yet.
 fn alluvium_columnar_columns(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for found in context.information().columnar_tables() {
         let Some(Relation::Table(table)) = context.catalog.relation_by_oid(found.oid) else { continue };
@@ -503,7 +507,7 @@ fn alluvium_columnar_columns(context: &SystemContext<'_>, rows: &mut Rows) -> Re
     Ok(())
 }
 
-/// Their copies' segments.
+/// Adds a row for each segment of a columnar copy.
 fn alluvium_columnar_segments(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for found in context.information().columnar_tables() {
         let Some(table) = context.catalog.relation_by_oid(found.oid) else { continue };

@@ -81,7 +81,8 @@ fn common_values(context: &SystemContext<'_>, found: &ExtendedStatistics) -> Res
     Ok(by_combination(found, DataType::TEXT, Some(found.types.len()), values.collect::<Result<_>>()?))
 }
 
-/// The objects whose results the role may see: those of its own tables, unless policies hide rows from it.
+/// Returns the statistics objects whose results the current role may see. These belong to the role's own tables, unless
+/// policies hide rows from the role.
 fn readable<'c>(context: &SystemContext<'c>) -> impl Iterator<Item = TableStatisticsObject<'c>> + use<'c> {
     let catalog = context.catalog;
     let reader = context.information().current_role();

@@ -10,20 +10,21 @@ use crate::Catalog;
 use crate::persistence::object::ObjectKind;
 use crate::snapshot::namesakes::NameClass;
 
-/// The relation between the values of a key column and the owner of a row. A value is the OID or the name of an object or of a part.
+/// How the values of a system view's key column relate to a row's owner, the catalog object from which the row is
+/// computed. A value is the OID or the name of an object or of a part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyKind {
-    /// It names the owner, and hardly another row of its schema has it.
+    /// The value identifies the row's owning object, and is almost unique among the rows of its schema.
     Unique,
-    /// It names the owner.
+    /// The value identifies the row's owning object.
     Owner,
-    /// It names the owner, or is 0.
+    /// The value identifies the row's owning object, or is 0.
     OwnerOrZero,
-    /// It names the owner or an object that the owner refers to.
+    /// The value identifies the row's owning object, or an object that it refers to.
     Referenced,
-    /// As `Referenced`, or it is 0.
+    /// The value identifies the row's owning object or an object that it refers to, or is 0.
     ReferencedOrZero,
-    /// It names the owner or a table with a foreign key to the owner.
+    /// The value identifies the row's owning object, or a table with a foreign key to it.
     Referencing,
 }
 
@@ -42,15 +43,15 @@ impl KeyKind {
 /// The estimated size of a view.
 #[derive(Clone, Copy, Debug)]
 pub struct ViewSize {
-    /// The objects that its rows are computed from.
+    /// The number of objects from which the view's rows are computed.
     pub owners: f64,
-    /// The built-in ones among them, which every search tests one by one.
+    /// The number of built-in objects among `owners`. Every search tests them one by one.
     pub built_in: f64,
-    /// The rows of an average one.
+    /// The average number of rows per object.
     pub rows_per_owner: f64,
 }
 
-/// The kinds of a view's owners, and about how many are built in.
+/// The kinds of objects from which a view's rows are computed, and the approximate number of built-in ones.
 type Owners = (&'static [ObjectKind], usize);
 
 const RELATIONS: Owners = (&[ObjectKind::Table, ObjectKind::View, ObjectKind::Sequence], 200);
@@ -62,14 +63,15 @@ const TYPES: Owners = (&[ObjectKind::Table, ObjectKind::View, ObjectKind::Type],
 const CUSTOM_TYPES: Owners = (&[ObjectKind::Type], 0);
 const FUNCTIONS: Owners = (&[ObjectKind::Function], 2500);
 const COLLATIONS: Owners = (&[ObjectKind::Collation], 800);
-/// The catalog does not count them.
+/// The entry for the views of large objects, which the catalog does not count.
 const LARGE_OBJECTS: Owners = (&[], 0);
 const SCHEMAS: Owners = (&[ObjectKind::Schema], 2);
 
-/// The least estimate for a view without built-in owners. A plan that was made for an empty database is kept while that grows.
+/// The minimum estimated number of objects for a view without built-in objects. A plan that was made for an empty
+/// database stays in use while the database grows.
 const LEAST_OWNERS: usize = 20;
 
-/// The owners of a view, its rows for each of them, and its keys.
+/// The objects from which a view is computed, its rows per object, and its key columns.
 type Profile = (Owners, f64, &'static [(&'static str, KeyKind)]);
 
 fn profile(view: &str) -> Option<Profile> {

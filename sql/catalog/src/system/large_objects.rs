@@ -22,7 +22,7 @@ system_views! { "pg_catalog"
     }
 }
 
-/// The rows come from [`SystemView::stream`].
+/// Adds no rows, because [`SystemView::stream`] produces the rows of these views.
 fn streamed(_: &SystemContext<'_>, _: &mut Rows) -> Result<()> {
     Ok(())
 }
@@ -67,7 +67,7 @@ impl SystemView {
     }
 }
 
-/// Adds their comments to `pg_description`.
+/// Adds the comments on large objects to `pg_description`.
 pub(super) fn add_descriptions(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     let Some((statement, tree)) = context.statement.zip(context.catalog.large_objects()) else { return Ok(()) };
     let objects = LargeObjects { statement, tree };

@@ -113,7 +113,8 @@ fn any_array(element: DataType, elements: Vec<Datum>) -> Datum {
     Array::unchecked_list(element.bare(), elements)
 }
 
-/// Only of columns that the reader may read in all rows: the values are the tables' own.
+/// Adds the statistics of the columns that the current role may read in all rows. Other columns are hidden, because
+/// statistics contain values from the tables.
 fn pg_stats(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     let reader = context.information().current_role();
     for table in context.tables().filter(|table| !context.catalog.is_subject_to_policies(reader, table)) {
@@ -145,7 +146,7 @@ fn pg_stats(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-/// Sets the columns of the last row that tell of the values of a column or an expression.
+/// Fills the last row with the value statistics of a column or an expression.
 pub(super) fn amend_statistics(rows: &mut Rows, found: &crate::ColumnStatistics) {
     let (values, shares): (Vec<Datum>, Vec<f32>) =
         found.common.iter().map(|(value, share)| (value.clone(), *share as f32)).unzip();
@@ -162,7 +163,8 @@ pub(super) fn amend_statistics(rows: &mut Rows, found: &crate::ColumnStatistics)
     }
 }
 
-/// The common elements and their shares. As in PostgreSQL, the least and the greatest share follow, and for arrays that of NULL.
+/// Returns the most common elements and their frequencies. As in PostgreSQL, the frequencies are followed by their
+/// minimum and maximum and, for arrays, by the frequency of NULL.
 fn common_elements(found: &crate::ColumnStatistics) -> Option<(Datum, Datum)> {
     let elements = found.elements.as_ref()?;
     let class = ElementStatistics::class_of(found.data_type)?;

@@ -67,12 +67,13 @@ impl std::fmt::Debug for SystemView {
 }
 
 impl SystemView {
-    /// Whether Postgres has it as a table rather than a view over tables.
+    /// Returns whether the relation is a table rather than a view in PostgreSQL.
     pub fn is_table(&self) -> bool {
         self.schema == "pg_catalog" && self.oid < 10_000
     }
 
-    /// Whether everyone may read it in a new database: `pg_authid` and `pg_shadow` hold passwords, `pg_statistic` values of all tables.
+    /// Returns whether every role may read the relation in a new database. Exceptions include `pg_authid` and
+    /// `pg_shadow`, which hold passwords, and `pg_statistic`, which holds values from all tables.
     pub fn readable_by_all(&self) -> bool {
         !matches!(
             self.name,
@@ -89,12 +90,12 @@ impl SystemView {
         )
     }
 
-    /// Its kind in messages.
+    /// Returns the relation's kind, as messages name it.
     pub fn noun(&self) -> &'static str {
         if self.is_table() { "table" } else { "view" }
     }
 
-    /// OID of its schema.
+    /// Returns the OID of the relation's schema.
     pub fn schema_oid(&self) -> Oid {
         if self.schema == "pg_catalog" { PG_CATALOG_OID } else { INFORMATION_SCHEMA_OID }
     }
@@ -111,7 +112,7 @@ pub struct SystemContext<'a> {
     /// The statement's evaluation context; [`alluvium_types::functions::SessionFunctions::system_information`] of its
     /// session answers what is not in the catalog.
     pub eval: &'a EvalContext,
-    /// The objects whose rows are asked for; none: all.
+    /// The objects whose rows are requested, or `None` for all objects.
     pub wanted: Option<&'a Wanted>,
     /// Reads the server's history of plans.
     pub statement_plans: &'a dyn Fn() -> Vec<PlanPeriod>,
@@ -147,7 +148,7 @@ impl SystemContext<'_> {
     }
 }
 
-/// Views of what only the running session has: `pg_prepared_statements` and `pg_cursors`.
+/// The views of session-local state: `pg_prepared_statements` and `pg_cursors`.
 pub const SESSION_VIEWS: [Oid; 2] = [PREPARED_STATEMENTS_VIEW, 12077];
 /// `pg_prepared_statements`
 pub const PREPARED_STATEMENTS_VIEW: Oid = 12095;

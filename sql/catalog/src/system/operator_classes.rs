@@ -78,7 +78,7 @@ const NAMED_CLASSES: &[Class] = &[
     (10_044, "varchar_ops", 1994, "text_ops", "text"),
 ];
 
-/// The classes of types that there are.
+/// Returns the operator classes whose types exist in this server.
 fn classes() -> impl Iterator<Item = (&'static Class, BaseType)> {
     CLASSES.iter().filter_map(with_type)
 }
@@ -101,7 +101,7 @@ pub(super) fn extension_classes() -> impl Iterator<Item = (&'static ClassDefinit
     ordered.zip((FIRST_EXTENSION_CLASS..).step_by(2)).map(|((class, extension), oid)| (class, oid, extension))
 }
 
-/// `pg_opclass.oid` of the operators that order an indexed column: of the class that it names, or its type's.
+/// Returns the `pg_opclass.oid` for an indexed column: the named operator class, or else the default class of its type.
 pub(super) fn operator_class(data_type: DataType, named: Option<&str>) -> Oid {
     if let Some(class) = NAMED_CLASSES.iter().find(|class| named == Some(class.1)) {
         return class.0;

@@ -82,7 +82,7 @@ system_views! { "pg_catalog"
     }
 }
 
-/// `pg_am.oid` of what tables are shown to be, and of indexes.
+/// The `pg_am.oid` of `heap`, the access method that the catalogs report for tables.
 const HEAP: Oid = 2;
 /// Bytes of a page, for `relpages`.
 const PAGE_BYTES: f64 = 8192.0;
@@ -93,7 +93,7 @@ pub fn derived_oid(relation: Oid, sub: u32) -> Oid {
     0x8000_0000 | (mixed >> 33) as u32
 }
 
-/// Tells pg_dump which privileges a new database has anyway.
+/// Adds the initial privileges of a new database, which pg_dump reads.
 fn pg_init_privs(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     let mut add = |kind: Securable, oid: Oid, number: usize, acl: Datum| {
         if !acl.is_null() {
@@ -529,7 +529,7 @@ fn pg_constraint(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-/// Makes the last row of `pg_constraint` a partition's part of its parent's constraint.
+/// Marks the last row of `pg_constraint` as a partition's child of the parent constraint `whole`.
 fn mark_attached(rows: &mut Rows, whole: Oid) {
     rows.amend("conparentid", Datum::Oid(whole));
     rows.amend("conislocal", Datum::Bool(false));

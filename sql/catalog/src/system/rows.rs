@@ -44,7 +44,8 @@ pub(super) mod column {
     pub const TEXT_ARRAY: DataType = DataType::array_of(BaseType::Text);
 }
 
-/// OIDs below are tables of Postgres' catalog, whose columns are mostly NOT NULL; above are views.
+/// The OID from which system relations are views. Lower OIDs are PostgreSQL's catalog tables, whose columns are mostly
+/// NOT NULL.
 const FIRST_VIEW_OID: u32 = 10_000;
 
 /// Rows under construction.
@@ -55,8 +56,8 @@ pub(super) struct Rows {
 }
 
 impl Rows {
-    /// Columns not given later are NULL in views; in catalog tables zero, false or empty unless of a type
-    /// that stands last in a catalog table and may be NULL there.
+    /// Creates an empty set of rows. In a view, columns that are not set are NULL. In a catalog table they are zero,
+    /// false or empty, except for the types that come last in catalog tables and may be NULL there.
     pub fn new(oid: u32, columns: &'static [(&'static str, DataType)]) -> Self {
         let empty = |(_, data_type): &(&str, DataType)| match data_type.base {
             _ if oid >= FIRST_VIEW_OID || data_type.array => Datum::Null,
@@ -247,12 +248,12 @@ pub(super) fn oid_vector(items: impl IntoIterator<Item = u32>) -> Datum {
     array(DataType::OID, 0, items.into_iter().map(Datum::Oid).collect())
 }
 
-/// Privileges; the defaults are NULL.
+/// Converts privileges to an array value. Default privileges are shown as NULL.
 pub(super) fn acl_items(items: Option<Vec<String>>) -> Datum {
     items.map_or(Datum::Null, |items| text_array(&items))
 }
 
-/// NULL instead of an empty list.
+/// Converts a list to a `text[]`, or to NULL if the list is empty.
 pub(crate) fn text_array_or_null<T: AsRef<str>>(items: &[T]) -> Datum {
     if items.is_empty() { Datum::Null } else { text_array(items) }
 }

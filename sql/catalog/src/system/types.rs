@@ -82,7 +82,8 @@ struct TypeRow<'a> {
     kind: &'static str,
     category: char,
     length: i16,
-    /// Of composite types their relation, of arrays their element, and the array over it.
+    /// The relation of a composite type. The next two fields hold an array's element type, and the array type of this
+    /// type.
     relation: Oid,
     element: u32,
     array: u32,
@@ -148,7 +149,7 @@ fn pg_type(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-/// Types that users have made, and the arrays of them.
+/// Adds the user-defined types and their array types.
 fn add_custom_types(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for found in context.custom_types() {
         let array = found.data_type().array_type();
@@ -309,7 +310,8 @@ pub(super) fn casts() -> impl Iterator<Item = (DataType, DataType)> {
     listed.chain(of_arrays).chain(fitted.map(|of| (of, of)))
 }
 
-/// The function of a cast, which bears the name of the type that it makes, or of both; without one the text is converted.
+/// Returns the function of a cast, which is named after the target type or after both types. A cast without a function
+/// converts through text.
 pub(crate) fn cast_function(from: DataType, to: DataType) -> Option<u32> {
     let name = to.builtin_internal_name();
     let with_modifier = |name: &str| function_oid(name, &[from, DataType::INT4, DataType::BOOL]);

@@ -30,7 +30,7 @@ impl Wanted {
         self.oids.iter().copied()
     }
 
-    /// Adds the owners of the rows that have a value in a key column. False: they may be any.
+    /// Adds the objects whose rows have `value` in a key column. Returns false if the rows could belong to any object.
     #[must_use]
     pub fn add(&mut self, catalog: &Catalog, kind: KeyKind, value: &Datum) -> bool {
         let is_reference = matches!(kind, KeyKind::Referenced | KeyKind::ReferencedOrZero);

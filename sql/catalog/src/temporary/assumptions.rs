@@ -15,7 +15,8 @@ use crate::{Catalog, Dependent, Oid, Table};
 pub enum Repair {
     /// An object or a part of one is dropped, because an object that it uses is gone.
     Cascade(Dependent),
-    /// The same, because that object was altered in a way that its dependents forbid.
+    /// An object or a part of one is dropped, because an object that it uses was altered in a way that dependents do
+    /// not allow.
     Invalidate(Dependent),
     /// A table stops inheriting, because it lacks a column of its parent.
     Disinherit { table: Oid, parent: Oid },
@@ -25,7 +26,7 @@ pub enum Repair {
     Disown { object: Oid, heir: Option<Oid> },
 }
 
-/// Position, name and type.
+/// The position, name and type of each attribute.
 type Attributes = Vec<(usize, String, DataType)>;
 
 #[derive(Clone)]
@@ -39,8 +40,8 @@ pub(super) enum Assumption {
 }
 
 impl Assumption {
-    /// The assumptions of a table, view, routine or type of a catalog. Those of its `earlier` version that still apply stay broken if
-    /// they are: DDL that runs beside another session's change must not hide it.
+    /// Returns the assumptions of a table, view, routine or type. A broken assumption from its `earlier` version stays
+    /// broken if it still applies, so that concurrent DDL cannot hide another session's change.
     pub(super) fn all_of(oid: Oid, catalog: &Catalog, earlier: &[Self]) -> Vec<Self> {
         let is_broken = |old: &&Self| matches!(old.repair(catalog), Some(Repair::Cascade(_) | Repair::Invalidate(_)));
         let broken: Vec<&Self> = earlier.iter().filter(is_broken).collect();
@@ -69,7 +70,7 @@ impl Assumption {
         all
     }
 
-    /// `None` if it holds in a catalog.
+    /// Returns the repair that is needed, or `None` if the assumption holds in `catalog`.
     pub(super) fn repair(&self, catalog: &Catalog) -> Option<Repair> {
         match self {
             Self::Uses { dependent, dependency, signature: then } => match signature(dependency, catalog) {
@@ -131,7 +132,7 @@ fn signature(dependency: &Dependency, catalog: &Catalog) -> Option<Vec<(usize, O
 }
 
 impl Table {
-    /// The types in the keys of its rows and indexes.
+    /// Returns the types in the keys of the table's rows and indexes.
     pub fn key_types(&self) -> impl Iterator<Item = DataType> {
         let primary = self.primary_key.iter().flat_map(|key| &key.columns).map(move |at| self.columns[*at].data_type);
         let others =

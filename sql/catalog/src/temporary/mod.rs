@@ -46,12 +46,13 @@ struct Row {
     value: Bytes,
     charge: Arc<Charge>,
     ownership: Arc<Ownership>,
-    /// The name of its session's schema.
+    /// The name of the owning session's temporary schema.
     schema: String,
     /// The object as messages name it.
     description: String,
     assumptions: Vec<Assumption>,
-    /// The version of the catalog in which they were made. An older one, that of an imported snapshot, does not break them.
+    /// The version of the catalog in which the assumptions were made. An older catalog, as of an imported snapshot,
+    /// does not break them.
     version: u64,
     sequence_state: Option<u64>,
 }
@@ -112,41 +113,43 @@ impl TemporaryRegistry {
     }
 }
 
-/// See the module.
+/// The catalog rows of a session's temporary objects. They stay in the session's memory, and are applied on top of the
+/// transaction's catalog.
 #[derive(Default)]
 pub struct TemporaryCatalog {
-    /// With the changes of the running transaction.
+    /// The catalog rows, including the changes of the running transaction.
     rows: BTreeMap<ObjectKey, Arc<Row>>,
-    /// For each of these changes: [`CatalogChanges::mark`] before it, the key, and the row that it replaced.
+    /// The undo log of the running transaction. Each entry has the [`CatalogChanges::mark`] before the change, the key
+    /// and the replaced row.
     undo: Vec<(usize, ObjectKey, Option<Arc<Row>>)>,
-    /// Its changes to the objects of other sessions.
+    /// The running transaction's ownership changes to the temporary objects of other sessions.
     transfers: Vec<Transfer>,
-    /// Set when another session has committed such a change to one of these objects.
+    /// Whether another session has committed an ownership change to one of this session's temporary objects.
     has_new_owners: Arc<AtomicBool>,
     merged: Option<Merged>,
     lease: Option<Lease>,
-    /// The positions of its sequences, which a rollback does not restore.
+    /// The positions of the temporary sequences, which a rollback does not restore.
     pub sequences: TemporarySequences,
-    /// The runs of ANALYZE on its tables.
+    /// The runs of ANALYZE on the temporary tables.
     pub analyses: Analyses,
 }
 
-/// A catalog of permanent objects with the rows on top.
+/// A catalog of permanent objects with the session's temporary objects applied on top.
 struct Merged {
     permanent: Weak<Catalog>,
     catalog: Arc<Catalog>,
-    /// The keys whose present rows it lacks.
+    /// The keys whose current rows have not been applied to the merged catalog yet.
     pending: BTreeSet<ObjectKey>,
 }
 
 impl TemporaryCatalog {
-    /// An OID that no other object on this compute has, and that none has had recently. All OIDs of a session count against the
-    /// limit of the `session_role` of its first one.
+    /// Allocates an OID that no other object on this compute has or recently had. All OIDs of a session count against
+    /// the limit of the `session_role` given at its first allocation.
     pub fn allocate_oid(&mut self, registry: &TemporaryRegistry, session_role: Oid) -> Result<Oid> {
         self.lease.get_or_insert_with(|| Lease::new(&registry.blocks, session_role)).allocate()
     }
 
-    /// The repairs that its objects need in a catalog.
+    /// Returns the repairs that the session's temporary objects need under `catalog`.
     pub fn repairs(&self, catalog: &Catalog) -> Vec<Repair> {
         self.rows.values().flat_map(|row| row.repairs(catalog)).collect()
     }

@@ -12,14 +12,15 @@ use parking_lot::Mutex;
 
 use crate::Oid;
 
-/// Permanent objects have lower OIDs. Those above are derived ones, such as the OIDs of array types.
+/// The range of OIDs for temporary objects. Permanent objects have lower OIDs. Higher OIDs are derived, such as those
+/// of array types.
 pub(crate) const TEMPORARY_OIDS: Range<Oid> = 0x1E00_0000..0x2000_0000;
 /// OIDs leased at once.
 const BLOCK: Oid = 256;
 const BLOCKS: u32 = (TEMPORARY_OIDS.end - TEMPORARY_OIDS.start) / BLOCK;
 /// The blocks that the sessions of one role may lease together.
 const MAX_BLOCKS_OF_ROLE: usize = BLOCKS as usize / 4;
-/// The blocks that a session leases between two searches for unused ones, at least.
+/// The minimum number of blocks that a session leases between two searches for unused blocks.
 const SPARE_BLOCKS: usize = 4;
 
 /// Whether an OID is that of a temporary schema, or of an object in it or a part of one.
@@ -27,7 +28,7 @@ pub fn is_temporary_oid(oid: Oid) -> bool {
     TEMPORARY_OIDS.contains(&oid)
 }
 
-/// The blocks of a compute.
+/// A compute's blocks of temporary OIDs.
 #[derive(Default)]
 pub(super) struct Blocks {
     next: u32,
@@ -52,7 +53,7 @@ impl Blocks {
     }
 }
 
-/// The blocks of a session, which are returned on drop.
+/// The blocks of temporary OIDs that a session has leased. They are released on drop.
 pub(super) struct Lease {
     all: Arc<Mutex<Blocks>>,
     /// The role that the blocks count for.
@@ -92,13 +93,13 @@ impl Lease {
         Ok(first)
     }
 
-    /// Whether it has grown enough for [`Lease::keep_only`].
+    /// Returns whether the lease has grown enough for a call of [`Lease::keep_only`].
     pub(super) fn has_grown(&self) -> bool {
         self.own.len() > 2 * self.kept + SPARE_BLOCKS
     }
 
-    /// Returns the blocks that none of the session's catalog `rows` uses. These are JSON, and any number in them counts as an OID, so
-    /// no kind of part can be overlooked.
+    /// Releases the blocks that none of the session's catalog `rows` uses. Every number in the rows' JSON counts as an
+    /// OID, so that no reference can be overlooked.
     pub(super) fn keep_only<'r>(&mut self, rows: impl Iterator<Item = &'r [u8]>) {
         let numbers = rows.flat_map(|row| row.split(|byte| !byte.is_ascii_digit()));
         let oids = numbers.filter_map(|digits| std::str::from_utf8(digits).ok()?.parse::<Oid>().ok());

@@ -11,11 +11,12 @@ use parking_lot::Mutex;
 use super::{Repair, Row, TemporaryRegistry};
 use crate::{CatalogChanges, Oid};
 
-/// The owner of an object as other sessions have left it. The versions of a row that name one owner share it.
+/// The owner of a temporary object, after any changes by other sessions. Row versions that name the same owner share
+/// this value.
 pub(super) struct Ownership {
-    /// `None`: the object is dropped.
+    /// The current owner, or `None` if the object has been dropped.
     owner: Mutex<Option<Oid>>,
-    /// The flag that makes its session look for repairs.
+    /// The flag that makes the object's session check for needed repairs.
     has_changed: Arc<AtomicBool>,
 }
 
@@ -27,7 +28,7 @@ impl Ownership {
 
 /// An uncommitted change of an [`Ownership`].
 pub(super) struct Transfer {
-    /// [`CatalogChanges::mark`] before it.
+    /// The [`CatalogChanges::mark`] before the ownership change.
     pub(super) mark: usize,
     ownership: Arc<Ownership>,
     heir: Option<Oid>,
@@ -64,7 +65,8 @@ impl CatalogChanges {
         self.rows_of_role(role, own_schema, registry).iter().map(|row| row.description.clone()).collect()
     }
 
-    /// Gives those in a database to `heir`, or else drops them, if the transaction commits.
+    /// Reassigns the temporary objects that a role owns in other sessions of a database to `heir`, or drops them if
+    /// `heir` is `None`. This takes effect if the transaction commits.
     pub fn disown_elsewhere(
         &mut self,
         role: Oid,

@@ -21,7 +21,8 @@ pub(super) const EMPTY: [u8; 1] = [u8::MAX];
 #[derive(Clone, Copy)]
 pub(super) struct Interval(u64, u64);
 
-/// `None` for a type that has no ordinals. Its values span everything.
+/// Maps a bound to a 64-bit ordinal that preserves its order. Returns `None` for a type without ordinals, whose values
+/// are treated as spanning everything.
 fn ordinal(value: &Datum) -> Option<u64> {
     let signed = |number: i64| number.cast_unsigned() ^ 1 << 63;
     match value {

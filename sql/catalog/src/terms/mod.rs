@@ -18,16 +18,17 @@ use alluvium_types::{DataType, Datum};
 pub use search::TermSearch;
 use sha2::{Digest, Sha256};
 
-/// A longer term is kept as its beginning and a hash.
+/// The maximum length of a term. A longer term is stored as a prefix and a hash.
 const MAX_TERM_BYTES: usize = 64;
 
-/// The length of that beginning.
+/// The length of the prefix that is kept of a term longer than `MAX_TERM_BYTES`.
 const KEPT_BYTES: usize = 48;
 
-/// A term, as it stands in an index.
+/// A key of an inverted index, in its stored form.
 pub type Term = Vec<u8>;
 
-/// How the values of an indexed column are taken apart. Each [`crate::OperatorClass`] has one.
+/// How the values of an indexed column are split into terms, the keys of an inverted index. Each
+/// [`crate::OperatorClass`] has one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TermClass {
     /// `array_ops`: elements that are not NULL.
@@ -103,7 +104,8 @@ impl TermClass {
         Ok(distinct(terms))
     }
 
-    /// The array element or the lexeme, of type `element`, that a term stands for. `None` if the term does not tell, as a hashed one.
+    /// Returns the array element or lexeme of type `element` that a term stands for. Returns `None` if it cannot be
+    /// recovered, as with a hashed term.
     pub(crate) fn element_of(self, term: &[u8], element: DataType) -> Option<Datum> {
         match self {
             _ if term.len() >= MAX_TERM_BYTES => None,
@@ -146,7 +148,8 @@ fn key_term(key: &str) -> Term {
     [&[KEY], key.as_bytes()].concat()
 }
 
-/// `in_array`: the value is an element of an array, or the whole document. A text is a key there, because `?` finds it.
+/// Adds the terms for the keys and values of a document. `in_array` means that the value is an array element or the
+/// whole document. A string then counts as a key, because `?` finds it.
 fn add_keys_and_values(value: JsonRef<'_>, in_array: bool, terms: &mut Vec<Term>) -> Result<()> {
     alluvium_base::supervision::poll()?;
     match value.read()? {
@@ -167,7 +170,8 @@ fn add_keys_and_values(value: JsonRef<'_>, in_array: bool, terms: &mut Vec<Term>
     Ok(())
 }
 
-/// `path`: the keys that lead to the value. Positions in arrays do not count.
+/// Adds a term for each value in a document, combined with its path. `path` holds the keys that lead to `value`. Array
+/// positions are ignored.
 fn add_paths(value: JsonRef<'_>, path: &mut Vec<u8>, terms: &mut Vec<Term>) -> Result<()> {
     alluvium_base::supervision::poll()?;
     match value.read()? {

@@ -14,15 +14,16 @@ use super::{KEPT_BYTES, KeyOrder, Term, TermClass, distinct, encode_key, key_ter
 /// The terms that a row must have.
 #[derive(Debug, PartialEq, Eq)]
 pub enum TermSearch {
-    /// This one.
+    /// The row must have this term.
     Term(Term),
-    /// One that is not less than the first bytes, and is less than the second or begins with them.
+    /// The row must have a term that is at least the first bound, and that is less than the second bound or begins with
+    /// it.
     Range(Vec<u8>, Vec<u8>),
-    /// All of these. Without any, terms do not decide and every row may match.
+    /// The row must match all of these searches. If the list is empty, every row may match.
     All(Vec<TermSearch>),
-    /// One of these. Without any, no row matches.
+    /// The row must match at least one of these searches. If the list is empty, no row matches.
     Any(Vec<TermSearch>),
-    /// At least so many of these.
+    /// The row must match at least the given number of these searches.
     AtLeast(usize, Vec<TermSearch>),
 }
 
@@ -47,7 +48,8 @@ impl TermSearch {
         needed.map_or(Self::NOTHING, |needed| Self::AtLeast(needed, trigrams.into_iter().map(Self::Term).collect()))
     }
 
-    /// Long terms keep their order only in their first bytes.
+    /// Creates a search for a range of terms. The bounds are truncated, because long terms preserve their order only in
+    /// their first bytes.
     fn range(from: &[u8], to: &[u8]) -> Self {
         let [from, to] = [from, to].map(|bound| bound[..bound.len().min(KEPT_BYTES)].to_vec());
         Self::Range(from, to)
@@ -116,7 +118,8 @@ fn are_alike(a: DataType, b: DataType) -> bool {
 }
 
 impl TermClass {
-    /// Whether an index on a column of one type can be searched by an operator that has a value of another on its right.
+    /// Returns whether an index on a column of type `column` supports an operator whose right operand has the type
+    /// `value`.
     pub fn answers(self, operator: I, column: DataType, value: DataType) -> bool {
         let is = |base: BaseType| value.base == base && !value.array;
         let is_ordering = matches!(operator, I::Compare(_)) && operator != I::NOT_EQUAL;
@@ -148,7 +151,8 @@ impl TermClass {
         }
     }
 
-    /// The rows that an operator that the class [answers](Self::answers) asks for, with `value` on its right.
+    /// Translates an operator with `value` as its right operand into a term search. The class must
+    /// [support](Self::answers) the operator.
     pub fn search(self, operator: I, value: &Datum, data_type: DataType, eval: &EvalContext) -> Result<TermSearch> {
         let terms = || self.terms(value, data_type);
         Ok(match (self, operator, value) {

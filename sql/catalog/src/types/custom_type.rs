@@ -12,7 +12,7 @@ use crate::persistence::object::ObjectKind;
 use crate::stored::{Definition, Dependency};
 use crate::{Catalog, Check, Composite, Grant, Oid, PG_CATALOG_OID, Relation, TEMPORARY_SCHEMA_PREFIX};
 
-/// A type that users have made.
+/// A user-defined type.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct CustomType {
     /// `pg_type.oid`
@@ -23,7 +23,7 @@ pub struct CustomType {
     pub name: String,
     /// Owning role's OID.
     pub owner: Oid,
-    /// Its kind and definition.
+    /// The type's kind and definition.
     pub kind: CustomTypeKind,
     /// Privileges granted.
     pub privileges: Vec<Grant>,
@@ -48,7 +48,7 @@ pub enum CustomTypeKind {
 pub struct RangeType {
     /// Type of the bounds.
     pub subtype: DataType,
-    /// OID of its multirange type.
+    /// The OID of the corresponding multirange type.
     pub multirange: Oid,
     /// COLLATION, where it is not the subtype's own.
     pub collation: Option<Oid>,
@@ -59,9 +59,9 @@ pub struct RangeType {
 /// Definition of a domain.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Domain {
-    /// The type beneath, with its modifier.
+    /// The domain's base type, with its modifier.
     pub data_type: DataType,
-    /// COLLATE, where it is not the collation of the type beneath.
+    /// The COLLATE clause, if it differs from the base type's collation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub collation: Option<Oid>,
     /// NOT NULL.
@@ -79,7 +79,7 @@ pub struct Domain {
 }
 
 impl CustomType {
-    /// The type of its values.
+    /// Returns the `DataType` of this type's values.
     pub fn data_type(&self) -> DataType {
         match &self.kind {
             CustomTypeKind::Enum(_) => DataType::enumeration(self.oid),
@@ -90,7 +90,7 @@ impl CustomType {
         }
     }
 
-    /// Its definition, if it is a domain.
+    /// Returns the domain definition, if the type is a domain.
     pub fn domain(&self) -> Option<&Domain> {
         match &self.kind {
             CustomTypeKind::Domain(domain) => Some(domain),
@@ -98,7 +98,7 @@ impl CustomType {
         }
     }
 
-    /// Its definition, if it is a composite type.
+    /// Returns the composite definition, if the type is a composite type.
     pub fn composite(&self) -> Option<&Composite> {
         match &self.kind {
             CustomTypeKind::Composite(composite) => Some(composite),
@@ -139,7 +139,8 @@ impl Catalog {
         named(name).or_else(|| named(name.strip_prefix('_')?).map(DataType::array_type))
     }
 
-    /// The same of a type name in a statement, or of an identity in a stored definition.
+    /// Looks up a user-defined type or a relation's row type, given a type name in a statement or an identity in a
+    /// stored definition.
     pub fn type_of_syntax(&self, name: &TypeName, search_path: &[String]) -> Option<DataType> {
         let found = match name.name.oid() {
             Some(oid) => self.type_of_oid(oid),
@@ -149,7 +150,7 @@ impl Catalog {
         Some(if name.array_bounds.is_empty() { found } else { found.array_type() })
     }
 
-    /// The same of the text of a regtype literal.
+    /// Looks up a user-defined type or a relation's row type, given the text of a `regtype` literal.
     pub fn type_of_text(&self, text: &str, search_path: &[String]) -> Option<DataType> {
         let element = text.trim_end().trim_end_matches("[]");
         let parts = split_qualified_name(element).ok()?;
@@ -238,7 +239,8 @@ impl Catalog {
         Some(self.custom_type(data_type.custom).filter(|_| data_type.is_domain())?.domain()?.data_type)
     }
 
-    /// The version of all types that users have made: plans that read any are made anew when one changes.
+    /// Returns a version that covers all user-defined types. Plans that use any such type are rebuilt when the version
+    /// changes.
     pub fn types_version(&self) -> u64 {
         use std::hash::{BuildHasher, Hash, Hasher};
         let mut hasher = foldhash::quality::FixedState::with_seed(1).build_hasher();

@@ -14,7 +14,7 @@ use crate::{Catalog, CustomType, CustomTypeKind, Oid, Table, system};
 
 /// Deepest nesting of row types in a column. It keeps the column's catalog row within the JSON parser's depth limit.
 const MAX_NESTING: usize = 24;
-/// Most attributes in a column's type, at all levels.
+/// The maximum number of attributes in a column's type, counting all nesting levels.
 const MAX_NESTED_ATTRIBUTES: usize = 20_000;
 
 /// Definition of a composite type.
@@ -34,7 +34,7 @@ pub struct Attribute {
     pub data_type: DataType,
     /// COLLATE, where it is not the type's own collation.
     pub collation: Option<Oid>,
-    /// Dropped: it only keeps the position.
+    /// Whether the attribute has been dropped. It then only occupies its position.
     pub dropped: bool,
 }
 
@@ -51,7 +51,7 @@ impl Composite {
 }
 
 impl Table {
-    /// The fields of its rows as values.
+    /// Returns the table's row type.
     pub fn row_type(&self) -> Arc<RowType> {
         let columns = self.live_columns().map(|(_, column)| (column.name.clone(), column.data_type));
         Arc::new(RowType::new(Some(self.oid), columns.collect()))
@@ -96,7 +96,8 @@ impl Catalog {
         owners.find(|found| found.composite().is_some_and(|composite| composite.relation == relation))
     }
 
-    /// The user-defined types and the relations that some types are made of, at any depth, their own included.
+    /// Returns the user-defined types and relations that `types` are built from at any depth, including the objects
+    /// that define `types` themselves.
     pub fn objects_in(&self, types: impl IntoIterator<Item = DataType>) -> Vec<Oid> {
         let mut open: Vec<Oid> = types.into_iter().filter_map(DataType::defining_object).collect();
         let mut found = Vec::new();

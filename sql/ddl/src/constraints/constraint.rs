@@ -19,7 +19,7 @@ pub(crate) struct NewConstraint {
     pub kind: ConstraintKind,
 }
 
-/// Constraints that stand behind columns, each with the name of its column.
+/// Column constraints, each with the name of its column.
 pub(crate) type ColumnConstraints = Vec<(String, NewConstraint)>;
 
 #[derive(Clone, Debug)]
@@ -40,17 +40,17 @@ pub(crate) enum ConstraintKind {
 }
 
 impl ConstraintKind {
-    /// The same, NOT ENFORCED if `not_enforced`.
+    /// Returns the constraint, marked NOT ENFORCED if `not_enforced` is set.
     pub fn lapsed(self, not_enforced: bool) -> Self {
         if not_enforced { Self::Unenforced(Box::new(self)) } else { self }
     }
 
-    /// The same check, marked as standing for NOT NULL if `is_not_null`.
+    /// Returns the check, marked as representing a NOT NULL constraint if `is_not_null` is set.
     pub fn for_not_null(self, is_not_null: bool) -> Self {
         if is_not_null { Self::NotNullCheck(Box::new(self)) } else { self }
     }
 
-    /// Whether it is a condition on single rows: a check, or NOT NULL.
+    /// Returns whether the constraint is a condition on single rows, that is, CHECK or NOT NULL.
     pub fn is_check(&self) -> bool {
         match self {
             Self::Check(..) | Self::NotNull(_) | Self::PrivateCheck(..) => true,
@@ -59,7 +59,8 @@ impl ConstraintKind {
         }
     }
 
-    /// Its place among the constraints of a new table. Keys come first, so that a generated CHECK name never takes a key's.
+    /// Returns the constraint's sort position among the constraints of a new table. Keys come first, so that a
+    /// generated CHECK name never takes the name of a key.
     pub fn rank(&self) -> u8 {
         match self {
             Self::PrimaryKey(..) => 0,
@@ -79,12 +80,13 @@ pub(crate) struct NewKey {
     pub deferral: Deferral,
     pub nulls_not_distinct: bool,
     pub without_overlaps: bool,
-    /// The storage parameters of its index.
+    /// The storage parameters of the constraint's index.
     pub options: Vec<String>,
 }
 
 impl NewConstraint {
-    /// A table constraint or, with `column`, a key, check or reference behind a column.
+    /// Converts the syntax of a table constraint. With `column`, converts a key, check or reference that was written as
+    /// a column constraint.
     pub fn new(constraint: &ast::Constraint, column: Option<&str>) -> Result<Self> {
         let name = constraint.name.as_ref().map(|name| name.name.clone());
         let is_private = constraint.attributes.no_inherit;
@@ -135,7 +137,8 @@ impl NewConstraint {
     }
 }
 
-/// Merges each UNIQUE constraint of a new table into an earlier key that is the same. An unnamed key takes its name.
+/// Merges each UNIQUE constraint of a new table into an identical earlier key. If the earlier key has no name, it takes
+/// the name of the merged constraint.
 pub(crate) fn without_repeated_keys(constraints: Vec<NewConstraint>) -> Vec<NewConstraint> {
     let mut kept: Vec<NewConstraint> = Vec::new();
     for constraint in constraints {
@@ -361,11 +364,11 @@ fn names_of(table: &Table) -> Vec<String> {
 /// A constraint of a table, by name.
 pub(crate) enum FoundConstraint {
     PrimaryKey,
-    /// OID of the index.
+    /// A constraint that is backed by the index with this OID.
     Unique(Oid),
-    /// Position among the checks.
+    /// A CHECK constraint, by its position among the table's checks.
     Check(usize),
-    /// Position among the foreign keys.
+    /// A foreign key, by its position among the table's foreign keys.
     ForeignKey(usize),
 }
 

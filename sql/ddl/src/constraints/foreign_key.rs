@@ -21,7 +21,7 @@ use crate::transaction::{DdlTransaction, qualified, system_relation, undefined_r
 pub(crate) struct NewForeignKey {
     columns: Vec<String>,
     parent: ast::QualifiedName,
-    /// Empty: the primary key.
+    /// The referenced columns. An empty list means the primary key.
     parent_columns: Vec<String>,
     /// Whether the last of the columns follows PERIOD, on this side and on the referenced one.
     periods: (bool, bool),
@@ -33,7 +33,7 @@ pub(crate) struct NewForeignKey {
 }
 
 impl NewForeignKey {
-    /// From a table constraint, or, with `column`, from a column's REFERENCES.
+    /// Builds a foreign key from a table constraint or, with `column`, from a column's REFERENCES clause.
     pub fn new(key: &ast::ForeignKey, column: Option<&str>, deferral: Deferral) -> Result<Self> {
         let all = |side: &ast::KeyColumns| [names(&side.names), names(side.period.as_slice())].concat();
         let actions = [("UPDATE", key.on_update), ("DELETE", key.on_delete)];
@@ -175,7 +175,7 @@ fn require_comparable(
 }
 
 impl DdlTransaction<'_> {
-    /// Whether a foreign key can be kept once `changed` is what it will be: 42804 if not.
+    /// Fails with 42804 unless a foreign key's column types remain comparable under the new table definition `changed`.
     pub fn require_comparable(&self, changed: &Table, child: Oid, key: Oid) -> Result<()> {
         let now =
             |oid: Oid| if oid == changed.oid { Some(changed) } else { self.catalog.table(oid).map(|table| &**table) };
@@ -292,8 +292,8 @@ impl DdlTransaction<'_> {
         Ok(())
     }
 
-    /// 23503 when a row refers to what is not there. The step is at the newest snapshot, and the referenced
-    /// table is locked against writers.
+    /// Fails with 23503 if a row references a missing key. The current step must read at the newest snapshot, and the
+    /// referenced table must be locked against writers.
     pub fn validate_foreign_key(&self, table: &Arc<Table>, constraint: &ForeignKey) -> Result<()> {
         if constraint.not_enforced {
             return Ok(());
@@ -374,7 +374,8 @@ impl DdlTransaction<'_> {
         !self.references_by_index(index).is_empty()
     }
 
-    /// Before the index of a key goes: foreign keys and definitions that need it stop that (2BP01) or, with CASCADE, go too.
+    /// Prepares to drop the index of a key. Fails with 2BP01 if foreign keys or definitions depend on the index. With
+    /// CASCADE, drops them instead.
     pub fn release_index(&mut self, index: Oid, what: &str, cascade: bool) -> Result<()> {
         let found = self.references_by_index(index);
         let name = self.catalog.relation_by_oid(index).map_or(String::new(), |index| index.name().to_owned());
@@ -408,7 +409,7 @@ impl DdlTransaction<'_> {
         found.iter().try_for_each(|key| self.drop_foreign_key(key.0, key.1))
     }
 
-    /// `constraint c_a_fkey on table c`.
+    /// Describes a foreign key for messages, as in `constraint c_a_fkey on table c`.
     pub fn describe_foreign_key(&self, foreign_key: (Oid, Oid)) -> String {
         let (table, key) = foreign_key;
         let found =

@@ -2,7 +2,7 @@
 
 use alluvium_syntax::ast::Ident;
 
-/// Most columns of a key, as Postgres' `INDEX_MAX_KEYS`.
+/// The maximum number of columns in a key, like PostgreSQL's `INDEX_MAX_KEYS`.
 pub(crate) const MAX_KEY_COLUMNS: usize = 32;
 
 /// The names of identifiers.

@@ -30,7 +30,8 @@ pub(crate) fn find(table: &Table, name: &str) -> Option<usize> {
     found.filter(|_| find_constraint(table, name).is_none())
 }
 
-/// A copy of a table with its derived names stored, for a change after which they would be derived otherwise.
+/// Returns a copy of a table in which the derived names of NOT NULL constraints are stored. This preserves them across
+/// a change that would derive different names.
 pub(crate) fn with_stored_names(table: &Table) -> Table {
     let mut changed = table.clone();
     for (at, column) in changed.columns.iter_mut().enumerate() {

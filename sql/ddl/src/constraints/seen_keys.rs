@@ -7,7 +7,7 @@ use hashbrown::HashTable;
 
 /// The memory of a key besides its bytes, with the free slots of the table.
 const KEY_OVERHEAD_BYTES: usize = 24;
-/// A larger set would miss the processor's cache as often as the lookups that it saves.
+/// The memory limit of the set. A larger set would miss the CPU cache as often as the lookups that it saves.
 const MAX_BYTES: usize = 16 << 20;
 
 /// A set of keys that forgets all of them when it is full.

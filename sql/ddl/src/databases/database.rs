@@ -114,7 +114,8 @@ fn options(work: &DdlTransaction<'_>, options: &[DatabaseOption], database: &mut
     database.locale.rules().map(|_| ())
 }
 
-/// The locale that a database gets for the one that is asked for. A WARNING tells of every difference; 42809 for no locale's name.
+/// Returns the locale that a database gets for the requested name. Any difference is reported with a WARNING. Fails
+/// with 42809 if the name is not a locale name.
 fn locale(work: &DdlTransaction<'_>, option: &str, name: String) -> Result<String> {
     let option = option.to_uppercase();
     let warn = |difference: &str| {
@@ -201,7 +202,8 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateDatabase) 
     work.put(Object::Database(database))
 }
 
-/// 22023 if a copy would compare text otherwise than the tables and types of its template were made for.
+/// Fails with 22023 if the new database would compare text differently from the template, whose tables and types depend
+/// on its locale.
 fn require_template_locale(work: &DdlTransaction<'_>, template: &Database, new: &Locale) -> Result<()> {
     let inside = work.context.manager.committed(template.oid)?;
     if new.rules()? == template.locale.rules()?
@@ -262,7 +264,7 @@ pub(crate) fn alter_object(work: &mut DdlTransaction<'_>, name: &str, action: &O
     }
 }
 
-/// The other forms of ALTER DATABASE.
+/// Runs the forms of ALTER DATABASE other than RENAME TO and OWNER TO.
 pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterDatabase) -> Result<()> {
     let name = &statement.name.name;
     let mut database = lock(work, name)?.ok_or_else(|| undefined(name))?;

@@ -181,7 +181,8 @@ impl DdlTransaction<'_> {
         members.collect()
     }
 
-    /// 2BP01 if a DROP would remove such an object without its extension.
+    /// Fails with 2BP01 if a DROP would remove an object that an extension's script created, without dropping the
+    /// extension.
     pub fn protect_extension_members(&self, is_dropped: impl Fn(Target) -> bool) -> Result<()> {
         for extension in self.catalog.extensions().filter(|extension| !is_dropped(Target::Extension(extension.oid))) {
             if let Some(member) = self.extension_members(extension).into_iter().find(|member| is_dropped(*member)) {

@@ -6,9 +6,10 @@ use alluvium_syntax::ast::{OptionValue, SettingClause, SettingValue};
 
 use crate::transaction::DdlTransaction;
 
-/// Most bytes of the names and values of one list. Each new session copies those of its role and database.
+/// The maximum total size of the names and values in one list of settings. Each new session copies the lists of its
+/// role and its database.
 const MAX_BYTES: usize = 256 << 10;
-/// Most settings of one list.
+/// The maximum number of settings in one list.
 const MAX_ENTRIES: usize = 500;
 
 /// Applies the clause to a stored list. Names, values and privileges are checked as SET checks them.

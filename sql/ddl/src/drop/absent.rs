@@ -5,7 +5,8 @@ use alluvium_syntax::ast::{DropObjects, ObjectAddress, ObjectKind};
 
 use crate::transaction::{DdlTransaction, qualified};
 
-/// DROP of any other kind, or without IF EXISTS, is 0A000.
+/// Runs DROP … IF EXISTS for kinds of objects that cannot be created yet. Fails with 0A000 for any other kind, or
+/// without IF EXISTS.
 pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropObjects) -> Result<()> {
     use ObjectKind::*;
     let kinds = [ForeignDataWrapper, ForeignTable, Rule, Server];

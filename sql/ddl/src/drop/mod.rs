@@ -24,17 +24,17 @@ pub(crate) use self::target::Target;
 use super::tables::alter_table::reads_column;
 use super::transaction::{DdlTransaction, QualifiedName, qualified, system_relation};
 
-/// Whether it is the array type of a user-defined type, as opposed to a domain over an array.
+/// Returns whether a type is the array type of a user-defined type, as opposed to a domain over an array.
 fn is_array(data_type: DataType) -> bool {
     data_type.array && !data_type.is_domain()
 }
 
-/// Why a target is taken.
+/// The reason why an object is dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Reason {
     /// Named in the statement.
     Named,
-    /// Part of another target: goes without saying.
+    /// The object is part of another target, and is dropped without being reported.
     Part,
     /// Depends on the target at this position.
     Dependent(usize),
@@ -182,7 +182,7 @@ fn find_root(
     Ok(Some(target))
 }
 
-/// 42809 with the hint which DROP would do.
+/// Returns error 42809, with a hint that names the correct DROP command.
 fn wrong_kind(found: &Relation, expected: &str) -> SqlError {
     let article = if matches!(expected.chars().next(), Some('a' | 'e' | 'i' | 'o' | 'u')) { "an" } else { "a" };
     let kind = found.kind_name();
@@ -240,7 +240,8 @@ fn drop_index(work: &mut DdlTransaction<'_>, name: &QualifiedName, statement: &D
     work.drop_index_parts(found.table.oid, plain.oid, cascade)
 }
 
-/// The order that targets are told of in: each is followed by what depends on it, the oldest first; the last root leads.
+/// Returns the order in which targets are reported. Each target is followed by its dependents, oldest first. The last
+/// root comes first.
 fn depth_first(targets: &[(Target, Reason)]) -> Vec<usize> {
     let mut dependents: Vec<Vec<usize>> = vec![Vec::new(); targets.len()];
     let mut waiting = Vec::new();
@@ -285,7 +286,7 @@ impl DdlTransaction<'_> {
         Ok(())
     }
 
-    /// The targets and all that goes with them, each locked.
+    /// Locks and returns the targets and all objects that are dropped with them.
     fn closure(&mut self, roots: Vec<Target>) -> Result<Vec<(Target, Reason)>> {
         let mut targets: Vec<(Target, Reason)> = Vec::new();
         for root in roots {
@@ -453,7 +454,8 @@ impl DdlTransaction<'_> {
         found
     }
 
-    /// The targets for the dependents on one object. A part of a table is left out if it goes with a column among them.
+    /// Converts the dependents of one object to drop targets. A part of a table is omitted if it is dropped with a
+    /// column that is also a dependent.
     pub fn targets_of(&self, dependents: Vec<Dependent>) -> Vec<(Target, bool)> {
         let goes = |table: Oid, at: usize| {
             dependents.contains(&Dependent::Column(table, at)) || dependents.contains(&Dependent::Generated(table, at))
@@ -490,7 +492,7 @@ impl DdlTransaction<'_> {
         dependents.iter().filter_map(target).map(|target| (target, false)).collect()
     }
 
-    /// The error without CASCADE, the notice with it.
+    /// Reports the dependent objects, as a notice with CASCADE and as an error without it.
     fn report(&self, targets: &[(Target, Reason)], cascade: bool) -> Result<()> {
         let taken_with_table = |target: &Target| {
             target.table().is_some_and(|table| {

@@ -2,14 +2,14 @@
 
 use alluvium_catalog::{Oid, Relation};
 
-/// Something that a DROP takes away.
+/// An object, or a part of an object, that a DROP removes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Target {
     Schema(Oid),
     Table(Oid),
     View(Oid),
     Sequence(Oid),
-    /// A type that users have made.
+    /// A user-defined type.
     Type(Oid),
     Extension(Oid),
     /// A function, procedure or aggregate.
@@ -76,7 +76,7 @@ impl Target {
         }
     }
 
-    /// The table, view or composite type that it is a part of.
+    /// Returns the table, view or composite type that the target is part of.
     pub fn table(self) -> Option<Oid> {
         match self {
             Target::Default(table, _)

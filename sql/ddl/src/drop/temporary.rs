@@ -45,7 +45,8 @@ pub fn repair_temporary_objects(context: &DdlContext<'_>) -> Result<()> {
     })
 }
 
-/// Makes a [`Repair::Disown`], unless an earlier repair has dropped the object.
+/// Applies a [`Repair::Disown`], which gives an object to the role `heir` or else drops it. Does nothing if an earlier
+/// repair has dropped the object.
 fn disown(work: &mut DdlTransaction<'_>, object: Oid, heir: Option<Oid>) -> Result<()> {
     if let Some(heir) = heir {
         return work.give_object(object, heir);

@@ -18,7 +18,7 @@ use alluvium_types::{Datum, Row};
 
 use crate::transaction::DdlTransaction;
 
-/// Takes a row's key, its columns and, where it is to stay so, how it is stored.
+/// A callback that receives a row's key and columns, and also the stored form if that is to be kept unchanged.
 pub type EachRow<'a> = &'a mut dyn FnMut(&[u8], &Row, Option<&[u8]>) -> Result<()>;
 
 impl DdlTransaction<'_> {
@@ -43,7 +43,7 @@ impl DdlTransaction<'_> {
         self.for_each_decoded(table, &decoders, &mut |key, row, _| visit(key, row))
     }
 
-    /// Every row of a table: its key, the columns that `decoders` read, and as it is stored.
+    /// Visits every row of a table with its key, the columns that `decoders` read, and its stored form.
     pub fn for_each_decoded(&self, table: &Table, decoders: &[ColumnDecoder], visit: EachRow<'_>) -> Result<()> {
         let statement = self.statement();
         let codec = RowCodec::new(table);
@@ -110,7 +110,8 @@ impl DdlTransaction<'_> {
         Ok(index)
     }
 
-    /// [`DdlTransaction::build_index`] for a constraint. That of a deferrable one takes any rows: they are looked at afterwards.
+    /// Builds the index of a constraint with [`DdlTransaction::build_index`]. The index of a deferrable constraint
+    /// accepts any rows, which are validated afterwards.
     pub fn build_constraint_index(&self, table: &Arc<Table>, index: &Arc<Index>) -> Result<()> {
         self.build_index(table, index)?;
         self.validate_deferrable(table, index)
@@ -154,9 +155,10 @@ impl DdlTransaction<'_> {
         Ok(values.map(|values| self.not_unique(access.violation(table, &values, eval), &index.name)))
     }
 
-    /// Writes rows of `old` into the trees of `new`, which this transaction has made and which are empty.
-    /// `source` gives every row of `old`, with its old key and its new values, in the order of the old keys, and as it is
-    /// stored if it may stay so: then only the values of keys and indexes are needed. Gives up at the first duplicate key.
+    /// Writes the rows of `old` into the trees of `new`, which must be empty and created by this transaction. `source`
+    /// supplies every row in the order of the old keys, with its old key and its new values. If the stored form can be
+    /// kept, `source` supplies that too, and only the key and index values are needed. Stops at the first duplicate
+    /// key.
     pub fn rewrite(&self, old: &Table, new: &Arc<Table>, source: impl FnOnce(EachRow<'_>) -> Result<()>) -> Result<()> {
         let access = TableAccess::new(new, self.context.eval);
         let mut indexes: Vec<_> = new.indexes.iter().map(|index| IndexBuilder::new(self, new, index)).collect();
@@ -255,7 +257,7 @@ impl DdlTransaction<'_> {
         loader.finish()
     }
 
-    /// 23505 of an index that cannot be built, from the one of a row that would be inserted.
+    /// Converts the unique violation of a row insertion to the error (23505) for an index that cannot be built.
     pub fn not_unique(&self, violation: SqlError, index: &str) -> SqlError {
         let fields = violation.fields();
         let detail = fields.detail.clone().unwrap_or_default().replace(" already exists.", " is duplicated.");
@@ -294,7 +296,7 @@ impl IndexBuilder {
         self.access.for_each_item(&self.eval, row, key, &mut self.entry, |_, key, value| sorter.push(key, value))
     }
 
-    /// Of a table whose rows are where the snapshot has them.
+    /// Completes the index of a table whose rows are visible in the current snapshot.
     fn finish(self, work: &DdlTransaction<'_>, table: &Arc<Table>) -> Result<()> {
         let access = self.access;
         let codec = RowCodec::new(table);
@@ -313,7 +315,8 @@ impl IndexBuilder {
         })
     }
 
-    /// Of a table just rewritten, whose rows this statement cannot read back: the message goes without values.
+    /// Completes the index of a table that was just rewritten. The statement cannot read those rows back, so a
+    /// duplicate key error shows no values.
     fn finish_from_rows(self, work: &DdlTransaction<'_>, table: &Arc<Table>) -> Result<()> {
         let name = self.access.index().name.clone();
         let loader = self.access.bulk_load(&work.statement())?;

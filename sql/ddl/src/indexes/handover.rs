@@ -57,7 +57,8 @@ impl DdlTransaction<'_> {
         outcome.map(|()| (index, is_adopted))
     }
 
-    /// Sets `is_adopted` once another transaction has taken over the tree.
+    /// Completes a concurrent index build by catching up with writers. Sets `is_adopted` once another transaction has
+    /// taken over the index's tree.
     fn complete_online(
         &self,
         table: &Arc<Table>,
@@ -108,7 +109,8 @@ impl DdlTransaction<'_> {
         self.context.transaction.wait_for_lockers(self.catalog.lock_key(table.oid), mode)
     }
 
-    /// Writes a table with an index that is invalid. One that it has keeps its position, which is the order of key locks.
+    /// Writes a table's descriptor with an invalid index. If the table already has the index, it keeps its position,
+    /// because positions determine the order of key locks.
     pub(super) fn publish_unfinished(&mut self, table: &Table, index: &Index, stage: BuildStage) -> Result<()> {
         let mut table = table.clone();
         let invalid = Arc::new(Index { valid: false, stage, ..index.clone() });

@@ -328,7 +328,8 @@ impl DdlTransaction<'_> {
         self.add_key(table, key, false, index)
     }
 
-    /// `is_prefix`: the column precedes the vector of a vector index, and has the classes of a B-tree.
+    /// Adds a key to an index descriptor. `is_prefix` says that the column precedes the vector of a vector index, and
+    /// so uses B-tree operator classes.
     fn add_key(&mut self, table: &Table, key: &IndexElement, is_prefix: bool, index: &mut Index) -> Result<()> {
         // A BRIN index has an entry for each row, so it needs no kind of summary.
         let summary =

@@ -33,13 +33,15 @@ use crate::transaction::DdlTransaction;
 
 /// Changed rows in a round of catching up below which the next round is short enough to run under the lock.
 const FEW_ROWS: u64 = 200;
-/// Rounds before each attempt to lock, in case writers change rows as fast as they are indexed.
+/// The maximum number of catch-up rounds before each attempt to lock the table. Writers might otherwise change rows as
+/// fast as they are indexed.
 const MAX_ROUNDS: u32 = 30;
 /// The time for which a request for the final lock holds up later requests, in milliseconds.
 pub(super) const PATIENCE_MS: u64 = 40;
-/// Attempts with that patience. It then doubles with each attempt, so that overlapping long transactions do not starve the statement.
+/// The number of lock attempts that wait only `PATIENCE_MS`. The timeout then doubles with each attempt, so that
+/// overlapping long transactions do not starve the statement.
 const BRIEF_ATTEMPTS: u32 = 10;
-/// Attempts after which the request waits like any other.
+/// The number of timed attempts after which the lock request waits like any other.
 const MAX_ATTEMPTS: u32 = 20;
 
 /// A provisional index, with the snapshot that it is exact for.
@@ -50,7 +52,7 @@ pub(super) struct Build {
     codec: RowCodec,
     decoders: Vec<ColumnDecoder>,
     snapshot: OpenStatement,
-    /// The leaves of the table at that snapshot.
+    /// The table's leaf pages at the snapshot for which the index is exact.
     leaves: Vec<Leaf>,
 }
 
@@ -135,7 +137,7 @@ impl DdlTransaction<'_> {
     }
 }
 
-/// Builds that follow the commits to their table.
+/// Index builds that catch up with the commits to their table.
 pub(super) struct CatchUp<'a> {
     table: &'a Table,
     builds: Vec<Build>,
@@ -148,7 +150,7 @@ impl<'a> CatchUp<'a> {
         Ok(Self { table, builds, written: written.transpose()? })
     }
 
-    /// Runs rounds until the next one will be short.
+    /// Runs catch-up rounds until the next round will be short.
     pub(super) fn approach(&mut self, outer: &DdlTransaction<'_>) -> Result<()> {
         for _ in 0..MAX_ROUNDS {
             if self.round(outer, false)? <= FEW_ROWS {

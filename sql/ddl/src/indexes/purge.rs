@@ -7,7 +7,8 @@ use alluvium_catalog::access_method::posting_lists::{self, Compression};
 
 use crate::{DdlContext, in_statement};
 
-/// Tombstones in one step, and lists that it adds to. DDL on the table waits for that long.
+/// The maximum number of tombstones that one step purges, and of posting lists that it extends. DDL on the table waits
+/// for the duration of a step.
 const MAX_TOMBSTONES: usize = 1024;
 
 /// The outcome of [`purge_index`].

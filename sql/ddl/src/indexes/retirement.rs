@@ -18,7 +18,8 @@ use alluvium_catalog::{BuildStage, Index, Table, class};
 use super::online_index::PATIENCE_MS;
 use crate::transaction::DdlTransaction;
 
-/// The mode that waits for readers too: one that has planned with an old tree must not take its snapshot after the switch.
+/// The lock mode that also waits for readers. A reader whose plan uses an old tree must not take its snapshot after the
+/// switch.
 const NO_USERS: TableLockMode = TableLockMode::AccessExclusive;
 
 impl DdlTransaction<'_> {
@@ -68,7 +69,8 @@ impl DdlTransaction<'_> {
         self.context.transaction.drop_tree(old.tree())
     }
 
-    /// Commits the steps of the module. The catalog then has `table` without `index`.
+    /// Retires an index in separately committed steps: it is invalidated, its uniqueness checks stop, and it is
+    /// removed. The catalog then has `table` without `index`.
     fn retire(&self, table: &Table, index: &Index) -> Result<()> {
         let is_checked = index.unique && !index.is_unchecked();
         let stage = if is_checked { BuildStage::Checked } else { BuildStage::Unchecked };

@@ -5,7 +5,8 @@ use alluvium_catalog::{Index, IndexMethod, OperatorClass, Table};
 use alluvium_types::BaseType;
 use alluvium_types::functions::extensions::vector::Metric;
 
-/// The most dimensions of a `vector`. A `halfvec` may have twice as many, and a `bit` 32 times.
+/// The maximum number of dimensions of an indexed `vector`. A `halfvec` may have twice as many, and a `bit` 32 times as
+/// many.
 const MAX_DIMENSIONS: i32 = 2000;
 
 fn invalid(message: &str) -> SqlError {

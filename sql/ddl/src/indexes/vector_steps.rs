@@ -41,7 +41,8 @@ impl DdlTransaction<'_> {
         Ok(!indexes.is_empty())
     }
 
-    /// Runs steps for as many rows as are pending now, so that it ends beside writers. Those of a permanent table commit one by one.
+    /// Runs maintenance steps for as many rows as are pending now, so that it terminates despite concurrent writers.
+    /// For a permanent table, each step commits separately.
     fn drain(&mut self, table: Oid, index: Oid, wait: WaitPolicy) -> Result<()> {
         let is_temporary = self.catalog.table(table).is_some_and(|table| self.is_temporary(table.schema));
         let mut rows_left = self.apart_unless(is_temporary, |work| {
@@ -72,7 +73,8 @@ impl DdlTransaction<'_> {
         if is_temporary { run(self) } else { self.autonomous(run) }
     }
 
-    /// Keeps the definition of a table as it is, and reads it. False only with [`WaitPolicy::Skip`].
+    /// Locks a table against definition changes, and reads its definition. Returns false only with
+    /// [`WaitPolicy::Skip`].
     fn lock_for_step(&mut self, table: Oid, wait: WaitPolicy) -> Result<bool> {
         if self.catalog.table(table).is_some_and(|table| self.is_temporary(table.schema)) {
             return Ok(true);
@@ -86,7 +88,8 @@ impl DdlTransaction<'_> {
         self.refresh().map(|()| true)
     }
 
-    /// An index that takes steps, with its table; `None` if it has been dropped or invalidated.
+    /// Returns a vector index that needs maintenance steps, with its table. Returns `None` if the index was dropped or
+    /// invalidated.
     fn stepped_index(&self, table: Oid, index: Oid) -> Option<(Arc<Table>, IndexAccess)> {
         let table = self.catalog.table(table)?;
         let index = table.stepped_indexes().find(|known| known.oid == index)?;

@@ -18,7 +18,7 @@ use super::sample::{Sample, SampleLimits, sample_table};
 use super::sorted_values::{SampledValue, group};
 use crate::transaction::DdlTransaction;
 
-/// Buckets of a histogram, and most common values kept.
+/// The number of histogram buckets, and of most common values that are kept.
 pub(crate) const TARGET: usize = 100;
 /// A value wider than this is counted but not kept.
 pub(crate) const MAX_KEPT_BYTES: usize = 1024;

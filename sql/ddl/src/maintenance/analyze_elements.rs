@@ -5,9 +5,9 @@ use alluvium_catalog::terms::Term;
 use alluvium_types::{DataType, Datum};
 use hashbrown::HashMap;
 
-/// Common elements kept.
+/// The maximum number of most common elements that are kept.
 const MAX_COMMON: usize = 300;
-/// Elements counted. Further values are left out.
+/// The maximum number of elements that are counted. Further values are ignored.
 const MAX_COUNTED: usize = 200_000;
 /// Values are taken in passes with this stride, so that those that are left out are not all at the end of the table.
 const STRIDE: usize = 61;

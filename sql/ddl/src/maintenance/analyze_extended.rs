@@ -105,7 +105,8 @@ fn encode(sample: &Sample, key: usize) -> Vec<u32> {
     (0..).zip(&sample.rows).map(|(number, (_, row))| *codes.entry(&row[key]).or_insert(number)).collect()
 }
 
-/// All sets of so many keys but the empty one: the smaller first, and those of one size in the order of their keys.
+/// Returns all non-empty subsets of `keys` keys. Smaller sets come first, and sets of equal size are ordered by their
+/// keys.
 fn key_sets(keys: usize) -> Vec<KeySet> {
     let mut sets: Vec<KeySet> = (1..=KeySet::MAX >> (KeySet::BITS as usize - keys)).collect();
     sets.sort_by_key(|set| (set.count_ones(), std::cmp::Reverse(set.reverse_bits())));
@@ -137,14 +138,16 @@ fn distinct_groups(sample: &Sample, groups: &[usize], rows: f64) -> f64 {
     distinct(groups.len() as f64, counts.len() as f64 + more_distinct, once + more_once, rows).round()
 }
 
-/// The share of the rows in groups that have only one of the values.
+/// Returns the degree of a functional dependency. This is the fraction of rows whose group has only one distinct value
+/// in `values`.
 fn degree(groups: &[usize], values: &[u32]) -> f64 {
     let mut is_mixed = vec![false; groups.len()];
     groups.iter().zip(values).for_each(|(first, value)| is_mixed[*first] |= values[*first] != *value);
     groups.iter().filter(|first| !is_mixed[**first]).count() as f64 / groups.len() as f64
 }
 
-/// The `most` largest groups. One that a partial sample has only once tells nothing of its frequency.
+/// Returns the `most` largest groups. A group that occurs only once in a partial sample gives no information about its
+/// frequency.
 fn common_combinations(
     sample: &Sample,
     codes: &[Vec<u32>],

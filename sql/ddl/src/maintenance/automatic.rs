@@ -16,7 +16,8 @@ use super::analyze::gather;
 use super::sample::SampleLimits;
 use crate::{DdlContext, in_statement};
 
-/// A tenth of the statement's pages: they displace those that queries need.
+/// The sample limits of automatic ANALYZE. It reads a tenth as many pages as the ANALYZE statement, because they evict
+/// pages that queries need.
 const LIMITS: SampleLimits = SampleLimits { leaves_per_target: 30.0, rows: 30_000, bytes: 64 << 20 };
 
 /// Statistics that have not been stored yet.

@@ -34,7 +34,7 @@ impl FingerprintBuilder {
     }
 }
 
-/// A version of the program with another hash function analyzes each table once more.
+/// Hashes a stored row. If a new program version changes the hash function, each table is analyzed once more.
 fn digest(value: &[u8]) -> u32 {
     FixedState::with_seed(3).hash_one(value) as u32
 }

@@ -27,14 +27,15 @@ const HALF_HASHES: f64 = (1u64 << 32) as f64;
 pub(crate) struct SampleLimits {
     /// Leaves read for each unit of the statistics target.
     pub leaves_per_target: f64,
-    /// Rows kept. Beyond it, half of them are discarded.
+    /// The maximum number of rows that are kept. Above this limit, half of the rows are discarded.
     pub rows: usize,
-    /// The same for their memory.
+    /// The maximum memory of the rows that are kept. Above this limit, half of the rows are discarded.
     pub bytes: usize,
 }
 
 impl SampleLimits {
-    /// Those of the statement: PostgreSQL's pages, and at least its 30,000 rows. The memory limit of statements applies.
+    /// The limits of the ANALYZE statement. It reads as many pages as PostgreSQL, and keeps at least PostgreSQL's
+    /// 30,000 rows. The memory limit for statements applies.
     pub const MANUAL: Self = Self { leaves_per_target: 300.0, rows: 60_000, bytes: usize::MAX };
 }
 
@@ -173,7 +174,7 @@ struct ChosenLeaves {
     ranges: Vec<KeyRange>,
     /// The probability with which each leaf was chosen.
     share: f64,
-    /// The leaves of the tree for each chosen one.
+    /// The ratio of all leaves in the tree to the chosen leaves.
     scale: f64,
 }
 

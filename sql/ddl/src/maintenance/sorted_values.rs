@@ -12,9 +12,9 @@ pub(super) struct SampledValue<'a> {
     /// Whether no other value has this key.
     is_exact: bool,
     pub value: &'a Datum,
-    /// The number of its row.
+    /// The number of the value's row in the sample.
     pub row: u32,
-    /// Whether it is narrow enough to be stored in statistics.
+    /// Whether the value is narrow enough to be stored in statistics.
     pub may_be_kept: bool,
 }
 
@@ -34,7 +34,8 @@ pub(super) fn group<'v, 'a>(values: &'v mut [SampledValue<'a>]) -> Vec<&'v [Samp
     values.chunk_by(|a, b| a.key == b.key && (a.is_exact || a.value == b.value)).collect()
 }
 
-/// A number that never falls as the value rises, and whether only equal values have it.
+/// Returns an abbreviated sort key, which never decreases as the value increases. Also returns whether only equal
+/// values share this key.
 fn abbreviate(value: &Datum) -> (u128, bool) {
     let of_integer = |number: i64| (u128::from((number ^ i64::MIN).cast_unsigned()), true);
     match value {
@@ -51,13 +52,13 @@ fn abbreviate(value: &Datum) -> (u128, bool) {
     }
 }
 
-/// NaN is the greatest, and -0 equals 0.
+/// Maps a float to an integer with the same order. NaN is the greatest value, and -0 equals 0.
 fn float_rank(number: f64) -> i64 {
     let magnitude = if number.is_nan() { i64::MAX } else { number.abs().to_bits().cast_signed() };
     if number < 0.0 { -magnitude } else { magnitude }
 }
 
-/// The first 15 bytes, and the length up to 16.
+/// Returns an abbreviated sort key made of the first 15 bytes and the length, capped at 16.
 fn abbreviate_bytes(bytes: &[u8]) -> (u128, bool) {
     let mut key = [0; 16];
     let length = bytes.len().min(16);

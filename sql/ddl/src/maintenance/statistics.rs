@@ -248,7 +248,8 @@ impl DdlTransaction<'_> {
         self.change_statistics_objects(table, |objects| objects.retain(|known| known.oid != oid))
     }
 
-    /// Removes the objects of a table that read a column; without one, all. The caller writes the table.
+    /// Removes the statistics objects of a table that read `column`, or all of them if `column` is `None`. The caller
+    /// writes the table.
     pub(crate) fn remove_statistics_objects(&mut self, table: &mut Table, column: Option<usize>) -> Result<()> {
         let mut gone = table.statistics_objects.extract_if(.., |object| column.is_none_or(|at| object.reads(at)));
         gone.try_for_each(|object| self.delete_comments(class::STATISTICS, object.oid))
@@ -320,7 +321,7 @@ impl DdlTransaction<'_> {
         Ok(())
     }
 
-    /// `statistics object s`
+    /// Describes a statistics object for messages, as in `statistics object s`.
     pub(crate) fn describe_statistics_object(&self, oid: Oid) -> String {
         let found = self.catalog.statistics_object(oid);
         let name = found.map(|(_, object)| self.catalog.statistics_object_name(object, self.context.search_path));

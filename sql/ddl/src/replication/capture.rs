@@ -17,9 +17,10 @@ use alluvium_syntax::ast::{AlterObject, Ddl, ObjectAction, ObjectKind, Truncate,
 
 use crate::transaction::DdlTransaction;
 
-/// The wait for one table, after which all are released: its writer may be waiting for one of them.
+/// The time to wait for one table's lock before all locks are released. The table's writer may be waiting for one of
+/// those locks.
 const PATIENCE_MS: u64 = 10;
-/// The waits during the first pause of writers. Their number doubles with each pause.
+/// The number of lock waits during the first pause of writers. The number doubles with each pause.
 const FIRST_ROUNDS: u32 = 4;
 /// Pauses after which the locks are awaited like any others.
 const MAX_PAUSES: u32 = 10;
@@ -46,7 +47,8 @@ fn changed_objects(before: &Catalog, after: &Catalog) -> BTreeSet<Option<Oid>> {
 }
 
 impl DdlTransaction<'_> {
-    /// Follows each statement. If that has changed publications since the catalog `before`, it locks out the writers of their tables.
+    /// Locks out the writers of the tables whose publications have changed since the catalog `before`. It is called
+    /// after each statement.
     pub fn lock_published_tables(&mut self, statement: &Ddl, before: &Catalog) -> Result<()> {
         match statement {
             Ddl::CreatePublication(_) | Ddl::AlterPublication(_) => {}
@@ -129,8 +131,8 @@ impl DdlTransaction<'_> {
         keys.iter().try_for_each(|key| transaction.lock_table(*key, mode, WaitPolicy::Block).map(drop))
     }
 
-    /// Precedes the write of a table's descriptor. If the table is new in its schema, it waits for publications that are being
-    /// changed, and makes later changes wait.
+    /// Synchronizes a table with publications before its descriptor is written. If the table is new in its schema, this
+    /// waits for publications that are being changed, and blocks later changes.
     pub fn announce_table(&self, table: &Table) -> Result<()> {
         let known = self.catalog.table(table.oid).filter(|known| known.is_publishable());
         if !table.is_publishable() || self.is_on_replica() || known.is_some_and(|known| known.schema == table.schema) {

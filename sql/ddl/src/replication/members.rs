@@ -17,7 +17,7 @@ use crate::transaction::{DdlTransaction, qualified, undefined_relation};
 /// The objects that a statement lists, locked and each once.
 #[derive(Default)]
 struct Listed<'s> {
-    /// With the clause that names each, or its ancestor.
+    /// The listed tables, each with the clause that names it or its ancestor.
     tables: Vec<(Arc<Table>, &'s PublicationTable)>,
     schemas: Vec<Oid>,
 }

@@ -37,18 +37,18 @@ impl Options {
         self.find(name).map_or(Ok(default), UtilityOption::boolean)
     }
 
-    /// The value of any other option.
+    /// Returns the value of a non-Boolean option.
     pub fn text(&self, name: &str) -> Result<Option<String>> {
         self.find(name).map(UtilityOption::text).transpose()
     }
 }
 
-/// 42601.
+/// Returns a syntax error (42601).
 pub(super) fn syntax_error(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::SYNTAX_ERROR, message)
 }
 
-/// 22023.
+/// Returns an error for an invalid parameter value (22023).
 pub(super) fn invalid(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }

@@ -27,7 +27,7 @@ const SETTABLE: &[&str] = &[
     "ddl_role",
     "check_constraints",
 ];
-/// Each job takes a thread here, and a sender and a slot at the source.
+/// The maximum number of copy jobs. Each job uses a thread here, and a sender and a slot at the source.
 const MAX_COPY_JOBS: u8 = 16;
 /// The further options of CREATE SUBSCRIPTION.
 const INITIAL: &[&str] = &["connect", "enabled", "create_slot", "copy_data", "two_phase"];
@@ -37,7 +37,7 @@ const INITIAL: &[&str] = &["connect", "enabled", "create_slot", "copy_data", "tw
 pub struct SubscriptionSteps {
     /// Whether the list of tables is read from the source.
     pub refresh: bool,
-    /// Whether the rows of the tables that are new in that list are copied.
+    /// Whether the rows of tables that are new to the subscription are copied.
     pub copy_data: bool,
     pub create_slot: bool,
 }

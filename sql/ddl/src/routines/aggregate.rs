@@ -105,7 +105,8 @@ fn define_parameters(
     }
 }
 
-/// The plain mode, or with the prefix `m` the moving one; the type of its result; and whether its transition function is strict.
+/// Reads an aggregate's plain mode, or its moving-aggregate mode if `prefix` is `m`. Returns the mode, its result type,
+/// and whether its transition function is strict.
 fn mode(
     work: &mut DdlTransaction<'_>,
     attributes: &Attributes<'_>,

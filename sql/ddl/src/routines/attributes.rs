@@ -82,7 +82,7 @@ impl<'a> Attributes<'a> {
 /// A scalar function, built in or user-defined, that takes some types without conversion.
 pub(crate) struct SupportFunction {
     pub oid: Oid,
-    /// The type of its result for those types.
+    /// The function's result type for the given argument types.
     pub result: DataType,
     pub is_strict: bool,
 }

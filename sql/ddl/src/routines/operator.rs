@@ -112,7 +112,7 @@ fn require_free_name(work: &mut DdlTransaction<'_>, operator: &Operator) -> Resu
     Ok(())
 }
 
-/// 42883.
+/// Returns the error for an operator that does not exist (42883).
 pub(crate) fn undefined(work: &DdlTransaction<'_>, name: &ast::QualifiedName, operands: &[DataType]) -> SqlError {
     let mut words: Vec<String> = operands.iter().map(|operand| operand.name(work.context.eval)).collect();
     words.insert(words.len().saturating_sub(1), name.dotted());
@@ -175,7 +175,8 @@ pub(crate) fn find_root(
     }
 }
 
-/// Lets an operator find its commutator or negator in the schema that this has moved to. Returns whether it names `moved`.
+/// Updates an operator whose commutator or negator has moved to `schema`. Returns whether the operator refers to
+/// `moved`.
 fn follow_move(operator: &mut Operator, moved: &Operator, schema: Oid) -> bool {
     let operands = operator.operands();
     let exchanged: Vec<DataType> = operands.iter().rev().copied().collect();

@@ -40,7 +40,8 @@ fn is_of_kind(function: &Function, kind: ObjectKind) -> bool {
 }
 
 impl DdlTransaction<'_> {
-    /// The routine of a signature. 42883, 42725, and 42809 for one of another kind.
+    /// Finds the routine with a signature. Fails with 42883 if there is none, with 42725 if the signature is ambiguous,
+    /// and with 42809 if the routine is of another kind.
     pub fn find_routine(&mut self, kind: ObjectKind, signature: &RoutineSignature) -> Result<Found> {
         let name = qualified(&signature.name.0, self)?;
         self.require_named_schema(&signature.name.0)?;

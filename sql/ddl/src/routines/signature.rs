@@ -9,10 +9,10 @@ use alluvium_types::{BaseType, DataType};
 
 use crate::transaction::{DdlTransaction, relation_of_column, undefined_relation};
 
-/// The most input parameters of a routine.
+/// The maximum number of input parameters of a routine.
 const MAX_ARGUMENTS: usize = 100;
 
-/// 42P13.
+/// Returns an error for an invalid function definition (42P13).
 pub(crate) fn invalid_definition(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message)
 }
@@ -33,7 +33,8 @@ pub(crate) fn as_written(name: &TypeName) -> String {
 }
 
 impl DdlTransaction<'_> {
-    /// [`Self::address_type`] for a new object, which takes USAGE.
+    /// Resolves a type in the signature of a new object, like [`Self::address_type`]. It also requires USAGE on the
+    /// type.
     pub fn signature_type(&mut self, name: &TypeName, of_column: bool) -> Result<DataType> {
         let found = self.address_type(name, of_column)?;
         self.require_type_usage(found).map(|()| found)
@@ -213,7 +214,7 @@ pub(crate) fn undecided_by(inputs: &[DataType], result: DataType) -> Option<Stri
         .then(|| format!("A result of type {} requires at least one input of type {names}.", result.builtin_name()))
 }
 
-/// Refuses a replacement that calls which were bound to the old routine could not follow.
+/// Rejects a replacement that would break calls bound to the old routine.
 pub(crate) fn check_replacement(work: &DdlTransaction<'_>, old: &Function, new: &Function) -> Result<()> {
     if old.kind != new.kind {
         let kind = if old.kind == RoutineKind::Aggregate {

@@ -8,12 +8,12 @@ use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use crate::transaction::DdlTransaction;
 
 impl DdlTransaction<'_> {
-    /// Locks the lists, and reads the catalog again.
+    /// Locks the access control lists of built-in objects, and rereads the catalog.
     pub(super) fn lock_built_in_acls(&mut self) -> Result<()> {
         self.lock_name(PG_CATALOG_OID, "privileges")
     }
 
-    /// The part of DROP OWNED for built-in objects.
+    /// Revokes the roles' privileges on built-in objects, for DROP OWNED.
     pub(super) fn revoke_built_ins(&mut self, roles: &[Oid]) -> Result<()> {
         // The owner's entry stays, because an empty list would give PUBLIC the default privileges.
         let is_meant = |role: Oid| role != BOOTSTRAP_ROLE_OID && roles.contains(&role);
@@ -30,7 +30,7 @@ impl DdlTransaction<'_> {
         Ok(())
     }
 
-    /// Deletes the lists of the functions and types of an extension that is being dropped.
+    /// Deletes the access control lists of the functions and types of an extension that is being dropped.
     pub fn forget_extension_privileges(&mut self, extension: Oid) -> Result<()> {
         let Some(extension) = self.catalog.extension(extension).cloned() else { return Ok(()) };
         if self.catalog.built_in_acls_of(&extension.name).is_empty() {

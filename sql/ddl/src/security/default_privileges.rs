@@ -60,7 +60,7 @@ fn alter_one(work: &mut DdlTransaction<'_>, role: Oid, schema: Oid, kind: Secura
     work.put(Object::Role(changed))
 }
 
-/// Lists that say what holds without them are not kept.
+/// Removes a role's default privilege entries that only restate the built-in defaults.
 pub(crate) fn forget_defaults(role: &mut Role) {
     let owner = role.oid;
     role.default_privileges.retain(|defaults| {

@@ -15,7 +15,7 @@ use crate::DdlContext;
 use crate::tables::options::literal_text;
 use crate::transaction::DdlTransaction;
 
-/// The objects that the error of DROP ROLE names in each database.
+/// The maximum number of large objects per database that the error of DROP ROLE lists.
 const LISTED_OBJECTS: usize = 100;
 
 /// Creates the database's tree of large objects unless it exists. That commits at once, so that the first writers do not wait for
@@ -77,7 +77,8 @@ pub(crate) fn comment(work: &DdlTransaction<'_>, address: &ObjectAddress, text: 
 }
 
 impl DdlTransaction<'_> {
-    /// The newest state of an object unless the role has its owner's rights. Takes no lock. 42704 if it does not exist.
+    /// Returns the newest metadata of a large object, unless the current role has its owner's privileges. Takes no
+    /// lock. Fails with 42704 if the object does not exist.
     pub fn foreign_large_object(&self, oid: Oid) -> Result<Option<Metadata>> {
         let Some(tree) = self.catalog.large_objects() else { return Ok(None) };
         self.next_step(StatementMode::WriteAtNewest)?;
@@ -132,13 +133,13 @@ impl DdlTransaction<'_> {
         Ok(())
     }
 
-    /// The part of REASSIGN OWNED.
+    /// Gives the large objects of one role to another role, for REASSIGN OWNED.
     pub fn reassign_large_objects(&mut self, from: Oid, to: Oid) -> Result<()> {
         self.keep_roles(&[to])?;
         self.change_large_objects(&[from], |found| Some(if found.owner == from { given_to(&found, to) } else { found }))
     }
 
-    /// The part of DROP OWNED.
+    /// Applies DROP OWNED to large objects.
     pub fn drop_large_objects(&mut self, roles: &[Oid]) -> Result<()> {
         self.change_large_objects(roles, |mut found| {
             found.privileges.retain(|grant| !roles.contains(&grant.grantee) && !roles.contains(&grant.grantor));

@@ -8,7 +8,7 @@ use alluvium_syntax::ast::GrantRole;
 
 use crate::transaction::DdlTransaction;
 
-/// The options that a statement gives to a membership. It keeps the others.
+/// The options that a statement sets on a role membership. Other options keep their values.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct MembershipOptions {
     admin: Option<bool>,
@@ -79,8 +79,8 @@ pub(crate) fn execute(work: &mut DdlTransaction<'_>, statement: &GrantRole) -> R
 }
 
 impl DdlTransaction<'_> {
-    /// 42501 unless the current role may grant membership in `role`: for a superuser another superuser, for others also
-    /// roles with CREATEROLE or the admin option.
+    /// Fails with 42501 unless the current role may grant membership in `role`. Only a superuser may grant a superuser
+    /// role. For other roles, CREATEROLE or the admin option also suffices.
     pub fn require_admin_of(&self, role: &Role) -> Result<()> {
         let current = self.current_role()?;
         if role.superuser {

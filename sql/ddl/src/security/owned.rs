@@ -198,7 +198,8 @@ pub(crate) fn relations(catalog: &Catalog) -> impl Iterator<Item = Relation> + '
 }
 
 impl DdlTransaction<'_> {
-    /// 42501 unless the current role may make `owner` the owner of what stands in `schema` (0: of no schema).
+    /// Fails with 42501 unless the current role may make `owner` the owner of an object in `schema`. A `schema` of 0
+    /// means an object outside any schema.
     pub fn require_new_owner(&self, owner: Oid, schema: Oid) -> Result<()> {
         let role = self.context.role;
         if self.catalog.is_superuser(role) {
@@ -249,13 +250,13 @@ impl DdlTransaction<'_> {
         self.put_with_privileges(given, privileges)
     }
 
-    /// The same for a schema.
+    /// Changes the owner of a schema, also in its access control list.
     pub fn give_schema(&mut self, schema: &Schema, owner: Oid) -> Result<()> {
         let privileges = grants_of_new_owner(Securable::Schema, &schema.privileges, schema.owner, owner);
         self.put(Object::Schema(Schema { owner, privileges, ..schema.clone() }))
     }
 
-    /// The same for a database.
+    /// Changes the owner of a database, also in its access control list.
     pub fn give_database(&mut self, database: &Database, owner: Oid) -> Result<()> {
         let privileges = grants_of_new_owner(Securable::Database, &database.privileges, database.owner, owner);
         self.put_unlocked_database(Database { owner, privileges, ..database.clone() })
@@ -370,7 +371,7 @@ impl DdlTransaction<'_> {
     }
 }
 
-/// The entry of an owner without rights.
+/// Returns whether an entry grants nothing, like the entry of an owner without privileges.
 fn is_nothing(grant: &Grant) -> bool {
     grant.privileges.iter().map(|(privilege, _)| *privilege).collect::<Privileges>().is_empty()
 }

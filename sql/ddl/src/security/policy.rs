@@ -161,7 +161,7 @@ impl DdlTransaction<'_> {
         self.put_table(table)
     }
 
-    /// `policy p on table t`
+    /// Describes a policy for messages, as in `policy p on table t`.
     pub(crate) fn describe_policy(&self, table: Oid, policy: Oid) -> String {
         let policies = self.catalog.table(table).into_iter().flat_map(|table| &table.row_security.policies);
         let name = policies.into_iter().find(|known| known.oid == policy).map_or("", |policy| &policy.name);

@@ -137,7 +137,7 @@ fn target(work: &mut DdlTransaction<'_>, kind: ObjectKind, object: &ObjectAddres
     })
 }
 
-/// ON ALL TABLES IN SCHEMA and its kin.
+/// Returns the objects that ON ALL TABLES IN SCHEMA or a similar clause selects.
 fn all_in_schemas(work: &DdlTransaction<'_>, class: ObjectClass, schemas: &[Ident]) -> Result<Vec<Target>> {
     let mut found = Vec::new();
     for Ident { name: schema, .. } in schemas {
@@ -195,17 +195,17 @@ pub(crate) struct Change {
     with_option: bool,
     option_only: bool,
     cascade: bool,
-    /// Whether the lists of built-in objects are locked.
+    /// Whether the access control lists of built-in objects are locked.
     has_built_in_lock: bool,
 }
 
 /// The object that a change is made to, for its messages.
 struct Subject<'a> {
-    /// 0 for a store or a large object.
+    /// The object's OID, or 0 for a store or a large object.
     oid: Oid,
     kind: Securable,
     owner: Oid,
-    /// Its kind in messages: `table`, `view`, ….
+    /// The object's kind as messages name it, such as `table` or `view`.
     word: &'a str,
     name: &'a str,
 }
@@ -372,7 +372,8 @@ impl Change {
             || catalog.built_in_privileges(*kind, *oid).iter().any(may_pass_on)
     }
 
-    /// Of a system catalog and a system schema, only reading can be granted. ALL stands for that, and any other is 0A000.
+    /// Applies the GRANT or REVOKE to a built-in object. On a system catalog or a system schema, only read access can
+    /// be granted. ALL means read access there, and any other privilege fails with 0A000.
     fn on_built_in(&self, work: &mut DdlTransaction<'_>, subject: &Subject<'_>) -> Result<()> {
         let Subject { kind, oid, .. } = *subject;
         let relation = work.catalog.relation_by_oid(oid).filter(|_| kind == Securable::Relation);
@@ -465,7 +466,7 @@ impl Change {
         Ok(columns)
     }
 
-    /// Changes the list of an object or of one of its columns.
+    /// Changes the access control list of an object or of one of its columns.
     fn change(
         &self,
         work: &mut DdlTransaction<'_>,
@@ -517,7 +518,8 @@ impl Change {
         work.warning_of(state, format!("{how_many} privileges {done} for \"{name}\""));
     }
 
-    /// Changes what new objects of a kind begin with. `options` are those of the role that they will belong to.
+    /// Changes the default privileges for new objects of a kind. `options` are those of the role that will own the
+    /// objects.
     pub(crate) fn change_defaults(
         &self,
         work: &DdlTransaction<'_>,
@@ -575,8 +577,9 @@ fn is_maintain(privilege: &(Option<String>, Vec<String>)) -> bool {
     word.as_deref() == Some("maintain")
 }
 
-/// In whose name a role grants or revokes, and which of `wanted` it can: as the owner, if it has the owner's rights, else
-/// as the role among those whose rights it has that holds the most grant options.
+/// Returns the role in whose name `role` grants or revokes, and which of the `wanted` privileges it can grant. A role
+/// with the owner's privileges acts as the owner. Otherwise, among the roles whose privileges it has, the one with the
+/// most grant options is chosen.
 fn select_grantor(catalog: &Catalog, role: Oid, owner: Oid, wanted: Privileges, lists: &[&Acl]) -> (Oid, Privileges) {
     if role == owner || catalog.is_superuser(role) {
         return (owner, wanted);

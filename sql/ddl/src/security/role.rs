@@ -66,9 +66,9 @@ pub(crate) fn connection_limit(limit: i64) -> Result<i32> {
 /// Memberships that CREATE and ALTER ROLE make.
 #[derive(Default)]
 struct Memberships {
-    /// Roles that it becomes a member of.
+    /// The roles that the created or altered role becomes a member of.
     of: Vec<Oid>,
-    /// Roles that become members of it, each with whether it gets the admin option.
+    /// The roles that become members of the created or altered role. Each is flagged if it gets the admin option.
     members: Vec<(Oid, bool)>,
 }
 
@@ -189,7 +189,7 @@ pub(crate) fn rename(work: &mut DdlTransaction<'_>, name: &str, to: &str) -> Res
     work.put(Object::Role(Role { name: to.to_owned(), ..role }))
 }
 
-/// The other forms of ALTER ROLE, USER or GROUP.
+/// Runs the forms of ALTER ROLE, USER or GROUP other than RENAME TO.
 pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterRole) -> Result<()> {
     let Some(role) = &statement.role else { return Err(SqlError::unsupported("ALTER ROLE ALL")) };
     let mut role = lock(work, role)?;
@@ -236,7 +236,7 @@ fn alter_options(work: &mut DdlTransaction<'_>, role: &Role, given: &[RoleOption
     Ok(())
 }
 
-/// Everyone may change the own password.
+/// Returns whether a change affects only the password. Every role may change its own password.
 fn only_password_differs(role: &Role, changed: &Role) -> bool {
     let attributes = |role: &Role| {
         let flags = [role.login, role.create_db, role.create_role, role.inherit];

@@ -12,7 +12,8 @@ impl DdlTransaction<'_> {
         self.context.eval.session.system_information().named_stores()
     }
 
-    /// The list of a store, locked. It replaces that of a removed store of the same name. 42704 if there is no such store.
+    /// Locks and returns the access control list of a store. It replaces the list of a removed store with the same
+    /// name. Fails with 42704 if the store does not exist.
     pub(super) fn lock_store_acl(&mut self, name: &str) -> Result<StoreAcl> {
         self.lock_name(0, &format!("store://{name}"))?;
         let found = self.named_stores()?.into_iter().find(|store| store.name == name);
@@ -36,7 +37,7 @@ impl DdlTransaction<'_> {
         Ok(stores.map(|store| store.name).collect())
     }
 
-    /// The part of DROP OWNED for stores.
+    /// Revokes the roles' privileges on stores, for DROP OWNED.
     pub(super) fn revoke_stores(&mut self, roles: &[Oid]) -> Result<()> {
         for name in self.stores_granted_to(roles)? {
             let mut acl = self.lock_store_acl(&name)?;

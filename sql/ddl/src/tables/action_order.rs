@@ -11,7 +11,7 @@ use alluvium_syntax::{Visitor, Walk};
 enum Pass {
     Drop,
     AlterType,
-    /// Of columns that a USING expression reads.
+    /// The pass that drops the columns that a USING expression reads.
     LateDrop,
     AddColumn,
     NotNull,

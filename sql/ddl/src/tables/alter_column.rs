@@ -108,7 +108,7 @@ impl DdlTransaction<'_> {
         self.recheck(rechecks)
     }
 
-    /// 55000 or, with IF EXISTS, a notice.
+    /// Fails with 55000, or only sends a notice if IF EXISTS was given.
     fn skip_or_refuse(&self, if_exists: bool, message: String) -> Result<()> {
         if !if_exists {
             return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
@@ -294,7 +294,7 @@ fn column_is(table: &Table, at: usize, what: &str) -> String {
     format!("column \"{}\" of relation \"{}\" is {what}", table.columns[at].name, table.name)
 }
 
-/// Identity and generated columns have no default to be set or dropped.
+/// Fails for an identity or generated column, whose default cannot be set or dropped.
 fn refuse_identity(table: &Table, at: usize) -> Result<()> {
     let what = match &table.columns[at] {
         Column { generated: Some(_), .. } => "a generated column",

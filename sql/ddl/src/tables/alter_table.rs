@@ -682,7 +682,7 @@ pub(crate) fn generated_from(table: &Table, at: usize) -> Vec<usize> {
     readers.map(|(position, _)| position).collect()
 }
 
-/// Whether an index has to go with a column.
+/// Returns whether an index must be dropped with a column.
 pub(crate) fn reads_column(index: &Index, at: usize) -> bool {
     index.columns.iter().any(|indexed| indexed.column == at)
         || index.include.contains(&at)

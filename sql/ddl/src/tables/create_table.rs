@@ -15,10 +15,10 @@ use crate::constraints::constraint::{NewConstraint, refuse_unsupported_attribute
 use crate::sequence::{OwningColumn, SequenceSpec, define};
 use crate::transaction::{DdlTransaction, duplicate_relation, qualified};
 
-/// Most columns of a table, as in Postgres.
+/// The maximum number of columns in a table, as in PostgreSQL.
 pub(crate) const MAX_COLUMNS: usize = 1600;
 
-/// A column as written, with the constraints that stood behind it.
+/// A column as written, with its column constraints.
 pub(crate) struct NewColumn {
     pub column: Column,
     pub constraints: Vec<NewConstraint>,
@@ -121,7 +121,7 @@ pub(crate) fn add_column(table: &mut Table, column: Column) -> Result<()> {
     Ok(())
 }
 
-/// The integer type behind `serial` and its kin.
+/// Returns the integer type of `serial` or one of its variants.
 fn serial_type(name: &TypeName) -> Option<DataType> {
     if !name.name.qualifiers.is_empty() || !name.modifiers.is_empty() {
         return None;

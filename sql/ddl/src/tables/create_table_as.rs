@@ -82,7 +82,8 @@ impl DdlTransaction<'_> {
         self.plan_to_run(|context| alluvium_planner::plan(&statement, &context))
     }
 
-    /// Like `locked_plan`, but under REPEATABLE READ the step is at the transaction's snapshot.
+    /// Plans a query and locks what it reads, like `locked_plan`. Under REPEATABLE READ, the current step reads at the
+    /// transaction's snapshot.
     pub fn snapshot_plan(&mut self, query: &Query, role: Oid) -> Result<Arc<Plan>> {
         let plan = self.locked_plan(query, role)?;
         let transaction = &**self.context.transaction;
@@ -107,7 +108,7 @@ impl DdlTransaction<'_> {
         Ok(planned?.plan)
     }
 
-    /// Writes a plan's rows into a table whose trees this transaction has made; answers their number.
+    /// Writes a plan's rows into a table whose trees this transaction created. Returns the number of rows.
     pub fn fill(&self, table: &Arc<Table>, plan: Arc<Plan>) -> Result<u64> {
         let capture = self.capture_of_new(table)?;
         let mut rows = 0u64;

@@ -181,7 +181,7 @@ pub(crate) fn require_default_tablespace(name: Option<&Ident>) -> Result<()> {
     name.filter(|name| name.name != "pg_default").map_or(Ok(()), |name| Err(undefined_tablespace(&name.name)))
 }
 
-/// 42704.
+/// Returns the error for a tablespace that does not exist (42704).
 pub(crate) fn undefined_tablespace(name: &str) -> SqlError {
     SqlError::new(SqlState::UNDEFINED_OBJECT, format!("tablespace \"{name}\" does not exist"))
 }

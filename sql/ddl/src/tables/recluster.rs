@@ -81,8 +81,8 @@ impl DdlTransaction<'_> {
         Ok(ascends)
     }
 
-    /// Every row of `old`, as stored, with its key in the table that `access` is of, until `visit` answers false. A
-    /// key with a NULL is empty.
+    /// Visits every stored row of `old` with its key in the table of `access`, until `visit` returns false. A key that
+    /// contains a NULL is passed as empty.
     fn for_each_key(
         &self,
         old: &Table,

@@ -4,7 +4,7 @@ use alluvium_types::datetime::is_always_utc;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{BaseType, DataType};
 
-/// Whether every value of one type is the same value, stored the same way, of the other.
+/// Returns whether every value of type `from` is the same value of type `to`, with the same stored form.
 pub(crate) fn same_values(from: DataType, to: DataType) -> bool {
     let text = |base| matches!(base, BaseType::Text | BaseType::Varchar);
     if from == to {

@@ -25,7 +25,7 @@ pub(crate) struct Rechecks {
 }
 
 impl Rechecks {
-    /// For a new type that keeps the values.
+    /// Returns the rechecks for a change of a column's type that leaves the values unchanged.
     pub fn of_type(table: &Table) -> Self {
         Self { tables: [table.oid].into(), ..Self::default() }
     }
@@ -37,7 +37,7 @@ impl DdlTransaction<'_> {
         self.define_over(&self.with_all_casts(definition, table)?, table, None)
     }
 
-    /// The same for a condition. `clause` is what messages call it.
+    /// Rebinds a condition that reads a column whose type has changed. `clause` names the condition in messages.
     pub(crate) fn retyped_condition(
         &mut self,
         condition: &Definition,

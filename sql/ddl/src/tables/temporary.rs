@@ -21,12 +21,13 @@ pub(crate) const NEEDS_PRIMARY: &str = "cannot change a permanent object on a re
 pub(crate) enum Reach {
     #[default]
     Unknown,
-    /// Temporary ones only.
+    /// The statement works only on temporary objects.
     Temporary,
     Permanent,
 }
 
-/// Whether a replica starts a statement. It still fails with its first change of a permanent object.
+/// Returns whether a statement might affect only temporary objects, so that a replica may start it. The statement still
+/// fails at its first change to a permanent object.
 pub(crate) fn may_be_temporary(statement: &Ddl) -> bool {
     match statement {
         Ddl::CreateTable(_)
@@ -207,7 +208,8 @@ impl DdlTransaction<'_> {
         Ok(())
     }
 
-    /// Foreign keys may not lead from lasting tables to temporary ones, nor back, nor from logged tables to unlogged ones.
+    /// Rejects a foreign key between a permanent and a temporary table, in either direction, or from a logged table to
+    /// an unlogged one.
     pub fn require_same_persistence(&self, table: &Table, parent: &Arc<Table>) -> Result<()> {
         let is_less_durable = parent.marks.is_unlogged && !table.marks.is_unlogged && !table.is_partitioned();
         match (self.is_temporary(table.schema), self.is_temporary(parent.schema)) {

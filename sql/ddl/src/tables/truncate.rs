@@ -79,7 +79,7 @@ pub fn refill(table: Oid, context: &DdlContext<'_>) -> Result<()> {
     })
 }
 
-/// Tables that refer to those truncated must be truncated with them.
+/// Handles the tables that reference the truncated tables, and that must therefore be truncated with them.
 fn add_referencing(work: &mut DdlTransaction<'_>, tables: &mut Vec<Oid>, cascade: bool) -> Result<()> {
     let mut at = 0;
     while let Some(table) = tables.get(at).copied() {
@@ -134,7 +134,8 @@ impl DdlTransaction<'_> {
         Ok(())
     }
 
-    /// As [`DdlTransaction::with_new_trees`], but long values stay where they are: the rows will be the same.
+    /// Gives a table new empty trees like [`DdlTransaction::with_new_trees`], but keeps the tree of long values,
+    /// because the rows will be the same.
     pub fn with_new_row_trees(&self, table: &Table) -> Result<Table> {
         let transaction = self.context.transaction;
         let mut table = table.clone();

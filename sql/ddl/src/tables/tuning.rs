@@ -15,7 +15,7 @@ const MAX_STATISTICS_TARGET: i32 = 10_000;
 /// A column of an index, as ALTER INDEX names it.
 #[derive(Clone, Copy)]
 pub(crate) enum IndexAttribute<'a> {
-    /// From 1.
+    /// The column number, starting at 1.
     Number(u32),
     Name(&'a str),
 }

@@ -168,7 +168,7 @@ fn require_valid_form(statement: &CreateTrigger, trigger: &Trigger) -> Result<()
     faults.into_iter().find(|(applies, _)| *applies).map_or(Ok(()), |(_, message)| Err(unsupported(message)))
 }
 
-/// REFERENCING.
+/// Applies the REFERENCING clause, which names the trigger's transition tables.
 fn add_transitions(statement: &CreateTrigger, relation: &Relation, trigger: &mut Trigger) -> Result<()> {
     let invalid = |message: &str| Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
     for transition in &statement.transitions {

@@ -115,7 +115,8 @@ impl DdlTransaction<'_> {
         self.put_triggers(relation, triggers)
     }
 
-    /// [`DdlTransaction::put_trigger`], and the same in the partitions for a row trigger.
+    /// Adds or replaces a trigger with [`DdlTransaction::put_trigger`]. A row trigger is also written to the
+    /// partitions.
     fn put_with_parts(&mut self, relation: &Relation, trigger: Trigger, replaces: bool) -> Result<()> {
         let oid = trigger.oid;
         let for_each_row = trigger.for_each_row;
@@ -163,7 +164,7 @@ impl DdlTransaction<'_> {
         Ok(())
     }
 
-    /// `trigger g on table t`
+    /// Describes a trigger for messages, as in `trigger g on table t`.
     pub(super) fn describe_trigger(&self, relation: Oid, trigger: Oid) -> String {
         let Some(found) = self.catalog.relation_by_oid(relation) else { return format!("trigger {trigger}") };
         let name = found.triggers().iter().find(|known| known.oid == trigger).map_or("", |trigger| &trigger.name);

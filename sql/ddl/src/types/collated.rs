@@ -82,7 +82,8 @@ impl DdlTransaction<'_> {
         Ok(())
     }
 
-    /// The collation of an expression over a table's rows; `None` for a type without one. 42P22 names `what` it is.
+    /// Returns the collation of an expression over a table's rows, or `None` if its type is not collatable. `what`
+    /// names the expression in error 42P22.
     pub fn expression_collation(
         &self,
         definition: &Definition,
@@ -156,8 +157,8 @@ impl DdlTransaction<'_> {
         Ok(())
     }
 
-    /// Makes an index of a primary key that has got a nondeterministic collation. Returns whether it has; the rows must then be
-    /// written anew.
+    /// Turns a primary key into a separate index if it now has a nondeterministic collation. Returns whether it did so,
+    /// in which case the rows must be rewritten.
     pub fn separate_primary_key(&self, table: &mut Table) -> Result<bool> {
         let columns = &table.columns;
         let key = table.primary_key.take_if(|key| key.columns.iter().any(|at| self.is_nondeterministic(&columns[*at])));
@@ -170,7 +171,7 @@ impl DdlTransaction<'_> {
         Ok(true)
     }
 
-    /// Builds the indexes of a table again that `is_chosen`, and writes the table.
+    /// Rebuilds the indexes of a table for which `is_chosen` holds, and writes the table's descriptor.
     pub fn rebuild_indexes(&mut self, mut table: Table, is_chosen: impl Fn(&Index) -> bool) -> Result<()> {
         let rows = Arc::new(table.clone());
         for index in table.indexes.iter_mut().filter(|index| is_chosen(index)) {

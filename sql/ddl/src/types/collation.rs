@@ -53,7 +53,7 @@ fn copy_of(work: &DdlTransaction<'_>, source: &ast::QualifiedName) -> Result<Col
     Ok(Collation { version: found.actual_version().map(str::to_owned), ..found.clone() })
 }
 
-/// A collation without a name.
+/// Builds a collation from the options of CREATE COLLATION. It has no name yet.
 fn from_options(work: &DdlTransaction<'_>, options: &[Definition]) -> Result<Collation> {
     let conflicting = || SqlError::new(SqlState::SYNTAX_ERROR, "conflicting or redundant options");
     let mut given: [Option<&Definition>; OPTIONS.len()] = Default::default();

@@ -16,7 +16,7 @@ use crate::tables::create_table::column_type;
 use crate::tables::typed_table::column_definition;
 use crate::transaction::{DdlTransaction, QualifiedName, duplicate_relation, undefined_relation};
 
-/// As many as a table has columns.
+/// The maximum number of attributes of a composite type, which equals the column limit of a table.
 const MAX_ATTRIBUTES: usize = 1600;
 
 /// `CREATE TYPE name AS (attribute type, …)`
@@ -145,7 +145,7 @@ pub(crate) fn alter(
     Ok(())
 }
 
-/// The same change of a typed table.
+/// Returns the ALTER TABLE action that applies an attribute change to a typed table.
 fn table_action(action: &AttributeAction) -> TableAction {
     match action.clone() {
         AttributeAction::Add(TypedColumn { name, type_name, collation }) => {

@@ -14,13 +14,13 @@ use super::{composite_type, enum_type};
 use crate::drop::{Target, missing};
 use crate::transaction::{DdlTransaction, QualifiedName, duplicate_type, qualified};
 
-/// 42704.
+/// Returns the error for a type that does not exist (42704).
 pub(crate) fn undefined_type(name: &QualifiedName) -> SqlError {
     SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type \"{name}\" does not exist"))
 }
 
 impl DdlTransaction<'_> {
-    /// 42710 when a schema has a type of this name, be it that of a relation's rows.
+    /// Fails with 42710 if a schema has a type with this name, including the row type of a relation.
     pub fn require_new_type_name(&self, schema: Oid, name: &str) -> Result<()> {
         let rows = matches!(self.catalog.relation_in(schema, name), Some(Relation::Table(_) | Relation::View(_)));
         let is_taken =
@@ -36,7 +36,7 @@ impl DdlTransaction<'_> {
         Ok(schema)
     }
 
-    /// A type that users have made, by name; `None`: there is no type of the name.
+    /// Finds a user-defined type by name, or returns `None` if there is none.
     pub fn find_type(&self, name: &QualifiedName) -> Option<&Arc<CustomType>> {
         let found = self.catalog.type_named(name.schema.as_deref(), &name.name, self.context.search_path)?;
         self.catalog.custom_type(found.custom).filter(|custom| custom.data_type() == found)

@@ -113,7 +113,7 @@ fn add_constraints(
     Ok(())
 }
 
-/// Conditions are tested in the order of their names.
+/// Sorts a domain's checks by name, which is the order in which they are tested.
 fn sort_checks(domain: &mut Domain) {
     domain.checks.sort_by(|a, b| a.name.cmp(&b.name));
 }
@@ -195,7 +195,8 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterDomain) -> R
 }
 
 impl DdlTransaction<'_> {
-    /// Looks at what columns of a domain hold before it gets another rule: a condition over VALUE, or NOT NULL.
+    /// Validates the existing values in columns of a domain against a new constraint. The constraint is a condition
+    /// over VALUE, or NOT NULL.
     fn validate_domain(&mut self, domain: &CustomType, condition: Option<&Definition>) -> Result<()> {
         let tables: Vec<Arc<Table>> = self.tables_containing(domain.oid).cloned().collect();
         for table in &tables {

@@ -21,7 +21,7 @@ use crate::transaction::DdlTransaction;
 pub(crate) struct Attributes {
     object: Oid,
     list: Vec<(usize, String, DataType)>,
-    /// The positions of those with a COLLATE clause, and its collation.
+    /// The positions of the attributes that have a COLLATE clause, each with its collation.
     collations: Vec<(usize, Oid)>,
 }
 
@@ -156,7 +156,8 @@ impl DdlTransaction<'_> {
         std::iter::successors(domain(data_type), |above| domain(above.data_type)).any(|found| found.not_null)
     }
 
-    /// 0A000 if a definition lists the attributes of an object and cannot follow a change of them. `needs_value`: a new one cannot be NULL.
+    /// Fails with 0A000 if a definition lists the attributes of an object and cannot be adapted when they change.
+    /// `needs_value` says that a new attribute cannot be NULL.
     fn refuse_fixed_lists(&self, object: Oid, needs_value: bool) -> Result<()> {
         // The entries of an index and the rows of partitions would be out of place.
         let is_fixed = |dependent: &Dependent| {

@@ -58,14 +58,15 @@ impl Lookahead {
         Ok(())
     }
 
-    /// Moves past the next entry if it has this key, and returns whether it has.
+    /// Skips the next entry if it has this key. Returns whether the entry was skipped.
     fn take(&mut self, key: &[u8]) -> Result<bool> {
         if self.key.as_deref() == Some(key) { self.advance().map(|()| true) } else { Ok(false) }
     }
 }
 
 impl DdlTransaction<'_> {
-    /// Makes the rows of a table those of a plan: deletes what it does not give and inserts what is not there.
+    /// Makes a table's rows equal to the result of a plan. Deletes the rows that the plan does not return, and inserts
+    /// the missing rows.
     pub(crate) fn change_rows(&self, table: &Arc<Table>, plan: Arc<Plan>) -> Result<()> {
         self.context.manager.require_same_rows(table, &**self.context.transaction)?;
         let memory = || Reservation::new(self.context.operator_memory, self.context.work_mem_bytes);

@@ -137,7 +137,7 @@ fn reads(work: &DdlTransaction<'_>, query: &Definition, wanted: Oid) -> bool {
     false
 }
 
-/// OR REPLACE cannot change the collation of a column.
+/// Rejects a CREATE OR REPLACE VIEW that changes the collation of a column.
 fn require_same_collations(work: &DdlTransaction<'_>, old: &View, new: &[(usize, Oid)]) -> Result<()> {
     for (at, (column, data_type)) in old.columns.iter().enumerate() {
         let of = |list: &[(usize, Oid)]| {
@@ -155,7 +155,7 @@ fn require_same_collations(work: &DdlTransaction<'_>, old: &View, new: &[(usize,
     Ok(())
 }
 
-/// OR REPLACE may only add columns at the end.
+/// Checks that CREATE OR REPLACE VIEW only adds columns at the end.
 fn require_same_columns(old: &View, new: &[(String, DataType)], eval: &EvalContext) -> Result<()> {
     let invalid = |message: String| Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
     if new.len() < old.columns.len() {
@@ -183,7 +183,7 @@ impl DdlTransaction<'_> {
         self.put(Object::View(view))
     }
 
-    /// Writes a view. One WITH CHECK OPTION must be updatable.
+    /// Writes a view's descriptor. A view WITH CHECK OPTION must be updatable.
     pub fn put_view(&mut self, view: View) -> Result<()> {
         let name = ast::QualifiedName::new(self.catalog.schema_name(view.schema), &view.name);
         let is_checked = view.check_option().is_some();

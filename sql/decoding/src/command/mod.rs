@@ -33,11 +33,11 @@ pub enum Command {
 /// The use of the snapshot at which a new slot begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SnapshotAction {
-    /// Other sessions can import it until the next command.
+    /// Other sessions can import the snapshot until the next command.
     Export,
-    /// The current transaction reads at it.
+    /// The current transaction uses the snapshot.
     Use,
-    /// It is not needed.
+    /// The snapshot is not needed.
     Nothing,
 }
 

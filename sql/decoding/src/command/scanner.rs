@@ -2,7 +2,7 @@
 
 use alluvium_types::text::truncate_name;
 
-/// The text that has not been read. A method that finds no token of its kind consumes nothing.
+/// A scanner over the unread text of a command. A method that finds no token of its kind consumes nothing.
 #[derive(Clone, Copy)]
 pub(super) struct Scanner<'a>(pub &'a str);
 

@@ -38,7 +38,7 @@ impl OutputPlugin {
         })
     }
 
-    /// Its name.
+    /// Returns the plugin's name.
     pub fn name(self) -> &'static str {
         match self {
             Self::Pgoutput => "pgoutput",
@@ -47,7 +47,7 @@ impl OutputPlugin {
         }
     }
 
-    /// Whether it shows tables that no publication covers.
+    /// Returns whether the plugin outputs tables that no publication covers.
     pub fn needs_all_tables(self) -> bool {
         self != Self::Pgoutput
     }
@@ -84,7 +84,8 @@ pub(crate) struct Requested {
 }
 
 impl Requested {
-    /// Its name at the time of a change, if it covered the table. It may have been renamed since, or dropped and created again.
+    /// Returns the publication's name at the time of a change, if it covered the table. The publication may since have
+    /// been renamed, or dropped and created again.
     fn name_in(&self, description: &Description) -> Option<String> {
         let named = description.publications.iter().find(|by| by.name == self.name);
         named.or_else(|| description.publications.iter().find(|by| Some(by.oid) == self.oid)).map(|by| by.name.clone())

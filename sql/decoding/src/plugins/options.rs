@@ -7,7 +7,7 @@ use hashbrown::HashSet;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PluginOption {
     pub name: String,
-    /// A Boolean option without a value is true.
+    /// The option's value. A Boolean option without a value is true.
     pub value: Option<String>,
 }
 

@@ -16,7 +16,7 @@ pub(super) enum Literal {
 }
 
 impl Literal {
-    /// The kind and the text of a value. Those of a domain are strings.
+    /// Returns the literal kind and the text of a value. Values of a domain are written as strings.
     pub fn of(value: &Datum, column: &ColumnDescription, eval: &EvalContext) -> Result<(Self, String)> {
         use BaseType as B;
         let kind = match column.data_type.base {

@@ -35,24 +35,24 @@ pub enum Message<'a> {
 /// A published table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Relation<'a> {
-    /// The number by which changes name it.
+    /// The OID by which change messages refer to the table.
     pub oid: u32,
-    /// Its schema.
+    /// The table's schema.
     pub schema: &'a str,
-    /// Its name.
+    /// The table's name.
     pub name: &'a str,
-    /// The columns that identify its rows.
+    /// The table's replica identity, which determines the columns that identify a row.
     pub identity: ReplicaIdentity,
-    /// Its published columns, in the order of a [`Tuple`].
+    /// The table's published columns, in the order of a [`Tuple`].
     pub columns: Vec<Column<'a>>,
 }
 
 /// A published column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Column<'a> {
-    /// Whether it is part of the replica identity.
+    /// Whether the column is part of the replica identity.
     pub is_key: bool,
-    /// Its name.
+    /// The column's name.
     pub name: &'a str,
     /// `atttypid`.
     pub type_oid: u32,
@@ -93,7 +93,7 @@ pub enum Value<'a> {
 /// A row before its update or deletion.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OldRow<'a> {
-    /// Its key; the other columns are NULL.
+    /// The key of the old row. The other columns are NULL.
     Key(Tuple<'a>),
     /// The whole row, under REPLICA IDENTITY FULL.
     Full(Tuple<'a>),

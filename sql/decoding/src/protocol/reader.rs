@@ -61,7 +61,7 @@ impl<'a> Reader<'a> {
         Ok(self.flags(1)? == 1)
     }
 
-    /// Bytes that follow their length.
+    /// Reads a length-prefixed byte string.
     pub fn counted(&mut self) -> Result<&'a [u8]> {
         let length = self.u32()?;
         self.take(length as usize)

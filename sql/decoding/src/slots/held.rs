@@ -9,13 +9,13 @@ use alluvium_storage::Lsn;
 use super::{Claim, Holder, Loss, Slot, SlotTable, Slots, Totals};
 use crate::OutputPlugin;
 
-/// A slot that no other session of this compute can use. Dropping it never blocks; the table follows within a round of
-/// maintenance, and a position that was confirmed since the last round is forgotten.
+/// A replication slot that no other session of this compute can use. Dropping this handle never blocks. The slot table
+/// is updated within one maintenance round, and a position confirmed since the last round is lost.
 pub struct HeldSlot {
     slots: Arc<Slots>,
     name: String,
     holder: Holder,
-    /// [`Slot::id`]
+    /// The number that distinguishes the slot from earlier slots with the same name ([`Slot::id`]).
     id: u64,
 }
 
@@ -49,7 +49,8 @@ impl Slots {
         Ok(HeldSlot { slots: Arc::clone(self), name: name.to_owned(), holder, id: 0 })
     }
 
-    /// Takes a slot without a write, so that polling it costs the log nothing. 42704, or 55006 if it is in use.
+    /// Acquires a slot without writing, so that polling it adds nothing to the log. Fails with 42704 if the slot does
+    /// not exist, and with 55006 if it is in use.
     pub fn acquire(self: &Arc<Self>, name: &str, session: &Arc<Interrupt>) -> Result<HeldSlot> {
         let mut held = self.claim(name, session)?;
         let mut table = self.read()?;
@@ -58,8 +59,9 @@ impl Slots {
         Ok(held)
     }
 
-    /// Begins a slot, and returns the position from which it retains the feed: the compute's `durable` LSN, or a later one if the
-    /// compute lags. [`HeldSlot::complete`] must follow. 42602, 42710, 53400.
+    /// Starts creating a slot, and returns the position from which it retains the change feed. This is the compute's
+    /// `durable` LSN, or a later LSN if the compute lags. [`HeldSlot::complete`] must follow. Fails with 42602 for an
+    /// invalid name, 42710 for a duplicate name, and 53400 if there are too many slots.
     pub fn reserve(
         self: &Arc<Self>,
         name: &str,
@@ -103,7 +105,7 @@ impl HeldSlot {
         &self.name
     }
 
-    /// The feed that it has a position in.
+    /// Returns the change feed in which the slot has its position.
     pub fn feed(&self) -> &dyn ChangeFeed {
         &*self.slots.feed
     }
@@ -112,7 +114,7 @@ impl HeldSlot {
         change(self.slots.local.lock().claims.get_mut(&self.name).expect("a held slot has a claim"))
     }
 
-    /// The slot in a table, unless a session of another compute has dropped or taken it.
+    /// Returns this slot's entry in the slot table, unless a session on another compute has dropped or taken the slot.
     fn own<'t>(&self, table: &'t mut SlotTable) -> Result<&'t mut Slot> {
         let slot = table.named(&self.name)?;
         if slot.id != self.id {
@@ -159,7 +161,7 @@ impl HeldSlot {
         })
     }
 
-    /// Shows the session as the holder to all computes. It is terminated if it loses the slot.
+    /// Publishes the session as the slot's holder to all computes. The session is terminated if it loses the slot.
     pub fn activate(&self) -> Result<()> {
         self.change(|slot| slot.holder = Some(self.holder))?;
         self.with_claim(|claim| claim.is_stored = true);

@@ -6,20 +6,23 @@ use alluvium_storage::Lsn;
 
 use super::{Holder, Loss, Slot, SlotTable, Slots};
 
-/// The rounds without a compute's heartbeat after which its slots are free. A new leader of the log has no heartbeats at first.
+/// The number of maintenance rounds without a compute's heartbeat after which its slots are released. A new log leader
+/// has no heartbeats at first.
 pub(super) const ABSENT_ROUNDS: u32 = 6;
-/// The log by which `restart_lsn` trails the confirmed position at most. Monitors take its distance from the log's end for the lag.
+/// The maximum distance by which `restart_lsn` trails the confirmed position. Monitoring tools treat its distance from
+/// the end of the log as the lag.
 pub(super) const MAX_RESTART_LAG_BYTES: u64 = 16 << 20;
 
 /// The databases that a compute knows.
 #[derive(Clone, Debug)]
 pub struct Databases {
-    /// An LSN that the compute had reached before it listed them. A slot that began later may belong to a newer database.
+    /// An LSN that the compute had reached before it listed the databases. A slot that began later may belong to a
+    /// newer database.
     pub as_of: Lsn,
     pub oids: Vec<u32>,
 }
 
-/// The output of a slot on one compute, since that started.
+/// The output counters of a slot on one compute, since the compute started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
     pub transactions: u64,
@@ -31,11 +34,12 @@ pub struct Totals {
 pub struct SlotStatus {
     pub name: String,
     pub slot: Slot,
-    /// A position before the confirmed one, after which the feed is complete. Clients take an own position at or below it for a gap.
+    /// A position before the confirmed position, after which the feed is complete. A client assumes a gap if its own
+    /// position is at or below this one.
     pub restart_lsn: Lsn,
-    /// The size of the feed that it holds back; 0 if it is lost.
+    /// The size of the change feed that the slot retains, or 0 if the slot is lost.
     pub retained_bytes: u64,
-    /// The further size at which it is lost.
+    /// The number of additional bytes that the slot can retain before it is lost.
     pub safe_bytes: u64,
     pub totals: Totals,
 }

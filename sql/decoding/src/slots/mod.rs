@@ -24,7 +24,7 @@ pub use self::maintenance::{Databases, SlotStatus, Totals};
 use self::table::SlotTable;
 pub use self::table::{Holder, Loss, Slot, Timeline};
 
-/// Attempts at a change of the table while others change it, too.
+/// The maximum number of attempts to update the slot table when updates conflict.
 const MAX_ATTEMPTS: usize = 256;
 
 /// The services of the cluster that slots need. Calls block, for a few seconds at most.
@@ -35,7 +35,7 @@ pub trait SlotStore: Send + Sync {
     fn swap(&self, version: Option<u64>, value: Bytes) -> Result<bool>;
     /// The epoch of the branch's newest primary.
     fn epoch(&self) -> Result<u64>;
-    /// Sends a compute's heartbeat, and returns the computes that have sent one of late.
+    /// Sends a compute's heartbeat, and returns the computes that have sent one recently.
     fn heartbeat(&self, compute: u64) -> Result<Vec<u64>>;
     /// The number by which clients recognize the cluster.
     fn system_identifier(&self) -> Result<i64>;
@@ -44,7 +44,7 @@ pub trait SlotStore: Send + Sync {
 /// The settings of one compute's [`Slots`].
 #[derive(Clone, Copy, Debug)]
 pub struct SlotConfig {
-    /// A number that no other compute has, nor this one after a restart.
+    /// A number that uniquely identifies this compute. It is different after a restart.
     pub compute: u64,
     pub is_primary: bool,
     pub timeline: Timeline,
@@ -64,19 +64,19 @@ pub struct Slots {
 
 #[derive(Default)]
 struct Local {
-    /// By slot name, one for each [`HeldSlot`].
+    /// The claim of each [`HeldSlot`], by slot name.
     claims: BTreeMap<String, Claim>,
     last_ticket: u64,
     /// For other computes that hold slots, the consecutive rounds without their heartbeat.
     absences: BTreeMap<u64, u32>,
-    /// By [`Slot::id`].
+    /// The output counters of each slot, by [`Slot::id`].
     totals: BTreeMap<u64, Totals>,
 }
 
 struct Claim {
     holder: Holder,
     session: Arc<Interrupt>,
-    /// Whether the table is known to have named the holder.
+    /// Whether the stored slot table is known to have recorded the holder.
     is_stored: bool,
     /// The consumer's position, which the next write stores.
     confirmed: Lsn,
@@ -93,7 +93,7 @@ impl Slots {
         &self.config
     }
 
-    /// See [`SlotStore::system_identifier`].
+    /// Returns the number by which clients recognize the cluster.
     pub fn system_identifier(&self) -> Result<i64> {
         self.store.system_identifier()
     }

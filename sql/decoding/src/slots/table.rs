@@ -30,16 +30,16 @@ pub(super) struct SlotTable {
 /// A replication slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Slot {
-    /// A number that tells it from earlier slots of its name.
+    /// A number that distinguishes the slot from earlier slots with the same name.
     pub id: u64,
     pub plugin: OutputPlugin,
-    /// The OID of its database.
+    /// The OID of the slot's database.
     pub database: u32,
-    /// Whether it ends with its holder. Every slot does until its creation is complete.
+    /// Whether the slot is dropped when its holder ends. Every slot is temporary until its creation is complete.
     pub is_temporary: bool,
-    /// The position at which it began.
+    /// The position at which the slot began.
     pub created: u64,
-    /// The position below which its consumer needs no commit.
+    /// The position below which the slot's consumer needs no commits.
     pub confirmed: u64,
     pub lost: Option<Loss>,
     pub holder: Option<Holder>,
@@ -49,9 +49,9 @@ pub struct Slot {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Loss {
-    /// It fell behind by more than `max_slot_wal_keep_size`.
+    /// The slot fell behind by more than `max_slot_wal_keep_size`.
     Exceeded,
-    /// Its position belongs to the history before a restore.
+    /// The slot's position belongs to the history before a restore.
     Restored,
 }
 
@@ -91,7 +91,7 @@ impl SlotTable {
             .retain(|name, slot| slot.holder.take_if(|holder| is_gone(name, holder)).is_none() || !slot.is_temporary);
     }
 
-    /// Loses all slots if the table was written in another history.
+    /// Marks all slots as lost if the table was written on another timeline.
     pub fn join(&mut self, timeline: Timeline) {
         if self.timeline != timeline {
             self.timeline = timeline;

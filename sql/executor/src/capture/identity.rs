@@ -4,14 +4,15 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::changes::RowAction;
 use alluvium_catalog::{Published, ReplicaIdentity, Table};
 
-/// The errors of the two actions, as PostgreSQL words them.
+/// The errors for an UPDATE and a DELETE that the table's publications cannot publish, in PostgreSQL's wording.
 pub(super) struct IdentityErrors {
     update: Option<SqlError>,
     delete: Option<SqlError>,
 }
 
 impl IdentityErrors {
-    /// `identity` are the positions of the columns of the table's replica identity.
+    /// Determines the errors for a published table. `identity` holds the positions of the table's replica identity
+    /// columns.
     pub(super) fn new(table: &Table, identity: &[usize], published: &[Published<'_>]) -> Self {
         let of = |action| error_of(action, table, identity, published);
         Self { update: of(RowAction::Update), delete: of(RowAction::Delete) }

@@ -30,10 +30,10 @@ use crate::{Context, RowProgram};
 /// The first capacity for a change, which is enough for most rows.
 const CHANGE_BYTES: usize = 192;
 
-/// The means to capture the changes of one table. All users of one catalog share it.
+/// The state needed to capture the changes of one table. All users of one catalog share it.
 pub struct TableCapture {
     database: Oid,
-    /// Whether changes are captured that no publication has among its actions.
+    /// Whether a change is captured even if no publication publishes its action.
     is_unconditional: bool,
     description: Description,
     stored: FeedDescription,
@@ -139,7 +139,8 @@ impl TableCapture {
         self.is_unconditional || self.description.publications.iter().any(|by| is_in(by.actions))
     }
 
-    /// The results of the row filters. One whose publication lacks the action may need columns that have not been read.
+    /// Returns the results of the row filters. A filter whose publication does not publish this action may need columns
+    /// that have not been read.
     fn filter(
         &self,
         action: RowAction,
@@ -187,7 +188,8 @@ impl TableCapture {
     }
 }
 
-/// A publication's row filter over a row of `table`. It must not hold the catalog, which caches it.
+/// Compiles a publication's row filter over a row of `table`. The result must not hold a reference to the catalog,
+/// because the catalog caches it.
 fn compile_filter(
     by: &Published<'_>,
     table: &Table,
@@ -201,7 +203,7 @@ fn compile_filter(
     Ok(Some((by.publication.actions, RowProgram::new(&[expr])?)))
 }
 
-/// Gives the columns of an expression other positions. False if one has none.
+/// Remaps the column positions of an expression. Returns false if a column has no new position.
 fn move_columns(expr: &mut Expr, positions: &[Option<usize>]) -> bool {
     if let Expr::Column { index, .. } = expr {
         let Some(position) = positions.get(*index).copied().flatten() else { return false };
@@ -213,7 +215,7 @@ fn move_columns(expr: &mut Expr, positions: &[Option<usize>]) -> bool {
 }
 
 impl Context {
-    /// [`TableCapture::of`] for a table that the plan has locked.
+    /// Returns the change capture of a table that the plan has locked (see [`TableCapture::of`]).
     #[inline]
     pub(crate) fn capture_of(&self, table: &Table) -> Result<Capture> {
         let catalog = &self.exec().catalog;

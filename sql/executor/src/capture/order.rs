@@ -20,13 +20,13 @@ use crate::table::{Entry, TableAccess};
 /// The memory of the sort for each changed key.
 const BYTES_PER_KEY: usize = 4 * size_of::<u32>();
 
-/// The treatment of a statement's changes.
+/// The way in which a statement's changes are ordered for the change feed.
 #[derive(Default)]
 pub(crate) enum ChangeOrder {
-    /// They are captured at once, and the updates of postponed rows are split.
+    /// Changes are captured immediately. The update of a postponed row is split into a deletion and a later insertion.
     #[default]
     AsWritten,
-    /// They are captured at once until a row is postponed.
+    /// Changes are captured immediately until a row is postponed.
     Free,
     Held(Box<HeldChanges>),
 }
@@ -44,11 +44,13 @@ pub(super) struct HeldUpdate<'a> {
 /// The changes that wait for the end of their statement.
 pub(crate) struct HeldChanges {
     tables: Vec<(Arc<TableAccess>, Arc<TableCapture>)>,
-    /// The table's place in `tables`, the change, its first half, and the key of the new row.
+    /// The held updates. Each row holds the table's position in `tables`, the change, its first half in case it is
+    /// split, and the key of the new row.
     updates: RowBuffer,
-    /// The table's place, and the change. They free no key, so they come last.
+    /// The held insertions, each as the table's position and the change. Insertions release no key, so they come last.
     insertions: RowBuffer,
-    /// The unique keys that updates give up or take, each with 0 or 1 for that, and the update's number.
+    /// The unique keys that updates release or take. Each value holds 0 (released) or 1 (taken), followed by the number
+    /// of the update.
     keys: EntrySorter,
     changed_keys: usize,
 }
@@ -57,7 +59,8 @@ fn malformed() -> SqlError {
     SqlError::internal("a held change is malformed")
 }
 
-/// A row's key for the primary key and each unique index, after the number of its tree. `None` where other rows may share it.
+/// Returns a row's keys for the primary key and for each unique index, each prefixed with the number of its tree. A key
+/// is `None` if other rows may share it.
 fn unique_keys(access: &TableAccess, row: &[Datum], cx: &Context) -> Result<Vec<Option<Vec<u8>>>> {
     let mut key = access.tree().0.0.to_be_bytes().to_vec();
     let mut keys = vec![access.primary_key(row, &mut key)?.then_some(key)];
@@ -69,7 +72,7 @@ fn unique_keys(access: &TableAccess, row: &[Datum], cx: &Context) -> Result<Vec<
     Ok(keys)
 }
 
-/// The pairs of an update that gives up a key and the one that takes it, sorted.
+/// Returns the sorted pairs of updates in which the first update releases a unique key and the second takes it.
 fn handovers(keys: EntrySorter, cx: &Context) -> Result<Vec<(u32, u32)>> {
     let mut pairs = Vec::new();
     let mut last_key = Vec::<u8>::new();

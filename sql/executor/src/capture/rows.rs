@@ -56,7 +56,8 @@ impl TableCapture {
         self.emit(&RowChangeEncoder { action, old: None, new, unchanged: &[], filters: &filters }, statement, eval)
     }
 
-    /// [`TableCapture::insert`] in a statement that may hold its changes.
+    /// Captures an inserted row like [`TableCapture::insert`], in a statement that may hold back its changes to order
+    /// them.
     pub(crate) fn insert_in_order(
         self: &Arc<Self>,
         access: &Arc<TableAccess>,
@@ -91,7 +92,8 @@ impl TableCapture {
         self.emit(&change, statement, eval)
     }
 
-    /// Whether consumers get its updates and can apply them, so that their order matters.
+    /// Returns whether consumers receive the table's updates and can apply them, so that the order of the updates
+    /// matters.
     fn orders_updates(&self) -> bool {
         (self.has_full_identity() || !self.identity.is_empty()) && self.wants(|actions| actions.update)
     }
@@ -118,7 +120,7 @@ impl TableCapture {
         self.queue(&self.half(None, Some(&row[..]), cx)?, cx.statement(), cx.eval())
     }
 
-    /// Reads what an update's change needs. `is_assigned` tells the columns whose long values are replaced.
+    /// Reads the data needed to capture an update. `is_assigned` identifies the columns whose long values are replaced.
     pub(crate) fn begin_update<'a>(
         self: &'a Arc<Self>,
         access: &TableAccess,

@@ -65,7 +65,8 @@ impl Compiler {
         })
     }
 
-    /// A volatile function keeps its rows as a CTE does, if the scan may be repeated with the same arguments.
+    /// Compiles a function in FROM. If the scan may be repeated with the same arguments, a volatile function keeps its
+    /// rows as a CTE does.
     pub(super) fn function_scan(
         &mut self,
         function: &TableFunctionRef,

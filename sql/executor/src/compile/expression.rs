@@ -76,7 +76,7 @@ impl Compiler {
         })
     }
 
-    /// A type of which the plan may make values, and so run the checks of its domains.
+    /// Records that the plan may create values of a type, and so may run the checks of its domains.
     pub(super) fn note_type(&mut self, data_type: DataType) {
         if data_type.custom != 0 && !self.shape.has_hidden_routines {
             self.shape.has_hidden_routines =
@@ -88,7 +88,7 @@ impl Compiler {
         self.expr(expr).map(Box::new)
     }
 
-    /// A column of an enclosing row, seen from here.
+    /// Records a reference to a column of an enclosing row. `depth` is relative to the current level.
     fn note_outer(&mut self, depth: usize, index: usize) -> Result<()> {
         let Some(target) = self.level.checked_sub(depth) else {
             return Err(SqlError::internal(format!(
@@ -102,7 +102,7 @@ impl Compiler {
         Ok(())
     }
 
-    /// The answer of a subquery that calls a volatile function is not remembered.
+    /// Records a function call. The result of a subquery that calls a volatile function is not cached.
     fn note_call<F: Builtin>(&mut self, function: &FunctionRef<F>) {
         if !function.is_builtin() || function.intrinsic() == Some(alluvium_types::functions::Intrinsic::Snapshot) {
             self.shape.routines = self.shape.routines.max(Some(function.volatility()));
@@ -115,7 +115,7 @@ impl Compiler {
         }
     }
 
-    /// An aggregate or a set-returning function that the plan calls.
+    /// Records that the plan calls an aggregate or a set-returning function, and returns the function.
     pub(super) fn called<F: Builtin>(&mut self, function: &FunctionRef<F>) -> FunctionRef<F> {
         self.note_call(function);
         function.clone()
@@ -341,7 +341,7 @@ pub(super) fn columns_read(expr: &Expr) -> Option<Vec<usize>> {
     collect(expr, &mut columns).then_some(columns)
 }
 
-/// False: it holds a subquery.
+/// Collects the input columns that an expression reads. Returns false if the expression contains a subquery.
 fn collect(expr: &Expr, columns: &mut Vec<usize>) -> bool {
     let mut all = |exprs: &[Expr]| exprs.iter().all(|expr| collect(expr, columns));
     match expr {

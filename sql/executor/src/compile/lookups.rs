@@ -12,17 +12,17 @@ use crate::CompiledExpr;
 use crate::operators::{Factory, FilterCode, LookAheadCode, Lookup, Node};
 use crate::read_ahead::FIRST_ROWS_IF_LIMITED;
 
-/// Filters that one condition is split into, at most.
+/// The maximum number of filters that one condition is split into.
 const MAX_STAGES: usize = 8;
 
 /// An index scan whose keys read the outer row.
 struct Candidate<'p> {
     scan: &'p Plan,
-    /// Its range, over the outer row as the input row.
+    /// The range of the scan, rewritten to read the outer row as its input row.
     range: IndexRange,
-    /// See [`Lookup::most_rows`].
+    /// The maximum number of table rows that one search is expected to read.
     most_rows: usize,
-    /// `None` in a lateral join.
+    /// The subquery that contains the scan, or `None` in a lateral join.
     subquery: Option<&'p Subquery>,
 }
 
@@ -61,8 +61,9 @@ impl Compiler {
         self.look_ahead(node, input, found)
     }
 
-    /// Compiles a scan or a filter whose condition has subqueries to read ahead for; `None` for other nodes. Each term with such a
-    /// subquery begins a filter of its own, so only the rows that have passed the terms before it are read ahead for.
+    /// Compiles a scan or a filter whose condition has subqueries that can use read-ahead. Returns `None` for other
+    /// nodes. Each term with such a subquery starts a separate filter, so pages are read ahead only for rows that
+    /// passed the earlier terms.
     pub(super) fn staged_filter(&mut self, plan: &Plan) -> Result<Option<Arc<dyn Factory>>> {
         let (plan::Node::SeqScan { filter: Some(condition), .. }
         | plan::Node::IndexScan { filter: Some(condition), .. }
@@ -110,7 +111,8 @@ impl Compiler {
         self.factory(&scan, false)
     }
 
-    /// Wraps `node`, the compiled `input`, if there is anything to load for its rows.
+    /// Adds a read-ahead operator above `node`, the compiled form of `input`, if there is anything to load for its
+    /// rows.
     fn look_ahead(&mut self, node: Node, input: &Plan, found: Vec<Candidate<'_>>) -> Result<Node> {
         if found.is_empty() || is_single(input) {
             return Ok(node);

@@ -65,20 +65,21 @@ pub(super) fn compile_member(
 /// A subquery, a CTE or a function in FROM that is being compiled.
 #[derive(Default)]
 struct Scope {
-    /// Number of enclosing rows inside it.
+    /// The number of enclosing rows inside the scope.
     level: usize,
-    /// Columns of enclosing rows that it reads: depth as seen inside, index.
+    /// The columns of enclosing rows that the scope reads. Each is a depth, as seen from inside the scope, and a column
+    /// index.
     reads: BTreeSet<(usize, usize)>,
-    /// It depends on more than those: volatile functions, a CTE that may change.
+    /// Whether the result depends on more than `reads`, namely on volatile functions or on a CTE that may change.
     unstable: bool,
-    /// It reads a CTE whose rows may change between two runs.
+    /// Whether the scope reads a CTE whose rows may change between two runs.
     changing_cte: bool,
-    /// The slot of the first CTE inside it.
+    /// The slot of the first CTE inside the scope.
     first_cte: usize,
 }
 
 impl Scope {
-    /// Whether its rows are the same whenever it runs, volatile functions aside.
+    /// Returns whether the scope produces the same rows on every run, ignoring volatile functions.
     fn is_constant(&self) -> bool {
         self.reads.is_empty() && !self.changing_cte
     }
@@ -88,13 +89,14 @@ impl Scope {
 #[derive(Clone, Copy)]
 struct CteBinding {
     slot: usize,
-    /// Its recursive term is being compiled: reads go to the working table.
+    /// Whether the CTE's recursive term is being compiled. Scans then read the working table.
     working: bool,
-    /// Its rows may change: it is a working table, or it reads one or an enclosing row.
+    /// Whether the CTE's rows may change. This is the case if it is a working table, or if it reads a working table or
+    /// an enclosing row.
     reruns: bool,
-    /// Reading it has no side effects, and comes to an end.
+    /// Whether reading the CTE has no side effects and terminates.
     is_pure: bool,
-    /// A scan of it has been compiled.
+    /// Whether a scan of the CTE has been compiled.
     is_read: bool,
 }
 
@@ -102,9 +104,9 @@ struct Compiler {
     /// Supplies the user-defined types of stored expressions.
     eval: Arc<EvalContext>,
     shape: Shape,
-    /// Whether the execution will have the places that `shape` counts.
+    /// Whether the execution will have the state slots that `shape` counts.
     has_slots: bool,
-    /// Number of enclosing rows where we are.
+    /// The number of enclosing rows at the node that is being compiled.
     level: usize,
     /// Number of enclosing recursive terms.
     recursive_terms: usize,
@@ -121,7 +123,7 @@ struct Compiler {
     side_effects: usize,
     /// Counts the calls of user-defined functions compiled so far.
     routine_calls: usize,
-    /// Counts the vector scans compiled so far whose sort has not been.
+    /// The number of compiled vector scans whose sort has not been compiled yet.
     vector_scans: usize,
     /// The offsets of the limits that are being compiled, by the identity of the sort below each.
     sort_offsets: HashMap<usize, Expr>,
@@ -165,7 +167,7 @@ impl Compiler {
         exprs.iter().map(|expr| self.expr(expr)).collect()
     }
 
-    /// Something deeper than the current level by one row.
+    /// Runs `work` one query level deeper, with one more enclosing row.
     fn nested<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         self.level += 1;
         let result = work(self);
@@ -173,7 +175,7 @@ impl Compiler {
         result
     }
 
-    /// Compiles something whose consumer may, or will not, stop early.
+    /// Runs the compilation step `work`. `is_limited` says whether the consumer of its rows may stop early.
     fn limited<T>(&mut self, is_limited: bool, work: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         let outside = std::mem::replace(&mut self.is_limited, is_limited);
         let result = work(self);
@@ -222,7 +224,7 @@ impl Compiler {
         self.node(plan, false)
     }
 
-    /// Compiles a node. `main`: it is the statement itself.
+    /// Compiles a plan node. `main` says whether the node is the statement itself.
     fn node(&mut self, plan: &Plan, main: bool) -> Result<Node> {
         let is_limited = match plan.node {
             plan::Node::Limit { .. } => true,
@@ -420,7 +422,8 @@ impl Compiler {
         })
     }
 
-    /// Compiles the scan of a table. Its large values stay out of the frame of [`Compiler::factory`], which every level of a plan has.
+    /// Compiles a table scan. This separate function keeps large values out of the stack frame of
+    /// [`Compiler::factory`], which recurses at every level of a plan.
     #[inline(never)]
     fn table_scan(&mut self, node: &plan::Node) -> Result<Arc<dyn Factory>> {
         Ok(match node {
@@ -461,7 +464,7 @@ impl Compiler {
         })
     }
 
-    /// Compiles the input of a limit, and tells a sort in it the offset.
+    /// Compiles the input of a limit, and passes the offset to a sort in that input.
     fn input_of_limit(&mut self, input: &Plan, offset: Option<&Expr>) -> Result<Node> {
         let mut below = input;
         while let plan::Node::Project { input, .. } = &below.node {

@@ -13,7 +13,7 @@ use crate::table::IndexAccess;
 use crate::tally::index_path;
 
 impl Compiler {
-    /// A search that gives rows.
+    /// Compiles an index search that returns table rows.
     pub(super) fn searched(
         &mut self,
         table: &Table,

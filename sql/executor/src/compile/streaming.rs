@@ -56,7 +56,8 @@ impl Compiler {
         })
     }
 
-    /// See [`MemoizeCode::allows_repeats`].
+    /// Compiles a Memoize operator. `allows_repeats` says that the consumer looks for only one match, and so may see a
+    /// row twice (see [`MemoizeCode::allows_repeats`]).
     pub(super) fn memoize(&mut self, input: &Plan, keys: &[Expr], allows_repeats: bool) -> Result<Arc<dyn Factory>> {
         let slot = self.shape.memoized;
         self.shape.memoized += 1;

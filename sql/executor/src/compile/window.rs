@@ -10,7 +10,7 @@ use crate::CompiledExpr;
 use crate::operators::{Factory, Node, SortOrder, WindowCallCode, WindowCode, WindowFunctionCode};
 
 impl Compiler {
-    /// `is_sorted`: the input has the order that the calls need.
+    /// Compiles window function calls. `is_sorted` says whether the input already has the order that the calls need.
     pub(super) fn windows(
         &mut self,
         input: &Plan,

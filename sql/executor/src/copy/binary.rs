@@ -13,10 +13,10 @@ use super::MAX_LINE_BYTES;
 use super::split::bad_format;
 
 const SIGNATURE: &[u8; 11] = b"PGCOPY\n\xFF\r\n\0";
-/// Flag bits that a reader must understand; none is defined for what we take.
+/// The header flag bits that a reader must understand. None of them is defined for the input that we accept.
 const CRITICAL_FLAGS: i32 = 0xFFFF_0000_u32 as i32;
 
-/// Appends what stands before the first tuple.
+/// Appends the header that precedes the first tuple.
 pub(super) fn write_header(out: &mut Vec<u8>) {
     out.extend_from_slice(SIGNATURE);
     out.extend_from_slice(&[0; 8]);
@@ -46,7 +46,7 @@ pub(super) fn write_end(out: &mut Vec<u8>) {
     out.extend_from_slice(&(-1i16).to_be_bytes());
 }
 
-/// Tuples out of a byte stream.
+/// A reader that splits a binary COPY stream into tuples.
 #[derive(Default)]
 pub(super) struct BinaryReader {
     pending: Vec<u8>,
@@ -80,7 +80,7 @@ impl BinaryReader {
         Some(i32::from_be_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]))
     }
 
-    /// False: more bytes are needed.
+    /// Reads the header. Returns false if more bytes are needed.
     fn read_header(&mut self) -> Result<bool> {
         let known = self.pending.len().min(SIGNATURE.len());
         if self.pending[..known] != SIGNATURE[..known] {
@@ -149,7 +149,7 @@ impl BinaryReader {
         self.fields[position].clone().map(|range| &self.pending[range])
     }
 
-    /// All bytes have come.
+    /// Checks the state of the reader once all input has arrived.
     pub(super) fn finish(&self) -> Result<()> {
         if !self.header_done && !self.pending.is_empty() {
             return Err(bad_format("COPY file signature not recognized"));

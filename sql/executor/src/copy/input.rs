@@ -20,16 +20,16 @@ const SHOWN_BYTES: usize = 100;
 /// Where COPY FROM puts its rows.
 #[derive(Clone, Debug)]
 pub struct CopyTarget {
-    /// Into.
+    /// The table that receives the rows.
     pub relation: ResultRelation,
     /// Column positions of the fields, in their order.
     pub columns: Vec<usize>,
-    /// The statement names them.
+    /// Whether the statement has an explicit column list.
     pub has_column_list: bool,
-    /// For every column of the table (dropped ones included) its value over a row of the fields, as in
-    /// [`alluvium_planner::plan::Insert::values`]: the field, or the default.
+    /// The value of each table column, including dropped columns, as in [`alluvium_planner::plan::Insert::values`].
+    /// Each expression reads a row of input fields, and yields a field or the column's default.
     pub values: Vec<Expr>,
-    /// WHERE, over a row of those values.
+    /// The WHERE condition, which reads a row of `values`.
     pub filter: Option<Expr>,
     /// For the option DEFAULT: the position of each field whose column has a default, with that default.
     pub defaults: Vec<(usize, Expr)>,
@@ -50,8 +50,8 @@ impl CopyTarget {
     }
 }
 
-/// The parameters of the INSERT are the fields of the line. They stand alone or under coercions to their
-/// column's type; defaults hold none.
+/// Replaces a parameter of the INSERT with the corresponding input field. A parameter appears alone or under coercions
+/// to its column's type. Defaults contain no parameters.
 fn field_of_parameter(expr: Expr) -> Expr {
     match expr {
         Expr::Parameter { index, data_type } => Expr::Column { index, data_type },
@@ -91,7 +91,7 @@ impl Source {
 enum Value {
     /// The field at this position, which no other column takes.
     Field(usize),
-    /// With the position of the field that it converts or checks; none for a default.
+    /// An expression, with the position of the field that it converts or checks. The position is `None` for a default.
     Computed(CompiledExpr, Option<usize>),
 }
 
@@ -108,7 +108,7 @@ impl From<SqlError> for Rejection {
     }
 }
 
-/// Everything behind the splitting into lines.
+/// The stages of COPY FROM that follow the splitting of input into lines.
 struct Sink {
     writer: RowWriter,
     buffer: InsertBuffer,
@@ -116,17 +116,18 @@ struct Sink {
     context: Context,
     values: Vec<Value>,
     filter: Option<CompiledExpr>,
-    /// With the option DEFAULT: the options that have its marker as their NULL.
+    /// A copy of the options in which the DEFAULT marker is the NULL string. It is present if the DEFAULT option is
+    /// given.
     marker: Option<CopyOptions>,
-    /// As [`CopyTarget::defaults`].
+    /// For the DEFAULT option, the position of each field whose column has a default, with the compiled default.
     defaults: Vec<(usize, CompiledExpr)>,
-    /// Present with `ON_ERROR ignore`.
+    /// The count of skipped rows. It is present with `ON_ERROR ignore`.
     skipped: Option<SkippedRows>,
     /// Whether the next line is a header.
     header: Header,
     /// The end marker has been met; what follows is ignored.
     ended: bool,
-    /// Of the current file, from 1.
+    /// The line number in the current file, starting at 1.
     line_number: u64,
     /// The files so far, each with the number of rows inserted before it. None for STDIN.
     files: Vec<(String, u64)>,
@@ -138,7 +139,7 @@ struct Sink {
 }
 
 impl CopyIn {
-    /// Starts. The caller holds the table lock (ROW EXCLUSIVE) and has checked privileges.
+    /// Starts a COPY FROM. The caller must hold the table lock (ROW EXCLUSIVE) and must have checked privileges.
     pub fn begin(target: CopyTarget, mut options: CopyOptions, context: ExecContext) -> Result<Self> {
         options.encoding.get_or_insert(context.eval.encoding);
         let table = &target.relation.table;
@@ -187,12 +188,12 @@ impl CopyIn {
         Ok(Self { source, sink, has_column_list: target.has_column_list })
     }
 
-    /// The columns that it reads, and their parser.
+    /// Returns the line parser, which also describes the columns that the COPY reads.
     pub fn parser(&self) -> &Arc<LineParser> {
         &self.sink.parser
     }
 
-    /// Its counters. The caller counts the bytes.
+    /// Returns the progress counters. The caller updates the byte counts.
     pub fn progress(&self) -> &Arc<CopyProgress> {
         &self.sink.progress
     }
@@ -202,7 +203,7 @@ impl CopyIn {
         self.has_column_list
     }
 
-    /// Takes the next bytes, cut anywhere. After an error the statement must be discarded.
+    /// Processes the next chunk of input, which may end anywhere. After an error, the statement must be discarded.
     pub fn push(&mut self, bytes: &[u8]) -> Result<()> {
         if self.sink.ended {
             return Ok(());
@@ -334,7 +335,8 @@ impl Sink {
         }
     }
 
-    /// For each field of a line, whether it asks for its default; empty without the option. 22P04 if it has none.
+    /// Returns, for each field of a line, whether it is the DEFAULT marker. The list is empty without the DEFAULT
+    /// option. Fails with 22P04 if a marked column has no default.
     #[inline]
     fn markers(&self, line: &[u8]) -> Result<Vec<bool>> {
         let Some(marker) = &self.marker else { return Ok(Vec::new()) };
@@ -461,7 +463,7 @@ impl Sink {
         format!("COPY {}{file}, {unit} {line}", self.table_name())
     }
 
-    /// An error of a row that had been taken before.
+    /// Builds the error for a failure in a row that was accepted earlier.
     #[cold]
     fn in_row(&self, failure: LoadFailure) -> SqlError {
         let Some(row) = failure.row else { return failure.error };
@@ -474,7 +476,7 @@ impl Sink {
         with_context(failure.error, self.place_in(file, line))
     }
 
-    /// An error when all lines have been taken.
+    /// Builds the error for a failure after all lines have been read.
     #[cold]
     fn at_end(&self, failure: LoadFailure) -> SqlError {
         with_context(self.in_row(failure), format!("COPY {}", self.table_name()))
@@ -496,7 +498,7 @@ impl Sink {
         }
     }
 
-    /// An error of the line under way.
+    /// Builds the error for a failure in the current line.
     #[cold]
     fn in_line(&self, BadRow { error, column }: BadRow, line: &[u8]) -> SqlError {
         let place = match column {

@@ -15,17 +15,17 @@ use super::{AHEAD_BYTES, CopyFormat, CopyOptions, Header};
 /// A column that COPY FROM reads.
 #[derive(Clone)]
 pub struct FieldColumn {
-    /// Its name in the table.
+    /// The column's name in the table.
     pub name: String,
-    /// Its type, with the modifier.
+    /// The column's type, including the modifier.
     pub data_type: DataType,
     pub(super) force_not_null: bool,
     pub(super) force_null: bool,
 }
 
 impl FieldColumn {
-    /// Whether its values must be made on the session's thread. Input of other types than these may read the catalog, or run
-    /// the checks of a domain.
+    /// Returns whether the column's values must be parsed on the session's thread. The input function of such a type
+    /// may read the catalog or run domain checks.
     pub fn needs_session(&self) -> bool {
         use BaseType::*;
         let of = self.data_type;
@@ -75,21 +75,21 @@ pub struct LineBlock {
     pub(super) lines: Vec<Range<usize>>,
     /// The positions in `lines` that `values` covers.
     pub(super) parsed: Range<usize>,
-    /// Row after row. A column that needs the session has its text.
+    /// The parsed values, row after row. A column that must be parsed on the session's thread holds its text.
     pub(super) values: Vec<Datum>,
     /// The error that follows the last line.
     pub(super) error: Option<SqlError>,
 }
 
 impl LineBlock {
-    /// The memory of its lines.
+    /// Returns the memory used by the block's lines.
     pub fn held_bytes(&self) -> usize {
         self.bytes.len()
     }
 }
 
 impl LineSplitter {
-    /// The lines that end in the next bytes of the file. `is_last`: the file ends with these.
+    /// Returns the lines that end within the next chunk of the file. `is_last` says whether this is the final chunk.
     pub fn split(&mut self, bytes: &[u8], is_last: bool) -> LineBlock {
         let mut lines = Vec::new();
         let mut find = || -> Result<()> {
@@ -190,7 +190,7 @@ impl LineParser {
         split_text(line, &self.options, fields)
     }
 
-    /// An error in the value of a field of a line that has been parsed. No line for NULL.
+    /// Builds the error for an invalid field value in a parsed line. `line` is `None` if the value is NULL.
     pub(super) fn bad_value(&self, error: SqlError, position: usize, line: Option<&[u8]>) -> BadRow {
         let column = &self.columns[position];
         let mut fields = Vec::new();

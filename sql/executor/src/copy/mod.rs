@@ -31,6 +31,6 @@ pub use progress::{CopyProgress, Counter};
 /// Longest line (of text and csv) or row (binary), bytes.
 pub const MAX_LINE_BYTES: usize = 2 * alluvium_types::MAX_ROW_BYTES;
 
-/// The most memory of the values that other threads make of one piece of a file, ahead of the session. A short field can be a large
-/// value, such as one of `char(n)`.
+/// The memory limit for the values that other threads parse from one chunk of a file, ahead of the session. A short
+/// field can become a large value, for example of type `char(n)`.
 pub const AHEAD_BYTES: usize = 4 << 20;

@@ -6,7 +6,7 @@ use alluvium_types::text::encoding::Encoding;
 
 /// The default of MAX_FILES.
 const DEFAULT_MAX_FILES: u32 = 10_000;
-/// Its maximum.
+/// The largest allowed value of MAX_FILES.
 const MOST_FILES: u32 = 100_000;
 
 /// How rows are written.
@@ -23,24 +23,24 @@ pub enum CopyFormat {
 /// The HEADER option.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Header {
-    /// A row.
+    /// There is no header, so the first line is a data row.
     #[default]
     None,
-    /// Names of columns, which are not looked at.
+    /// The first line holds column names, which are not checked.
     Names,
-    /// Names of columns, which have to be those of the table.
+    /// The first line holds column names, which must match the table's columns.
     Match,
 }
 
 /// The LOG_VERBOSITY option: the notices about rows that ON_ERROR skips.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LogVerbosity {
-    /// None.
+    /// No notices are sent.
     Silent,
-    /// One with their number.
+    /// One notice reports the number of skipped rows.
     #[default]
     Default,
-    /// Also one for each row.
+    /// A notice is also sent for each skipped row.
     Verbose,
 }
 
@@ -72,7 +72,8 @@ impl Columns {
         }
     }
 
-    /// Whether the option holds for each of these columns; 42703 for a name that is not among them.
+    /// Returns, for each of these columns, whether the option applies to it. Fails with 42P10 if the option names any
+    /// other column.
     pub(super) fn resolve(&self, option: &str, names: &[&str]) -> Result<Vec<bool>> {
         let Columns::Named(columns) = self else { return Ok(vec![*self == Columns::All; names.len()]) };
         if let Some(unknown) = columns.iter().find(|column| !names.contains(&column.as_str())) {
@@ -90,7 +91,7 @@ pub struct CopyOptions {
     pub format: CopyFormat,
     /// DELIMITER
     pub delimiter: u8,
-    /// NULL: the text that stands for it.
+    /// The NULL option: the text that represents a null value.
     pub null: String,
     /// HEADER
     pub header: Header,
@@ -104,7 +105,7 @@ pub struct CopyOptions {
     pub force_not_null: Columns,
     /// FORCE_NULL, csv FROM only.
     pub force_null: Columns,
-    /// ENCODING; none is the client's.
+    /// The ENCODING option. `None` means the client encoding.
     pub encoding: Option<Encoding>,
     /// NEW_FILES, with the value of MAX_FILES.
     pub new_files: Option<u32>,

@@ -19,7 +19,7 @@ pub struct CopyOut {
 }
 
 impl CopyOut {
-    /// For rows of these columns.
+    /// Creates a writer for rows with these columns.
     pub fn new(columns: &[OutputColumn], options: CopyOptions) -> Result<Self> {
         let names: Vec<&str> = columns.iter().map(|column| &*column.name).collect();
         Ok(Self {
@@ -31,12 +31,12 @@ impl CopyOut {
         })
     }
 
-    /// Whether it writes lines.
+    /// Returns whether the output format consists of lines.
     pub fn is_text(&self) -> bool {
         self.options.format != CopyFormat::Binary
     }
 
-    /// Appends what stands before the first row.
+    /// Appends the output that precedes the first row.
     pub fn start(&mut self, out: &mut Vec<u8>) -> Result<()> {
         if self.options.format == CopyFormat::Binary {
             write_header(out);
@@ -88,7 +88,7 @@ impl CopyOut {
         Ok(())
     }
 
-    /// Appends what stands behind the last row.
+    /// Appends the output that follows the last row.
     pub fn end(&mut self, out: &mut Vec<u8>) {
         if self.options.format == CopyFormat::Binary {
             write_end(out);

@@ -7,13 +7,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub struct Counter(AtomicU64);
 
 impl Counter {
-    /// Adds to it. With a single writer this needs no locked instruction.
+    /// Adds to the counter. Because there is only one writer, no locked instruction is needed.
     #[inline]
     pub fn add(&self, amount: u64) {
         self.0.store(self.get() + amount, Ordering::Relaxed);
     }
 
-    /// Its value.
+    /// Returns the value of the counter.
     #[inline]
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)

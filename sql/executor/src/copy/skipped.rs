@@ -18,7 +18,8 @@ impl SkippedRows {
         Self { options, count: 0 }
     }
 
-    /// Counts a row that can be skipped. Any other, and one beyond REJECT_LIMIT (22P02), is returned as the statement's error.
+    /// Counts a bad row if it can be skipped. Otherwise returns it as the statement's error. Exceeding REJECT_LIMIT
+    /// fails with 22P02.
     pub(super) fn skip(&mut self, bad: BadRow, line: u64, eval: &EvalContext) -> Result<(), BadRow> {
         let Some((name, value)) = bad.column.as_ref().filter(|_| is_refused_value(&bad.error)) else { return Err(bad) };
         self.count += 1;
@@ -30,7 +31,7 @@ impl SkippedRows {
         Err(BadRow { error: SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message), ..bad })
     }
 
-    /// Tells the client their number.
+    /// Reports the number of skipped rows to the client.
     pub(super) fn report(&self, eval: &EvalContext) {
         if self.count > 0 && self.options.verbosity != LogVerbosity::Silent {
             let rows = if self.count == 1 { "row was" } else { "rows were" };

@@ -9,7 +9,8 @@ use memchr::{memchr2, memchr3};
 
 use super::{CopyFormat, CopyOptions, MAX_LINE_BYTES};
 
-/// Splitting ends beyond so many fields, which no table has. A field of no bytes takes memory too.
+/// The number of fields beyond which splitting stops. No table has this many columns, and even an empty field takes
+/// memory.
 const MAX_FIELDS: usize = 10_000;
 
 /// The line ending, taken from the first line.
@@ -25,9 +26,9 @@ pub(super) struct Lines {
     pending: Vec<u8>,
     /// Where the first unread line begins in `pending`.
     start: usize,
-    /// Up to here the unread line has been looked at.
+    /// The offset up to which the unread line has been scanned.
     scanned: usize,
-    /// csv: the place reached lies inside quotes.
+    /// Whether the scan position is inside quotes (CSV only).
     quoted: bool,
     /// The byte before was an unescaped backslash (text) or, inside quotes, an escape (csv).
     escaped: bool,
@@ -35,7 +36,7 @@ pub(super) struct Lines {
     format: CopyFormat,
     quote: u8,
     escape: u8,
-    /// Present unless the input is UTF-8.
+    /// The conversion to UTF-8, if the input has another encoding.
     conversion: Option<Conversion>,
 }
 
@@ -61,7 +62,7 @@ impl Conversion {
         text
     }
 
-    /// The error behind the converted bytes. `last`: no more input follows.
+    /// Returns the conversion error that follows the converted bytes, if any. `last` says that no more input follows.
     fn check(&self, last: bool) -> Result<()> {
         match &self.error {
             Some(error) => Err(error.clone()),
@@ -99,7 +100,7 @@ impl Lines {
         }
     }
 
-    /// Adds bytes behind those that wait.
+    /// Appends bytes to the pending input.
     pub(super) fn push(&mut self, bytes: &[u8]) -> Result<()> {
         if self.start > 0 {
             self.pending.drain(..self.start);
@@ -147,7 +148,7 @@ impl Lines {
         &self.pending
     }
 
-    /// Where the line ends and how long its end is.
+    /// Returns the position and the length of the line terminator.
     fn find_text_end(&mut self, last: bool) -> Result<Option<(usize, usize)>> {
         while self.scanned < self.pending.len() {
             let rest = &self.pending[self.scanned..];
@@ -259,7 +260,7 @@ impl Lines {
     }
 }
 
-/// A field: where it stands among the unescaped bytes, or NULL.
+/// The unescaped bytes of a field, or `None` for NULL.
 pub(super) type Field<'a> = Option<Cow<'a, [u8]>>;
 
 /// Fields of a line in text format.
@@ -340,7 +341,7 @@ fn unescape(raw: &[u8]) -> Vec<u8> {
     out
 }
 
-/// Fields of a line in csv format. Also tells of each whether it was quoted.
+/// Splits a CSV line into fields, and records whether each field was quoted.
 pub(super) fn split_csv<'a>(
     line: &'a [u8],
     options: &CopyOptions,

@@ -25,12 +25,12 @@ pub struct Reference {
 /// The state of the row that has made a [`Reference`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReferringRow {
-    /// It is as it was written.
+    /// The row is unchanged since it was written.
     Current,
-    /// It has been deleted or updated, so the reference is void. An update of a row that its own transaction has written queues all
-    /// the row's references again.
+    /// The row has been deleted or updated, so the reference is void. When a transaction updates a row that it wrote
+    /// itself, all references of the row are queued again.
     Superseded,
-    /// It cannot be found by its key. Only a search of the table can tell whether the reference still exists.
+    /// The row cannot be found by its key. Only a search of the table can show whether the reference still exists.
     Unknown,
 }
 
@@ -63,7 +63,7 @@ impl Reference {
     }
 }
 
-/// A referenced key that was taken away, or that a written row refers to.
+/// A referenced key that was removed, or that a written row refers to.
 pub struct TakenKey {
     /// The constraint that refers to the key.
     pub constraint: Arc<ForeignKeyAccess>,
@@ -71,7 +71,7 @@ pub struct TakenKey {
     pub is_new_reference: bool,
     /// Values of the referenced columns, in the constraint's order.
     pub old: Row,
-    /// Their values after an UPDATE; `None`: the row was deleted.
+    /// The values of the referenced columns after an UPDATE, or `None` if the row was deleted.
     pub new: Option<Row>,
 }
 

@@ -12,16 +12,16 @@ use crate::spill::{RowBuffer, RowCursor};
 use crate::table::{ForeignKeyAccess, WrittenKey};
 
 // The first value of a stored event. The others are listed for each kind.
-/// The number of the constraint, the locator, and the referencing columns.
+/// The tag of a stored reference event, which holds the constraint number, the locator and the referencing columns.
 const REFERENCE: i16 = 0;
-/// The number of the constraint, the old values, and the new ones if there are any.
+/// The tag of a stored removed-key event, which holds the constraint number, the old values and any new values.
 const REMOVED_KEY: i16 = 1;
-/// The fields of a [`WrittenKey`].
+/// The tag of a stored uniqueness check, which holds the fields of a [`WrittenKey`].
 const UNIQUE: i16 = 2;
-/// The fields of a [`QueuedTrigger`].
+/// The tag of a stored trigger event, which holds the fields of a [`QueuedTrigger`].
 const TRIGGER: i16 = 3;
 
-/// See the module.
+/// A list of events in the order in which they occurred. Events beyond `work_mem` spill to a temporary file.
 pub struct EventLog {
     /// The foreign keys that the events name by their numbers.
     constraints: Vec<Arc<ForeignKeyAccess>>,
@@ -105,7 +105,7 @@ impl EventLog {
         Datum::Int8(number as i64)
     }
 
-    /// The event at a position, which moves on.
+    /// Returns the event at `position`, and advances the position.
     pub fn next(&self, position: &mut EventPosition) -> Result<Option<Event>> {
         if position.next >= self.count() {
             return Ok(None);

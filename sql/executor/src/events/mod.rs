@@ -25,7 +25,8 @@ pub use statement::{StatementEvents, TransitionTables};
 use crate::RowLocators;
 use crate::table::WrittenKey;
 
-/// See the module.
+/// A constraint check, referential action or AFTER trigger that a written row leaves for the end of its statement or
+/// transaction.
 pub enum Event {
     /// A written row refers to a key, which must exist.
     Reference(Reference),
@@ -43,9 +44,9 @@ pub struct QueuedTrigger {
     pub table: Oid,
     /// The OID of the trigger.
     pub trigger: Oid,
-    /// The change that fires it.
+    /// The kind of change that fires the trigger.
     pub change: TriggerEvent,
-    /// The number of its group in [`StatementEvents`].
+    /// The number of the trigger's group in [`StatementEvents`].
     group: u32,
     /// The two locators, then OLD and NEW. A statement trigger has none of them.
     values: Row,
@@ -71,7 +72,7 @@ impl QueuedTrigger {
     }
 }
 
-/// The place of a row trigger among the checks of its row.
+/// The position at which a row trigger fires, relative to the constraint checks of its row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Turn {
     BeforePrimaryKey,
@@ -86,7 +87,8 @@ impl Turn {
     pub(crate) const ALL: [Self; 5] =
         [Self::BeforePrimaryKey, Self::BeforeRemovedKeys, Self::BeforeReferences, Self::BeforeUniqueKeys, Self::Last];
 
-    /// The turn of a trigger, which follows from the names of the triggers that make these checks in PostgreSQL.
+    /// Returns when a trigger fires relative to the constraint checks. This depends on how its name sorts among the
+    /// names of the triggers that perform those checks in PostgreSQL.
     pub(crate) fn of(trigger_name: &str) -> Self {
         let checks = [
             ("PK_ConstraintTrigger_", Self::BeforePrimaryKey),

@@ -31,7 +31,7 @@ impl TransitionTables {
     }
 }
 
-/// See the module.
+/// The event queue of one statement and its referential actions, with their transition tables.
 pub struct StatementEvents {
     log: EventLog,
     /// The keys of exclusion constraints that are not deferrable. PostgreSQL checks those as it writes a row, so they precede the log.
@@ -52,7 +52,7 @@ struct Group {
     row_type: Arc<RowType>,
     change: TriggerEvent,
     eval: Arc<EvalContext>,
-    /// It is shared only once the group is closed.
+    /// The group's transition tables. They are shared only after the group is closed.
     transition: Arc<TransitionTables>,
     /// Whether the BEFORE triggers for the statement have run.
     has_begun: bool,
@@ -64,7 +64,7 @@ struct Group {
 struct GroupTrigger {
     table: Arc<Table>,
     position: usize,
-    /// The number of its events that have yet to be taken.
+    /// The number of this trigger's events that are still queued.
     pending: usize,
 }
 

@@ -17,7 +17,8 @@ pub(crate) fn compare(a: &Datum, b: &Datum) -> Ordering {
     }
 }
 
-/// [`compare`] for a term of an expression. An expression can have any number of terms, and each may read a large value.
+/// Compares two values like [`compare`], and checks for interrupts. An expression can have any number of terms, and
+/// each may read a large value.
 #[inline]
 pub(crate) fn compare_polled(a: &Datum, b: &Datum) -> Result<Ordering> {
     match (a, b) {

@@ -200,7 +200,8 @@ impl CompiledExpr {
         }
     }
 
-    /// The value, borrowed where it stands already; `scratch` holds it otherwise.
+    /// Evaluates the expression. The value is borrowed if it already exists somewhere, and is otherwise stored in
+    /// `scratch`.
     #[inline]
     pub(crate) fn operand<'a>(
         &'a self,
@@ -282,7 +283,8 @@ impl Arithmetic {
         })
     }
 
-    /// `None`: not one of the fast cases, or out of range.
+    /// Computes the result on the fast path. Returns `None` if the operands have no fast path or the result is out of
+    /// range.
     #[inline]
     fn apply(self, left: &Datum, right: &Datum) -> Option<Datum> {
         match (left, right) {
@@ -305,7 +307,8 @@ impl Arithmetic {
     }
 }
 
-/// ARRAY[…]: elements that are arrays make one of a dimension more. A vector of the catalog is one element.
+/// Builds the value of `ARRAY[…]`. If the elements are arrays, the result has one more dimension. A value of a catalog
+/// vector type counts as one element.
 pub(super) fn array_of(parts: Parts, element: DataType) -> Result<Datum> {
     let values = parts.as_slice();
     // Values of a domain over an array are elements, and not further dimensions.

@@ -9,7 +9,8 @@ use crate::spill::{RowBuffer, RowCursor, SpillingSet};
 pub(super) struct InSet {
     /// Rows without NULL.
     rows: SpillingSet,
-    /// Those of them that were spilled, if they have several columns. A key with a NULL is compared with each.
+    /// The rows without NULL that were spilled, kept only if they have several columns. A key that contains a NULL is
+    /// compared with each of them.
     spilled: RowBuffer,
     with_null: RowBuffer,
     /// A row is NULL in all columns, so that no answer is false.

@@ -8,7 +8,8 @@ use alluvium_types::{BaseType, DataType, Datum};
 use super::{Arithmetic, CompiledExpr};
 use crate::Context;
 
-/// Most levels of one tree. Each level of an abandoned computation tries those below it again.
+/// The maximum depth of one tree of integer operators. When a computation is abandoned, each level tries the levels
+/// below it again.
 const MAX_LEVELS: u8 = 12;
 
 /// An integer type, narrowest first.
@@ -106,7 +107,7 @@ impl CompiledExpr {
 }
 
 impl Arithmetic {
-    /// `None` on overflow and on division by zero.
+    /// Applies the operator to two integers. Returns `None` on overflow and on division by zero.
     #[inline]
     pub(super) fn on_integers(self, left: i64, right: i64) -> Option<i64> {
         match self {

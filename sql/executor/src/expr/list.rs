@@ -47,7 +47,7 @@ impl ConstantList {
         list
     }
 
-    /// Whether a value is in the list; `None` when NULL keeps that open.
+    /// Returns whether a value is in the list, or `None` if a NULL makes the result unknown.
     pub(crate) fn contains(&self, value: Datum) -> Option<bool> {
         if self.values.is_empty() && !self.has_null {
             return Some(false);

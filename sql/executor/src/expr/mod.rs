@@ -31,7 +31,7 @@ pub(crate) enum CompiledExpr {
         depth: usize,
         index: usize,
     },
-    /// Types whose order [`compare`] knows.
+    /// A comparison of types that [`compare`] can order.
     Compare {
         comparison: Comparison,
         left: Box<CompiledExpr>,
@@ -39,7 +39,7 @@ pub(crate) enum CompiledExpr {
     },
     Arithmetic {
         operation: Arithmetic,
-        /// Present if the operands are integers without side effects.
+        /// The integer fast path, if the operands are integers without side effects.
         integers: Option<IntegerTree>,
         function: FunctionRef,
         left: Box<CompiledExpr>,
@@ -78,7 +78,8 @@ pub(crate) enum CompiledExpr {
         branches: Box<[(CompiledExpr, CompiledExpr)]>,
         otherwise: Option<Box<CompiledExpr>>,
     },
-    /// See [`alluvium_types::functions::framework::operand`].
+    /// Evaluates `value` once into `slot`, and then evaluates `body`, which may use the value several times (see
+    /// [`alluvium_types::functions::framework::operand`]).
     WithOperand {
         slot: usize,
         value: Box<CompiledExpr>,
@@ -135,7 +136,8 @@ pub(crate) enum CompiledExpr {
     Subquery(Box<SubqueryCode>),
 }
 
-/// Arithmetic with a fast path; what it cannot answer (overflow) goes to the function, which words the error.
+/// An arithmetic operator with a fast path. Cases that the fast path cannot handle, such as overflow, go to the
+/// operator's function, which reports the error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Arithmetic {
     Add,

@@ -24,7 +24,8 @@ impl RowProgram {
         Self::in_session(exprs, Arc::new(EvalContext::detached()))
     }
 
-    /// The same for expressions that depend on a session's settings, as texts of times do.
+    /// Compiles expressions without subqueries that depend on a session's settings, such as conversions of times to
+    /// text.
     pub(crate) fn in_session(exprs: &[Expr], eval: Arc<EvalContext>) -> Result<Self> {
         let (codes, shape) = compile::compile_exprs(exprs, &eval)?;
         Ok(Self { codes, shape, eval })
@@ -42,7 +43,7 @@ impl RowProgram {
         run(&self.codes, &Context::detached(&self.eval, &self.shape))
     }
 
-    /// The same with the time, settings and catalog of a statement.
+    /// Calls `run` with the expressions and a context that has the time, settings and catalog of a statement.
     pub(crate) fn run_with<T>(
         &self,
         eval: &EvalContext,
@@ -52,11 +53,11 @@ impl RowProgram {
     }
 }
 
-/// An expression of a statement that another engine has the row engine compute, on threads of its own.
+/// An expression that another engine evaluates on its own threads, using the row engine's code.
 pub struct RowExpr(RowProgram);
 
 impl RowExpr {
-    /// 0A000 if it reads anything but its row and the settings in `eval`.
+    /// Compiles an expression. Fails with 0A000 if it reads anything except its row and the settings in `eval`.
     pub fn new(expr: &Expr, eval: Arc<EvalContext>) -> Result<Self> {
         if asks_more(expr) {
             return Err(SqlError::unsupported("an expression that reads more than its row"));
@@ -68,7 +69,7 @@ impl RowExpr {
         RowProgram::in_session(std::slice::from_ref(expr), eval).map(Self)
     }
 
-    /// Calls `run` with what computes it for a row.
+    /// Calls `run` with a function that evaluates the expression for a row.
     pub fn run<T>(&self, run: impl FnOnce(&dyn Fn(&[Datum]) -> Result<Datum>) -> T) -> T {
         let context = Context::detached(&self.0.eval, &self.0.shape);
         run(&|row| self.0.codes[0].eval(row, &context))

@@ -18,7 +18,7 @@ pub struct SimpleExpr {
 }
 
 impl SimpleExpr {
-    /// `None` if the expression needs a statement: it has a subquery, or asks for the snapshot.
+    /// Compiles an expression. Returns `None` if it needs a statement, because it has a subquery or uses the snapshot.
     pub fn new(expr: &Expr, eval: &Arc<EvalContext>) -> Result<Option<Self>> {
         let needs_statement = |part: &Expr| match part {
             Expr::Call { function, .. } => function.intrinsic() == Some(Intrinsic::Snapshot),
@@ -37,7 +37,7 @@ impl SimpleExpr {
         Ok(codes.pop().map(|code| Self { code, shape, is_pure }))
     }
 
-    /// Whether it leaves the session and the catalog as they are.
+    /// Returns whether the expression leaves the session and the catalog unchanged.
     #[inline]
     pub fn is_pure(&self) -> bool {
         self.is_pure
@@ -53,12 +53,12 @@ fn any(expr: &Expr, test: &dyn Fn(&Expr) -> bool) -> bool {
 /// Evaluates the simple expressions of one call.
 pub struct Evaluator {
     eval: Arc<EvalContext>,
-    /// Serves the expressions that keep no state.
+    /// The context shared by the expressions that keep no state.
     context: Context,
 }
 
 impl Evaluator {
-    /// One for the time, settings and catalog of `eval`.
+    /// Creates an evaluator with the time, settings and catalog of `eval`.
     pub fn new(eval: &Arc<EvalContext>) -> Self {
         Self { eval: eval.clone(), context: Context::detached(eval, &Shape::default()) }
     }

@@ -16,7 +16,7 @@ use crate::Context;
 use crate::operators::Node;
 use crate::spill::{RowBuffer, RowCursor};
 
-/// Answers of a correlated subquery that are remembered at most.
+/// The maximum number of cached results of a correlated subquery.
 const REMEMBERED_ANSWERS: usize = 100_000;
 /// The most memory of the result of `ARRAY(…)`, which is one value and cannot spill.
 const MAX_ARRAY_BYTES: usize = 1 << 30;
@@ -48,12 +48,13 @@ pub(crate) struct SubqueryCode {
     pub(crate) slot: usize,
     pub(crate) question: CompiledSubqueryKind,
     pub(crate) node: Node,
-    /// Its rows are the same whenever it is run in this execution.
+    /// Whether the subquery returns the same rows on every run within one execution.
     pub(crate) constant: bool,
-    /// Columns of enclosing rows (depth as seen inside, index) that it reads; `None`: its answers must not
-    /// be remembered.
+    /// The columns of enclosing rows that the subquery reads, each as a depth (seen from inside) and an index. `None`
+    /// means that results must not be cached.
     pub(crate) reads: Option<Box<[(usize, usize)]>>,
-    /// EXISTS: a question to the set of all keys, for when the subquery has been run so many times.
+    /// For EXISTS, a lookup in the set of all keys, and the number of subquery runs after which the lookup is used
+    /// instead.
     pub(crate) hashed: Option<(Box<SubqueryCode>, usize)>,
 }
 
@@ -65,7 +66,7 @@ pub(crate) struct SubqueryState {
     rows: Option<Box<RowBuffer>>,
     remembered: RowSet,
     answers: Vec<Datum>,
-    /// How often it has been run.
+    /// The number of times that the subquery has run.
     pub(crate) runs: usize,
     /// EXISTS: the set of all keys could not be made, and is not tried again.
     has_failed_set: bool,
@@ -132,7 +133,7 @@ impl SubqueryCode {
         }
     }
 
-    /// The answer for this row, from memory if these values were met before.
+    /// Returns the subquery's result for this row, from the cache if the same outer values occurred before.
     fn remembered(&self, row: &[Datum], cx: &Context) -> Result<Datum> {
         let Some(reads) = &self.reads else { return self.ask(row, cx) };
         let column = |&(depth, index): &(usize, usize)| {
@@ -173,7 +174,7 @@ impl SubqueryCode {
         result
     }
 
-    /// Scalar, EXISTS and ARRAY.
+    /// Evaluates a scalar, EXISTS or ARRAY subquery.
     fn ask(&self, row: &[Datum], cx: &Context) -> Result<Datum> {
         match &self.question {
             CompiledSubqueryKind::Exists { negated } => {

@@ -15,11 +15,11 @@ use crate::RowProgram;
 pub struct PartitionLocks {
     pruning: Arc<Pruning>,
     mode: TableLockMode,
-    /// The operands that follow from the parameters alone, over a row of those.
+    /// The pruning operands that depend only on parameters. They read the parameters as a row.
     program: RowProgram,
-    /// Their numbers among all operands.
+    /// The positions of the operands in `program` among all operands.
     known: Vec<usize>,
-    /// The number of parameters that they read.
+    /// The number of parameters that the operands read.
     parameters: usize,
 }
 

@@ -44,15 +44,15 @@ pub(crate) type OpenMembers = HashMap<(usize, Oid), Arc<Member>>;
 /// The root of a hierarchy, or one of its descendants.
 pub(crate) struct Member {
     pub(crate) writer: RowWriter,
-    /// Read all its columns.
+    /// The decoders for all columns of the table.
     pub(crate) decoders: Vec<ColumnDecoder>,
-    /// For each column of the root its position here; `None` for a dropped one.
+    /// The position in this table of each column of the root, or `None` for a dropped column.
     positions: Vec<Option<usize>>,
-    /// Its key over a row of the root, and its partitions.
+    /// The table's partition key, as expressions over a row of the root, and the table's partitions.
     partitioning: Option<(Vec<CompiledExpr>, Arc<PartitionSet>)>,
-    /// The root's unique indexes, each with its part here.
+    /// The root's unique indexes, each with the corresponding key of this table.
     keys: Vec<(Oid, UniqueKey)>,
-    /// The tables that its foreign keys refer to.
+    /// The tables that this table's foreign keys refer to.
     referenced: Vec<Oid>,
 }
 
@@ -73,17 +73,17 @@ impl PartitionLevel {
 }
 
 impl Members {
-    /// `mode` is the lock that the statement takes on each member.
+    /// Creates the state for the descendants of `root`. `mode` is the lock that the statement takes on each of them.
     pub(crate) fn new(root: &Arc<Table>, members: &plan::Members, mode: TableLockMode) -> Box<Self> {
         Box::new(Self { root: root.clone(), mode, plan: members.clone(), planned: Mutex::default() })
     }
 
-    /// Whether any of them has a trigger.
+    /// Returns whether any descendant has a trigger.
     pub(crate) fn have_triggers(&self) -> bool {
         self.plan.have_triggers
     }
 
-    /// The member of an OID, locked.
+    /// Locks and returns the table of the hierarchy with this OID.
     pub(crate) fn open(&self, oid: Oid, cx: &Context) -> Result<Arc<Member>> {
         let key = (std::ptr::from_ref(self) as usize, oid);
         if let Some(member) = cx.members.borrow().as_ref().and_then(|open| open.get(&key)) {
@@ -173,7 +173,7 @@ impl Members {
 }
 
 impl Member {
-    /// Its descriptor.
+    /// Returns the table's descriptor.
     pub(crate) fn table(&self) -> &Arc<Table> {
         self.writer.access().table()
     }
@@ -183,7 +183,7 @@ impl Member {
         self.positions[column].ok_or_else(|| SqlError::internal("a child lacks a column of its parent"))
     }
 
-    /// A row of the root as one of this table.
+    /// Converts a row of the root table to the layout of this table.
     pub(crate) fn import(&self, row: &[Datum]) -> Row {
         let mut own = vec![Datum::Null; self.table().columns.len()];
         for (position, value) in self.positions.iter().zip(row) {
@@ -199,7 +199,7 @@ impl Member {
         }
     }
 
-    /// Its part of a unique index of the root.
+    /// Returns this table's part of a unique index of the root.
     pub(crate) fn unique_key(&self, whole: Oid) -> Option<UniqueKey> {
         self.keys.iter().find(|(oid, _)| *oid == whole).map(|(_, key)| *key)
     }

@@ -16,7 +16,7 @@ pub(crate) struct Counters {
     pub(super) removed: Cell<u64>,
     pub(super) lookups: Cell<u64>,
     pub(super) found: Cell<u64>,
-    /// Set by a vector scan at its end.
+    /// The work that a vector scan has done. The scan sets it when it ends.
     pub(super) probed: Cell<Option<Box<Probed>>>,
 }
 

@@ -11,9 +11,9 @@ use crate::{CompiledExpr, Context};
 
 pub(crate) struct AppendCode {
     pub(crate) inputs: Vec<Node>,
-    /// With its operands.
+    /// The run-time partition pruning, with its compiled operands.
     pub(crate) pruning: Option<(Arc<Pruning>, Vec<CompiledExpr>)>,
-    /// The order of each input, into which they are merged.
+    /// The sort order of the inputs, if they are merged.
     pub(crate) order: Option<SortOrder>,
 }
 
@@ -22,7 +22,7 @@ struct Append {
     /// The numbers of the inputs that have not been opened; `None` before the first row.
     waiting: Option<std::vec::IntoIter<usize>>,
     current: Option<Box<dyn Operator>>,
-    /// When merging: the other inputs with their next rows, the least one last.
+    /// During a merge, the other inputs with their next rows. The input with the smallest row is last.
     heads: Vec<(Row, Box<dyn Operator>)>,
 }
 

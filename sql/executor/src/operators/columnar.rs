@@ -37,7 +37,8 @@ impl Operator for PartScan {
     }
 }
 
-/// A part, which does all of its work before its first row, and the row engine's operators for the same result.
+/// A subplan for the columnar engine, with the row engine's operators for the same result. The subplan does all its
+/// work before it returns the first row.
 pub(crate) struct ColumnarCode {
     pub part: Node,
     pub fallback: Node,

@@ -17,7 +17,7 @@ pub(crate) struct CteCode {
     /// The recursive term, and whether UNION ALL.
     pub(crate) recursive: Option<(Node, bool)>,
     pub(crate) modifies: bool,
-    /// Its rows are kept when its WITH is opened again.
+    /// Whether the CTE's rows are kept when its WITH is opened again.
     pub(crate) is_constant: bool,
 }
 
@@ -35,9 +35,10 @@ pub(crate) struct CteState {
     rows: Option<RowBuffer>,
     /// The working table of this iteration.
     working: Option<Arc<RowBuffer>>,
-    /// Enclosing rows where the WITH stands; readers may be deeper in.
+    /// The number of enclosing rows at the WITH clause. Readers of the CTE may be nested deeper.
     depth: usize,
-    /// The error that ended the producer. A reader that runs ahead defers it, so the others must not take the rows for complete.
+    /// The error that ended the producer. A reader that runs ahead defers the error, so it is kept here to stop other
+    /// readers from treating the rows as complete.
     error: Option<SqlError>,
 }
 
@@ -45,9 +46,9 @@ pub(crate) struct CteState {
 struct Producer {
     code: Arc<CteCode>,
     operator: Box<dyn Operator>,
-    /// Rows of this round, which the next round works on.
+    /// The rows of the current iteration, which become the working table of the next.
     fresh: RowBuffer,
-    /// UNION without ALL: rows put out.
+    /// The rows returned so far, for UNION without ALL.
     seen: SpillingSet,
 }
 

@@ -9,7 +9,8 @@ use super::{Factory, Node, Operator, eval_into};
 use crate::spill::{Deduplicator, Source};
 use crate::{CompiledExpr, Context};
 
-/// Each row once, where it is first met while memory lasts; the others follow.
+/// The compiled DISTINCT operator. While memory lasts, a row is returned when it first occurs. The remaining distinct
+/// rows follow at the end.
 pub(crate) struct DistinctCode {
     pub(crate) input: Node,
 }

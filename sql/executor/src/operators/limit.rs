@@ -20,7 +20,7 @@ pub(crate) struct LimitCode {
 struct Limit {
     code: Arc<LimitCode>,
     input: Box<dyn Operator>,
-    /// Rows still to give; `None` before the first call.
+    /// The number of rows still to return, or `None` before the first call.
     left: Option<u64>,
     /// WITH TIES: the last row given, with its keys.
     last: Option<Row>,

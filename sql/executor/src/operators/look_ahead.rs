@@ -13,9 +13,10 @@ use super::{Factory, Node, Operator};
 use crate::Context;
 use crate::read_ahead::LookAheadBuffer;
 
-/// A subquery is read ahead if it runs for this part (1/n) of the rows. CASE, OR and remembered answers can make it rarer.
+/// Read-ahead is used for a subquery that runs for at least one in this many rows. CASE, OR and cached results can make
+/// it run less often.
 const LEAST_SHARE: usize = 8;
-/// Rows after which the share is measured anew.
+/// The number of rows after which a subquery's frequency is measured again.
 const MEASURED_ROWS: usize = 64;
 
 /// An index search of a subquery or a lateral join, with its keys as expressions over the outer row.
@@ -48,7 +49,7 @@ struct LookAhead {
     input: Box<dyn Operator>,
     ahead: LookAheadBuffer,
     rows: usize,
-    /// One for each lookup, from the first load on.
+    /// The start of the current measurement for each lookup. The list is filled at the first load.
     marks: Vec<Mark>,
 }
 
@@ -69,7 +70,7 @@ impl Factory for LookAheadCode {
 }
 
 impl Lookup {
-    /// Whether it has run often enough since `mark`, which then moves on.
+    /// Returns whether the lookup has run often enough since `mark`, and then advances the mark.
     fn is_frequent(&self, mark: &mut Mark, rows: usize, cx: &Context) -> bool {
         let Some(slot) = self.subquery else { return true };
         let runs = cx.subquery(slot).borrow().runs;

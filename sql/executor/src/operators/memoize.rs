@@ -13,9 +13,9 @@ use super::{Factory, Node, Operator, eval_into};
 use crate::memory::hashed_bytes;
 use crate::{CompiledExpr, Context, Reservation};
 
-/// The misses after which the hits are counted.
+/// The number of cache misses after which the hit count is checked.
 const TRIAL_MISSES: usize = 1 << 14;
-/// With fewer hits in that time, caching ends.
+/// The minimum number of hits per `TRIAL_MISSES` misses. With fewer hits, caching stops.
 const LEAST_HITS: usize = TRIAL_MISSES / 32;
 
 /// The compiled operator.
@@ -38,7 +38,7 @@ struct Entry {
 /// The state of one Memoize within an execution.
 pub(crate) struct MemoizeCache {
     keys: RowSet,
-    /// One for each key.
+    /// The cache entry of each key.
     entries: Vec<Entry>,
     memory: Reservation,
     hits: usize,
@@ -101,7 +101,7 @@ struct Memoize {
     entry: Option<usize>,
     /// The next row of the entry; `None` before the key has been looked up.
     next: Option<usize>,
-    /// Present after a miss.
+    /// The running input, which is opened after a cache miss.
     input: Option<Box<dyn Operator>>,
 }
 

@@ -74,8 +74,8 @@ pub(super) trait Operator: Send {
     /// Replaces `out` by the next row; false at the end, and from then on.
     fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool>;
 
-    /// [`Operator::next`] that may leave out the values for which there is no need. Rows, errors of expressions and side effects
-    /// are the same.
+    /// Produces the next row like [`Operator::next`], but may omit values that the consumer does not need. The rows,
+    /// expression errors and side effects are the same.
     fn next_for(&mut self, _need: Need<'_>, cx: &Context, out: &mut Row) -> Result<bool> {
         self.next(cx, out)
     }
@@ -87,9 +87,10 @@ pub(crate) enum Need<'a> {
     Row,
     /// The row is only counted, as by OFFSET. It may have any width.
     Nothing,
-    /// One column, and the others unless a top-N sort rejects the row by that one. They may then be NULL.
+    /// One column is always needed. If a top-N sort rejects the row by that column, the other columns may be NULL.
     UpTo(usize, &'a Cutoff<'a>),
-    /// The row, unless a top-N sort rejects it by the distance of one column. That column and the others may then be NULL.
+    /// The row is needed unless a top-N sort rejects it by the distance of one column. All columns of a rejected row
+    /// may be NULL.
     Within(usize, &'a DistanceCutoff<'a>),
 }
 
@@ -102,7 +103,8 @@ pub(super) trait Factory: Send + Sync {
 /// A compiled operator and which plan node it came from.
 pub(crate) struct Node {
     factory: Arc<dyn Factory>,
-    /// None: a part of another node's work, which EXPLAIN does not show.
+    /// The identity of the plan node. It is `None` for an operator that does part of another node's work and that
+    /// EXPLAIN does not show.
     identity: Option<usize>,
 }
 
@@ -116,7 +118,7 @@ impl Node {
         Self { factory, identity: None }
     }
 
-    /// Starts it.
+    /// Starts the operator.
     pub(super) fn open(&self, cx: &Context) -> Box<dyn Operator> {
         let operator = Arc::clone(&self.factory).open(cx);
         match self.identity {
@@ -137,7 +139,7 @@ pub(super) fn eval_into(codes: &[CompiledExpr], row: &[Datum], cx: &Context, out
     alluvium_types::check_wide_row(out)
 }
 
-/// True without a condition. A row that fails is counted as removed.
+/// Returns whether a row meets the condition, or true if there is none. A row that fails is counted as removed.
 #[inline]
 pub(super) fn passes(condition: Option<&CompiledExpr>, row: &[Datum], cx: &Context) -> Result<bool> {
     let Some(condition) = condition else { return Ok(true) };

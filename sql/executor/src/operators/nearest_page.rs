@@ -25,7 +25,7 @@ const GROWTH: u64 = 4;
 
 /// A top-N sort over vector scans, below a limit with an offset. Its input runs once for each stage, and has no side effects.
 pub(crate) struct NearestPageCode {
-    /// Its limit includes the offset.
+    /// The top-N sort, whose limit includes the offset.
     pub(crate) sort: SortCode,
     pub(crate) offset: CompiledExpr,
 }

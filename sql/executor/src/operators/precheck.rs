@@ -12,14 +12,14 @@ use crate::{CompiledExpr, Context};
 pub(crate) struct PrecheckCode {
     pub(crate) input: Node,
     pub(crate) operands: Vec<CompiledExpr>,
-    /// Whether a visible row reaches the operands. `None`: their errors are always raised.
+    /// A test whether a visible row reaches the operands. With `None`, errors in the operands are always raised.
     pub(crate) probe: Option<CompiledExpr>,
     /// The operands may run a routine, whose work must be undone if its error is dropped.
     pub(crate) needs_subtransaction: bool,
 }
 
 impl PrecheckCode {
-    /// Evaluates the operands. False if one has failed that no row needs.
+    /// Evaluates the operands. Returns false if an operand failed but no row needs it.
     fn evaluate(&self, cx: &Context, values: &mut Row) -> Result<bool> {
         let mut evaluate = || eval_into(&self.operands, &[], cx, values);
         let Some(probe) = &self.probe else { return evaluate().map(|()| true) };

@@ -80,7 +80,7 @@ impl Operator for ProjectSet {
     }
 }
 
-/// A function of one column gives its value, others a record.
+/// Converts a function's result row to a value. A single column gives its value, and several columns give a record.
 fn element(mut row: Row, row_type: &Arc<RowType>) -> Result<Datum> {
     if row.len() == 1 { Ok(row.pop().unwrap_or_default()) } else { Parts::of(row)?.into_record(row_type) }
 }

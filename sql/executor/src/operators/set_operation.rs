@@ -26,7 +26,7 @@ struct Pass {
     left: Source,
     /// The right side's rows, and those that EXCEPT without ALL has put out.
     rows: RowSet,
-    /// For each of them, how often it is still to be matched.
+    /// The number of remaining matches for each row in `rows`.
     counts: Vec<u64>,
     memory: Reservation,
     spilled_left: Partitions,
@@ -72,7 +72,8 @@ impl Pass {
         Ok(pass)
     }
 
-    /// Adds a row to the table if it may. Once a row was spilled, an equal one may come, so none is added any more.
+    /// Adds a row to the hash table, if allowed. After any row has been spilled, no more rows are added, because they
+    /// might equal a spilled row.
     fn add(&mut self, hash: u64, row: &[Datum]) -> bool {
         let fits = self.spilled_right.is_empty()
             && self.spilled_left.is_empty()

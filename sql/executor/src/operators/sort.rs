@@ -28,7 +28,7 @@ pub(crate) struct SortOrder {
 }
 
 impl SortOrder {
-    /// `codes` are the compiled keys, `width` the number of columns of the rows.
+    /// Creates a sort order. `codes` are the compiled keys, and `width` is the number of columns in a row.
     pub(crate) fn new(keys: &[SortKey], codes: Vec<CompiledExpr>, width: usize) -> Self {
         let mut computed = Vec::new();
         let keys = keys.iter().zip(codes).map(|(key, code)| {
@@ -54,12 +54,12 @@ impl SortOrder {
         &self.keys
     }
 
-    /// The columns of a row without its computed keys.
+    /// Returns the number of columns in a row, excluding the computed sort keys.
     pub(crate) fn width(&self) -> usize {
         self.width
     }
 
-    /// The columns of a row with its computed keys.
+    /// Returns the number of columns in a row, including the computed sort keys.
     pub(crate) fn extended_width(&self) -> usize {
         self.width + self.computed.len()
     }
@@ -88,7 +88,8 @@ impl SortOrder {
         self.extend(row, cx).map(|()| true)
     }
 
-    /// [`SortOrder::read`] for a sort that rejects the rows after `last`. Those may have only their first key, or be left out.
+    /// Reads a row like [`SortOrder::read`], for a sort that rejects the rows after `last`. A rejected row may be
+    /// skipped, or may have only its first key.
     #[inline]
     fn read_up_to(&self, input: &mut dyn Operator, row: &mut Row, last: Option<&Row>, cx: &Context) -> Result<bool> {
         match (last, self.keys.first()) {
@@ -170,9 +171,10 @@ impl Cutoff<'_> {
 /// The state of a top-N sort by a distance, as the vector scans below it see it.
 #[derive(Clone, Copy)]
 pub(crate) struct SortBound {
-    /// The number of rows that it keeps.
+    /// The number of rows that the sort keeps.
     pub(crate) rows: u64,
-    /// The distance of the last of those. It is infinite until there are so many with a distance, and never rises.
+    /// The distance of the last row that the sort keeps. It is infinite until `rows` rows with a distance have been
+    /// seen, and it never increases.
     pub(crate) distance: f64,
 }
 
@@ -182,7 +184,7 @@ impl SortBound {
 }
 
 pub(crate) struct SortCode {
-    /// Whether its input has vector scans, whose distance is its first key.
+    /// Whether the input has vector scans whose distance is the first sort key.
     pub(crate) shares_bound: bool,
     pub(crate) input: Node,
     pub(crate) order: Arc<SortOrder>,
@@ -249,7 +251,7 @@ pub(super) fn sort_rows(
     if limit <= HEAP_ROWS { first_rows(order, limit as usize, read, cx) } else { all_rows(order, Vec::new(), read, cx) }
 }
 
-/// [`sort_rows`] that keeps [`Context::sort_bound`] current while it reads.
+/// Sorts like [`sort_rows`], and keeps [`Context::sort_bound`] up to date while reading.
 fn sort_with_bound(
     order: &Arc<SortOrder>,
     limit: u64,

@@ -55,7 +55,7 @@ pub(super) fn in_cascade_order(
     if left == 0 { Ok(()) } else { Err(SqlError::unsupported("ON UPDATE CASCADE of keys that one statement swaps")) }
 }
 
-/// Numbers by key, in bounded memory: a binary search in sorted rows.
+/// A map from keys to numbers that uses bounded memory. Lookups use binary search over sorted rows.
 struct KeyMap {
     rows: RowBuffer,
     cursor: RowCursor,

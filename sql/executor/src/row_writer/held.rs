@@ -24,25 +24,25 @@ use crate::table::version_of;
 /// The treatment of an update whose new unique key is still taken.
 #[derive(Default)]
 pub(crate) enum Holding {
-    /// It is written, and its row is postponed.
+    /// The update is written, and its row is postponed.
     #[default]
     Off,
-    /// It is held. There has been none so far.
+    /// The update is held back. No update has been held so far.
     On,
-    /// It is held after these.
+    /// The update is held back, after these earlier updates.
     Updates(Box<HeldUpdates>),
 }
 
 /// The held updates of one UPDATE or MERGE.
 pub(crate) struct HeldUpdates {
-    /// The transaction's changes of primary keys before the first of them.
+    /// A mark for the transaction's primary key changes that precede the first held update.
     moves: CursorMark,
-    /// The OID of the storing table, the row's key, the stored row, a byte for each column that tells whether it is assigned, the old
-    /// columns, and the new ones.
+    /// One row for each held update. It holds the OID of the storing table, the row's key, the stored row, one byte per
+    /// column that says whether it is assigned, the old columns and the new columns.
     rows: RowBuffer,
 }
 
-/// One of [`HeldUpdates`].
+/// A single update that is held back in [`HeldUpdates`].
 struct HeldUpdate<'a> {
     key: &'a Bytes,
     stored: &'a Bytes,
@@ -74,7 +74,8 @@ impl HeldUpdates {
 }
 
 impl RowWriter {
-    /// Holds an update back if the statement holds any, and another row has one of its new unique keys. Returns whether it has done so.
+    /// Holds an update back if holding is enabled for the statement and another row has one of the new unique keys.
+    /// Returns whether the update was held.
     #[inline]
     pub(super) fn hold_if_blocked(
         &self,

@@ -24,7 +24,7 @@ use crate::table::{ColumnDecoder, ForeignKeyAccess, LoadFailure, RowBatch, parti
 
 /// Memory of the rows that a statement holds back for all partitions together, bytes.
 const MAX_BUFFERED_BYTES: usize = 32 << 20;
-/// Partitions that it loads in bulk, each with `work_mem`.
+/// The maximum number of partitions that a statement loads in bulk. Each load uses `work_mem`.
 const MAX_LOADERS: usize = 4;
 /// Rows whose numbers are remembered for the context of an error.
 const MAX_NUMBERED_ROWS: u64 = 1 << 20;
@@ -33,9 +33,10 @@ const MAX_NUMBERED_ROWS: u64 = 1 << 20;
 pub(crate) struct MemberRow {
     pub(crate) member: Arc<Member>,
     pub(crate) values: Row,
-    /// The assignments and the new row of its update, if that stays in the member and [is checked](TargetRow::is_checked).
+    /// The assignments and the new row of the update, if the row stays in this table and the update [is
+    /// checked](TargetRow::is_checked).
     pub(crate) checked_update: Option<(Assignments, Row)>,
-    /// Whether an update may move it to another partition.
+    /// Whether an update may move the row to another partition.
     pub(crate) may_move: bool,
 }
 
@@ -48,11 +49,11 @@ pub(crate) struct RoutedRow {
 /// The [`InsertBuffer`] of each partition.
 #[derive(Default)]
 pub(crate) struct PartitionBuffers {
-    /// Each with the numbers that its rows have in the statement.
+    /// The buffer of each partition, with the numbers that its rows have in the statement.
     buffers: Vec<(InsertBuffer, Vec<u64>)>,
     /// The place of each partition's buffer.
     places: HashMap<Oid, usize>,
-    /// For each row that is in a batch now, in the statement's order, the place of that batch.
+    /// The position of the batch that holds each buffered row, in the statement's row order.
     pending: Vec<usize>,
     /// Memory of the rows that batches have been given.
     bytes: usize,
@@ -132,13 +133,13 @@ impl RowWriter {
         Self { member_capture: Some(capture), ..self }
     }
 
-    /// The descendants that store its rows.
+    /// Returns the descendants that store the table's rows.
     #[inline]
     pub(crate) fn members(&self) -> Option<&Members> {
         self.members.as_deref()
     }
 
-    /// [`RowWriter::access`], to be kept.
+    /// Returns a shared handle to the table access, for callers that keep it.
     pub(crate) fn shared_access(&self) -> &Arc<crate::table::TableAccess> {
         &self.access
     }
@@ -156,7 +157,8 @@ impl RowWriter {
         Err(partition_violation(self.access.table(), row, cx.eval()))
     }
 
-    /// [`RowWriter::propose`] for the member that a row belongs to. `None` if a trigger has skipped the row.
+    /// Routes a row to its partition and runs [`RowWriter::propose`] there. Returns `None` if a trigger skipped the
+    /// row.
     pub(crate) fn propose_routed(
         &self,
         members: &Members,
@@ -212,7 +214,7 @@ impl RowWriter {
         triggers.map_or(Ok(()), |triggers| triggers.capture(event, old, new, cx))
     }
 
-    /// [`RowWriter::insert_proposed`] for a row that has been routed.
+    /// Inserts a row into the partition that it was routed to, like [`RowWriter::insert_proposed`].
     pub(crate) fn insert_routed(
         &self,
         routed: &RoutedRow,
@@ -230,7 +232,7 @@ impl RowWriter {
         Ok(self.check(&self.check_options, row, cx)?)
     }
 
-    /// [`RowWriter::lock`] for a row whose locator names its member.
+    /// Locks a row like [`RowWriter::lock`], in the table of the hierarchy that the row's locator identifies.
     pub(super) fn lock_member(
         &self,
         members: &Members,

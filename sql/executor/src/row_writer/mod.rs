@@ -58,7 +58,7 @@ pub(crate) struct RowWriter {
     constraints: Vec<(RowCheck, CompiledExpr)>,
     check_options: Vec<(RowCheck, CompiledExpr)>,
     references: Vec<Arc<ForeignKeyAccess>>,
-    /// Those of the table's other foreign keys that an update has had to check.
+    /// The table's foreign keys that are not in the plan, but that an update has had to check.
     unplanned_references: Mutex<HashMap<Oid, Arc<ForeignKeyAccess>>>,
     referenced: Vec<Arc<ForeignKeyAccess>>,
     triggers: Option<Arc<Triggers>>,
@@ -68,7 +68,8 @@ pub(crate) struct RowWriter {
     bounds: Vec<PartitionLevel>,
     /// The descendants that store the rows.
     members: Option<Box<Members>>,
-    /// Present in a member, which is locked after the statement has read its catalog.
+    /// The change capture of a table reached through its ancestor. Such a table is locked only after the statement has
+    /// read its catalog.
     member_capture: Option<Capture>,
 }
 
@@ -90,7 +91,7 @@ pub(crate) struct Assignments {
 }
 
 impl Assignments {
-    /// `values` are column positions with their new values.
+    /// Creates a SET list from column positions and their new values.
     pub(super) fn new(access: &TableAccess, values: Vec<(usize, CompiledExpr)>) -> Self {
         let mut assignments = Self { values, keys: Vec::new() };
         let mut keys = access.unique_columns();
@@ -129,11 +130,11 @@ pub(crate) enum InsertBuffer {
     /// Each row is written at once.
     #[default]
     None,
-    /// For a table that has rows or other users.
+    /// Rows are inserted in batches, because the table has rows or other users.
     Batch(Box<RowBatch>),
-    /// For an empty table that no other transaction sees.
+    /// Rows are bulk loaded into an empty table that no other transaction sees.
     Load(Box<TableLoader>),
-    /// For a partitioned table.
+    /// Rows are buffered separately for each partition of a partitioned table.
     Partitions(Box<PartitionBuffers>),
 }
 
@@ -163,7 +164,8 @@ impl InsertBuffer {
 }
 
 impl RowWriter {
-    /// `checks` read a table row. `conditions` are those of the relation's triggers.
+    /// Creates the writer of a table. `checks` read a table row. `conditions` are the WHEN conditions of the relation's
+    /// triggers.
     pub(super) fn new(
         relation: &ResultRelation,
         access: Arc<TableAccess>,
@@ -244,7 +246,8 @@ impl RowWriter {
         }
     }
 
-    /// `has_siblings`: the statement has buffers for other partitions, too.
+    /// Chooses how new rows are buffered, using a bulk load if `may_load` is set and the table allows it.
+    /// `has_siblings` says whether the statement also has buffers for other partitions.
     fn buffer_or_load(&self, may_load: bool, has_siblings: bool, cx: &Context) -> InsertBuffer {
         let memory = &cx.exec().operator_memory;
         let work_mem_bytes = cx.exec().work_mem_bytes;
@@ -334,8 +337,9 @@ impl RowWriter {
         self.check(&self.check_options, row, cx)
     }
 
-    /// Computes the new columns of an update. `input` begins with the old columns; the assignments read it. As in PostgreSQL, this
-    /// precedes the lock of the row, whose mode depends on the result, and is repeated if the row has changed by then.
+    /// Computes the new columns of an update. The assignments read `input`, which begins with the old columns. As in
+    /// PostgreSQL, this happens before the row is locked, because the lock mode depends on the result. It is repeated
+    /// if the row has changed by then.
     #[inline]
     pub(super) fn assign(&self, input: &[Datum], assignments: &Assignments, new: &mut Row, cx: &Context) -> Result<()> {
         let old = &input[..self.access.table().columns.len()];

@@ -21,8 +21,8 @@ use crate::table::{TableAccess, Written};
 /// The rows of one UPDATE or MERGE that are not in their tables yet.
 pub(crate) struct PostponedRows {
     tables: Vec<(Arc<TableAccess>, Capture)>,
-    /// The table's place in `tables`, whether the row comes from another table, the interim key or NULL, the new key, the
-    /// stored row, and the columns.
+    /// One entry for each postponed row. It holds the table's position in `tables`, whether the row comes from another
+    /// table, the interim key or NULL, the new key, the stored row and the columns.
     rows: RowBuffer,
 }
 

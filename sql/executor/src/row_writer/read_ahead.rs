@@ -12,17 +12,19 @@ use crate::read_ahead::RowLoader;
 use crate::table::{Entry, Exclusion, RunContext, UniqueKey};
 use crate::{CompiledExpr, Context};
 
-/// Values of new rows by column position, as far as they can be computed early and a second time: `None` where they cannot.
+/// The expressions for the columns of new rows, by column position. An expression is `None` if it cannot safely be
+/// evaluated early and then a second time.
 pub(crate) type EarlyValues = Vec<(usize, Option<CompiledExpr>)>;
 
 /// The rows that a statement will probably write for its input rows.
 pub(crate) struct WriteForecast {
-    /// For input rows that begin with a row of the table, and its locator.
+    /// The new values of an update. They read input rows that begin with a table row and its locator.
     pub(crate) update: Option<EarlyValues>,
     pub(crate) insert: Option<EarlyValues>,
     /// The unique keys of ON CONFLICT DO UPDATE, whose rows are read too.
     pub(crate) arbiters: Vec<UniqueKey>,
-    /// Its assignments, over the existing row and the proposed one, if they may change a key.
+    /// The assignments of ON CONFLICT DO UPDATE, if they may change a key. They read the existing row and the proposed
+    /// row.
     pub(crate) on_conflict: Option<EarlyValues>,
     /// The exclusion constraints of ON CONFLICT DO NOTHING, which are searched before each row is written.
     pub(crate) exclusions: Option<Arc<[Exclusion]>>,
@@ -168,7 +170,8 @@ impl RowWriter {
         Ok(())
     }
 
-    /// `None` if the row claims no key, or if computing it would run a user-defined function.
+    /// Returns a row's value of a unique key. Returns `None` if the row claims no key, or if computing the key would
+    /// run a user-defined function.
     fn unique_key_of(&self, unique: UniqueKey, row: &[Datum], cx: &Context) -> Result<Option<Vec<u8>>> {
         let mut key = Vec::new();
         let is_claimed = match unique {

@@ -26,7 +26,7 @@ use crate::{Context, RowLocators};
 /// The number of keys of one constraint that a statement remembers, so that it checks each of them only once.
 const MAX_REMEMBERED: usize = 10_000;
 
-/// The state of an execution.
+/// The queued events and foreign key checks of one execution.
 #[derive(Default)]
 pub(crate) struct References {
     events: RefCell<Option<Box<StatementEvents>>>,
@@ -42,7 +42,7 @@ pub(crate) struct References {
 #[derive(Clone, Copy)]
 pub(super) struct WrittenRow<'a> {
     pub(super) state: RowState<'a>,
-    /// Whether its table has triggers for the statement.
+    /// Whether the row's table has triggers for the statement.
     pub(super) has_triggers: bool,
 }
 
@@ -83,7 +83,7 @@ impl Context {
         self.references.events.take()
     }
 
-    /// Queues the reference of a written row, unless the row had the same one when it was `old`.
+    /// Queues the foreign key check of a written row, unless the old version `old` had the same reference.
     pub(super) fn refer(
         &self,
         reference: &Arc<ForeignKeyAccess>,
@@ -133,7 +133,7 @@ impl Context {
         self.references.needs_runner.set(true);
     }
 
-    /// Locks the row that a row refers to by a key, and returns whether it exists.
+    /// Locks the row that `row` references through `key`, and returns whether that row exists.
     fn finds(&self, reference: &ForeignKeyAccess, key: &[u8], row: &[Datum]) -> Result<bool> {
         let path: Option<AccessPath> = match reference.constraint().has_period {
             true => self.finds_period(reference, row)?.then(|| reference.path()),
@@ -173,7 +173,8 @@ impl Context {
         )
     }
 
-    /// The statement has written all its rows. If it has only plain references, they are checked: 23503 for a key that is not there.
+    /// Checks the foreign key references after the statement has written all its rows, if there are no other events.
+    /// Fails with 23503 if a referenced key is missing.
     pub(crate) fn finish_references(&self) -> Result<()> {
         if self.references.needs_runner.get() {
             return Ok(());
@@ -222,7 +223,7 @@ impl Context {
         Err(reference.violation(self.eval()))
     }
 
-    /// A row that others may refer to is deleted (`new` is `None`) or changed.
+    /// Records that a row that other rows may reference was changed, or deleted if `new` is `None`.
     #[inline]
     pub(crate) fn record_deleted_keys(
         &self,

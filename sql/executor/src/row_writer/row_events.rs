@@ -18,7 +18,7 @@ use crate::{Context, RowLocators};
 #[derive(Clone, Copy)]
 pub(crate) struct RowState<'a> {
     pub(crate) values: &'a [Datum],
-    /// Its key and its version. A row of a view has none, nor has one of a bulk load.
+    /// The row's key and version. It is `None` for a row of a view or of a bulk load.
     pub(crate) stored: Option<(&'a [u8], RowVersion)>,
 }
 
@@ -50,7 +50,7 @@ impl<'a> RowChange<'a> {
         RowLocators::new(self.old.and_then(|old| old.stored), self.new.and_then(|new| new.stored))
     }
 
-    /// Whether it is an update of a row that the same transaction has written.
+    /// Returns whether the change updates a row that the same transaction has written.
     fn is_rewrite(&self) -> bool {
         let writer = |state: Option<RowState<'_>>| state?.stored.map(|(_, version)| version.writer);
         writer(self.old).is_some_and(|old| Some(old) == writer(self.new))

@@ -28,9 +28,9 @@ pub(crate) struct TargetRow {
     pub(crate) out_of_line: OutOfLineValues,
     /// The mode in which the statement has locked the row.
     pub(crate) lock: RowLockMode,
-    /// Whether the update that it was locked for has its generated columns and has passed the policies and constraints.
+    /// Whether the pending update of the row has its generated columns and has passed the policies and constraints.
     pub(crate) is_checked: bool,
-    /// Present if it is stored in a descendant.
+    /// The row in its descendant table, if a descendant stores it.
     pub(crate) member: Option<Box<MemberRow>>,
 }
 
@@ -136,7 +136,7 @@ impl RowWriter {
         if self.triggers_before(TriggerEvent::Update).is_some() { mode.strength() } else { mode }
     }
 
-    /// [`RowWriter::lock`] for a row of this writer's own table.
+    /// Locks a row that is stored in this writer's own table, as [`RowWriter::lock`] describes.
     #[inline]
     pub(super) fn lock_stored(
         &self,

@@ -10,8 +10,8 @@ use crate::events::Event;
 use crate::table::{IndexAccess, TableAccess, WrittenKey};
 
 impl Context {
-    /// A row has been written; `old` is what it was before, if it was. Its primary key or its other keys are queued for the check, and
-    /// reserved against other writers. Only a constraint that is not deferrable waits for those here.
+    /// Queues the primary key or the other keys of a written row for checking, and reserves them against other writers.
+    /// `old` is the previous version of the row, if any. Only a non-deferrable constraint waits for other writers here.
     #[inline]
     pub(crate) fn note_unique(
         &self,
@@ -60,7 +60,7 @@ impl Context {
         }
     }
 
-    /// A row has been deleted.
+    /// Records the deletion of a row for the table's exclusion constraints.
     #[inline]
     pub(crate) fn note_deleted(&self, access: &TableAccess, old: &[Datum]) -> Result<()> {
         let indexes = access.deferrable().iter().map(|position| &access.indexes()[*position]);

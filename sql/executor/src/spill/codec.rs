@@ -10,7 +10,7 @@ use alluvium_types::{Array, BaseType, DataType, Datum, Record, Row, RowType};
 
 use super::damaged;
 
-/// Tags that only rows have, of values without a length.
+/// One of the tags for values that are written without a length. These tags occur only in rows.
 const TAG_INT4: u8 = 255;
 const TAG_INT8: u8 = 254;
 const TAG_FLOAT8: u8 = 253;
@@ -146,7 +146,7 @@ const TAG_NULL: u8 = 29;
 const TAG_ARRAY: u8 = 30;
 const TAG_RECORD: u8 = 31;
 
-/// Types are written as JSON, with their length before.
+/// Appends a type as JSON, preceded by its length.
 fn put_json(data_type: &impl serde::Serialize, out: &mut Vec<u8>) {
     let text = serde_json::to_vec(data_type).expect("a type always has a JSON form");
     out.extend_from_slice(&(text.len() as u32).to_le_bytes());
@@ -211,7 +211,7 @@ pub fn write_tagged(datum: &Datum, out: &mut Vec<u8>) {
     }
 }
 
-/// Takes what [`write_tagged`] wrote. XX001 for other bytes.
+/// Reads a value that [`write_tagged`] wrote. Fails with XX001 on any other bytes.
 pub fn read_tagged(rest: &mut &[u8]) -> Result<Datum> {
     let (tag, tail) = rest.split_first().ok_or_else(damaged)?;
     *rest = tail;

@@ -22,7 +22,8 @@ pub struct SortedEntries {
 }
 
 impl EntrySorter {
-    /// At most `limit_bytes` in memory, outside the server's limit, and the rest in temporary files in `space`.
+    /// Creates a sorter that keeps at most `limit_bytes` in memory and spills the rest to temporary files in `space`.
+    /// The memory does not count against the server's limit.
     pub fn new(limit_bytes: usize, space: &Arc<SpillSpace>) -> Self {
         let sorter = Sorter::new(limit_bytes, Arc::clone(space));
         Self { sorter, memory: Reservation::private(usize::MAX) }
@@ -64,7 +65,7 @@ impl EntrySorter {
         Ok(SortedEntries { sorted, _memory: memory })
     }
 
-    /// The entries by key. `interrupt` ends the merge of runs that comes before the first one.
+    /// Returns the entries in key order. `interrupt` can cancel the merge of runs that precedes the first entry.
     pub fn sorted_unless(self, interrupt: &Interrupt) -> Result<SortedEntries> {
         let memory = (!self.sorter.has_spilled()).then_some(self.memory);
         let stop = std::cell::OnceCell::new();

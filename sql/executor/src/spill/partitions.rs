@@ -19,7 +19,7 @@ use crate::memory::hashed_bytes;
 use crate::operators::Operator;
 use crate::{Context, Reservation};
 
-/// Partitions of a level.
+/// The number of partitions at each level.
 pub(crate) const PARTITIONS: usize = 16;
 /// The level from which a partition counts as indivisible, whatever its hashes.
 const LAST_LEVEL: u32 = 16;
@@ -28,22 +28,22 @@ const LAST_LEVEL: u32 = 16;
 pub(crate) struct Partitions {
     level: u32,
     file: Option<Arc<BlockFile>>,
-    /// For each partition its rows, and their hash while all have the same.
+    /// The rows of each partition, with their hash as long as all of them have the same hash.
     parts: Vec<Option<(RowFile, Option<u64>)>>,
 }
 
-/// One of the partitions.
+/// One hash partition of spilled rows.
 #[derive(Clone)]
 pub(crate) struct Partition {
     rows: Arc<RowFile>,
-    /// The level that its rows are to be partitioned at if they are too many.
+    /// The level at which the rows are partitioned again if there are too many.
     pub(crate) level: u32,
-    /// Partitioning would keep its rows together.
+    /// Whether partitioning again would leave all rows in one partition.
     pub(crate) is_indivisible: bool,
 }
 
 impl Partition {
-    /// Its rows, in the order in which they came.
+    /// Returns the partition's rows in insertion order.
     pub(crate) fn read(&self) -> Source {
         Source::Partition { rows: Arc::clone(&self.rows), next: 0, cursor: Box::default() }
     }
@@ -121,7 +121,8 @@ impl Deduplicator {
         Ok(false)
     }
 
-    /// When all rows have been offered: rows to be offered again, none of which equals one admitted so far.
+    /// Returns the next spilled partition, once all rows have been offered. Its rows must be offered again, and none of
+    /// them equals a row admitted so far.
     pub(crate) fn next_part(&mut self, cx: &Context) -> Result<Option<Source>> {
         self.parts.extend(self.spilled.finish()?.into_iter().flatten());
         self.seen = RowSet::default();

@@ -124,7 +124,7 @@ impl RowBuffer {
 #[derive(Default)]
 pub(crate) struct RowPosition {
     next: usize,
-    /// Made when the first row is read from the file.
+    /// The file cursor, created when the first row is read from the file.
     cursor: Option<Box<RowCursor>>,
 }
 

@@ -14,7 +14,7 @@ const LENGTH_BYTES: usize = size_of::<u32>();
 /// A block in memory.
 #[derive(Default)]
 struct Block {
-    /// The number of its first row.
+    /// The number of the block's first row.
     first: usize,
     bytes: Vec<u8>,
     /// The offset of each row, behind its length.

@@ -19,7 +19,7 @@ const MAX_PLAIN_ROWS: usize = 1 << 15;
 /// Sorts rows that have been extended by [`SortOrder::extend`], within `work_mem`.
 pub(crate) struct RowSorter {
     order: Arc<SortOrder>,
-    /// The columns that are given back.
+    /// The number of columns that the sorter returns.
     width: usize,
     rows: Vec<Row>,
     memory: Reservation,

@@ -31,7 +31,8 @@ pub(crate) struct SpillingSet {
 struct Overflow {
     recent: BTreeSet<Box<[u8]>>,
     memory: Reservation,
-    /// Each has more than twice the keys of the next, so their number is logarithmic.
+    /// The sorted runs of keys. Each run has more than twice as many keys as the next, so the number of runs is
+    /// logarithmic.
     runs: Vec<Arc<Run>>,
     runs_memory: Reservation,
     space: Arc<SpillSpace>,

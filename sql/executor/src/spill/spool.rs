@@ -16,12 +16,12 @@ pub struct Spool {
 }
 
 impl Spool {
-    /// An empty one that keeps `limit_bytes` in memory.
+    /// Creates an empty spool that keeps up to `limit_bytes` in memory.
     pub fn new(limit_bytes: usize, space: &Arc<SpillSpace>) -> Self {
         Self { rows: RowBuffer::new(limit_bytes, space), position: RowPosition::default() }
     }
 
-    /// An empty one that keeps rows in memory while `memory` may grow.
+    /// Creates an empty spool that keeps rows in memory as long as `memory` can grow.
     pub fn within(memory: Reservation, space: &Arc<SpillSpace>) -> Self {
         Self { rows: RowBuffer::within(memory, space), position: RowPosition::default() }
     }

@@ -22,10 +22,10 @@ use super::loader::LoadFailure;
 use super::out_of_line::OutOfLineValues;
 use super::write_context::WriteContext;
 
-/// Bytes that gather at most, and the row that makes them more.
+/// The size at which a batch is full. The last row may take the batch beyond this size.
 const BATCH_BYTES: usize = 1 << 20;
 
-/// See the module.
+/// A batch of rows that are inserted together, one tree at a time and in key order.
 pub struct RowBatch {
     access: Arc<TableAccess>,
     /// Number of rows in earlier flushes.
@@ -34,13 +34,13 @@ pub struct RowBatch {
     bytes: Vec<u8>,
     /// Keys and rows of the table's own tree.
     rows: Entries,
-    /// For each index.
+    /// The entries for each index.
     indexes: Vec<Entries>,
     /// The back references of the rows: their trees, and the places of their keys and values.
     back_references: Vec<(TreeId, Entry)>,
-    /// A batch was full: the next one will be.
+    /// Whether an earlier batch filled up, so that the next batch is expected to fill up too.
     full_before: bool,
-    /// Whether it is flushed together with others, and not by itself when it is full.
+    /// Whether the batch is flushed together with other batches, rather than by itself when it is full.
     has_siblings: bool,
     encoder: RowEncoder,
     /// The key and the version of the row that was added last.
@@ -54,11 +54,12 @@ pub struct RowBatch {
 #[derive(Default)]
 struct Entries {
     entries: Vec<Entry>,
-    /// The numbers of the entries by their keys, during a flush.
+    /// The entry numbers sorted by key, during a flush.
     order: Vec<usize>,
 }
 
-/// Places in [`RowBatch::bytes`]. The key is empty where a partial index has no entry for the row.
+/// The location of an entry's key and value in [`RowBatch::bytes`]. The key is empty if a partial index has no entry
+/// for the row.
 struct Entry {
     key: Range<usize>,
     value: Range<usize>,
@@ -67,8 +68,8 @@ struct Entry {
 }
 
 impl RowBatch {
-    /// Rows for a table that may have rows and be used by others. A batch that `has_siblings` is flushed only by
-    /// [`RowBatch::flush_together`].
+    /// Creates a batch for a table that may have rows and other users. With `has_siblings`, only
+    /// [`RowBatch::flush_together`] flushes the batch.
     pub fn new(access: &Arc<TableAccess>, has_siblings: bool) -> Self {
         Self {
             has_siblings,
@@ -86,7 +87,7 @@ impl RowBatch {
         }
     }
 
-    /// Adds a row that passed its NOT NULL and CHECK constraints. May insert all that has gathered.
+    /// Adds a row that has passed its NOT NULL and CHECK constraints. This may flush the batch.
     pub fn push(&mut self, context: WriteContext<'_>, row: &[Datum]) -> Result<(), LoadFailure> {
         if self.bytes.capacity() == 0 && self.full_before {
             self.bytes.reserve(BATCH_BYTES + BATCH_BYTES / 16);
@@ -116,7 +117,7 @@ impl RowBatch {
         (&self.key, self.version)
     }
 
-    /// Whether it must be flushed before the next row.
+    /// Returns whether the batch must be flushed before the next row.
     pub fn is_full(&self) -> bool {
         self.bytes.len() >= BATCH_BYTES
     }
@@ -174,7 +175,7 @@ impl RowBatch {
         std::iter::once(&mut self.rows).chain(&mut self.indexes)
     }
 
-    /// Inserts all that has gathered. 23505 when a key is not unique.
+    /// Inserts all buffered rows. Fails with 23505 if a key is not unique.
     pub fn flush(&mut self, context: WriteContext<'_>) -> Result<(), LoadFailure> {
         let rows = std::iter::repeat_n(0, self.rows.entries.len());
         Self::flush_together(&mut [self], rows, context).map_err(|(_, failure)| failure)

@@ -35,7 +35,7 @@ impl BuiltInCalls {
         expr.for_each_child(&mut |child| self.add(child));
     }
 
-    /// 42501 unless the current role may execute all of them.
+    /// Fails with 42501 unless the current role may execute all recorded functions, operators and casts.
     #[inline]
     pub(crate) fn require(&self, eval: &EvalContext) -> Result<()> {
         restricting(eval).map_or(Ok(()), |catalog| self.require_in(catalog, eval))

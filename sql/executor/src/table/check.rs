@@ -17,8 +17,8 @@ use bytes::Bytes;
 
 use super::{IndexAccess, TableAccess};
 
-/// A digest of expected or actual index entries: a count and an order-independent sum. Two different sets of entries
-/// have the same 128 bits by accident only, and no accident is that unlikely.
+/// A digest of expected or actual index entries, made of a count and an order-independent sum. An accidental collision
+/// of the 128 bits is negligibly unlikely.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Tally {
     entries: u64,
@@ -38,8 +38,8 @@ impl Tally {
     }
 }
 
-/// Checks a table as the running statement of `transaction` sees it. `found` is told the name of the table or
-/// index and the problem; its error ends the check.
+/// Checks a table as `statement` sees it. `found` is called with the name of the table or index and a description of
+/// each problem. An error from `found` ends the check.
 pub fn check_table(
     table: &Arc<Table>,
     statement: &Statement,
@@ -122,7 +122,7 @@ fn stored_back_references(index: &IndexAccess, statement: &Statement) -> Result<
 /// Takes a row that decodes, its key, and the row as it is stored.
 type EachRow<'a> = &'a mut dyn FnMut(&Row, &[u8], &[u8]) -> Result<()>;
 
-/// Goes through the rows, telling of those that are wrong by themselves.
+/// Scans the rows of the table, and reports the rows that are invalid in themselves.
 fn each_row(
     access: &TableAccess,
     statement: &Statement,
@@ -213,7 +213,7 @@ fn name_differences(
     problems.into_iter().try_for_each(|problem| found(&name, problem))
 }
 
-/// How many differences of one index are named.
+/// The maximum number of differences that are reported for one index.
 const MAX_NAMED: usize = 100;
 
 /// Ends a scan that has found enough.
@@ -225,14 +225,14 @@ fn pass_enough(error: SqlError) -> Result<()> {
     if error == enough() { Ok(()) } else { Err(error) }
 }
 
-/// Passes on what is no damage of the data: interrupts, lost connections.
+/// Propagates errors that do not indicate damaged data, such as interrupts and lost connections.
 fn damage(error: &SqlError) -> Result<()> {
     if error.state() == SqlState::DATA_CORRUPTED { Ok(()) } else { Err(error.clone()) }
 }
 
-/// A key as it is told: bytes, since a damaged one may not decode.
+/// Formats a key as hexadecimal bytes, because a damaged key may not decode.
 fn hex(key: &[u8]) -> String {
-    /// Enough to find the row.
+    /// The number of key bytes that are shown, which is enough to find the row.
     const SHOWN_BYTES: usize = 64;
     let more = if key.len() > SHOWN_BYTES { "…" } else { "" };
     let shown: String = key.iter().take(SHOWN_BYTES).map(|byte| format!("{byte:02x}")).collect();

@@ -25,7 +25,7 @@ pub struct ColumnDecoder {
     dropped: bool,
     /// The table's tree of long values.
     out_of_line: Option<TreeId>,
-    /// A long value is given as [`UNREAD`]: nothing asks for it.
+    /// Whether a long value is returned as [`UNREAD`] because nothing reads it.
     unread: bool,
 }
 
@@ -34,8 +34,8 @@ pub struct ColumnDecoder {
 pub struct RowCodec {
     layout: RowLayout,
     columns: Vec<ColumnDecoder>,
-    /// By position: whether long values are kept apart from the row. Not those of keys and indexes, which every change
-    /// of the row reads.
+    /// For each column, whether its long values are stored out of line. This is false for key and index columns, which
+    /// every change of the row reads.
     apart: Vec<bool>,
     out_of_line: Option<TreeId>,
 }
@@ -169,7 +169,8 @@ impl RowCodec {
         Ok(OutOfLineValues::of(&self.reader(bytes)?))
     }
 
-    /// Adds the keys of a row's long values in some columns to a batch, and returns their pages at most.
+    /// Adds the keys of a row's long values in `columns` to a batch. Returns an upper bound on the number of their
+    /// pages.
     pub(crate) fn add_out_of_line(&self, bytes: &[u8], columns: &[usize], keys: &mut KeyBatch) -> usize {
         let (Some(tree), Ok(reader)) = (self.out_of_line, self.reader(bytes)) else { return 0 };
         let wanted = reader.long_fields().filter(|(column, _)| columns.contains(column));
@@ -218,7 +219,7 @@ impl RowCodec {
         self.columns[column].read_stored(stored, statement)
     }
 
-    /// Puts into `row` what [`UNREAD`] stands for there: the long values of the stored row.
+    /// Replaces the [`UNREAD`] placeholders in `row` with the long values of the stored row.
     pub(crate) fn read_long(&self, values: &OutOfLineValues, statement: &Statement, row: &mut [Datum]) -> Result<()> {
         for (column, stored) in values.iter() {
             row[column] = self.columns[column].read_stored(stored, statement)?;
@@ -283,7 +284,8 @@ fn damaged(error: MalformedRow) -> SqlError {
     SqlError::new(SqlState::DATA_CORRUPTED, error.to_string())
 }
 
-/// The approximate stored size of a value, for the row limit. Every kind is named, so that a new one cannot pass as short.
+/// Returns the approximate stored size of a value, for the row size limit. Every kind of value is matched explicitly,
+/// so that a new kind is not mistaken for a short one.
 fn variable_bytes(datum: &Datum) -> usize {
     match datum {
         Datum::Text(text) | Datum::Bpchar(text) | Datum::Citext(text) | Datum::Json(text) => text.len(),

@@ -21,7 +21,8 @@ pub(super) struct CompiledIndex {
     expressions: usize,
     /// The columns that the program reads.
     pub(super) reads: Vec<usize>,
-    /// See [`depends_on_definitions`].
+    /// Whether DDL can change the result of the expressions without rebuilding the index (see
+    /// [`depends_on_definitions`]).
     pub(super) depends_on_definitions: bool,
 }
 
@@ -85,10 +86,10 @@ pub(super) fn runs_code(index: &Index, eval: &EvalContext) -> bool {
 
 /// The generated columns of a table, which follow from the others.
 pub(crate) struct GeneratedColumns {
-    /// Their positions and types.
+    /// The positions and types of the generated columns.
     columns: Vec<(usize, DataType)>,
     program: RowProgram,
-    /// For each of them.
+    /// The built-in calls of each generated column.
     calls: Vec<BuiltInCalls>,
 }
 
@@ -99,7 +100,7 @@ impl std::fmt::Debug for GeneratedColumns {
 }
 
 impl GeneratedColumns {
-    /// Those of a table; `None` where there are none.
+    /// Compiles the generated columns of a table. Returns `None` if it has none.
     pub(crate) fn new(table: &Table, eval: &EvalContext) -> Option<Result<Self>> {
         let generated = table.live_columns().filter_map(|(at, column)| Some((at, column, column.generated.as_ref()?)));
         let generated: Vec<_> = generated.collect();
@@ -116,7 +117,8 @@ impl GeneratedColumns {
         }))
     }
 
-    /// Computes them from the rest of the row. `eval` serves user-defined functions and the rules of domains.
+    /// Computes the generated columns from the rest of the row. `eval` is used for user-defined functions and domain
+    /// constraints.
     pub(crate) fn fill(&self, row: &mut [Datum], eval: &EvalContext) -> Result<()> {
         self.program.run(eval, |codes, context| {
             for ((position, data_type), code) in self.columns.iter().zip(codes) {
@@ -128,7 +130,8 @@ impl GeneratedColumns {
     }
 }
 
-/// The calls of a table's indexes and generated columns. One that cannot be bound fails when it is computed.
+/// Returns the built-in calls of a table's indexes and generated columns. An expression that cannot be bound fails
+/// later, when it is computed.
 pub(super) fn table_calls(table: &Table, generated: Option<&GeneratedColumns>, eval: &EvalContext) -> TableCalls {
     let mut all = TableCalls::default();
     for ((at, _), calls) in generated.iter().flat_map(|generated| generated.columns.iter().zip(&generated.calls)) {
@@ -149,7 +152,8 @@ pub(super) fn table_calls(table: &Table, generated: Option<&GeneratedColumns>, e
     all
 }
 
-/// 42P17 for an expression that might not always give the same for the same row: `what` it stands in.
+/// Fails with 42P17 if an expression might give different results for the same row. `what` names the place of the
+/// expression in the error message.
 pub fn require_immutable(expr: &Expr, what: &str) -> Result<()> {
     let fixed = match expr {
         Expr::Call { function, .. } | Expr::Quantified { operator: function, .. } => {

@@ -87,7 +87,7 @@ pub fn row_check_violation(check: &RowCheck, table: &Table, row: &[Datum], conte
     }
 }
 
-/// 23505.
+/// Returns the error for a unique constraint violation (23505).
 #[cold]
 pub(super) fn unique_violation<'a>(
     table: &Table,

@@ -35,7 +35,7 @@ pub fn check_domain(value: &Datum, data_type: DataType, eval: &EvalContext) -> R
     check_domain_by_oid(value, data_type.declared_oid(), Elements::Unchecked, eval)
 }
 
-/// The same for the type of an OID.
+/// Tests a value against the domain constraints of the type with this OID.
 pub fn check_domain_by_oid(value: &Datum, oid: Oid, elements: Elements, eval: &EvalContext) -> Result<()> {
     let dropped = || SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type with OID {oid} does not exist"));
     let element = custom::element_of_array(oid);
@@ -50,8 +50,8 @@ pub fn check_domain_by_oid(value: &Datum, oid: Oid, elements: Elements, eval: &E
     }
 }
 
-/// Tests a value of the type beneath a domain against the domain's rules, and first against those of the domains that it
-/// is over. Errors name the `outermost` one.
+/// Tests a value of a domain's base type against the domain's constraints. The constraints of underlying domains are
+/// tested first. Errors name the `outermost` domain.
 fn check_value(
     found: &CustomType,
     outermost: &CustomType,

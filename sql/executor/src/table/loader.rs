@@ -32,10 +32,11 @@ pub struct TableLoader {
     access: Arc<TableAccess>,
     loader: Option<Box<dyn BulkLoader>>,
     way: Way,
-    /// Rows with their numbers behind them: all (first or sorted), or those whose keys came too late.
+    /// The buffered rows, each followed by its row number. These are all rows in the modes `First` and `Sorted`, and
+    /// otherwise the rows whose keys arrived out of order.
     rows: EntrySorter,
     pushed: u64,
-    /// Of the first rows.
+    /// The last key among the initial rows, which are kept in memory.
     last_key: Vec<u8>,
     space: Arc<SpillSpace>,
     memory: Arc<OperatorMemory>,
@@ -55,23 +56,24 @@ pub struct TableLoader {
 /// Where rows go.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Way {
-    /// To memory, while there is room; their keys have ascended so far, or have not.
+    /// Rows are kept in memory while there is room. `ascending` says whether their keys have been ascending so far.
     First { ascending: bool },
-    /// To the tree.
+    /// Rows are written directly to the tree.
     InOrder,
-    /// To the sorter.
+    /// Rows go to the sorter.
     Sorted,
 }
 
-/// Why a load did not end well.
+/// The error that ended a load.
 pub struct LoadFailure {
     pub error: SqlError,
-    /// The row (from 1, as pushed) that it is about, where that is known.
+    /// The number of the row that caused the error, if known. Rows are counted from 1 in the order in which they were
+    /// pushed.
     pub row: Option<u64>,
 }
 
 impl LoadFailure {
-    /// In place of the number of a row that was pushed earlier, if that is forgotten.
+    /// The placeholder for an earlier row whose number is no longer known.
     pub const EARLIER_ROW: u64 = 0;
 }
 
@@ -81,7 +83,7 @@ impl From<SqlError> for LoadFailure {
     }
 }
 
-/// Bytes of a row's number behind it.
+/// The size of the row number that follows each row in the sorter.
 const NUMBER_BYTES: usize = 8;
 
 /// A row as it is in the sorter: its bytes and its number.
@@ -91,7 +93,7 @@ fn split_number(stored: &[u8]) -> (&[u8], u64) {
 }
 
 impl TableLoader {
-    /// `None`: the table is not new to this transaction, or has had rows.
+    /// Starts a bulk load. Returns `None` if this transaction did not create the table, or if the table has had rows.
     pub fn begin(
         access: &Arc<TableAccess>,
         statement: &Statement,
@@ -155,7 +157,8 @@ impl TableLoader {
         Ok(())
     }
 
-    /// Adds the last row to the vector indexes. One whose tree has had entries before gets pending entries instead of a build.
+    /// Adds the last row to the vector indexes. An index whose tree has had entries before gets pending entries instead
+    /// of a new build.
     fn push_vectors(&mut self, context: WriteContext<'_>, row: &[Datum]) -> Result<()> {
         let table = self.access.table();
         for (position, index) in self.access.indexes().iter().enumerate().filter(|(_, index)| index.cells().is_some()) {
@@ -248,7 +251,7 @@ impl TableLoader {
         Ok(())
     }
 
-    /// Rows whose keys came after greater ones.
+    /// Writes the rows whose keys arrived out of order.
     fn put_late_rows(&self, context: WriteContext<'_>, mut sorted: SortedEntries) -> Result<(), LoadFailure> {
         while let Some((key, stored)) = sorted.next_entry()? {
             context.statement.interrupt().check()?;
@@ -291,8 +294,8 @@ impl TableLoader {
     }
 }
 
-/// The row that came first of those whose key had come before, as Postgres would meet it. `stored` is the first
-/// that was found.
+/// Returns the earliest row in input order that repeats a key, which is the duplicate that PostgreSQL would report.
+/// `stored` is the first duplicate that was found.
 #[cold]
 fn first_duplicate(mut sorted: SortedEntries, mut key: Vec<u8>, stored: Vec<u8>) -> Result<(Vec<u8>, u64)> {
     let (value, mut number) = split_number(&stored);
@@ -312,7 +315,7 @@ fn first_duplicate(mut sorted: SortedEntries, mut key: Vec<u8>, stored: Vec<u8>)
 /// Where sorted entries go.
 enum EntryTarget<'a> {
     Bulk(Box<dyn BulkLoader>),
-    /// The tree has had entries before.
+    /// Entries are inserted individually, because the tree has had entries before.
     Puts {
         statement: &'a Statement,
         tree: TreeId,
@@ -327,7 +330,7 @@ impl<'a> EntryTarget<'a> {
         }
     }
 
-    /// False: there is an entry of this key already.
+    /// Writes an entry. Returns false if an entry with this key already exists.
     fn push(&mut self, key: &[u8], value: &[u8]) -> Result<bool> {
         match self {
             EntryTarget::Bulk(loader) => Ok(loader.push(key, value)? == BulkPush::Added),

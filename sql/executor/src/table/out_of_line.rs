@@ -33,19 +33,22 @@ use bytes::Bytes;
 
 use super::write_context::WriteContext;
 
-/// Form and length.
+/// The size of a long value's header, which holds its form and its length.
 const HEAD_BYTES: usize = 5;
-/// The most that a row keeps of a value in the tree: the head, the number and the count of pieces.
+/// The maximum in-row size of a value that is stored out of line. The row keeps the header, the value's number and the
+/// count of pieces.
 const STORED_BYTES: usize = HEAD_BYTES + 9;
-/// A leaf holds eight pieces, so less than an eighth of it stays empty.
+/// The size of one piece of a long value. A leaf page holds eight pieces, so less than an eighth of it stays empty.
 const PIECE_BYTES: usize = 1000;
-/// A longer value is stored whole, and leaves at most a third of its pages empty.
+/// The maximum number of pieces of a value. A longer value is stored whole, and leaves at most a third of its pages
+/// empty.
 const MAX_PIECES: usize = 16;
-/// A shorter value always stays in its row: reading it would cost more than its space is worth.
+/// The minimum size of a value that is moved out of line. For a shorter value, the extra read would cost more than the
+/// space is worth.
 const MIN_MOVED_BYTES: usize = 256;
 
-/// Stands in a row for a long value that the statement does not ask for. It is not NULL, and nothing else may be asked
-/// of it.
+/// The placeholder for a long value that the statement does not read. It is not NULL, and nothing else about it is
+/// meaningful.
 pub(crate) const UNREAD: Datum = Datum::Bool(true);
 
 /// How a row keeps a long value.
@@ -77,7 +80,7 @@ impl<'a> Stored<'a> {
         Ok(Self { form, bytes, rest })
     }
 
-    /// The numbers of its pieces in the tree; none when it is in the row.
+    /// Returns the numbers of the value's pieces in the tree. The range is empty if the value is stored in the row.
     fn numbers(&self) -> Result<Range<u64>> {
         if self.form == Form::Compressed {
             return Ok(0..0);
@@ -124,7 +127,8 @@ fn read_pieces(tree: Option<TreeId>, numbers: Range<u64>, statement: &Statement)
     Ok(value)
 }
 
-/// The numbers of a value in the tree of long values, and its pages at most; `None` if it is kept in its row.
+/// Returns the piece numbers of a value in the tree of long values, and an upper bound on its pages. Returns `None` if
+/// the value is stored in its row.
 pub(super) fn place(stored: &[u8]) -> Option<(Range<u64>, usize)> {
     let stored = Stored::parse(stored).ok()?;
     let numbers = stored.numbers().ok().filter(|numbers| !numbers.is_empty())?;
@@ -161,7 +165,7 @@ pub struct LoadingOutOfLine<'a> {
 }
 
 impl OutOfLineLoader {
-    /// After the last row.
+    /// Completes the load after the last row.
     pub fn finish(self) -> Result<()> {
         self.loader.map_or(Ok(()), |loader| loader.finish())
     }
@@ -227,26 +231,27 @@ fn write(mut stored: Vec<u8>, block: Vec<u8>, tree: TreeId, sink: &mut dyn OutOf
     Ok(stored)
 }
 
-/// Whether a column's value of so many bytes is put away.
+/// Returns whether a value of this size is compressed or stored out of line.
 pub(super) fn is_long(bytes: usize) -> bool {
     bytes > LONG_BYTES
 }
 
-/// The long values of one stored row: columns, and what stands for them. A change of the row keeps some and releases
-/// the others.
+/// The long values of one stored row, as columns with their in-row forms. A change of the row keeps some of the values
+/// and releases the others.
 #[derive(Debug, Default)]
 pub struct OutOfLineValues {
     columns: Vec<(usize, Vec<u8>)>,
 }
 
 impl OutOfLineValues {
-    /// Those of a row.
+    /// Returns the long values of a stored row.
     pub(super) fn of(row: &RowReader<'_>) -> Self {
         Self { columns: row.long_fields().map(|(column, stored)| (column, stored.to_vec())).collect() }
     }
 
-    /// The long values of `row` after it has lost `excess_bytes`. Its longest values leave first, and only those of the columns
-    /// that are `apart`. `None`, with nothing written, if these do not suffice.
+    /// Shortens `row` by `excess_bytes` and returns its long values. The longest values are moved out of line first,
+    /// and only from columns marked in `apart`. Returns `None`, without writing anything, if those values are not
+    /// enough.
     pub(super) fn of_shortened(
         row: &RowReader<'_>,
         mut excess_bytes: usize,
@@ -287,7 +292,7 @@ impl OutOfLineValues {
         Ok(Some(long))
     }
 
-    /// Whether there is none.
+    /// Returns whether the row has no long values.
     pub fn is_empty(&self) -> bool {
         self.columns.is_empty()
     }
@@ -297,7 +302,7 @@ impl OutOfLineValues {
         self.columns.iter().find(|(other, _)| *other == column).map(|(_, stored)| &**stored)
     }
 
-    /// Columns with what stands for their values.
+    /// Returns each column that has a long value, with the value's in-row form.
     pub(super) fn iter(&self) -> impl Iterator<Item = (usize, &[u8])> {
         self.columns.iter().map(|(column, stored)| (*column, &**stored))
     }
@@ -307,7 +312,7 @@ impl OutOfLineValues {
         self.iter().map(|(column, stored)| (column, place(stored).is_some()))
     }
 
-    /// Numbers in the tree of long values.
+    /// Returns the numbers under which the values are stored in the tree of long values.
     pub(super) fn numbers(&self) -> impl Iterator<Item = u64> {
         self.columns.iter().filter_map(|(_, stored)| place(stored)).flat_map(|(numbers, _)| numbers)
     }

@@ -12,8 +12,8 @@ use alluvium_storage::TreeId;
 /// Bytes of a row id in a key.
 pub(crate) const ROW_ID_BYTES: usize = 8;
 
-/// Hands out row ids, unique per tree. One for all sessions of a store: two of them would give the same
-/// id twice. Ids of transactions that roll back are not used again.
+/// The allocator of row ids, which are unique within a tree. All sessions of a store must share one allocator, or ids
+/// would be duplicated. Ids of rolled-back transactions are not reused.
 #[derive(Default)]
 pub struct RowIds {
     next: TreeCounters,
@@ -31,7 +31,7 @@ impl RowIds {
         Ok(self.counter(store, tree)?.fetch_add(count, Ordering::Relaxed))
     }
 
-    /// Lets a tree's ids go on at `next` or later, after a load has chosen ids of its own, which no
+    /// Advances a tree's counter to at least `next`. This is needed after a load has chosen its own ids, which no
     /// committed row shows yet.
     pub fn raise(&self, store: &dyn TreeStatus, tree: TreeId, next: u64) {
         self.prune(store);

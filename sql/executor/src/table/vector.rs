@@ -106,7 +106,8 @@ impl IndexAccess {
         self.require_cells()?.put(context.statement, number, key, value)
     }
 
-    /// Runs one step in a READ COMMITTED transaction that has locked the table. `eval` must have the rights of the table's owner.
+    /// Runs one maintenance step of a vector index, in a READ COMMITTED transaction that has locked the table. `eval`
+    /// must have the privileges of the table's owner.
     pub fn step(
         &self,
         table: &Arc<Table>,
@@ -189,7 +190,8 @@ pub struct VectorBuilder {
 }
 
 impl VectorBuilder {
-    /// `None` unless the index has cells. The vector indexes of a table share `maintenance_work_mem`.
+    /// Starts the build of a vector index. Returns `None` unless the index has cells. The vector indexes of a table
+    /// share `maintenance_work_mem`.
     pub fn new(index: &IndexAccess, table: &Table, eval: &EvalContext, space: &Arc<SpillSpace>) -> Option<Self> {
         let cells = index.cells()?;
         let most_bytes = alluvium_base::memory::limit_bytes() / BUILD_SHARE;

@@ -9,18 +9,18 @@ use super::row_id::RowIds;
 
 #[derive(Clone, Copy)]
 pub struct WriteContext<'a> {
-    /// The running transaction.
+    /// The running statement.
     pub statement: &'a Statement,
     pub store: &'a dyn Store,
     /// Row ids of the store.
     pub row_ids: &'a RowIds,
-    /// For the text of values in errors.
+    /// The context for formatting values in error messages.
     pub eval: &'a EvalContext,
 }
 
 impl WriteContext<'_> {
-    /// Precedes a deletion from a tree whose keys come from [`RowIds`]. A counter that began afterwards could give out the deleted
-    /// key, which older snapshots still show.
+    /// Prepares a deletion from a tree whose keys come from [`RowIds`]. A counter initialized after the deletion could
+    /// reuse the deleted key, which older snapshots still see.
     #[inline]
     pub(super) fn prepare_deletion(&self, tree: Option<TreeId>) -> Result<()> {
         match tree {

@@ -22,11 +22,11 @@ use crate::table::BuiltInCalls;
 
 /// One call of a trigger function. Rows have no dropped columns.
 pub struct TriggerCall<'a> {
-    /// The table, or the view as one.
+    /// The table, or the view represented as a table.
     pub table: &'a Table,
     pub row_type: &'a Arc<RowType>,
     pub trigger: &'a Trigger,
-    /// The change that fires it.
+    /// The kind of change that fires the trigger.
     pub event: TriggerEvent,
     /// OLD.
     pub old: Option<&'a [Datum]>,
@@ -38,7 +38,8 @@ pub struct TriggerCall<'a> {
     pub transition: Option<&'a Arc<TransitionTables>>,
     /// The context of the statement.
     pub eval: &'a Arc<EvalContext>,
-    /// The statement, whose view a STABLE function has. `None` for a deferred trigger and for TRUNCATE.
+    /// The statement whose view of the data a STABLE function uses. It is `None` for a deferred trigger and for
+    /// TRUNCATE.
     pub statement: Option<&'a Statement>,
 }
 
@@ -55,12 +56,12 @@ struct CompiledTrigger {
     event: TriggerEvent,
     turn: Turn,
     condition: Option<CompiledExpr>,
-    /// Those of the condition.
+    /// The built-in calls in the WHEN condition.
     calls: BuiltInCalls,
 }
 
 impl Triggers {
-    /// `conditions` are those of the `planned` triggers.
+    /// Creates the compiled triggers of a table. `conditions` are the WHEN conditions of the `planned` triggers.
     pub(super) fn new(table: &Arc<Table>, planned: &[PlannedTrigger], conditions: Vec<Option<CompiledExpr>>) -> Self {
         let compiled = |(planned, condition): (&PlannedTrigger, _)| CompiledTrigger {
             position: planned.position,
@@ -81,7 +82,7 @@ impl Triggers {
         &self.table.triggers[trigger.position]
     }
 
-    /// The triggers for an event that do or do not fire after the change.
+    /// Returns the row or statement triggers for an event. `after` selects the AFTER triggers, or else all others.
     fn of(&self, event: TriggerEvent, after: bool, for_each_row: bool) -> impl Iterator<Item = &CompiledTrigger> {
         self.list.iter().filter(move |trigger| {
             let definition = self.definition(trigger);
@@ -167,7 +168,7 @@ impl Triggers {
         Ok(true)
     }
 
-    /// Queues those AFTER triggers of a changed row that have this turn.
+    /// Queues the AFTER triggers of a changed row that fire at position `turn` among the row's constraint checks.
     pub(super) fn after_row(&self, change: &RowChange<'_>, turn: Turn, cx: &Context) -> Result<()> {
         let event = change.event();
         let old = change.old_values();

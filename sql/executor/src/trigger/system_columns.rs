@@ -40,7 +40,7 @@ pub enum SystemColumn {
 }
 
 impl SystemColumn {
-    /// Each with its name and its type.
+    /// All system columns, each with its name and type.
     pub const ALL: [(Self, &str, DataType); 3] = [
         (Self::TableOid, "tableoid", DataType::OID),
         (Self::Ctid, "ctid", DataType::TID),

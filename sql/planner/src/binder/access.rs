@@ -18,7 +18,7 @@ use crate::logical::scalar::{ColumnId, Scalar};
 #[derive(Clone, Debug)]
 struct Open {
     relation: Oid,
-    /// By position.
+    /// The ids of the relation's columns, by position.
     columns: Vec<ColumnId>,
     privileges: Privileges,
     inserted: Vec<usize>,
@@ -36,14 +36,16 @@ pub(super) struct Caller {
     read: Vec<ColumnId>,
 }
 
-/// See the module's head.
+/// The privileges that a statement requires, collected during name resolution.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Accesses {
     caller: Caller,
     done: Vec<Access>,
-    /// For each table in FROM, by its first column: itself and the views above it, each with the role that reads it.
+    /// An entry for each table in FROM and for each view above that table. An entry holds the id of the table's first
+    /// column, the OID of the table or view, and the role that reads it.
     paths: Vec<(ColumnId, Oid, Option<Oid>)>,
-    /// The built-in functions that it calls and PUBLIC may not execute. The caller needs the privilege, also inside a view.
+    /// The built-in functions that the statement calls and that PUBLIC may not execute. The caller needs the privilege,
+    /// even for a call inside a view.
     functions: RefCell<BTreeSet<Oid>>,
 }
 
@@ -65,7 +67,8 @@ impl Binder<'_> {
         }
     }
 
-    /// 42501 unless the current role may make the calls that were noted. It is for expressions that no plan will list.
+    /// Fails with 42501 unless the current role may execute the recorded function calls. This check is for expressions
+    /// that will not be part of a plan.
     pub(crate) fn require_noted_calls(&self) -> Result<()> {
         let role = || self.context.eval.session.system_information().current_role();
         let functions = self.accesses.functions.borrow();
@@ -74,14 +77,14 @@ impl Binder<'_> {
 }
 
 impl Accesses {
-    /// A relation occurs, whose columns have these ids. Reading an id behind them, such as the key that stands for the system
-    /// columns, takes the privilege on the whole relation.
+    /// Records an occurrence of a relation whose columns have these ids. Reading a later id, such as the key that
+    /// represents the system columns, requires the privilege on the whole relation.
     pub fn open(&mut self, relation: Oid, columns: Vec<ColumnId>, privileges: &[Privilege]) {
         let privileges = Privileges::of(privileges);
         self.caller.open.push(Open { relation, columns, privileges, inserted: Vec::new(), updated: Vec::new() });
     }
 
-    /// A schema is named. Names in a view were resolved by its maker.
+    /// Records that the statement names a schema. Names inside a view were already resolved for the view's creator.
     pub fn look_into(&mut self, schema: Oid) {
         let access = Access::Schema(schema);
         if !self.caller.is_stored && !self.done.contains(&access) {
@@ -89,7 +92,7 @@ impl Accesses {
         }
     }
 
-    /// An expression names what may be columns.
+    /// Records the column references of an expression, if it has any.
     pub fn read(&mut self, scalar: &Scalar) {
         match scalar {
             // The whole row of an outer join tests a marker for NULL, which reveals nothing of it.
@@ -112,19 +115,21 @@ impl Accesses {
         self.caller.read.len()
     }
 
-    /// Forgets the references since: those of a constraint need no right.
+    /// Discards the column references that were recorded after `since`. The references of a constraint need no
+    /// privilege.
     pub fn forget_reads(&mut self, since: usize) {
         self.caller.read.truncate(since);
     }
 
-    /// INSERT gives these columns values. `first` is the id of the relation's first column, here and below.
+    /// Records that INSERT supplies values for these columns. `first` is the id of the relation's first column, as in
+    /// the methods below.
     pub fn insert(&mut self, first: ColumnId, positions: impl Iterator<Item = usize>) {
         if let Some(open) = self.find(first) {
             open.inserted.extend(positions);
         }
     }
 
-    /// UPDATE, or ON CONFLICT DO UPDATE, changes these columns.
+    /// Records that UPDATE or ON CONFLICT DO UPDATE changes these columns.
     pub fn update(&mut self, first: ColumnId, positions: impl Iterator<Item = usize>) {
         if let Some(open) = self.find(first) {
             open.privileges = open.privileges.union(Privileges::of(&[Privilege::Update]));
@@ -132,12 +137,13 @@ impl Accesses {
         }
     }
 
-    /// A relation in FROM is, or is a view of, the table with this first column.
+    /// Records that a relation in FROM is the table whose first column is `first`, or a view of that table.
     pub fn leads_to(&mut self, relation: Oid, first: ColumnId) {
         self.paths.push((first, relation, self.caller.role));
     }
 
-    /// Rows of a table are locked. That takes the right to change some column of it, and of each view on the way to it.
+    /// Records that rows of a table are locked. Locking requires the privilege to update some column of the table, and
+    /// of each view through which the table is read.
     pub fn lock(&mut self, first: ColumnId) {
         let privileges = Privileges::of(&[Privilege::Update]);
         for &(_, relation, role) in self.paths.iter().filter(|(table, ..)| *table == first) {
@@ -152,12 +158,14 @@ impl Accesses {
         self.caller.open.iter_mut().find(|open| open.columns.first() == Some(&first))
     }
 
-    /// From here on with the rights of a view's owner, or of the role that runs the statement if the view says so.
+    /// Switches to the privileges of a view's owner. If the view asks for the invoker's privileges, switches to the
+    /// role that runs the statement instead.
     pub fn enter_view(&mut self, view: &View) -> Caller {
         self.enter_definition((!view.has_option("security_invoker")).then_some(view.owner))
     }
 
-    /// As [`Accesses::enter_view`], for any stored definition. `None`: with the rights of the role that runs the statement.
+    /// Switches to the privileges of `role` for a stored definition, as [`Accesses::enter_view`] does for a view.
+    /// `None` means the role that runs the statement.
     pub fn enter_definition(&mut self, role: Option<Oid>) -> Caller {
         std::mem::replace(&mut self.caller, Caller { role, is_stored: true, ..Caller::default() })
     }
@@ -177,20 +185,20 @@ impl Accesses {
         self.caller.read.iter().any(|id| columns.contains(id))
     }
 
-    /// Adds a need that follows from others.
+    /// Adds a privilege requirement that is implied by other requirements.
     pub fn add(&mut self, access: Access) {
         if !self.done.contains(&access) {
             self.done.push(access);
         }
     }
 
-    /// Back to what [`Accesses::enter_view`] answered.
+    /// Restores the state that [`Accesses::enter_view`] returned.
     pub fn leave_view(&mut self, caller: Caller) {
         let view = std::mem::replace(&mut self.caller, caller);
         self.close(view);
     }
 
-    /// Everything, for the plan.
+    /// Returns all privilege requirements, to be stored with the plan.
     pub fn finish(mut self) -> Vec<Access> {
         let caller = std::mem::take(&mut self.caller);
         // What the statement names is checked before what its views and policies read.

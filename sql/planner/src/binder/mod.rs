@@ -48,22 +48,22 @@ use crate::{PlanContext, StatementKind};
 #[derive(Clone, Debug)]
 pub struct ColumnInfo {
     pub data_type: DataType,
-    /// The table (position in [`Columns::tables`]) and position in it, for a plain table column.
+    /// For a plain table column, the table's position in [`Columns::tables`] and the column's position in the table.
     pub origin: Option<(usize, usize)>,
-    /// Its name, where it is not a table's column.
+    /// The column's name, unless it is a table column.
     pub name: Option<Arc<str>>,
 }
 
 /// All columns of the statement.
 #[derive(Clone, Default, Debug)]
 pub struct Columns {
-    /// By [`ColumnId`].
+    /// Information about each column, indexed by [`ColumnId`].
     pub infos: Vec<ColumnInfo>,
     /// Tables scanned, with their aliases; one entry for each occurrence.
     pub tables: Vec<(Arc<Table>, String)>,
     /// Row types of computed columns.
     rows: HashMap<ColumnId, Arc<RowType>>,
-    /// The same for parameters, by index.
+    /// The row types of parameters, by parameter index.
     parameter_rows: HashMap<usize, Arc<RowType>>,
     /// The declared collations of columns that are not a table's.
     collations: HashMap<ColumnId, Oid>,
@@ -139,14 +139,14 @@ impl Columns {
 pub struct Output {
     /// Name as the client sees it.
     pub name: String,
-    /// Which column.
+    /// The id of the column.
     pub id: ColumnId,
 }
 
 /// A bound query.
 #[derive(Clone, Debug)]
 pub struct Query {
-    /// Operators.
+    /// The tree of relational operators.
     pub rel: Rel,
     /// Output, in order.
     pub output: Vec<Output>,
@@ -159,23 +159,23 @@ pub struct Bound {
     pub query: Query,
     /// The collation of each output column; empty if all have those of their types.
     pub collations: Vec<OutputCollation>,
-    /// All columns of it.
+    /// All columns of the statement.
     pub columns: Columns,
     /// Parameter types.
     pub parameters: Vec<DataType>,
     /// Tables to lock.
     pub tables: Vec<(Oid, TableLockMode)>,
-    /// Views and system views it went through.
+    /// The views and system views that the statement uses.
     pub relations: Vec<Oid>,
     /// The accesses that need privileges.
     pub access: Vec<Access>,
-    /// Kind, for the tag.
+    /// The kind of statement, for the command tag.
     pub kind: StatementKind,
-    /// Whether it may write or lock rows.
+    /// Whether the statement may write or lock rows.
     pub writes: bool,
     /// How many CTE ids are in use.
     pub ctes: usize,
-    /// Whether only a plan for the values of its parameters may be run.
+    /// Whether the statement may run only with a plan made for its actual parameter values.
     pub needs_values: bool,
 }
 
@@ -183,7 +183,7 @@ pub struct Bound {
 pub struct Binder<'c> {
     context: &'c PlanContext<'c>,
     pub columns: Columns,
-    /// Types so far; unknown until something decides.
+    /// The parameter types inferred so far. A type stays unknown until a use of the parameter determines it.
     parameters: Vec<DataType>,
     tables: Vec<(Oid, TableLockMode)>,
     relations: Vec<Oid>,
@@ -191,20 +191,20 @@ pub struct Binder<'c> {
     policies: row_security::Policies,
     inlining: calls::routine_inline::Inlining,
     writes: bool,
-    /// See [`Bound::needs_values`].
+    /// Whether the statement may run only with a plan made for its actual parameter values.
     needs_values: bool,
     /// CTEs in scope, innermost last.
     ctes: Vec<queries::with::CteEntry>,
     next_cte: usize,
     /// The next free slot for a shared operand.
     next_operand: i32,
-    /// Views being expanded, against endless recursion.
+    /// The views that are being expanded, tracked to detect infinite recursion.
     views: Vec<Oid>,
     /// Where columns were first met outside aggregates, for the grouping error.
     uses: Vec<(ColumnId, Pos)>,
     /// Columns that show whether an outer join has found a row.
     markers: Vec<ColumnId>,
-    /// Positions refer to the statement's text; not while a view or a default is bound.
+    /// Whether positions refer to the statement's text. This is false while a view or a default is bound.
     has_source: bool,
     /// Whether the next WITH is the statement's own, which alone may modify data.
     at_top_level: bool,

@@ -22,28 +22,31 @@ pub const CURSOR_LOCATOR: [&str; 2] = ["\0ctid", "\0tableoid"];
 /// One entry of FROM.
 #[derive(Clone, Debug)]
 pub(crate) struct Item {
-    /// Alias, or the relation's name. Empty: cannot be named.
+    /// The alias, or else the relation's name. It is empty if the entry cannot be referenced by name.
     pub alias: String,
-    /// Schema, when it may be named with it (no alias given).
+    /// The schema that may qualify references to the entry. It is set only if no alias was given.
     pub schema: Option<String>,
     pub columns: ItemColumns,
     /// The relation's OID, for `tableoid`.
     pub oid: Option<u32>,
-    /// A column that is NULL where an outer join has found no row of it.
+    /// A column that is NULL when an outer join finds no row for this entry.
     pub marker: Option<ColumnId>,
-    /// A function that returns a value and not a row: its name stands for the value.
+    /// Whether the entry is a function that returns a scalar rather than a row. The entry's name then refers to the
+    /// value.
     pub is_value: bool,
-    /// The arguments of a routine, which the whole row of a relation hides.
+    /// Whether the entry holds the arguments of a routine. A whole-row reference to a relation takes precedence over an
+    /// argument.
     pub is_arguments: bool,
-    /// The merged columns of `USING (…) AS name`. As in PostgreSQL, their row is not NULL where an outer join has found none.
+    /// Whether the entry holds the merged columns of `USING (…) AS name`. As in PostgreSQL, its whole row is not NULL
+    /// when an outer join finds no match.
     pub is_using_alias: bool,
-    /// The table whose columns the query has renamed: its whole row keeps their names.
+    /// The table, if the query has renamed its columns. A whole-row reference keeps the table's own column names.
     pub renamed: Option<Scan>,
-    /// The named type of its rows, unless it is a table.
+    /// The named row type of the entry, unless the entry is a table.
     pub row: Option<Arc<RowNames>>,
     /// The tables that a view or subquery reads, for locking clauses.
     pub tables_below: Vec<Scan>,
-    /// Its mark while a definition is bound.
+    /// The identifier of the entry while a definition is bound.
     pub entry: Option<super::definition::EntryId>,
     /// The value of `xmax`, which only the RETURNING list of an INSERT knows.
     pub xmax: Option<Box<Scalar>>,
@@ -53,7 +56,7 @@ pub(crate) struct Item {
 pub(crate) enum ItemColumns {
     /// A table under its own column names.
     Table(Scan),
-    /// Anything else: names and what they stand for.
+    /// The columns of any other entry, as names with their expressions.
     Listed(Arc<[(String, Scalar)]>),
 }
 
@@ -61,7 +64,8 @@ pub(crate) enum ItemColumns {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Namespace {
     pub items: Vec<Item>,
-    /// Columns by unqualified name in `*` order, once JOIN USING has merged some; none: those of all items.
+    /// The columns by unqualified name, in the order of `*`, once JOIN USING has merged some of them. `None` means the
+    /// columns of all items.
     pub merged: Option<Vec<(String, Scalar)>>,
 }
 
@@ -91,7 +95,7 @@ pub(crate) enum Clause {
 }
 
 impl Clause {
-    /// As Postgres' messages write it.
+    /// Returns the name of the clause as PostgreSQL's messages write it.
     pub fn name(self) -> &'static str {
         match self {
             Clause::Select => "SELECT",
@@ -137,9 +141,9 @@ pub(crate) struct Level {
     pub window_definitions: RefCell<Vec<(String, Window)>>,
     /// GROUPING(…) calls: the column and its arguments, resolved once the groups are known.
     pub groupings: RefCell<Vec<(ColumnId, Vec<Scalar>)>>,
-    /// Within an aggregate's arguments.
+    /// Whether the arguments of an aggregate are being bound.
     pub in_aggregate: Cell<bool>,
-    /// Within a window call's arguments.
+    /// Whether the arguments of a window function are being bound.
     pub in_window: Cell<bool>,
 }
 
@@ -189,7 +193,7 @@ impl Item {
         }
     }
 
-    /// The column of a name, and how many there are of it.
+    /// Returns the column with this name, and the number of columns that have the name.
     fn find(&self, name: &str) -> (Option<Scalar>, usize) {
         match &self.columns {
             ItemColumns::Table(scan) => match scan.table.column(name) {
@@ -209,12 +213,13 @@ impl Item {
         }
     }
 
-    /// The table that it reads directly.
+    /// Returns the table that the entry reads directly, if any.
     fn scan(&self) -> Option<&Scan> {
         if let ItemColumns::Table(scan) = &self.columns { Some(scan) } else { self.renamed.as_ref() }
     }
 
-    /// `tableoid`, `ctid` and `xmin`; the other system columns of Postgres tell of things that are not here.
+    /// Resolves the system columns `tableoid`, `ctid` and `xmin`, and `xmax` in the RETURNING list of an INSERT. The
+    /// other system columns of PostgreSQL describe things that do not exist here.
     pub fn system_column(&self, name: &str) -> Result<Option<Scalar>> {
         let name = if self.scan().is_some() && CURSOR_LOCATOR.contains(&name) { &name[1..] } else { name };
         if let (Some(scan), Some(_), "tableoid" | "ctid") = (self.scan().filter(|scan| scan.inherit), self.oid, name) {
@@ -258,7 +263,7 @@ impl Item {
         self.alias == name && !self.alias.is_empty() && (schema.is_none() || self.schema.as_deref() == schema)
     }
 
-    /// Whether the column is one of its own.
+    /// Returns whether the column belongs to this FROM entry.
     fn owns(&self, id: ColumnId) -> bool {
         if self.marker == Some(id) {
             return true;
@@ -286,7 +291,7 @@ impl Namespace {
         columns
     }
 
-    /// Whether the column comes from here.
+    /// Returns whether the column belongs to this namespace.
     pub fn owns(&self, id: ColumnId) -> bool {
         self.items.iter().any(|item| item.owns(id))
     }
@@ -356,7 +361,7 @@ pub(crate) enum Found {
 }
 
 impl Scope<'_> {
-    /// An unqualified name, in this level or the nearest one around it that has it.
+    /// Resolves an unqualified name in this query level, or else in the nearest enclosing level that has the name.
     pub fn unqualified(&self, name: &str) -> Result<Option<Found>> {
         let mut scope = Some(self);
         while let Some(level) = scope {
@@ -417,7 +422,7 @@ impl Scope<'_> {
         None
     }
 
-    /// The error of a name that no FROM entry answers to, though one may stand for the table under an alias.
+    /// Returns the error for a relation name that matches no FROM entry. The table may still be present under an alias.
     pub fn no_entry(&self, relation: &str) -> SqlError {
         let mut scope = Some(self);
         while let Some(level) = scope {

@@ -24,7 +24,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Binds a tree that owes nothing to the one around it.
+    /// Binds a syntax tree with the given origin, independently of the enclosing tree.
     pub(super) fn with_origin<T>(&mut self, origin: Origin, bind: impl FnOnce(&mut Self) -> T) -> T {
         let outside = std::mem::replace(&mut self.origin, origin);
         let bound = bind(self);

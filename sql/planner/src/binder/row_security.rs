@@ -20,7 +20,7 @@ use crate::plan::{PolicyCheck, RowCheck};
 pub(super) struct Policies {
     /// Whether no policy applies, as in a definition or a referential action.
     pub ignored: bool,
-    /// The tables whose policies are being bound, against endless recursion.
+    /// The tables whose policies are being bound, tracked to detect infinite recursion.
     expanding: Vec<Oid>,
     /// The scans in FROM that are subject to policies, by their first columns.
     scans: Vec<(ColumnId, Subject)>,
@@ -30,7 +30,7 @@ pub(super) struct Policies {
 #[derive(Clone, Copy)]
 pub(super) struct Subject {
     role: Oid,
-    /// The view's owner that it is; `None`: it runs the statement.
+    /// The role if it is a view's owner, or `None` for the role that runs the statement.
     owner: Option<Oid>,
 }
 
@@ -79,13 +79,13 @@ fn without_locator(check: &mut Scalar, row: &Scan, is_new: bool) -> Result<()> {
 }
 
 impl Binder<'_> {
-    /// Lets no policy apply: for a statement that is not run, or that must see all rows.
+    /// Disables row-level security, for a statement that is not run or that must see all rows.
     pub fn without_policies(mut self) -> Self {
         self.policies.ignored = true;
         self
     }
 
-    /// The role that a scan is restricted for, if any. `owner` is that of the view which reads the table.
+    /// Returns the role whose policies restrict a scan, if any. `owner` is the owner of the view that reads the table.
     pub(super) fn subject(&self, scan: &Scan, owner: Option<Oid>) -> Result<Option<Subject>> {
         if !scan.table.row_security.enabled || self.policies.ignored {
             return Ok(None);
@@ -114,15 +114,15 @@ impl Binder<'_> {
         Ok(true)
     }
 
-    /// The conditions on the rows that UPDATE or DELETE finds. Call it when the statement's expressions have been bound: one
-    /// that reads a column finds only rows that it may select.
+    /// Returns the policy conditions on the rows that UPDATE or DELETE finds. Call this after the statement's
+    /// expressions are bound, because a statement that reads a column finds only the rows that it may select.
     pub(super) fn target_filter(&mut self, scan: &Scan, subject: Subject, command: Command) -> Result<Vec<Scalar>> {
         let commands = [command, Command::Select];
         self.policy_filter(scan, subject, &commands[..1 + usize::from(self.reads_row(scan))])
     }
 
-    /// Adds the policies of its target to a bound MERGE. It joins the rows that may be selected; one of them that may not be
-    /// changed is an error. `returns`: it has RETURNING.
+    /// Adds the target's policies to a bound MERGE. The statement joins the rows that may be selected, and fails on
+    /// such a row if it may not be changed. `returns` says whether the statement has RETURNING.
     pub(super) fn add_merge_policies(&mut self, merge: &mut Merge, owner: Option<Oid>, returns: bool) -> Result<()> {
         let scan = merge.target.clone();
         let Some(subject) = self.subject(&scan, owner)? else { return Ok(()) };
@@ -224,7 +224,8 @@ impl Binder<'_> {
         Ok(conditions)
     }
 
-    /// Binds a condition of a policy. Reading its own row takes no privilege; its subqueries take the subject's.
+    /// Binds a condition of a policy. Reading the policy's own row needs no privilege. Subqueries are checked against
+    /// the privileges of `subject`.
     fn stored_policy(&mut self, stored: &Definition, scan: &Scan, subject: Subject) -> Result<Scalar> {
         let Condition { expr, alias, .. } = stored.condition(&self.context.catalog)?;
         if self.policies.expanding.contains(&scan.table.oid) && has_subquery(&expr)? {

@@ -15,7 +15,7 @@ use crate::logical::scalar::Scalar;
 /// The meaning of a name that is both a variable and a column.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum VariableConflict {
-    /// 42702.
+    /// The name is ambiguous, and raises 42702.
     #[default]
     Error,
     UseVariable,
@@ -27,11 +27,11 @@ pub enum VariableConflict {
 pub struct Variable {
     /// The dotted names, such as `a`, `label.a`, `record.field` or `$1`.
     pub names: Vec<String>,
-    /// The parameter that holds its value, from 0. An error is raised if no column has the name.
+    /// The zero-based parameter that holds the variable's value, or an error to raise if no column has the name.
     pub parameter: Result<usize>,
     /// The fields of a value of type `record`, where they are known.
     pub row_type: Option<Arc<RowType>>,
-    /// Its collation, where that is not the one of its type. Ignored for a type without one.
+    /// The variable's collation, if it differs from that of its type. It is ignored if the type is not collatable.
     pub collation: Option<Oid>,
 }
 
@@ -40,7 +40,8 @@ pub struct Variable {
 pub struct Variables {
     /// The rule for names that are also columns.
     pub conflict: VariableConflict,
-    /// The variables. The longest one that begins a reference is meant, and further names are its fields.
+    /// The variables. A reference resolves to the variable that matches its longest prefix, and the remaining names
+    /// select fields.
     pub entries: Vec<Variable>,
 }
 
@@ -143,7 +144,8 @@ impl<'c> Binder<'c> {
         })
     }
 
-    /// The value of the variable that a reference means; of `name.*`, the whole row. `None`: it is a column or nothing.
+    /// Returns the value of the variable that a reference names, or the whole row for `name.*`. Returns `None` if the
+    /// reference names a column or nothing at all.
     pub(super) fn variable(&mut self, column: &ColumnRef, scope: &Scope<'_>) -> Result<Option<Scalar>> {
         let Some(variables) = self.variables() else { return Ok(None) };
         let parts = column.parts.as_slice();

@@ -8,9 +8,9 @@ use crate::plan::{AggregateCall, Expr, SortKey, SubqueryKind};
 
 /// Names of the columns that expressions read.
 pub(crate) struct Names<'a> {
-    /// The operator's input row.
+    /// The column names of the operator's input row.
     pub input: &'a [String],
-    /// Rows around it, innermost last.
+    /// The column names of the outer rows, innermost last.
     pub outer: &'a [Vec<String>],
     /// Numbers given to subqueries so far.
     pub subplans: &'a dyn Fn(&Expr) -> String,

@@ -29,7 +29,7 @@ impl ExplainFormat {
         })
     }
 
-    /// The explanation of one statement; `None`: it is shown in lines.
+    /// Renders the EXPLAIN output of one statement. Returns `None` for the text format, which is shown line by line.
     pub(crate) fn write(self, explanation: Map<String, Value>) -> Option<String> {
         let mut text = String::new();
         match self {
@@ -52,7 +52,7 @@ impl ExplainFormat {
     }
 }
 
-/// An element with its lines; names have hyphens for blanks.
+/// Writes the lines of an XML element. Spaces in names become hyphens.
 fn xml(name: &str, value: &Value, depth: usize, text: &mut String) {
     let tag = name.replace(' ', "-");
     let indent = "  ".repeat(depth);
@@ -74,7 +74,8 @@ fn xml(name: &str, value: &Value, depth: usize, text: &mut String) {
     _ = writeln!(text, "{indent}</{tag}>");
 }
 
-/// Fields behind a hyphen: the first in its line, the others below it.
+/// Writes the fields of a YAML list item. The first field follows the hyphen on the same line, and the others go below
+/// it.
 fn yaml_fields(fields: &Map<String, Value>, depth: usize, text: &mut String) {
     for (at, (name, value)) in fields.iter().enumerate() {
         let indent = if at == 0 { " ".to_owned() } else { format!("\n{}", "  ".repeat(depth)) };

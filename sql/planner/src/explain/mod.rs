@@ -26,7 +26,7 @@ use crate::plan::{Actuals, Expr, JoinKind, Node, Plan, ScanOutput, SetOperation}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ExplainOptions {
-    /// Run it and show what happened.
+    /// Run the statement and show what actually happened.
     pub analyze: bool,
     /// Show output columns.
     pub verbose: bool,
@@ -91,7 +91,7 @@ struct Shown {
     children: Vec<(Option<String>, Shown)>,
     estimate: Option<(f64, f64, f64, usize)>,
     actual: Option<(f64, f64, f64, u64)>,
-    /// For BUFFERS.
+    /// The page reads, for the BUFFERS option.
     reads: Option<PageReads>,
     never_run: bool,
 }
@@ -622,7 +622,8 @@ fn collect_tables(plan: &Plan, tables: &mut Vec<(u32, String)>) {
     });
 }
 
-/// The plan of a subquery among a node's own expressions, those of projections and filters shown with it.
+/// Finds the plan of a subquery in a node's expressions, including the projections and filters that are shown with the
+/// node.
 fn find_subplan(plan: &Plan, pointer: *const Plan) -> Option<&Plan> {
     let mut found = None;
     plan.for_each_subplan(&mut |subplan| {

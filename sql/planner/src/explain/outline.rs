@@ -11,9 +11,11 @@ use super::format::ExplainFormat;
 use super::{ExplainOptions, Explainer, write_lines};
 use crate::plan::{Expr, Node, Plan, RowSearch};
 
-/// Levels of operators and expressions that are looked at. EXPLAIN does not check its stack.
+/// The maximum depth of operators and expressions that is examined. The limit is needed because EXPLAIN does not check
+/// its stack depth.
 const MAX_DEPTH: usize = 48;
-/// Output columns and expressions of a plan that is shown, with [`OPERATOR_SIZE`] for each operator.
+/// The maximum size of a plan that is shown. The size counts output columns and expressions, plus [`OPERATOR_SIZE`] for
+/// each operator.
 const MAX_SIZE: usize = 10_000;
 const OPERATOR_SIZE: usize = 20;
 
@@ -123,7 +125,8 @@ pub fn outline(plan: &Plan, eval: &EvalContext) -> Option<String> {
     Some(lines.join("\n"))
 }
 
-/// Takes `size` from the room. Returns whether some is left.
+/// Subtracts `size` from the remaining budget `room`. Returns whether the plan is still within the size and depth
+/// limits.
 fn take(room: &mut Option<usize>, size: usize, depth: usize) -> bool {
     *room = room.and_then(|room| room.checked_sub(size)).filter(|_| depth < MAX_DEPTH);
     room.is_some()

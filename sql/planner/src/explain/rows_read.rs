@@ -50,7 +50,7 @@ pub(super) fn field(label: &str, text: &str) -> Value {
     }
 }
 
-/// The sum over all operators that are shown as one node.
+/// Returns the number of rows removed by filters, summed over all operators that are shown as one node.
 fn removed_by_filters(plan: &Plan, actuals: &Actuals) -> u64 {
     let own = actuals.of(plan).map_or(0, |node| node.removed);
     if let Node::Filter { input, .. } | Node::Project { input, .. } | Node::With { input, .. } = &plan.node {

@@ -8,7 +8,8 @@ use super::deparse::{Names, array_of, deparse};
 use super::{Shown, aliased, conjunction};
 use crate::plan::{Expr, IndexRange, KeyMatch, Node, RangeEnd, RowSearch};
 
-/// A node for which [`Node::table_scan`] answers. `names` are those of the row that its filter reads.
+/// Describes a node that [`Node::table_scan`] recognizes. `names` are the column names of the row that the node's
+/// filter reads.
 pub(super) fn show(node: &Node, names: &Names<'_>) -> Shown {
     let (table, output, filter) = node.table_scan().expect("the node scans a table");
     let mut shown = match node {
@@ -126,7 +127,7 @@ fn range_terms(table: &Table, index: Option<&Index>, range: &IndexRange, names: 
     leading.chain(end_terms(&columns[range.leading.len()..], [&range.lower, &range.upper], names)).collect()
 }
 
-/// The conditions on the first of some columns.
+/// Formats the search conditions on the first of `columns`.
 fn match_terms(columns: &[String], operator: &str, values: &KeyMatch, names: &Names<'_>) -> Vec<String> {
     let column = &columns[0];
     vec![match values {

@@ -38,7 +38,7 @@ impl Checker {
         columns.iter().for_each(|id| self.column(*id, &available));
     }
 
-    /// `outer` has the columns of the queries around the tree, and of the left sides of lateral joins.
+    /// Checks a subtree. `outer` holds the columns of the enclosing queries and of the left sides of lateral joins.
     fn tree(&mut self, rel: &Rel, outer: &ColumnSet) {
         let is_lateral = matches!(rel, Rel::Join { kind, .. } if !matches!(kind, JoinKind::Right | JoinKind::Full));
         let mut available = outer.clone();

@@ -32,7 +32,7 @@ impl ColumnSet {
         self.0.iter_mut().zip(&other.0).for_each(|(a, b)| *a |= b);
     }
 
-    /// The least of them.
+    /// Returns the smallest column id in the set.
     pub fn first(&self) -> Option<ColumnId> {
         let word = self.0.iter().position(|word| *word != 0)?;
         Some(word * 64 + self.0[word].trailing_zeros() as usize)
@@ -46,7 +46,7 @@ impl ColumnSet {
         })
     }
 
-    /// Those not in `other`.
+    /// Returns the columns of this set that are not in `other`.
     pub fn minus(&self, other: &ColumnSet) -> ColumnSet {
         let word = |(at, word): (usize, &u64)| word & !other.0.get(at).copied().unwrap_or(0);
         ColumnSet(self.0.iter().enumerate().map(word).collect())
@@ -71,7 +71,8 @@ impl ColumnSet {
         scalar.for_each_column(&mut |id| self.insert(id));
     }
 
-    /// Adds the columns that a write or a lock gives to its own scalars: those of the new, old and excluded rows, and of a recheck.
+    /// Adds the columns that a write or lock operator provides to its own expressions. These are the columns of the
+    /// new, old and excluded rows, and of a recheck.
     pub fn add_written_rows(&mut self, rel: &Rel) {
         if let Some(recheck) = rel.recheck() {
             recheck.own_columns().for_each(|id| self.insert(id));

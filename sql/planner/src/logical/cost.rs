@@ -38,12 +38,13 @@ impl Scalar {
     }
 }
 
-/// The operators of a search in a list: half of its length, or a hash and a comparison.
+/// Returns the number of operator calls needed to search a list. This is half of the list's length, or one hash and one
+/// comparison.
 fn comparisons(length: usize, may_hash: bool) -> f64 {
     if may_hash && length >= HASHED_ELEMENTS { 2.0 } else { (length as f64 / 2.0).max(1.0) }
 }
 
-/// A cast through text calls an output and an input function.
+/// Returns the cost of a cast. A cast through text calls an output function and an input function.
 fn cast_cost(from: DataType, to: DataType) -> f64 {
     if is_relabelling(from, to) || from.base == BaseType::Citext && to.base == BaseType::Text {
         if to.modifier < 0 { 0.0 } else { 1.0 }

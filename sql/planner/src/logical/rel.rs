@@ -22,8 +22,8 @@ pub struct Precheck {
     pub operands: Vec<Scalar>,
     /// The outer columns by which the input reads their values.
     pub columns: Vec<ColumnId>,
-    /// The visible rows that reach the operands. If there are none, an error is dropped. Of the visitors of a tree, only
-    /// [`Rel::for_each_scalar_deep_mut`] enters it.
+    /// A query for the visible rows that would reach the operands. If there are no such rows, an error in an operand is
+    /// ignored. [`Rel::for_each_scalar_deep_mut`] is the only tree visitor that enters the probe.
     pub probe: Option<Arc<Rel>>,
 }
 
@@ -69,7 +69,7 @@ pub enum Rel {
         input: Box<Rel>,
         precheck: Precheck,
     },
-    /// Adds columns to the input's.
+    /// Adds computed columns to the columns of the input.
     Map {
         input: Box<Rel>,
         exprs: Vec<(ColumnId, Scalar)>,
@@ -114,7 +114,7 @@ pub enum Rel {
         right_columns: Vec<ColumnId>,
         columns: Vec<ColumnId>,
     },
-    /// Without CTEs, it is a fence: see `Rel::fenced`.
+    /// A query with its CTEs. Without CTEs, the operator is an optimization fence (see `Rel::fenced`).
     With {
         ctes: Vec<Cte>,
         input: Box<Rel>,
@@ -138,7 +138,8 @@ pub struct Scan {
     pub table: Arc<Table>,
     pub first: ColumnId,
     pub alias: String,
-    /// Whether it includes the rows of descendants. The key is then a member locator, which names the row's table.
+    /// Whether the scan includes the rows of descendant tables. The key is then a member locator, which also identifies
+    /// the row's table.
     pub inherit: bool,
 }
 
@@ -180,7 +181,7 @@ pub struct Cte {
     pub name: String,
     pub query: Rel,
     pub output: Vec<ColumnId>,
-    /// The second term with its output, and whether UNION ALL.
+    /// The recursive term, its output columns, and whether the terms are combined with UNION ALL.
     pub recursive: Option<(Rel, Vec<ColumnId>, bool)>,
     /// AS MATERIALIZED, or recursive: never merged into the query around it.
     pub materialized: bool,
@@ -200,7 +201,7 @@ pub struct LockItem {
 pub struct Insert {
     pub table: Arc<Table>,
     pub input: Rel,
-    /// One for each table column, over `input`.
+    /// The value of each table column, as an expression over `input`.
     pub values: Vec<Scalar>,
     /// The row as CHECK, RETURNING and ON CONFLICT see it: `row_first + position`.
     pub row_first: ColumnId,
@@ -246,7 +247,7 @@ pub struct Update {
     pub input: Rel,
     pub recheck: Recheck<Scalar>,
     pub assignments: Vec<(usize, Scalar)>,
-    /// Over the target's columns, which stand for the new row.
+    /// The conditions that new rows must meet. In these conditions, the target's columns refer to the new row.
     pub checks: Vec<(RowCheck, Scalar)>,
     pub returning: Option<Vec<(ColumnId, Scalar)>>,
     /// The row before it was changed, as RETURNING sees it: `old_first + position`.
@@ -272,16 +273,16 @@ pub struct Merge {
     pub input: Rel,
     pub recheck: Recheck<Scalar>,
     pub clauses: Vec<MergeClause>,
-    /// Whether the input has target rows without a source row. Clauses for them are `matched` ones, and the conditions of all
-    /// clauses then test for the source row.
+    /// Whether the input includes target rows without a source row. The clauses for such rows count as `matched`, and
+    /// the condition of every clause then tests for the source row.
     pub by_source: bool,
-    /// Over the written row, the source and `action`.
+    /// The RETURNING list, which reads the written row, the source and `action`.
     pub returning: Option<Vec<(ColumnId, Scalar)>>,
     /// The row before it was changed, as RETURNING sees it: `old_first + position`.
     pub old_first: Option<ColumnId>,
     /// The value of `merge_action()`.
     pub action: ColumnId,
-    /// Over the target's columns, which stand for the new row.
+    /// The conditions that new rows must meet. In these conditions, the target's columns refer to the new row.
     pub checks: Vec<(RowCheck, Scalar)>,
 }
 
@@ -321,7 +322,7 @@ impl Scan {
     }
 }
 
-/// The direct inputs: for reading and, with `iter_mut, mut`, for changing them.
+/// Visits the direct inputs of an operator. With `iter_mut, mut`, they are visited mutably.
 macro_rules! visit_inputs {
     ($of:expr, $visit:ident, $iter:ident $(, $mut:tt)?) => {
         match $of {
@@ -357,7 +358,7 @@ macro_rules! visit_inputs {
     };
 }
 
-/// The operator's own scalars: for reading and, with `for_each_scalar_mut, iter_mut, mut`, for changing them.
+/// Visits the operator's own expressions. With `for_each_scalar_mut, iter_mut, mut`, they are visited mutably.
 macro_rules! visit_scalars {
     ($of:expr, $visit:ident, $walk:ident, $iter:ident $(, $mut:tt)?) => {
         match $of {
@@ -424,7 +425,7 @@ impl Rel {
         Rel::Values { rows: vec![Vec::new()], columns: Vec::new() }
     }
 
-    /// Whether it is one empty row.
+    /// Returns whether the relation is a single empty row.
     pub(crate) fn is_unit(&self) -> bool {
         matches!(self, Rel::Values { rows, columns } if rows.len() == 1 && columns.is_empty())
     }
@@ -440,7 +441,7 @@ impl Rel {
         }
     }
 
-    /// Moves it out of its place, which is left without rows.
+    /// Takes the relation, leaving a relation without rows in its place.
     pub(crate) fn take(&mut self) -> Rel {
         std::mem::replace(self, Rel::Values { rows: Vec::new(), columns: Vec::new() })
     }
@@ -460,7 +461,7 @@ impl Rel {
         Rel::With { ctes: Vec::new(), input: Box::new(self) }
     }
 
-    /// Adds predicates above it.
+    /// Adds a filter with these predicates above the relation.
     pub fn filtered(self, predicates: Vec<Scalar>) -> Rel {
         match (self, predicates.is_empty()) {
             (rel, true) => rel,
@@ -472,7 +473,7 @@ impl Rel {
         }
     }
 
-    /// Adds computed columns above it.
+    /// Adds computed columns above the relation.
     pub fn mapped(self, exprs: Vec<(ColumnId, Scalar)>) -> Rel {
         if exprs.is_empty() { self } else { Rel::Map { input: Box::new(self), exprs } }
     }
@@ -549,7 +550,7 @@ impl Rel {
         visit(self);
     }
 
-    /// The columns that it puts out.
+    /// Visits the output columns of the operator.
     pub fn for_each_output(&self, visit: &mut dyn FnMut(ColumnId)) {
         match self {
             Rel::Values { columns, .. }
@@ -609,7 +610,7 @@ impl WindowCall {
         }
     }
 
-    /// Its scalars.
+    /// Visits the expressions of the window call.
     pub fn for_each_scalar<'a>(&'a self, visit: &mut dyn FnMut(&'a Scalar)) {
         self.args.iter().chain(&self.partition_by).for_each(&mut *visit);
         self.order_by.iter().for_each(|order| visit(&order.expr));
@@ -619,7 +620,7 @@ impl WindowCall {
         }
     }
 
-    /// Its scalars, mutably.
+    /// Visits the expressions of the window call mutably.
     pub fn for_each_scalar_mut(&mut self, visit: &mut dyn FnMut(&mut Scalar)) {
         self.args.iter_mut().chain(&mut self.partition_by).for_each(&mut *visit);
         self.order_by.iter_mut().for_each(|order| visit(&mut order.expr));
@@ -631,7 +632,7 @@ impl WindowCall {
 }
 
 impl Scalar {
-    /// The queries of the subqueries in it, outermost only.
+    /// Visits the queries of the outermost subqueries in the expression.
     pub fn for_each_subquery_mut(&mut self, visit: &mut dyn FnMut(&mut Rel)) {
         self.for_each_child_mut(&mut |child| child.for_each_subquery_mut(visit));
         if let Scalar::Subquery(subquery) = self {

@@ -10,7 +10,8 @@ use alluvium_types::functions::framework::operand;
 use super::rel::{Rel, Scan, WindowCall, WindowFunction};
 use super::scalar::{Aggregate, ColumnId, Order, Scalar, Subquery, SubqueryKind};
 
-/// How the right side names the columns that belong to a subquery: those from `first` on lie `offset` further.
+/// The mapping between the subquery columns of two compared expressions. On the right side, the ids from `first` on are
+/// shifted by `offset`.
 #[derive(Clone, Copy)]
 struct Renaming {
     first: ColumnId,
@@ -193,7 +194,7 @@ impl Renaming {
     }
 }
 
-/// The first column that a query's operators, those of its subqueries included, make.
+/// Returns the first column that the operators of a query or of its subqueries define.
 fn first_own(rel: &Rel) -> Option<ColumnId> {
     let mut first: Option<ColumnId> = None;
     let mut add = |id: Option<ColumnId>| first = [first, id].into_iter().flatten().min();
@@ -213,7 +214,7 @@ fn first_within(scalar: &Scalar) -> Option<ColumnId> {
 }
 
 impl Scalar {
-    /// Structural equality. What may give another value each time it is evaluated equals nothing.
+    /// Tests structural equality. An expression that may give a different value at each evaluation equals nothing.
     pub fn same(&self, other: &Scalar) -> bool {
         Renaming::NONE.scalar(self, other)
     }

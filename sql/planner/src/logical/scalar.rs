@@ -46,12 +46,12 @@ pub struct Subquery {
     pub kind: SubqueryKind,
     /// The query.
     pub query: Rel,
-    /// Its output columns, in order.
+    /// The output columns of the subquery, in order.
     pub output: Vec<ColumnId>,
-    /// Type of the answer.
+    /// The type of the result.
     pub data_type: DataType,
-    /// Whether it was written in a form that PostgreSQL does not turn into a join, although simplification may have removed that
-    /// form. A recheck then evaluates it again.
+    /// Whether the subquery was written in a form that PostgreSQL does not turn into a join, even if simplification has
+    /// since removed that form. A recheck evaluates such a subquery again.
     pub is_subplan: bool,
 }
 
@@ -85,7 +85,7 @@ pub struct Order {
     pub nulls_first: bool,
 }
 
-/// The direct operands: for reading and, with `iter_mut, mut`, for changing them.
+/// Visits the direct operands of an expression. With `iter_mut, mut`, they are visited mutably.
 macro_rules! visit_children {
     ($of:expr, $visit:ident, $iter:ident $(, $mut:tt)?) => {
         match $of {
@@ -147,7 +147,7 @@ impl Scalar {
         Scalar::Literal { value: Datum::Bool(value), data_type: DataType::BOOL }
     }
 
-    /// Its type.
+    /// Returns the type of the expression.
     pub fn data_type(&self) -> DataType {
         match self {
             Scalar::Literal { data_type, .. }
@@ -178,12 +178,12 @@ impl Scalar {
         visit_children!(self, visit, iter)
     }
 
-    /// As [`Scalar::for_each_child`], mutably.
+    /// Calls `visit` on each direct operand, like [`Scalar::for_each_child`] but mutably.
     pub fn for_each_child_mut(&mut self, visit: &mut dyn FnMut(&mut Scalar)) {
         visit_children!(self, visit, iter_mut, mut)
     }
 
-    /// Every column it names, those inside subqueries included.
+    /// Visits every column that the expression references, including references inside subqueries.
     pub fn for_each_column(&self, visit: &mut dyn FnMut(ColumnId)) {
         match self {
             Scalar::Column { id, .. } => visit(*id),
@@ -204,7 +204,8 @@ impl Scalar {
         rewrite(self);
     }
 
-    /// Whether `test` holds for it or an operand (not looking into subqueries' queries).
+    /// Returns whether `test` holds for the expression or for any of its operands. The queries of subqueries are not
+    /// searched.
     pub fn any(&self, test: &dyn Fn(&Scalar) -> bool) -> bool {
         if test(self) {
             return true;
@@ -214,7 +215,7 @@ impl Scalar {
         found
     }
 
-    /// Its nodes, those inside subqueries included.
+    /// Returns the number of nodes in the expression, including the nodes inside subqueries.
     pub fn size(&self) -> usize {
         let mut size = 1;
         self.for_each_child(&mut |child| size += child.size());
@@ -224,7 +225,7 @@ impl Scalar {
         size
     }
 
-    /// The levels of its tree, those inside subqueries included.
+    /// Returns the depth of the expression tree, including subqueries.
     fn depth(&self) -> usize {
         let mut below = 0;
         self.for_each_child(&mut |child| below = below.max(child.depth()));
@@ -234,20 +235,20 @@ impl Scalar {
         below + 1
     }
 
-    /// Whether its columns may be replaced by these expressions without a deep result. Such a rewrite adds depths without
-    /// recursing, so the stack guard does not bound what it builds.
+    /// Returns whether the expression stays shallow if its columns are replaced with these expressions. Substitution
+    /// adds depth without recursing, so the stack guard does not limit the result.
     pub fn stays_shallow_with<'a>(&self, replacements: impl IntoIterator<Item = &'a Scalar>) -> bool {
         const MAX_DEPTH: usize = 1000;
         let added = replacements.into_iter().map(|replacement| replacement.depth() - 1).max().unwrap_or(0);
         added == 0 || self.depth() + added <= MAX_DEPTH
     }
 
-    /// Whether it holds a subquery.
+    /// Returns whether the expression contains a subquery.
     pub fn has_subquery(&self) -> bool {
         self.any(&|scalar| matches!(scalar, Scalar::Subquery(_)))
     }
 
-    /// Whether it holds a subquery whose query reads columns from outside.
+    /// Returns whether the expression contains a subquery that reads outer columns.
     pub(crate) fn has_correlated_subquery(&self) -> bool {
         self.any(&|scalar| matches!(scalar, Scalar::Subquery(subquery) if !ColumnSet::free(&subquery.query).is_empty()))
     }
@@ -267,7 +268,7 @@ impl Scalar {
         })
     }
 
-    /// Whether its value is the same for every row and every run.
+    /// Returns whether the expression has the same value for every row and every execution.
     pub fn is_constant(&self) -> bool {
         !self.any(&|scalar| match scalar {
             Scalar::Call { function, .. } | Scalar::Quantified { operator: function, .. } => {
@@ -278,7 +279,8 @@ impl Scalar {
         })
     }
 
-    /// Whether it stays the same while a statement runs and reads no row: literals, parameters and calls of them.
+    /// Returns whether the expression reads no row and keeps its value while a statement runs. Such an expression
+    /// consists of literals, parameters and calls on them.
     pub fn is_stable_constant(&self) -> bool {
         !self.any(&|scalar| match scalar {
             Scalar::Call { function, .. } | Scalar::Quantified { operator: function, .. } => {
@@ -291,14 +293,14 @@ impl Scalar {
 }
 
 impl Aggregate {
-    /// Its scalars.
+    /// Visits the expressions of the aggregate call.
     pub fn for_each_scalar<'a>(&'a self, visit: &mut dyn FnMut(&'a Scalar)) {
         self.args.iter().for_each(&mut *visit);
         self.filter.iter().for_each(&mut *visit);
         self.order_by.iter().for_each(|order| visit(&order.expr));
     }
 
-    /// Its scalars, mutably.
+    /// Visits the expressions of the aggregate call mutably.
     pub fn for_each_scalar_mut(&mut self, visit: &mut dyn FnMut(&mut Scalar)) {
         self.args.iter_mut().for_each(&mut *visit);
         self.filter.iter_mut().for_each(&mut *visit);

@@ -41,7 +41,7 @@ impl<'r> SortedGrouping<'r> {
         Self { grouping: Rc::new(Grouping { keys, aggregates: aggregates.to_vec(), sets: None }), order, demanded }
     }
 
-    /// The demand on the input. If the parent has to sort all groups, it does not stop early.
+    /// Returns the requirements on the input. A parent that must sort all groups does not stop early.
     fn demand<'a>(&'a self, columns: &'a [ColumnId], parent: &Demand<'_>) -> Demand<'a> {
         let streams = !self.order.is_empty() && (self.demanded > 0 || parent.order.is_empty());
         Demand { columns, order: &self.order, limit: parent.limit.filter(|_| streams), top: None }
@@ -107,7 +107,8 @@ impl Planner<'_> {
             || sorted.order.iter().any(|key| key.expr.is_volatile() || key.expr.has_subquery())
     }
 
-    /// The sorted aggregations of `inputs`, the paths of `rel` for `demand`. They are sorted for it only if hashing is disabled.
+    /// Returns sorted aggregations over `inputs`, which are the paths of `rel` for `demand`. An explicit sort is added
+    /// only if hashing is disabled.
     fn group_aggregate_paths<'r>(
         &self,
         rel: &Rel,
@@ -121,7 +122,7 @@ impl Planner<'_> {
         inputs.iter().filter_map(|path| self.group_aggregate_path(rel, path, sorted, groups)).collect()
     }
 
-    /// `None` if the order of `input`, a path of `rel`, is of no use.
+    /// Builds a sorted aggregation over `input`, a path of `rel`. Returns `None` if the order of `input` is not useful.
     fn group_aggregate_path<'r>(
         &self,
         rel: &Rel,
@@ -165,7 +166,8 @@ impl Planner<'_> {
     }
 }
 
-/// An aggregation that reads all of its input first. Each grouping set has `groups`.
+/// Builds a hash aggregation, which reads all of its input first. `groups` is the number of groups in each grouping
+/// set.
 pub(super) fn hash_aggregate_path<'r>(input: &PathRef<'r>, grouping: Grouping<'r>, groups: f64) -> Path<'r> {
     let sets = grouping.sets.map_or(1.0, |sets| sets.len() as f64);
     let hashing = if grouping.keys.is_empty() { 0.0 } else { cost::HASH_PROBE };

@@ -20,7 +20,7 @@ pub(super) struct AppendInput<'r> {
     pub paths: Vec<PathRef<'r>>,
     pub columns: Vec<ColumnId>,
     pub order: Vec<Order>,
-    /// Its columns that have one value.
+    /// The input's columns that have a single value.
     pub constants: ColumnSet,
 }
 

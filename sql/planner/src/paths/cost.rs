@@ -11,15 +11,15 @@ pub(crate) const OPERATOR: f64 = 0.0025;
 pub(crate) const PAGE: f64 = 1.0;
 /// Finding one key in a tree.
 pub(crate) const LOOKUP: f64 = 0.25;
-/// Finding a row in the leaf of the one before it.
+/// The cost of finding a row in the same leaf page as the previous row.
 pub(crate) const FETCH: f64 = 0.04;
-/// Moving on to another leaf for that.
+/// The cost of moving to another leaf page to fetch a row.
 pub(crate) const LEAF: f64 = 0.08;
 /// Fetching a page that is not in memory, as one of a batch of scattered pages.
 pub(crate) const RANDOM_MISS: f64 = 4.0;
-/// The same for a page of a scan, whose neighbours come with it.
+/// The cost of fetching a page that is not in memory during a scan, which fetches neighbouring pages together.
 pub(crate) const SEQUENTIAL_MISS: f64 = 2.0;
-/// The greatest cost of a scan that may stand in for an index search: that of some hundred rows.
+/// The maximum cost of a scan that may replace an index search. It corresponds to a few hundred rows.
 pub(crate) const SMALL_SCAN: f64 = 5.0;
 /// Putting a row into a hash table.
 pub(crate) const HASH_BUILD: f64 = 0.02;
@@ -29,7 +29,7 @@ pub(crate) const HASH_PROBE: f64 = 0.01;
 pub(crate) const PAGE_BYTES: f64 = 6_000.0;
 /// Rows of a table of which nothing is known.
 pub const UNKNOWN_ROWS: f64 = 1_000.0;
-/// Rows of a set-returning function.
+/// The assumed number of rows that a set-returning function returns.
 pub(crate) const FUNCTION_ROWS: f64 = 100.0;
 /// Distinct values of a column of which nothing is known.
 pub(crate) const UNKNOWN_DISTINCT: f64 = 200.0;
@@ -52,7 +52,7 @@ pub(crate) fn sort(rows: f64, limit: Option<f64>) -> f64 {
 
 /// Starting the inner side of a nested loop again.
 pub(crate) const RESCAN: f64 = 0.04;
-/// Estimates of rows end here, and costs at its square, so that their products stay finite.
+/// The upper limit of row estimates. Costs are limited to its square, so that products stay finite.
 pub(crate) const MAX_ROWS: f64 = 1e100;
 
 /// The rows of a path and its costs. The cost between start-up and total is taken to be spread evenly over the rows.
@@ -80,12 +80,12 @@ impl Estimate {
         Self::new(rows, self.startup, self.total + cost)
     }
 
-    /// The share of its rows that the first `limit` are.
+    /// Returns the fraction of all rows that the first `limit` rows make up.
     pub fn share(self, limit: Option<f64>) -> f64 {
         limit.map_or(1.0, |limit| (limit / self.rows.max(1.0)).min(1.0))
     }
 
-    /// The cost of a share of its rows.
+    /// Returns the cost of producing the given fraction of the rows.
     pub fn cost_of(self, share: f64) -> f64 {
         if share < 1.0 { self.startup + (self.total - self.startup) * share } else { self.total }
     }

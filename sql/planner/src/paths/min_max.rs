@@ -15,7 +15,7 @@ use crate::logical::rel::Rel;
 use crate::logical::scalar::{Aggregate, ColumnId, Order, Scalar};
 use crate::plan::{JoinKind, SetOperation};
 
-/// So many of `min` and `max` in one query are looked up one by one.
+/// The maximum number of `min` and `max` calls in one query that are looked up individually.
 const MAX_EXTREMA: usize = 8;
 
 impl Planner<'_> {
@@ -52,7 +52,8 @@ impl Planner<'_> {
         Ok(joined.filter(|path| path.estimate.total < whole + cost::SMALL_SCAN))
     }
 
-    /// `None` if the input would have to be sorted.
+    /// Builds a path for the first row of the input in the order of `key`. Returns `None` if the input would have to be
+    /// sorted.
     fn first_row_path(&mut self, input: &Rel, key: Order) -> Result<Option<PathRef<'static>>> {
         let value = key.expr.ordered_by().0;
         let mut is_nullable = true;

@@ -36,14 +36,14 @@ use crate::plan::Recheck;
 /// The requirements of the parent operator.
 #[derive(Clone, Copy)]
 pub(crate) struct Demand<'a> {
-    /// Columns, in the order that would suit best.
+    /// The required columns, in the preferred order.
     pub columns: &'a [ColumnId],
-    /// A useful order, of which each prefix is useful too. Its keys may fail or leak on rows that the parent never gets, so a path
-    /// may sort or merge only by those of [`Demand::plain_order`].
+    /// A sort order that is useful to the parent, as is each prefix of it. The keys may fail or leak data on rows that
+    /// the parent never gets. A path may therefore sort or merge only by the keys of [`Demand::plain_order`].
     pub order: &'a [Order],
-    /// The parent may stop early, after about so many rows or more.
+    /// The approximate number of rows after which the parent may stop. The parent may also read more.
     pub limit: Option<f64>,
-    /// At most so many rows are fetched, exactly.
+    /// An exact upper limit on the number of rows that are fetched.
     pub top: Option<&'a Scalar>,
 }
 
@@ -93,7 +93,7 @@ impl Planner<'_> {
         Ok(cheapest(&self.paths(rel, demand)?, demand.limit))
     }
 
-    /// Runs `plan` with estimates that take `columns` for unknown constants.
+    /// Runs `plan` with estimates that treat `columns` as unknown constants.
     pub(crate) fn with_outer_columns<T>(&mut self, columns: &ColumnSet, plan: impl FnOnce(&mut Self) -> T) -> T {
         let around = self.outer_columns.clone();
         self.outer_columns.union_with(columns);
@@ -133,7 +133,8 @@ impl Planner<'_> {
         }
     }
 
-    /// A locked row may be newer than the one that was read, so these paths promise no order.
+    /// Returns the paths of an operator that locks rows. They guarantee no order, because a locked row may be newer
+    /// than the version that was read.
     fn lock_paths<'r>(
         &mut self,
         rel: &'r Rel,

@@ -67,7 +67,8 @@ impl Planner<'_> {
         Ok(path.has_vector_scan.then_some(path))
     }
 
-    /// Runs `plan` in the mode of this module, or outside it.
+    /// Runs `plan` with approximate ordering turned on or off. When it is on, a vector scan counts as sorted by
+    /// distance.
     pub(super) fn with_approximation<T>(&mut self, is_approximate: bool, plan: impl FnOnce(&mut Self) -> T) -> T {
         let around = std::mem::replace(&mut self.is_approximate, is_approximate);
         let planned = plan(self);
@@ -75,7 +76,7 @@ impl Planner<'_> {
         planned
     }
 
-    /// Whether a bound can reach a table that has a vector index.
+    /// Returns whether the distance bound of a top-N sort can be passed down to a table that has a vector index.
     fn reaches_vector_index(&self, rel: &Rel) -> Result<bool> {
         alluvium_base::supervision::descend()?;
         let has_index = |table: &Table| table.indexes.iter().any(|index| index.method.is_vector());
@@ -97,7 +98,8 @@ impl Planner<'_> {
     }
 }
 
-/// Whether an operator relies on no order, and a row that its input leaves out takes away only the rows made from it.
+/// Returns whether a distance bound can pass through an operator. The operator must not rely on an order, and omitting
+/// an input row must remove only the rows derived from it.
 pub(super) fn passes_bound(rel: &Rel) -> bool {
     match rel {
         Rel::Join { kind, .. } => *kind != JoinKind::Full,

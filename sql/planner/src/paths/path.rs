@@ -17,7 +17,7 @@ use crate::plan::JoinKind;
 
 pub(crate) type PathRef<'r> = Rc<Path<'r>>;
 
-/// The [`Path::penalty`] of one operator. That of a disabled one is PostgreSQL's `disable_cost`.
+/// Returns the [`Path::penalty`] of one operator. A disabled operator gets PostgreSQL's `disable_cost`.
 pub(crate) fn penalty_unless(is_enabled: bool) -> f64 {
     if is_enabled { 0.0 } else { 1e10 }
 }
@@ -26,15 +26,16 @@ pub(crate) fn penalty_unless(is_enabled: bool) -> f64 {
 pub(crate) struct Path<'r> {
     pub step: Step<'r>,
     pub estimate: Estimate,
-    /// Its order: the number of leading keys of the demanded order by which its rows are sorted.
+    /// The number of leading keys of the requested order by which the path's rows are sorted.
     pub sorted_keys: usize,
-    /// Columns of other relations that its index conditions read.
+    /// The columns of other relations that the path's index conditions read.
     pub required_outer: ColumnSet,
-    /// Whether it passes over the whole of a relation that is not small. Repeating such a path takes quadratic time.
+    /// Whether the path scans the whole of a relation that is not small. Repeating such a path takes quadratic time.
     pub has_full_scan: bool,
-    /// Whether it has a vector scan.
+    /// Whether the path contains a vector scan.
     pub has_vector_scan: bool,
-    /// The extra cost of its disabled operators. It counts only between paths, because the estimate also chooses the engine and the thread.
+    /// The extra cost of the path's disabled operators. It is used only to compare paths, because the cost estimate
+    /// also selects the engine and the thread.
     pub penalty: f64,
 }
 
@@ -131,14 +132,15 @@ pub(crate) enum Step<'r> {
         input: PathRef<'r>,
         keys: ColumnSet,
     },
-    /// The input is already sorted by `presorted` keys. If those are all, no operator is needed.
+    /// A sort whose input is already sorted by the first `presorted` keys. If that covers all keys, no operator is
+    /// needed.
     Sort {
         input: PathRef<'r>,
         keys: Vec<Order>,
         presorted: usize,
         top: Option<Scalar>,
     },
-    /// It reads a `share` of the input's rows.
+    /// A limit, which reads the fraction `share` of the input's rows.
     Limit {
         input: PathRef<'r>,
         share: f64,
@@ -146,7 +148,7 @@ pub(crate) enum Step<'r> {
         offset: Option<&'r Scalar>,
         ties: &'r [Order],
     },
-    /// The input is sorted by `presorted` keys; with none, all groups are hashed.
+    /// An aggregation whose input is sorted by `presorted` keys. If that number is zero, all groups are hashed.
     Aggregate {
         input: PathRef<'r>,
         grouping: Rc<Grouping<'r>>,
@@ -156,7 +158,8 @@ pub(crate) enum Step<'r> {
         input: PathRef<'r>,
         calls: &'r [(ColumnId, WindowCall)],
         is_presorted: bool,
-        /// Only of a presorted one: see [`super::run_condition`].
+        /// The condition that lets the window stop early (see [`super::run_condition`]). Only a presorted window has
+        /// one.
         run_condition: Option<Scalar>,
     },
     HashDistinct {
@@ -236,12 +239,12 @@ impl<'r> Path<'r> {
         Self { sorted_keys, ..self }
     }
 
-    /// The same with the penalty of its top operator.
+    /// Adds the penalty for the path's top operator, unless that operator is enabled.
     pub fn penalized_unless(self, is_enabled: bool) -> Self {
         Self { penalty: self.penalty + penalty_unless(is_enabled), ..self }
     }
 
-    /// The cost by which it is compared with other paths, for the first `limit` rows or for all.
+    /// Returns the cost used to compare paths, for the first `limit` rows or for all rows.
     pub fn rank(&self, limit: Option<f64>) -> f64 {
         self.estimate.cost_to(limit) + self.penalty
     }
@@ -272,8 +275,9 @@ pub(crate) fn prune<'r>(paths: impl IntoIterator<Item = Path<'r>>, limit: Option
     kept
 }
 
-/// Adds an alternative and removes those that are dominated. One is dominated if, for each of its two costs, another one that
-/// `has_order_of` it costs no more. So at most two remain for each order, and the earlier of equal ones.
+/// Adds an alternative and removes the dominated alternatives. An alternative is dominated if, for each of its two
+/// costs, another alternative has its order (`has_order_of`) and costs no more. At most two alternatives remain for
+/// each order. In a tie, the earlier one is kept.
 pub(crate) fn add_unless_dominated<T>(
     kept: &mut Vec<Rc<T>>,
     new: T,

@@ -27,7 +27,7 @@ pub(super) struct RunCondition<'r> {
 }
 
 impl RunCondition<'_> {
-    /// The rows that meet it, if each group of peers has so many.
+    /// Estimates the number of rows that meet the condition, if each peer group has `peers` rows.
     pub fn rows(&self, peers: f64) -> f64 {
         match self.function {
             WindowFunction::Plain(Plain::RowNumber) => self.bound,

@@ -34,13 +34,14 @@ impl Planner<'_> {
         Ok(prune(exact.into_iter().filter(|_| !is_forced).chain(nearest), demand.limit))
     }
 
-    /// Completes the demanded order of the paths of `rel`.
+    /// Adds to the paths of `rel` whatever sorting the requested order still needs.
     pub(super) fn sorted_paths<'r>(&self, rel: &Rel, paths: &[PathRef<'r>], demand: &Demand<'_>) -> Vec<PathRef<'r>> {
         let constants = self.constant_columns(rel);
         prune(paths.iter().map(|path| self.sort_path(path, &constants, demand)), demand.limit)
     }
 
-    /// Completes the demanded order of a path, whose rows all agree in the columns `constants`.
+    /// Adds to a path whatever sorting the requested order still needs. The columns `constants` have the same value in
+    /// all rows.
     pub(super) fn sort_path<'r>(&self, input: &PathRef<'r>, constants: &ColumnSet, demand: &Demand<'_>) -> Path<'r> {
         let keys = demand.order;
         let Estimate { rows, total, .. } = input.estimate;

@@ -120,7 +120,7 @@ impl Planner<'_> {
     }
 }
 
-/// A filter that leaves `rows`.
+/// Adds a filter above a path. `rows` is the estimated number of rows that pass.
 pub(super) fn filter_path(input: PathRef<'_>, predicates: Rc<[Scalar]>, rows: f64) -> PathRef<'_> {
     if predicates.is_empty() {
         return input;

@@ -9,13 +9,13 @@ use crate::logical::scalar::{ColumnId, Scalar};
 use crate::paths::cost;
 use crate::plan::SystemKey;
 
-/// Testing whether a built-in object is searched for.
+/// The cost of testing whether a built-in object matches a search.
 const BUILT_IN_TEST: f64 = cost::OPERATOR / 8.0;
 
 /// The estimate for one run of a scan of a system view.
 pub(crate) struct SystemEstimate {
     pub rows: f64,
-    /// Nearly all of it comes before the first row.
+    /// The cost of the scan. Nearly all of it is start-up cost.
     pub cost: f64,
     /// Only the rows of the objects that the predicates name are computed.
     pub is_search: bool,

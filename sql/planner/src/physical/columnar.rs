@@ -32,20 +32,21 @@ const SUBQUERY_DEPTH: usize = 10;
 #[derive(Clone, Copy)]
 pub struct OtherEngine<'a> {
     pub engine: &'a dyn PartPlanner,
-    /// When.
+    /// The policy for when the engine is used.
     pub used: EngineUse,
 }
 
 /// The state of the choice at the subtree that is being planned.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct EngineChoice<'a> {
-    /// None: the whole statement is planned for rows.
+    /// The second engine, or `None` if the whole statement is planned for the row engine.
     other: Option<OtherEngine<'a>>,
     /// The subtree may have columnar parts.
     is_open: bool,
     /// The subtree is planned for the columnar engine.
     is_offered: bool,
-    /// The least cost by rows of any subtree around this one. Below a LIMIT it can be less than this one's own.
+    /// The lowest row-engine cost of any enclosing subtree. Below a LIMIT, it can be less than the cost of the current
+    /// subtree.
     budget: f64,
     depth: usize,
 }
@@ -148,7 +149,8 @@ impl<'c> Planner<'c> {
         }
     }
 
-    /// The whole subtree as one part whose rows come in `order`, if that is possible and cheaper than `path` with its subqueries.
+    /// Plans the whole subtree as one columnar part whose rows come in `order`. This is done only if it is possible and
+    /// cheaper than `path` with its subqueries.
     fn whole_part(
         &mut self,
         rel: &Rel,
@@ -188,7 +190,8 @@ impl<'c> Planner<'c> {
         Ok(part.map(|node| self.estimated(node, layout, path.estimate)))
     }
 
-    /// Makes one part of a join and its inputs, if possible. This serves join trees that cannot be a part as a whole.
+    /// Combines a join and its inputs into one columnar part, if possible. This helps join trees that cannot become a
+    /// columnar part as a whole.
     pub(super) fn join_as_part(&mut self, mut joined: Physical, consumer: Consumer) -> Physical {
         if self.choice.is_open && !consumer.needs_order {
             let mut columns = joined.plan.clone();
@@ -202,8 +205,9 @@ impl<'c> Planner<'c> {
         joined
     }
 
-    /// Offers `columns` to the engine, if it is cheaper there than `rows`, which gives the same rows sorted by `order`.
-    /// `subquery_cost` is that of the subqueries which `columns` has as joins.
+    /// Offers the plan `columns` to the columnar engine, if it is cheaper there than the row plan `rows`. The row plan
+    /// gives the same rows, sorted by `order`. `subquery_cost` is the cost of the subqueries that `columns` runs as
+    /// joins.
     fn part(
         &mut self,
         columns: Plan,
@@ -237,7 +241,8 @@ impl<'c> Planner<'c> {
     }
 }
 
-/// Whether a plan reads much, or a subquery that runs once does, which its cost leaves out.
+/// Returns whether a plan reads many rows. Subqueries that run once are checked too, because the plan's cost omits
+/// them.
 fn reads_much(plan: &Plan) -> bool {
     let is_large_subquery = |expr: &Expr| {
         let Expr::Subquery(query) = expr else { return false };
@@ -287,7 +292,8 @@ fn dissolve_parts(plan: &mut Plan, by_columns: bool) {
     }
 }
 
-/// Whether running it twice would be noticed, as happens when a part falls back.
+/// Returns whether running the plan twice would be observable. A plan runs twice when a columnar part falls back to the
+/// row engine.
 fn has_side_effects(plan: &Plan) -> bool {
     has_expr(plan, |expr| matches!(expr, Expr::Call { function, .. } if function.volatility() == Volatility::Volatile))
 }
@@ -303,7 +309,8 @@ fn has_expr(plan: &Plan, test: fn(&Expr) -> bool) -> bool {
     found
 }
 
-/// Whether rows get fewer in it, or are sorted: just turning all rows of a table from columns into rows would gain nothing.
+/// Returns whether the plan reduces the number of rows or sorts them. Merely converting a whole table from columns to
+/// rows would gain nothing.
 fn reduces(plan: &Plan) -> bool {
     match &plan.node {
         Node::Aggregate { .. }

@@ -20,9 +20,9 @@ pub(super) type Operator = (Node, Vec<ColumnId>);
 /// The use that the parent operator makes of a path's rows. It decides between the engines.
 #[derive(Clone, Copy)]
 pub(super) struct Consumer {
-    /// The estimated share of the rows that it reads, if it may stop early.
+    /// The estimated fraction of the rows that the parent reads, if the parent may stop early.
     pub share: Option<f64>,
-    /// Whether it relies on the path's order.
+    /// Whether the parent relies on the path's order.
     pub needs_order: bool,
 }
 
@@ -34,14 +34,15 @@ impl Consumer {
         Self { needs_order, ..self }
     }
 
-    /// The use of the input of an operator that streams if that input is sorted, and otherwise reads all of it first.
+    /// Returns how an operator consumes its input, for an operator that streams a sorted input and reads an unsorted
+    /// input completely.
     fn if_sorted(self, is_sorted: bool) -> Self {
         if is_sorted { self.with_order(true) } else { Self::ALL }
     }
 }
 
 impl Planner<'_> {
-    /// Lowers a path.
+    /// Converts a path to a physical plan.
     pub(super) fn create_plan(&mut self, path: &Path<'_>, consumer: Consumer) -> Result<Physical> {
         alluvium_base::supervision::descend()?;
         let consumer = consumer.with_order(consumer.needs_order && path.sorted_keys > 0);

@@ -13,7 +13,7 @@ use crate::rewrite::barriers::prechecked_operand;
 use crate::rewrite::condition_order::{cheapest_first, postpone_join_conditions};
 
 impl Planner<'_> {
-    /// A column as an operator over `layout` reads it.
+    /// Converts a column id to an expression for an operator whose input columns are `layout`.
     fn column(&self, id: ColumnId, data_type: DataType, layout: &[ColumnId]) -> Result<Expr> {
         if let Some(index) = layout.iter().position(|column| *column == id) {
             return Ok(Expr::Column { index, data_type });
@@ -26,7 +26,7 @@ impl Planner<'_> {
         Err(SqlError::internal(format!("column {} is not available where it is read", self.columns.qualified_name(id))))
     }
 
-    /// A scalar over rows of `layout`.
+    /// Converts a logical expression to a plan expression over rows with the columns `layout`.
     pub(crate) fn lower(&mut self, scalar: &Scalar, layout: &[ColumnId]) -> Result<Expr> {
         if let Some((id, value)) = prechecked_operand(scalar) {
             // A columnar part has no precheck, and an equality may have carried the operand out of its barrier.
@@ -120,7 +120,8 @@ impl Planner<'_> {
         scalars.iter().map(|scalar| self.lower(scalar, layout)).collect()
     }
 
-    /// Several predicates as one, the cheap ones first; none for none. They must all come from one side of a barrier.
+    /// Lowers predicates to one conjunction, cheapest first. Returns `None` if there are no predicates. All predicates
+    /// must come from the same side of a security barrier.
     pub(crate) fn lower_conjunction(&mut self, predicates: &[Scalar], layout: &[ColumnId]) -> Result<Option<Expr>> {
         Ok(match predicates {
             [] => None,
@@ -134,7 +135,8 @@ impl Planner<'_> {
         })
     }
 
-    /// A recheck over input rows of `layout`. A column that they lack has no reader, and is not set.
+    /// Lowers a recheck over input rows with the columns `layout`. A column that is not in `layout` is never read, so
+    /// it is not set.
     pub(crate) fn lower_recheck(&mut self, recheck: &Recheck<Scalar>, layout: &[ColumnId]) -> Result<Recheck<Expr>> {
         let position = |id: &ColumnId| layout.iter().position(|column| column == id);
         let mut row = Cow::Borrowed(layout);

@@ -68,19 +68,19 @@ impl Planner<'_> {
         OutputColumn { origin, ..OutputColumn::new(self.columns.name(id), self.columns.infos[id].data_type) }
     }
 
-    /// A plan that puts out exactly these columns.
+    /// Plans a subtree so that it outputs exactly these columns.
     pub(super) fn arranged(&mut self, rel: &Rel, output: &[ColumnId]) -> Result<Plan> {
         let planned = self.plan_rel(rel, &Demand::all(output))?;
         self.arrange(planned, output)
     }
 
-    /// A plan of which only the rows count.
+    /// Plans a subtree whose output columns do not matter, only whether it has rows.
     pub(super) fn any_output(&mut self, rel: &Rel) -> Result<Plan> {
         let demand = Demand { limit: Some(1.0), ..Demand::all(&[]) };
         Ok(self.plan_rel(rel, &demand)?.plan)
     }
 
-    /// Puts exactly these columns out.
+    /// Makes a plan output exactly these columns.
     pub(super) fn arrange(&mut self, input: Physical, output: &[ColumnId]) -> Result<Plan> {
         if input.layout == output {
             return Ok(input.plan);
@@ -94,14 +94,14 @@ impl Planner<'_> {
         Ok(self.physical(node, output.to_vec(), rows, startup, total + rows * cost::OPERATOR).plan)
     }
 
-    /// Drops from a wish list what the input does not have (columns of queries around).
+    /// Removes from `wanted` the columns that the input does not have, which belong to outer queries.
     pub(super) fn keep_available(&self, input: &Rel, wanted: &mut Vec<ColumnId>) {
         let available = ColumnSet::output(input);
         wanted.retain(|id| available.contains(*id));
     }
 }
 
-/// Adds the columns of a scalar to a wish list.
+/// Adds the columns that an expression reads to `wanted`.
 pub(super) fn want(scalar: &Scalar, wanted: &mut Vec<ColumnId>) {
     scalar.for_each_column(&mut |id| {
         if !wanted.contains(&id) {

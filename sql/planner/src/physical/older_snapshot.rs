@@ -13,7 +13,8 @@ use crate::plan::{Node, Plan};
 use crate::{PlanContext, PlannedStatement};
 
 impl PlannedStatement {
-    /// The catalog for [`plan_adapted`]; `None` if this plan is right for the transaction's snapshot. 40001 if no plan is.
+    /// Returns the catalog for [`plan_adapted`], or `None` if this plan is already valid for the transaction's
+    /// snapshot. Fails with 40001 if no plan can be valid.
     pub fn adapt_to_snapshot(
         &self,
         manager: &CatalogManager,

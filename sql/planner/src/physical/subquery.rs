@@ -20,8 +20,8 @@ use crate::rewrite::ctes::{count_readers, locks_at_any_level};
 use crate::rewrite::decorrelate::{pull_up, strip_for_exists};
 use crate::rewrite::fallible::tree_may_fail;
 
-/// The identity of a subquery and its copies: its lowest column ID (unique in a statement), its output and its kind. Its
-/// size tells it from a subquery within it, which may agree in all three.
+/// Identifies a subquery and its copies by lowest column id, output, kind and size. Column ids are unique within a
+/// statement. The size distinguishes a subquery from a nested one that agrees in the other three values.
 pub(crate) type Identity = (ColumnId, Vec<ColumnId>, std::mem::Discriminant<SubqueryKind>, usize);
 
 /// The levels of subqueries that a hashed EXISTS may contain. Each level with two plans doubles the plans below it.
@@ -80,7 +80,8 @@ impl Planner<'_> {
         })))
     }
 
-    /// ANY or ALL with the conversions of its operators made explicit, if they make any: the executor answers IN by hashing.
+    /// Rewrites an ANY or ALL subquery with explicit casts, if its operators convert their operands. This is needed
+    /// because the executor evaluates IN by hashing.
     fn with_same_type_operands(&mut self, subquery: &Subquery) -> Option<Subquery> {
         let SubqueryKind::Quantified { left, operators, all } = &subquery.kind else { return None };
         if operators.iter().all(|operator| same_type_operator(operator).is_none()) {
@@ -102,7 +103,7 @@ impl Planner<'_> {
         Some(Subquery { kind, query: subquery.query.clone().mapped(converted), output, ..*subquery })
     }
 
-    /// The set that answers EXISTS, if all that ties the subquery to the rows around it are equalities.
+    /// Plans a hash set that evaluates EXISTS, if the subquery is correlated only through equalities.
     fn hashed_exists(&mut self, query: &Rel, layout: &[ColumnId], each: f64) -> Result<Option<HashedExists>> {
         let defined = ColumnSet::defined(query);
         let mut ties = Vec::new();

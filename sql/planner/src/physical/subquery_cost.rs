@@ -29,7 +29,7 @@ impl Planner<'_> {
         })
     }
 
-    /// The same for the cheapest path of a query, or of the query of an INSERT.
+    /// Returns the cost of the subqueries in the cheapest path of a query, or of the source query of an INSERT.
     pub(super) fn statement_subquery_cost(&mut self, rel: &Rel, output: &[ColumnId]) -> Result<f64> {
         if let Rel::Insert(insert) = rel {
             let mut wanted = Vec::new();
@@ -45,7 +45,8 @@ impl Planner<'_> {
 /// The cost of the subqueries so far.
 struct Sum<'p, 'c> {
     planner: &'p mut Planner<'c>,
-    /// The output columns of the uncorrelated ones. Their copies, such as those in the scans of partitions, share one run.
+    /// The output columns of the uncorrelated subqueries. Copies of such a subquery, as in the scans of partitions,
+    /// share one execution.
     run_once: Vec<Vec<ColumnId>>,
     total: f64,
 }
@@ -81,7 +82,7 @@ impl Sum<'_, '_> {
         }
     }
 
-    /// Adds conditions that leave `rows`. Those with subqueries are tested last.
+    /// Adds the subquery cost of conditions that let `rows` rows pass. Conditions with subqueries are tested last.
     fn add_conditions(&mut self, conditions: &[Scalar], rows: f64) -> Result<()> {
         for condition in conditions.iter().filter(|condition| condition.has_subquery()) {
             // An estimate of one row may have been rounded up.
@@ -91,7 +92,7 @@ impl Sum<'_, '_> {
         Ok(())
     }
 
-    /// Adds a scalar that is evaluated for `rows`.
+    /// Adds the subquery cost of an expression that is evaluated for `rows` rows.
     fn add_scalar(&mut self, scalar: &Scalar, mut rows: f64) -> Result<()> {
         descend()?;
         match scalar {

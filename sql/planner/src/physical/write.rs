@@ -239,8 +239,8 @@ impl Planner<'_> {
         })
     }
 
-    /// Finds the columns of a table whose rows are changed or locked that neither `others` nor anything in `input` nor an
-    /// index reads: scans leave their long values where they are.
+    /// Finds the unread columns of a table whose rows are changed or locked. A column is unread if it is not in
+    /// `others`, and neither `input` nor an index reads it. Scans do not fetch the long values of these columns.
     pub(crate) fn mark_unread(&mut self, target: &Scan, input: &Rel, others: &[ColumnId]) -> Vec<usize> {
         let table = &target.table;
         if table.out_of_line.is_none() || target.inherit {
@@ -258,7 +258,8 @@ impl Planner<'_> {
         unread
     }
 
-    /// Foreign keys of a table, over assigned columns if those are given.
+    /// Returns the foreign keys of a table. If `assigned` is given, only the foreign keys on those columns are
+    /// returned.
     fn references(&self, table: &Arc<Table>, assigned: Option<&[usize]>) -> Result<Vec<ForeignKeyLink>> {
         let keys = table.foreign_keys.iter().filter(|key| may_change(table, assigned, &key.columns));
         keys.map(|key| {
@@ -268,7 +269,8 @@ impl Planner<'_> {
         .collect()
     }
 
-    /// Foreign keys that refer to a table, to assigned columns if those are given.
+    /// Returns the foreign keys that reference a table. If `assigned` is given, only the foreign keys that reference
+    /// those columns are returned.
     pub(crate) fn referenced(&self, table: &Arc<Table>, assigned: Option<&[usize]>) -> Result<Vec<ForeignKeyLink>> {
         let mut links = Vec::new();
         for (child, key) in self.context.catalog.references_into(table) {
@@ -339,7 +341,8 @@ fn merge_events(merge: &Merge) -> (Vec<TriggerEvent>, Vec<usize>) {
     (events.into_iter().filter(|event| found.contains(event)).collect(), assigned)
 }
 
-/// Whether one of `columns` may get another value when `assigned` do; `None`: all are written.
+/// Returns whether assigning the columns `assigned` may change one of `columns`. `None` means that all columns are
+/// written.
 fn may_change(table: &Table, assigned: Option<&[usize]>, columns: &[usize]) -> bool {
     let is_generated = |at: &usize| table.columns[*at].generated.is_some();
     assigned.is_none_or(|list| !list.is_empty() && columns.iter().any(|at| list.contains(at) || is_generated(at)))

@@ -16,7 +16,7 @@ pub struct NodeActuals {
     pub removed: u64,
     /// Searches of an index join.
     pub lookups: u64,
-    /// Rows that those searches found and that passed the join's condition.
+    /// The rows that the searches of an index join found and that passed the join condition.
     pub found: u64,
     /// Time to the first row of each loop, microseconds.
     pub startup_us: u64,
@@ -33,7 +33,7 @@ pub struct NodeActuals {
 pub struct Probed {
     /// Cells whose postings were read.
     pub cells: u64,
-    /// Postings in those.
+    /// The number of postings in the cells that were read.
     pub postings: u64,
     /// Pending entries that were read.
     pub pending: u64,
@@ -56,7 +56,7 @@ impl std::ops::AddAssign for Probed {
 /// Counters of all nodes of a plan.
 #[derive(Debug, Default)]
 pub struct Actuals {
-    /// By the [`identity`] of their nodes.
+    /// The counters of each node, keyed by the node's [`identity`].
     pub nodes: HashMap<usize, NodeActuals>,
 }
 

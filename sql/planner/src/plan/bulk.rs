@@ -2,17 +2,17 @@
 
 use super::{Node, Plan};
 
-/// The cost from which a plan counts as large, in PostgreSQL's units: some hundred thousand rows. Cheaper ones are done
-/// before another thread or another engine has begun.
+/// The minimum cost of a large plan, in PostgreSQL's units. It corresponds to a few hundred thousand rows. A cheaper
+/// plan finishes before another thread or engine could start.
 pub(crate) const BULK_COST: f64 = 3_000.0;
 
 impl Plan {
-    /// Whether it only reads, and so much that transactions should go first.
+    /// Returns whether the plan is read-only and reads so much that transactions should have priority over it.
     pub fn is_bulk(&self) -> bool {
         self.total_cost >= BULK_COST && !self.locks_rows()
     }
 
-    /// Whether it writes rows or locks them.
+    /// Returns whether the plan writes or locks rows.
     pub fn locks_rows(&self) -> bool {
         let mut locks = false;
         self.for_each_node(&mut |plan| {

@@ -56,23 +56,23 @@ pub struct PartitionLevel {
     pub key: Vec<super::Expr>,
     /// The partitions of the parent.
     pub partitions: Arc<alluvium_catalog::PartitionSet>,
-    /// The constrained table, or its ancestor among them.
+    /// The constrained table, or its ancestor among the parent's partitions.
     pub partition: alluvium_catalog::Oid,
 }
 
 /// The descendants of a table whose rows a statement writes or locks. Each is planned when its first row is met.
 #[derive(Clone, Debug)]
 pub struct Members {
-    /// Their descriptors that are adapted to an older snapshot.
+    /// The descriptors of the descendants that have been adapted to an older snapshot.
     pub adapted: Vec<Arc<Table>>,
-    /// Whether writing to any of them takes no more than writing to the table itself would.
+    /// Whether writing to any descendant takes no more work than writing to the table itself.
     pub are_quick: bool,
-    /// Whether any of them has a trigger.
+    /// Whether any descendant has a trigger.
     pub have_triggers: bool,
-    /// Whether a CHECK constraint of any of them calls a user-defined function.
+    /// Whether a CHECK constraint of any descendant calls a user-defined function.
     pub checks_call_routines: bool,
     /// The kinds of changes that the statement makes.
     pub events: Vec<alluvium_catalog::TriggerEvent>,
-    /// The columns of the table that its updates assign.
+    /// The columns of the table that the statement's updates assign.
     pub assigned: Vec<usize>,
 }

@@ -115,14 +115,15 @@ pub enum Expr {
 pub struct RowNames {
     /// A named row type, or `record`.
     pub data_type: DataType,
-    /// Its fields.
+    /// The fields of the row.
     pub row_type: Arc<RowType>,
-    /// Whether it is the row of an outer join's side, whose fields are all NULL where it is.
+    /// Whether the row comes from the nullable side of an outer join. When such a row is NULL, all of its fields are
+    /// NULL.
     pub is_optional: bool,
 }
 
 impl RowNames {
-    /// Those of a row that is always there.
+    /// Describes a row that is always present, unlike a row from the nullable side of an outer join.
     pub fn new(data_type: DataType, row_type: Arc<RowType>) -> Arc<Self> {
         Arc::new(Self { data_type, row_type, is_optional: false })
     }
@@ -142,9 +143,9 @@ pub fn row_type(fields: &[Expr], names: Option<&RowNames>) -> Arc<RowType> {
 pub struct Subquery {
     pub kind: SubqueryKind,
     pub plan: Arc<Plan>,
-    /// Whether it reads rows of enclosing queries.
+    /// Whether the subquery reads rows of enclosing queries.
     pub correlated: bool,
-    /// For EXISTS: a way that pays when it is asked often.
+    /// An alternative hashed plan for EXISTS, which is cheaper if the subquery is evaluated often.
     pub hashed: Option<HashedExists>,
     /// Result type.
     pub data_type: DataType,
@@ -155,16 +156,16 @@ pub struct Subquery {
 pub struct HashedExists {
     /// The probe keys, as expressions over the outer row.
     pub keys: Vec<Expr>,
-    /// Gives the set.
+    /// The plan that produces the set.
     pub plan: Arc<Plan>,
-    /// After so many runs of the subquery itself the set costs less.
+    /// The number of executions of the subquery after which building the set is cheaper.
     pub after: f64,
 }
 
 #[derive(Clone, Debug)]
 #[allow(missing_docs)]
 pub enum SubqueryKind {
-    /// Its only column of its only row; NULL when empty; 21000 for two rows.
+    /// A subquery with one column and at most one row. No row gives NULL, and a second row raises 21000.
     Scalar,
     Exists {
         negated: bool,

@@ -30,7 +30,8 @@ pub enum FrameBound<E> {
     /// The partition's first row for the start, its last for the end.
     Unbounded,
     CurrentRow,
-    /// The offset reads no row. `edge`, with RANGE only, is the key moved by it.
+    /// A bound at an offset, whose expression reads no row. `edge` is used only with RANGE, and is the sort key shifted
+    /// by the offset.
     Offset {
         offset: E,
         preceding: bool,
@@ -91,17 +92,17 @@ impl<E> WindowFrame<E> {
         }
     }
 
-    /// Its expressions.
+    /// Returns the expressions of the frame.
     pub fn exprs(&self) -> impl Iterator<Item = &E> {
         self.start.exprs().chain(self.end.exprs()).chain(&self.key)
     }
 
-    /// Its expressions, mutably.
+    /// Returns the expressions of the frame mutably.
     pub fn exprs_mut(&mut self) -> impl Iterator<Item = &mut E> {
         self.start.exprs_mut().chain(self.end.exprs_mut()).chain(&mut self.key)
     }
 
-    /// The same frame with other expressions.
+    /// Returns a copy of the frame with each expression converted by `map`.
     pub fn try_map<F>(&self, map: &mut dyn FnMut(&E) -> Result<F>) -> Result<WindowFrame<F>> {
         Ok(WindowFrame {
             units: self.units,

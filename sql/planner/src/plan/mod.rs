@@ -40,7 +40,7 @@ pub use trigger::PlannedTrigger;
 pub struct Plan {
     /// The operator.
     pub node: Node,
-    /// Its output columns.
+    /// The output columns of the operator.
     pub columns: Vec<OutputColumn>,
     /// Estimated rows out.
     pub rows: f64,
@@ -56,7 +56,7 @@ pub struct OutputColumn {
     /// Name as the client sees it.
     pub name: String,
     pub data_type: DataType,
-    /// Table OID and attribute number, where it is a plain column (RowDescription tells it).
+    /// The table OID and attribute number, if the output is a plain table column. RowDescription reports them.
     pub origin: Option<(u32, i16)>,
     /// For a result column of a statement, its collation where that is not the one of its type.
     pub collation: Option<u32>,
@@ -76,8 +76,8 @@ pub struct ScanOutput {
     pub columns: Vec<usize>,
     /// Appends the row's key in the table's tree as one bytea column (for UPDATE, DELETE, FOR UPDATE).
     pub with_key: bool,
-    /// Columns (positions in [`Table::columns`]) that the statement only hands on with the row: their long values are
-    /// not read.
+    /// The columns that the statement only passes along with the row, as positions in [`Table::columns`]. Their long
+    /// values are not read.
     pub unread: Vec<usize>,
     /// The table's alias, for EXPLAIN.
     pub alias: Arc<str>,
@@ -127,7 +127,7 @@ pub enum Node {
         output: ScanOutput,
         filter: Option<Expr>,
     },
-    /// By primary key (`index` none) or secondary index, in its order or backward.
+    /// Scans a secondary index, or the primary key if `index` is `None`, forward or backward.
     IndexScan {
         table: Arc<Table>,
         index: Option<Arc<Index>>,
@@ -138,7 +138,7 @@ pub enum Node {
         output: ScanOutput,
         filter: Option<Expr>,
     },
-    /// The rows whose keys a search gives, in the order of the stored keys. `filter` removes those that it finds in excess.
+    /// Fetches the rows whose keys a search returns, in the order of the stored keys. `filter` removes false positives.
     KeyScan {
         table: Arc<Table>,
         search: RowSearch,
@@ -151,13 +151,14 @@ pub enum Node {
         index: Arc<Index>,
         /// The distance as the index's access method takes it.
         ordering: Box<IndexCondition<Expr>>,
-        /// The same over a row of `output`.
+        /// The distance as an expression over a row of `output`.
         distance: Expr,
         output: ScanOutput,
         filter: Option<Expr>,
     },
-    /// Rows in no order, the nearer ones first by estimate. It ends early only by the bound of the [`Node::Sort`] above it, whose first
-    /// key is its distance. `filter` has all conditions on the table.
+    /// Scans a vector index. Rows that are estimated to be nearer come first, but no order is guaranteed. The scan
+    /// stops early only at the bound set by the [`Node::Sort`] above it, whose first key is the distance. `filter`
+    /// holds all conditions on the table.
     VectorScan {
         table: Arc<Table>,
         index: Arc<Index>,
@@ -184,8 +185,8 @@ pub enum Node {
         input: Box<Plan>,
         exprs: Vec<ProjectSetItem>,
     },
-    /// For each left row the right side is run anew when `lateral` (its `Outer { depth: 1 }` columns are
-    /// the left row), else it is kept in memory.
+    /// A nested loop join. If `lateral` is set, the right side runs again for each left row, which it reads as
+    /// `Outer { depth: 1 }`. Otherwise the right side is kept in memory.
     NestedLoopJoin {
         kind: JoinKind,
         left: Box<Plan>,
@@ -200,14 +201,14 @@ pub enum Node {
         table: Arc<Table>,
         index: Option<Arc<Index>>,
         range: IndexRange,
-        /// As in [`Node::IndexScan`].
+        /// Whether the index holds every column that is read, so that table rows need not be fetched.
         covered: bool,
         output: ScanOutput,
-        /// Reads left row followed by `output`; part of the join condition.
+        /// A part of the join condition. It reads the left row followed by `output`.
         filter: Option<Expr>,
     },
-    /// Equal keys; those `null_safe` (one flag for each key) compare as IS NOT DISTINCT FROM. `filter` is the
-    /// rest of the condition.
+    /// A hash join on equal keys. `null_safe` has one flag for each key, and flagged keys compare as IS NOT DISTINCT
+    /// FROM. `filter` is the rest of the condition.
     HashJoin {
         kind: JoinKind,
         left: Box<Plan>,
@@ -217,8 +218,9 @@ pub enum Node {
         null_safe: Vec<bool>,
         filter: Option<Expr>,
     },
-    /// Equal keys, of inputs that are both sorted in the directions of `left_keys`. A NULL matches nothing, wherever it is sorted.
-    /// Not `Right`. A `Full` one has no filter; the others keep the left order.
+    /// A merge join on equal keys. Both inputs are sorted in the directions of `left_keys`. A NULL key matches nothing,
+    /// wherever it sorts. The kind is never `Right`. A `Full` join has no filter, and the other kinds preserve the left
+    /// order.
     MergeJoin {
         kind: JoinKind,
         left: Box<Plan>,
@@ -240,7 +242,7 @@ pub enum Node {
         input: Box<Plan>,
         keys: Vec<Expr>,
     },
-    /// `limit`: only the first rows are wanted (offset included).
+    /// Sorts the input. `limit` is the number of leading rows that are needed, including the offset.
     Sort {
         input: Box<Plan>,
         keys: Vec<SortKey>,
@@ -253,7 +255,7 @@ pub enum Node {
         presorted: usize,
         limit: Option<Expr>,
     },
-    /// WITH TIES: rows that equal the last one in `ties` follow it.
+    /// Applies LIMIT and OFFSET. For WITH TIES, it also returns the rows that equal the last row in the keys `ties`.
     Limit {
         input: Box<Plan>,
         limit: Option<Expr>,
@@ -267,25 +269,25 @@ pub enum Node {
         aggregates: Vec<AggregateCall>,
         sets: Option<Vec<Vec<usize>>>,
     },
-    /// [`Node::Aggregate`] of an input whose rows are adjacent if they are equal in the first `presorted` keys, at least one. Keeps
-    /// the order of those keys.
+    /// Aggregates like [`Node::Aggregate`], over an input in which rows with equal values in the first `presorted` keys
+    /// are adjacent. `presorted` is at least 1. The order of those keys is preserved.
     GroupAggregate {
         input: Box<Plan>,
         keys: Vec<Expr>,
         aggregates: Vec<AggregateCall>,
         presorted: usize,
     },
-    /// Output: the input's columns, then one column a call.
+    /// Computes window functions. The output is the input's columns, followed by one column for each call.
     Window {
         input: Box<Plan>,
         calls: Vec<WindowCall>,
     },
-    /// [`Node::Window`] for calls with the same PARTITION BY and ORDER BY, of an input whose partitions are adjacent and sorted.
-    /// Keeps the order.
+    /// Computes window functions like [`Node::Window`], for calls that share PARTITION BY and ORDER BY. The rows of
+    /// each input partition are adjacent and sorted. The order is preserved.
     SortedWindow {
         input: Box<Plan>,
         calls: Vec<WindowCall>,
-        /// A condition on the output, which ends before the first row that fails it.
+        /// A condition on the output rows. The output ends before the first row that fails the condition.
         run_condition: Option<Expr>,
     },
     /// DISTINCT, or DISTINCT ON (`on`, over input sorted by it).
@@ -304,7 +306,7 @@ pub enum Node {
         inputs: Vec<Plan>,
         /// Chooses among the scans of partitions when the operator starts.
         pruning: Option<Arc<Pruning>>,
-        /// Not empty: the inputs are sorted by these keys, and are merged into that order.
+        /// The keys by which the inputs are sorted. If the list is not empty, the inputs are merged in that order.
         order: Vec<SortKey>,
     },
     /// Runs `ctes` (once each, when first read) around `input`. Data-modifying ones run to their end.
@@ -382,12 +384,12 @@ pub enum WindowFunction {
 }
 
 impl WindowFunction {
-    /// Whether it needs the size of the partition, whatever its frame.
+    /// Returns whether the function needs the size of the partition, regardless of the frame.
     pub fn reads_whole_partition(&self) -> bool {
         matches!(self, Self::PercentRank | Self::CumeDist | Self::Ntile)
     }
 
-    /// Whether its value depends on the frame.
+    /// Returns whether the function's value depends on the frame.
     pub fn uses_frame(&self) -> bool {
         matches!(self, Self::FirstValue | Self::LastValue | Self::NthValue | Self::Aggregate(_))
     }
@@ -396,13 +398,14 @@ impl WindowFunction {
 /// A common table expression.
 #[derive(Clone, Debug)]
 pub struct Cte {
-    /// Referred to by [`Node::CteScan`]; unique in the statement.
+    /// The id by which [`Node::CteScan`] refers to the CTE. It is unique within the statement.
     pub id: usize,
     /// Name, for EXPLAIN.
     pub name: String,
-    /// The query, or a recursive one's first term.
+    /// The plan of the query, or of the non-recursive term of a recursive CTE.
     pub plan: Plan,
-    /// A recursive one's second term, which reads the working table by `CteScan { id }`, and whether UNION ALL.
+    /// The recursive term, and whether the terms are combined with UNION ALL. The term reads the working table through
+    /// `CteScan { id }`.
     pub recursive: Option<(Plan, bool)>,
 }
 
@@ -411,14 +414,14 @@ pub struct Cte {
 #[allow(missing_docs)]
 pub struct LockTarget {
     pub table: Arc<Table>,
-    /// Where in the input row the table's (not dropped) columns begin: all of them, in order.
+    /// The position in the input row where the table's columns begin. All columns that are not dropped follow in order.
     pub columns_at: usize,
-    /// Where in the input row its key stands.
+    /// The position of the row's key in the input row.
     pub key_at: usize,
     pub mode: RowLockMode,
-    /// As in [`ScanOutput`].
+    /// The columns whose long values are not read, as in [`ScanOutput`].
     pub unread: Vec<usize>,
-    /// Present if the rows are also those of descendants.
+    /// The descendant tables, if their rows are locked too.
     pub members: Option<Members>,
 }
 
@@ -436,8 +439,8 @@ pub struct ResultRelation {
     pub triggers: Vec<PlannedTrigger>,
     /// The partition constraint, if the table is a partition.
     pub bounds: Vec<PartitionLevel>,
-    /// Present if the rows are stored in descendants. Their locators then name the table, and RETURNING of INSERT reads one
-    /// after the row.
+    /// The descendant tables, if the rows are stored in them. A row's locator then identifies its table. The RETURNING
+    /// list of an INSERT finds the locator after the row.
     pub members: Option<Members>,
     /// The place of the written row's locator in the input of RETURNING, if that reads it.
     pub returned_locator: Option<usize>,
@@ -446,7 +449,7 @@ pub struct ResultRelation {
 /// INSERT.
 #[derive(Clone, Debug)]
 pub struct Insert {
-    /// Into.
+    /// The table that the rows are inserted into.
     pub target: ResultRelation,
     /// Source rows.
     pub input: Plan,
@@ -473,7 +476,8 @@ pub struct OnConflict {
 pub struct ConflictUpdate {
     pub assignments: Vec<(usize, Expr)>,
     pub filter: Option<Expr>,
-    /// Whether they may read the locator of the existing row, which then follows the two rows.
+    /// Whether the expressions may read the locator of the existing row. The locator then follows the existing and
+    /// excluded rows.
     pub reads_locator: bool,
 }
 
@@ -485,9 +489,9 @@ pub struct Update {
     pub target: ResultRelation,
     /// Source rows.
     pub input: Plan,
-    /// The repetition of `input` for a row that has changed since the snapshot.
+    /// The steps that evaluate `input` again for a row that has changed since the snapshot.
     pub recheck: Recheck<Expr>,
-    /// As in [`ScanOutput`].
+    /// The columns whose long values are not read, as in [`ScanOutput`].
     pub unread: Vec<usize>,
     /// Column position and new value, over an input row.
     pub assignments: Vec<(usize, Expr)>,
@@ -495,7 +499,8 @@ pub struct Update {
     pub returning: Option<Vec<Expr>>,
 }
 
-/// DELETE. Input rows: the columns of the table at `columns`, which it takes to delete a row, then as in [`Update`].
+/// The plan of a DELETE. An input row begins with the table columns listed in `columns`, which are needed to delete a
+/// row. The rest of the row is laid out as in [`Update`].
 #[derive(Clone, Debug)]
 #[allow(missing_docs)]
 pub struct Delete {
@@ -506,8 +511,8 @@ pub struct Delete {
     pub returning: Option<Vec<Expr>>,
 }
 
-/// MERGE. Input rows: all columns of the table by position and the row's key, all NULL where no row of the table meets the
-/// source's; then whatever the source gives.
+/// The plan of a MERGE. An input row holds all table columns by position, the row's key, and then the source columns.
+/// The table columns and the key are NULL if no target row matches the source row.
 #[derive(Clone, Debug)]
 pub struct Merge {
     /// The table.
@@ -517,11 +522,12 @@ pub struct Merge {
     pub input: Plan,
     /// The test whether a row that has changed since the snapshot still matches the source's.
     pub recheck: Recheck<Expr>,
-    /// The first that fits a row and whose condition holds is done.
+    /// The WHEN clauses. The first clause that applies to a row and whose condition holds is executed.
     pub clauses: Vec<MergeClause>,
     /// Whether matched clauses also apply to a target row whose source columns are NULL (NOT MATCHED BY SOURCE).
     pub by_source: bool,
-    /// Over an input row with the written columns, followed by the name of the action.
+    /// The RETURNING list. It reads an input row that has the written column values, followed by the name of the
+    /// action.
     pub returning: Option<Vec<Expr>>,
 }
 

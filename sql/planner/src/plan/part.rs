@@ -14,23 +14,25 @@ pub trait PartPlanner: Send + Sync {
 
 /// A part of a plan that an engine has taken over. The executor knows how to run it.
 pub trait PlannedPart: Any + Debug + Send + Sync {
-    /// The plan whose result it gives.
+    /// Returns the plan whose result the part produces.
     fn plan(&self) -> &Arc<Plan>;
 
-    /// The cost, in the planner's units, of filters that it has to compute row by row over whole tables.
+    /// Returns the cost, in the planner's units, of the filters that the engine must evaluate row by row over whole
+    /// tables.
     fn cost_by_rows(&self) -> f64;
 
-    /// Whether everything that it reads is there, so that it would answer now.
+    /// Returns whether all data that the part reads is available, so that it could run now.
     fn is_ready(&self) -> bool;
 
-    /// The outcome of its last execution, for EXPLAIN. It never holds a value of a row.
+    /// Describes the outcome of the part's last execution, for EXPLAIN. The text never contains row data.
     fn outcome(&self) -> String;
 }
 
 /// How a part is run.
 #[derive(Clone, Copy, Debug)]
 pub struct PartOptions {
-    /// Missing copies of tables are built now. Otherwise they are built in the background, and the row engine answers.
+    /// Whether missing columnar copies of tables are built immediately. Otherwise they are built in the background, and
+    /// the row engine runs the query.
     pub waits: bool,
     /// The query may read only the first rows. A large result is then left to the row engine, which can stop early.
     pub is_limited: bool,

@@ -6,15 +6,15 @@ use alluvium_catalog::terms::TermClass;
 
 use super::{Expr, IndexRange, KeyMatch, Node, Plan, RowSearch, SubqueryKind};
 
-/// More rows of VALUES or keys of a list than this are not point work.
+/// The maximum number of VALUES rows or listed keys in a statement that counts as point work.
 const MAX_ROWS: usize = 64;
 /// Maximum estimated cost of a point query: some hundred rows in key order, or ten index lookups.
 const MAX_COST: f64 = 3.0;
-/// Longer constants are not point work.
+/// The maximum size of a constant in a statement that counts as point work.
 const MAX_BYTES: usize = 8 << 10;
 
 impl Plan {
-    /// Whether it may fire a trigger, whose work has no bound.
+    /// Returns whether the plan may fire a trigger, which can do unbounded work.
     pub fn fires_triggers(&self) -> bool {
         let mut fires = false;
         self.for_each_node(&mut |plan| {
@@ -23,7 +23,7 @@ impl Plan {
         fires
     }
 
-    /// Whether it touches a handful of rows and calls nothing that waits, apart from its triggers.
+    /// Returns whether the plan touches only a few rows and calls nothing that waits. Triggers are not considered.
     pub fn is_point(&self) -> bool {
         let mut point = true;
         let cheap = self.total_cost <= MAX_COST;
@@ -34,15 +34,15 @@ impl Plan {
         point
     }
 
-    /// Whether it touches a handful of rows by its shape alone, whatever the values of its parameters are.
+    /// Returns whether the plan's shape guarantees that it touches only a few rows, for any parameter values.
     pub fn has_point_shape(&self) -> bool {
         let mut is_point = true;
         self.for_each_node(&mut |plan| is_point &= plan.node_is_point());
         is_point
     }
 
-    /// Whether it only reads, and would be point work if its index scans found few rows. The estimate for a range between two
-    /// parameters is a share of the table, so only an execution can tell.
+    /// Returns whether the plan is read-only and would be point work if its index scans found few rows. A range between
+    /// two parameters is estimated as a fraction of the table, so only execution reveals its size.
     pub fn is_range_read(&self) -> bool {
         let mut is_range_read = !self.locks_rows() && !self.is_bulk();
         self.for_each_node(&mut |plan| {
@@ -56,12 +56,13 @@ impl Plan {
         is_range_read
     }
 
-    /// Whether it finds its rows by an index.
+    /// Returns whether the plan finds its rows through an index.
     fn searches(&self) -> bool {
         matches!(&self.node, Node::IndexScan { range, .. } if !range.leading.is_empty() && range.is_single())
     }
 
-    /// Whether it finds its rows by spatial columns of an index. Such a search counts its entries.
+    /// Returns whether the plan finds its rows through spatial columns of an index. Such a search counts the entries
+    /// that it reads.
     fn searches_window(&self) -> bool {
         let Node::KeyScan { table, search: RowSearch::Conditions { index, conditions }, .. } = &self.node else {
             return false;

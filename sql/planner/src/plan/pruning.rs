@@ -15,7 +15,7 @@ use alluvium_types::{DataType, Datum, Place, SearchEnd, place};
 
 use super::Expr;
 
-/// Most alternatives that a conjunction is multiplied out to. Further terms are ignored.
+/// The maximum number of alternatives that a conjunction is expanded into. Further terms are ignored.
 const MAX_ALTERNATIVES: usize = 4096;
 
 /// The choice among the inputs of an Append that is left to the execution.
@@ -33,7 +33,7 @@ pub struct Pruning {
 /// A value that a partition key is compared with.
 #[derive(Clone, Debug)]
 pub struct Operand {
-    /// It reads no row of the table.
+    /// The expression for the value. It reads no row of the table.
     pub expr: Expr,
     /// Whether the comparison depends on the time zone.
     pub is_zoned: bool,
@@ -78,15 +78,17 @@ pub(crate) struct KeyComparison {
     pub column: usize,
     pub operator: Comparison,
     pub operand: usize,
-    /// See [`alluvium_types::SearchFit::Loose`].
+    /// Whether a search by the operand's type is inexact and may find extra values (see
+    /// [`alluvium_types::SearchFit::Loose`]).
     pub is_loose: bool,
 }
 
-/// The keys that meet a condition: any of several combinations of an interval for each column.
+/// The partition keys that meet a condition, as a union of alternatives. Each alternative has one interval for each
+/// column.
 type Alternatives = Vec<Vec<KeyInterval>>;
 
 impl Pruning {
-    /// The inputs that may have rows, ascending. `values` has those of the operands that are known.
+    /// Returns the inputs that may have rows, in ascending order. `values` holds the operand values that are known.
     pub fn choose(&self, values: &[Option<Datum>], eval: &EvalContext) -> Result<Vec<usize>> {
         let mut inputs = Vec::new();
         self.root.choose(values, eval, &mut inputs)?;
@@ -119,10 +121,10 @@ impl PruningLevel {
 }
 
 impl KeyCondition {
-    /// Every key meets it.
+    /// The condition that every key meets.
     pub(crate) const TRUE: Self = Self::And(Vec::new());
 
-    /// The numbers of the partitions that may have keys which meet it, ascending.
+    /// Returns the numbers of the partitions that may hold keys that meet the condition, in ascending order.
     pub(crate) fn partitions(
         &self,
         set: &PartitionSet,
@@ -142,7 +144,7 @@ impl KeyCondition {
         Ok(found)
     }
 
-    /// Whether it allows a column one value at most.
+    /// Returns whether the condition allows at most one value for a column.
     fn fixes(&self, fixed: usize) -> bool {
         match self {
             Self::And(terms) => terms.iter().any(|term| term.fixes(fixed)),
@@ -198,7 +200,7 @@ impl KeyCondition {
     }
 }
 
-/// The keys that are among both, or more.
+/// Returns the intersection of two key sets, or a superset of it if there would be too many alternatives.
 fn both(left: Alternatives, right: Alternatives) -> Alternatives {
     if left.len().min(right.len()) > 1 && left.len().saturating_mul(right.len()) > MAX_ALTERNATIVES {
         return left;
@@ -210,7 +212,7 @@ fn both(left: Alternatives, right: Alternatives) -> Alternatives {
 }
 
 impl KeyComparison {
-    /// The values of a column for which it may be true.
+    /// Returns the intervals of column values for which the comparison may be true.
     fn intervals(&self, value: &Datum, column: DataType, eval: &EvalContext) -> [Option<KeyInterval>; 2] {
         if value.is_null() {
             return [None, None];

@@ -6,14 +6,15 @@
 /// Columns are ids in a logical tree, and positions in a plan.
 #[derive(Clone, Debug)]
 pub struct Recheck<E> {
-    /// In the order of their evaluation.
+    /// The steps, in evaluation order.
     pub steps: Vec<RecheckStep<E>>,
 }
 
 /// A step of a [`Recheck`].
 #[derive(Clone, Debug)]
 pub enum RecheckStep<E> {
-    /// A condition. Unless it is true, the innermost nullable side has no row; outside of one, the row is rejected.
+    /// Tests a condition. If it is not true, the innermost nullable side of an outer join has no row. Outside any
+    /// nullable side, the row is rejected.
     Filter(E),
     /// A column and its new value.
     Compute(usize, E),
@@ -23,7 +24,8 @@ pub enum RecheckStep<E> {
     EndNullable {
         /// The columns that become NULL if the side has no row.
         columns: Vec<usize>,
-        /// A boolean column for later steps: whether the side has a row. These follow the input row, in the order of their steps.
+        /// A boolean column that tells later steps whether the side has a row. Such columns follow the input row, in
+        /// the order of their steps.
         matched: usize,
     },
 }
@@ -51,7 +53,7 @@ impl<E> Recheck<E> {
         })
     }
 
-    /// The columns that it adds to the input row while it runs.
+    /// Returns the columns that the recheck adds to the input row while it runs.
     pub(crate) fn own_columns(&self) -> impl Iterator<Item = usize> {
         self.steps.iter().filter_map(|step| match step {
             RecheckStep::EndNullable { matched, .. } => Some(*matched),

@@ -17,9 +17,9 @@ use super::{Expr, Node, ScanOutput};
 pub struct IndexRange<V = Expr> {
     /// The values of the leading columns. There is one range for each combination.
     pub leading: Vec<KeyMatch<V>>,
-    /// Lower end on the next columns.
+    /// The lower bound on the columns that follow the leading columns.
     pub lower: Option<RangeEnd<V>>,
-    /// Upper end on the next columns.
+    /// The upper bound on the columns that follow the leading columns.
     pub upper: Option<RangeEnd<V>>,
 }
 
@@ -43,8 +43,8 @@ pub enum KeyMatch<V = Expr> {
     },
 }
 
-/// One end of a range: one value, or several that are compared with as many columns as a row, `(a, b) > (1, 2)`. Without a value it
-/// excludes only NULL.
+/// One bound of a range. Several values are compared with the same number of columns as a row, as in `(a, b) > (1, 2)`.
+/// A bound without values excludes only NULL.
 #[derive(Clone, Debug)]
 #[allow(missing_docs)]
 pub struct RangeEnd<V = Expr> {
@@ -52,21 +52,22 @@ pub struct RangeEnd<V = Expr> {
     pub included: bool,
 }
 
-/// A search that gives keys of rows. It may give too many, unless it is by values of `ctid` alone.
+/// A search that returns row keys. It may return false positives, unless it searches only by `ctid` values.
 #[derive(Clone, Debug)]
 #[allow(missing_docs)]
 pub enum RowSearch<V = Expr> {
-    /// Ranges of an index, or without one of the primary key.
+    /// Ranges of an index, or of the primary key if `index` is `None`.
     Range { index: Option<Arc<Index>>, range: IndexRange<V> },
     /// Conditions that the index's access method answers. All must hold.
     Conditions { index: Arc<Index>, conditions: Vec<IndexCondition<V>> },
-    /// One such condition, which must hold for any value of a list or an array.
+    /// One condition for the index's access method. It must hold for at least one value of a list or an array.
     Listed { index: Arc<Index>, condition: IndexCondition<KeyMatch<V>> },
     /// Values of `ctid`.
     Tids(KeyMatch<V>),
-    /// Ends of `ctid`, without leading values. It is never a part of another search.
+    /// A range of `ctid` values, without leading values. It is never part of another search.
     TidRange(IndexRange<V>),
-    /// The intersection. A part after the first is given up if it has to sort more than `most_keys`.
+    /// The intersection of several searches. A search after the first is abandoned if it must sort more than
+    /// `most_keys` keys.
     All { parts: Vec<RowSearch<V>>, most_keys: usize },
     /// The union.
     Any(Vec<RowSearch<V>>),
@@ -77,16 +78,16 @@ pub enum RowSearch<V = Expr> {
 pub struct VectorSearch<V = Expr> {
     /// The distance, whose value is the query vector.
     pub ordering: IndexCondition<V>,
-    /// The values of all columns before the vector. It skips none, and has no ends.
+    /// The values of all index columns before the vector. The range skips no column and has no bounds.
     pub prefix: IndexRange<V>,
-    /// A `float8` that the filter allows no distance to exceed.
+    /// The maximum distance that the filter allows, as a `float8`.
     pub radius: Option<V>,
     /// A search of other indexes that gives at least the rows which pass the filter.
     pub keys: Option<RowSearch<V>>,
 }
 
 impl<V> VectorSearch<V> {
-    /// The same with its values in another form.
+    /// Returns a copy of the search with each value converted by `map`.
     pub(crate) fn try_map<W>(&self, map: &mut Map<'_, V, W>) -> Result<VectorSearch<W>> {
         let column = self.ordering.column;
         Ok(VectorSearch {
@@ -97,7 +98,7 @@ impl<V> VectorSearch<V> {
         })
     }
 
-    /// Visits its values.
+    /// Visits the values of the search.
     pub fn for_each_value<'a>(&'a self, visit: &mut dyn FnMut(&'a V)) {
         visit(&self.ordering.value);
         self.prefix.for_each_value(visit);
@@ -131,7 +132,8 @@ fn map_end<V, W>(end: &Option<RangeEnd<V>>, first: usize, map: &mut Map<'_, V, W
 }
 
 impl<V> IndexRange<V> {
-    /// The same with its values in another form. `map` also gets the position of a value's column.
+    /// Returns a copy of the range with each value converted by `map`, which also receives the position of the value's
+    /// column.
     pub fn try_map<W>(&self, map: &mut Map<'_, V, W>) -> Result<IndexRange<W>> {
         let leading = self.leading.iter().enumerate().map(|(at, values)| values.try_map(at, map));
         let leading = leading.collect::<Result<_>>()?;
@@ -139,23 +141,23 @@ impl<V> IndexRange<V> {
         Ok(IndexRange { leading, lower: map_end(&self.lower, next, map)?, upper: map_end(&self.upper, next, map)? })
     }
 
-    /// Visits its values.
+    /// Visits the values of the range.
     pub fn for_each_value<'a>(&'a self, visit: &mut dyn FnMut(&'a V)) {
         self.leading.iter().for_each(|values| values.for_each_value(visit));
         self.lower.iter().chain(&self.upper).flat_map(|end| &end.values).for_each(visit);
     }
 
-    /// Whether it has a lower or an upper end.
+    /// Returns whether the range has a lower or an upper bound.
     pub fn has_ends(&self) -> bool {
         self.lower.is_some() || self.upper.is_some()
     }
 
-    /// Whether it is one range: it has no list and skips no column.
+    /// Returns whether this is a single range, with no value list and no skipped column.
     pub fn is_single(&self) -> bool {
         self.leading.iter().all(|values| matches!(values, KeyMatch::Equal(_) | KeyMatch::Null))
     }
 
-    /// Whether each of its ranges is a whole key of a unique index, or without an index of the primary key.
+    /// Returns whether each range is a complete key of a unique index, or of the primary key if `index` is `None`.
     pub fn names_unique_keys(&self, table: &Table, index: Option<&Index>) -> bool {
         crate::proofs::keys::unique_width(table, index) == Some(self.leading.len())
             && !self.leading.iter().any(|values| matches!(values, KeyMatch::Null | KeyMatch::Skip { .. }))
@@ -163,7 +165,7 @@ impl<V> IndexRange<V> {
 }
 
 impl<V> KeyMatch<V> {
-    /// The same with its values in another form. `column` is passed on to `map`.
+    /// Returns a copy with each value converted by `map`. `column` is passed on to `map`.
     pub fn try_map<W>(&self, column: usize, map: &mut Map<'_, V, W>) -> Result<KeyMatch<W>> {
         Ok(match self {
             Self::Equal(value) => KeyMatch::Equal(map(column, value)?),
@@ -188,7 +190,7 @@ impl<V> KeyMatch<V> {
 }
 
 impl<V> RowSearch<V> {
-    /// The same with its values in another form.
+    /// Returns a copy of the search with each value converted by `map`.
     pub(crate) fn try_map<W>(&self, map: &mut Map<'_, V, W>) -> Result<RowSearch<W>> {
         Ok(match self {
             Self::Range { index, range } => RowSearch::Range { index: index.clone(), range: range.try_map(map)? },
@@ -210,7 +212,7 @@ impl<V> RowSearch<V> {
         })
     }
 
-    /// Visits its values.
+    /// Visits the values of the search.
     pub fn for_each_value<'a>(&'a self, visit: &mut dyn FnMut(&'a V)) {
         match self {
             Self::Range { range, .. } | Self::TidRange(range) => range.for_each_value(visit),

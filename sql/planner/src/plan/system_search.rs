@@ -17,9 +17,9 @@ const ARRAY_LENGTH: f64 = 10.0;
 pub struct SystemKey<'e, E> {
     /// The position of the column in the view.
     pub column: usize,
-    /// The kind of that column.
+    /// The kind of the key column.
     pub kind: KeyKind,
-    /// It reads no row of the view, and is not volatile.
+    /// The value to search for. It reads no row of the view and is not volatile.
     pub value: &'e E,
 }
 
@@ -28,7 +28,7 @@ struct Lowered<'v> {
     view: &'v SystemView,
 }
 
-/// The same for predicates.
+/// The rows of a system view as the planner's predicates read them.
 struct Logical<'v> {
     view: &'v SystemView,
     columns: &'v [ColumnId],

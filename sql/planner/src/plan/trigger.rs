@@ -7,7 +7,7 @@ use super::Expr;
 /// A trigger that fires for one kind of change that the statement makes.
 #[derive(Clone, Debug)]
 pub struct PlannedTrigger {
-    /// Its position among the triggers of the table.
+    /// The trigger's position among the triggers of the table.
     pub position: usize,
     /// The kind of change.
     pub event: TriggerEvent,

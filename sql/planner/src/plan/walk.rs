@@ -56,12 +56,12 @@ impl Expr {
         visit_operands!(self, visit, iter);
     }
 
-    /// The same, to change them.
+    /// Visits the direct operands mutably.
     pub fn for_each_child_mut(&mut self, visit: &mut dyn FnMut(&mut Expr)) {
         visit_operands!(self, visit, iter_mut, mut);
     }
 
-    /// The plans of the subqueries in it.
+    /// Visits the plans of the subqueries in the expression.
     pub fn for_each_subplan<'a>(&'a self, visit: &mut dyn FnMut(&'a Plan)) {
         self.for_each_child(&mut |child| child.for_each_subplan(visit));
         if let Expr::Subquery(subquery) = self {
@@ -237,7 +237,7 @@ impl Plan {
         }
     }
 
-    /// Whether its rows come from a [`Node::Sort`], through operators that keep their order.
+    /// Returns whether the plan's rows come from a [`Node::Sort`] through operators that preserve order.
     pub fn is_sorted(&self) -> bool {
         match &self.node {
             Node::Sort { .. } => true,
@@ -281,7 +281,7 @@ impl Plan {
 }
 
 impl super::AggregateCall {
-    /// Its expressions.
+    /// Visits the expressions of the aggregate call.
     pub fn for_each_expr<'a>(&'a self, visit: &mut dyn FnMut(&'a Expr)) {
         self.args.iter().chain(&self.filter).for_each(&mut *visit);
         self.order_by.iter().for_each(|key| visit(&key.expr));

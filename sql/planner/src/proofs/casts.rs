@@ -49,7 +49,7 @@ pub(crate) fn searchable_operand(scalar: &Scalar, value: DataType) -> Option<&Sc
     (has_margin || keeps_order(expr.data_type(), to)).then_some(expr)
 }
 
-/// The column that a scalar is, itself or under a cast that [`keeps_order`].
+/// Returns the column if an expression is a column reference, possibly under a cast that [`keeps_order`].
 pub(super) fn exact_column(scalar: &Scalar) -> Option<(ColumnId, DataType)> {
     column_under(scalar, keeps_order)
 }

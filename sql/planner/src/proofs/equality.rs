@@ -20,19 +20,22 @@ pub(crate) fn equi_sides(condition: &Scalar) -> Option<(&Scalar, &Scalar)> {
     (is_key(left) && is_key(right)).then_some((left, right))
 }
 
-/// The same for a strict equality, which no NULL meets.
+/// Returns both sides of a strict equality that hashing or grouping can evaluate. NULL never satisfies a strict
+/// equality.
 pub(crate) fn strict_equi_sides(condition: &Scalar) -> Option<(&Scalar, &Scalar)> {
     equi_sides(condition).filter(|_| !matches!(condition, Scalar::Distinct { .. }))
 }
 
-/// Brings an equality of a date with a timestamp, or of one with a time zone, to one type. It then has [`equi_sides`].
+/// Converts both sides of an equality between different date and timestamp types to one type. [`equi_sides`] then
+/// recognizes the equality.
 pub(crate) fn of_one_type(condition: &mut Scalar) {
     if equality(condition).is_some() {
         comparison_of_one_type(condition);
     }
 }
 
-/// The same for any comparison. It keeps its result, and cannot fail.
+/// Converts both sides of a comparison between different date and timestamp types to one type. The conversion preserves
+/// the result and cannot fail.
 pub(crate) fn comparison_of_one_type(condition: &mut Scalar) {
     let Scalar::Call { function, args, .. } = condition else { return };
     if function.comparison().is_some()
@@ -43,8 +46,8 @@ pub(crate) fn comparison_of_one_type(condition: &mut Scalar) {
     }
 }
 
-/// Each side of a strict equality within one family that is a column, with the other side. The column may have a cast that keeps its
-/// value.
+/// Returns each side of a strict equality that is a column, paired with the other side. Both sides must belong to one
+/// type family. The column may have a cast that preserves its value.
 pub(crate) fn equated(condition: &Scalar) -> impl Iterator<Item = (ColumnId, &Scalar)> {
     let sides = equality(condition).filter(|(a, b)| is_one_family(a.data_type(), b.data_type()));
     sides.into_iter().flat_map(|(a, b)| [(a, b), (b, a)]).filter_map(|(own, other)| {

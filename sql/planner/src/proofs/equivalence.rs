@@ -60,7 +60,7 @@ impl EquivalenceClasses {
         &self.classes
     }
 
-    /// The least column that equals this one.
+    /// Returns the smallest column id in this column's equivalence class.
     fn representative(&self, id: ColumnId) -> ColumnId {
         self.class_of(id).map_or(id, |class| self.classes()[class][0])
     }
@@ -87,7 +87,7 @@ pub(super) fn equality_of(left: Scalar, right: Scalar) -> Option<Scalar> {
 /// The values that columns have throughout one run of some subtrees.
 struct Constants<'a> {
     classes: EquivalenceClasses,
-    /// By the representative of a class.
+    /// The constant value of each equivalence class, keyed by the class's representative.
     values: HashMap<ColumnId, &'a Scalar>,
     /// The columns that a condition of their own equates with a value.
     restricted: ColumnSet,
@@ -131,7 +131,8 @@ fn add_conditions<'a>(rel: &'a Rel, conditions: &mut Vec<&'a Scalar>) {
     });
 }
 
-/// Visits an operator, and those below it from whose output each of its rows takes the values of one row.
+/// Visits an operator and its sources. A source is a lower operator that contributes the values of one of its rows to
+/// each output row.
 pub(super) fn for_each_source<'a>(rel: &'a Rel, visit: &mut dyn FnMut(&'a Rel)) {
     visit(rel);
     match rel {

@@ -29,7 +29,8 @@ pub(crate) struct ExpressionValues {
 }
 
 impl Planner<'_> {
-    /// The values in those combinations of the inputs' rows that meet the conditions. `own` has all columns that the inputs define.
+    /// Derives the constant values of expressions in the combinations of input rows that meet the conditions. `own`
+    /// holds all columns that the inputs define.
     pub(crate) fn expression_values<'a>(
         &self,
         inputs: &[&Rel],

@@ -22,7 +22,8 @@ pub(crate) fn implies(known: &[Scalar], wanted: &Scalar) -> bool {
     }
 }
 
-/// `= ANY (ARRAY[…])` or `<> ALL (ARRAY[…])` of constants as the IN list that it stands for. A dump has the first for the second.
+/// Converts `= ANY (ARRAY[…])` or `<> ALL (ARRAY[…])` over constants to the equivalent IN list. Dumps write IN lists in
+/// the array form.
 fn as_list(predicate: &Scalar) -> Option<Scalar> {
     let Scalar::Quantified { expr, operator, array, all } = predicate else { return None };
     let Scalar::ArrayLiteral { elements, .. } = &**array else { return None };

@@ -51,8 +51,8 @@ fn is_valid_in_partitions(catalog: &Catalog, table: &Table, index: Oid) -> bool 
     !table.is_partitioned() || catalog.children(table.oid).all(|partition| has_valid_part(partition))
 }
 
-/// The number of leading keys that identify an entry in the tree of an index, or without an index in that of the table. It holds for
-/// keys that are not NULL, as the index compares them.
+/// Returns the number of leading keys that uniquely identify an entry of an index, or of the table's own tree if
+/// `index` is `None`. Uniqueness holds for non-NULL keys, as the index compares them.
 pub(crate) fn unique_width(table: &Table, index: Option<&Index>) -> Option<usize> {
     match index {
         Some(index) => index.unique.then_some(index.columns.len()),
@@ -66,8 +66,9 @@ pub(crate) fn primary_arbiter<'t>(catalog: &Catalog, table: &'t Table) -> Option
     Some(&key.columns)
 }
 
-/// Whether ON CONFLICT can infer an index as its arbiter. The caller compares its expressions and its condition. The parts in
-/// partitions need only exist: under an older snapshot they count as invalid, but writers check their newest state.
+/// Returns whether ON CONFLICT can infer an index as its arbiter. The caller compares the index's expressions and
+/// predicate. The indexes of partitions need only exist. They count as invalid under an older snapshot, but writers
+/// check their newest state.
 pub(crate) fn is_arbiter(catalog: &Catalog, table: &Table, index: &Index) -> bool {
     index.unique && index.valid && catalog.is_index_complete(table, index.oid)
 }

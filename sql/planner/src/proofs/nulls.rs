@@ -13,7 +13,7 @@ pub(crate) fn is_declared_not_null(table: &Table, position: usize) -> bool {
     table.columns.get(position).is_some_and(|column| column.not_null)
 }
 
-/// A column that is not NULL in any row that a tree puts out, where one is at hand.
+/// Returns a column that is never NULL in the output of a tree, if one is easy to find.
 pub(crate) fn never_null(rel: &Rel) -> Option<ColumnId> {
     match rel {
         Rel::Scan(scan) => Some(scan.key()),
@@ -41,8 +41,8 @@ impl Planner<'_> {
         }
     }
 
-    /// Whether a query's output column may be NULL: it is not when it is a NOT NULL column that no outer
-    /// join has filled.
+    /// Returns whether an output column of a query may be NULL. A NOT NULL column cannot be NULL unless an outer join
+    /// null-extends it.
     pub(crate) fn nullable_output(&self, query: &Rel, id: ColumnId) -> bool {
         match query {
             Rel::Scan(_) => self.nullable(&self.columns.scalar(id)),

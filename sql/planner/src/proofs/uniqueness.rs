@@ -75,7 +75,8 @@ impl Planner<'_> {
         }
     }
 
-    /// [`Planner::is_unique_on`] among the rows that meet conditions, for given values of all columns outside the subtree.
+    /// Tests uniqueness like [`Planner::is_unique_on`], but only among the rows that meet `conditions`. All columns
+    /// outside the subtree are treated as fixed.
     fn has_unique_match(&self, rel: &Rel, conditions: &[Scalar], columns: &ColumnSet) -> bool {
         self.is_unique_on(rel, &fixed_columns(conditions, &ColumnSet::output(rel), columns))
     }
@@ -102,7 +103,8 @@ fn plain_column(scalar: &Scalar) -> Option<ColumnId> {
     if let Scalar::Column { id, .. } = scalar { Some(*id) } else { None }
 }
 
-/// Whether a subtree only filters a table. No other is examined twice, which would double the work with each level of joins.
+/// Returns whether a subtree only filters a table. Other subtrees are not examined twice, because that would double the
+/// work at each level of joins.
 fn is_table(rel: &Rel) -> bool {
     match rel {
         Rel::Filter { input, .. } | Rel::Barrier { input, .. } => is_table(input),

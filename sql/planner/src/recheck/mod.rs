@@ -78,7 +78,7 @@ pub(crate) fn add_condition(recheck: &mut Recheck<Scalar>, condition: &Scalar) {
     recheck.steps.extend(after.into_iter().rev());
 }
 
-/// The test for the scan with this first column.
+/// Returns a test that matches only the scan whose first column is `first`.
 fn only(first: ColumnId) -> impl Fn(&Scan) -> bool {
     move |scan| scan.first == first
 }
@@ -86,7 +86,7 @@ fn only(first: ColumnId) -> impl Fn(&Scan) -> bool {
 /// The operators above a subtree.
 #[derive(Clone, Copy, Default)]
 struct Above {
-    /// An outer join that may have filled the subtree's columns with NULL.
+    /// Whether an outer join above may have filled the subtree's columns with NULL.
     has_outer_join: bool,
     has_barrier: bool,
 }
@@ -96,7 +96,8 @@ struct Builder<'a> {
     columns: &'a mut Columns,
     /// The steps of the innermost nullable side, or of the whole recheck.
     schedule: Schedule,
-    /// Computed columns. Their readers take their definitions and they are stored last, so a rejected row raises no error in them.
+    /// The computed columns. Expressions that read them inline their definitions. The columns are stored last, so they
+    /// raise no error for a rejected row.
     definitions: Vec<(ColumnId, Scalar)>,
     /// Copies that the input must make of its columns. They keep the values of the snapshot.
     old_values: Vec<(ColumnId, Scalar)>,
@@ -112,7 +113,8 @@ impl<'a> Builder<'a> {
         self.finish(input)
     }
 
-    /// MERGE only asks whether its two rows still join, because it has actions for both of them if they do not.
+    /// Builds the recheck for MERGE. It tests only whether the source and target rows still join, because MERGE has
+    /// actions for both rows if they do not.
     fn merge(mut self, input: &mut Rel) -> Recheck<Scalar> {
         let Rel::Join { kind, left: source, right: target, on } = input else {
             unreachable!("the input of MERGE joins its source and its target");
@@ -336,7 +338,8 @@ fn is_merged(rel: &Rel) -> bool {
     }
 }
 
-/// Whether it is a SELECT without FROM. That has its row in a recheck even if an outer join did not match it before.
+/// Returns whether a tree is a SELECT without FROM. Such a query has its row in a recheck, even if an outer join did
+/// not match it before.
 fn has_no_from(rel: &Rel) -> bool {
     source(rel).is_unit()
 }

@@ -14,7 +14,7 @@ type Steps = Vec<RecheckStep<Scalar>>;
 pub(super) struct Schedule {
     /// The steps whose order is final.
     steps: Steps,
-    /// The conditions that follow them and read no column of `changes`.
+    /// The conditions that follow `steps` and read no column that `changes` sets.
     conditions: Vec<Scalar>,
     changes: Vec<Change>,
 }
@@ -27,7 +27,8 @@ struct Change {
 }
 
 impl Schedule {
-    /// Adds a condition behind the last change that it reads. A volatile one passes no change.
+    /// Adds a condition after the last change whose columns it reads. A volatile condition is never moved ahead of a
+    /// change.
     pub fn filter(&mut self, condition: Scalar) {
         let awaits = |change: &Change| condition.is_volatile() || ColumnSet::of(&condition).intersects(&change.columns);
         match self.changes.iter().rposition(awaits) {

@@ -16,11 +16,11 @@ use crate::rewrite::simplify::with_type;
 
 /// A branch in terms of the union's columns.
 struct Branch {
-    /// The test whether it gave the row and still does.
+    /// The test whether this branch produced the row and still produces it.
     has_row: Scalar,
-    /// The new values of its output.
+    /// The new values of the branch's output.
     values: Vec<Scalar>,
-    /// Its columns that the recheck reads, each with the new column of the union that carries it.
+    /// The branch's columns that the recheck reads, each with the new column of the union that carries it.
     carried: Vec<(ColumnId, ColumnId)>,
 }
 

@@ -27,7 +27,8 @@ use crate::logical::rel::{Precheck, Rel, Scan};
 use crate::logical::scalar::{ColumnId, Scalar};
 use crate::physical::subquery::nests_deeper;
 
-/// The predicates of one filter that get a probe, which plans the barrier once more. Further ones stay above it.
+/// The maximum number of predicates in one filter that get a probe. Each probe plans the security barrier once more.
+/// Further predicates stay above the barrier.
 const MAX_PROBES: usize = 4;
 /// The levels of subqueries that a filtered barrier with probes may contain. Each level multiplies the copies of those below it.
 const MAX_NESTING: usize = 4;

@@ -14,7 +14,7 @@ impl Planner<'_> {
         self.prune_tree(rel, &mut output.iter().copied().collect::<ColumnSet>(), is_volatile);
     }
 
-    /// Readers are visited before the operators that they read, so `read` only grows.
+    /// Removes the unread columns of a tree. Operators are visited before their inputs, so `read` only grows.
     fn prune_tree(&self, rel: &mut Rel, read: &mut ColumnSet, is_volatile: bool) {
         self.remove_joins(rel, read);
         remove_unread(rel, read, is_volatile);
@@ -47,7 +47,7 @@ impl Planner<'_> {
     }
 }
 
-/// Removes the unread columns of one operator. `is_volatile`: the query that it belongs to is.
+/// Removes the unread columns of one operator. `is_volatile` says whether the operator's query is volatile.
 fn remove_unread(rel: &mut Rel, read: &ColumnSet, is_volatile: bool) {
     match rel {
         Rel::Map { input, exprs } => {

@@ -20,8 +20,9 @@ const EXPENSIVE: f64 = 100.0;
 enum Precedence {
     First,
     Normal,
-    /// PostgreSQL appends equalities to the other conditions. A volatile condition must not overtake them here, because it
-    /// would have effects on rows that an index search skips there.
+    /// Equalities and volatile conditions are tested last. PostgreSQL appends equalities to the other conditions. A
+    /// volatile condition must not precede the equalities, because it would have effects on rows that PostgreSQL's
+    /// index search skips.
     Last,
 }
 

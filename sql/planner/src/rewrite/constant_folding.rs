@@ -37,7 +37,7 @@ pub(super) fn fold(scalar: &mut Scalar, eval: &EvalContext) {
     }
 }
 
-/// Folds a condition of which only truth matters.
+/// Simplifies a condition in which NULL has the same effect as false.
 fn null_as_false(condition: &mut Scalar) {
     match condition {
         Scalar::Literal { value: Datum::Null, .. } => *condition = Scalar::bool(false),

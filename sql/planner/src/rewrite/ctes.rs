@@ -6,7 +6,7 @@ use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::{Cte, Rel};
 use crate::logical::scalar::{ColumnId, Scalar};
 
-/// Merges all such CTEs of a statement.
+/// Inlines each CTE that is read once, has no side effects and is not declared MATERIALIZED.
 pub(crate) fn merge(rel: &mut Rel, output: &mut [ColumnId]) {
     loop {
         let mut counts: Vec<usize> = Vec::new();
@@ -105,7 +105,7 @@ fn rename(rel: &mut Rel, renames: &[(ColumnId, ColumnId)]) {
     });
 }
 
-/// One scalar's own columns; those of its subqueries' queries are visited with their operators.
+/// Renames the columns of one expression. The queries of its subqueries are visited separately, with their operators.
 fn rename_scalar(scalar: &mut Scalar, rename: &dyn Fn(&mut Scalar)) {
     scalar.for_each_child_mut(&mut |child| rename_scalar(child, rename));
     rename(scalar);
@@ -143,7 +143,7 @@ pub(crate) fn locks_at_any_level(query: &Rel) -> bool {
     found
 }
 
-/// Whether it writes, locks rows or calls something volatile.
+/// Returns whether a tree writes, locks rows or calls a volatile function.
 pub(crate) fn has_effects(rel: &Rel) -> bool {
     if matches!(rel, Rel::Insert(_) | Rel::Update(_) | Rel::Delete(_) | Rel::Merge(_) | Rel::Lock { .. }) {
         return true;

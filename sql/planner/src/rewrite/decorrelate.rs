@@ -29,7 +29,7 @@ use crate::logical::scalar::{ColumnId, Scalar, Subquery, SubqueryKind};
 use crate::plan::JoinKind;
 use crate::proofs::equality::{of_one_type, strict_equi_sides};
 
-/// Kind, right side and condition.
+/// The kind, the right side and the conditions of a join that replaces a subquery.
 type SemiJoin = (JoinKind, Rel, Vec<Scalar>);
 
 impl Planner<'_> {
@@ -93,7 +93,7 @@ impl Planner<'_> {
             && ColumnSet::free(&subquery.query).is_empty()
     }
 
-    /// EXISTS, IN and NOT IN as (kind, right side, condition).
+    /// Converts an EXISTS, IN or NOT IN subquery to the kind, the right side and the conditions of a join.
     fn semi_join(&mut self, subquery: Box<Subquery>) -> Result<SemiJoin, Box<Subquery>> {
         let kind = match &subquery.kind {
             SubqueryKind::Exists { negated } => {
@@ -220,7 +220,8 @@ impl Planner<'_> {
         }
     }
 
-    /// The aggregate grouped by its correlation: right side, join condition, and the value to read.
+    /// Rewrites a correlated aggregate subquery to group by its correlation keys. Returns the right side of the join,
+    /// the join conditions and the value to read.
     fn grouped_subquery(&mut self, subquery: &Subquery) -> Option<(Rel, Vec<Scalar>, Scalar)> {
         // The copies of a subquery that gives a row share their column ids, and so cannot be joined side by side.
         if ColumnSet::free(&subquery.query).is_empty() || subquery.query.is_volatile() || subquery.data_type.is_record()
@@ -354,7 +355,7 @@ fn prepare_join(rel: &mut Rel) {
     }
 }
 
-/// For EXISTS only whether there is a row matters.
+/// Removes the operators that do not affect whether a query has a row, which is all that EXISTS tests.
 pub(crate) fn strip_for_exists(rel: Rel) -> Rel {
     match rel {
         Rel::Map { input, .. } | Rel::Sort { input, .. } | Rel::Distinct { input, on: None, .. } => {
@@ -367,8 +368,8 @@ pub(crate) fn strip_for_exists(rel: Rel) -> Rel {
     }
 }
 
-/// Takes predicates that read columns from outside (not in `defined`) out of a tree, where they may move
-/// up: out of filters, and of the conditions of inner joins, under operators that keep rows as they are.
+/// Moves the predicates that read outer columns (columns not in `defined`) from a tree into `pulled`. They are taken
+/// from filters and inner join conditions, but only below operators that leave rows unchanged.
 pub(crate) fn pull_up(rel: Rel, defined: &ColumnSet, pulled: &mut Vec<Scalar>) -> Rel {
     match rel {
         Rel::Filter { input, predicates } => {

@@ -114,7 +114,7 @@ impl Lifted {
 #[derive(Default)]
 pub(super) struct TestedColumns {
     all: ColumnSet,
-    /// Those whose values may make a condition fail.
+    /// The columns whose values may make a condition raise an error.
     pub fallibly: ColumnSet,
 }
 
@@ -174,7 +174,8 @@ fn reads_left(left: &Rel, right: &Rel) -> bool {
     ColumnSet::free(right).intersects(&ColumnSet::output(left))
 }
 
-/// Whether a scalar may fail. A nested IN or EXISTS that cannot stays in the query, where it can become a join too.
+/// Returns whether an expression may raise an error. A nested IN or EXISTS that cannot fail stays in the query, where
+/// it can also become a join.
 fn may_fail(scalar: &Scalar) -> bool {
     scalar.any(&|part| {
         node_may_fail(part)

@@ -11,7 +11,8 @@ use crate::logical::scalar::Scalar;
 use crate::plan::JoinKind;
 
 impl Planner<'_> {
-    /// Removes such joins from the top of a tree. `read` has all columns that are read outside the tree.
+    /// Removes from the top of a tree the left joins that find at most one match and whose right columns are not read.
+    /// `read` holds all columns that are read outside the tree.
     pub(super) fn remove_joins(&self, rel: &mut Rel, read: &ColumnSet) {
         while let Rel::Join { kind: JoinKind::Left, left, right, on } = rel {
             let columns = ColumnSet::output(right);

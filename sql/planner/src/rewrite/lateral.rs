@@ -19,7 +19,8 @@ pub(crate) struct PulledUp {
     pub exprs: Vec<(ColumnId, Scalar)>,
 }
 
-/// `None` unless `right` is such a subquery, with an equality that joins it to `left`.
+/// Converts a LATERAL subquery to an ordinary join. Returns `None` unless `right` only filters and joins, and has an
+/// equality that joins it to `left`.
 pub(crate) fn pull_up_lateral(kind: JoinKind, left: &Rel, right: &Rel, on: &[Scalar]) -> Option<PulledUp> {
     let (exprs, body) = match right {
         Rel::Map { input, exprs } => (&exprs[..], input.as_ref()),

@@ -90,7 +90,8 @@ pub(super) fn is_single_scan(rel: &Rel) -> bool {
     }
 }
 
-/// A leakproof call. Comparisons are, except where they convert a date to a timestamp, which can overflow.
+/// Returns whether a call is leakproof. Comparisons are leakproof unless they convert a date to a timestamp, which can
+/// overflow.
 fn is_safe_call<'a>(function: &FunctionRef, mut operands: impl Iterator<Item = &'a Scalar>) -> bool {
     function.is_leakproof()
         && (function.comparison().is_none()

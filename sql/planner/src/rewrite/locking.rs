@@ -227,8 +227,8 @@ fn move_volatile_conditions(kind: JoinKind, sides: [&Rel; 2], at: usize, placed:
     side.extend(moved);
 }
 
-/// Whether the right side of a left join has one row for each value of the columns that the conditions equate with the left side,
-/// because it groups by them. PostgreSQL knows of no other proof for a subquery, so it takes the locks of every other one.
+/// Returns whether the right side of a left join is unique on the join keys because it groups by them. This is
+/// PostgreSQL's only uniqueness proof for a subquery, so PostgreSQL takes the row locks of every other subquery.
 pub(super) fn is_grouped_by_join_keys(right: &Rel, on: &[Scalar]) -> bool {
     let is_join_key =
         |id: ColumnId| on.iter().flat_map(equated).any(|(own, other)| own == id && !ColumnSet::of(other).is_empty());

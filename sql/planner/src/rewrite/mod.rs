@@ -37,9 +37,9 @@ use crate::plan::JoinKind;
 /// The constructs of a statement that decide which passes can apply.
 #[derive(Default)]
 struct Constructs {
-    /// Joins, or subqueries, which may become joins.
+    /// Whether the statement has joins, or subqueries that may become joins.
     has_joins: bool,
-    /// Set operations or windows, whose plans compute all their columns.
+    /// Whether the statement has set operations or windows, whose plans compute all their columns.
     has_eager_columns: bool,
     has_projections: bool,
     has_limits: bool,

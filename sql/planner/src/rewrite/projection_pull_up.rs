@@ -166,8 +166,8 @@ impl PullUp<'_> {
         }
     }
 
-    /// A test that is true of exactly the rows of a left join that have a match: that of a right column which the conditions
-    /// require not to be NULL, directly or through a definition that is not among `guarded`.
+    /// Returns a test that is true for exactly the matched rows of a left join. It tests a right column that the join
+    /// conditions require to be non-NULL, either directly or through a definition that is not in `guarded`.
     fn match_test(
         &self,
         on: &[Scalar],
@@ -190,8 +190,8 @@ impl PullUp<'_> {
         found.map(|id| Scalar::IsNull { expr: Box::new(self.columns.scalar(id)), negated: true })
     }
 
-    /// [`PullUp::inline`] for a reader that sees pairs of rows. A correlated subquery would run for each pair, and no subquery can
-    /// be the key of a hash join.
+    /// Inlines definitions like [`PullUp::inline`], into an expression that is evaluated for pairs of rows. A
+    /// correlated subquery would run for each pair, and a subquery cannot be a hash join key.
     fn inline_in_join(&mut self, reader: &mut Scalar, definitions: &[(ColumnId, Scalar)], pinned: &mut ColumnSet) {
         let is_key = equality(reader).is_some() || matches!(reader, Scalar::Distinct { .. });
         let stays = |expr: &Scalar| if is_key { expr.has_subquery() } else { expr.has_correlated_subquery() };
@@ -238,7 +238,7 @@ impl PullUp<'_> {
     }
 }
 
-/// A value that reads no row as a subquery, which runs once for all its copies.
+/// Wraps a value that reads no row in a subquery, so that all copies of the value share one evaluation.
 pub(super) fn run_once(value: Scalar, columns: &mut Columns) -> Scalar {
     let data_type = value.data_type();
     let output = vec![columns.add(data_type, "value")];
@@ -281,7 +281,8 @@ fn is_quick(value: &Scalar) -> bool {
     })
 }
 
-/// Replaces an inner join with one empty row by a filter over its other side. Returns whether it has.
+/// Replaces an inner join with a single empty row by a filter over the other side. Returns whether the join was
+/// replaced.
 fn remove_unit(rel: &mut Rel) -> bool {
     let Rel::Join { kind: JoinKind::Inner, left, right, on } = rel else { return false };
     let conditions_of = |side: &mut Rel| match side {

@@ -246,7 +246,8 @@ pub(super) struct Placement {
 }
 
 impl Placement {
-    /// `left` and `right` are the columns of the join's sides.
+    /// Decides where the conditions of a join and the predicates above it are evaluated. `left` and `right` are the
+    /// columns of the two sides.
     fn of(kind: JoinKind, left: &ColumnSet, right: &ColumnSet, on: Vec<Scalar>, predicates: Vec<Scalar>) -> Self {
         let needs = |scalar: &Scalar, side: &ColumnSet| scalar.is_volatile() || ColumnSet::of(scalar).intersects(side);
         let mut placed = Self::default();

@@ -22,8 +22,9 @@ pub(crate) fn substitute(scalar: &mut Scalar, definitions: &[(ColumnId, Scalar)]
     });
 }
 
-/// A scalar for the place of one whose type has the same representation. Casts and functions such as `pg_typeof` read the declared
-/// type of their operand, so that must not change.
+/// Gives an expression the declared type of the expression that it replaces. Both types must have the same
+/// representation. Casts and functions such as `pg_typeof` read the declared type of their operand, so it must not
+/// change.
 pub(crate) fn with_type(scalar: Scalar, data_type: DataType) -> Scalar {
     let has_type = DataType { modifier: data_type.modifier, ..scalar.data_type() } == data_type;
     match scalar {
@@ -91,7 +92,7 @@ pub(crate) fn implied_by_or(predicate: &Scalar, columns: &ColumnSet) -> Option<S
     implied_by_terms(predicate, columns, |term| !term.any(&node_may_fail))
 }
 
-/// [`implied_by_or`] from those terms that pass a test.
+/// Derives a predicate from an OR like [`implied_by_or`], using only the terms for which `may_use` holds.
 pub(super) fn implied_by_terms(
     predicate: &Scalar,
     columns: &ColumnSet,
@@ -157,7 +158,7 @@ pub(crate) fn equality(predicate: &Scalar) -> Option<(&Scalar, &Scalar)> {
     }
 }
 
-/// The comparison that a function is, if it selects a range of values.
+/// Returns the comparison that a function implements, if the comparison selects a range of values.
 pub(crate) fn searchable(function: &FunctionRef) -> Option<Comparison> {
     function.comparison().filter(|comparison| *comparison != Comparison::NotEqual)
 }

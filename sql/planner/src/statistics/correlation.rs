@@ -26,7 +26,7 @@ struct Analyzed<'a> {
 }
 
 impl Analyzed<'_> {
-    /// The number of the key that a scalar is.
+    /// Returns the number of the statistics key that an expression matches.
     fn key_of(&self, scalar: &Scalar) -> Option<usize> {
         let scalar = scalar.ordered_by().0;
         let columns = &self.object.columns;
@@ -76,8 +76,9 @@ impl Analyzed<'_> {
         self.found.distinct.iter().find(|(set, _)| *set == keys).map(|(_, count)| *count)
     }
 
-    /// The selectivity of restrictions of a set of keys, from that of each. Dependent keys are taken out one by one, by the strongest
-    /// dependency. In the share `degree` of the rows, such a key then restricts no further than its determinant.
+    /// Combines the selectivities of individual keys using functional dependencies. Dependent keys are removed one at a
+    /// time, strongest dependency first. In the fraction `degree` of the rows, a dependent key restricts no further
+    /// than its determinant.
     fn dependent_selectivity(&self, keys: KeySet, mut shares: [f64; MAX_STATISTICS_KEYS]) -> f64 {
         let mut left = keys;
         let mut chosen = Vec::new();

@@ -11,7 +11,8 @@ use crate::paths::cost;
 use crate::plan::SetOperation;
 use crate::proofs::casts::estimated_column;
 
-/// Derivations that are followed for one column. A column of a grouping set may be derived from itself.
+/// The maximum number of derivations that are followed for one column. A column of a grouping set may be derived from
+/// itself.
 const MAX_STEPS: usize = 64;
 
 /// The source of a column's values.
@@ -23,7 +24,7 @@ enum Derivation {
     Cte(usize, usize),
     /// The values of both columns.
     Union(ColumnId, ColumnId),
-    /// So many values.
+    /// A list with this number of values.
     Listed(usize),
     /// A column of a system view, by its position.
     System(&'static SystemView, usize),

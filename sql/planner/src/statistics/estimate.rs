@@ -39,7 +39,8 @@ impl Planner<'_> {
         cost::LOOKUP + self.miss_rate(table) * cost::RANDOM_MISS
     }
 
-    /// The cost of reading one of `rows` rows whose keys an index has given. The more they are, the more share a leaf.
+    /// Returns the cost of fetching one of the `rows` rows whose keys an index returned. With more rows, more of them
+    /// share a leaf page.
     pub(crate) fn fetch_cost(&self, table: &Table, rows: f64) -> f64 {
         let new_leaves = (self.table_pages(table) / rows.max(1.0)).min(1.0);
         cost::FETCH + new_leaves * cost::LEAF + self.miss_rate(table) * cost::RANDOM_MISS
@@ -85,7 +86,8 @@ impl Planner<'_> {
         if scalar.data_type() == DataType::BOOL { distinct.min(2.0) } else { distinct }
     }
 
-    /// An expression without statistics has no more values than the combinations of its columns.
+    /// Estimates the distinct values of an expression without statistics. It cannot have more values than its columns
+    /// have combinations.
     fn guessed_distinct(&self, scalar: &Scalar) -> f64 {
         if scalar.is_volatile() || scalar.has_subquery() {
             return cost::UNKNOWN_DISTINCT;

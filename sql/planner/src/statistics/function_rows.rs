@@ -8,7 +8,7 @@ use crate::Planner;
 use crate::logical::scalar::Scalar;
 use crate::paths::cost;
 
-/// Larger estimates change no plan, and their products could overflow.
+/// The upper limit of a function's row estimate. Larger estimates change no plan, and their products could overflow.
 const MAX_ROWS: f64 = 1e15;
 
 impl Planner<'_> {

@@ -2,7 +2,7 @@
 
 use alluvium_types::Datum;
 
-/// Bytes of a string that count behind what both bounds begin with.
+/// The number of bytes of a string that are considered after the common prefix of the two bounds.
 const BYTES: usize = 8;
 
 /// The share of a histogram that lies below a value.
@@ -31,7 +31,8 @@ pub(super) fn may_rise(value: &Datum) -> bool {
     matches!(value, Datum::Int4(_) | Datum::Int8(_) | Datum::Date(_) | Datum::Timestamp(_) | Datum::Timestamptz(_))
 }
 
-/// How much of the way from `low` to `high` a value between them is, 0 to 1. In the middle, where the type has no distances.
+/// Returns the relative position of a value between `low` and `high`, from 0 to 1. Returns 0.5 if the type has no
+/// notion of distance.
 pub fn part_of_bucket(low: &Datum, high: &Datum, value: &Datum) -> f64 {
     let numbers = match (low, high, value) {
         (Datum::Uuid(low), Datum::Uuid(high), Datum::Uuid(value)) => Some(of_bytes(&**low, &**high, &**value)),

@@ -6,15 +6,15 @@ use alluvium_types::{DataType, Datum, Parts, cast};
 use crate::Planner;
 use crate::logical::scalar::Scalar;
 
-/// Elements of an array of which nothing is known.
+/// The assumed number of elements in an unknown array.
 const UNKNOWN_ELEMENTS: f64 = 10.0;
 
 /// The inputs of expressions that read no row.
 #[derive(Clone, Copy)]
 pub(super) struct KnownValues<'a> {
-    /// A result of [`EvalContext::without_effects`].
+    /// An evaluation context without side effects, from [`EvalContext::without_effects`].
     pub eval: &'a EvalContext,
-    /// Empty for a generic plan.
+    /// The parameter values. The slice is empty for a generic plan.
     pub parameters: &'a [Datum],
 }
 

@@ -16,16 +16,17 @@ use crate::logical::scalar::Scalar;
 
 /// Selectivity of a pattern or a text search that is not known.
 const MATCH: f64 = 0.05;
-/// Of containment and overlap.
+/// The default selectivity of containment and overlap operators.
 const CONTAINS: f64 = 0.005;
-/// Of a shape that lies on one side of another.
+/// The default selectivity of a test that one shape lies to one side of another.
 const ASIDE: f64 = 0.1;
-/// Of similarity by trigrams.
+/// The default selectivity of trigram similarity.
 const SIMILAR: f64 = 0.01;
-/// A histogram with fewer bounds is no sample.
+/// The minimum number of bounds that a histogram needs to serve as a sample.
 const LEAST_SAMPLE: usize = 10;
 
-/// The selectivity of one of these operators without statistics; `None` for any other operator.
+/// Returns the default selectivity of a matching operator, such as a pattern, text search or containment operator.
+/// Returns `None` for any other operator.
 pub(super) fn default_share(operator: I) -> Option<f64> {
     match operator {
         I::Contains

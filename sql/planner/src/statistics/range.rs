@@ -17,15 +17,16 @@ use crate::proofs::casts::estimated_column;
 
 /// The share of a table that may have been added without an ANALYZE.
 const NEW_ROWS: f64 = 0.1;
-/// The most that one condition is assumed to find among them. They may not exist, so this must not rule out an index.
+/// The maximum selectivity that one condition is assumed to have from rows added since ANALYZE. Such rows may not
+/// exist, so this value must not rule out an index.
 pub(super) const NEW_ROWS_MATCHED: f64 = 0.01;
-/// The least share of a range with one end: a sample misses the extreme values.
+/// The minimum selectivity of a range with only one bound, because a sample misses the extreme values.
 const LEAST_OPEN: f64 = 0.0001;
 
 /// An inequality, read as a bound on one of its operands.
 #[derive(Clone, Copy)]
 pub(super) struct RangeEnd<'s> {
-    /// With the operand on the left.
+    /// The comparison, oriented with the operand on the left.
     comparison: Comparison,
     pub operand: &'s Scalar,
     value: &'s Scalar,
@@ -35,7 +36,7 @@ pub(super) struct RangeEnd<'s> {
 }
 
 impl<'s> RangeEnd<'s> {
-    /// `None` if the predicate is no inequality.
+    /// Interprets a predicate as a bound on operand `side`. Returns `None` if the predicate is not an inequality.
     pub fn of(predicate: &'s Scalar, side: usize) -> Option<Self> {
         let Scalar::Call { function, args, .. } = predicate else { return None };
         let written = function.comparison().filter(|found| found.is_lower_bound() || found.is_upper_bound())?;
@@ -96,7 +97,7 @@ impl Planner<'_> {
 #[derive(Clone, Copy)]
 struct Position {
     sampled: f64,
-    /// Those that may have been added beyond the histogram.
+    /// The fraction of rows that may have been added beyond the end of the histogram.
     added: f64,
 }
 

@@ -11,13 +11,13 @@ use crate::logical::scalar::Scalar;
 /// Selectivity of an equality nothing is known about.
 pub(super) const EQUAL: f64 = 0.005;
 const INEQUALITY: f64 = 1.0 / 3.0;
-/// Of a range with two ends.
+/// The default selectivity of a range with two bounds.
 const RANGE: f64 = 0.005;
-/// Of anything else.
+/// The default selectivity of any other predicate.
 const OTHER: f64 = 0.25;
 /// The elements of an array of patterns that are estimated. The others are taken to be like them.
 const SAMPLED_ELEMENTS: usize = 8;
-/// Entries of [`Planner::sampled_shares`].
+/// The maximum number of cached selectivities in [`Planner::sampled_shares`].
 const MAX_SAMPLED_SHARES: usize = 64;
 
 impl Planner<'_> {
@@ -120,7 +120,8 @@ impl Planner<'_> {
         variable.selectivity(predicate, side, self.known_values())
     }
 
-    /// [`Planner::restricted_share`] for an operator that is applied to hundreds of values.
+    /// Estimates a selectivity like [`Planner::restricted_share`], where the estimate applies an operator to hundreds
+    /// of values.
     fn sampled_share(&self, predicate: &Scalar) -> Option<f64> {
         let (variable, side) = self.restricted_variable(predicate)?;
         self.remembered(predicate, || variable.selectivity(predicate, side, self.known_values()))

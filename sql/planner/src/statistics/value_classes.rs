@@ -22,15 +22,16 @@ use crate::stored::BoundIndex;
 
 /// The estimates within a class differ by less than this factor.
 const CLASS_RATIO: f64 = 4.0;
-/// Smaller numbers of rows are all in one class.
+/// The row estimate below which all values fall into one class.
 const FEW_ROWS: f64 = 16.0;
-/// Conditions, and measures, that are computed at each execution. Further ones do not divide classes.
+/// The maximum number of conditions, and of measures, that are computed at each execution. Any further ones do not
+/// affect the class.
 const MAX_TESTS: usize = 64;
 
 /// The identity of a class among those of one statement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ValueClass {
-    /// One for each condition; `None` if it has failed.
+    /// The result of each condition, or `None` if its evaluation failed.
     outcomes: Vec<Option<Datum>>,
     levels: SmallVec<[u8; 16]>,
 }
@@ -50,7 +51,7 @@ pub struct ValueClassifier {
 enum Measure {
     /// The rows that meet a predicate, with the variable's position in it.
     Restriction(Variable, Box<Scalar>, usize),
-    /// The same for the two ends of a range.
+    /// The number of rows between the two bounds of a range. Each predicate comes with the variable's position in it.
     Range(Variable, Vec<(Scalar, usize)>),
     /// LIMIT or OFFSET.
     Count(Scalar),

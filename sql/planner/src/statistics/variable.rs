@@ -20,7 +20,8 @@ use crate::stored::BoundIndex;
 
 /// The share of a value that cannot occur. It keeps quotients finite.
 pub(super) const NEVER: f64 = 1e-9;
-/// The values of a list that are looked up. The others are taken to be like them.
+/// The maximum number of list values that are looked up in the statistics. The remaining values are assumed to be
+/// similar.
 const MAX_LISTED: usize = 100;
 
 /// The place of a variable in its table's statistics.
@@ -36,26 +37,27 @@ enum Slot {
 pub(super) struct Variable {
     source: Option<(Arc<TableStatistics>, Slot)>,
     pub data_type: DataType,
-    /// The rows of its table.
+    /// The number of rows in the variable's table.
     pub rows: f64,
-    /// At least 1.
+    /// The number of distinct values, which is at least 1.
     pub distinct: f64,
-    /// The share of the rows other than NULL that have one unknown value.
+    /// The fraction of the non-NULL rows that are expected to equal an unknown value.
     mean_share: f64,
-    /// Whether its values come from a table through a CTE, a group or the like, which may change their frequencies.
+    /// Whether the values come from a table through a CTE, a grouping or the like, which may change their frequencies.
     is_derived: bool,
-    /// Whether a barrier hides rows of its table.
+    /// Whether a security barrier hides rows of the variable's table.
     is_protected: bool,
 }
 
 impl Planner<'_> {
-    /// The column or the analyzed index expression that a scalar is.
+    /// Returns the column or analyzed index expression that an expression matches.
     pub(super) fn variable(&self, scalar: &Scalar) -> Option<Variable> {
         let scalar = scalar.ordered_by().0;
         estimated_column(scalar).map(|(id, _)| self.column_variable(id)).or_else(|| self.expression_variable(scalar))
     }
 
-    /// [`Planner::variable`], unless it has one value during a scan.
+    /// Returns the variable for an expression like [`Planner::variable`], unless the expression is constant during a
+    /// scan.
     pub(super) fn own_variable(&self, scalar: &Scalar) -> Option<Variable> {
         if ColumnSet::of(scalar).is_subset(&self.outer_columns) { None } else { self.variable(scalar) }
     }
@@ -129,7 +131,7 @@ impl Variable {
         }
     }
 
-    /// The share of the rows in which it is not NULL.
+    /// Returns the fraction of rows in which the variable is not NULL.
     pub fn not_null(&self) -> f64 {
         1.0 - self.statistics().map_or(0.0, |statistics| statistics.null_fraction)
     }
@@ -170,7 +172,8 @@ impl Variable {
         }
     }
 
-    /// The share of the rows that have an unknown value. It may be any of them, the common ones too.
+    /// Returns the selectivity of an equality with an unknown value. The value may be any of the variable's values,
+    /// including the most common ones.
     pub fn equal_to_unknown(&self) -> f64 {
         (self.not_null() * self.mean_share).max(NEVER)
     }
@@ -210,12 +213,12 @@ impl Variable {
         statistics.rare_share().max(if is_new { self.mean_share.min(NEW_ROWS_MATCHED) } else { NEVER })
     }
 
-    /// The place of a value other than NULL among its own values, if their types compare.
+    /// Locates a non-NULL value among the values of the variable's type, if the two types are comparable.
     pub fn place(&self, value: &Datum, from: DataType, eval: &EvalContext) -> Option<Place> {
         search_fit(self.data_type, from).map(|_| place(value, self.data_type, SearchEnd::Equal, eval))
     }
 
-    /// Whether the estimate of a join may compare its common values with those of the other side.
+    /// Returns whether a join estimate may compare this variable's most common values with those of the other side.
     pub fn joins_by_values(&self) -> bool {
         !self.is_derived && self.with_common_values().is_some()
     }

@@ -21,7 +21,8 @@ use crate::{ExplainOptions, PlanContext, PlannedStatement};
 /// The difference between the indexes of the catalog and those that a plan assumes.
 #[derive(Clone, Debug, Default)]
 pub struct IndexChanges {
-    /// Each belongs to the table that [`Index::table`] names. The parts of a partitioned index share its OID.
+    /// The hypothetical indexes. Each belongs to the table that [`Index::table`] names. The parts of a partitioned
+    /// index share its OID.
     pub added: Vec<Arc<Index>>,
     /// The OIDs of indexes and primary keys that are not searched.
     pub hidden: Vec<Oid>,
@@ -41,7 +42,7 @@ pub struct Candidate {
 /// The state of a what-if plan.
 pub(crate) struct WhatIf<'a> {
     pub changes: &'a IndexChanges,
-    /// Present if the scans propose indexes.
+    /// The collected candidate indexes, if the scans are asked to propose any.
     pub candidates: Option<RefCell<Vec<Candidate>>>,
 }
 
@@ -50,9 +51,9 @@ pub(crate) struct WhatIf<'a> {
 pub struct Costing {
     /// The cost of one execution in the planner's units, with its subqueries and by the engines that would run it.
     pub cost: f64,
-    /// The OIDs of the secondary indexes that it reads.
+    /// The OIDs of the secondary indexes that the plan reads.
     pub indexes: Vec<Oid>,
-    /// The changes that it makes.
+    /// The changes that the plan makes.
     pub writes: Vec<Write>,
 }
 
@@ -72,12 +73,12 @@ pub struct Write {
 #[allow(missing_docs)]
 pub enum WriteKind {
     Insert,
-    /// With the positions of the assigned columns.
+    /// An update, with the positions of the assigned columns.
     Update(Vec<usize>),
     Delete,
 }
 
-/// The lines of EXPLAIN. `values`: those of the parameters; `None` for the generic plan.
+/// Returns the lines of EXPLAIN. `values` holds the parameter values, or is `None` for the generic plan.
 pub fn explain(
     bound: &Bound,
     values: Option<&[Datum]>,
@@ -151,7 +152,7 @@ fn add_indexes(plan: &Plan, found: &mut Vec<Oid>) {
     }
 }
 
-/// The alternatives of ON CONFLICT and MERGE share the rows equally.
+/// Collects the writes of a plan. The rows are divided equally among the alternatives of ON CONFLICT and MERGE.
 fn add_writes(plan: &Plan, found: &mut Vec<Write>) {
     fn update<E>(assignments: &[(usize, E)]) -> WriteKind {
         WriteKind::Update(assignments.iter().map(|(column, _)| *column).collect())

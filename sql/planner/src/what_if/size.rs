@@ -21,7 +21,7 @@ const WORD_BYTES: f64 = 8.0;
 const POSTING_BYTES: f64 = 3.0;
 /// The bytes of a value of variable length without statistics.
 const UNKNOWN_BYTES: f64 = 24.0;
-/// The terms of a value without statistics.
+/// The assumed number of index terms in a value without statistics.
 const UNKNOWN_TERMS: f64 = 8.0;
 /// The share of a page that a build fills.
 const FILL: f64 = 0.9;
@@ -29,7 +29,7 @@ const FILL: f64 = 0.9;
 /// The size of an index of one table.
 #[derive(Clone, Copy, Debug)]
 pub struct IndexSize {
-    /// Whole pages; 0 for a partitioned table.
+    /// The size in bytes, in whole pages. It is 0 for a partitioned table.
     pub bytes: u64,
     /// The entries that the insertion of a row writes.
     pub entries_per_row: f64,

@@ -26,7 +26,7 @@ impl Walk {
         Ok((Estimate::of(plan).cost_of(share) + self.correction(plan, share)?).max(0.0))
     }
 
-    /// The amount by which that differs from the plan's own estimate.
+    /// Returns the difference between the full cost of a fraction of a plan's rows and the plan's own estimate.
     fn correction(&mut self, plan: &Plan, share: f64) -> Result<f64> {
         descend()?;
         let share = if reads_all_first(&plan.node) { 1.0 } else { share };

@@ -15,17 +15,18 @@ use crate::context::lifecycle::Savepoint;
 use crate::format::{Severity, TransactionStatus, isolation_name};
 use crate::runner::Runner;
 
-/// Where a session stands between transactions.
+/// The transaction state of a session.
 #[derive(Default)]
 pub(crate) enum Block {
     /// No transaction.
     #[default]
     Idle,
-    /// One that ends with the statement group.
+    /// An implicit transaction, which ends at Sync or at the end of the Query message.
     Implicit(Open),
-    /// One begun by BEGIN.
+    /// A transaction block that BEGIN has started.
     Explicit(Open),
-    /// One begun by BEGIN in which a statement failed. With savepoints it is still there to go back to.
+    /// A transaction block in which a statement has failed. If the transaction has savepoints, it stays open for a
+    /// rollback to one of them.
     Failed(Option<Open>),
 }
 
@@ -94,7 +95,7 @@ fn no_transaction(statement: &str) -> SqlError {
 }
 
 impl Session {
-    /// 25P02 unless statements are accepted.
+    /// Fails with 25P02 in a failed transaction block.
     pub fn check_not_failed(&self) -> Result<()> {
         match self.block {
             Block::Failed(_) => Err(SqlError::new(
@@ -280,7 +281,7 @@ impl Session {
         self.context.pin_catalog(transaction)
     }
 
-    /// COMMIT. Answers the command tag: a failed transaction's COMMIT is a ROLLBACK.
+    /// Runs COMMIT, and returns the command tag. The tag is ROLLBACK if the transaction had failed.
     pub(crate) fn commit(&mut self, chain: bool) -> Result<&'static str> {
         let modes = self.chain_modes("COMMIT AND CHAIN", chain)?;
         self.before_commit()?;
@@ -356,7 +357,8 @@ impl Session {
         }
     }
 
-    /// The modes that AND CHAIN hands on. The settings know them of a failed transaction too.
+    /// Returns the modes that AND CHAIN passes to the next transaction. They come from the settings, which hold them
+    /// even for a failed transaction.
     fn chain_modes(&self, statement: &str, chain: bool) -> Result<TransactionModes> {
         if !chain {
             return Ok(TransactionModes::default());
@@ -394,7 +396,7 @@ impl Session {
         self.context.end_aborted();
     }
 
-    /// Rolls back whatever is open; the session's end.
+    /// Rolls back any open transaction, as at the end of the session.
     pub(crate) fn abort_transaction(&mut self) {
         match std::mem::take(&mut self.block) {
             Block::Idle => {}
@@ -408,7 +410,7 @@ impl Session {
         matches!(self.block, Block::Implicit(_))
     }
 
-    /// Ends the implicit transaction, if there is one: commits. Call at Sync and at the end of a Query.
+    /// Commits the implicit transaction, if there is one. Call this at Sync and at the end of a Query message.
     pub fn end_statement_group(&mut self) -> Result<()> {
         if self.has_implicit_transaction() {
             self.begin_timing_commit();
@@ -423,7 +425,8 @@ impl Session {
         Ok(())
     }
 
-    /// A statement failed: its writes go; an implicit transaction is rolled back, a block is failed.
+    /// Handles the failure of a statement, and discards its writes. An implicit transaction is rolled back, and a
+    /// transaction block is marked as failed.
     pub fn statement_failed(&mut self) {
         self.count_without_commit();
         self.copy_in = None;
@@ -468,7 +471,7 @@ impl Session {
         Ok(())
     }
 
-    /// ROLLBACK TO SAVEPOINT: also what brings a failed transaction back.
+    /// Runs ROLLBACK TO SAVEPOINT, which also makes a failed transaction usable again.
     pub(crate) fn rollback_to_savepoint(&mut self, name: &str) -> Result<()> {
         let mut open = match std::mem::take(&mut self.block) {
             Block::Explicit(open) | Block::Failed(Some(open)) => open,
@@ -514,7 +517,8 @@ impl Session {
         ended.and(durable)
     }
 
-    /// Makes the running transaction read at the time of the setting, if it has a value and no statement has run yet.
+    /// Makes the running transaction read at the time in `alluvium.as_of`, if that setting has a value and no statement
+    /// has run yet.
     #[cold]
     fn follow_as_of(&mut self, is_started: bool) -> Result<()> {
         let transaction = |session: &Session| session.block.runner().expect("a transaction runs").transaction.clone();

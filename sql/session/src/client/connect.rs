@@ -138,8 +138,8 @@ impl Server {
         Ok(session)
     }
 
-    /// Begins a session for the server's own work, which is not in the activity table and gives way at any lock. The role need not
-    /// be allowed to log in. `None` if it or the database has been dropped.
+    /// Begins a session for the server's own work. The session is not in the activity table, and yields at any lock
+    /// conflict. The role need not be allowed to log in. Returns `None` if the role or the database has been dropped.
     pub fn background_session(
         self: &Arc<Self>,
         database: Oid,

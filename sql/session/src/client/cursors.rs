@@ -82,7 +82,7 @@ impl Session {
         }
     }
 
-    /// Notes what `pg_prepared_statements` and `pg_cursors` show.
+    /// Captures the rows of `pg_prepared_statements` and `pg_cursors`.
     pub(crate) fn list_for_views(&self) {
         let by_sql = self.context.connection.sql_statements.lock().clone();
         let statements = self.statements.iter().chain(&by_sql).filter(|(name, _)| !name.is_empty());
@@ -123,7 +123,7 @@ impl Session {
         }
     }
 
-    /// CLOSE; of all cursors for `None`.
+    /// Runs CLOSE. `None` closes all cursors.
     pub(crate) fn close_cursor(&mut self, cursor: Option<&Ident>) -> Result<()> {
         match cursor {
             None => {

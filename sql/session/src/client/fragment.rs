@@ -15,13 +15,14 @@ use alluvium_types::functions::EvalContext;
 
 use crate::context::server::Server;
 
-/// A replica that is further behind runs no fragment: the others would wait for it.
+/// The maximum lag at which a replica runs a fragment. With more lag, the other computes would have to wait for it.
 const LONGEST_LAG: Duration = Duration::from_secs(1);
-/// Memory of a sort; there are none in a fragment.
+/// The `work_mem` of a fragment. It applies to sorts, which fragments do not contain.
 const WORK_MEM_BYTES: usize = 4 << 20;
 
 impl Server {
-    /// Runs a fragment of a query that another compute runs. `request`: as its engine has written it.
+    /// Runs a fragment of another compute's query. `request` is the fragment as that compute's columnar engine
+    /// serialized it.
     pub fn run_fragment(&self, request: &[u8], interrupt: &Arc<Interrupt>) -> Result<FragmentBatches> {
         let Some(engine) = &self.engine else {
             return Err(SqlError::unsupported("a distributed query on a compute node without the columnar engine"));

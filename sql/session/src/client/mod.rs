@@ -60,7 +60,8 @@ impl Session {
         &self.context
     }
 
-    /// The LSN of a commit that the client has not been told of; await its durability first.
+    /// Takes the LSN of a commit that has not been acknowledged to the client. The caller must wait until it is durable
+    /// before acknowledging it.
     pub fn take_commit_lsn(&mut self) -> Option<Lsn> {
         self.commit_lsn.take()
     }

@@ -38,30 +38,32 @@ pub struct Portal {
     pub(crate) columns: Option<Arc<[OutputColumn]>>,
     pub(crate) formats: Vec<Format>,
     pub(crate) state: State,
-    /// Rows put out so far, for the command tag.
+    /// The number of rows returned so far, for the command tag.
     pub(crate) rows: u64,
-    /// Those of them that earlier Execute messages have given.
+    /// The number of rows that earlier Execute messages have returned.
     pub(crate) suspended_rows: u64,
-    /// How long it has run so far, in microseconds.
+    /// The portal's execution time so far, in microseconds.
     pub(crate) spent_us: i64,
-    /// The page reads of its earlier fetches.
+    /// The page reads of the portal's earlier fetches.
     pub(crate) reads: Option<Box<PageReads>>,
-    /// Its plan only reads, and that much.
+    /// Whether the portal's plan is read-only and reads a large amount of data.
     pub(crate) is_bulk: bool,
-    /// The plan that it runs, if that was chosen before, its tables locked.
+    /// The plan to run, if it was chosen in advance. Its tables are then already locked.
     pub(crate) plan: Option<Arc<CachedPlan>>,
-    /// The plan that it has started with, until the statement is counted.
+    /// The plan with which the portal started. It is kept until the statement is counted in the statistics.
     started_plan: Option<Arc<CachedPlan>>,
-    /// Where the named statement that it was bound from counts its plans.
+    /// The plan counters of the named statement from which the portal was bound.
     pub(crate) runs: Option<Arc<PlanRuns>>,
     /// The statement and the values of an EXECUTE.
     pub(crate) executed: Option<Box<(Arc<Prepared>, Arc<[Datum]>)>>,
     earlier_eval: Option<EarlierEval>,
-    /// Savepoints that there were when it was made or started: it goes with a later one that is rolled back to.
+    /// The number of savepoints when the portal was created or started. A rollback to any of those savepoints drops the
+    /// portal.
     pub(crate) savepoints: usize,
-    /// It stands for a cursor of SQL while an Execute message reads that.
+    /// Whether the portal represents an SQL cursor while an Execute message reads that cursor.
     of_cursor: bool,
-    /// When it was made, microseconds since 2000-01-01 UTC; `None` for a plain statement's, which is no cursor.
+    /// The creation time, in microseconds since 2000-01-01 UTC. It is `None` for the portal of a plain statement, which
+    /// is not a cursor.
     pub(crate) made_us: Option<i64>,
 }
 
@@ -72,13 +74,13 @@ pub(crate) enum State {
     Running(Box<Running>),
     /// A cursor that SQL reads.
     Cursor(Arc<Mutex<CursorRows>>),
-    /// FETCH from one.
+    /// A FETCH from a cursor.
     Fetch(Box<Fetching>),
     /// COPY TO a file or an object, about to write.
     Export(Box<Export>),
     /// Rows of a utility statement.
     Rows { rows: VecDeque<Row>, tag: String, eval: Arc<EvalContext> },
-    /// Ended; the tag it gave.
+    /// The statement has finished.
     Done,
     /// Ended with an error.
     Failed,
@@ -116,7 +118,8 @@ impl Running {
         (self.source, self.eval)
     }
 
-    /// The same as rows that SQL reads; `passed` of them have been given.
+    /// Converts the running query to a cursor that SQL reads. `passed` is the number of rows that have already been
+    /// returned.
     pub(crate) fn into_cursor(self, passed: u64, keep: Keep) -> State {
         State::Cursor(Arc::new(Mutex::new(CursorRows::new(self.source, passed, keep, self.eval, self.tables))))
     }
@@ -124,11 +127,11 @@ impl Running {
 
 /// How a fetch ended.
 pub enum Fetched {
-    /// The sink asked for a pause: write out, then fetch on.
+    /// The sink asked for a pause. The caller writes the output, and then fetches again.
     Paused,
     /// The row limit was reached and there may be more.
     Suspended,
-    /// The statement has ended; its command tag.
+    /// The statement has finished with this command tag.
     Complete(String),
     /// There was no statement.
     Empty,
@@ -148,40 +151,43 @@ pub enum Fetched {
     },
 }
 
-/// Which thread a statement belongs on, by how much it does.
+/// The kind of thread on which a statement should run, according to its amount of work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SchedulingClass {
-    /// Microseconds: point work with small values, its plan at hand, or a statement that touches no rows. Any thread.
+    /// Work that takes microseconds and may run on any thread: point work with small values and a cached plan, or a
+    /// statement that touches no rows.
     Point,
-    /// It may block, so nothing else may wait for its thread.
+    /// Work that may block, so nothing else may wait for its thread.
     Normal,
-    /// It only reads, and so much that transactions are to go first: a thread of low priority.
+    /// Read-only work on a large amount of data. It runs on a low-priority thread, so that transactions take
+    /// precedence.
     Bulk,
 }
 
 impl SchedulingClass {
-    /// That of work which takes microseconds, or does not.
+    /// Returns the class for work that takes only microseconds if `is_quick`, or for longer work otherwise.
     pub fn of(is_quick: bool) -> SchedulingClass {
         if is_quick { SchedulingClass::Point } else { SchedulingClass::Normal }
     }
 }
 
-/// Takes result rows.
+/// A receiver of result rows.
 pub trait RowSink {
-    /// Whether a statement that turns out to be [`SchedulingClass::Bulk`] pauses before its first row, so that it can go on elsewhere.
+    /// Returns whether a statement that turns out to be `SchedulingClass::Bulk` pauses before its first row, so that it
+    /// can continue on another thread.
     fn pauses_before_bulk(&self) -> bool {
         false
     }
 
-    /// One row of `columns`, to be put out in `formats`. False asks for a pause after this row.
+    /// Receives one row of `columns`, to be encoded in `formats`. Returns false to ask for a pause after this row.
     fn row(&mut self, row: &[Datum], columns: &[OutputColumn], formats: &[Format], eval: &EvalContext) -> Result<bool>;
 }
 
-/// Text and values of a statement that may run on a thread that others wait for, bytes.
+/// The maximum size of the text and values of a statement that may run on a thread shared with other sessions.
 const MAX_QUICK_BYTES: usize = 8 << 10;
 
 impl Session {
-    /// Whether values of so many bytes are read in microseconds.
+    /// Returns whether the parameter values are small enough to be decoded in microseconds.
     pub fn is_quick_to_bind(parameters: &[Option<&[u8]>]) -> bool {
         parameters.iter().flatten().map(|value| value.len()).sum::<usize>() <= MAX_QUICK_BYTES
     }
@@ -288,7 +294,7 @@ impl Session {
         Ok(Portal { state, columns, of_cursor: true, ..Portal::new(cursor.prepared.clone(), Arc::from([]), formats) })
     }
 
-    /// Close of a portal; a missing one is no error.
+    /// Handles a Close message for a portal. A missing portal is not an error.
     pub fn close_portal(&mut self, name: &str) {
         self.portals.remove(name);
         self.context.connection.cursors.retain(|cursor| cursor.name != name);
@@ -309,7 +315,8 @@ impl Session {
         self.portals.get(name).map_or("", |portal| portal.prepared.text())
     }
 
-    /// Where the portal's next rows are to be made. What its plan will read is known once it has begun.
+    /// Returns the kind of thread on which the portal's next rows should be produced. The amount that its plan will
+    /// read is known once the portal has started.
     pub fn scheduling_class(&self, name: &str) -> SchedulingClass {
         match self.portals.get(name) {
             Some(portal) if portal.is_bulk => self.bulk_scheduling_class(),
@@ -318,7 +325,8 @@ impl Session {
         }
     }
 
-    /// Where much is read: behind transactions, unless others may wait for the end of this one.
+    /// Returns the scheduling class for large reads. They get low priority, unless this transaction holds locks that
+    /// others may wait for.
     pub fn bulk_scheduling_class(&self) -> SchedulingClass {
         if self.context.holds_locks() { SchedulingClass::Normal } else { SchedulingClass::Bulk }
     }
@@ -546,7 +554,8 @@ impl Session {
         self.open_plan(plan, parameters, earlier)
     }
 
-    /// Gives a portal the state that it has started with. Its statement ends with a rollback to any savepoint that there is now.
+    /// Sets the state of a portal that has just started. A rollback to any savepoint that exists now ends the portal's
+    /// statement.
     pub(crate) fn set_started(&mut self, name: &str, state: State) -> &mut Portal {
         let portal = self.portals.get_mut(name).expect("still there");
         portal.state = state;
@@ -695,18 +704,20 @@ impl Session {
         Portal { made_us, savepoints: self.block.savepoints(), ..Portal::new(prepared, parameters, formats) }
     }
 
-    /// Drops the portals that cannot go on after a statement has failed in a transaction with so many savepoints.
+    /// Drops the portals that cannot continue after a statement has failed. `savepoints` is the number of savepoints in
+    /// the transaction.
     pub(crate) fn end_portals_of_failure(&mut self, savepoints: usize) {
         self.end_portals_after(savepoints);
         self.portals.retain(|portal| !portal.is_simple() && !matches!(portal.state, State::Fetch(_)));
     }
 
-    /// Drops portals made after a savepoint that is rolled back to; `savepoints` were there with it.
+    /// Drops the portals that were created after the target of a ROLLBACK TO SAVEPOINT. `savepoints` counts the
+    /// savepoints up to and including that target.
     pub(crate) fn end_portals_after(&mut self, savepoints: usize) {
         self.portals.retain(|portal| portal.savepoints < savepoints);
     }
 
-    /// Portals made since a savepoint that is released belong to what was before it.
+    /// Reassigns the portals that were created since a released savepoint to the enclosing transaction level.
     pub(crate) fn release_portals(&mut self, savepoints: usize) {
         self.portals.values_mut().for_each(|portal| portal.savepoints = portal.savepoints.min(savepoints));
     }
@@ -737,7 +748,7 @@ impl Portal {
         }
     }
 
-    /// The portal of a plain statement, which no CLOSE names.
+    /// Returns whether the portal belongs to a plain statement, so that CLOSE cannot name it.
     pub(crate) fn is_simple(&self) -> bool {
         self.made_us.is_none()
     }

@@ -4,7 +4,8 @@ use hashbrown::HashMap;
 
 use super::portal::Portal;
 
-/// The unnamed portal has a slot of its own, because each statement looks it up several times.
+/// The portals of a session, by name. The unnamed portal has its own slot, because each statement looks it up several
+/// times.
 #[derive(Default)]
 pub(crate) struct PortalMap {
     unnamed: Option<Portal>,

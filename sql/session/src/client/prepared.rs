@@ -40,7 +40,7 @@ impl Session {
         Ok(Prepared { parameters, columns, ..Prepared::new(Some(parsed)) })
     }
 
-    /// A statement of the plan cache, if preparing it again would give the same.
+    /// Returns a statement from the plan cache, if preparing it again would give the same result.
     pub(crate) fn known(&mut self, text: &str, types: &[u32], internal: bool) -> Result<Option<Arc<Prepared>>> {
         if text.len() > MAX_TEXT_BYTES {
             return Ok(None);
@@ -59,8 +59,8 @@ impl Session {
         Ok(Some(prepared))
     }
 
-    /// Parse message for a statement of the plan cache, which needs no parsing and planning. False: use
-    /// [`Session::prepare`].
+    /// Handles a Parse message from the plan cache, without parsing or planning. If this returns false, the caller must
+    /// use `Session::prepare`.
     pub fn prepare_known(&mut self, name: &str, text: &str, hints: &[u32]) -> Result<bool> {
         if self.is_taken(name) || !self.context.is_catalog_at_hand() {
             return Ok(false);
@@ -119,7 +119,7 @@ impl Session {
         self.statement(name).map(|prepared| prepared.describe())
     }
 
-    /// Close of a statement; a missing one is no error.
+    /// Handles a Close message for a statement. A missing statement is not an error.
     pub fn close_statement(&mut self, name: &str) {
         if self.statements.remove(name).is_none() {
             self.context.connection.sql_statements.lock().remove(name);
@@ -132,7 +132,7 @@ impl Session {
         self.context.connection.sql_statements.lock().clear();
     }
 
-    /// 25P02 in a failed block, unless the statement ends it.
+    /// Fails with 25P02 in a failed transaction block, unless the statement ends the block.
     pub(crate) fn check_acceptable(&self, statement: Option<&Statement>) -> Result<()> {
         use TransactionControl::{Commit, Rollback, RollbackTo};
         match statement {
@@ -152,8 +152,8 @@ impl Session {
     }
 }
 
-/// The query or data change inside a utility statement, whose parameters are the statement's. An UPDATE or DELETE WHERE CURRENT OF
-/// has those of the same without WHERE.
+/// Returns the query or data change inside a utility statement, which determines the statement's parameters. For UPDATE
+/// or DELETE WHERE CURRENT OF, this is the statement without its WHERE clause.
 fn inner_query(statement: &Statement) -> Result<Option<Dml>> {
     Ok(match statement {
         Statement::Explain(explain) => match &explain.statement {

@@ -72,7 +72,7 @@ impl Session {
         started
     }
 
-    /// A statement that differs from this one in its values only, and the values.
+    /// Returns a cached statement that differs from `text` only in its literal values, and the values in `text`.
     fn known_shape(&mut self, text: &str) -> Result<Option<(Arc<Prepared>, Arc<[Datum]>)>> {
         let Some(shape) = alluvium_syntax::shape(text) else { return Ok(None) };
         let Some(prepared) = self.known(&shape.text, &types(&shape), false)? else { return Ok(None) };
@@ -81,7 +81,8 @@ impl Session {
         Ok(bound.map(|(_, values)| (prepared, values)))
     }
 
-    /// The generic plan of a shape's statement and the literals as its parameters, if it is point work that takes them.
+    /// Returns the generic plan of a normalized statement, and the literals of `shape` as its parameter values. Returns
+    /// `None` unless the statement is point work and accepts those values.
     fn bind_shape(&self, prepared: &Prepared, shape: &Shape) -> Option<(Arc<CachedPlan>, Arc<[Datum]>)> {
         let plan = self.point_plan(prepared).filter(|_| prepared.takes_values())?;
         let eval = self.context.eval_context();
@@ -95,8 +96,8 @@ impl Session {
         Some((plan, values?))
     }
 
-    /// Makes the portal of a statement, its plan chosen and its tables locked. `None`: what it gives has changed while the
-    /// locks were waited for.
+    /// Creates the portal of a statement, chooses its plan and locks its tables. Returns `None` if the statement's
+    /// result columns changed during the wait for the locks.
     fn start_simple(&mut self, prepared: &Arc<Prepared>, values: Arc<[Datum]>) -> Result<Option<Columns>> {
         // A simple query cannot ask for formats, so FETCH uses those that the cursor was declared with.
         let is_binary = match prepared.parsed.as_ref().map(|parsed| &parsed.ast) {
@@ -130,7 +131,8 @@ impl Session {
         self.portals.get(SIMPLE).map_or(&[], |portal| portal.formats.as_slice())
     }
 
-    /// Puts a statement into the plan cache if it comes again: point work without its values, anything else as it is.
+    /// Puts a statement into the plan cache if it has been seen before. Point work is cached without its literal
+    /// values, and any other statement verbatim.
     fn keep_simple(&mut self, prepared: &Arc<Prepared>) -> Result<()> {
         let Some(parsed) = &prepared.parsed else { return Ok(()) };
         if parsed.text.len() > MAX_TEXT_BYTES {
@@ -194,13 +196,14 @@ impl Session {
         self.portals.remove(SIMPLE);
     }
 
-    /// [`Session::scheduling_class`] of the simple query's statement.
+    /// Returns the kind of thread on which the simple query's current statement should run.
     pub fn simple_scheduling_class(&self) -> SchedulingClass {
         self.scheduling_class(SIMPLE)
     }
 }
 
-/// Types of a shape's parameters; strings are what they stand beside.
+/// Returns the type OIDs of the parameters that replace a statement's literals. Strings get 0, so that their type is
+/// inferred from the context.
 fn types(shape: &Shape) -> Vec<u32> {
     let data_type = |literal: &ShapeValue| match literal {
         ShapeValue::Int4(_) => DataType::INT4.oid(),

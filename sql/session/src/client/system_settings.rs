@@ -7,8 +7,8 @@ use super::portal::SchedulingClass;
 use crate::format::Severity;
 
 impl Session {
-    /// How [`Session::reload_settings`] must be run before the client's next message; `None` if it need not be. Settings stay as they
-    /// are within a transaction.
+    /// Returns the scheduling class in which `Session::reload_settings` must run before the client's next message, or
+    /// `None` if no reload is due. Settings are not reloaded within a transaction.
     #[inline]
     pub fn due_reload(&self) -> Option<SchedulingClass> {
         if !self.block.is_idle() {

@@ -23,7 +23,8 @@ pub(crate) struct Uncommitted {
 }
 
 impl Session {
-    /// Counts a client's statement that has ended. One that a commit may follow is kept until [`Session::count_commit`].
+    /// Counts a client's statement that has ended. If a commit may follow, the counting is postponed until
+    /// `Session::count_commit`.
     #[inline]
     pub(crate) fn count_statement(
         &mut self,
@@ -55,7 +56,8 @@ impl Session {
         }
     }
 
-    /// Counts the last statement with the time of its commit, if it has committed. To be called when that is durable.
+    /// Counts the last statement, including the time of its commit if it has committed. Call this once the commit is
+    /// durable.
     #[inline]
     pub fn count_commit(&mut self) {
         if let Some(Uncommitted { call, committing_since_us: Some(since_us), .. }) = &mut self.uncommitted {
@@ -64,7 +66,8 @@ impl Session {
         }
     }
 
-    /// Counts the statement that has been kept, because another one follows it or its transaction has failed.
+    /// Counts the postponed statement without a commit, because another statement follows it or its transaction has
+    /// failed.
     #[inline]
     pub(crate) fn count_without_commit(&mut self) {
         if self.uncommitted.is_some()
@@ -108,7 +111,8 @@ fn count_execution(context: &SessionContext, prepared: &Prepared, plan: Option<&
     context.server.statements.add(context.activity.process, prepared.shaped(), plan, call)
 }
 
-/// Enters a plan of `planned` before its first execution. `sent` is the client's statement: the same, or an EXECUTE of it.
+/// Records a plan of `planned` before the plan's first execution. `sent` is the client's statement, which is either
+/// `planned` itself or an EXECUTE of it.
 #[cold]
 pub(crate) fn record_plan(context: &Arc<SessionContext>, sent: &Prepared, planned: &Prepared, plan: &CachedPlan) {
     if planned.unchecked || context.settings().typed().tracked_statements == TrackedStatements::None {
@@ -130,5 +134,5 @@ pub(crate) fn record_plan(context: &Arc<SessionContext>, sent: &Prepared, planne
     plan.recorded.get_or_init(|| RecordedPlan { id, catalog_version, text });
 }
 
-/// The statement that a portal has run if that is an EXECUTE, and the values.
+/// The prepared statement that a portal has run through EXECUTE, if any, and the parameter values.
 type Execution = (Option<Arc<Prepared>>, Arc<[Datum]>);

@@ -13,13 +13,15 @@ use crate::features::notices::Notice;
 use crate::format::Severity;
 
 impl SessionContext {
-    /// Whether the answers that the session has produced so far may leave the server.
+    /// Returns whether the responses that the session has produced so far may be sent to the client. Responses wait for
+    /// the commits on which they depend.
     #[inline]
     pub fn may_answer(&self) -> bool {
         self.interrupt.dependencies.required() <= self.server.store.visible_lsn()
     }
 
-    /// Whether all commits that the session has seen are visible, so that its answers need no exception to leave.
+    /// Returns whether all commits that the session has seen are visible to new snapshots. Its responses may then be
+    /// sent without relying on any exception.
     #[inline]
     pub fn has_seen_only_visible(&self) -> bool {
         self.interrupt.dependencies.seen() <= self.server.store.visible_lsn()
@@ -84,8 +86,8 @@ impl SessionContext {
         self.connection.notices.take()
     }
 
-    /// [`SessionContext::take_notices`] for a caller that sends them while their statement runs. `None`: there are notices, but they
-    /// [may not leave](SessionContext::may_answer) yet.
+    /// Takes the pending notices, for a caller that sends them while their statement runs. Returns `None` if there are
+    /// notices that `SessionContext::may_answer` does not yet allow to be sent.
     pub fn take_notices_that_may_leave(&self) -> Option<Vec<Notice>> {
         self.connection.notices.take_if(|| self.may_answer())
     }

@@ -46,7 +46,7 @@ pub struct ConnectionState {
     pub(crate) notices: Notices,
     pub(crate) audit: SessionAudit,
     pub(super) past: PastState,
-    /// The session as the server's usage counters know it.
+    /// The session's entry in the server's usage counters.
     pub(crate) usage: Arc<UsageSource>,
     /// The aliases of wide tids, which are made when the first one is needed.
     pub(crate) tid_aliases: OnceLock<TidAliases>,
@@ -93,7 +93,7 @@ pub(crate) struct Caches {
     /// The environment that statements are planned in.
     pub(super) environment: Mutex<KnownEnvironment>,
     pub validated_plans: Mutex<ValidatedPlans>,
-    /// The last version of the store's catalog for which the database's catalog was found to have been read.
+    /// The last catalog version of the store at which this database's catalog was known to be loaded.
     pub(super) catalog_read_at: AtomicU64,
     /// The instances of the routines that the session has called. They hold programs that other sessions have compiled, so they are
     /// dropped with those when memory is short.

@@ -10,12 +10,13 @@ use crate::plans::prepared::{CachedPlan, Prepared};
 
 /// A plan environment, and the inputs that it was computed from.
 pub(super) struct KnownEnvironment {
-    /// Changes to the settings by then.
+    /// The number of changes to the settings when the environment was computed.
     changes: u64,
     /// Whether the session had temporary objects.
     has_temporary: bool,
-    /// The catalog that has the role's rights; none if the role was a superuser and no catalog was at hand. Only its identity
-    /// counts: an idle session must not keep dropped definitions in memory.
+    /// The catalog from which the role's privileges were read, or `None` if the role was a superuser and no catalog was
+    /// loaded. Only the catalog's identity is compared. The reference is weak so that an idle session does not keep
+    /// dropped definitions in memory.
     rights: Option<std::sync::Weak<Catalog>>,
     /// The version of the committed catalog in which the role is known to be a superuser.
     superuser_at: Option<u64>,
@@ -31,7 +32,8 @@ impl KnownEnvironment {
 }
 
 impl SessionContext {
-    /// The session state that planning reads, besides the catalog. The same `Arc` comes back as long as it is the same.
+    /// Returns the session state that planning reads, besides the catalog. The same `Arc` is returned until that state
+    /// changes.
     pub(crate) fn environment(&self) -> Arc<PlanEnvironment> {
         let (changes, was_superuser) = {
             let frame_role = self.statement.frames.role().map(|frame| frame.role);
@@ -78,7 +80,8 @@ impl SessionContext {
         known.now.clone()
     }
 
-    /// [`SessionContext::environment`] for a caller that has just taken the catalog, which saves looking it up.
+    /// Returns the session state that planning reads. The caller passes the catalog that it has just obtained, which
+    /// saves a lookup.
     pub(crate) fn environment_in(&self, catalog: &Catalog) -> Arc<PlanEnvironment> {
         let changes = self.settings().changes();
         let has_temporary = self.connection.temporary.is_used();
@@ -92,7 +95,7 @@ impl SessionContext {
         self.environment()
     }
 
-    /// Has the plan environment computed anew when it is next needed.
+    /// Invalidates the plan environment, so that it is recomputed when it is next needed.
     pub(crate) fn forget_environment(&self) {
         self.caches.environment.lock().changes = u64::MAX;
     }

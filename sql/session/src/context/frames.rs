@@ -48,14 +48,16 @@ pub enum FrameKind {
     EventTrigger(RunningEvent),
     /// Maintenance by a role without the rights of the table's owner. Names do not find the session's temporary objects.
     Delegated,
-    /// A statement under `alluvium.ddl_owner`. Its values have passed their domains at their source, so it runs no constraint of a
-    /// domain whose owner would gain rights by that. The routines and triggers that it calls are ordinary ones.
+    /// A statement under `alluvium.ddl_owner`. Its values were checked against their domains at the source, so it skips
+    /// the constraints of any domain whose owner would gain privileges from running them. The routines and triggers
+    /// that it calls run normally.
     Restore,
     /// Expressions of another role, run with that role's rights. Their changes to settings end with the frame.
     Restricted {
         /// The role that has defined the expressions.
         owner: FrameRole,
-        /// Whether they must leave nothing behind that runs later. The triggers of a referential action may.
+        /// Whether the expressions are forbidden to leave anything behind that runs later. The triggers of a
+        /// referential action are not confined.
         is_confined: bool,
     },
 }
@@ -63,7 +65,7 @@ pub enum FrameKind {
 /// The state that holds within a frame. Each frame begins with a copy of its caller's.
 #[derive(Clone, Default)]
 struct FrameState {
-    /// `None`: the role of the settings.
+    /// The current role, or `None` if the settings determine it.
     role: Option<FrameRole>,
     in_definer: bool,
     /// The value of `role` in the caller of the innermost SECURITY DEFINER routine.
@@ -87,11 +89,12 @@ struct Frame {
     settings_before: Option<Box<Settings>>,
 }
 
-/// See the module.
+/// The stack of routines, triggers and security-restricted operations that are running in a session. The top frame
+/// determines the current role and the restrictions in force.
 #[derive(Default)]
 pub(crate) struct Frames {
     stack: Mutex<Vec<Frame>>,
-    /// Whether the top frame has a role. Statements outside such frames take no lock to learn theirs.
+    /// Whether the top frame has a role. Statements outside such frames can find their role without taking a lock.
     has_role: AtomicBool,
 }
 
@@ -100,7 +103,7 @@ impl Frames {
         self.stack.lock().last().map(|frame| read(&frame.state)).unwrap_or_default()
     }
 
-    /// The role that replaces the one of the settings.
+    /// Returns the role that overrides the role in the settings, if there is one.
     #[inline]
     pub fn role(&self) -> Option<FrameRole> {
         if self.has_role.load(Ordering::Relaxed) { self.read(|state| state.role.clone()) } else { None }
@@ -111,7 +114,7 @@ impl Frames {
         self.read(|state| state.in_definer)
     }
 
-    /// Whether the top frame is a [`FrameKind::Apply`].
+    /// Returns whether the top frame is a statement that applies a change of a subscription.
     pub fn is_apply(&self) -> bool {
         self.read(|state| state.is_apply)
     }
@@ -126,12 +129,12 @@ impl Frames {
         self.has_role.load(Ordering::Relaxed) && self.read(|state| state.is_confined)
     }
 
-    /// Whether a [`FrameKind::Delegated`] is running.
+    /// Returns whether maintenance is running for a role that lacks the privileges of the table's owner.
     pub fn is_delegated(&self) -> bool {
         self.has_role.load(Ordering::Relaxed) && self.read(|state| state.is_delegated)
     }
 
-    /// Whether the running code is the statement of a [`FrameKind::Restore`].
+    /// Returns whether the running code is itself a statement under `alluvium.ddl_owner`.
     pub fn is_restoring(&self) -> bool {
         self.has_role.load(Ordering::Relaxed) && self.read(|state| state.is_restoring)
     }
@@ -198,12 +201,12 @@ pub struct FrameGuard<'a> {
 }
 
 impl FrameGuard<'_> {
-    /// Has a setting restored when the frame ends.
+    /// Registers a setting to be restored when the frame ends.
     pub(crate) fn restore_at_end(&mut self, setting: SavedSetting) {
         self.replaced.push(setting);
     }
 
-    /// Invalidates what has been derived from the state on the other side of the frame's boundary.
+    /// Invalidates the values derived from the previous state, when the frame is entered or left.
     fn cross_boundary(&self) {
         if self.changes_role {
             self.context.settings().note_change();
@@ -321,7 +324,7 @@ impl SessionContext {
 pub struct RunningTrigger {
     pub(crate) oid: Oid,
     pub(crate) table: Oid,
-    /// The names of its transition tables.
+    /// The names of the trigger's transition tables.
     pub(crate) names: Vec<(String, TransitionTable)>,
     pub(crate) transition: Option<Arc<TransitionTables>>,
 }

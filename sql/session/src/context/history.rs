@@ -17,14 +17,15 @@ use parking_lot::Mutex;
 
 use super::SessionContext;
 
-/// The state of the database at one value of the setting. A session keeps the last one, so that all its transactions read the same.
+/// The state of the database at one value of `alluvium.as_of`. A session keeps the last such state, so that all its
+/// transactions read the same data.
 pub(crate) struct Past {
     text: Arc<str>,
     lsn: Lsn,
     catalog: Arc<PastCatalog>,
 }
 
-/// A session's use of the past.
+/// A session's state for historical reads with `alluvium.as_of`.
 pub(crate) struct PastState {
     /// Whether `alluvium.as_of` has ever had a value.
     is_used: AtomicBool,
@@ -42,13 +43,14 @@ fn changed_too_late() -> SqlError {
 }
 
 impl SessionContext {
-    /// Whether the setting has ever had a value in this session. Other sessions pay one load for it.
+    /// Returns whether `alluvium.as_of` has ever had a value in this session. For other sessions, the feature costs
+    /// only this one atomic load.
     #[inline]
     pub(crate) fn uses_past(&self) -> bool {
         self.connection.past.is_used.load(Ordering::Relaxed)
     }
 
-    /// Checks a new value, and returns it as an absolute time that no other setting affects.
+    /// Checks a new value of `alluvium.as_of`, and returns it as an absolute time that no other setting affects.
     pub(crate) fn check_as_of(&self, value: &str) -> Result<String> {
         self.require_read_history()?;
         let mut text = String::new();
@@ -67,7 +69,8 @@ impl SessionContext {
         Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
     }
 
-    /// Microseconds since 2000-01-01 UTC. 22023 for a time in the future, whose state is not known yet.
+    /// Parses a value of `alluvium.as_of` into microseconds since 2000-01-01 UTC. Fails with 22023 for a time in the
+    /// future, whose state is not known yet.
     fn parse_as_of(&self, value: &str) -> Result<i64> {
         let context = self.own.upgrade().ok_or_else(|| SqlError::internal("the session has ended"))?.eval_context();
         match alluvium_types::text::parse(value, DataType::TIMESTAMPTZ, &context)? {
@@ -97,7 +100,7 @@ impl SessionContext {
         Ok(past)
     }
 
-    /// 25001 if the setting has changed since the transaction's first statement.
+    /// Fails with 25001 if `alluvium.as_of` has changed since the transaction's first statement.
     pub(crate) fn require_same_time(&self, transaction: &dyn Transaction) -> Result<()> {
         let wanted = self.settings().typed().as_of.clone();
         let entered = self.transaction.lock().as_ref().and_then(|state| state.as_of.clone());

@@ -56,9 +56,9 @@ pub trait NamedStores: Send + Sync {
 
 /// The file with the rules by which a listener admits clients.
 pub trait AccessFile: Send + Sync {
-    /// Its lines as they are now, which need not be the rules in force. Fails if it cannot be read.
+    /// Returns the current lines of the file, which need not be the rules in force. Fails if the file cannot be read.
     fn entries(&self) -> Result<Vec<RuleEntry>>;
 
-    /// Puts its rules in force. After an error the earlier ones stay.
+    /// Puts the file's rules in force. After an error, the earlier rules remain.
     fn reload(&self) -> Result<()>;
 }

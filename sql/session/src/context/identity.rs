@@ -25,7 +25,7 @@ impl SessionContext {
         self.settings().typed().session_role.oid
     }
 
-    /// The name of a role; that of one dropped since is its OID.
+    /// Returns the name of a role, or its OID as text if the role has been dropped.
     pub(crate) fn role_name(&self, role: Oid) -> Result<String> {
         Ok(self.catalog()?.role(role).map_or_else(|| role.to_string(), |role| role.name.clone()))
     }
@@ -128,8 +128,9 @@ impl SessionContext {
         Ok(Some(catalog.role_by_name(&name).ok_or_else(missing)?.oid))
     }
 
-    /// As [`SessionContext::restricted`], for the maintenance of a table. A caller without the owner's rights must not choose the
-    /// objects that names in the owner's routines mean, so its search path and its temporary objects do not count.
+    /// Runs table maintenance as a security-restricted operation of `owner`. If the caller lacks the owner's
+    /// privileges, its search path and temporary objects are ignored. Such a caller must not influence name resolution
+    /// in the owner's routines.
     pub(crate) fn maintain_as(&self, owner: Oid, run: &mut dyn FnMut() -> Result<()>) -> Result<()> {
         if self.catalog()?.acts_as(self.role(), owner) {
             return self.restricted(owner, run);
@@ -151,7 +152,8 @@ impl SessionContext {
         if role != owner && self.catalog()?.acts_as(role, owner) { self.restricted(owner, run) } else { run() }
     }
 
-    /// As [`SessionContext::restricted`]. Unless `is_confined`, it may make temporary tables and defer triggers.
+    /// Runs a security-restricted operation as `owner`. Unless `is_confined`, the operation may create temporary tables
+    /// and defer triggers.
     pub(crate) fn with_restriction<T>(
         &self,
         owner: Oid,
@@ -163,7 +165,8 @@ impl SessionContext {
         run()
     }
 
-    /// 42501 in a security-restricted operation, for an action that would let its code run with the caller's rights later.
+    /// Fails with 42501 in a security-restricted operation. This guards actions that would let the operation's code run
+    /// later with the caller's privileges.
     pub fn require_unrestricted(&self, action: &str) -> Result<()> {
         if self.statement.frames.is_confined() { Err(restricted(action)) } else { Ok(()) }
     }
@@ -174,13 +177,14 @@ impl SessionContext {
         self.settings().reset_all();
     }
 
-    /// Schemas that unqualified names are looked up in: that of the session's temporary objects, and those of `search_path`
-    /// that the role may look into, `$user` being its name.
+    /// Returns the schemas in which unqualified names are looked up: the session's temporary schema, and the schemas of
+    /// `search_path` that the role may use. `$user` stands for the role's name.
     pub fn search_path(&self) -> Vec<String> {
         self.environment().search_path.clone()
     }
 
-    /// Works the search path out. `rights`: the catalog that says what the role may look into; none: everything.
+    /// Computes the search path. `rights` is the catalog that determines which schemas the role may use. With `None`,
+    /// it may use all.
     pub(crate) fn effective_search_path(&self, rights: Option<&Catalog>) -> Vec<String> {
         let frame_role = self.statement.frames.role();
         let (FrameRole { role, name }, written) = {
@@ -220,7 +224,7 @@ impl SessionContext {
         self.connection.audit.record(event)
     }
 
-    /// Runs DDL with `run`, and records it. VACUUM and ANALYZE change no definition.
+    /// Runs DDL with `run`, and records it. VACUUM and ANALYZE are not recorded, because they change no definition.
     pub(crate) fn audit_ddl<T>(&self, statement: &Ddl, run: impl FnOnce() -> Result<T>) -> Result<T> {
         match statement {
             Ddl::Vacuum(_) => run(),
@@ -238,7 +242,7 @@ impl SessionContext {
     }
 }
 
-/// 42501 for an action that a security-restricted operation does not allow.
+/// Returns the error 42501 for an action that a security-restricted operation does not allow.
 pub(crate) fn restricted(action: &str) -> SqlError {
     SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("cannot {action} within security-restricted operation"))
 }

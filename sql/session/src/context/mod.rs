@@ -47,13 +47,13 @@ use crate::monitoring::activity::{ActivityState, SessionActivity};
 use crate::monitoring::usage::SessionUsage;
 use crate::plans::prepared::NamedStatement;
 
-/// Shared by everything that runs for a session.
+/// The session state that is shared by everything that runs for the session.
 pub struct SessionContext {
     /// The compute's shared state.
     pub server: Arc<Server>,
     /// Cancel and timeouts.
     pub interrupt: Arc<Interrupt>,
-    /// The session as others see it.
+    /// The state of the session that other sessions can see.
     pub activity: Arc<SessionActivity>,
     /// The role that connected.
     pub login_role: SettingRole,
@@ -74,7 +74,7 @@ pub struct SessionContext {
 /// The evaluation context in which Bind has read the parameters.
 pub(crate) struct EarlierEval {
     pub eval: Arc<EvalContext>,
-    /// Changes to the settings by then.
+    /// The number of changes to the settings when the context was created.
     pub settings_changes: u64,
 }
 
@@ -131,7 +131,7 @@ impl SessionContext {
         }
     }
 
-    /// `work_mem` in bytes, and the session's temporary files with the bound that `temp_file_limit` now gives them.
+    /// Returns `work_mem` in bytes, and the session's temporary files, limited by the current `temp_file_limit`.
     pub fn work_space(&self) -> (usize, Arc<SpillSpace>) {
         let settings = self.settings();
         let typed = settings.typed();
@@ -148,14 +148,15 @@ impl SessionContext {
         Ok(catalog)
     }
 
-    /// Milliseconds until the current transaction has lasted `limit_ms`, and at least 1. One that has not begun has them all.
+    /// Returns the milliseconds until the current transaction has lasted `limit_ms`, and at least 1. Returns `limit_ms`
+    /// if no transaction has begun.
     pub fn transaction_time_left_ms(&self, limit_ms: u64) -> u64 {
         let started_us = self.activity.now.lock().transaction_started_us;
         let elapsed_ms = started_us.map_or(0, |started_us| ((self.server.clock)() - started_us).max(0) as u64 / 1000);
         limit_ms.saturating_sub(elapsed_ms).max(1)
     }
 
-    /// Tells what others look at of the settings, which were possibly changed.
+    /// Publishes the lock and deadlock timeouts and `application_name`, after the settings may have changed.
     pub fn settings_changed(&self) {
         let settings = self.settings();
         self.interrupt.set_lock_timeout_ms(settings.typed().lock_timeout_ms);
@@ -184,7 +185,7 @@ impl SessionContext {
         at_hand.is_some()
     }
 
-    /// The catalog, unless it must be read first.
+    /// Returns the catalog if it is already loaded.
     pub(crate) fn catalog_at_hand(&self) -> Option<Arc<Catalog>> {
         self.is_catalog_at_hand().then(|| self.catalog().ok()).flatten()
     }
@@ -200,7 +201,8 @@ impl SessionContext {
         result
     }
 
-    /// [`SessionContext::eval_context`], made of an earlier one if that is unused and the settings are the same.
+    /// Returns the evaluation context for a statement that starts now. Reuses `earlier` if it is not in use and the
+    /// settings have not changed.
     pub(crate) fn renew_eval_context(self: &Arc<Self>, earlier: Option<EarlierEval>) -> Arc<EvalContext> {
         let Some(EarlierEval { mut eval, settings_changes }) = earlier else { return self.eval_context() };
         let has_same_settings = self.settings().changes() == settings_changes;
@@ -229,7 +231,7 @@ impl SessionContext {
 
     /// Notes what the session does, for `pg_stat_activity`.
     pub fn begin_activity(&self, query: &str) {
-        /// As much of a statement as `pg_stat_activity` shows, bytes.
+        /// The maximum length of a statement in `pg_stat_activity`, in bytes.
         const SHOWN_BYTES: usize = 1024;
         let shown = &query[..query.floor_char_boundary(SHOWN_BYTES)];
         if let Some(state) = &mut *self.transaction.lock() {
@@ -246,14 +248,14 @@ impl SessionContext {
         }
     }
 
-    /// Tells the store the session's [`Login`], before a serializable transaction takes its snapshot.
+    /// Passes the session's `Login` to the store, before a serializable transaction takes its snapshot.
     #[cold]
     pub(crate) fn identify_transaction(&self) {
         let role = &self.login_role;
         self.interrupt.set_login(Login { database: self.database, role: role.oid, is_superuser: role.superuser });
     }
 
-    /// SHOW; of all settings for `None`. `is_idle`: no transaction is running.
+    /// Runs SHOW for one setting, or for all if `name` is `None`. `is_idle` means that no transaction is running.
     pub(crate) fn show(&self, name: Option<&str>, is_idle: bool) -> Result<Vec<Row>> {
         let settings = self.settings();
         let rows = if let Some(name) = name.map(str::to_ascii_lowercase) {

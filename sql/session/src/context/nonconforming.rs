@@ -9,7 +9,8 @@ use super::SessionContext;
 use crate::format::Severity;
 
 impl SessionContext {
-    /// A text of the session as the parser must get it: with `E'…'` where the setting makes a backslash an escape.
+    /// Rewrites SQL text for the parser, using `E'…'` where `standard_conforming_strings = off` makes a backslash an
+    /// escape.
     #[inline]
     pub fn conforming<'t>(&self, text: &'t str) -> Cow<'t, str> {
         match text.contains('\\').then(|| self.converted(text)).flatten() {
@@ -18,13 +19,14 @@ impl SessionContext {
         }
     }
 
-    /// Whether the setting may make a backslash in a text of the session an escape.
+    /// Returns whether `standard_conforming_strings = off` may make a backslash in this text an escape.
     #[inline]
     pub(crate) fn has_nonconforming_escapes(&self, text: &str) -> bool {
         text.contains('\\') && self.settings().raw("standard_conforming_strings") == "off"
     }
 
-    /// The result of `pg_get_viewdef` or the like, as the session will read it. A dump has the setting of the session that wrote it.
+    /// Adapts the result of a function such as `pg_get_viewdef` to the session's `standard_conforming_strings`. A dump
+    /// carries the setting of the session that wrote it.
     pub(crate) fn printed_definition(&self, definition: Datum) -> Datum {
         let text = definition.as_str().filter(|text| self.has_nonconforming_escapes(text));
         text.and_then(alluvium_syntax::with_doubled_backslashes).map_or(definition, Datum::text)

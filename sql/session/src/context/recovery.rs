@@ -11,7 +11,7 @@ use alluvium_catalog::snapshot::older_snapshot::conflict;
 use super::SessionContext;
 
 impl SessionContext {
-    /// 25006 on a replica.
+    /// Fails with 25006 on a replica.
     pub fn refuse_during_recovery(&self, command: &str) -> Result<()> {
         if !self.server.store.is_standby() {
             return Ok(());
@@ -19,7 +19,8 @@ impl SessionContext {
         Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, format!("cannot execute {command} during recovery")))
     }
 
-    /// Gives a REPEATABLE READ transaction on a replica its snapshot and the catalog as of it, unless it has them.
+    /// Fixes the snapshot of a REPEATABLE READ transaction on a replica, and the catalog as of that snapshot, unless
+    /// they are already fixed.
     pub fn pin_catalog(&self, transaction: &Arc<dyn Transaction>) -> Result<()> {
         if self.uses_past() {
             self.require_same_time(&**transaction)?;

@@ -35,15 +35,15 @@ pub struct Server {
     pub row_ids: Arc<RowIds>,
     /// Connected sessions.
     pub activity: Activity,
-    /// Microseconds since 2000-01-01 UTC.
+    /// The clock, which returns microseconds since 2000-01-01 UTC.
     pub clock: Arc<dyn Fn() -> i64 + Send + Sync>,
     /// The memory budget for the hash tables of all statements.
     pub operator_memory: Arc<OperatorMemory>,
-    /// Where sorts spill.
+    /// The directory to which sorts spill.
     pub temporary_directory: Arc<Path>,
     /// When the server started.
     pub started_us: i64,
-    /// Statements that come again, with their plans.
+    /// The cache of repeated statements and their plans.
     pub(crate) plans: PlanCache,
     pub(crate) statements: StatementStatistics,
     pub(crate) usage: UsageStatistics,
@@ -51,10 +51,10 @@ pub struct Server {
     pub(crate) copies: RunningCopies,
     /// LISTEN and NOTIFY.
     pub(crate) channels: Arc<Channels>,
-    /// Runs queries that read much, where it can.
+    /// The columnar engine, which runs queries that read much data, if it supports them.
     pub(crate) engine: Option<Arc<dyn Engine>>,
     pub(crate) host: Host,
-    /// Settings of every session, below those of ALTER SYSTEM, of its database and of its role.
+    /// The default settings of every session. ALTER SYSTEM and the settings of the database and the role override them.
     pub(crate) defaults: Vec<(String, String)>,
     pub(crate) services: Services,
 }
@@ -91,28 +91,28 @@ impl Server {
         })
     }
 
-    /// The same with an engine for queries that read much.
+    /// Sets the columnar engine, which runs queries that read much data.
     pub fn with_engine(self, engine: Arc<dyn Engine>) -> Self {
         Self { engine: Some(engine), ..self }
     }
 
-    /// The same with a default for a setting of all sessions.
+    /// Sets the default value of a setting for all sessions.
     pub fn with_default(mut self, name: &str, value: String) -> Self {
         self.defaults.push((name.to_owned(), value));
         self
     }
 
-    /// The tables that the engine for queries that read much has copies of.
+    /// Returns the tables of which the columnar engine has copies.
     pub fn columnar_tables(&self) -> Vec<EngineTable> {
         self.engine.as_ref().map_or_else(Vec::new, |engine| engine.tables())
     }
 
-    /// The same with a limit to what the hash tables of all statements may take together.
+    /// Limits the total memory of the hash tables of all statements.
     pub fn with_operator_memory(self, bytes: usize) -> Self {
         Self { operator_memory: Arc::new(OperatorMemory::new(bytes)), ..self }
     }
 
-    /// The same with a way to read the free space of its disk. Without one only `temp_file_limit` bounds temporary files.
+    /// Sets the function that reads the free disk space. Without it, only `temp_file_limit` bounds temporary files.
     pub fn with_free_bytes(self, free_bytes: FreeBytes) -> Self {
         Self { host: Host { free_bytes, ..self.host }, ..self }
     }
@@ -151,12 +151,12 @@ impl Server {
         self.exported_snapshots.begin(database)
     }
 
-    /// The same with the file that `pg_hba_file_rules` shows and `pg_reload_conf()` reloads.
+    /// Sets the file that `pg_hba_file_rules` shows and `pg_reload_conf()` reloads.
     pub fn with_access_file(self, access_file: Option<Arc<dyn AccessFile>>) -> Self {
         Self { host: Host { access_file, ..self.host }, ..self }
     }
 
-    /// The same with access to its branch's history.
+    /// Gives the server access to the history of its branch.
     pub fn with_history(self, history: Arc<dyn History>) -> Self {
         Self { host: Host { history: Some(history), ..self.host }, ..self }
     }
@@ -168,17 +168,18 @@ impl Server {
             .ok_or_else(|| SqlError::unsupported(format!("{feature} on a server without history")))
     }
 
-    /// The same with named stores.
+    /// Sets the named object stores of the server.
     pub fn with_stores(self, stores: Arc<dyn NamedStores>) -> Self {
         Self { host: Host { stores: Some(stores), ..self.host }, ..self }
     }
 
-    /// The same with the directory, an absolute path, in which COPY TO may write files. Without one it writes none.
+    /// Sets the directory in which COPY TO may write files, as an absolute path. Without a directory, COPY TO writes no
+    /// files.
     pub fn with_export_directory(self, export_directory: Option<PathBuf>) -> Self {
         Self { host: Host { export_directory, ..self.host }, ..self }
     }
 
-    /// The same with an audit log.
+    /// Sets the audit log of the server.
     pub fn with_audit_log(self, audit_log: Option<Arc<dyn AuditLog>>) -> Self {
         Self { host: Host { audit_log, ..self.host }, ..self }
     }
@@ -188,7 +189,7 @@ impl Server {
         self.host.audit_log.as_deref()
     }
 
-    /// Passes on the notifications of commits that are durable by now. Call when one has become so.
+    /// Delivers the notifications of the commits that are now durable. Call this when a commit has become durable.
     pub fn pass_on_notifications(&self) {
         self.channels.pass_on(self.store.durable_lsn());
     }

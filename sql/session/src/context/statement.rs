@@ -41,7 +41,7 @@ impl StatementState {
         (planned, std::mem::replace(&mut *self.planning.lock(), outer).unwrap_or_default())
     }
 
-    /// Notes what the statement that is being planned asks for.
+    /// Records a read of session state by the statement that is being planned.
     pub(crate) fn note_read(&self, note: impl FnOnce(&mut PlanningReads)) {
         if let Some(reads) = &mut *self.planning.lock() {
             note(reads);

@@ -25,7 +25,8 @@ pub(super) struct TransactionState {
     pub handle: Arc<dyn Transaction>,
     /// The value of `transaction_timestamp()`.
     pub started_us: i64,
-    /// Whether the client's message that has begun the transaction is still running. The two then have one timestamp.
+    /// Whether the client message that began the transaction is still running. The message and the transaction then
+    /// have the same timestamp.
     pub is_first_message: bool,
     /// The value of `txid_current()`, and the `xmin` of the transaction's rows.
     pub number: Option<u64>,
@@ -130,7 +131,8 @@ impl SessionContext {
         }
     }
 
-    /// Calls `work` with the server's numbers, and the running transaction's means to reserve more.
+    /// Calls `work` with the server's transaction numbers, and with a source from which the running transaction can
+    /// reserve more.
     pub(crate) fn with_numbers<T>(
         &self,
         work: impl FnOnce(&TransactionNumbers, NumberSource<'_>) -> Result<T>,
@@ -142,7 +144,7 @@ impl SessionContext {
         work(self.server.catalogs.transactions(), source)
     }
 
-    /// 25006 in a read-only transaction.
+    /// Fails with 25006 in a read-only transaction.
     pub(crate) fn require_writable(&self, function: &str) -> Result<()> {
         if !self.transaction().is_some_and(|transaction| transaction.options().read_only) {
             return Ok(());

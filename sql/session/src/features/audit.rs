@@ -12,7 +12,8 @@ use serde::Serialize;
 
 use crate::monitoring::activity::SessionActivity;
 
-/// The longest text of a statement, without its values. A longer one is refused: a cut could hide the part that matters.
+/// The maximum length of an audited statement, without its values. A longer statement is refused, because truncation
+/// could hide the part that matters.
 const MAX_TEXT_BYTES: usize = 1 << 20;
 
 /// The destination of a server's records.
@@ -32,7 +33,7 @@ pub struct AuditRecord<'a> {
     /// The role that has logged in, or has tried to.
     pub user: &'a str,
     pub database: &'a str,
-    /// `address:port`; empty for jobs and subscriptions.
+    /// The client's `address:port`. It is empty for jobs and subscriptions.
     pub client: &'a str,
 }
 
@@ -41,7 +42,7 @@ pub struct AuditRecord<'a> {
 #[serde(tag = "event", rename_all = "snake_case")]
 #[allow(missing_docs)]
 pub enum AuditEvent<'a> {
-    /// `certificate` is the subject of the client's.
+    /// A login. `certificate` is the subject of the client's certificate.
     Login {
         method: &'a str,
         tls: bool,
@@ -71,7 +72,7 @@ pub enum AuditEvent<'a> {
         first: u64,
         last: u64,
     },
-    /// The rollback of these statements, with their transaction or to a savepoint.
+    /// The rollback of a range of audited statements, with their transaction or to a savepoint.
     Rollback {
         first: u64,
         last: u64,
@@ -83,7 +84,7 @@ pub(crate) struct SessionAudit {
     log: Option<Arc<dyn AuditLog>>,
     activity: Arc<SessionActivity>,
     last: AtomicU64,
-    /// The end of all statements up to this one has been recorded.
+    /// The statement number up to which every commit or rollback has been recorded.
     ended: AtomicU64,
     /// The last statement that is still in effect in the running transaction; at most `ended` if there is none.
     live: AtomicU64,

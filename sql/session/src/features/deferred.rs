@@ -15,7 +15,8 @@ pub(crate) struct Deferred {
     log: Option<Box<EventLog>>,
     /// The number of events at the beginning of the log that have all run.
     finished: usize,
-    /// [Series](series_of) with the number of the log's events that are done for them. The last entry of a series counts.
+    /// The OIDs of constraints or triggers, each with the position in the event log up to which its events have run.
+    /// The last entry for an OID is the valid one.
     progress: Vec<(Oid, usize)>,
     /// The number of entries of `progress` that a savepoint may return to. They do not change.
     frozen: usize,
@@ -74,7 +75,7 @@ impl Deferred {
         self.frozen = mark.frozen;
     }
 
-    /// The event at a position, which moves on, and whether that event has yet to run.
+    /// Returns the event at `position` and whether it has yet to run, and advances `position`.
     pub fn next(&self, position: &mut EventPosition) -> Result<Option<(Event, bool)>> {
         let Some(log) = &self.log else { return Ok(None) };
         let Some(event) = log.next(position)? else { return Ok(None) };
@@ -83,7 +84,7 @@ impl Deferred {
         Ok(Some((event, done < position.count())))
     }
 
-    /// Notes that a series is done with so many of the log's events.
+    /// Records that the events of one constraint or trigger have run up to position `done` in the event log.
     pub fn advance(&mut self, series: Oid, done: usize) {
         match self.progress[self.frozen..].iter_mut().rfind(|(known, _)| *known == series) {
             Some(entry) => entry.1 = done,

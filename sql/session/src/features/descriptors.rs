@@ -7,7 +7,7 @@ use alluvium_base::store::OpenStatement;
 use alluvium_catalog::Oid;
 use alluvium_storage::TreeId;
 
-/// The most that are open at once.
+/// The maximum number of large object descriptors that are open at once.
 const MAX_DESCRIPTORS: usize = 1 << 20;
 
 /// An open large object.
@@ -16,23 +16,24 @@ pub(crate) struct Descriptor {
     pub oid: Oid,
     /// The position of the next read or write, in bytes.
     pub offset: u64,
-    /// The statement that has opened it without INV_WRITE, whose view it keeps. With INV_WRITE it reads the newest state.
+    /// The statement whose snapshot the descriptor reads, if that statement opened it without INV_WRITE. With
+    /// INV_WRITE, the descriptor reads the newest state.
     pub view: Option<OpenStatement>,
 }
 
-/// See the module. A new descriptor has the lowest free number.
+/// The large objects that a transaction has open. A new descriptor gets the lowest free number.
 #[derive(Default)]
 pub(crate) struct Descriptors {
-    /// By number, each with its place in the order of opening.
+    /// The descriptors by number, each with its position in the order of opening.
     slots: Vec<Option<(u64, Descriptor)>>,
     free: BTreeSet<usize>,
-    /// The number of each by that place.
+    /// The number of each descriptor, by its position in the order of opening.
     order: BTreeMap<u64, usize>,
     opened: u64,
 }
 
 impl Descriptors {
-    /// Adds one, and returns its number. 54000 beyond the limit.
+    /// Adds a descriptor, and returns its number. Fails with 54000 beyond the limit.
     pub(crate) fn open(&mut self, descriptor: Descriptor) -> Result<i32> {
         let number = self.free.pop_first().unwrap_or(self.slots.len());
         if number == MAX_DESCRIPTORS {
@@ -48,7 +49,7 @@ impl Descriptors {
         Ok(number as i32)
     }
 
-    /// 42704 unless it is open.
+    /// Returns a descriptor. Fails with 42704 unless it is open.
     pub(crate) fn get(&mut self, number: i32) -> Result<&mut Descriptor> {
         let slot = usize::try_from(number).ok().and_then(|number| self.slots.get_mut(number)?.as_mut());
         slot.map(|(_, descriptor)| descriptor).ok_or_else(|| {
@@ -56,7 +57,7 @@ impl Descriptors {
         })
     }
 
-    /// 42704 unless it is open.
+    /// Closes a descriptor. Fails with 42704 unless it is open.
     pub(crate) fn close(&mut self, number: i32) -> Result<()> {
         self.get(number)?;
         self.release(number as usize);
@@ -70,19 +71,19 @@ impl Descriptors {
         }
     }
 
-    /// Closes those of an object.
+    /// Closes all descriptors of a large object.
     pub(crate) fn close_object(&mut self, oid: Oid) {
         let is_own = |number: &usize| self.slots[*number].as_ref().is_some_and(|(_, open)| open.oid == oid);
         let numbers: Vec<usize> = self.order.values().copied().filter(is_own).collect();
         numbers.into_iter().for_each(|number| self.release(number));
     }
 
-    /// A point to return to.
+    /// Returns a mark to which `rollback_to` can return.
     pub fn mark(&self) -> u64 {
         self.opened
     }
 
-    /// Closes those that were opened since a mark, the newest first.
+    /// Closes the descriptors that were opened since a mark, newest first.
     pub fn rollback_to(&mut self, mark: u64) {
         while let Some((_, &number)) = self.order.last_key_value().filter(|(place, _)| **place >= mark) {
             self.release(number);

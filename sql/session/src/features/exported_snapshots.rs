@@ -15,7 +15,7 @@ use alluvium_storage::Lsn;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 
-/// Different snapshots that one transaction may export.
+/// The maximum number of distinct snapshots that one transaction may export.
 const MAX_EXPORTS: usize = 1024;
 
 /// The snapshots that the open transactions of a server have exported.
@@ -98,7 +98,7 @@ impl ExportedSnapshots {
     }
 }
 
-/// 0A000 if none of the exporting transactions has kept what a serializable importer needs.
+/// Fails with 0A000 if none of the exporting transactions has kept the state that a serializable importer needs.
 fn check_serializable_import(
     importer: TransactionOptions,
     is_deferrable: bool,
@@ -120,7 +120,7 @@ fn check_serializable_import(
     Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
 }
 
-/// As PostgreSQL's look: two numbers in hexadecimal and a count.
+/// Returns a snapshot name in PostgreSQL's format: two hexadecimal numbers and a count.
 fn snapshot_name(lsn: Lsn) -> String {
     format!("{:08X}-{:08X}-1", lsn.0 >> 32, lsn.0 & 0xFFFF_FFFF)
 }

@@ -5,7 +5,7 @@ use parking_lot::Mutex;
 
 use crate::format::Severity;
 
-/// Memory for the notices of a statement that have not been sent. More are dropped.
+/// The memory limit for a statement's unsent notices. Further notices are dropped.
 const MAX_NOTICE_BYTES: usize = 32 << 20;
 
 /// A notice for the client.

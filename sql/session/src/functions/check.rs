@@ -13,7 +13,7 @@ use alluvium_types::{Datum, Row};
 
 use crate::context::SessionContext;
 
-/// Problems told by one call; a database with more needs a restore, not a longer list.
+/// The maximum number of problems that one call reports. A database with more problems needs a restore.
 const MAX_PROBLEMS: usize = 1_000;
 
 /// Collects problems up to the limit.
@@ -37,7 +37,7 @@ impl Problems {
     }
 }
 
-/// A tree and what it is, for the names in answers.
+/// A tree and the object that it belongs to, for naming it in the result.
 struct Named {
     tree: TreeId,
     database: String,
@@ -112,7 +112,7 @@ fn check_all(
     check_rows(context, statement, caller, &session, &context.activity.database, &temporary, problems)
 }
 
-/// The table of a relation, and the tree to keep to if it is an index.
+/// Returns the table of a relation. If the relation is an index, also returns the tree to which the check is limited.
 fn find(catalog: &Catalog, oid: u32) -> Result<(Arc<Table>, Option<TreeId>)> {
     match catalog.relation_by_oid(oid) {
         Some(Relation::Table(table)) => Ok((table, None)),
@@ -195,7 +195,7 @@ fn check_rows(
     Ok(())
 }
 
-/// A full list ends the check, and not with an error.
+/// Returns the outcome of the check. Stopping because the list of problems is full does not count as an error.
 fn pass_on(outcome: Result<()>, problems: &Problems) -> Result<()> {
     match outcome {
         Err(_) if problems.is_full() => Ok(()),

@@ -21,14 +21,14 @@ use crate::runner::Runner;
 const INV_WRITE: i32 = 0x2_0000;
 const INV_READ: i32 = 0x4_0000;
 
-/// The privileges that writing needs: an object that is open for it can also be read.
+/// The privileges that writing needs. They include SELECT, because an object that is open for writing can also be read.
 const READ_WRITE: &[Privilege] = &[Privilege::Select, Privilege::Update];
 
 fn invalid(message: String) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
-/// An offset within the largest object, or 22023. `purpose` is for the message.
+/// Fails with 22023 unless an offset is within the maximum size of a large object. `purpose` appears in the message.
 fn checked_offset(offset: i64, purpose: &str) -> Result<u64> {
     let valid = u64::try_from(offset).ok().filter(|offset| *offset <= MAX_BYTES);
     valid.ok_or_else(|| invalid(format!("invalid large object {purpose} target: {offset}")))
@@ -118,7 +118,7 @@ impl Call<'_> {
         }
     }
 
-    /// The tree that has an object, if that exists.
+    /// Returns the tree that stores a large object, if the object exists.
     fn tree(&self, oid: Oid) -> Result<TreeId> {
         self.runner.context.catalog()?.large_objects().ok_or_else(|| undefined(oid))
     }
@@ -135,7 +135,8 @@ impl Call<'_> {
         self.runner.context.settings().raw("lo_compat_privileges") == "on"
     }
 
-    /// 42501 unless the role has all these privileges. A transaction that reads the past needs them today.
+    /// Fails with 42501 unless the role has all these privileges. A transaction that reads a past state needs the
+    /// privileges in the present.
     fn require(&self, tree: TreeId, oid: Oid, found: &Metadata, privileges: &[Privilege]) -> Result<()> {
         let context = &self.runner.context;
         let catalog = context.catalog()?;
@@ -175,7 +176,8 @@ impl Call<'_> {
         })
     }
 
-    /// The view of the calling statement. An expression outside any statement gets one that begins now.
+    /// Returns the statement whose snapshot the caller reads. For an expression outside any statement, a new statement
+    /// begins.
     fn callers_view(&self) -> Result<OpenStatement> {
         if let Some(statement) = &self.eval.statement {
             return statement.hold();

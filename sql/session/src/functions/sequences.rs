@@ -33,7 +33,8 @@ pub(crate) fn position_of(context: &SessionContext, sequence: &Sequence) -> Resu
     }
 }
 
-/// A sequence that is about to move. ALTER SEQUENCE copies the position, so a value drawn beside it would be drawn again.
+/// Locks and returns a sequence whose position is about to change. ALTER SEQUENCE copies the position, so a value drawn
+/// concurrently with it would be drawn again.
 fn locked_sequence(context: &SessionContext, oid: u32) -> Result<Arc<Sequence>> {
     if !is_temporary_oid(oid)
         && let Some(transaction) = context.transaction()
@@ -78,7 +79,7 @@ pub fn setval(context: &SessionContext, oid: u32, position: SequencePosition) ->
     server.catalogs.sequences().setval(&*server.store, catalog.counters(), &sequence, position, &mut session)
 }
 
-/// 42501 unless the role has one of these privileges on a sequence.
+/// Fails with 42501 unless the role has one of these privileges on a sequence.
 pub(crate) fn require_on_sequence(context: &SessionContext, oid: u32, enough: &[Privilege]) -> Result<()> {
     context.catalog()?.require_one_of(context.role(), oid, enough)
 }

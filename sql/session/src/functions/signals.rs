@@ -14,7 +14,8 @@ use crate::monitoring::activity::SessionActivity;
 
 /// Time between two checks for the end of a session.
 const POLL_MS: u64 = 10;
-/// Time that the sessions of a database get to end, as in PostgreSQL. A client that has just disconnected may still have one.
+/// The time to wait for the sessions of a database to end, as in PostgreSQL. A client that has just disconnected may
+/// still have a session.
 const VACATE_MS: u64 = 5_000;
 
 /// `pg_cancel_backend` and `pg_terminate_backend`.
@@ -35,7 +36,7 @@ pub(crate) fn signal(context: &SessionContext, process: i32, reason: InterruptRe
     Ok(Datum::Bool(true))
 }
 
-/// 42501 unless the role has the rights of the session's role or of `pg_signal_backend`.
+/// Fails with 42501 unless the current role has the privileges of the session's role or of `pg_signal_backend`.
 fn require_may_signal(context: &SessionContext, session: &SessionActivity, reason: InterruptReason) -> Result<()> {
     let catalog = context.catalog()?;
     let role = context.role();
@@ -91,7 +92,8 @@ fn await_end(context: &SessionContext, wait_ms: u64, is_awaited: impl Fn(&Sessio
 
 /// Sleeps on the waker of the session's interrupt: a cancel ends it at once.
 pub(crate) fn sleep(context: &SessionContext, seconds: f64) -> Result<Datum> {
-    /// The watchdog's request to give a worker away takes effect only at a poll.
+    /// The interval between polls during the sleep. The watchdog's request to hand over a worker takes effect only at a
+    /// poll.
     const POLL_US: u64 = 200_000;
     if seconds.is_nan() || seconds <= 0.0 {
         return Ok(Datum::text(""));

@@ -27,7 +27,7 @@ pub enum ActivityState {
 }
 
 impl ActivityState {
-    /// The word of `pg_stat_activity.state`.
+    /// Returns the value of `pg_stat_activity.state`.
     pub fn as_str(self) -> &'static str {
         match self {
             ActivityState::Active => "active",
@@ -40,13 +40,13 @@ impl ActivityState {
 
 /// One connected session as others see it.
 pub struct SessionActivity {
-    /// Process number told to the client.
+    /// The process number that is reported to the client.
     pub process: u32,
     /// Secret that a cancel request must bring.
     pub secret: u32,
     /// Role name.
     pub user: String,
-    /// OID of that role.
+    /// The OID of the role named by `user`.
     pub role_oid: u32,
     /// Database name.
     pub database: String,
@@ -58,7 +58,7 @@ pub struct SessionActivity {
     pub server: String,
     /// The TLS session, if the connection has one.
     pub encryption: Option<Encryption>,
-    /// When it connected, microseconds since 2000-01-01 UTC.
+    /// The connection time, in microseconds since 2000-01-01 UTC.
     pub started_us: i64,
     /// Raised to cancel or terminate.
     pub interrupt: Arc<Interrupt>,
@@ -100,7 +100,7 @@ pub struct Activity {
     /// The map is ordered, so that a stop ends the sessions in an order that a simulation can repeat.
     sessions: Mutex<BTreeMap<u32, Arc<SessionActivity>>>,
     last_process: AtomicU32,
-    /// Of sessions that are gone, by database.
+    /// The transaction counts of sessions that have ended, by database.
     ended: Mutex<HashMap<u32, TransactionCounts>>,
 }
 
@@ -110,7 +110,8 @@ impl Activity {
         self.last_process.fetch_add(1, Ordering::Relaxed) % LAST_CLIENT_PROCESS + 1
     }
 
-    /// Enters a session. 53300 beyond the connection limit of its role or database; superusers are exempt.
+    /// Registers a session. Fails with 53300 beyond the connection limit of its role or database. Superusers are
+    /// exempt.
     pub fn enter(&self, session: Arc<SessionActivity>, role: &Role, database: &Database) -> Result<()> {
         let mut sessions = self.sessions.lock();
         let check = |kind: &str, name: &str, limit: i32, counts: &dyn Fn(&SessionActivity) -> bool| {
@@ -130,7 +131,7 @@ impl Activity {
         Ok(())
     }
 
-    /// Takes a session out.
+    /// Unregisters a session.
     pub fn leave(&self, process: u32) {
         let mut sessions = self.sessions.lock();
         if let Some(session) = sessions.remove(&process) {
@@ -174,7 +175,7 @@ impl Activity {
         self.sessions.lock().get(&process).cloned()
     }
 
-    /// A cancel request from the wire: silently nothing when the secret is wrong, as in Postgres.
+    /// Handles a client's cancel request. A wrong secret is silently ignored, as in PostgreSQL.
     pub fn cancel(&self, process: u32, secret: u32) {
         if let Some(session) = self.session(process)
             && session.secret == secret
@@ -184,7 +185,7 @@ impl Activity {
         }
     }
 
-    /// Asks the sessions to end that are in no transaction; answers how many others there are.
+    /// Asks the sessions that are not in a transaction to end. Returns the number of other sessions.
     pub fn terminate_idle(&self) -> usize {
         let sessions = self.sessions.lock();
         let is_busy = |session: &&Arc<SessionActivity>| {

@@ -6,7 +6,7 @@ use alluvium_executor::copy::CopyProgress;
 use alluvium_types::functions::system::information::CopyEntry;
 use parking_lot::Mutex;
 
-/// A statement is listed for as long as its counters exist.
+/// The running COPY statements of all sessions. A statement is listed for as long as its counters exist.
 #[derive(Default)]
 pub(crate) struct RunningCopies(Mutex<Vec<(CopyEntry, Weak<CopyProgress>)>>);
 

@@ -3,8 +3,9 @@
 use alluvium_catalog::Oid;
 use hashbrown::HashMap;
 
-/// Reorders records that are sorted by descending worth. Each is ranked by the size of the worthier ones of its own role, so the last
-/// ones are the least worthy of the roles that have the most. `owner_and_size` gives a record's role, and its size in any unit.
+/// Reorders records, which are sorted by descending importance, so that roles get fair shares. Each record is ranked by
+/// the total size of the more important records of its role. The least important records of the roles that hold the
+/// most therefore come last. `owner_and_size` returns a record's role, and its size in any unit.
 pub fn by_turns<T>(records: Vec<T>, owner_and_size: impl Fn(&T) -> (Oid, usize)) -> Vec<T> {
     let mut sizes_of_roles = HashMap::<Oid, usize>::new();
     let mut ranked = Vec::with_capacity(records.len());

@@ -16,14 +16,16 @@ use parking_lot::Mutex;
 
 use super::fair_share::by_turns;
 
-/// Parts with locks of their own.
+/// The number of shards, each of which has its own lock.
 const SHARDS: usize = 16;
-/// The capacity of a shard. Beyond it, half goes: the least recently used statements of the roles that have the most.
+/// The maximum number of statements in a shard. Beyond it, half is evicted, starting with the least recently used
+/// statements of the roles that hold the most.
 const MAX_STATEMENTS: usize = 320;
 const MAX_BYTES: usize = 512 << 10;
-/// A statement whose plan has changed then counts as used so much later.
+/// The time that eviction adds to the last use of a statement whose plan has changed, so that the statement is kept
+/// longer.
 const CHANGE_BONUS_US: i64 = 3_600_000_000;
-/// Periods of one statement. Beyond it the least recently used one goes.
+/// The maximum number of plan periods of one statement. Beyond it, the least recently used period is evicted.
 const MAX_PERIODS: usize = 8;
 /// The length at which the text of a plan is cut.
 const MAX_TEXT_BYTES: usize = 8 << 10;
@@ -32,13 +34,13 @@ pub(crate) const TOO_LARGE: &str = "<plan too large>";
 /// Role and database by OID, and the statement.
 pub(crate) type Key = (u32, u32, i64);
 
-/// A plan as the history knows it.
+/// A plan as it is recorded in the plan history.
 #[derive(Clone)]
 pub(crate) struct RecordedPlan {
     pub(crate) id: i64,
-    /// The version of the catalog at its first execution.
+    /// The catalog version at the plan's first execution.
     pub(crate) catalog_version: u64,
-    /// A `String`, so that a weak reference does not keep the bytes.
+    /// The text of the plan. It is a `String` so that a weak reference does not keep the bytes allocated.
     pub(crate) text: Arc<String>,
 }
 
@@ -53,18 +55,18 @@ pub(crate) struct Uses {
 }
 
 struct Period {
-    /// With the catalog version of the period's beginning.
+    /// The plan, with the catalog version at the beginning of the period.
     plan: RecordedPlan,
     /// The newest catalog version with which the plan has been chosen.
     last_version: u64,
-    /// The plan that the statement had used last when this one began.
+    /// The plan that the statement had last used when this period began.
     previous: Option<i64>,
     uses: Uses,
 }
 
 struct StatementPlans {
     text: Arc<str>,
-    /// The oldest first.
+    /// The periods in each of which the statement used one plan, oldest first.
     periods: Vec<Period>,
 }
 
@@ -85,7 +87,8 @@ impl StatementPlans {
         (!self.periods.iter().any(replaces)).then_some(at)
     }
 
-    /// `text` is `None` if the plan is in use no more. Its executions then count only in a period that exists.
+    /// Adds executions of a plan. `text` is `None` if the plan is no longer in use. The executions are then counted
+    /// only if their period already exists.
     fn add(&mut self, id: i64, catalog_version: u64, text: Option<Arc<String>>, more: Uses) {
         if let Some(at) = self.period_of(id, catalog_version) {
             let Period { last_version, uses, .. } = &mut self.periods[at];
@@ -187,7 +190,7 @@ impl PlanHistory {
         }
     }
 
-    /// All periods. Those of a statement are adjacent, the oldest first.
+    /// Returns all plan periods. The periods of one statement are adjacent, oldest first.
     pub(crate) fn all(&self) -> Vec<PlanPeriod> {
         let mut all = Vec::new();
         for shard in &self.shards {

@@ -19,14 +19,15 @@ use super::plan_history::{PlanHistory, RecordedPlan, Uses};
 
 /// The number of executions of a statement that services are shown after each merge of the pending totals.
 pub const EARLY_EXECUTIONS: usize = 3;
-/// Parts with locks of their own.
+/// The number of shards, each of which has its own lock.
 const SHARDS: usize = 16;
-/// Statements in each. Beyond it, half is forgotten: the statements that have run least, of the roles that have the most.
+/// The maximum number of statements in a shard. Beyond it, half is evicted, starting with the least executed statements
+/// of the roles that hold the most.
 const MAX_STATEMENTS: usize = 320;
-/// The memory of the pending totals of a stripe, with their texts.
+/// The memory limit for the unmerged totals of one lock stripe, including their statement texts.
 const MAX_PENDING_BYTES: usize = 80 << 10;
 
-/// A statement's text with `$1` … in place of its literals, and a number for it.
+/// A statement's normalized text, with `$1` … in place of its literals, and an ID derived from that text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Shaped {
     pub(crate) text: Arc<str>,
@@ -34,7 +35,8 @@ pub(crate) struct Shaped {
 }
 
 impl Shaped {
-    /// Sessions share the result in a `OnceLock`, so the lexer's polls must not cut it short.
+    /// Normalizes a statement's text. Sessions share the result in a `OnceLock`, so interrupts are ignored while the
+    /// lexer runs.
     pub(crate) fn new(text: &str) -> Shaped {
         let text = unsupervised(|| alluvium_syntax::without_literals(text));
         let id = foldhash::quality::FixedState::default().hash_one(text.as_str()) as i64;
@@ -48,10 +50,11 @@ pub(crate) struct Call {
     pub role: u32,
     pub database: u32,
     pub is_nested: bool,
-    /// The start of its last fetch, microseconds since 2000-01-01 UTC. Not set for a nested one.
+    /// The start of the execution's last fetch, in microseconds since 2000-01-01 UTC. It is not set for a nested
+    /// statement.
     pub begun_us: i64,
     pub spent_us: i64,
-    /// The rows that it has returned or changed.
+    /// The number of rows that the execution has returned or changed.
     pub rows: u64,
     pub reads: PageReads,
 }
@@ -63,14 +66,14 @@ type Key = (u32, u32, i64, bool);
 #[derive(Default)]
 pub(crate) struct StatementStatistics {
     shards: [Mutex<HashMap<Key, StatementTotals>>; SHARDS],
-    /// Locked before a shard.
+    /// The totals that have not been merged into the shards yet. They must be locked before a shard.
     pending: Striped<Pending>,
     pub(crate) plans: PlanHistory,
 }
 
 #[derive(Default)]
 struct Pending {
-    /// By statement, and by a number for the plan and its catalog version.
+    /// The unmerged totals, keyed by statement and by a number that identifies the plan and its catalog version.
     totals: HashMap<(Key, i64), (StatementTotals, PendingPlan)>,
     bytes: usize,
 }
@@ -170,7 +173,7 @@ impl StatementStatistics {
         self.shards.iter().flat_map(|shard| shard.lock().values().cloned().collect::<Vec<_>>()).collect()
     }
 
-    /// Forgets those of a role, of a database, and of one statement; 0 means all.
+    /// Removes the statistics that match a role, a database and a statement. A value of 0 matches all.
     pub(crate) fn reset(&self, [role, database, id]: [i64; 3]) {
         let is_meant = |wanted: i64, found: i64| wanted == 0 || wanted == found;
         let is_meant = |key: (u32, u32, i64)| {
@@ -186,7 +189,7 @@ impl StatementStatistics {
 
 /// The executions of a statement that clients have sent, with the work of nested statements.
 pub struct CountedStatement {
-    /// The OID of the role that has run it.
+    /// The OID of the role that has run the statement.
     pub role: u32,
     /// The OID of the database.
     pub database: u32,
@@ -200,7 +203,7 @@ pub struct CountedStatement {
     pub rows: i64,
     /// Their time.
     pub total_ms: f64,
-    /// The mean time of one.
+    /// The mean time of one execution.
     pub mean_ms: f64,
 }
 

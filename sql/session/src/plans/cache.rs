@@ -30,14 +30,15 @@ use hashbrown::HashTable;
 use super::dependencies::PlanEnvironment;
 use super::prepared::Prepared;
 
-/// Parts that are copied separately.
+/// The number of shards. An update copies only one shard.
 const SHARDS: usize = 16;
-/// The capacity of a shard, in statements and in bytes of their text. Beyond it the least recently used ones go.
+/// The maximum number of statements in a shard. `MAX_BYTES` limits the size of their text. Beyond either limit, the
+/// least recently used statements are evicted.
 const MAX_STATEMENTS: usize = 256;
 const MAX_BYTES: usize = 256 << 10;
-/// Longest text kept, bytes.
+/// The maximum length of a cached statement, in bytes.
 pub(crate) const MAX_TEXT_BYTES: usize = 16 << 10;
-/// Hashes of statements that have come once.
+/// The number of slots for the hashes of statements that have been seen once.
 const SEEN: usize = 16 << 10;
 
 /// The key of a statement.
@@ -45,7 +46,7 @@ const SEEN: usize = 16 << 10;
 pub(crate) struct KeyRef<'a> {
     pub text: &'a str,
     pub types: &'a [u32],
-    /// The system's own statement: no privileges are asked for.
+    /// Whether the server generated the statement, so that privileges are not checked.
     pub internal: bool,
     pub environment: &'a Arc<PlanEnvironment>,
 }
@@ -57,7 +58,7 @@ struct Entry {
     internal: bool,
     environment: Arc<PlanEnvironment>,
     prepared: Arc<Prepared>,
-    /// [`Shard::insertions`] at its last use.
+    /// The value of `Shard::insertions` when the entry was last used.
     used_at: AtomicU64,
 }
 
@@ -93,7 +94,7 @@ impl Default for PlanCache {
 }
 
 impl PlanCache {
-    /// The statement, if it is kept. Whether what it was made from still holds is the caller's to ask.
+    /// Returns the statement if it is cached. The caller must check that its dependencies are still valid.
     pub fn get(&self, key: KeyRef<'_>) -> Option<Arc<Prepared>> {
         let hash = self.hash(key);
         self.shard(hash).read(|shard| {
@@ -106,7 +107,7 @@ impl PlanCache {
         })
     }
 
-    /// Whether a statement has come before and is worth keeping now; notes that it has come.
+    /// Records that a statement has been seen. Returns whether it was seen before, and so is worth caching.
     pub fn comes_again(&self, key: KeyRef<'_>) -> bool {
         if key.text.len() > MAX_TEXT_BYTES {
             return false;
@@ -115,7 +116,7 @@ impl PlanCache {
         self.seen[hash as usize % SEEN].swap(hash, Ordering::Relaxed) == hash
     }
 
-    /// Keeps a statement in place of one with the same key.
+    /// Caches a statement, replacing any statement with the same key.
     pub fn insert(&self, key: KeyRef<'_>, prepared: Arc<Prepared>) {
         let hash = self.hash(key);
         self.shard(hash).update(|shard| {
@@ -135,7 +136,8 @@ impl PlanCache {
         });
     }
 
-    /// Counts a new plan, which may enter the cache. The shards are trimmed to half of the budget whenever the other half has been made.
+    /// Accounts for a new plan, which may enter the cache. Whenever new plans add up to half of the memory budget, the
+    /// shards are trimmed to the other half.
     pub fn note_plan(&self, bytes: usize) {
         let half_bytes = (alluvium_base::memory::limit_bytes() / 16).min(256 << 20);
         if bytes > 0 && self.made_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > half_bytes {
@@ -144,19 +146,20 @@ impl PlanCache {
         }
     }
 
-    /// Tenants differ in role or search path, and their plans for one text must not meet in one shard.
+    /// Hashes a key. Tenants differ in role or search path, so both are hashed to spread their plans for one text over
+    /// the shards.
     fn hash(&self, KeyRef { text, types, environment, .. }: KeyRef<'_>) -> u64 {
         self.hasher.hash_one((text, types, environment.database, environment.role, &environment.search_path))
     }
 
-    /// The tables use the lowest and the highest bits of a hash.
+    /// Selects a shard by the middle bits of a hash, because the hash tables use the lowest and the highest bits.
     fn shard(&self, hash: u64) -> &ReadMostly<Shard> {
         &self.shards[(hash >> 32) as usize % SHARDS]
     }
 }
 
 impl Shard {
-    /// Removes the statements with the largest plans until the rest take at most so many bytes.
+    /// Evicts the statements with the largest plans until the rest take at most `most_bytes`.
     fn trim(&mut self, most_bytes: usize) {
         let mut sizes: Vec<usize> = self.entries.iter().map(|entry| entry.prepared.plan_bytes()).collect();
         sizes.sort_unstable();
@@ -170,7 +173,7 @@ impl Shard {
         }
     }
 
-    /// Evicts statements until one more fits, with a text of so many bytes.
+    /// Evicts statements until there is room for one more with a text of `text_bytes`.
     fn make_room(&mut self, text_bytes: usize) {
         let mut bytes = text_bytes + self.entries.iter().map(|entry| entry.text.len()).sum::<usize>();
         while self.entries.len() >= MAX_STATEMENTS || bytes > MAX_BYTES {
@@ -186,7 +189,8 @@ impl Shard {
 mod tests {
     use super::*;
 
-    /// Inserts one text for so many tenants while the first one uses it. Returns the number of entries that are kept.
+    /// Inserts the same text for each tenant while the first tenant keeps using it. Returns the number of entries that
+    /// remain cached.
     fn kept(text: &str, tenants: usize, environment: fn(u32) -> PlanEnvironment) -> usize {
         let cache = PlanCache::default();
         let prepared = Arc::new(Prepared::new(None));

@@ -16,11 +16,11 @@ pub(crate) struct PlanEnvironment {
     pub database: Oid,
     /// The current role, which selects the policies that apply.
     pub role: Oid,
-    /// With `$user` filled in.
+    /// The search path, with `$user` expanded.
     pub search_path: Vec<String>,
     /// The settings that planning may read, where they differ from their defaults.
     pub settings: String,
-    /// Those of the running trigger, by name.
+    /// The transition tables of the running trigger, by name.
     pub transition_tables: Vec<(String, alluvium_types::functions::system::information::TransitionTable)>,
 }
 
@@ -31,11 +31,11 @@ pub(crate) struct PlanningReads {
     pub names: Vec<(Box<str>, Option<Oid>)>,
     /// The names under which user-defined functions were found.
     pub functions: Vec<Box<str>>,
-    /// Types that users have made.
+    /// Whether user-defined types were read.
     pub types: bool,
-    /// Something else of the catalog.
+    /// Whether any other part of the catalog was read.
     pub catalog: bool,
-    /// The time: `'now'` means another value in the next transaction.
+    /// Whether the time was read. `'now'` has another value in the next transaction.
     pub clock: bool,
 }
 
@@ -43,13 +43,15 @@ pub(crate) struct PlanDependencies {
     pub environment: Arc<PlanEnvironment>,
     relations: Vec<UsedRelation>,
     reads: PlanningReads,
-    /// The version of the types that users have made, if any was read.
+    /// The version of the user-defined types, if any such type was read.
     types: Option<u64>,
-    /// See [`Catalog::routines_version`].
+    /// A digest of the functions, casts, operators and extensions that can affect the statement, from
+    /// `Catalog::routines_version`.
     routines: u64,
-    /// The last catalog that was compared and found to hold the same.
+    /// The last catalog in which the dependencies were found to be unchanged.
     equal_catalog: Mutex<Weak<Catalog>>,
-    /// Its address, which is read without the mutex. The weak reference keeps other catalogs from getting it.
+    /// The address of `equal_catalog`, which is read without the mutex. The weak reference prevents another catalog
+    /// from reusing the address.
     equal_address: AtomicUsize,
 }
 
@@ -57,7 +59,7 @@ pub(crate) struct PlanDependencies {
 struct UsedRelation {
     oid: Oid,
     version: RelationVersion,
-    /// The relation that its unqualified name resolves to; a new table may shadow it.
+    /// The relation that this relation's unqualified name resolves to. A new table may shadow it.
     found_by_name: Option<Oid>,
 }
 
@@ -99,7 +101,7 @@ impl PlanDependencies {
         Self { environment, relations, reads, types, routines, equal_catalog, equal_address }
     }
 
-    /// Whether planning with this catalog, in this environment, would read the same as it did.
+    /// Returns whether everything that planning read is unchanged in this catalog and environment.
     pub fn holds(&self, environment: &Arc<PlanEnvironment>, catalog: &Arc<Catalog>) -> bool {
         let same_environment = Arc::ptr_eq(&self.environment, environment) || self.environment == *environment;
         if !same_environment {
@@ -128,7 +130,7 @@ impl PlanDependencies {
         same
     }
 
-    /// Whether another statement of the same text may use what was made from it.
+    /// Returns whether another statement with the same text may use a plan that has these dependencies.
     pub fn may_be_shared(&self) -> bool {
         !self.reads.clock
     }

@@ -18,12 +18,13 @@ pub(crate) fn is_plannable(statement: &Statement) -> bool {
     plannable(statement).is_some()
 }
 
-/// The tree to bind of a statement that must have a plan.
+/// Returns the syntax tree to bind, for a statement that must have a plan.
 pub fn dml_of(parsed: &ParsedStatement) -> Result<&Dml> {
     plannable(&parsed.ast).ok_or_else(|| SqlError::internal("a utility statement has no plan"))
 }
 
-/// Whether the statement has a plan, and each of its `parameters`, or of as many literals, is a mere value.
+/// Returns whether the statement has a plan, and uses each of its parameters only as a value. `parameters` is the
+/// number of parameters, or of literals in their place.
 pub(crate) fn takes_values(statement: &Statement, parameters: usize) -> bool {
     plannable(statement).is_some_and(|dml| alluvium_syntax::takes_values(dml, parameters))
 }
@@ -59,7 +60,7 @@ pub(crate) struct CatalogUpdate<'a> {
     pub(crate) value: &'a Expr,
 }
 
-/// The statement, if it is one and has no clause but WHERE.
+/// Recognizes an UPDATE of a writable system catalog column that has no further clause but WHERE.
 #[inline]
 pub(crate) fn catalog_update(dml: &Dml) -> Option<CatalogUpdate<'_>> {
     let Dml::Update(statement) = dml else { return None };

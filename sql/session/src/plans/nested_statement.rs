@@ -20,13 +20,14 @@ pub(crate) struct NestedStatement {
     pub(crate) prepared: Mutex<Option<Arc<Prepared>>>,
     /// The query that evaluates the arguments of a CALL.
     pub(crate) arguments: Option<Box<NestedStatement>>,
-    /// The same as the query of a cursor.
+    /// The statement, prepared as the query of a cursor.
     pub(crate) cursor: Mutex<Option<Arc<CursorQuery>>>,
     pub(crate) shaped: OnceLock<Shaped>,
 }
 
 impl NestedStatement {
-    /// `types` are those of the parameters that `variables` name. It is planned when it is first used.
+    /// Creates a statement that is planned when it is first used. `types` holds the types of the parameters that
+    /// `variables` names.
     pub fn new(parsed: ParsedStatement, types: Vec<DataType>, variables: Arc<Variables>) -> Self {
         let arguments = match &parsed.ast {
             alluvium_syntax::ast::Statement::Call(call) => {
@@ -45,7 +46,7 @@ impl NestedStatement {
         }
     }
 
-    /// Its parameters with these values.
+    /// Returns the statement's parameters with these values.
     pub fn parameters<'a>(&'a self, values: &'a Arc<[Datum]>) -> Parameters<'a> {
         Parameters { values, types: &self.types, variables: Some(&self.variables) }
     }
@@ -56,7 +57,7 @@ impl NestedStatement {
 pub(crate) struct Parameters<'a> {
     pub values: &'a Arc<[Datum]>,
     pub types: &'a [DataType],
-    /// Their names; `None` in a statement of the client.
+    /// The names of the parameters, or `None` in a client's statement.
     pub variables: Option<&'a Arc<Variables>>,
 }
 
@@ -65,7 +66,7 @@ pub(crate) struct CursorQuery {
     pub prepared: Arc<Prepared>,
     /// The table whose key follows the columns that were asked for.
     pub table: Option<CursorTable>,
-    /// It has FOR UPDATE or the like.
+    /// Whether the query has a locking clause such as FOR UPDATE.
     pub locks_rows: bool,
 }
 
@@ -73,18 +74,18 @@ pub(crate) struct CursorQuery {
 #[derive(Clone)]
 pub(crate) struct CursorTable {
     pub oid: Oid,
-    /// Positions of its key's columns; their values follow those that the cursor's query asks for.
+    /// The positions of the table's key columns. Their values follow the columns that the cursor's query asks for.
     pub key: Vec<usize>,
     /// Set when the query starts.
     pub mark: CursorMark,
 }
 
-/// The columns that stand for the key of a table without one.
+/// The columns that identify a row in a table without a primary key.
 pub(crate) const LOCATOR: [(&str, DataType); 2] =
     [(CURSOR_LOCATOR[0], DataType::TID), (CURSOR_LOCATOR[1], DataType::OID)];
 
 impl CursorTable {
-    /// The number of columns that the cursor reads along.
+    /// Returns the number of extra columns that the cursor reads to identify a row.
     pub fn key_columns(&self) -> usize {
         if self.key.is_empty() { LOCATOR.len() } else { self.key.len() }
     }

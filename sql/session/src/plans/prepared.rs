@@ -24,69 +24,71 @@ use super::variants::Variants;
 use crate::monitoring::plan_history::RecordedPlan;
 use crate::monitoring::statement_statistics::Shaped;
 
-/// Generic plans kept of one statement: sessions may run it with different search paths.
+/// The maximum number of generic plans of one statement. Sessions may run the statement with different search paths.
 const MAX_GENERIC_PLANS: usize = 4;
-/// After so many uses a plan is asked whether its tables still have the size that it was made for.
+/// The number of uses of a plan between two checks that its tables still have the sizes that it was made for.
 const USES_BETWEEN_SIZES: u32 = 16;
-/// Executions that begin in a blocking section after a range had too many rows for point work.
+/// The number of executions that begin in a blocking section after a range scan had too many rows for point work.
 const EXECUTIONS_AFTER_LONG: u32 = 32;
 
 /// A prepared statement, or one that is about to run once. Sessions share it through the server's plan cache.
 pub struct Prepared {
-    /// `None` for an empty query.
+    /// The parsed statement, or `None` for an empty query.
     pub parsed: Option<ParsedStatement>,
     /// Types of `$1`, `$2` ….
     pub parameters: Vec<DataType>,
     /// Result columns; `None` when it returns no rows.
     pub(crate) columns: Option<Arc<[OutputColumn]>>,
-    /// The system's own statement: no privileges are asked for.
+    /// Whether the server generated the statement, so that privileges are not checked.
     pub(crate) unchecked: bool,
-    /// The dependencies of its types and columns; `None` for a statement without a plan.
+    /// The dependencies of the statement's parameter types and columns, or `None` for a statement without a plan.
     pub(crate) dependencies: Option<Arc<PlanDependencies>>,
     /// The names of the parameters, in a nested statement.
     pub variables: Option<Arc<Variables>>,
-    /// A CALL as it runs.
+    /// The executable form of a CALL statement.
     pub(crate) call: OnceLock<Box<NestedStatement>>,
     /// The generic plans, newest first.
     pub(crate) plans: Mutex<Vec<Arc<CachedPlan>>>,
-    /// Changes with `plans`, and is unique in the process.
+    /// A version number that changes whenever `plans` does. It is unique in the process.
     pub(crate) plans_version: AtomicU64,
-    /// Executions to come that do not begin as point work, because an earlier one read too many rows.
+    /// The number of future executions that do not begin as point work, because an earlier execution read too many
+    /// rows.
     pub(crate) long_executions: AtomicU32,
     pub(crate) takes_values: OnceLock<bool>,
     pub(crate) shaped: OnceLock<Shaped>,
 }
 
-/// A compiled plan and what it was made from.
+/// A compiled plan and its dependencies.
 pub struct CachedPlan {
     /// The plan, with the tables that it uses.
     pub planned: Arc<PlannedStatement>,
     pub(crate) compiled: Arc<alluvium_executor::Prepared>,
     /// The compiled [`PlannedStatement::partitions`].
     pub(crate) partitions: Vec<alluvium_executor::PartitionLocks>,
-    /// Whether it may run on a thread that others wait for.
+    /// Whether the plan may run on a thread shared with other sessions.
     pub(crate) point: bool,
-    /// Whether it is point work itself. The statements of its triggers are judged as they run.
+    /// Whether the plan itself is point work. The statements of its triggers are classified as they run.
     pub(crate) small: bool,
-    /// Whether it is not point work, but may begin as such: see `Plan::is_range_read`.
+    /// Whether the plan reads ranges (`Plan::is_range_read`). Such a plan is not point work, but may begin as point
+    /// work.
     pub(crate) reads_ranges: bool,
-    /// Whether it only reads, and that much.
+    /// Whether the plan is read-only and reads a large amount of data.
     pub(crate) bulk: bool,
     /// Whether it writes rows or locks them.
     pub(crate) locks_rows: bool,
-    /// Whether it was made for the values of one execution, or for their class.
+    /// Whether the plan was made for the parameter values of one execution, or for the class of those values.
     pub(crate) custom: bool,
-    /// Whether it reads the session's statements and cursors.
+    /// Whether the plan reads the list of the session's prepared statements and cursors.
     pub(crate) lists_session: bool,
     pub(crate) dependencies: Arc<PlanDependencies>,
-    /// Set in a generic plan if the values of parameters may call for another.
+    /// The alternatives to a generic plan, if some parameter values may need a different plan.
     pub(crate) variants: Option<Variants>,
-    /// Rows that its tables were thought to have.
+    /// The estimated row counts of the plan's tables at planning time.
     pub(crate) sizes: Vec<(TreeId, f64)>,
     pub(crate) uses: AtomicU32,
-    /// Its estimated memory, without that of its variants.
+    /// The estimated memory of the plan, excluding its variants.
     pub(crate) bytes: usize,
-    /// Set when a client first runs it.
+    /// The plan's entry in the plan history. It is set when a client first runs the plan.
     pub(crate) recorded: OnceLock<RecordedPlan>,
 }
 
@@ -122,7 +124,7 @@ impl CachedPlan {
         })
     }
 
-    /// Whether its tables have about as many rows as when it was made, as far as that matters.
+    /// Returns whether the row counts of the plan's tables are still close enough to those at planning time.
     pub(crate) fn still_fits_sizes(&self, transaction: &dyn Transaction) -> bool {
         self.small
             || !self.uses.fetch_add(1, Ordering::Relaxed).is_multiple_of(USES_BETWEEN_SIZES)
@@ -136,7 +138,7 @@ impl CachedPlan {
         returns_rows.then(|| Arc::from(plan.columns.as_slice()))
     }
 
-    /// Whether planning again would give the same.
+    /// Returns whether planning again would produce the same plan.
     pub(crate) fn holds(&self, environment: &Arc<PlanEnvironment>, catalog: &Arc<Catalog>) -> bool {
         self.dependencies.holds(environment, catalog)
     }
@@ -181,9 +183,9 @@ pub(crate) fn tag_of(kind: StatementKind) -> &'static str {
 #[derive(Clone)]
 pub(crate) struct NamedStatement {
     pub prepared: Arc<Prepared>,
-    /// When, microseconds since 2000-01-01 UTC.
+    /// The time at which the statement was prepared, in microseconds since 2000-01-01 UTC.
     pub prepared_us: i64,
-    /// By PREPARE, not by the protocol.
+    /// Whether the statement was created by PREPARE rather than by a Parse message.
     pub from_sql: bool,
     pub runs: Arc<PlanRuns>,
 }
@@ -204,9 +206,9 @@ impl PlanRuns {
 
 /// The answer to Describe: types of parameters and columns.
 pub struct Described {
-    /// Types of its parameters.
+    /// The types of the statement's parameters.
     pub parameters: Vec<DataType>,
-    /// Result columns, if it returns rows.
+    /// The result columns, if the statement returns rows.
     pub columns: Option<Arc<[OutputColumn]>>,
 }
 
@@ -233,17 +235,17 @@ impl Prepared {
         self.parsed.as_ref().map_or("", |parsed| &parsed.text)
     }
 
-    /// Its text without literals.
+    /// Returns the statement's text without literals.
     pub(crate) fn shaped(&self) -> &Shaped {
         self.shaped.get_or_init(|| Shaped::new(self.text()))
     }
 
-    /// The query string that it came in.
+    /// Returns the query string that contained the statement.
     pub(crate) fn source(&self) -> &str {
         self.parsed.as_ref().map_or("", |parsed| &parsed.source)
     }
 
-    /// Tests the values of parameters whose types are domains: the plan takes them as tested.
+    /// Checks the values of parameters whose types are domains. The plan assumes that they have been checked.
     pub(crate) fn check_domains(&self, values: &[Datum], eval: &EvalContext) -> Result<()> {
         values
             .iter()
@@ -251,7 +253,8 @@ impl Prepared {
             .try_for_each(|(value, to)| alluvium_executor::table::check_domain(value, *to, eval))
     }
 
-    /// Whether reading its parameters may call routines: those of a domain's constraints, also in a field of a row type.
+    /// Returns whether decoding the statement's parameters may call routines through a domain's constraints. This
+    /// includes domains in the fields of a row type.
     pub(crate) fn has_custom_parameters(&self) -> bool {
         self.parameters.iter().any(|parameter| parameter.custom != 0)
     }
@@ -260,28 +263,28 @@ impl Prepared {
         Described { parameters: self.parameters.clone(), columns: self.columns.clone() }
     }
 
-    /// The estimated memory of its plans.
+    /// Returns the estimated memory of the statement's plans.
     pub(crate) fn plan_bytes(&self) -> usize {
         self.plans.lock().iter().map(|plan| plan.bytes + plan.variants.as_ref().map_or(0, Variants::bytes)).sum()
     }
 
-    /// Its command tag without the number of rows, if it has a plan.
+    /// Returns the command tag without the number of rows, if the statement has a plan.
     pub(crate) fn tag(&self) -> Option<&'static str> {
         self.plans.lock().first().map(|plan| plan.tag())
     }
 
-    /// Whether it is a query or a data change.
+    /// Returns whether the statement is a query or a data change.
     pub(crate) fn has_plan(&self) -> bool {
         self.dependencies.is_some()
     }
 
-    /// Whether it has been planned for a role, and reads or writes a table.
+    /// Returns whether the statement has been planned for `role`, and reads or writes a table.
     pub fn uses_tables_as(&self, role: u32) -> bool {
         let plans = self.plans.lock();
         plans.iter().any(|plan| plan.dependencies.environment.role == role && !plan.planned.tables.is_empty())
     }
 
-    /// Whether other statements of the same text may use it.
+    /// Returns whether other statements with the same text may use this prepared statement.
     pub(crate) fn may_be_shared(&self) -> bool {
         self.dependencies.as_ref().is_none_or(|dependencies| dependencies.may_be_shared())
     }
@@ -291,7 +294,8 @@ impl Prepared {
         self.dependencies.as_ref().is_none_or(|dependencies| dependencies.holds(environment, catalog))
     }
 
-    /// Whether literals in the places of its parameters would mean the same, and the plan for them is this one.
+    /// Returns whether the statement would mean the same with literals in place of its parameters, so that its plan
+    /// also serves that form.
     pub(crate) fn takes_values(&self) -> bool {
         *self.takes_values.get_or_init(|| {
             let parsed = self.parsed.as_ref();
@@ -337,12 +341,12 @@ pub fn hinted_types(hints: &[u32], eval: &EvalContext) -> Result<Vec<Option<Data
     hints.iter().map(hinted).collect()
 }
 
-/// 42P05.
+/// Returns the error 42P05 for a prepared statement that already exists.
 pub(crate) fn duplicate_statement(name: &str) -> SqlError {
     SqlError::new(SqlState::DUPLICATE_PREPARED_STATEMENT, format!("prepared statement \"{name}\" already exists"))
 }
 
-/// Types as a client would name them.
+/// Returns the OIDs by which a client would name these types.
 pub(crate) fn oids(types: &[DataType]) -> Vec<u32> {
     types.iter().map(|data_type| data_type.oid()).collect()
 }

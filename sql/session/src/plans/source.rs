@@ -13,7 +13,7 @@ pub enum Source {
 }
 
 impl Source {
-    /// The next row, as [`Execution::next`].
+    /// Puts the next row into `row`. Returns false at the end.
     pub fn next(&mut self, row: &mut Row) -> Result<bool> {
         match self {
             Self::Execution(execution) => execution.next(row),

@@ -12,7 +12,7 @@ use hashbrown::HashMap;
 /// ANALYZE's row count is trusted while the size-based estimate stays within this factor of it.
 const CHANGED_BY: f64 = 4.0;
 
-/// Asks the store, once for each table.
+/// The estimates of table sizes for the planner. The store is asked once for each table.
 pub(crate) struct TableSizes {
     transaction: Arc<dyn Transaction>,
     guessed: RefCell<HashMap<TreeId, Option<f64>>>,
@@ -28,8 +28,9 @@ impl TableSizes {
         self.guessed.into_inner().into_iter().filter_map(|(tree, rows)| Some((tree, rows?))).collect()
     }
 
-    /// Rows that a table has; `None` where nothing is known that ANALYZE did not know better. Never fewer than are assumed of a
-    /// table of which nothing is known: the plan may be kept while the table grows.
+    /// Returns the estimated row count of a table, or `None` if there is no better estimate than that of ANALYZE. The
+    /// result is at least the default for a table of unknown size, because the plan may stay cached while the table
+    /// grows.
     pub(crate) fn rows(&self, table: &Table) -> Option<f64> {
         let mut guessed = self.guessed.borrow_mut();
         // A table that cannot be read says so when the statement runs.

@@ -10,14 +10,15 @@ use hashbrown::HashMap;
 use super::dependencies::PlanEnvironment;
 use super::prepared::{CachedPlan, Prepared};
 
-/// Plans of one session. Beyond it all are validated again.
+/// The maximum number of validated plans in one session. Beyond it, all plans are validated again.
 const MAX_PLANS: usize = 1024;
 
-/// By [`Prepared::plans_version`].
+/// The generic plans that a session has found valid, by `Prepared::plans_version`.
 #[derive(Default)]
 pub(crate) struct ValidatedPlans(HashMap<u64, Validated>);
 
-/// The references are weak, so that an idle session keeps neither evicted plans nor dropped definitions in memory.
+/// A plan that has been found valid. The references are weak, so that an idle session keeps neither evicted plans nor
+/// dropped definitions in memory.
 struct Validated {
     plan: Weak<CachedPlan>,
     environment: Weak<PlanEnvironment>,

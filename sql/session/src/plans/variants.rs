@@ -8,14 +8,17 @@ use alluvium_planner::{ValueClass, ValueClassifier};
 
 use super::prepared::CachedPlan;
 
-/// Classes kept of one statement. Values of further ones get custom plans.
+/// The maximum number of classes of parameter values that are cached for one statement. Values of further classes get
+/// custom plans.
 pub(crate) const MAX_CLASSES: usize = 32;
 
-/// The variants of one generic plan. They are valid for as long as it is.
+/// The alternatives to one generic plan, for classes of parameter values. They are valid as long as the generic plan
+/// is.
 pub(crate) struct Variants {
     pub(crate) bound: Bound,
     pub(crate) classifier: Arc<ValueClassifier>,
-    /// Filled in order and never changed, so that executions take no lock.
+    /// The plan choice for each class of parameter values. The slots are filled in order and never changed, so that
+    /// executions take no lock.
     pub(crate) classes: Box<[OnceLock<Box<(ValueClass, Choice)>>; MAX_CLASSES]>,
     /// The choice for the previous execution: the position of a class, or one of the constants below.
     pub(crate) last: AtomicUsize,
@@ -27,7 +30,7 @@ const LAST_CUSTOM: usize = MAX_CLASSES + 1;
 
 const NEVER_RUN: usize = MAX_CLASSES + 2;
 
-/// The plan for some values.
+/// The choice of plan for a set of parameter values.
 #[derive(Clone)]
 pub(crate) enum Choice {
     Generic,
@@ -36,7 +39,7 @@ pub(crate) enum Choice {
 }
 
 impl Variants {
-    /// `None` if the generic plan suits all values.
+    /// Creates an empty set of variants, or returns `None` if the generic plan suits all values.
     pub fn of(generic: &CachedPlan, bound: Bound) -> Option<Self> {
         let classifier = generic.planned.classifier.clone()?;
         let is_small = generic.small && (generic.planned.plan.has_point_shape() || !classifier.has_large_classes());

@@ -30,7 +30,8 @@ const UNDECIDED: [SqlState; 4] = [
 ];
 
 impl Runner {
-    /// The rows of the function. The function of triggers is bound for each of them, and a problem is shown for the first that has it.
+    /// Returns the rows of `alluvium_check_routine`. A trigger function is bound once for each of its triggers, and
+    /// each problem is reported for the first trigger that has it.
     pub(crate) fn problems_of_routine(&self, oid: Oid, eval: &EvalContext) -> Result<Vec<Row>> {
         let catalog = self.context.catalog()?;
         let missing = || SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("no user-defined routine has OID {oid}"));

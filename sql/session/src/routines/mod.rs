@@ -43,7 +43,7 @@ impl Invocation<'_> {
     }
 }
 
-/// Takes each value of a set.
+/// A callback that receives each value of a set-returning routine.
 pub(crate) type Emit<'a> = &'a mut dyn FnMut(Datum) -> Result<()>;
 
 impl Runner {

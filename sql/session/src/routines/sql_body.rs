@@ -24,7 +24,8 @@ const MAX_VARIANTS: usize = 16;
 struct Variant {
     types: Vec<DataType>,
     collation: Option<alluvium_catalog::Oid>,
-    /// The catalog whose names a bound body was given. A body in a string keeps its own.
+    /// The catalog that supplied the object names of a body that is stored in bound form. `None` for a body that is
+    /// stored as a string, which keeps its own names.
     catalog: Option<Weak<Catalog>>,
     statements: Arc<[NestedStatement]>,
 }
@@ -125,12 +126,12 @@ pub(super) struct LastStatement {
     rows: NestedRows,
     form: ResultForm,
     eval: Arc<EvalContext>,
-    /// Its position in the body, from 1.
+    /// The statement's position in the body, from 1.
     number: usize,
 }
 
 impl LastStatement {
-    /// The value that its next row gives.
+    /// Returns the function value for the statement's next row.
     pub fn next(&mut self, function: &Function, call: &Routine) -> Result<Option<Datum>> {
         let mut row = Row::new();
         let found = self.rows.next(&mut row);
@@ -139,7 +140,7 @@ impl LastStatement {
     }
 }
 
-/// Runs the statements of a body, except that the last one only starts if it gives a result.
+/// Runs the statements of a body. If the last statement produces the result, it is only started.
 pub(super) fn start(nested: &mut Nested<'_>, invocation: &Invocation<'_>) -> Result<Option<LastStatement>> {
     let Invocation { function, call, args, .. } = *invocation;
     let starting = |error| in_function(error, function, " during startup");

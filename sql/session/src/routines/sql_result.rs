@@ -12,13 +12,13 @@ use alluvium_types::{DataType, Datum, Parts, Record, Row, RowType};
 
 /// The way in which a row of the last statement becomes a value of the result.
 pub(super) enum ResultForm {
-    /// It is discarded.
+    /// The row is discarded.
     Void,
-    /// Its only column, of this type, is the value.
+    /// The row's only column, which has this type, is the value.
     Value(DataType),
-    /// Its only column is a row.
+    /// The row's only column is itself a composite value.
     Row,
-    /// Its columns are the fields.
+    /// The row's columns are the fields of the value.
     Fields(Arc<RowType>),
 }
 
@@ -44,7 +44,8 @@ fn assign(value: Datum, from: DataType, to: DataType, eval: &EvalContext) -> Res
 }
 
 impl ResultForm {
-    /// `columns` are those of the last statement. 42P13 if they do not fit the result.
+    /// Determines the form from `columns`, the result columns of the last statement. Fails with 42P13 if they do not
+    /// match the declared result.
     pub fn of(
         function: &Function,
         call: &Routine,
@@ -90,7 +91,7 @@ impl ResultForm {
         Ok(Self::Fields(Arc::new(RowType::new(None, columns))))
     }
 
-    /// The value that a row gives.
+    /// Converts a row of the last statement to a result value.
     pub fn value(&self, mut row: Row, call: &Routine, eval: &EvalContext) -> Result<Datum> {
         let value = match self {
             Self::Void => return Ok(Datum::Null),
@@ -111,7 +112,7 @@ impl ResultForm {
     }
 }
 
-/// A row of the call's type, if it has one.
+/// Converts a row to the call's row type, if the call has one.
 fn convert_row(given: &Arc<RowType>, values: Row, call: &Routine, eval: &EvalContext) -> Result<Datum> {
     let Some(wanted) = &call.row_type else { return Parts::of(values)?.into_record(given) };
     let mismatch = |detail: String| {

@@ -14,17 +14,18 @@ use super::{Invocation, row_of};
 use crate::context::SessionContext;
 use crate::runner::Runner;
 
-/// See the module's header.
+/// The rows of a set-returning SQL function that a select list calls. The function's last query runs only as far as the
+/// rows are read.
 pub(super) struct SqlSet {
     context: Arc<SessionContext>,
     function: Arc<Function>,
     call: Routine,
-    /// `None` after the last row or an error.
+    /// The function's last statement, or `None` after the last row or an error.
     last: Option<LastStatement>,
 }
 
 impl SqlSet {
-    /// Runs the statements before the last one, and starts that.
+    /// Runs all statements of the body but the last, and starts the last.
     pub fn open(
         context: Arc<SessionContext>,
         function: Arc<Function>,
@@ -40,7 +41,8 @@ impl SqlSet {
         Ok(Self { context, function, call: call.clone(), last })
     }
 
-    /// The caller runs between two rows, so each has a frame of its own, with the routine's role and settings.
+    /// Fetches the next row. The caller runs between two rows, so each fetch enters a new frame with the routine's role
+    /// and settings.
     fn fetch(&self, last: &mut LastStatement) -> Result<Option<Row>> {
         Runner::for_routine(Arc::clone(&self.context))?;
         let value = in_routine(&self.context, &self.function, || last.next(&self.function, &self.call))?;

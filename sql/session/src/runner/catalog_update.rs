@@ -13,7 +13,7 @@ use crate::plans::kinds::CatalogUpdate;
 use crate::plans::nested_statement::Parameters;
 
 impl CatalogUpdate<'_> {
-    /// The query for the keys of its rows, and their new values.
+    /// Returns the query for the keys of the rows to update, and for their new values.
     fn query(&self) -> Dml {
         let qualifiers = vec!["pg_catalog".to_owned()];
         let name = self.target.data_type.to_owned();

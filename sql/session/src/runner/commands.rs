@@ -17,7 +17,7 @@ use crate::context::service::DdlCall;
 use crate::format::Severity;
 
 impl Runner {
-    /// Runs one of these statements, and returns its command tag.
+    /// Runs a utility statement that needs neither portals nor prepared statements, and returns its command tag.
     pub fn run_command(&self, parsed: &ParsedStatement) -> Result<String> {
         let tag = match &parsed.ast {
             Statement::Ddl(statement) => return self.execute_ddl(statement, &parsed.source, None),
@@ -52,7 +52,8 @@ impl Runner {
         self.with_unrepaired_ddl(run)
     }
 
-    /// The same with the temporary objects as they are.
+    /// Runs DDL in the transaction, without first adapting temporary objects to other sessions' changes of permanent
+    /// objects.
     #[expect(clippy::disallowed_methods, reason = "salts of passwords must not repeat, also not in tests")]
     pub(crate) fn with_unrepaired_ddl<T>(&self, run: impl FnOnce(&DdlContext<'_>) -> Result<T>) -> Result<T> {
         self.context.note_work(true, true);
@@ -170,7 +171,8 @@ impl Runner {
         })
     }
 
-    /// The transaction's catalog, in which the temporary objects have followed the changes that other sessions made to permanent ones.
+    /// Returns the transaction's catalog, after adapting temporary objects to the changes that other sessions have made
+    /// to permanent objects.
     #[inline]
     pub(crate) fn repaired_catalog(&self) -> Result<Arc<Catalog>> {
         let catalog = self.context.catalog()?;

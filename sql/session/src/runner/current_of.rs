@@ -25,7 +25,8 @@ fn key_of(table: &Table) -> &[usize] {
     table.primary_key.as_ref().map_or(&[], |primary| &primary.columns)
 }
 
-/// The key that a cursor reads along; none if it reads the locator.
+/// Returns the key columns that a cursor reads to identify a row. The result is empty if the cursor reads the `LOCATOR`
+/// columns instead.
 fn cursor_key<'t>(catalog: &Catalog, table: &'t Table) -> &'t [usize] {
     if catalog.is_parent(table) { &[] } else { key_of(table) }
 }
@@ -39,7 +40,7 @@ fn identifying_columns<'t>(table: &'t Table, key: &[usize]) -> Vec<(&'t str, Dat
 }
 
 impl Runner {
-    /// A cursor's query with the key of its table's row added, if it reads one table as it is.
+    /// Adds the columns that identify a row to a cursor's query, if the query is a plain read of one table.
     pub(crate) fn with_key(&self, query: &Query) -> Option<(Box<Query>, CursorTable)> {
         let mut query = Box::new(query.clone());
         let QueryBody::Select(select) = &mut query.body else { return None };

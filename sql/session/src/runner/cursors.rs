@@ -37,7 +37,7 @@ pub(crate) struct CursorOptions {
 pub(crate) struct Fetching {
     pub cursor: Arc<Mutex<CursorRows>>,
     pub walk: Walk,
-    /// MOVE: rows are counted only.
+    /// Whether the statement is MOVE, which only counts the rows.
     pub moves: bool,
     pub(crate) name: String,
 }
@@ -174,7 +174,8 @@ pub(crate) fn duplicate_cursor(name: &str) -> SqlError {
     SqlError::new(SqlState::DUPLICATE_CURSOR, format!("cursor \"{name}\" already exists"))
 }
 
-/// A negative count goes the other way, and none at all asks for the row that the cursor is on.
+/// Converts a FETCH direction to a cursor movement. A negative count reverses the direction, and a count of zero
+/// fetches the current row.
 pub(crate) fn walk(direction: FetchDirection) -> Walk {
     let forward = |count: i64| match count {
         0 => Walk::Relative(0),

@@ -15,7 +15,8 @@ use crate::plans::nested_statement::Parameters;
 use crate::plans::prepared::{Prepared, text_column};
 
 impl Runner {
-    /// The rows of EXPLAIN. `executed`: the statement and the values of its EXECUTE, if it has one.
+    /// Returns the rows of EXPLAIN. For EXPLAIN EXECUTE, `executed` holds the prepared statement and its parameter
+    /// values.
     pub(crate) fn explain(
         &self,
         explain: &Explain,

@@ -43,7 +43,8 @@ pub struct Runner {
 
 /// The environment of nested statements.
 pub(crate) struct Frame<'a> {
-    /// The role that they run as, in a security-restricted operation whose changes of settings are undone. `None`: the caller's.
+    /// The role that the statements run as, or `None` for the caller's role. With a role, they run as a
+    /// security-restricted operation whose changes to settings are undone.
     pub role: Option<Oid>,
     /// The line that is added to the context of an error.
     pub context: &'a dyn Fn() -> String,
@@ -77,7 +78,7 @@ impl Runner {
         Ok(Execution::open(plan.compiled.clone(), context)?.owning(statement))
     }
 
-    /// The rest of [`Runner::start`].
+    /// Continues after `Runner::open_plan`. A plan that writes rows runs to completion, and a query is returned unread.
     #[inline]
     pub(crate) fn run_opened(&self, plan: &CachedPlan, mut execution: Execution) -> Result<Source> {
         self.context.note_work(!plan.small && !plan.reads_ranges, plan.locks_rows);

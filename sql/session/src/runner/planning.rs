@@ -37,7 +37,7 @@ impl Runner {
         self.prepare_as(parsed, &hints, parameters.variables.cloned(), false)
     }
 
-    /// `unchecked`: neither privileges nor policies apply.
+    /// Plans a query or a data change. If `unchecked`, neither privileges nor row security policies apply.
     fn prepare_as(
         &self,
         parsed: ParsedStatement,
@@ -55,7 +55,8 @@ impl Runner {
         Ok(prepared)
     }
 
-    /// A statement of the system's own, which needs no privileges. The plan cache keeps it.
+    /// Prepares a statement that the server has generated, without privilege checks. The statement is kept in the plan
+    /// cache.
     pub(crate) fn prepare_unchecked(&self, text: &str, types: &[DataType]) -> Result<Arc<Prepared>> {
         let types = oids(types);
         let environment = self.context.environment();
@@ -152,7 +153,7 @@ impl Runner {
         Ok(plan)
     }
 
-    /// The generic plan's statement, planned in another way.
+    /// Makes an alternative to a statement's generic plan by calling `plan`.
     pub(crate) fn make_variant(
         &self,
         prepared: &Prepared,
@@ -182,8 +183,8 @@ impl Runner {
         Ok(variant)
     }
 
-    /// The plan to run with these parameters, for the catalog as it is now. `None`: the statement does not give the columns
-    /// any more that it was prepared with.
+    /// Chooses the plan for these parameter values and the current catalog. Returns `None` if the statement's result
+    /// columns have changed since it was prepared.
     fn choose_plan(
         &self,
         prepared: &Prepared,
@@ -209,12 +210,13 @@ impl Runner {
         self.choose_variant(prepared, generic, values).map(Some)
     }
 
-    /// The plan to run, its tables locked; chosen anew until the catalog does not change between planning and locking.
+    /// Chooses the plan to run and locks its tables. This is repeated until the catalog does not change between
+    /// planning and locking.
     pub fn locked_plan(&self, prepared: &Prepared, values: &[Datum]) -> Result<Arc<CachedPlan>> {
         self.locked_plan_if_same(prepared, values)?.ok_or_else(SqlError::result_type_changed)
     }
 
-    /// As [`Runner::locked_plan`]; `None` if the types of the result have changed.
+    /// Chooses the plan to run and locks its tables. Returns `None` if the types of the result have changed.
     pub(crate) fn locked_plan_if_same(&self, prepared: &Prepared, values: &[Datum]) -> Result<Option<Arc<CachedPlan>>> {
         let transaction = &self.transaction;
         self.context.pin_catalog(transaction)?;
@@ -255,7 +257,8 @@ impl Runner {
         }
     }
 
-    /// `plan`, or one for this execution alone if the transaction's snapshot is older than the definitions of its tables.
+    /// Returns `plan`, unless the transaction's snapshot is older than the definitions of the plan's tables. In that
+    /// case, makes a plan for this execution only.
     fn plan_for_snapshot(
         &self,
         prepared: &Prepared,
@@ -309,7 +312,7 @@ fn shape(columns: &[OutputColumn]) -> Vec<(&str, DataType)> {
     columns.iter().map(|column| (column.name.as_str(), column.data_type)).collect()
 }
 
-/// Puts a statement that has come before into the plan cache.
+/// Puts a statement into the plan cache if it has been seen before.
 pub(crate) fn keep_known(
     context: &SessionContext,
     text: &str,

@@ -9,7 +9,8 @@ use alluvium_settings::TrackedStatements;
 use crate::context::SessionContext;
 use crate::monitoring::statement_statistics::{Call, Shaped};
 
-/// The measurement of a nested statement. Unless that has failed, it is counted when this is dropped.
+/// The measurement of a nested statement. Dropping the measurement counts the statement, unless the statement has
+/// failed.
 pub(crate) struct NestedTiming {
     context: Arc<SessionContext>,
     shaped: Shaped,
@@ -18,7 +19,7 @@ pub(crate) struct NestedTiming {
 }
 
 impl NestedTiming {
-    /// `None` unless nested statements are tracked.
+    /// Creates a measurement, or returns `None` if nested statements are not tracked.
     #[inline]
     pub(crate) fn new(context: &Arc<SessionContext>, shaped: impl FnOnce() -> Shaped) -> Option<Box<Self>> {
         let is_tracked = context.settings().typed().tracked_statements == TrackedStatements::All;

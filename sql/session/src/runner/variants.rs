@@ -18,7 +18,7 @@ use crate::plans::variants::{Choice, MAX_CLASSES, Variants};
 
 /// The cost of replanning per table, in the planner's units: a custom plan must save this much.
 const PLANNING_COST: f64 = 2.5;
-/// A statement that costs so many times its planning always gets custom plans.
+/// The ratio of execution cost to planning cost from which a statement always gets custom plans.
 const LONG_RATIO: f64 = 400.0;
 /// Costs within this factor count as equal.
 const COST_TOLERANCE: f64 = 1.1;
@@ -54,7 +54,8 @@ impl Variants {
 }
 
 impl CachedPlan {
-    /// The plan that the next execution of this generic plan will probably run; `None` if it will probably be planned.
+    /// Returns the plan that the next execution of this generic plan will probably run, or `None` if that execution
+    /// will probably need planning.
     pub(crate) fn likely_variant(self: Arc<Self>, context: &SessionContext) -> Option<Arc<Self>> {
         let Some(variants) = &self.variants else { return Some(self) };
         let choice = variants.forced(context).or_else(|| variants.last())?;
@@ -122,7 +123,8 @@ impl Planning<'_> {
         self.plan(|context| plan_for_values(&self.variants.bound, self.values, context))
     }
 
-    /// Decides how a class runs from now on. Also returns the custom plan that the decision needed.
+    /// Decides which plan a class of parameter values uses from now on. Also returns the custom plan that was made for
+    /// the decision.
     fn add_class(&self, class: ValueClass) -> Result<(Choice, Arc<CachedPlan>)> {
         let Variants { bound, classifier, classes, .. } = self.variants;
         let custom = self.custom_plan()?;

@@ -12,7 +12,8 @@ pub enum Identity {
     Object(u32),
     /// A built-in function, operator or type that belongs to the extension of this name. The name of the node selects it.
     Extension(String),
-    /// An entry of FROM that is called after its relation, by a number that is unique in the tree.
+    /// A FROM item that takes its name from its relation. It is identified by a number that is unique in the syntax
+    /// tree.
     Entry(usize),
     /// A column of a relation, or an attribute of a composite type.
     Column {
@@ -25,9 +26,9 @@ pub enum Identity {
     Field(usize),
     /// A constraint that has an index.
     Constraint {
-        /// The OID of its table.
+        /// The OID of the constraint's table.
         table: u32,
-        /// Its own OID.
+        /// The OID of the constraint.
         oid: u32,
     },
 }
@@ -35,7 +36,7 @@ pub enum Identity {
 /// A constant that has been read and checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TypedValue {
-    /// The OID of its type.
+    /// The OID of the constant's type.
     pub type_oid: u32,
     /// The value, as a row of a table would store it.
     pub bytes: Box<[u8]>,
@@ -57,7 +58,8 @@ pub enum Annotation {
     ProcedureCall,
     /// The expression is the root of a loaded definition that applies the user-defined casts with these OIDs. See [`Origin`].
     Casts(Vec<u32>),
-    /// The expression is NULL in `ROW(…)`, for an attribute that was added later. That has the domain with this OID, which is not checked.
+    /// The expression is a NULL in `ROW(…)` for an attribute that was added later. The attribute's type is the domain
+    /// with this OID, whose constraints are not checked.
     AddedAttribute(u32),
 }
 
@@ -69,7 +71,8 @@ pub enum Origin {
     Written,
     /// The statement was loaded from the catalog. Objects that were created after it must not become a part of it.
     Stored {
-        /// The OIDs of the user-defined casts that it applies. No other cast exists for it.
+        /// The OIDs of the user-defined casts that the statement applies. No other user-defined cast is visible to the
+        /// statement.
         casts: Vec<u32>,
     },
 }

@@ -9,15 +9,16 @@ pub struct CopyStatement {
     pub relation: CopyRelation,
     /// `FROM` rather than `TO`.
     pub from: bool,
-    /// The other end.
+    /// The client, file or program that the data comes from or goes to.
     pub endpoint: CopyEndpoint,
-    /// The options. Those of the older syntax without parentheses have their present names: `CSV` is `format 'csv'`.
+    /// The options. Options in the older syntax without parentheses are converted to their current names, so `CSV`
+    /// becomes `format 'csv'`.
     pub options: Vec<UtilityOption>,
     /// `WHERE`, with `FROM` only.
     pub filter: Option<Expr>,
 }
 
-/// The database's side of a COPY.
+/// The table or query that a COPY operates on.
 #[derive(Clone, Debug, PartialEq)]
 #[allow(missing_docs)]
 pub enum CopyRelation {
@@ -27,7 +28,7 @@ pub enum CopyRelation {
     Query(Dml),
 }
 
-/// The outer side of a COPY.
+/// The external source or destination of a COPY.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CopyEndpoint {
     /// `STDIN` or `STDOUT`.

@@ -23,7 +23,7 @@ pub struct DeclareCursor {
 pub struct Fetch {
     /// `MOVE`: rows are counted and not returned.
     pub moves: bool,
-    /// The rows.
+    /// The rows to fetch or move over.
     pub direction: FetchDirection,
     pub cursor: Ident,
 }

@@ -20,7 +20,7 @@ pub struct WriteTarget {
     pub relation: RelationRef,
     /// `AS alias`.
     pub alias: Option<Ident>,
-    /// The source of the statement.
+    /// Whether the statement was written by a client or loaded from the catalog.
     pub origin: Origin,
 }
 
@@ -35,7 +35,7 @@ impl WriteTarget {
 #[derive(Clone, Debug, PartialEq)]
 pub struct ColumnTarget {
     pub column: Ident,
-    /// The path to the part.
+    /// The subscripts and field names that select the part of the column.
     pub steps: Vec<Step>,
 }
 
@@ -89,7 +89,7 @@ pub struct Insert {
 /// `ON CONFLICT [target] DO …`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OnConflict {
-    /// The unique index that is meant.
+    /// The conflict target, which selects the unique index.
     pub target: Option<ConflictTarget>,
     pub action: ConflictAction,
     /// Position of `ON`.
@@ -179,7 +179,7 @@ pub struct Merge {
 /// `WHEN [NOT] MATCHED [AND condition] THEN action`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MergeClause {
-    /// The rows that it applies to.
+    /// The rows that the clause applies to.
     pub when: MergeWhen,
     /// `AND condition`.
     pub condition: Option<Expr>,

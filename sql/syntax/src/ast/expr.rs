@@ -10,7 +10,8 @@ use super::{
 pub struct Expr {
     /// The kind of expression, with its operands.
     pub kind: ExprKind,
-    /// Position of its operator if it has one, or else of its first token. See [`Expr::start`].
+    /// The position of the expression's operator, or of its first token if it has no operator. [`Expr::start`] returns
+    /// the leftmost position.
     pub pos: Pos,
 }
 
@@ -60,7 +61,7 @@ pub enum ExprKind {
     Case { operand: Option<Box<Expr>>, branches: Vec<(Expr, Expr)>, otherwise: Option<Box<Expr>> },
     /// A call of a function, aggregate or window function.
     Call(Box<Call>),
-    /// A form that looks like a call and is no function of the catalog.
+    /// A construct that looks like a function call, but is not a function in the catalog.
     Special { form: SpecialForm, args: Vec<Expr> },
     /// `CURRENT_DATE`, `CURRENT_TIME(3)` and the like.
     Value { function: ValueFunction, precision: Option<u32> },

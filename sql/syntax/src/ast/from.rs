@@ -29,7 +29,7 @@ pub enum FromItem {
 pub struct Alias {
     /// The entry's name.
     pub name: Ident,
-    /// Names for its first columns.
+    /// Aliases for the leading columns of the FROM item.
     pub columns: Vec<Ident>,
 }
 
@@ -38,7 +38,7 @@ pub struct Alias {
 pub struct TableSample {
     /// The sampling method.
     pub method: FunctionName,
-    /// Its arguments.
+    /// The arguments of the sampling method.
     pub args: Vec<Expr>,
     pub seed: Option<Expr>,
 }

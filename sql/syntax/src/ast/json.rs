@@ -38,13 +38,14 @@ impl JsonFunction {
         }
     }
 
-    /// Whether it leaves out null values unless told otherwise.
+    /// Returns whether the function omits null values by default.
     pub fn omits_nulls(self) -> bool {
         matches!(self, Self::Array | Self::ArrayAgg)
     }
 }
 
-/// A call with the clauses of all these functions. The grammar fills in only those that the function has.
+/// A call of an SQL/JSON function. It has fields for the clauses of all such functions, and the grammar fills in only
+/// the clauses that the called function accepts.
 #[derive(Clone, Debug, PartialEq)]
 pub struct JsonCall {
     pub function: JsonFunction,
@@ -97,7 +98,7 @@ impl JsonCall {
 pub struct JsonValue {
     /// The value.
     pub expr: Expr,
-    /// Whether it is the text of a JSON document rather than a string.
+    /// Whether the value is the text of a JSON document rather than a string.
     pub format_json: bool,
 }
 

@@ -73,7 +73,7 @@ impl Default for Pos {
 pub struct Ident {
     /// The name as the catalog has it.
     pub name: String,
-    /// Its position.
+    /// The position of the identifier.
     pub pos: Pos,
     /// The identity that the name was resolved to. Only a stored definition has one.
     pub identity: Option<Box<Identity>>,
@@ -172,7 +172,7 @@ impl From<Ident> for QualifiedName {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RelationRef {
     pub name: QualifiedName,
-    /// `ONLY`: without the tables that inherit from it.
+    /// Whether `ONLY` is written, which excludes the tables that inherit from the relation.
     pub only: bool,
 }
 
@@ -193,7 +193,7 @@ pub struct CollationName(pub QualifiedName);
 pub struct ColumnRef {
     /// The names. Empty only for a bare `*`.
     pub parts: Vec<Ident>,
-    /// Whether `*` follows them.
+    /// Whether `*` follows the names.
     pub star: bool,
 }
 
@@ -229,14 +229,14 @@ pub enum IntervalField {
     Second,
 }
 
-/// Valid syntax of a feature that Alluvium does not run. Using it is 0A000.
+/// Valid syntax for a feature that Alluvium does not support. Using it raises 0A000.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unsupported {
     /// The feature, as the error names it.
     pub feature: String,
     /// The source text, which is printed as it is.
     pub text: String,
-    /// Its position.
+    /// The position of the unsupported syntax.
     pub pos: Pos,
 }
 

@@ -7,9 +7,9 @@ use super::Ident;
 /// `name [value]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UtilityOption {
-    /// Its name. `ANALYSE` is read as `analyze`.
+    /// The option's name. `ANALYSE` is read as `analyze`.
     pub name: Ident,
-    /// Its value, if one is written.
+    /// The option's value, if one is written.
     pub value: Option<OptionValue>,
 }
 
@@ -38,7 +38,8 @@ impl OptionValue {
 }
 
 impl UtilityOption {
-    /// The value as a truth value, true if there is none. Anything else is 42601.
+    /// Returns the option's value as a boolean, or true if it has no value. Fails with 42601 if the value is not a
+    /// boolean.
     pub fn boolean(&self) -> Result<bool> {
         let is = |text: &str, words: [&str; 2]| words.iter().any(|word| text.eq_ignore_ascii_case(word));
         match &self.value {

@@ -10,7 +10,7 @@ use alluvium_base::error::SqlState;
 
 use super::{Ident, ParsedStatement, Pos, QualifiedName, TypeName};
 
-/// The surroundings of a body.
+/// The properties of a routine that are needed to parse its PL/pgSQL body.
 #[derive(Clone, Debug, Default)]
 pub struct PlRoutine {
     /// The routine's name, which is the label of its parameters.
@@ -26,10 +26,10 @@ pub struct PlRoutine {
 /// The source of a routine's result.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum PlResult {
-    /// It has none.
+    /// The routine has no result.
     #[default]
     Void,
-    /// It is a procedure, with or without output parameters.
+    /// The routine is a procedure, with or without output parameters.
     Procedure,
     /// The output parameters of a function.
     Outputs,
@@ -54,7 +54,7 @@ pub struct PlProgram {
     pub print_strict_params: Option<bool>,
     /// The declarations that hide another variable.
     pub shadowing: Vec<Ident>,
-    /// The text.
+    /// The source text of the body.
     pub source: Arc<str>,
 }
 
@@ -70,7 +70,7 @@ pub type PlPlace = usize;
 #[derive(Debug)]
 pub struct PlVariable {
     pub name: String,
-    /// The place of its declaration; `None` if it has no declaration.
+    /// The location of the variable's declaration, or `None` if it has no declaration.
     pub place: Option<PlPlace>,
     pub data_type: PlType,
     /// `COLLATE`.
@@ -79,7 +79,7 @@ pub struct PlVariable {
     pub constant: bool,
     /// `NOT NULL`.
     pub not_null: bool,
-    /// Its initial value.
+    /// The variable's initial value.
     pub default: Option<PlQueryId>,
     /// The query of a bound cursor.
     pub cursor: Option<PlCursor>,
@@ -88,7 +88,7 @@ pub struct PlVariable {
 /// The type of a variable.
 #[derive(Debug)]
 pub enum PlType {
-    /// The caller supplies it: see [`PlRoutine::variables`].
+    /// The caller supplies the type, because the variable is one of [`PlRoutine::variables`].
     Given,
     /// A type name.
     Named(TypeName),
@@ -98,7 +98,7 @@ pub enum PlType {
     OfColumn(QualifiedName, String),
     /// `table%ROWTYPE`.
     RowOf(QualifiedName),
-    /// One of the three before, with `[]`.
+    /// An array of a `%TYPE` or `%ROWTYPE` type, written with `[]`.
     ArrayOf(Box<PlType>),
 }
 
@@ -117,11 +117,11 @@ pub struct PlCursor {
 pub struct PlQuery {
     /// The statement. Its positions refer to the whole body, and its text is what errors show.
     pub parsed: ParsedStatement,
-    /// The position in the body at which that text begins.
+    /// The position in the body at which the query's text begins.
     pub start: Pos,
-    /// Its name in error messages: `SQL statement`, `SQL expression` or `PL/pgSQL assignment`.
+    /// The term for the query in error messages: `SQL statement`, `SQL expression` or `PL/pgSQL assignment`.
     pub noun: &'static str,
-    /// The names in it that may mean variables.
+    /// The names in the query that may refer to variables.
     pub references: Vec<PlReference>,
 }
 
@@ -179,7 +179,7 @@ pub enum PlRows {
 /// `[DECLARE variables] BEGIN statements [EXCEPTION handlers] END`.
 #[derive(Debug)]
 pub struct PlBlock {
-    /// The variables that it initialises, in order.
+    /// The variables that the block initialises, in order.
     pub variables: Vec<PlVariableId>,
     /// The body.
     pub statements: Vec<PlStatement>,
@@ -192,7 +192,7 @@ pub struct PlBlock {
 /// `WHEN condition [OR …] THEN statements`.
 #[derive(Debug)]
 pub struct PlHandler {
-    /// The errors that it catches.
+    /// The errors that the handler catches.
     pub conditions: Vec<PlCondition>,
     /// The body.
     pub statements: Vec<PlStatement>,
@@ -224,7 +224,7 @@ impl PlCondition {
 /// A statement of PL/pgSQL.
 #[derive(Debug)]
 pub struct PlStatement {
-    /// Its line and name.
+    /// The index of the statement's line number and name.
     pub place: PlPlace,
     /// The statement.
     pub kind: PlKind,
@@ -246,7 +246,8 @@ pub enum PlKind {
         branches: Vec<(PlQueryId, Vec<PlStatement>)>,
         otherwise: Vec<PlStatement>,
     },
-    /// The operand goes into a record variable of one field, [`CASE_FIELD`], which the conditions read.
+    /// A CASE statement. Its operand is stored in a record variable with the single field [`CASE_FIELD`], which the
+    /// conditions read.
     Case {
         operand: Option<(PlQueryId, PlVariableId)>,
         branches: Vec<(PlQueryId, Vec<PlStatement>)>,
@@ -353,7 +354,7 @@ pub enum PlLoop {
 #[allow(missing_docs)]
 pub enum PlDirection {
     Fixed(super::FetchDirection),
-    /// One with a count, which an expression gives.
+    /// A direction whose count is given by an expression.
     Counted(fn(i32) -> super::FetchDirection, PlQueryId),
 }
 

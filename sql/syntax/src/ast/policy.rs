@@ -9,7 +9,7 @@ pub struct CreatePolicy {
     pub table: QualifiedName,
     /// `AS RESTRICTIVE` rather than `AS PERMISSIVE`, which is the default.
     pub restrictive: bool,
-    /// The statements that it applies to.
+    /// The statements that the policy applies to.
     pub command: PolicyCommand,
     /// The roles and conditions.
     pub clauses: PolicyClauses,

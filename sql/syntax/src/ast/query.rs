@@ -21,7 +21,7 @@ pub struct Query {
     pub locking: Vec<Locking>,
     /// Position of the body's first keyword.
     pub pos: Pos,
-    /// The source of the query.
+    /// Whether the query was written by a client or loaded from the catalog.
     pub origin: Origin,
 }
 
@@ -64,7 +64,8 @@ impl Query {
         }
     }
 
-    /// Whether its WITH has an INSERT, UPDATE, DELETE or MERGE. Only the outermost WITH may.
+    /// Returns whether the query's WITH clause contains an INSERT, UPDATE, DELETE or MERGE. These are allowed only in
+    /// the outermost WITH clause.
     pub fn modifies_data(&self) -> bool {
         self.with.iter().flat_map(|with| &with.ctes).any(|cte| !matches!(cte.body, Dml::Query(_)))
     }
@@ -180,7 +181,7 @@ pub struct OrderBy {
 /// The direction of a sort key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Direction {
-    /// None is written.
+    /// No direction is written.
     #[default]
     Default,
     /// `ASC`.
@@ -248,7 +249,7 @@ pub struct With {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Cte {
     pub name: Ident,
-    /// Names for its columns.
+    /// The column names of the common table expression.
     pub columns: Vec<Ident>,
     /// `MATERIALIZED` or `NOT MATERIALIZED`, if written.
     pub materialized: Option<bool>,

@@ -19,7 +19,7 @@ pub struct CreateRoutine {
     pub returns: Option<RoutineResult>,
     /// The options in the order written, also those that repeat or contradict one another.
     pub options: Vec<RoutineOption>,
-    /// A body in SQL. One in a string is [`RoutineOption::As`].
+    /// The body, if it is written directly in SQL. A body in a string constant is [`RoutineOption::As`].
     pub body: Option<RoutineBody>,
 }
 

@@ -45,7 +45,7 @@ pub enum Statement {
     Reset(Option<String>),
     /// `SHOW name`, or `SHOW ALL` for `None`.
     Show(Option<String>),
-    /// `SET CONSTRAINTS`. No names stand for `ALL`.
+    /// `SET CONSTRAINTS`. An empty list of names stands for `ALL`.
     SetConstraints {
         names: Vec<QualifiedName>,
         deferred: bool,
@@ -84,7 +84,7 @@ pub enum Statement {
 pub struct Prepare {
     /// The name of the prepared statement.
     pub name: Ident,
-    /// The types of its first parameters.
+    /// The types of the statement's leading parameters.
     pub types: Vec<TypeName>,
     /// The statement.
     pub body: Dml,
@@ -95,7 +95,7 @@ pub struct Prepare {
 pub struct Execute {
     /// The prepared statement.
     pub name: Ident,
-    /// The values of its parameters.
+    /// The values of the prepared statement's parameters.
     pub arguments: Vec<Expr>,
 }
 

@@ -7,10 +7,10 @@ use super::{Expr, FunctionName, Ident, QualifiedName};
 pub struct CreateTrigger {
     /// `OR REPLACE`.
     pub or_replace: bool,
-    /// The clauses of a constraint trigger, if it is one.
+    /// The clauses of a constraint trigger, or `None` for an ordinary trigger.
     pub constraint: Option<ConstraintTrigger>,
     pub name: Ident,
-    /// The moment at which it fires.
+    /// When the trigger fires.
     pub timing: TriggerTiming,
     /// The events, each kind at most once.
     pub events: Vec<TriggerEvent>,
@@ -24,7 +24,7 @@ pub struct CreateTrigger {
     pub condition: Option<Expr>,
     /// The trigger function.
     pub function: FunctionName,
-    /// Its arguments, which it receives as text.
+    /// The arguments of the trigger function, which receives them as text.
     pub arguments: Vec<String>,
 }
 
@@ -66,6 +66,6 @@ pub struct Transition {
     pub new: bool,
     /// `TABLE` rather than `ROW`.
     pub table: bool,
-    /// The name by which the function knows it.
+    /// The name by which the trigger function refers to the transition relation.
     pub name: Ident,
 }

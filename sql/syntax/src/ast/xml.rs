@@ -2,7 +2,7 @@
 
 use super::{Expr, Ident, TypeName};
 
-/// A function, with the clauses that are no expressions.
+/// An SQL/XML function, with those of its clauses that are not expressions.
 #[derive(Clone, Debug, PartialEq)]
 pub enum XmlFunction {
     /// `XMLCONCAT(args)`.
@@ -26,7 +26,7 @@ pub enum XmlFunction {
 }
 
 impl XmlFunction {
-    /// Its keyword in lower case, which names its column.
+    /// Returns the function's keyword in lower case, which is also the name of its output column.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Concat => "xmlconcat",
@@ -42,7 +42,7 @@ impl XmlFunction {
     }
 }
 
-/// A call.
+/// A call of an SQL/XML function.
 #[derive(Clone, Debug, PartialEq)]
 pub struct XmlCall {
     pub function: XmlFunction,
@@ -57,7 +57,7 @@ pub struct XmlCall {
 pub struct XmlNamed {
     pub value: Expr,
     pub name: Ident,
-    /// Whether the name is not written, and is that of the column which is the value.
+    /// Whether the name was omitted and is taken from the column that supplies the value.
     pub is_implied: bool,
 }
 
@@ -65,7 +65,7 @@ pub struct XmlNamed {
 #[derive(Clone, Debug, PartialEq)]
 pub struct XmlColumn {
     pub name: Ident,
-    /// `None` for `FOR ORDINALITY`, which has no other clause.
+    /// The column's type. `None` for a `FOR ORDINALITY` column, which has no other clause.
     pub type_name: Option<TypeName>,
     /// `PATH`. Without it, the name is the path.
     pub path: Option<Expr>,

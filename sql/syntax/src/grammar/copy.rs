@@ -69,7 +69,7 @@ impl Parser<'_> {
         Ok(UtilityOption { name, value })
     }
 
-    /// An option of the syntax without parentheses, if one comes next.
+    /// Parses an option of the syntax without parentheses, if one comes next.
     fn older_copy_option(&mut self) -> Result<Option<UtilityOption>> {
         let pos = self.pos();
         let Some(keyword) = self.keyword() else { return Ok(None) };

@@ -20,7 +20,7 @@ impl Parser<'_> {
         )
     }
 
-    /// A query, INSERT, UPDATE, DELETE or MERGE.
+    /// Parses a query, INSERT, UPDATE, DELETE or MERGE.
     pub(crate) fn dml(&mut self) -> Result<Dml> {
         self.nested(|parser| {
             let with = parser.with()?;
@@ -149,7 +149,7 @@ impl Parser<'_> {
         Ok(Returning { old, new, targets: self.list(Self::target)? })
     }
 
-    /// The table of UPDATE, DELETE or MERGE. Its alias needs AS if it is `set`.
+    /// Parses the table of UPDATE, DELETE or MERGE. Its alias needs AS if it is `set`.
     fn write_target(&mut self) -> Result<WriteTarget> {
         let relation = self.relation_ref()?;
         let has_alias = self.eat(Kw::As) || self.at_ident() && !self.at(Kw::Set);

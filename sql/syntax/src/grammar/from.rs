@@ -10,12 +10,12 @@ use crate::parser::Parser;
 use crate::token::Tk;
 
 impl Parser<'_> {
-    /// The entries after FROM or USING; none if the keyword does not come next.
+    /// Parses the items after FROM or USING. Returns an empty list if `keyword` does not come next.
     pub(super) fn table_list(&mut self, keyword: Kw) -> Result<Vec<FromItem>> {
         if self.eat(keyword) { self.list(Self::joined_table) } else { Ok(Vec::new()) }
     }
 
-    /// An entry with the joins that follow it.
+    /// Parses a FROM item and the joins that follow it.
     pub(super) fn joined_table(&mut self) -> Result<FromItem> {
         self.nested(|parser| {
             let mut item = parser.table_primary()?;

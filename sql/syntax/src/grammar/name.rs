@@ -9,7 +9,7 @@ use crate::token::Tk;
 use crate::unquote;
 
 impl Parser<'_> {
-    /// The name of a column, a table or most other objects.
+    /// Parses the name of a column, a table or most other objects.
     pub(crate) fn ident(&mut self) -> Result<Ident> {
         self.name(Category::names_column)
     }
@@ -18,7 +18,7 @@ impl Parser<'_> {
         self.is_name_at(0, Category::names_column)
     }
 
-    /// Any word, as after AS or a dot.
+    /// Parses any word, as after AS or a dot.
     pub(crate) fn label(&mut self) -> Result<Ident> {
         self.name(|_| true)
     }
@@ -27,7 +27,7 @@ impl Parser<'_> {
         self.name(|category| category != Category::Reserved)
     }
 
-    /// The name of a type, a function or a function's parameter.
+    /// Parses the name of a type, a function or a function's parameter.
     pub(crate) fn type_function_name(&mut self) -> Result<Ident> {
         self.name(Category::names_function)
     }
@@ -42,7 +42,7 @@ impl Parser<'_> {
         if self.at(Tk::LParen) { self.ident_list() } else { Ok(Vec::new()) }
     }
 
-    /// A name of any number of parts.
+    /// Parses a name of any number of parts.
     pub(crate) fn any_name(&mut self) -> Result<QualifiedName> {
         let first = self.ident()?;
         self.further_parts(first)
@@ -105,7 +105,7 @@ impl Parser<'_> {
         )
     }
 
-    /// A symbol, or `OPERATOR([schema.]symbol)`.
+    /// Parses a symbol, or `OPERATOR([schema.]symbol)`.
     pub(crate) fn operator_name(&mut self) -> Result<OperatorName> {
         let pos = self.pos();
         if self.eat(Kw::Operator) {
@@ -135,7 +135,7 @@ impl Parser<'_> {
         Ok(OperatorName(QualifiedName::at(qualifiers, name, pos)))
     }
 
-    /// An integer constant that fits `integer`.
+    /// Parses an integer constant that fits `integer`.
     pub(crate) fn unsigned_integer(&mut self) -> Result<u32> {
         if self.at(Tk::Integer)
             && let Literal::Integer(value @ 0..=0x7FFF_FFFF) = unquote::number(self.text())?
@@ -146,7 +146,7 @@ impl Parser<'_> {
         self.unexpected()
     }
 
-    /// The same with an optional sign.
+    /// Parses an integer constant that fits `integer`, with an optional sign.
     pub(crate) fn signed_integer(&mut self) -> Result<i32> {
         let is_negative = self.minus_sign();
         self.unsigned_integer().map(|value| if is_negative { -(value as i32) } else { value as i32 })
@@ -158,7 +158,7 @@ impl Parser<'_> {
         matches!(self.peek_at(sign), Tk::Integer | Tk::Decimal)
     }
 
-    /// Any number with an optional sign.
+    /// Parses any number with an optional sign.
     pub(crate) fn signed_number(&mut self) -> Result<Literal> {
         let is_negative = self.minus_sign();
         if !matches!(self.peek(), Tk::Integer | Tk::Decimal) {

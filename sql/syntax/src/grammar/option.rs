@@ -27,7 +27,7 @@ impl Parser<'_> {
         (self.eat(Kw::Analyze) || self.eat(Kw::Analyse)).then_some(UtilityOption { name, value: None })
     }
 
-    /// A number, a string or a word.
+    /// Parses a number, a string or a word.
     pub(crate) fn scalar_option_value(&mut self) -> Result<OptionValue> {
         if self.at_number() {
             return Ok(OptionValue::Number(self.signed_number()?.to_sql()));
@@ -35,7 +35,7 @@ impl Parser<'_> {
         self.boolean_or_string().map(OptionValue::Text)
     }
 
-    /// A string, or a word that is not reserved. `TRUE`, `FALSE` and `ON` count as words.
+    /// Parses a string, or a word that is not reserved. `TRUE`, `FALSE` and `ON` count as words.
     pub(crate) fn boolean_or_string(&mut self) -> Result<String> {
         match self.keyword() {
             Some(Kw::True | Kw::False | Kw::On) => Ok(self.label()?.name),
@@ -43,7 +43,7 @@ impl Parser<'_> {
         }
     }
 
-    /// A string, or a word that is not reserved.
+    /// Parses a string, or a word that is not reserved.
     pub(crate) fn name_or_string(&mut self) -> Result<String> {
         if self.at(Tk::String) { self.string() } else { Ok(self.non_reserved_word()?.name) }
     }

@@ -11,7 +11,7 @@ use crate::parser::Parser;
 use crate::token::Tk;
 
 impl Parser<'_> {
-    /// A query with all its clauses.
+    /// Parses a query with all its clauses.
     pub(crate) fn query(&mut self) -> Result<Box<Query>> {
         self.nested(|parser| {
             let with = parser.with()?;
@@ -75,7 +75,7 @@ impl Parser<'_> {
         Ok(Box::new(CycleClause { columns, mark, values, path: self.ident()? }))
     }
 
-    /// A chain of set operations, or only of INTERSECT, which binds tighter.
+    /// Parses a chain of set operations, or only of INTERSECT, which binds tighter.
     fn set_operations(&mut self, only_intersect: bool) -> Result<Box<Query>> {
         let mut left = self.simple_query()?;
         loop {
@@ -171,7 +171,7 @@ impl Parser<'_> {
         }
     }
 
-    /// An entry of SELECT's or RETURNING's list.
+    /// Parses an entry of SELECT's or RETURNING's list.
     pub(super) fn target(&mut self) -> Result<Target> {
         let pos = self.pos();
         if self.eat(Tk::Star) {
@@ -184,7 +184,7 @@ impl Parser<'_> {
         Ok(Target { expr, alias: if has_alias { Some(self.label()?) } else { None } })
     }
 
-    /// An entry of GROUP BY.
+    /// Parses an entry of GROUP BY.
     pub(super) fn grouping(&mut self) -> Result<Grouping> {
         if self.eat([Tk::LParen, Tk::RParen]) {
             return Ok(Grouping::Empty);
@@ -220,12 +220,13 @@ impl Parser<'_> {
         Ok(OrderBy { expr, direction, nulls_first: self.nulls_order() })
     }
 
-    /// `[NULLS FIRST | NULLS LAST]`: whether nulls come first.
+    /// Parses `[NULLS FIRST | NULLS LAST]`, and returns whether nulls come first.
     pub(crate) fn nulls_order(&mut self) -> Option<bool> {
         if self.eat([Kw::Nulls, Kw::First]) { Some(true) } else { self.eat([Kw::Nulls, Kw::Last]).then_some(false) }
     }
 
-    /// ORDER BY, then the limits and the locks in either order. The query may have had some inside its parentheses.
+    /// Parses ORDER BY, followed by the limit and locking clauses in either order. The query may already have some of
+    /// these clauses inside its parentheses.
     fn query_clauses(&mut self, query: &mut Query) -> Result<()> {
         let order_by = self.order_by_clause()?;
         if let Some(first) = order_by.first() {
@@ -293,7 +294,7 @@ impl Parser<'_> {
         Ok(())
     }
 
-    /// Any number of `FOR UPDATE` and the like, or `FOR READ ONLY`. Returns whether there were any.
+    /// Parses any number of `FOR UPDATE` and the like, or `FOR READ ONLY`. Returns whether there were any.
     fn locking_clauses(&mut self, query: &mut Query) -> Result<bool> {
         let found = self.at(Kw::For);
         if found && !self.eat([Kw::For, Kw::Read, Kw::Only]) {

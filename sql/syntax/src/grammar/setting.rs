@@ -10,7 +10,7 @@ use crate::parser::Parser;
 use crate::token::Tk;
 
 impl Parser<'_> {
-    /// Any statement that begins with SET.
+    /// Parses any statement that begins with SET.
     pub(crate) fn set_statement(&mut self) -> Result<Statement> {
         self.expect(Kw::Set)?;
         if self.eat_setting_keyword(Kw::Constraints) {
@@ -108,7 +108,8 @@ impl Parser<'_> {
         Ok((name, SettingValue::List(self.list(Self::scalar_option_value)?)))
     }
 
-    /// The setting that a form with keywords assigns, and its value or `None` for the default.
+    /// Parses a form of SET that has its own keywords. Returns the setting and its value, which is `None` for the
+    /// default.
     fn keyword_assignment(&mut self) -> Result<Option<(&'static str, Option<OptionValue>)>> {
         let (name, value) = if self.eat([Kw::Time, Kw::Zone]) {
             return Ok(Some(("timezone", self.time_zone_value()?)));
@@ -133,7 +134,7 @@ impl Parser<'_> {
         Ok(Some((name, value.map(OptionValue::Text))))
     }
 
-    /// The value of `SET TIME ZONE`. An interval becomes the text `INTERVAL '…'`.
+    /// Parses the value of `SET TIME ZONE`. An interval becomes the text `INTERVAL '…'`.
     fn time_zone_value(&mut self) -> Result<Option<OptionValue>> {
         if self.eat(Kw::Default) || self.eat(Kw::Local) {
             return Ok(None);

@@ -37,7 +37,7 @@ pub fn parse(text: &str) -> Result<Vec<ParsedStatement>> {
 }
 
 impl Parser<'_> {
-    /// One statement, without its semicolon.
+    /// Parses one statement, without its semicolon.
     pub(crate) fn statement(&mut self) -> Result<Statement> {
         alluvium_base::supervision::descend()?;
         if self.at_dml() {
@@ -71,7 +71,7 @@ impl Parser<'_> {
         }
     }
 
-    /// A query or a data change. `SELECT … INTO` is another spelling of CREATE TABLE AS.
+    /// Parses a query or a data change. `SELECT … INTO` is another spelling of CREATE TABLE AS.
     fn dml_statement(&mut self) -> Result<Statement> {
         Ok(match self.dml()? {
             Dml::Query(mut query) => match query.take_into() {
@@ -85,7 +85,7 @@ impl Parser<'_> {
         })
     }
 
-    /// CREATE, ALTER, DROP and the other statements about objects of the catalog.
+    /// Parses CREATE, ALTER, DROP and the other statements about objects of the catalog.
     fn definition_statement(&mut self) -> Result<Statement> {
         if let Some(ddl) = self.ddl()? {
             return Ok(Statement::Ddl(Box::new(ddl)));

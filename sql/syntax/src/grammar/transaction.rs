@@ -9,7 +9,7 @@ use crate::parser::Parser;
 use crate::token::Tk;
 
 impl Parser<'_> {
-    /// BEGIN, COMMIT, ROLLBACK, their synonyms, and the statements about savepoints.
+    /// Parses BEGIN, COMMIT, ROLLBACK, their synonyms, and the statements about savepoints.
     pub(crate) fn transaction_control(&mut self) -> Result<TransactionControl> {
         if self.eat(Kw::Savepoint) {
             return self.ident().map(TransactionControl::Savepoint);
@@ -54,7 +54,7 @@ impl Parser<'_> {
         Ok(chain)
     }
 
-    /// One or more modes, with or without commas between them.
+    /// Parses one or more transaction modes, with or without commas between them.
     pub(crate) fn transaction_modes(&mut self) -> Result<TransactionModes> {
         let mut modes = TransactionModes::default();
         loop {

@@ -17,7 +17,7 @@ const INTERVAL_FIELDS: [(Kw, IntervalField); 6] = [
 ];
 
 impl Parser<'_> {
-    /// A type with its array bounds.
+    /// Parses a type with its array bounds.
     pub(crate) fn type_name(&mut self) -> Result<TypeName> {
         let mut type_name = self.simple_type_name()?;
         if self.eat(Kw::Array) {
@@ -35,7 +35,7 @@ impl Parser<'_> {
         Ok(type_name)
     }
 
-    /// A type without array bounds.
+    /// Parses a type without array bounds.
     pub(crate) fn simple_type_name(&mut self) -> Result<TypeName> {
         let Some(mut type_name) = self.keyword_type()? else {
             let first = self.type_function_name()?;
@@ -71,7 +71,7 @@ impl Parser<'_> {
         }
     }
 
-    /// A type that is spelled with keywords, without a default length and without the fields of an interval.
+    /// Parses a type that is spelled with keywords, without a default length and without the fields of an interval.
     pub(super) fn keyword_type(&mut self) -> Result<Option<TypeName>> {
         use Kw::*;
         let (pos, Some(first)) = (self.pos(), self.keyword()) else { return Ok(None) };
@@ -144,7 +144,7 @@ impl Parser<'_> {
         Ok(has_zone)
     }
 
-    /// The fields of an interval, and the precision after SECOND.
+    /// Parses the fields of an interval, and the precision after SECOND.
     pub(crate) fn interval_qualifier(&mut self, type_name: &mut TypeName) -> Result<()> {
         type_name.fields = self.interval_fields()?;
         if let Some((_, IntervalField::Second)) = type_name.fields {

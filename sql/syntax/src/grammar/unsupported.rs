@@ -7,7 +7,7 @@ use crate::keyword::Kw;
 use crate::parser::Parser;
 use crate::token::Tk;
 
-/// The commands, each before any other that its name begins with.
+/// The unsupported commands. A command is listed before any command whose name is a prefix of its name.
 const COMMANDS: &[&str] = &[
     "ALTER FOREIGN DATA WRAPPER",
     "ALTER OPERATOR FAMILY",
@@ -38,7 +38,8 @@ const COMMANDS: &[&str] = &[
 const MODIFIERS: [Kw; 5] = [Kw::Or, Kw::Replace, Kw::Trusted, Kw::Procedural, Kw::Default];
 
 impl Parser<'_> {
-    /// One of [`COMMANDS`], or else a syntax error at the first word that fits none.
+    /// Parses one of the unsupported [`COMMANDS`]. Otherwise reports a syntax error at the first word that matches no
+    /// command.
     pub(crate) fn unsupported_statement(&mut self) -> Result<Unsupported> {
         let start = self.pos();
         let mut modifiers = 0;
@@ -76,7 +77,8 @@ impl Parser<'_> {
         Ok(Statement::Unsupported(Box::new(self.unsupported(command, start))))
     }
 
-    /// Takes one or more tokens, up to a semicolon outside parentheses. Those inside separate the actions of a rule.
+    /// Consumes one or more tokens, up to a semicolon outside parentheses. Semicolons inside parentheses separate the
+    /// actions of a rule.
     fn skip_rest_of_statement(&mut self) -> Result<()> {
         let mut depth = 0_usize;
         loop {

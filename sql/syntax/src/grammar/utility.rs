@@ -14,7 +14,7 @@ impl Parser<'_> {
         matches!(self.peek_at(1), Tk::Semicolon | Tk::End)
     }
 
-    /// An identifier, or `None` for the pattern that stands for all objects.
+    /// Parses an identifier. Returns `None` if the pattern `all`, which stands for all objects, comes instead.
     pub(crate) fn ident_unless(&mut self, all: impl Pattern) -> Result<Option<Ident>> {
         if self.eat(all) { Ok(None) } else { self.ident().map(Some) }
     }

@@ -21,7 +21,7 @@ impl Print for Call {
 }
 
 impl Printer {
-    /// The clauses after the arguments of an aggregate or window function.
+    /// Prints the clauses after the arguments of an aggregate or window function.
     pub(super) fn filter_and_window(&mut self, filter: &Option<Expr>, over: &Option<Over>) {
         self.optional(" FILTER (WHERE ", filter).text_if(filter.is_some(), ")");
         match over {
@@ -87,7 +87,7 @@ fn print_sql_syntax(call: &Call, out: &mut Printer) -> Option<()> {
     Some(())
 }
 
-/// Each argument after its keyword, and the closing parenthesis.
+/// Prints each argument after its keyword, and the closing parenthesis.
 fn with_keywords<'p>(out: &'p mut Printer, keywords: &[&str], args: &[&Expr]) -> &'p mut Printer {
     for (keyword, arg) in keywords.iter().zip(args) {
         out.text(keyword).node(*arg);

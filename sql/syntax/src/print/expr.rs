@@ -58,7 +58,7 @@ fn is_enclosed_when_pretty(operand: &Expr, operator: Level) -> bool {
 }
 
 impl Printer {
-    /// A key of a sort or a grouping. The indented style encloses most of those that are not columns.
+    /// Prints a sort or grouping key. The indented style parenthesizes most keys that are not columns.
     pub(super) fn key(&mut self, expr: &Expr) -> &mut Self {
         let is_enclosed = match &expr.kind {
             ExprKind::Column(_) | ExprKind::Literal(_) | ExprKind::Row { .. } => false,
@@ -70,22 +70,22 @@ impl Printer {
         self.text_if(is_enclosed, "(").node(expr).text_if(is_enclosed, ")")
     }
 
-    /// A space or, in the indented style, a new line for a part of CASE.
+    /// Prints a space or, in the indented style, a new line for a part of CASE.
     fn case_line(&mut self) -> &mut Self {
         self.text(" ").break_line()
     }
 
-    /// An expression where keyword operators need parentheses, as after a column's DEFAULT.
+    /// Prints an expression where keyword operators need parentheses, as after a column's DEFAULT.
     pub fn restricted_expr(&mut self, expr: &Expr) -> &mut Self {
         self.enclosed(!is_restricted(expr), expr)
     }
 
-    /// An expression where all operators need parentheses.
+    /// Prints an expression where all operators need parentheses.
     pub fn operand(&mut self, expr: &Expr) -> &mut Self {
         self.enclosed(level(expr) < Level::Operand, expr)
     }
 
-    /// A key of an index: a column or a call as it is, and anything else in parentheses.
+    /// Prints a key of an index: a column or a call as it is, and anything else in parentheses.
     pub fn index_key(&mut self, expr: &Expr) -> &mut Self {
         let is_call = match &expr.kind {
             ExprKind::Call(call) => {
@@ -118,13 +118,13 @@ impl Printer {
         self.text_if(needs_parentheses, "(").node(expr).text_if(needs_parentheses, ")")
     }
 
-    /// The operand before an operator of this level.
+    /// Prints the operand before an operator of this level.
     pub(super) fn left_operand(&mut self, expr: &Expr, operator: Level) -> &mut Self {
         let is_needed = level(expr) < operator || level(expr) == operator && !operator.associates();
         self.enclosed(is_needed || self.is_pretty() && is_enclosed_when_pretty(expr, operator), expr)
     }
 
-    /// The operand after an operator of this level.
+    /// Prints the operand after an operator of this level.
     pub(super) fn right_operand(&mut self, expr: &Expr, operator: Level) -> &mut Self {
         if self.is_pretty() && level(expr) == operator && operator < Level::Not {
             return self.node(expr);

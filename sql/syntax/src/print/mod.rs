@@ -71,12 +71,12 @@ impl Printer {
         Self { session_user, ..Self::default() }
     }
 
-    /// A space or, in the indented style, a new line that is indented by so much more than its query.
+    /// Prints a space or, in the indented style, starts a line that is indented by `indent` more than its query.
     fn line(&mut self, indent: usize) -> &mut Self {
         if self.style.indents { self.new_line(self.margin.saturating_sub(8), indent) } else { self.text(" ") }
     }
 
-    /// A new line at the margin, in the indented style only.
+    /// Prints a new line at the margin, in the indented style only.
     fn break_line(&mut self) -> &mut Self {
         if self.style.indents { self.new_line(self.margin, 0) } else { self }
     }
@@ -88,23 +88,23 @@ impl Printer {
         self.text("\n").text(&" ".repeat(width + indent))
     }
 
-    /// The first text in the indented style, and the second in any other.
+    /// Prints `indented` in the indented style, and `plain` in any other style.
     fn spelled(&mut self, indented: &str, plain: &str) -> &mut Self {
         self.text(if self.style.indents { indented } else { plain })
     }
 
-    /// The text.
+    /// Returns the printed text.
     pub fn finish(self) -> String {
         self.text
     }
 
-    /// Keywords, punctuation and spaces, as they are.
+    /// Prints keywords, punctuation and spaces, as they are.
     pub fn text(&mut self, text: &str) -> &mut Self {
         self.text.push_str(text);
         self
     }
 
-    /// The text if the condition holds.
+    /// Prints the text if the condition holds.
     pub fn text_if(&mut self, condition: bool, text: &str) -> &mut Self {
         if condition { self.text(text) } else { self }
     }
@@ -113,12 +113,12 @@ impl Printer {
         self.text(&number.to_string())
     }
 
-    /// An identifier, in quotes unless it is in lower case and at most an unreserved keyword.
+    /// Prints an identifier, in quotes unless it is in lower case and at most an unreserved keyword.
     pub fn name(&mut self, name: &str) -> &mut Self {
         self.name_as(name, |category| category == Category::Unreserved)
     }
 
-    /// An identifier in a place that accepts keywords of some categories.
+    /// Prints an identifier in a place that accepts keywords of some categories.
     pub(crate) fn name_as(&mut self, name: &str, accepts: fn(Category) -> bool) -> &mut Self {
         let is_plain = name.starts_with(|first: char| first.is_ascii_lowercase() || first == '_')
             && name.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_')
@@ -126,7 +126,7 @@ impl Printer {
         if is_plain { self.text(name) } else { self.quoted(name, '"') }
     }
 
-    /// A string constant.
+    /// Prints a string constant.
     pub fn string(&mut self, value: &str) -> &mut Self {
         self.quoted(value, '\'')
     }
@@ -148,7 +148,7 @@ impl Printer {
         self
     }
 
-    /// The prefix and the node, if there is one.
+    /// Prints the prefix and the node, if there is one.
     pub fn optional(&mut self, prefix: &str, node: &Option<impl Print>) -> &mut Self {
         match node {
             Some(node) => self.text(prefix).node(node),
@@ -156,27 +156,27 @@ impl Printer {
         }
     }
 
-    /// `a, b`.
+    /// Prints `a, b`.
     pub fn list(&mut self, nodes: &[impl Print]) -> &mut Self {
         self.separated(", ", nodes, |out, node| node.print(out))
     }
 
-    /// The prefix and `a, b`, unless the list is empty.
+    /// Prints the prefix and `a, b`, unless the list is empty.
     pub fn clause(&mut self, prefix: &str, nodes: &[impl Print]) -> &mut Self {
         self.text_if(!nodes.is_empty(), prefix).list(nodes)
     }
 
-    /// `(a, b)`.
+    /// Prints `(a, b)`.
     pub fn parenthesized(&mut self, nodes: &[impl Print]) -> &mut Self {
         self.text("(").list(nodes).text(")")
     }
 
-    /// The prefix and `(a, b)`, unless the list is empty.
+    /// Prints the prefix and `(a, b)`, unless the list is empty.
     pub fn parenthesized_clause(&mut self, prefix: &str, nodes: &[impl Print]) -> &mut Self {
         if nodes.is_empty() { self } else { self.text(prefix).parenthesized(nodes) }
     }
 
-    /// Items with a separator between them.
+    /// Prints items with a separator between them.
     pub fn separated<T>(&mut self, separator: &str, items: &[T], mut print: impl FnMut(&mut Self, &T)) -> &mut Self {
         for (index, item) in items.iter().enumerate() {
             self.text_if(index > 0, separator);

@@ -64,7 +64,7 @@ fn tightness(op: SetOperator) -> u8 {
 }
 
 impl Printer {
-    /// A clause on a line of its own, if there is one.
+    /// Prints a clause on a line of its own, if there is one.
     fn on_line(&mut self, indent: usize, keyword: &str, node: &Option<impl Print>) -> &mut Self {
         match node {
             Some(node) => self.line(indent).text(keyword).node(node),
@@ -72,19 +72,19 @@ impl Printer {
         }
     }
 
-    /// A node that in the indented style has lines of its own, further to the right.
+    /// Prints a node. In the indented style, the node gets its own lines with deeper indentation.
     fn indented(&mut self, node: &impl Print) -> &mut Self {
         self.margin += 8;
         self.break_line().node(node).margin -= 8;
         self.break_line()
     }
 
-    /// Keys of a sort or a grouping.
+    /// Prints keys of a sort or a grouping.
     pub(super) fn keys(&mut self, keys: &[Expr]) -> &mut Self {
         self.separated(", ", keys, |out, key| _ = out.key(key))
     }
 
-    /// `a, b`, each after the first on a line of its own.
+    /// Prints a comma-separated list, with each node after the first on a new line.
     fn lines(&mut self, nodes: &[impl Print]) -> &mut Self {
         for (index, node) in nodes.iter().enumerate() {
             if index > 0 {
@@ -95,14 +95,15 @@ impl Printer {
         self
     }
 
-    /// A side of a set operation, in parentheses if it has clauses or its own operator is less tight.
+    /// Prints an operand of a set operation. The operand is parenthesized if it has clauses, or if its own operator has
+    /// lower precedence.
     fn set_operand(&mut self, query: &Query, least: u8) -> &mut Self {
         let is_enclosed =
             !query.is_bare() || matches!(query.body, QueryBody::SetOperation { op, .. } if tightness(op) < least);
         self.text_if(is_enclosed, "(").node(query).text_if(is_enclosed, ")")
     }
 
-    /// The WITH clause and a space, if there is one.
+    /// Prints the WITH clause and a space, if there is one.
     pub(super) fn with_clause(&mut self, with: &Option<With>) -> &mut Self {
         match with {
             Some(with) => {
@@ -114,7 +115,7 @@ impl Printer {
         }
     }
 
-    /// A call in FROM, where a cast must look like one.
+    /// Prints a function call in FROM, where a cast must also be written like a call.
     fn table_function(&mut self, call: &Expr) -> &mut Self {
         match &call.kind {
             ExprKind::Cast { operand, to } => self.text("CAST(").node(operand).text(" AS ").node(to).text(")"),

@@ -36,7 +36,7 @@ impl Print for SettingValue {
 }
 
 impl Printer {
-    /// The name of a setting, or `ALL`.
+    /// Prints the name of a setting, or `ALL`.
     pub(super) fn setting_or_all(&mut self, name: Option<&str>) -> &mut Self {
         match name {
             Some(name) => self.setting_name(name),
@@ -44,7 +44,7 @@ impl Printer {
         }
     }
 
-    /// The name of a setting, split at its dots. A dot that would leave an empty part stays inside quotes.
+    /// Prints the name of a setting, split at its dots. A dot that would leave an empty part stays inside quotes.
     fn setting_name(&mut self, name: &str) -> &mut Self {
         let mut start = 0;
         for (dot, _) in name.match_indices('.') {

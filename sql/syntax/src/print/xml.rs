@@ -58,7 +58,8 @@ fn search<'p>(args: &[Expr], out: &'p mut Printer) -> &'p mut Printer {
     out.separated(" PASSING ", args, |out, arg| _ = enclosed(arg, out))
 }
 
-/// An implied name is printed once the value no longer has it, so that it outlasts a new name of its column.
+/// An implied name is printed explicitly once it differs from the value's name, so that it survives renaming the
+/// column.
 impl Print for XmlNamed {
     fn print(&self, out: &mut Printer) {
         let has_name = matches!(&self.value.kind, ExprKind::Column(column)

@@ -99,8 +99,8 @@ pub(super) fn encode_record(record: &Record, context: &EvalContext, out: &mut Ve
     Ok(())
 }
 
-/// Whether a client may send this OID for an element or a field. Those of user-defined types differ between databases, and so
-/// are not compared.
+/// Returns whether a client may send this type OID for an array element or a field. The OIDs of user-defined types
+/// differ between databases, so they are not compared.
 fn is_acceptable(oid: u32, expected: DataType) -> bool {
     oid == expected.oid() || expected.custom != 0 && DataType::from_oid(oid).is_none()
 }

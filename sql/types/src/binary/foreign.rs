@@ -5,7 +5,7 @@ use alluvium_base::error::{Result, SqlError};
 use crate::functions::EvalContext;
 use crate::{BaseType, DataType, Datum, text};
 
-/// A client's value with its text in UTF-8; `None` if there is nothing to convert.
+/// Converts the text inside a client's binary value to UTF-8. Returns `None` if there is nothing to convert.
 pub(super) fn input(bytes: &[u8], data_type: DataType, context: &EvalContext) -> Result<Option<Vec<u8>>> {
     use BaseType::*;
     let decode = |text: &[u8]| -> Result<Vec<u8>> {
@@ -20,7 +20,7 @@ pub(super) fn input(bytes: &[u8], data_type: DataType, context: &EvalContext) ->
     }
 }
 
-/// Converts the hstore that `out` has from `start` on.
+/// Converts the hstore in `out[start..]` to the client encoding.
 pub(super) fn convert_pairs(out: &mut Vec<u8>, start: usize, context: &EvalContext) -> Result<()> {
     if context.encoding.is_foreign() {
         let encode = |text: &[u8]| Ok(context.encoding.encode(super::utf8(text)?)?.into_owned());
@@ -49,7 +49,8 @@ fn map_pairs(bytes: &[u8], convert: impl Fn(&[u8]) -> Result<Vec<u8>>) -> Result
     Ok(rest.is_empty().then_some(out))
 }
 
-/// Converts the binary form of a value that `out` has from `start` on. 0A000 unless its text is ASCII, or is the end of that form.
+/// Converts the binary value in `out[start..]` to the client encoding. Fails with 0A000 unless the value's text is
+/// ASCII or is a suffix of its binary form.
 pub(super) fn convert_sent(
     value: &Datum,
     data_type: DataType,
@@ -70,7 +71,7 @@ pub(super) fn convert_sent(
     Ok(())
 }
 
-/// 0A000 unless the text of a value is ASCII, for types whose binary form is not converted.
+/// Fails with 0A000 unless the text of a value is ASCII, for types whose binary form is not converted.
 pub(super) fn require_ascii(value: &Datum, data_type: DataType, context: &EvalContext) -> Result<()> {
     if text::to_string(value, data_type, context)?.is_ascii() {
         return Ok(());

@@ -16,7 +16,7 @@ use super::datetime::{MAX_DATE_DAYS, MIN_DATE_DAYS};
 use super::{BaseType, BitString, DataType, Datum, Inet, Interval, json, text};
 use crate::functions::EvalContext;
 
-/// 22P03, or 08P01 where PostgreSQL finds the message too short.
+/// Creates the error for a malformed binary value: 22P03, or 08P01 where PostgreSQL finds the message too short.
 #[cold]
 fn malformed(data_type: DataType) -> SqlError {
     let message = format!("incorrect binary data format for type {}", data_type.builtin_name());
@@ -134,7 +134,7 @@ fn fixed<const N: usize>(bytes: &[u8], data_type: DataType) -> Result<[u8; N]> {
     bytes.try_into().map_err(|_| malformed(data_type))
 }
 
-/// Seconds west of Greenwich: less than 16 hours either way.
+/// Reads a time zone offset in seconds west of Greenwich. Its magnitude must be less than 16 hours.
 fn zone_offset(bytes: &[u8], data_type: DataType) -> Result<i32> {
     let west = i32::from_be_bytes(fixed(bytes, data_type)?);
     if west.unsigned_abs() >= 16 * 3_600 {
@@ -154,7 +154,7 @@ fn timestamp(bytes: &[u8], data_type: DataType) -> Result<i64> {
     }
 }
 
-/// Text from the client; 22021 shows the first bytes that are not UTF-8.
+/// Validates text from the client. Invalid UTF-8 raises 22021, which shows the first invalid bytes.
 fn utf8(bytes: &[u8]) -> Result<&str> {
     let invalid = |bytes: &[u8]| {
         let shown: Vec<String> = bytes.iter().map(|byte| format!("0x{byte:02x}")).collect();

@@ -17,7 +17,7 @@ const UPPER_INCLUDED: u8 = 4;
 const LOWER_UNBOUNDED: u8 = 8;
 const UPPER_UNBOUNDED: u8 = 16;
 
-/// Takes a length and so many bytes.
+/// Reads a length, and then that many bytes.
 fn take<'a>(rest: &mut &'a [u8], data_type: DataType) -> Result<&'a [u8]> {
     let (length, behind) = rest.split_first_chunk::<4>().ok_or_else(|| malformed(data_type))?;
     let (bytes, behind) =
@@ -57,7 +57,7 @@ fn decode_span(bytes: &[u8], data_type: DataType, subtype: DataType, context: &E
     Span::of_type(data_type.base, lower, bound(UPPER_UNBOUNDED, UPPER_INCLUDED)?)
 }
 
-/// Appends what `write` does, with its length before it.
+/// Appends the output of `write`, preceded by its length.
 fn put(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> Result<()>) -> Result<()> {
     let at = out.len();
     out.extend_from_slice(&[0; 4]);

@@ -13,8 +13,8 @@ use crate::functions::EvalContext;
 use crate::json::Json;
 use crate::{BaseType, BitString, DataType, Datum, Interval, Numeric, Parts, json, text};
 
-/// Converts a value from one type to another and fits it to the other's modifier. `explicit`: CAST syntax, which
-/// cuts text that is too long. NULL stays NULL.
+/// Converts a value to another type and applies that type's modifier. `explicit` is set for CAST syntax, which
+/// truncates text that is too long. NULL stays NULL.
 pub fn cast(value: &Datum, from: DataType, to: DataType, explicit: bool, context: &EvalContext) -> Result<Datum> {
     if value.is_null() {
         return Ok(Datum::Null);
@@ -173,7 +173,7 @@ fn convert(value: &Datum, from: DataType, to: DataType, explicit: bool, context:
     }
 }
 
-/// 42846.
+/// Creates error 42846 for a cast that does not exist.
 pub(super) fn cannot_cast(from: DataType, to: DataType) -> SqlError {
     SqlError::new(SqlState::CANNOT_COERCE, format!("cannot cast type {} to {}", from.builtin_name(), to.builtin_name()))
 }
@@ -200,7 +200,7 @@ fn to_number(value: &Datum, from: DataType) -> Option<Datum> {
     }
 }
 
-/// A double as a real. 22003 if it would become infinite or zero.
+/// Converts a double to a real. Fails with 22003 if the value would overflow to infinity or underflow to zero.
 fn narrow(double: f64) -> Result<Datum> {
     let single = double as f32;
     let problem = match () {
@@ -255,7 +255,7 @@ fn float_to_i64(value: f64, to: DataType) -> Result<i64> {
     Ok(rounded as i64)
 }
 
-/// A scalar of a jsonb, or anything by way of its text.
+/// Casts a jsonb scalar directly, and any other value through its text representation.
 fn from_json_or_text(value: &Datum, from: DataType, to: DataType, context: &EvalContext) -> Result<Datum> {
     let Datum::Jsonb(document) = value else { return through_text(value, from, to, context) };
     let kind = match (document.root().read()?, to.base) {

@@ -14,12 +14,12 @@ pub use volatility::is_immutable;
 
 use super::{BaseType, Category, DataType};
 
-/// Where a conversion is asked for. Each context allows what those before it allow.
+/// The context in which a cast is requested. Each context also allows the casts of the preceding contexts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub enum CastContext {
     /// Anywhere in an expression.
     Implicit,
-    /// To a column in INSERT and UPDATE.
+    /// An assignment to a column in INSERT or UPDATE.
     Assignment,
     /// CAST or `::`.
     Explicit,
@@ -86,7 +86,7 @@ fn unit(array: DataType) -> DataType {
     array.element().unwrap_or(array)
 }
 
-/// `pg_cast`.
+/// Returns the context that `pg_cast` lists for a cast, if any.
 fn catalog_cast(from: BaseType, to: BaseType) -> Option<CastContext> {
     use BaseType::*;
     use CastContext::*;
@@ -135,7 +135,7 @@ fn catalog_cast(from: BaseType, to: BaseType) -> Option<CastContext> {
     })
 }
 
-/// oid and the types that print an OID as a name.
+/// Returns whether the type is `oid` or a type that prints an OID as a name.
 fn is_object(base: BaseType) -> bool {
     use BaseType::*;
     matches!(

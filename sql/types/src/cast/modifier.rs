@@ -8,8 +8,8 @@ use alluvium_base::memory;
 use crate::datetime::round_to_digits;
 use crate::{BaseType, DataType, Datum, IntervalFields, Parts};
 
-/// Fits a value of the type to its modifier. Text too long is cut by an explicit cast; on assignment only blanks
-/// may be cut, and other text is 22001.
+/// Coerces a value to its type's modifier. An explicit cast truncates text that is too long. An assignment may truncate
+/// only blanks, and otherwise fails with 22001.
 pub fn apply_modifier(value: Datum, data_type: DataType, explicit: bool) -> Result<Datum> {
     if data_type.modifier < 0 {
         return Ok(value);
@@ -75,7 +75,7 @@ fn limit(text: Arc<str>, characters: i32, explicit: bool, type_name: &str) -> Re
     Ok(text[..end].into())
 }
 
-/// Blanks are added by the piece: one character after another is what loading `char(n)` would spend its time on.
+/// A block of blanks for padding. Adding blanks one at a time would dominate the cost of loading `char(n)` values.
 const BLANKS: &str = "                                                                ";
 
 fn pad(text: Arc<str>, characters: i32) -> Result<Arc<str>> {

@@ -9,13 +9,13 @@ use crate::{DataType, Datum, Parts, Record};
 /// The reason why a row does not fit a row type.
 #[derive(Clone, Copy, Debug)]
 pub enum FieldMismatch {
-    /// It has this many fields, and the type that many.
+    /// The numbers of fields differ. Holds the row's count and then the type's count.
     Count(usize, usize),
-    /// The field at a position has this type, which cannot be cast to that one.
+    /// A field cannot be cast. Holds the field's position, its type and the target type.
     Type(usize, DataType, DataType),
 }
 
-/// 42846.
+/// Creates error 42846 for a row that does not fit a row type.
 pub fn cannot_cast_record(to: DataType, mismatch: FieldMismatch, context: &EvalContext) -> SqlError {
     let detail = match mismatch {
         FieldMismatch::Count(given, wanted) => {
@@ -29,7 +29,7 @@ pub fn cannot_cast_record(to: DataType, mismatch: FieldMismatch, context: &EvalC
         .with_detail(detail)
 }
 
-/// The row as one of a named type. Its fields must obey their domains.
+/// Converts a row to a named row type. The fields must satisfy their domains.
 pub(super) fn convert(record: &Record, to: DataType, explicit: bool, context: &EvalContext) -> Result<Datum> {
     alluvium_base::stack::check()?;
     let row_type = context.row_type(to)?;
@@ -51,7 +51,7 @@ pub(super) fn convert(record: &Record, to: DataType, explicit: bool, context: &E
     values.into_record(&row_type)
 }
 
-/// The row of a table as one of its ancestor, whose columns it has under the same names.
+/// Converts a row of a table to the row type of an ancestor table, matching columns by name.
 pub(super) fn inherited_part(record: &Record, to: DataType, context: &EvalContext) -> Result<Datum> {
     let row_type = context.row_type(to)?;
     let value = |(name, _): &(String, DataType)| {

@@ -5,7 +5,8 @@
 use super::{catalog_cast, is_object, unit};
 use crate::{BaseType, Category, DataType};
 
-/// Whether a cast gives the same result in every session. Any other may read a setting, the clock or the catalog.
+/// Returns whether a cast gives the same result in every session. Other casts may read a setting, the clock or the
+/// catalog.
 pub fn is_immutable(from: DataType, to: DataType) -> bool {
     use BaseType::*;
     if from.same_type(to) || from.is_unknown() && has_immutable_input(to) {

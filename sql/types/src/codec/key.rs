@@ -354,7 +354,8 @@ fn take_array(reader: &mut KeyReader<'_>, element: DataType) -> Result<Datum> {
     Ok(Array::unchecked(element, dimensions, elements))
 }
 
-/// An element's own marker is read here: [`KeyReader::begin`] would end the direction of the column.
+/// Reads an array element from a key. The element's marker is read directly, because [`KeyReader::begin`] would reset
+/// the column's sort direction.
 pub(super) fn take_element(reader: &mut KeyReader<'_>, element: DataType) -> Result<Datum> {
     match reader.take_u8().map_err(corrupted)? {
         1 => take(reader, element),

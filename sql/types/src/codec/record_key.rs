@@ -20,7 +20,7 @@ use crate::{BaseType, DataType, Datum, DomainScope, Record, RowType};
 
 const END: u16 = u16::MAX;
 
-/// The base type that stands for all whose values are alike in memory and in keys.
+/// Returns the base type that represents all types whose values have the same form in memory and in keys.
 pub(super) fn representation(base: BaseType) -> BaseType {
     use BaseType::*;
     match base {
@@ -67,7 +67,7 @@ pub(super) fn put_record(record: &Record, out: &mut Vec<u8>) -> Result<()> {
     Ok(())
 }
 
-/// An anonymous row that ends with its last field that is not NULL.
+/// Reads an anonymous row from a key. The row ends with its last non-NULL field.
 pub(super) fn take_record(reader: &mut KeyReader<'_>) -> Result<Datum> {
     let mut types = Vec::new();
     let mut values = Vec::new();

@@ -49,7 +49,7 @@ pub fn column_width(data_type: DataType) -> ColumnWidth {
     }
 }
 
-/// Appends a value's bytes; NULL has none and is the row codec's business. Panics on NULL.
+/// Appends a value's stored bytes. Panics on NULL, which has no bytes and is handled by the row codec.
 pub fn encode_value(value: &Datum, out: &mut Vec<u8>) {
     match value {
         Datum::Null => panic!("NULL cannot be encoded as a value"),
@@ -181,7 +181,7 @@ fn decode_numeric(bytes: &[u8]) -> Option<Numeric> {
     Some(Numeric::new(i128::from_le_bytes(wide), scale))
 }
 
-/// Reads a value of a type from what [`encode_value`] wrote. XX001 when the bytes are none.
+/// Decodes a value that [`encode_value`] wrote. Fails with XX001 if the bytes are not a valid value of the type.
 #[inline]
 pub fn decode_value(data_type: DataType, bytes: &[u8]) -> Result<Datum> {
     if data_type.array || matches!(data_type.base, BaseType::OidVector | BaseType::Int2Vector) {
@@ -299,7 +299,8 @@ pub(super) fn decode_array(element: DataType, bytes: &[u8], decode: impl Fn(&[u8
     }
 }
 
-/// 42804-free check that a value has the representation of a type; XX000 names what was found.
+/// Fails unless `fits`, which says whether the value has the representation of the type. The error is XX000 rather than
+/// 42804, and names what was found.
 pub(super) fn check(value: &Datum, data_type: DataType, fits: bool) -> Result<()> {
     if fits { Ok(()) } else { Err(mismatch(value, data_type)) }
 }

@@ -21,10 +21,10 @@ use crate::{DataType, Datum, Record, RowType};
 pub enum Shape {
     /// A named row type.
     Row {
-        /// Its attributes that are not dropped.
+        /// The type's attributes, without the dropped ones.
         #[serde(serialize_with = "write_shared", deserialize_with = "read_shared")]
         row_type: Arc<RowType>,
-        /// One entry for each of them.
+        /// The stored form of each attribute in `row_type`.
         fields: Vec<ShapedField>,
     },
     /// A user-defined range or multirange, with the type of its bounds.
@@ -34,9 +34,9 @@ pub enum Shape {
 /// The stored form of an attribute.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShapedField {
-    /// Its position among all attributes, dropped ones included.
+    /// The attribute's position, counting dropped attributes.
     pub position: u16,
-    /// The shape of its type, if that needs one.
+    /// The shape of the attribute's type, if the type needs one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shape: Option<Shape>,
 }
@@ -50,7 +50,8 @@ fn read_shared<'de, D: Deserializer<'de>>(deserializer: D) -> std::result::Resul
 }
 
 impl Shape {
-    /// Whether a value has the fields that the shape describes. One that was made before its type was altered has not.
+    /// Returns whether a value has the fields that the shape describes. A value that was created before its type was
+    /// altered does not.
     pub fn fits(&self, value: &Datum) -> bool {
         match (value, self) {
             (Datum::Array(array), _) => array.elements.iter().all(|element| self.fits(element)),
@@ -71,7 +72,8 @@ fn is_stored_alike(a: DataType, b: DataType) -> bool {
     a.array == b.array && super::record_key::representation(a.base) == super::record_key::representation(b.base)
 }
 
-/// [`encode_value`] for a type that may have a shape, which the value must [fit](Shape::fits).
+/// Encodes a value like [`encode_value`], for a type that may have a shape. The value must [fit](Shape::fits) the
+/// shape.
 #[inline]
 pub fn encode_shaped(value: &Datum, shape: Option<&Shape>, out: &mut Vec<u8>) {
     match shape {
@@ -98,7 +100,7 @@ fn encode(value: &Datum, shape: &Shape, out: &mut Vec<u8>) {
     }
 }
 
-/// [`decode_value`] for a type that may have a shape.
+/// Decodes a value like [`decode_value`], for a type that may have a shape.
 #[inline]
 pub fn decode_shaped(data_type: DataType, shape: Option<&Shape>, bytes: &[u8]) -> Result<Datum> {
     match shape {

@@ -32,7 +32,7 @@ fn is_ascii_enough(text: &str, rules: &str) -> bool {
     rules == ASCII || text.is_ascii() && !is_turkic(rules)
 }
 
-/// `lower`
+/// Implements `lower` under the given case mapping rules.
 pub fn lower(text: &str, rules: &str) -> String {
     match is_ascii_enough(text, rules) {
         true => text.to_ascii_lowercase(),
@@ -40,7 +40,7 @@ pub fn lower(text: &str, rules: &str) -> String {
     }
 }
 
-/// `casefold`
+/// Implements `casefold` under the given case mapping rules.
 pub fn fold(text: &str, rules: &str) -> String {
     match is_ascii_enough(text, rules) {
         true => text.to_ascii_lowercase(),
@@ -49,7 +49,7 @@ pub fn fold(text: &str, rules: &str) -> String {
     }
 }
 
-/// `upper`
+/// Implements `upper` under the given case mapping rules.
 pub fn upper(text: &str, rules: &str) -> String {
     match is_ascii_enough(text, rules) {
         true => text.to_ascii_uppercase(),

@@ -32,8 +32,9 @@ struct Settings {
 }
 
 impl Collator {
-    /// The collator of a locale in any notation that [`locale::language_tag`] reads. Under a `deterministic` one, texts are equal
-    /// only if their bytes are. 22023 for an invalid locale, 0A000 for a keyword that ICU4X does not have.
+    /// Creates the collator for a locale, written in any notation that [`locale::language_tag`] accepts. With
+    /// `deterministic`, texts are equal only if their bytes are equal. Fails with 22023 for an invalid locale, and with
+    /// 0A000 for a keyword that ICU4X does not support.
     pub fn new(written: &str, deterministic: bool) -> Result<Self> {
         let tag = locale::language_tag(written);
         let invalid = || {
@@ -81,8 +82,9 @@ impl Collator {
         self.0.1.compare(left, right).is_eq()
     }
 
-    /// Bytes that sort as a text does; `None` for any other value. They are ICU's sort key, which has no zero byte. A deterministic
-    /// collator appends a zero and the text. It fails only for a supervised statement: with 53200, or with its interrupt.
+    /// Returns the sort key of a text, or `None` for any other value. This is ICU's sort key, which contains no zero
+    /// byte. A deterministic collator appends a zero byte and the text. Only a supervised statement can get an error:
+    /// 53200, or its pending interrupt.
     pub fn key(&self, value: &Datum) -> Result<Option<Bytes>> {
         let text: Cow<'_, str> = match value {
             Datum::Text(text) => Cow::Borrowed(text),

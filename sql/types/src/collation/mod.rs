@@ -22,18 +22,18 @@ use crate::{Array, BaseType, DataType, Datum, Record};
 /// A text that compares and hashes by its sort key. It exists only while a statement runs, and its declared type is `bytea`.
 #[derive(Debug)]
 pub struct Collated {
-    /// See [`Collator::key`].
+    /// The text's sort key, as computed by [`Collator::key`].
     pub key: Bytes,
     /// The text.
     pub value: Datum,
-    /// Set only in the constant of [`Rule::constant`].
+    /// The collation rule. It is set only in a constant made by [`Rule::constant`].
     pub rule: Option<Rule>,
 }
 
 /// The collators of the texts in a value. The rule of an array is that of its elements.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Rule {
-    /// One collator for all of them.
+    /// One collator for all texts in the value.
     Text(Collator),
     /// A rule for each field of a row. `None`: the field compares as it is.
     Row(Vec<Option<Rule>>),
@@ -47,7 +47,7 @@ impl Rule {
         Datum::Collated(Arc::new(Collated { key, value, rule: Some(self) }))
     }
 
-    /// The inverse of [`Rule::constant`].
+    /// Extracts the rule from a constant made by [`Rule::constant`].
     pub fn of(constant: &Datum) -> Option<&Self> {
         match constant {
             Datum::Collated(collated) => collated.rule.as_ref(),
@@ -99,7 +99,8 @@ impl Collator {
     }
 }
 
-/// The size limit of values does not apply here, because the keys of partition bounds must be made where nothing can fail.
+/// Builds an array by applying `make` to each element. The size limit of values is not enforced, because the keys of
+/// partition bounds are built in code that must not fail.
 fn make_elements(array: &Array, make: impl Fn(&Datum) -> Result<Datum>) -> Result<Datum> {
     let elements = array.elements.iter().map_polled(make).map(Result::flatten).collect::<Result<_>>()?;
     Ok(Array::unchecked(array.element, array.dimensions.clone(), elements))
@@ -116,7 +117,7 @@ pub fn key_holds_value(data_type: DataType, collator: Option<&Collator>) -> bool
     collator.map_or_else(|| crate::codec::key_is_exact(data_type), |collator| collator.is_deterministic() && is_text)
 }
 
-/// The inverse of [`Rule::apply`].
+/// Replaces each collated text in a value with the plain text. This reverses [`Rule::apply`].
 pub fn plain(value: &Datum) -> Datum {
     match value {
         Datum::Collated(collated) => collated.value.clone(),

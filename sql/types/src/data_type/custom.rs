@@ -8,10 +8,11 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 use crate::{DataType, Datum, RangeTypes, RowType, TypeLookup};
 
-/// Arrays of such a type have an OID made from the type's own, above all that are handed out.
+/// The base of the OIDs for arrays of user-defined types. An array's OID is derived from its element type's OID, and is
+/// above all allocated OIDs.
 const ARRAYS: u32 = 0x2000_0000;
 
-/// `pg_type.oid` of the arrays of a type that users have made.
+/// Returns the `pg_type.oid` of the array type of a user-defined type.
 pub(crate) fn array_oid(element: u32) -> u32 {
     ARRAYS + element
 }
@@ -56,13 +57,15 @@ impl EvalContext {
         self.types().and_then(|catalog| catalog.range_types(data_type.base_oid())).ok_or_else(|| dropped(data_type))
     }
 
-    /// The catalog, if one of these is a user-defined range type. Otherwise a plan must not come to depend on it.
+    /// Returns the catalog if any of the given types is a user-defined range type. Otherwise returns `None`, so that
+    /// the plan does not acquire a dependency on the catalog.
     #[inline]
     pub fn types_for_ranges(&self, given: &[DataType]) -> Option<&dyn TypeLookup> {
         if given.iter().any(|data_type| data_type.base.is_custom_range()) { self.types() } else { None }
     }
 
-    /// Tests a value against the rules of its domain, or of its elements' domain, if it has one: 23502, 23514.
+    /// Checks a value against the constraints of its domain, or of its elements' domain, if any. A violation raises
+    /// 23502 or 23514.
     pub fn check_domain(&self, value: &Datum, data_type: DataType) -> Result<()> {
         if !data_type.has_domain() {
             return Ok(());
@@ -74,7 +77,7 @@ impl EvalContext {
 /// For a domain over an array of a domain: whether the elements of a value are known to obey their own domain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Elements {
-    /// They are checked before the array is.
+    /// The elements must be checked before the array is checked.
     Unchecked,
     /// Only the rules for the whole array are checked.
     Checked,
@@ -89,7 +92,7 @@ pub(crate) fn plain_name(oid: u32, context: &EvalContext) -> String {
     context.types().and_then(|catalog| catalog.type_name(oid)).unwrap_or(UNKNOWN_TYPE).to_owned()
 }
 
-/// Reads a label of an enum: 22P02 when it has no such.
+/// Parses an enum label. Fails with 22P02 if the enum has no such label.
 pub(crate) fn parse_label(text: &str, data_type: DataType, context: &EvalContext) -> Result<Datum> {
     let labels = context.types().map_or(&[][..], |catalog| catalog.enum_labels(data_type.base_oid()));
     labels.iter().find(|label| label.name == text).map(|label| Datum::Enum(label.position)).ok_or_else(|| {
@@ -98,7 +101,7 @@ pub(crate) fn parse_label(text: &str, data_type: DataType, context: &EvalContext
     })
 }
 
-/// The label at a position. One that is newer than the statement is looked up in the newest catalog.
+/// Returns the enum label at a position. A label that is newer than the statement is looked up in the newest catalog.
 pub(crate) fn label(position: u64, custom: u32, context: &EvalContext) -> Cow<'_, str> {
     fn find(catalog: &dyn TypeLookup, custom: u32, position: u64) -> Option<&str> {
         let labels = catalog.enum_labels(custom);

@@ -69,7 +69,7 @@ macro_rules! types {
         ];
 
         impl BaseType {
-            /// Its operations, if it is defined by a table of them.
+            /// Returns the type's table of operations, if the type is defined by one.
             #[inline]
             pub fn extension(self) -> Option<&'static ExtensionType> {
                 match self {
@@ -215,25 +215,25 @@ static USER_DEFINED: [TypeInfo; 3] = {
 };
 
 impl BaseType {
-    /// Its `pg_type` entry.
+    /// Returns the type's `pg_type` entry.
     pub fn info(self) -> &'static TypeInfo {
         let at = position(self);
         TYPES.get(at).unwrap_or_else(|| &USER_DEFINED[at - TYPES.len()])
     }
 
-    /// Whether its OID is in the range of the types of extensions.
+    /// Returns whether the type's OID is in the range for extension types.
     pub(crate) fn has_extension_oid(self) -> bool {
         self >= BaseType::Citext
     }
 
-    /// Stands for other types in signatures.
+    /// Returns whether this is a polymorphic type, which stands for other types in signatures.
     pub fn is_polymorphic(self) -> bool {
         use BaseType::*;
         matches!(self, Any | AnyArray | AnyElement | AnyEnum | AnyNonArray | AnyRange | AnyMultirange)
             || self.is_compatible_family()
     }
 
-    /// Whether it is a polymorphic type whose arguments are converted to their common type.
+    /// Returns whether this is a polymorphic type whose arguments are converted to their common type.
     pub fn is_compatible_family(self) -> bool {
         use BaseType::*;
         matches!(
@@ -242,7 +242,7 @@ impl BaseType {
         )
     }
 
-    /// Whether it is a pseudo-type that occurs in signatures, and has no values that could be stored.
+    /// Returns whether this is a pseudo-type that occurs in signatures and has no storable values.
     pub fn is_signature_only(self) -> bool {
         use BaseType::*;
         self.is_polymorphic() || matches!(self, Trigger | EventTrigger | Cstring | Internal)
@@ -250,12 +250,12 @@ impl BaseType {
 }
 
 impl DataType {
-    /// `pg_type.oid` of the type that it was declared as: a domain has its own.
+    /// Returns the `pg_type.oid` of the declared type. For a domain, this is the domain's own OID.
     pub fn declared_oid(self) -> u32 {
         if self.is_domain() { self.custom } else { self.oid() }
     }
 
-    /// `pg_type.oid`; of a domain that of the type beneath it, as clients are told.
+    /// Returns the `pg_type.oid` that is reported to clients. For a domain, this is the OID of its base type.
     pub fn oid(self) -> u32 {
         match (self.base_oid(), self.array) {
             _ if self.scope != DomainScope::Value => custom::array_oid(self.custom),
@@ -295,12 +295,12 @@ impl DataType {
         !self.array && self.base.info().preferred
     }
 
-    /// An untyped literal or parameter?
+    /// Returns whether this is the type of an untyped literal or parameter.
     pub fn is_unknown(self) -> bool {
         self.base == BaseType::Unknown && !self.array
     }
 
-    /// An enum, or what stands for one in signatures.
+    /// Returns whether this is an enum type, or the pseudo-type for enums in signatures.
     pub fn is_enum(self) -> bool {
         !self.array && matches!(self.base, BaseType::Enum | BaseType::AnyEnum)
     }
@@ -318,23 +318,24 @@ impl DataType {
         }
     }
 
-    /// `pg_type.typelem`: the type that a subscript gives, of an array or of a shape.
+    /// Returns `pg_type.typelem`: the result type of subscripting an array or a geometric value.
     pub fn subscripted(self) -> Option<Self> {
         self.element().or_else(|| crate::geometry::subscript::part_type(self))
     }
 
-    /// Whether its values can be grouped: it has an `=` that tells equal values.
+    /// Returns whether the type has an `=` operator that tests true equality, so that its values can be grouped.
     pub fn has_equality(self) -> bool {
         !matches!(self.base, BaseType::Json | BaseType::Jsonpath | BaseType::Xml | BaseType::QueryInt)
             && !self.base.is_geometric()
     }
 
-    /// int2vector and oidvector: arrays of the catalog, written without braces.
+    /// Returns whether the type is `int2vector` or `oidvector`. These catalog arrays are written without braces.
     pub fn is_vector(self) -> bool {
         !self.array && matches!(self.base, BaseType::Int2Vector | BaseType::OidVector)
     }
 
-    /// `pg_type.typarray`: arrays of a domain keep the domain. An array type is itself.
+    /// Returns the array type of this type (`pg_type.typarray`). An array of a domain keeps the domain. An array type
+    /// is returned unchanged.
     #[must_use]
     pub fn array_type(self) -> Self {
         match (self.is_domain(), self.array) {
@@ -344,12 +345,12 @@ impl DataType {
         }
     }
 
-    /// The array type over this one, or over the type beneath a domain.
+    /// Returns the array type of this type or, for a domain, of its base type.
     pub fn to_array(self) -> Self {
         Self { array: true, ..self.beneath() }
     }
 
-    /// Without the modifier and the rules of a domain.
+    /// Returns the type without its modifier and without domain constraints.
     #[must_use]
     pub fn bare(self) -> Self {
         if self.scope == DomainScope::NestedArrays { self } else { Self { modifier: -1, ..self.beneath() } }
@@ -364,7 +365,7 @@ impl DataType {
         if self.array && !self.is_domain() { format!("_{name}") } else { name }
     }
 
-    /// The name of the extension that its representation belongs to.
+    /// Returns the name of the extension that provides the type's underlying representation.
     pub fn extension(self) -> Option<&'static str> {
         extension_of_base(self.base)
     }
@@ -383,7 +384,7 @@ impl DataType {
         if self.custom == 0 { self.with_schema(self.builtin_full_name(), context) } else { self.name(context) }
     }
 
-    /// The name of a built-in type, with the schema of its extension if the search path does not have that.
+    /// Qualifies the name of a built-in type with its extension's schema, if that schema is not in the search path.
     fn with_schema(self, name: String, context: &EvalContext) -> String {
         let qualifier = self.extension().and_then(|extension| {
             context.types()?.extension_qualifier(extension, &context.session.system_information().search_path())
@@ -391,17 +392,18 @@ impl DataType {
         qualifier.map(|schema| format!("{}.{name}", crate::text::quote_identifier(schema))).unwrap_or(name)
     }
 
-    /// [`DataType::internal_name`] of the representation: a domain is named as the type beneath it.
+    /// Returns the [`DataType::internal_name`] of the underlying built-in type. A domain gets the name of its base
+    /// type.
     pub fn builtin_internal_name(self) -> String {
         format!("{}{}", if self.array { "_" } else { "" }, self.base.info().name)
     }
 
-    /// [`DataType::name`] of the representation.
+    /// Returns the [`DataType::name`] of the underlying built-in type.
     pub fn builtin_name(self) -> String {
         format!("{}{}", self.base.info().sql_name, if self.array { "[]" } else { "" })
     }
 
-    /// [`DataType::full_name`] of the representation.
+    /// Returns the [`DataType::full_name`] of the underlying built-in type, including the modifier.
     pub fn builtin_full_name(self) -> String {
         let brackets = if self.array { "[]" } else { "" };
         let info = self.base.info();
@@ -500,7 +502,7 @@ impl DataType {
         Ok(Self { array, modifier, ..Self::new(base) })
     }
 
-    /// The `typmod` of the numbers in parentheses after a type's name; none: -1.
+    /// Computes the `typmod` from the numbers in parentheses after a type's name. Returns -1 if there are no numbers.
     pub fn modifier_of(self, arguments: &[i32]) -> Result<i32> {
         let invalid = |message: String| Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
         let name = self.base.info().name;

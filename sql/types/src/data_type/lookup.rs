@@ -8,7 +8,7 @@ use alluvium_base::error::Result;
 use crate::text_search::objects::{TextSearchKind, TextSearchObject};
 use crate::{DataType, EnumLabel, RowType};
 
-/// A user-defined range type with its companions.
+/// A user-defined range type, with its multirange type and its subtype.
 #[derive(Clone, Copy, Debug)]
 #[allow(missing_docs)]
 pub struct RangeTypes {
@@ -24,11 +24,12 @@ pub trait TypeLookup: Any + Send + Sync {
     fn type_name(&self, oid: u32) -> Option<&str>;
     /// The name of a user-defined type as SQL must write it: quoted if needed, and qualified if the path does not find it.
     fn qualified_type_name(&self, oid: u32, search_path: &[String]) -> Option<String>;
-    /// Whether a built-in type exists, under a schema if one is given. That of an extension must have been created.
+    /// Returns whether a built-in type exists, in `schema` if that is given. An extension's type exists only if the
+    /// extension has been created.
     fn has_builtin_type(&self, schema: Option<&str>, data_type: DataType, search_path: &[String]) -> bool;
     /// The schema of an extension, if the path does not have it.
     fn extension_qualifier(&self, name: &str, search_path: &[String]) -> Option<&str>;
-    /// The text search configuration or dictionary of an OID, if users have made it.
+    /// Returns the user-defined text search configuration or dictionary with this OID.
     fn text_search_object(&self, oid: u32) -> Option<&TextSearchObject>;
     /// The configuration or dictionary of a name, built in or not.
     fn text_search_oid(&self, kind: TextSearchKind, schema: Option<&str>, name: &str, path: &[String]) -> Option<u32>;
@@ -46,7 +47,8 @@ pub trait TypeLookup: Any + Send + Sync {
     fn type_of_text(&self, text: &str, search_path: &[String]) -> Option<DataType>;
     /// The type of an OID, built in or user-defined.
     fn type_of_oid(&self, oid: u32) -> Option<DataType>;
-    /// The only function of a name, for `regproc` input. 42883, 42725.
+    /// Looks up the only function with a name, for `regproc` input. Fails with 42883 if there is none, and with 42725
+    /// if there are several.
     fn function_by_name(&self, text: &str, search_path: &[String]) -> Result<u32>;
     /// The function with a name and these argument types, for `regprocedure` input.
     fn function_by_signature(
@@ -62,7 +64,8 @@ pub trait TypeLookup: Any + Send + Sync {
     fn function_signature(&self, oid: u32, search_path: &[String]) -> Option<String>;
     /// `regoper` output; with the operands' types, `regoperator` output.
     fn operator_name(&self, oid: u32, with_operands: bool, search_path: &[String]) -> Option<String>;
-    /// The operator with a name and these operands or, without them, the only one of the name. 42883, 42725.
+    /// Looks up an operator by name and operand types, or by name alone if `operands` is `None`. Fails with 42883 if
+    /// there is none, and with 42725 if there are several.
     fn operator_by_name(&self, text: &str, operands: Option<&[DataType]>, search_path: &[String]) -> Result<u32>;
     /// A partitioned table or index and its partitions, level by level. Empty for a relation that is neither.
     fn partition_tree(&self, relation: u32) -> Vec<PartitionEntry>;

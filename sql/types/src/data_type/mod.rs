@@ -10,11 +10,11 @@ pub(crate) mod row_type;
 #[repr(u16)]
 #[allow(missing_docs)]
 pub enum BaseType {
-    /// An enum that users have made: [`DataType::custom`] tells which. No type of PostgreSQL's has this number.
+    /// A user-defined enum, identified by [`DataType::custom`]. No PostgreSQL type has this OID.
     Enum = 1,
-    /// A range type that users have made, likewise.
+    /// A user-defined range type, identified by `DataType::custom`. No PostgreSQL type has this OID.
     Range = 2,
-    /// The multirange type of such a range type.
+    /// The multirange type of a user-defined range type.
     Multirange = 3,
     Bool = 16,
     Bytea = 17,
@@ -28,7 +28,7 @@ pub enum BaseType {
     Regproc = 24,
     Text = 25,
     Oid = 26,
-    /// Where a row lies: its key.
+    /// The location of a row, derived from its key.
     Tid = 27,
     Xid = 28,
     Cid = 29,
@@ -107,20 +107,20 @@ pub enum BaseType {
     Regrole = 4096,
     /// Pseudo-type of signatures: an enum, the same one wherever it stands in a call.
     AnyEnum = 3500,
-    /// Text that compares without case, of the extension citext. Types of extensions have fixed OIDs here, from 15100 to
-    /// 15999: drivers take those below 10000 for built-in types, and look only the others up.
+    /// Case-insensitive text, from the extension citext. Extension types have fixed OIDs from 15100 to 15999, because
+    /// drivers treat OIDs below 10000 as built-in types and look up only the others.
     Citext = 15_100,
-    /// Of the extension hstore.
+    /// The type `hstore` of the extension hstore.
     Hstore = 15_102,
-    /// This and the next two are of the extension ltree.
+    /// The type `ltree`. It and the next two types belong to the extension ltree.
     Ltree = 15_104,
     Lquery = 15_106,
     Ltxtquery = 15_108,
-    /// Of the extension cube.
+    /// The type `cube` of the extension cube.
     Cube = 15_120,
-    /// Of the extension intarray.
+    /// The type `query_int` of the extension intarray.
     QueryInt = 15_130,
-    /// This and the next two are of the extension vector.
+    /// The type `vector`. It and the next two types belong to the extension vector.
     Vector = 15_110,
     Halfvec = 15_112,
     Sparsevec = 15_114,
@@ -134,11 +134,11 @@ pub enum BaseType {
     AnyRange = 3831,
     /// Pseudo-type of signatures: the multirange of what [`BaseType::AnyRange`] stands for.
     AnyMultirange = 4537,
-    /// As [`BaseType::AnyNonArray`], in the family of [`BaseType::AnyCompatible`].
+    /// The pseudo-type that corresponds to [`BaseType::AnyNonArray`] in the [`BaseType::AnyCompatible`] family.
     AnyCompatibleNonArray = 5079,
-    /// As [`BaseType::AnyRange`], in the family of [`BaseType::AnyCompatible`].
+    /// The pseudo-type that corresponds to [`BaseType::AnyRange`] in the [`BaseType::AnyCompatible`] family.
     AnyCompatibleRange = 5080,
-    /// As [`BaseType::AnyMultirange`], in the family of [`BaseType::AnyCompatible`].
+    /// The pseudo-type that corresponds to [`BaseType::AnyMultirange`] in the [`BaseType::AnyCompatible`] family.
     AnyCompatibleMultirange = 4538,
     /// Pseudo-type: the result of a trigger function.
     Trigger = 2279,
@@ -150,7 +150,7 @@ pub enum BaseType {
     Internal = 2281,
 }
 
-/// A type as a column or an expression has it: base, whether an array of it, and PostgreSQL's `typmod`.
+/// The type of a column or an expression. It consists of a base type, an array flag and PostgreSQL's `typmod`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub struct DataType {
     /// The (element) type.
@@ -164,10 +164,12 @@ pub struct DataType {
     /// OID of the outermost user-defined type of the value or of its elements; 0: a built-in type.
     #[serde(default, skip_serializing_if = "is_default")]
     pub custom: u32,
-    /// Where `custom` is a domain: OID of the enum, row type or range type beneath all domains; otherwise 0.
+    /// If `custom` is a domain, the OID of the enum, row type or range type that it is ultimately based on.
+    /// Otherwise 0.
     #[serde(default, skip_serializing_if = "is_default")]
     pub underlying: u32,
-    /// Where `custom` is a domain and `array` is set: which of the two is over the other.
+    /// Whether the type is a domain over an array or an array of a domain. This applies if `custom` is a domain and
+    /// `array` is set.
     #[serde(default, skip_serializing_if = "is_default")]
     pub scope: DomainScope,
 }
@@ -210,7 +212,8 @@ impl DataType {
         Self { modifier, ..self }
     }
 
-    /// OID of the enum, row type or range type that it or its elements have beneath all domains; 0 for a built-in type.
+    /// Returns the OID of the enum, row type or range type that this type or its element type is based on, looking
+    /// through all domains. Returns 0 for a built-in type.
     #[inline]
     pub fn base_oid(self) -> u32 {
         use BaseType::*;
@@ -220,25 +223,26 @@ impl DataType {
         }
     }
 
-    /// Whether it is a domain, or an array of one.
+    /// Returns whether the type is a domain or an array of a domain.
     #[inline]
     pub fn has_domain(self) -> bool {
         self.custom != 0 && self.custom != self.base_oid()
     }
 
-    /// Whether it is a domain: another type with rules for its values.
+    /// Returns whether the type is a domain, that is, another type with constraints on its values.
     #[inline]
     pub fn is_domain(self) -> bool {
         self.has_domain() && self.scope == DomainScope::Value
     }
 
-    /// The domain of an OID over this type.
+    /// Returns the domain with the OID `domain`, which has this type as its base type.
     #[must_use]
     pub fn under_domain(self, domain: u32) -> Self {
         Self { custom: domain, underlying: self.base_oid(), scope: DomainScope::Value, ..self }
     }
 
-    /// The type without its domains and those of its elements. An array of arrays has no such form, and is itself.
+    /// Returns the base type, with all domains removed from the type and its elements. An array of arrays has no such
+    /// form and is returned unchanged.
     #[must_use]
     #[inline]
     pub fn beneath(self) -> Self {
@@ -248,7 +252,8 @@ impl DataType {
         Self { custom: self.base_oid(), underlying: 0, scope: DomainScope::Value, ..self }
     }
 
-    /// Whether values of both have the same representation and OID (modifiers aside). A domain is like the type beneath it.
+    /// Returns whether both types have the same representation and OID, ignoring modifiers. A domain counts as its base
+    /// type.
     #[inline]
     pub fn same_type(self, other: Self) -> bool {
         let identity = |of: Self| (of.base_oid(), of.scope == DomainScope::NestedArrays);

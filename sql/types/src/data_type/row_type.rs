@@ -13,11 +13,12 @@ const MAX_DEPTH: u32 = 1000;
 /// Names and types of a row's columns.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct RowType {
-    /// OID of the table or view whose row it is, or of its composite type.
+    /// The OID of the table, view or composite type that defines the row type.
     pub relation: Option<u32>,
     /// Names and types, in order.
     pub columns: Vec<(String, DataType)>,
-    /// For a row of a query, the collation of each column where it is not that of its type. Empty if none has one.
+    /// For a row of a query, each column's collation if it differs from the collation of the column's type. Empty if no
+    /// column differs.
     #[serde(skip)]
     pub collations: Vec<Option<u32>>,
 }
@@ -26,9 +27,9 @@ pub struct RowType {
 #[derive(Clone, Debug)]
 pub struct Record {
     pub row_type: Arc<RowType>,
-    /// Their values, as many as `row_type` has columns. [`Record::set`] replaces one and keeps the depth right.
+    /// The field values, one for each column of `row_type`. [`Record::set`] replaces a value and updates the depth.
     pub values: Vec<Datum>,
-    /// Levels of rows in it, itself included.
+    /// The nesting depth of rows in this record, counting the record itself.
     depth: u32,
 }
 
@@ -46,8 +47,8 @@ impl RowType {
 }
 
 impl Record {
-    /// A row of values that have been a row before, without checks. Any other row is made by [`Parts`](crate::Parts).
-    /// `tests/repository/tidy.rs` lists the files that may call it.
+    /// Creates a row without checks, from values that have already formed a row. Any other row is made by
+    /// [`Parts`](crate::Parts). `tests/repository/tidy.rs` lists the files that may call it.
     pub fn unchecked(row_type: &Arc<RowType>, values: Vec<Datum>) -> Datum {
         debug_assert_eq!(row_type.columns.len(), values.len());
         let depth = deepest(&values).saturating_add(1);
@@ -124,29 +125,30 @@ impl DataType {
         Self::composite(ROW_TYPES + relation)
     }
 
-    /// Whether it is a named row type, or a domain over one.
+    /// Returns whether the type is a named row type or a domain over one.
     pub fn is_composite(self) -> bool {
         self.is_record() && self.custom != 0
     }
 
-    /// Whether it is `record` or `record[]`.
+    /// Returns whether the type is `record` or `record[]`.
     pub fn is_pseudo_record(self) -> bool {
         self.base == BaseType::Record && self.custom == 0
     }
 
-    /// OID of the catalog object that defines it or its elements: a user-defined type, or the relation whose row it is.
+    /// Returns the OID of the catalog object that defines the type or its element type. This is a user-defined type or,
+    /// for a row type, its relation.
     pub fn defining_object(self) -> Option<u32> {
         (self.custom != 0).then(|| relation_of_type(self.custom).map_or(self.custom, |(relation, _)| relation))
     }
 
-    /// Whether its values are rows.
+    /// Returns whether the type's values are rows.
     pub fn is_record(self) -> bool {
         self.base == BaseType::Record && !self.array
     }
 }
 
-/// Relations have a type for their rows, and one for arrays of them. Their OIDs are made from the relation's, above all that
-/// are handed out: a cluster would need a billion objects to reach them.
+/// The base of the OIDs for the row types of relations and for their array types. These OIDs are derived from the
+/// relation's OID. They are above all allocated OIDs, because a cluster would need a billion objects to reach them.
 const ROW_TYPES: u32 = 0x4000_0000;
 const ROW_ARRAYS: u32 = 0x6000_0000;
 
@@ -160,7 +162,7 @@ pub fn row_array_oid(relation: u32) -> u32 {
     ROW_ARRAYS + relation
 }
 
-/// The relation whose rows, or arrays of rows, a type describes; and whether it is the array.
+/// Returns the relation whose row type, or array of that row type, has this OID. The flag is true for the array type.
 pub fn relation_of_type(data_type: u32) -> Option<(u32, bool)> {
     match data_type {
         ROW_TYPES..ROW_ARRAYS => Some((data_type - ROW_TYPES, false)),

@@ -6,7 +6,7 @@ use jiff::tz::{Offset, TimeZone};
 use super::calendar::SECOND_US;
 use super::zone::{instant_of, named_zone, offset_at, parse_offset, unknown_zone, utc_from_local};
 
-/// Minutes east of UTC.
+/// The abbreviations with a fixed offset, in minutes east of UTC.
 #[rustfmt::skip]
 const FIXED: &[(&str, i32)] = &[
     ("acdt", 630), ("acsst", 630), ("acst", 570), ("act", -300), ("acwst", 525), ("adt", -180), ("aedt", 660),
@@ -31,7 +31,7 @@ const FIXED: &[(&str, i32)] = &[
     ("wgt", -180), ("xjt", 360), ("yapt", 600), ("yekst", 360), ("z", 0), ("zulu", 0),
 ];
 
-/// Abbreviations whose offset has changed, with the zone that tells when.
+/// The abbreviations whose offset has changed over time, each with the time zone that records the changes.
 #[rustfmt::skip]
 const DATED: &[(&str, &str)] = &[
     ("amst", "Asia/Yerevan"), ("anast", "Asia/Anadyr"), ("anat", "Asia/Anadyr"),
@@ -59,7 +59,7 @@ pub enum Abbreviation {
 }
 
 impl Abbreviation {
-    /// Finds one, written in lower case.
+    /// Looks up a time zone abbreviation, which must be in lower case.
     pub fn find(name: &str) -> Option<Abbreviation> {
         if let Some((_, minutes)) = FIXED.iter().find(|(known, _)| *known == name) {
             return Some(Abbreviation::Fixed(minutes * 60));
@@ -68,8 +68,9 @@ impl Abbreviation {
         Some(Abbreviation::Dated(name, named_zone(zone)?))
     }
 
-    /// Seconds east of UTC that it meant at a UTC timestamp: where the zone uses it, else when the zone used it last
-    /// before or first after. One that the zone never used means the offset in force.
+    /// Returns the abbreviation's offset at a UTC timestamp, in seconds east of UTC. If the zone did not use the
+    /// abbreviation then, its last earlier or first later use applies. If the zone never used it, the zone's offset at
+    /// that time applies.
     pub fn offset_at(&self, utc_us: i64) -> i32 {
         let (name, zone) = match self {
             Abbreviation::Fixed(seconds) => return *seconds,
@@ -85,7 +86,7 @@ impl Abbreviation {
         used.next().map_or(now.offset(), |since| since.offset()).seconds()
     }
 
-    /// The same for a local time.
+    /// Returns the abbreviation's offset at a local time, in seconds east of UTC.
     pub fn offset_at_local(&self, local_us: i64) -> i32 {
         match self {
             Abbreviation::Fixed(seconds) => *seconds,
@@ -93,16 +94,16 @@ impl Abbreviation {
         }
     }
 
-    /// UTC of a local time.
+    /// Converts a local time to UTC.
     pub fn utc_from_local(&self, local_us: i64) -> i64 {
         local_us.saturating_sub(i64::from(self.offset_at_local(local_us)) * SECOND_US)
     }
 }
 
-/// Zones with daylight saving have changes without end.
+/// The maximum number of future zone transitions to search. A zone with daylight saving time has infinitely many.
 const LOOKED_AHEAD: usize = 512;
 
-/// The moment that a zone is asked for: what an abbreviation means can depend on it.
+/// The time at which a zone is looked up. The meaning of an abbreviation can depend on it.
 #[derive(Clone, Copy, Debug)]
 pub enum When {
     /// A UTC timestamp.
@@ -111,8 +112,8 @@ pub enum When {
     Local(i64),
 }
 
-/// A zone as AT TIME ZONE names it: of the database, an abbreviation, or a POSIX offset (whose sign is turned: `UTC+3`
-/// lies west). 22023 when there is none.
+/// Parses a time zone as AT TIME ZONE does: a name from the zone database, an abbreviation or a POSIX offset. POSIX
+/// offsets have the opposite sign, so `UTC+3` is west of Greenwich. Fails with 22023 for an unknown zone.
 pub fn parse_zone(name: &str, when: When) -> Result<TimeZone> {
     let trimmed = name.trim();
     let lower = trimmed.to_ascii_lowercase();

@@ -14,13 +14,13 @@ fn out_of_range(what: &str) -> SqlError {
     SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, format!("{what} out of range"))
 }
 
-/// A `date` if `days` after 2000-01-01 is one; 22008 else.
+/// Checks that `days` since 2000-01-01 is a valid `date`. Fails with 22008 otherwise.
 pub fn check_date(days: i64) -> Result<i32> {
     let date = i32::try_from(days).ok().filter(|days| (MIN_DATE_DAYS..=MAX_DATE_DAYS).contains(days));
     date.ok_or_else(|| out_of_range("date"))
 }
 
-/// A `timestamp` if `microseconds` after 2000-01-01 is one; 22008 else.
+/// Checks that `microseconds` since 2000-01-01 is a valid `timestamp`. Fails with 22008 otherwise.
 pub fn check_timestamp(microseconds: Option<i64>) -> Result<i64> {
     let timestamp = microseconds.filter(|value| (MIN_TIMESTAMP_US..=MAX_TIMESTAMP_US).contains(value));
     timestamp.ok_or_else(|| out_of_range("timestamp"))
@@ -44,7 +44,8 @@ fn add_months(timestamp_us: i64, months: i32) -> Result<i64> {
     check_timestamp(days.checked_mul(DAY_US).and_then(|midnight| midnight.checked_add(time_us)))
 }
 
-/// Days of an interval may reach further than microseconds can count.
+/// Adds days to a timestamp, and returns `None` on overflow. The days of an interval can exceed the range of a 64-bit
+/// microsecond count.
 fn add_days(timestamp_us: i64, days: i32) -> Option<i64> {
     i64::try_from(i128::from(timestamp_us) + i128::from(days) * i128::from(DAY_US)).ok()
 }
@@ -68,7 +69,7 @@ pub fn infinite_difference(left_us: i64, right_us: i64) -> Option<Result<Interva
     })
 }
 
-/// A time of day plus an interval, around the clock; 22008 if that is infinite.
+/// Adds an interval to a time of day, wrapping around at midnight. Fails with 22008 if the interval is infinite.
 pub fn add_interval_to_time(time_us: i64, interval: &Interval) -> Result<i64> {
     if !interval.is_finite() {
         return Err(SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, "cannot add infinite interval to time"));
@@ -113,18 +114,19 @@ impl Interval {
         }
     }
 
-    /// Whether it is neither `infinity` nor `-infinity`.
+    /// Returns whether the interval is neither `infinity` nor `-infinity`.
     #[inline]
     pub fn is_finite(&self) -> bool {
         *self != Self::infinite(self.months > 0)
     }
 
-    /// The result of arithmetic on finite values; 22008 if its fields are those of an infinity.
+    /// Checks the result of arithmetic on finite intervals. Fails with 22008 if its fields equal the representation of
+    /// an infinity.
     pub fn require_finite(self) -> Result<Self> {
         if self.is_finite() { Ok(self) } else { Err(out_of_range("interval")) }
     }
 
-    /// All its fields with their signs turned.
+    /// Returns the interval with all its fields negated.
     pub fn negated(&self) -> Result<Interval> {
         if !self.is_finite() {
             return Ok(Self::infinite(self.months < 0));

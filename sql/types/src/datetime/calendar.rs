@@ -55,7 +55,7 @@ pub fn days_from_civil(year: i32, month: u32, day: u32) -> i64 {
     era * DAYS_PER_ERA + day_of_era - EPOCH_SHIFT_DAYS
 }
 
-/// The date so many days after 2000-01-01.
+/// Returns the date that is `days` days after 2000-01-01.
 pub fn civil_from_days(days: i64) -> CivilDate {
     let days = days + EPOCH_SHIFT_DAYS;
     let era = days.div_euclid(DAYS_PER_ERA);
@@ -93,13 +93,13 @@ pub fn days_in_month(year: i32, month: u32) -> u32 {
     }
 }
 
-/// 0 is Sunday.
+/// Returns the day of the week, where 0 is Sunday.
 pub fn day_of_week(days: i64) -> u32 {
     // 2000-01-01 was a Saturday.
     (days + 6).rem_euclid(7) as u32
 }
 
-/// 1 to 366.
+/// Returns the day of the year, from 1 to 366.
 pub fn day_of_year(date: CivilDate) -> u32 {
     (days_from_civil(date.year, date.month, date.day) - days_from_civil(date.year, 1, 1) + 1) as u32
 }
@@ -117,7 +117,7 @@ pub fn julian_day(days: i64) -> i64 {
     days + 2_451_545
 }
 
-/// Microseconds rounded to so many digits of a second, halves away from zero.
+/// Rounds microseconds to `digits` fractional digits of a second. Ties are rounded away from zero.
 pub fn round_to_digits(microseconds: i64, digits: i32) -> i64 {
     let Ok(dropped @ 1..) = u32::try_from(6 - digits) else { return microseconds };
     let unit = 10i64.pow(dropped.min(6));

@@ -75,7 +75,7 @@ pub fn format_time(time_us: i64, out: &mut String) {
     put_seconds(time_us % MINUTE_US, out);
 }
 
-/// Seconds with two digits, and the fraction without trailing zeros.
+/// Appends seconds with two digits, and the fraction without trailing zeros.
 fn put_seconds(microseconds: i64, out: &mut String) {
     let _ = write!(out, "{:02}", microseconds / SECOND_US);
     put_fraction(microseconds % SECOND_US, out);

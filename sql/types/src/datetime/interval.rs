@@ -15,7 +15,7 @@ struct Sums {
     microseconds: i128,
 }
 
-/// A number with its fraction apart; the fraction has the number's sign.
+/// A number split into its integer part and its fraction. The fraction has the number's sign.
 #[derive(Clone, Copy)]
 struct Amount {
     whole: i128,
@@ -199,7 +199,7 @@ fn parse_verbose(text: &str, style: IntervalStyle, fields: IntervalFields) -> Re
     Ok(sums)
 }
 
-/// The items, and how many of them have a sign.
+/// Splits interval input into items. Also returns how many of the items have a sign.
 fn items_of(text: &str, fields: IntervalFields) -> Result<(Vec<Item<'_>>, usize), Problem> {
     let mut items = Vec::new();
     let mut signs = 0;
@@ -285,7 +285,8 @@ fn parse_amount(text: &str, negative: bool) -> Result<Amount, Problem> {
     Ok(Amount { whole: i128::from(whole) * i128::from(sign), fraction: fraction * f64::from(sign) })
 }
 
-/// ISO 8601's forms without letters, `0002-10-15` or `00021015`, `10:30:20` or `103020`: adds them where it is one.
+/// Adds `part` to the sums if it is in an ISO 8601 form without unit letters: `0002-10-15`, `00021015`, `10:30:20` or
+/// `103020`. Returns whether it has such a form.
 fn add_plain(
     part: &str,
     separator: char,
@@ -312,7 +313,7 @@ fn add_plain(
     Ok(true)
 }
 
-/// `1Y2M3DT4H5M6.7S`, the leading P taken off; weeks too.
+/// Parses an ISO 8601 duration without its leading P, such as `1Y2M3DT4H5M6.7S`. Weeks are also accepted.
 fn parse_iso(text: &str) -> Result<Sums, Problem> {
     const DATE: [Unit; 3] = [Unit::Months(12), Unit::Months(1), Unit::Days(1)];
     let mut sums = Sums::default();

@@ -24,12 +24,13 @@ pub struct IntervalFields {
 }
 
 impl IntervalFields {
-    /// `interval(n)`
+    /// Returns the type modifier of `interval(n)`.
     pub fn digits(digits: i32) -> i32 {
         ALL << 16 | digits
     }
 
-    /// `interval year to month` and the like, from the names of the first and the last field.
+    /// Returns the type modifier of a type such as `interval year to month`, given the names of its first and last
+    /// field.
     pub fn between(first: &str, last: Option<&str>, digits: Option<i32>) -> Option<i32> {
         const FIELDS: [(&str, i32); 6] =
             [("year", YEAR), ("month", MONTH), ("day", DAY), ("hour", HOUR), ("minute", MINUTE), ("second", SECOND)];

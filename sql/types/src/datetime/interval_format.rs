@@ -32,7 +32,7 @@ fn clock(microseconds: i64) -> (i64, i64, i64) {
     (microseconds / HOUR_US, microseconds % HOUR_US / MINUTE_US, microseconds % MINUTE_US)
 }
 
-/// Seconds without sign, the fraction without trailing zeros.
+/// Appends seconds without sign, the fraction without trailing zeros.
 fn put_seconds(microseconds: i64, width: usize, out: &mut String) {
     let magnitude = microseconds.unsigned_abs();
     let _ = write!(out, "{:0width$}", magnitude / SECOND_US as u64);
@@ -77,7 +77,8 @@ fn postgres(interval: &Interval, out: &mut String) {
     put_seconds(rest % MINUTE_US, 2, out);
 }
 
-/// `@ 1 year 2 mons -3 days 4 hours 5 mins 6.7 secs`; the first field is positive, with `ago` at the end if it was not.
+/// Appends an interval in the form `@ 1 year 2 mons -3 days 4 hours 5 mins 6.7 secs`; the first field is positive, with
+/// `ago` at the end if it was not.
 fn verbose(interval: &Interval, out: &mut String) {
     let (hours, minutes, rest) = clock(interval.microseconds);
     let parts = [
@@ -106,7 +107,8 @@ fn verbose(interval: &Interval, out: &mut String) {
     });
 }
 
-/// `1-2`, `3 4:05:06`; a mixture that the standard does not have shows every sign.
+/// Appends an interval in the SQL standard style, such as `1-2` or `3 4:05:06`. A combination of fields that the
+/// standard does not allow is printed with every sign.
 fn standard(interval: &Interval, out: &mut String) {
     let time = interval.microseconds;
     let signs = [i64::from(interval.months).signum(), i64::from(interval.days).signum(), time.signum()];

@@ -12,7 +12,7 @@ use super::tokens::{Token, tokenize};
 use super::zone::{local_from_utc, named_zone, offset_at, parse_offset, unknown_zone, utc_from_local};
 use crate::functions::{DateOrder, EvalContext};
 
-/// Why an input is refused; the text and the type make the message.
+/// The reason why a date or time input is rejected. The error message is built from it, the input text and the type.
 pub(super) enum Problem {
     Syntax,
     Range,
@@ -64,13 +64,13 @@ enum Special {
 #[derive(Default)]
 struct Fields {
     year: Option<i32>,
-    /// Written with one or two digits.
+    /// Whether the year was written with one or two digits.
     short_year: bool,
     month: Option<u32>,
     day: Option<u32>,
     julian: Option<i64>,
     time_us: Option<i64>,
-    /// True: afternoon.
+    /// The AM or PM marker, if given. True means PM.
     meridian: Option<bool>,
     before_christ: Option<bool>,
     zone: Option<Zone>,
@@ -495,7 +495,7 @@ pub fn parse_timestamp(text: &str, context: &EvalContext) -> Result<i64> {
     }
 }
 
-/// Reads a timestamp with time zone; one without is of the session's zone.
+/// Parses a timestamp with time zone. Input without a zone is in the session's time zone.
 pub fn parse_timestamptz(text: &str, context: &EvalContext) -> Result<i64> {
     let problem = |problem: Problem| problem.error(text, "timestamp with time zone");
     match parse_moment(text, context).map_err(problem)? {
@@ -531,7 +531,7 @@ pub fn parse_date(text: &str, context: &EvalContext) -> Result<i32> {
     i32::try_from(days).ok().filter(|days| (MIN_DATE_DAYS..=MAX_DATE_DAYS).contains(days)).ok_or_else(range)
 }
 
-/// The common form `YYYY-MM-DD`, without tokens.
+/// Parses the common form `YYYY-MM-DD` directly, without the tokenizer.
 fn plain_date(text: &str) -> Option<i32> {
     let bytes: &[u8; 10] = text.as_bytes().try_into().ok()?;
     if bytes[4] != b'-' || bytes[7] != b'-' {
@@ -547,7 +547,7 @@ fn plain_date(text: &str) -> Option<i32> {
     valid.then(|| days_from_civil(year, month, day) as i32)
 }
 
-/// The form of the ISO output, `YYYY-MM-DD HH:MM:SS[.ffffff][+HH[:MM]]`, without tokens.
+/// Parses the ISO output form `YYYY-MM-DD HH:MM:SS[.ffffff][+HH[:MM]]` directly, without the tokenizer.
 fn plain_moment(text: &str) -> Option<Moment> {
     let days = i64::from(plain_date(text.get(..10)?)?);
     let (clock, mut rest) = text.as_bytes()[10..].split_first_chunk::<9>()?;
@@ -574,8 +574,8 @@ fn plain_moment(text: &str) -> Option<Moment> {
     Some(Moment::Local { days, time_us, zone })
 }
 
-/// Reads a time of day with its zone, given as seconds west of Greenwich. Without one it is of the session's zone, on
-/// the date that stands there or today.
+/// Parses a time of day with time zone, and returns the offset in seconds west of Greenwich. Input without a zone uses
+/// the session's time zone, on the date in the input or else on the current date.
 pub fn parse_timetz(text: &str, context: &EvalContext) -> Result<(i64, i32)> {
     let read = || -> Result<(i64, i32), Problem> {
         let tokens = tokenize(text).filter(|tokens| !tokens.is_empty()).ok_or(Problem::Syntax)?;

@@ -17,7 +17,7 @@ pub(super) enum Token {
     Signed(char, String),
 }
 
-/// Cuts the text; `None` when a character belongs to no token.
+/// Splits the text into tokens. Returns `None` if a character belongs to no token.
 pub(super) fn tokenize(text: &str) -> Option<Vec<Token>> {
     // Far beyond any date, time or interval; PostgreSQL has room for a few hundred bytes.
     const MAX_BYTES: usize = 4096;
@@ -59,7 +59,8 @@ fn is_separator(c: char) -> bool {
     c.is_ascii_whitespace() || c == '\x0b' || c.is_ascii_punctuation() && !matches!(c, '+' | '-' | '.' | ':' | '/')
 }
 
-/// Behind a packed date or a T, digits before a minus are a time with its zone: 20011227t040506-08.
+/// Returns the length of a time without separators that is followed by a negative zone offset, as in
+/// `20011227t040506-08`. Such a time must follow a date without separators, or a T.
 fn packed_time(text: &str, before: Option<&Token>) -> Option<usize> {
     let digits = span(text, |c| c.is_ascii_digit());
     let expected = match before {

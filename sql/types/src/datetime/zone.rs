@@ -48,7 +48,8 @@ pub fn local_from_utc(zone: &TimeZone, utc_us: i64) -> i64 {
     utc_us.saturating_add(i64::from(offset_at(zone, utc_us)) * SECOND_US)
 }
 
-/// UTC of a local time. In a gap the offset before it counts, in a fold the one after, as in PostgreSQL.
+/// Converts a local time to UTC. As in PostgreSQL, a time that a transition skips uses the offset before the
+/// transition, and an ambiguous time uses the offset after it.
 pub fn utc_from_local(zone: &TimeZone, local_us: i64) -> i64 {
     let (date, time_us) = civil_from_timestamp(into_covered_years(local_us));
     let second_of_day = time_us / SECOND_US;
@@ -69,7 +70,8 @@ pub fn utc_from_local(zone: &TimeZone, local_us: i64) -> i64 {
     local_us.saturating_sub(i64::from(offset.seconds()) * SECOND_US)
 }
 
-/// The abbreviation in force at a UTC timestamp, such as `CEST`; offsets for zones without.
+/// Returns the abbreviation in force at a UTC timestamp, such as `CEST`. Returns the offset for a zone without
+/// abbreviations.
 pub fn zone_abbreviation(zone: &TimeZone, utc_us: i64) -> String {
     instant_of(utc_us).map_or("UTC".into(), |instant| zone.to_offset_info(instant).abbreviation().to_owned())
 }
@@ -105,8 +107,8 @@ pub(super) fn parse_offset(text: &str) -> Option<i32> {
     Some(if negative { -total } else { total })
 }
 
-/// The TimeZone setting: its text as SHOW prints it, and the zone. Hours and `INTERVAL '…'` count east of Greenwich;
-/// offsets with minutes are POSIX', which count west.
+/// Parses the TimeZone setting, and returns the text that SHOW prints and the zone. Plain hours and `INTERVAL '…'`
+/// count east of Greenwich. Offsets with minutes follow POSIX and count west.
 pub fn setting_zone(value: &str) -> Option<(String, TimeZone)> {
     let value = value.trim().trim_matches('\'');
     let fixed = |seconds: i32| Some(TimeZone::fixed(Offset::from_seconds(seconds).ok()?));

@@ -136,7 +136,8 @@ fn parse_macaddr(text: &str) -> Result<[u8; 6]> {
     Ok(bytes)
 }
 
-/// Reads eight bytes in hexadecimal digits, one separator at most used between any of them. Six get `ff:fe` into their middle.
+/// Parses eight hexadecimal bytes, with at most one separator between any two. A six-byte address is expanded by
+/// inserting `ff:fe` in the middle.
 fn parse_macaddr8(text: &str) -> Result<[u8; 8]> {
     let refuse = || invalid_input("macaddr8", text);
     let digit = |byte: u8| char::from(byte).to_digit(16).map(|digit| digit as u8).ok_or_else(refuse);

@@ -44,7 +44,8 @@ pub struct ExtensionType {
     pub modifier: Option<Modifier>,
     /// Casts from and to this type, other than those through text. A cast between two extension types is listed by one of them.
     pub casts: &'static [Cast],
-    /// Its functions and operators, in groups. [`crate::functions::comparisons`] makes the group of `=`, `<` and the rest.
+    /// The type's functions and operators, in groups. [`crate::functions::comparisons`] makes the group of `=`, `<` and
+    /// the rest.
     pub functions: &'static [&'static [ScalarFunction]],
 }
 
@@ -91,7 +92,7 @@ impl Order {
 pub struct Modifier {
     /// The modifier for the numbers after the type's name: 22023 if they are out of range.
     pub input: fn(&[i32]) -> Result<i32>,
-    /// Those numbers as text, with their parentheses.
+    /// Formats a modifier as the parenthesized numbers that follow the type's name.
     pub output: fn(i32) -> String,
     /// Fits a value to a modifier. The flag is true in an explicit cast, which may truncate where an assignment must fail.
     pub apply: fn(&[u8], i32, bool) -> Result<Vec<u8>>,
@@ -103,7 +104,7 @@ pub struct Cast<T = BaseType> {
     pub from: T,
     /// The target type.
     pub to: T,
-    /// The weakest context in which it applies.
+    /// The weakest context in which the cast applies.
     pub context: CastContext,
     /// Converts a value that is not NULL.
     pub convert: fn(&Datum) -> Result<Datum>,
@@ -118,12 +119,12 @@ impl Cast {
 }
 
 impl Cast<DataType> {
-    /// The casts of all extensions between an array and a type that is none.
+    /// Returns the casts of all extensions between an array type and a non-array type.
     pub fn of_arrays() -> impl Iterator<Item = &'static Self> {
         EXTENSIONS.iter().flat_map(|extension| extension.array_casts)
     }
 
-    /// The one of them between two types.
+    /// Returns the extension cast between these two types, of which one is an array type.
     pub(crate) fn of_array(from: DataType, to: DataType) -> Option<&'static Self> {
         if from.array == to.array || from.extension().or(to.extension()).is_none() {
             return None;
@@ -160,14 +161,14 @@ impl ExtensionType {
 /// A value of an [`ExtensionType`].
 #[derive(Clone)]
 pub struct Extension {
-    /// Its type.
+    /// The value's type.
     pub of: &'static ExtensionType,
-    /// Its stored form.
+    /// The value's stored form.
     pub bytes: Arc<[u8]>,
 }
 
 impl Extension {
-    /// Values of different types compare by their types, which is stable but means nothing.
+    /// Compares two values. Values of different types are ordered by type, which is stable but has no meaning.
     pub(crate) fn compare(&self, other: &Self) -> Ordering {
         self.of.info.base.cmp(&other.of.info.base).then_with(|| (self.of.order.compare)(&self.bytes, &other.bytes))
     }

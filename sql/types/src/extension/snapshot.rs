@@ -67,7 +67,7 @@ pub static TXID_SNAPSHOT: ExtensionType = ExtensionType {
     ..snapshot_type(info(BaseType::TxidSnapshot, "txid_snapshot", -1, 2949))
 };
 
-/// The functions that list the numbers in progress.
+/// The functions that list the transactions in progress in a snapshot.
 pub(crate) static TABLE_FUNCTIONS: &[TableFunction] = &[
     TableFunction {
         name: "pg_snapshot_xip",

@@ -46,7 +46,7 @@ pub static TSQUERY: ExtensionType = ExtensionType {
 };
 
 impl TypeInfo {
-    /// The row of a type of variable length that has only one name.
+    /// Creates the `pg_type` row of a variable-length type that has only one name.
     pub(crate) const fn variable(base: BaseType, name: &'static str, array_oid: u32) -> Self {
         Self { base, name, sql_name: name, length: -1, category: Category::UserDefined, preferred: false, array_oid }
     }
@@ -56,7 +56,7 @@ fn compare(sort_key: fn(&[u8]) -> Vec<u8>, a: &[u8], b: &[u8]) -> Ordering {
     if a == b { Ordering::Equal } else { sort_key(a).cmp(&sort_key(b)) }
 }
 
-/// A key is the sort key, then the value.
+/// Appends an index key, which consists of the sort key followed by the value.
 fn put_key(sort_key: fn(&[u8]) -> Vec<u8>, value: &[u8], out: &mut Vec<u8>) {
     key::put_bytes(out, &sort_key(value));
     key::put_bytes(out, value);

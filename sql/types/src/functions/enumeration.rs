@@ -9,7 +9,7 @@ use crate::{BaseType, DataType as T, Datum, Parts};
 const ENUM: T = T::new(BaseType::AnyEnum);
 const ARRAY: T = T::new(BaseType::AnyArray);
 
-/// The signatures. What counts is the type of the argument: its value may be NULL.
+/// The signatures of the enum functions. They use the type of their argument, whose value may be NULL.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     typed("enum_first", &[ENUM], ENUM, |context, _, types| Ok(labels(context, types[0]).next().unwrap_or_default()))
         .nullable(),
@@ -26,7 +26,7 @@ fn labels(context: &EvalContext, data_type: T) -> impl Iterator<Item = Datum> {
     labels.iter().map(|label| Datum::Enum(label.position))
 }
 
-/// The labels from one to another, both included; NULL is the first, or the last.
+/// Returns the labels from `from` to `to`, inclusive. A NULL bound stands for the first or the last label.
 fn range(context: &EvalContext, data_type: T, from: &Datum, to: &Datum) -> Result<Datum> {
     let inside = |label: &Datum| (from.is_null() || label >= from) && (to.is_null() || label <= to);
     let labels = Parts::collect(labels(context, data_type).filter(inside).map(Ok))?;

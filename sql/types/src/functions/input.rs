@@ -10,7 +10,7 @@ use crate::{BaseType, DataType as T, Datum, Parts, text};
 const TEXTS: T = T::array_of(BaseType::Text);
 const CSTRINGS: &[T] = &[T::array_of(BaseType::Cstring)];
 
-/// The signatures.
+/// The signatures of the functions that examine text as input, such as `pg_input_is_valid`.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("pg_input_is_valid", &[T::TEXT, T::TEXT], T::BOOL, |context, args| {
         Ok(Datum::Bool(input_error(context, args)?.is_none()))
@@ -36,7 +36,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("varchartypmodin", CSTRINGS, T::INT4, |context, args| modifier(context, &args[0], BaseType::Varchar)),
 ];
 
-/// The ones with several columns.
+/// The input-checking functions that return several columns.
 pub static TABLE_FUNCTIONS: &[TableFunction] = &[TableFunction {
     name: "pg_input_error_info",
     args: &[T::TEXT, T::TEXT],

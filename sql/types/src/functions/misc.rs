@@ -11,7 +11,7 @@ use crate::{BaseType, DataType as T, Datum, Record};
 
 const ANY: T = T::new(BaseType::Any);
 
-/// `(row).column`: the row, and the column's position.
+/// The function for `(row).column`. Its arguments are the row and the column's position.
 static FIELD: ScalarFunction = scalar("column of", &[T::RECORD, T::INT4], ANY, |_, args| match args {
     [Datum::Record(record), Datum::Int4(at)] => record.values.get(*at as usize).cloned().ok_or_else(stale_row),
     _ => Err(super::framework::define::unexpected(&args[0])),
@@ -26,8 +26,8 @@ fn stale_row() -> SqlError {
     SqlError::new(SqlState::DATATYPE_MISMATCH, "a row has fewer fields than its type")
 }
 
-/// A field of an anonymous row under a column definition list: the row, the field's position, the number of columns, and a NULL
-/// of the column's type.
+/// The function that reads a field of an anonymous row under a column definition list. Its arguments are the row, the
+/// field's position, the number of columns, and a NULL of the column's type.
 static DEFINED_FIELD: ScalarFunction =
     typed("defined column of", &[T::RECORD, T::INT4, T::INT4, ANY], ANY, |context, args, types| {
         let [Datum::Record(record), Datum::Int4(at), Datum::Int4(count), _] = args else { return Ok(Datum::Null) };
@@ -64,8 +64,9 @@ static NONE_NULL: ScalarFunction = scalar("IS NOT NULL", &[T::RECORD], T::BOOL, 
 })
 .nullable();
 
-/// `row IS [NOT] NULL`, which is true if all fields are NULL, or none. These are functions so that the planner does not take them
-/// for the test of a value, which it answers from indexes and constraints.
+/// Returns the function for `row IS NULL` (all fields are NULL) or `row IS NOT NULL` (no field is NULL). These tests
+/// are functions so that the planner does not mistake them for scalar null tests, which it answers from indexes and
+/// constraints.
 pub fn row_null_test(negated: bool) -> FunctionRef {
     FunctionRef::builtin(if negated { &NONE_NULL } else { &ALL_NULL })
 }
@@ -78,7 +79,8 @@ fn same_image(args: &[Datum]) -> alluvium_base::error::Result<bool> {
     }
 }
 
-/// `SET row.field = value`: the row, which may be NULL, the field's position, and its new value.
+/// The function for `SET row.field = value`. Its arguments are the row, which may be NULL, the field's position and the
+/// new value.
 static WITH_FIELD: ScalarFunction = typed("with field", &[T::RECORD, T::INT4, ANY], ANY, |context, args, types| {
     let mut record = match &args[0] {
         Datum::Record(record) => Record::clone(record),
@@ -98,7 +100,8 @@ pub fn field_assignment() -> FunctionRef {
     FunctionRef::builtin(&WITH_FIELD)
 }
 
-/// A value as one of a domain or an array of one, whose OID is the second argument: 23502 or 23514 when the domain's rules forbid it.
+/// The function that converts a value to a domain or to an array of a domain. The second argument is the OID of that
+/// type. It fails with 23502 or 23514 if the value violates the domain's constraints.
 static DOMAIN_VALUE: ScalarFunction = scalar("value of domain", &[ANY, T::OID], ANY, |context, args| {
     let oid = args[1].as_i64().and_then(|oid| u32::try_from(oid).ok()).unwrap_or_default();
     context.session.check_domain(&args[0], oid, Elements::Unchecked, context)?;
@@ -107,7 +110,8 @@ static DOMAIN_VALUE: ScalarFunction = scalar("value of domain", &[ANY, T::OID], 
 .nullable()
 .stable();
 
-/// The same for a domain over an array of a domain, whose elements have been checked.
+/// The function that converts a value to a domain over an array of a domain, when the elements have already been
+/// checked.
 static DOMAIN_ARRAY: ScalarFunction = scalar("value of domain", &[ANY, T::OID], ANY, |context, args| {
     let oid = args[1].as_i64().and_then(|oid| u32::try_from(oid).ok()).unwrap_or_default();
     context.session.check_domain(&args[0], oid, Elements::Checked, context)?;
@@ -125,18 +129,18 @@ pub fn domain_function(elements: Elements) -> FunctionRef {
 }
 
 impl FunctionRef {
-    /// Whether it is the [`domain_function`].
+    /// Returns whether this is the cast to a domain that [`domain_function`] returns.
     pub fn is_domain_cast(&self) -> bool {
         self.is(&DOMAIN_VALUE) || self.is(&DOMAIN_ARRAY)
     }
 
-    /// Whether it is a [`row_null_test`], whose name follows its operand.
+    /// Returns whether the function is a [`row_null_test`], whose name is written after its operand.
     pub fn is_row_null_test(&self) -> bool {
         self.is(&ALL_NULL) || self.is(&NONE_NULL)
     }
 }
 
-/// The signatures.
+/// The signatures of the miscellaneous functions.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("*=", &[T::RECORD, T::RECORD], T::BOOL, |_, args| same_image(args).map(Datum::Bool)).infix(),
     scalar("*<>", &[T::RECORD, T::RECORD], T::BOOL, |_, args| same_image(args).map(|same| Datum::Bool(!same))).infix(),

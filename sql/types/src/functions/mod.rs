@@ -99,12 +99,14 @@ impl EvalContext {
         DateStyle { format: formats.date_format, order: formats.date_order }
     }
 
-    /// The same context with the settings of a later one: for a query that goes on in another statement, as a cursor does.
+    /// Returns a copy of this context with the settings of `later`. This is for a query that continues in a later
+    /// statement, as a cursor does.
     pub fn with_settings_of(&self, later: &Self) -> Self {
         Self { known_catalog: self.known_catalog.clone(), statement: self.statement.clone(), ..later.clone() }
     }
 
-    /// The catalog, for the types that users have made. A statement sees one, whatever commits meanwhile.
+    /// Returns the catalog, for looking up user-defined types. A statement always sees the same catalog, regardless of
+    /// concurrent commits.
     pub fn types(&self) -> Option<&dyn TypeLookup> {
         self.known_catalog.get_or_init(|| self.session.types_catalog()).as_deref()
     }
@@ -137,17 +139,19 @@ pub trait SessionFunctions: Send + Sync {
     fn validate_function(self: Arc<Self>, _oid: u32) -> Result<()> {
         Ok(())
     }
-    /// Told when the binder has found functions of the catalog under a name: the plan depends on all of that name.
+    /// Records that the binder has found catalog functions under a name. The plan then depends on all functions of that
+    /// name.
     fn functions_were_read(&self, _name: &str) {}
     /// Name → OID for regclass input; None when there is no such relation.
     fn relation_oid(&self, name: &str) -> Result<Option<u32>>;
     /// OID → name for regclass output, qualified where the search path would not find it.
     fn relation_name(&self, oid: u32) -> Option<String>;
-    /// The catalog, to look up types that users have made. Planning notes that it was asked.
+    /// Returns the catalog, for looking up user-defined types. During planning, the access is recorded.
     fn types_catalog(&self) -> Option<Arc<dyn TypeLookup>> {
         None
     }
-    /// Tests a value against the constraints of a domain, or of the elements of an array type: 23502, 23514.
+    /// Checks a value against the constraints of a domain, or of an array type's element domain. A violation raises
+    /// 23502 or 23514.
     fn check_domain(&self, _value: &Datum, _domain: u32, _elements: Elements, _context: &EvalContext) -> Result<()> {
         Err(alluvium_base::error::SqlError::unsupported("checking a domain without a session"))
     }
@@ -160,7 +164,8 @@ pub trait SessionFunctions: Send + Sync {
     fn generator(&self) -> Option<&Generator> {
         None
     }
-    /// Told when a value depended on the time of the transaction (`'now'`, `'today'`): a plan that holds it is not kept.
+    /// Records that a value depended on the transaction's time, as `'now'` and `'today'` do. A plan that contains such
+    /// a value is not cached.
     fn clock_was_read(&self) {}
     /// The number of calls of [`Self::clock_was_read`] so far.
     fn clock_reads(&self) -> u64 {
@@ -186,7 +191,8 @@ pub trait SessionFunctions: Send + Sync {
     fn interrupt(&self) -> Option<&alluvium_base::interrupt::Interrupt> {
         None
     }
-    /// The error to stop with, when the statement was cancelled or has timed out. Functions that can run long poll it.
+    /// Returns an error if the statement was cancelled or has timed out. Functions that can run for a long time call
+    /// this regularly.
     fn check_interrupt(&self) -> Result<()> {
         self.interrupt().map_or(Ok(()), alluvium_base::interrupt::Interrupt::check)?;
         // A thread of the columnar engine also works for its part.
@@ -207,7 +213,7 @@ pub trait SessionFunctions: Send + Sync {
     }
     /// Sends a NOTICE to the client, if there is one.
     fn notice(&self, _notice: alluvium_base::error::SqlError) {}
-    /// 42501 if a name is qualified by a schema that the current role may not use.
+    /// Fails with 42501 if a name is qualified by a schema that the current role may not use.
     fn require_schema_usage(&self, _name: &str) -> Result<()> {
         Ok(())
     }
@@ -223,11 +229,13 @@ pub trait SessionFunctions: Send + Sync {
     fn as_owner(&self, _owner: u32, run: &mut dyn FnMut() -> Result<()>) -> Result<()> {
         run()
     }
-    /// The same for the expressions of an index, where a query or a DELETE computes the entry of a stored row.
+    /// Runs `run` with the rights of `owner`, as a security-restricted operation, to evaluate index expressions. This
+    /// is used where a query or a DELETE computes the index entry of a stored row.
     fn as_index_owner(&self, _owner: u32, run: &mut dyn FnMut() -> Result<()>) -> Result<()> {
         run()
     }
-    /// 42501 within [`SessionFunctions::as_owner`], for an `action` whose effect would outlast it.
+    /// Fails with 42501 inside [`SessionFunctions::as_owner`]. Call this for an `action` whose effect would outlast the
+    /// restricted operation.
     fn require_unrestricted(&self, _action: &str) -> Result<()> {
         Ok(())
     }
@@ -297,11 +305,12 @@ pub struct ScalarFunction {
 /// The implementation of a scalar function. Arguments are as many as the call has.
 #[derive(Clone, Copy)]
 pub enum Body {
-    /// Needs the values only.
+    /// A function that needs only the argument values.
     Plain(fn(&EvalContext, &[Datum]) -> Result<Datum>),
-    /// Takes arguments of any type, and so their declared types too: a regclass is an OID that prints as a name.
+    /// A function that accepts arguments of any type, and therefore also receives their declared types. For example, a
+    /// regclass is stored as an OID but prints as a name.
     Typed(fn(&EvalContext, &[Datum], &[DataType]) -> Result<Datum>),
-    /// Is answered by [`SessionFunctions::call`].
+    /// A function that [`SessionFunctions::call`] implements.
     Session(SessionFunction),
 }
 
@@ -319,15 +328,16 @@ pub struct AggregateFunction {
 
 /// State of one aggregate over one group.
 pub trait AggregateState: Send {
-    /// Tells the declared types of the arguments, before the first row.
+    /// Receives the declared types of the arguments, before the first row.
     fn declare(&mut self, _types: &[DataType]) {}
     /// Tells an aggregate over sorted input, before the first row, how many rows will have a last argument that is not NULL.
     fn expect_values(&mut self, _count: usize) {}
     /// Takes one row's arguments, NULLs included.
     fn update(&mut self, context: &EvalContext, args: &[Datum]) -> Result<()>;
-    /// Takes sums that another engine has computed, in place of rows. For [`Intrinsic::Variance`] they are the count, the sum, and the
-    /// sum of squares (of the deviations from the mean, for floats). For [`Intrinsic::Regression`] these three of Y are followed by the two
-    /// sums of X and the sum of the deviations' products. Other aggregates answer with an internal error.
+    /// Loads sums that another engine has computed, instead of reading rows. For [`Intrinsic::Variance`], they are the
+    /// count, the sum and the sum of squares. For floats, the squares are those of the deviations from the mean. For
+    /// [`Intrinsic::Regression`], these three values for Y are followed by the two sums for X and the sum of the
+    /// deviations' products. Other aggregates return an internal error.
     fn restore(&mut self, sums: &[Datum]) -> Result<()> {
         Err(operators::mistyped("the state of an aggregate", sums))
     }
@@ -354,7 +364,7 @@ pub struct TableFunction {
     pub args: &'static [DataType],
     /// Output columns.
     pub columns: &'static [(&'static str, DataType)],
-    /// Starts it. Rows are produced on demand.
+    /// Starts the function. Rows are produced on demand.
     pub open: fn(&EvalContext, &[Datum]) -> Result<FunctionRows>,
 }
 
@@ -369,5 +379,5 @@ macro_rules! named_debug {
 }
 named_debug!(ScalarFunction, AggregateFunction, TableFunction);
 
-/// A type as polymorphic signatures write it.
+/// The placeholder for an arbitrary type in polymorphic signatures.
 pub const ANY: DataType = DataType::new(BaseType::Unknown);

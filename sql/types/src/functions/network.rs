@@ -19,7 +19,7 @@ fn datum(value: Inet) -> Result<Datum> {
     Ok(Datum::Inet(Arc::new(value)))
 }
 
-/// The address alone, its prefix being all of it.
+/// Returns the address with a prefix that covers all of its bits.
 fn whole(value: &Inet) -> Inet {
     Inet { bits: value.width(), ..*value }
 }
@@ -30,7 +30,7 @@ fn show(value: &Inet, always: bool) -> Datum {
     Datum::text(out)
 }
 
-/// Whether one network lies in another; `strictly`: and is smaller.
+/// Returns whether the network `inner` is contained in `outer`. With `strictly`, it must also be smaller.
 fn within(inner: &Datum, outer: &Datum, strictly: bool) -> Result<Datum> {
     let inner = inet(inner)?;
     let outer = inet(outer)?;
@@ -63,7 +63,7 @@ fn set_length(value: &Inet, length: i32) -> Result<Inet> {
     }
 }
 
-/// The smallest network with both.
+/// Returns the smallest network that contains both networks.
 fn merge(left: &Inet, right: &Inet) -> Result<Inet> {
     if left.width() != right.width() {
         let message = "cannot merge addresses from different families";
@@ -73,7 +73,7 @@ fn merge(left: &Inet, right: &Inet) -> Result<Inet> {
     Ok(Inet { bits: common.unwrap_or(0), ..*left }.network())
 }
 
-/// The signatures.
+/// The signatures of the functions and operators of `inet` and `cidr`.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("<<", &[T::INET, T::INET], T::BOOL, |_, args| within(&args[0], &args[1], true)).infix(),
     scalar("<<=", &[T::INET, T::INET], T::BOOL, |_, args| within(&args[0], &args[1], false)).infix(),

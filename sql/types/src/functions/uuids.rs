@@ -11,7 +11,7 @@ use super::{EvalContext, ScalarFunction};
 use crate::datetime::{SECOND_US, add_interval_in_zone};
 use crate::{DataType as T, Datum};
 
-/// The signatures.
+/// The signatures of the UUID functions.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("gen_random_uuid", &[], T::UUID, |_, _| Ok(Datum::Uuid(Arc::new(version_4())))).volatile(),
     scalar("uuidv4", &[], T::UUID, |_, _| Ok(Datum::Uuid(Arc::new(version_4())))).volatile(),
@@ -49,7 +49,7 @@ fn versioned(value: &Datum) -> Result<Option<(u8, u64)>> {
     Ok((bytes[8] >> 6 == 2).then(|| (bytes[6] >> 4, (u128::from_be_bytes(**bytes) >> 64) as u64)))
 }
 
-/// The values of one process ascend, also if the clock stands still or goes back.
+/// Generates a version 7 UUID. The UUIDs of one process increase, even if the clock stands still or goes back.
 fn version_7(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
     static LAST_STEP: AtomicI64 = AtomicI64::new(0);
     let steps = |us: i64| (i128::from(us) * i128::from(STEPS_PER_MS)).div_euclid(1000);

@@ -49,12 +49,12 @@ impl Circle {
         Ok(self.center.distance(other.center)?.at_most(self.radius.minus(other.radius)?))
     }
 
-    /// This test has no tolerance.
+    /// Returns whether the circle contains a point. The test is exact, without a tolerance.
     pub fn contains_point(self, point: Point) -> Result<bool> {
         Ok(self.center.distance(point)? <= self.radius)
     }
 
-    /// The distance of a shape that is so far from the center.
+    /// Returns the distance between the circle and a shape that is `from_center` away from its center.
     pub fn gap(self, from_center: f64) -> Result<f64> {
         from_center.minus(self.radius).map(not_negative)
     }

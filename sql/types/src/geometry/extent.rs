@@ -17,18 +17,19 @@ pub struct Extent {
     pub axes: usize,
     /// The least coordinates. They may be infinite, but are not NaN.
     pub low: [f64; Self::MAX_AXES],
-    /// The greatest coordinates, which are not below those.
+    /// The greatest coordinate on each axis, which is never below the value in `low`.
     pub high: [f64; Self::MAX_AXES],
-    /// The distance by which the operators of its type may miss a bound.
+    /// The tolerance with which the operators of the value's type compare against a bound.
     pub tolerance: f64,
 }
 
 impl Extent {
-    /// The axes of a cube that count.
+    /// The maximum number of a cube's axes that an extent covers.
     pub const MAX_AXES: usize = 3;
 
-    /// The extent of a point, a box, a polygon, a circle or a cube. `None` for any other value, and for one whose operators do not follow
-    /// from its bounds: with NaN, with a negative size, or a polygon or a circle that is infinite.
+    /// Returns the extent of a point, box, polygon, circle or cube, and `None` for any other value. Also returns `None`
+    /// if the bounds do not predict the results of the value's operators. This applies to values with NaN or a negative
+    /// size, and to infinite polygons and circles.
     pub fn of(value: &Datum) -> Result<Option<Self>> {
         let Datum::Extension(shape) = value else { return Ok(None) };
         let is_finite = |point: &Point| point.x.is_finite() && point.y.is_finite();

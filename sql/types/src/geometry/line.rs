@@ -15,7 +15,7 @@ pub(super) struct Line {
 }
 
 impl Line {
-    /// The line of a slope, which is infinite for a vertical one.
+    /// Returns the line through a point with the given slope. A vertical line has an infinite slope.
     pub fn through(point: Point, slope: f64) -> Result<Self> {
         Ok(match slope {
             _ if slope.is_infinite() => Self { a: -1.0, b: 0.0, c: point.x },

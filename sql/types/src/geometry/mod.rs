@@ -33,7 +33,7 @@ pub(crate) use self::text::number_length;
 use crate::{BaseType, Category, DataType};
 
 impl BaseType {
-    /// Whether it is one of the geometric types.
+    /// Returns whether this is one of the geometric types.
     pub fn is_geometric(self) -> bool {
         self.info().category == Category::Geometric
     }

@@ -116,7 +116,8 @@ pub(super) fn greater(a: f64, b: f64) -> f64 {
     ascending(a, b)[1]
 }
 
-/// Exact equality of lists if either has a NaN, which then equals NaN. `None` without one.
+/// Compares two lists exactly if either contains a NaN, treating NaN as equal to NaN. Returns `None` if neither
+/// contains a NaN.
 pub(super) fn equal_with_nan<const N: usize>(a: [f64; N], b: [f64; N]) -> Option<bool> {
     let has_nan = a.iter().chain(&b).any(|number| number.is_nan());
     has_nan.then(|| a.into_iter().zip(b).all(|(a, b)| compare_floats(a, b).is_eq()))

@@ -150,7 +150,8 @@ pub(super) const POSITIONS: &[ScalarFunction] = signatures! {
     "|&>" (a: Circle, b: Circle) -> bool = a.bottom()?.at_least(b.bottom()?);
 };
 
-/// Comparisons of lengths, areas and numbers of points. None is an order or an equality of values.
+/// The operators that compare lengths, areas and numbers of points. None of them defines an order or an equality of the
+/// values themselves.
 pub(super) const COMPARISONS: &[ScalarFunction] = signatures! {
     "<>" (a: Point, b: Point) -> bool = !a.is_same(b);
     "=" (a: Line, b: Line) -> bool = a.is_same(b)?;

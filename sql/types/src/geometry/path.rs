@@ -9,12 +9,12 @@ use super::rectangle::Rectangle;
 use super::segment::Segment;
 
 pub(super) struct Path {
-    /// At least one.
+    /// The points of the path, of which there is at least one.
     pub points: Vec<Point>,
     pub is_closed: bool,
 }
 
-/// The segments between neighbours. The one that closes a ring comes first.
+/// Returns the segments between adjacent points. For a closed path, the closing segment comes first.
 pub(super) fn segments(points: &[Point], is_closed: bool) -> impl Iterator<Item = Segment> + Clone + '_ {
     let closing = is_closed.then(|| Segment(points[points.len() - 1], points[0]));
     closing.into_iter().chain(points.windows(2).map(|pair| Segment(pair[0], pair[1])))
@@ -54,7 +54,7 @@ impl Path {
         doubled.abs().over(2.0).map(Some)
     }
 
-    /// A closed path also contains the points that it encloses.
+    /// Returns whether the path contains a point. A closed path also contains the points that it encloses.
     pub fn contains(&self, point: Point) -> Result<bool> {
         if self.is_closed { encloses(&self.points, point) } else { any(self.segments(), |own| own.contains(point)) }
     }
@@ -64,7 +64,7 @@ impl Path {
             && any(self.segments(), |own| any(other.segments(), |other| own.intersects(other)))?)
     }
 
-    /// The points of one open path after those of another; `None` if either is closed.
+    /// Appends the points of `other` to this path. Returns `None` if either path is closed.
     pub fn joined(mut self, other: &Self) -> Result<Option<Self>> {
         if self.is_closed || other.is_closed {
             return Ok(None);

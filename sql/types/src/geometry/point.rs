@@ -22,7 +22,7 @@ impl Approach {
         Self { point, distance: 0.0 }
     }
 
-    /// The first of the nearest.
+    /// Returns the candidate with the least distance. The first candidate wins a tie.
     pub fn best(candidates: [Result<Self>; 4]) -> Result<Self> {
         Ok(nearest(candidates, |own| own.distance)?.expect("there are four candidates"))
     }

@@ -10,7 +10,7 @@ use super::point::Point;
 use super::rectangle::Rectangle;
 use super::segment::Segment;
 
-/// The vertices: at least one.
+/// A polygon, given by its vertices. It has at least one vertex.
 pub(super) struct Polygon(pub Vec<Point>);
 
 /// Whether a ring of vertices passes through a point or winds around it.
@@ -98,7 +98,8 @@ impl Polygon {
         Ok(self.bounds().contains(other.bounds()) && !any(other.edges(), |edge| self.is_left_by(edge))?)
     }
 
-    /// Whether a part of a segment is outside. Between two places where it meets the boundary, it is inside or outside as a whole.
+    /// Returns whether any part of a segment is outside the polygon. Between two points where the segment meets the
+    /// boundary, it is entirely inside or entirely outside.
     fn is_left_by(&self, segment: Segment) -> Result<bool> {
         let is_outside =
             |point: Point| Ok(!encloses(&self.0, point)? && !any(self.edges(), |edge| edge.contains(point))?);

@@ -7,7 +7,8 @@ use super::number::{Checked, Fuzzy, any, ascending, greater, lesser};
 use super::point::{Approach, Point};
 use super::segment::Segment;
 
-/// Only an assignment to a subscript can put `high` below or left of `low`.
+/// An axis-aligned rectangle, the value of a `box`. Only an assignment to a subscript can put `high` below or left of
+/// `low`.
 #[derive(Clone, Copy)]
 pub(super) struct Rectangle {
     pub high: Point,
@@ -75,7 +76,7 @@ impl Rectangle {
         is_at_most(self.low, other.low) && is_at_most(other.high, self.high)
     }
 
-    /// This test has no tolerance.
+    /// Returns whether the rectangle contains a point. The test is exact, without a tolerance.
     pub fn contains_point(self, point: Point) -> bool {
         (self.low.x..=self.high.x).contains(&point.x) && (self.low.y..=self.high.y).contains(&point.y)
     }
@@ -98,7 +99,8 @@ impl Rectangle {
         Approach::best(self.edges().map(|edge| edge.approach_point(point)))
     }
 
-    /// For a segment that meets it, the segment's point that is nearest to the center.
+    /// Returns the closest approach between the rectangle and a segment. If they intersect, the result is the segment's
+    /// point nearest to the rectangle's center.
     pub fn approach_segment(self, segment: Segment) -> Result<Approach> {
         if self.meets_segment(segment)? {
             return Ok(Approach::touching(segment.approach_point(self.center()?)?.point));

@@ -30,7 +30,7 @@ impl Segment {
         self.0.is_same(other.0) && self.1.is_same(other.1)
     }
 
-    /// The slope. That of a single point is infinite.
+    /// Returns the segment's slope. The slope is infinite if the segment is a single point.
     pub fn slope(self) -> Result<f64> {
         match (self.is_vertical(), self.is_horizontal()) {
             (true, _) => Ok(f64::INFINITY),
@@ -56,12 +56,13 @@ impl Segment {
         Line::through(self.0, self.slope()?)
     }
 
-    /// Whether the way over a point is no longer than the segment.
+    /// Returns whether a point lies on the segment, that is, whether its distances to both ends add up to the segment's
+    /// length.
     pub fn contains(self, point: Point) -> Result<bool> {
         Ok((point.distance(self.0)? + point.distance(self.1)?).near(self.length()?))
     }
 
-    /// The point at which a line crosses it. One that is near an end is that end.
+    /// Returns the point at which a line crosses the segment. A crossing near an endpoint is snapped to that endpoint.
     pub fn crossing(self, line: Line) -> Result<Option<Point>> {
         Ok(match self.line()?.intersection(line)? {
             Some(point) if self.contains(point)? => {
@@ -98,7 +99,8 @@ impl Segment {
         Ok(Approach { point, distance: point.distance(target)? })
     }
 
-    /// Segments that do not cross are nearest at one of their four ends.
+    /// Returns the closest approach between two segments. Segments that do not cross are nearest at one of their four
+    /// endpoints.
     pub fn approach(self, other: Self) -> Result<Approach> {
         if let Some(point) = self.intersection(other)? {
             return Ok(Approach::touching(point));

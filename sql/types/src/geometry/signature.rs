@@ -12,7 +12,7 @@ pub(crate) trait Output {
     fn into_datum(self) -> Datum;
 }
 
-/// One that also does so as an argument, which is not NULL.
+/// A Rust type that stands for an SQL type both as a result and as a non-NULL argument.
 pub(crate) trait Argument: Output + Sized {
     fn from_datum(value: &Datum) -> Result<Self>;
 }
@@ -51,7 +51,7 @@ impl Argument for f64 {
     }
 }
 
-/// The function as an operator, if its name is a symbol.
+/// Marks the function as an operator if its name is a symbol.
 pub(crate) const fn by_name(function: ScalarFunction) -> ScalarFunction {
     if function.name.as_bytes()[0].is_ascii_alphabetic() { function } else { function.infix() }
 }

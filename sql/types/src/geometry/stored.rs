@@ -16,14 +16,14 @@ use crate::extension::{ExtensionType, Order};
 use crate::functions::ScalarFunction;
 use crate::{BaseType, Category, DataType, Datum, TypeInfo};
 
-/// A shape as bytes.
+/// The conversion of a geometric value to and from its stored bytes.
 trait Stored: Sized {
     fn encode(&self) -> Vec<u8>;
 
-    /// `None` if the bytes have the wrong length.
+    /// Decodes a stored value. Returns `None` if the bytes have the wrong length.
     fn decode(bytes: &[u8]) -> Option<Self>;
 
-    /// The shape for one that a client has sent; `None` if it is not valid.
+    /// Returns the value to store for a shape that a client has sent, or `None` if the shape is invalid.
     fn received(self) -> Option<Self> {
         Some(self)
     }

@@ -16,7 +16,7 @@ pub fn part_type(whole: DataType) -> Option<DataType> {
     }
 }
 
-/// 0A000 for a slice of a shape.
+/// Creates error 0A000 for a slice of a geometric value.
 pub fn no_slices() -> SqlError {
     SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "slices of fixed-length arrays not implemented")
 }
@@ -34,7 +34,8 @@ pub fn part(shape: &Extension, index: i64) -> Datum {
     bytes.try_into().map_or_else(|_| POINT.datum(bytes), |number| Datum::Float8(f64::from_be_bytes(number)))
 }
 
-/// A shape with one part replaced. If either is NULL, the shape stays as it is. 2202E unless there is one subscript, of a part.
+/// Replaces one component of a geometric value. If the value or the new component is NULL, the value is unchanged.
+/// Fails with 2202E unless there is exactly one subscript and it is in range.
 pub(crate) fn with_part(whole: &Datum, indexes: &[i64], new: &Datum) -> Result<Datum> {
     let (shape, new) = match (whole, new) {
         (Datum::Extension(shape), Datum::Float8(number)) => (shape, &number.to_be_bytes()[..]),

@@ -11,16 +11,16 @@ use super::rectangle::Rectangle;
 use super::segment::Segment;
 use crate::text::{format_float8, invalid_input, parse_float8};
 
-/// A shape as text.
+/// The conversion of a geometric value to and from text.
 pub(super) trait Text: Sized {
-    /// The name of its type.
+    /// The name of the SQL type.
     const NAME: &'static str;
 
     fn read(reader: &mut Reader<'_>) -> Result<Self>;
 
     fn write(&self, writer: &mut Writer<'_>);
 
-    /// 22P02 for malformed text, 22003 for a number that is out of range.
+    /// Parses a geometric value. Fails with 22P02 for malformed text, and with 22003 for a number that is out of range.
     fn parse(text: &str) -> Result<Self> {
         let mut reader = Reader { text, rest: text, name: Self::NAME };
         reader.skip(0);
@@ -107,7 +107,7 @@ impl Reader<'_> {
         Ok((points, is_open))
     }
 
-    /// The number of points in the rest, by its commas.
+    /// Returns the number of points in the remaining text, by counting commas.
     fn count_points(&self) -> Result<usize> {
         let numbers = self.rest.matches(',').count() + 1;
         self.require(numbers.is_multiple_of(2)).map(|()| numbers / 2)

@@ -14,8 +14,9 @@ pub(crate) fn context() -> EvalContext {
     EvalContext { formats, clock: Arc::new(|| 0), ..EvalContext::detached() }
 }
 
-/// Runs `answer` over each line's fields but the last, and compares with the last: the text of the value,
-/// `<NULL>`, or `!` with SQLSTATE and message. Reports all differences at once.
+/// Checks a golden file, and reports all differences at once. For each line, calls `answer` with all fields but the
+/// last, and compares the result with the last field. That field is the value's text, `<NULL>`, or `!` with an SQLSTATE
+/// and a message.
 pub(crate) fn check(file: &str, answer: impl Fn(&[&str]) -> Result<Option<String>>) {
     let mut differences = Vec::new();
     let mut count = 0;

@@ -64,7 +64,8 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
-    /// The document. 54001 beyond [`MAX_DEPTH`], 54000 beyond the size of a value, and the errors of [`grow`].
+    /// Builds the document. Fails with 54001 beyond [`MAX_DEPTH`], with 54000 beyond the size limit of values, and with
+    /// the errors of [`grow`].
     pub fn build(self) -> Result<Jsonb> {
         let mut writer = Writer { out: Vec::with_capacity(256), ends: Vec::new() };
         writer.value(self)?;

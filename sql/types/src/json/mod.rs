@@ -29,7 +29,7 @@ use super::Numeric;
 /// Nesting beyond which documents are refused: values are walked recursively.
 pub const MAX_DEPTH: usize = 1_000;
 
-/// 54001 for a document beyond [`MAX_DEPTH`].
+/// Creates error 54001 for a document beyond [`MAX_DEPTH`].
 #[cold]
 pub(crate) fn too_deep() -> SqlError {
     SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")
@@ -41,7 +41,7 @@ pub fn to_numeric(digits: &str) -> Numeric {
     Numeric::parse(digits).unwrap_or_default()
 }
 
-/// Keys go by length, then by bytes.
+/// Compares object keys by length, and then bytewise.
 #[inline]
 fn compare_keys(a: &[u8], b: &[u8]) -> Ordering {
     a.len().cmp(&b.len()).then_with(|| a.cmp(b))

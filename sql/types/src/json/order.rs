@@ -45,7 +45,8 @@ fn compare_nested(a: JsonRef<'_>, b: JsonRef<'_>) -> Ordering {
     }
 }
 
-/// The bytes that decide the equality of scalars of one kind. Those of a number lack the trailing zeros of its fraction.
+/// Returns the bytes that determine the equality of scalars of one kind. For a number, trailing fractional zeros are
+/// excluded.
 fn significant(scalar: JsonRef<'_>) -> &[u8] {
     let mut content = scalar.content();
     if scalar.kind() != NUMBER || !content.contains(&b'.') {

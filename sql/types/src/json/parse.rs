@@ -293,7 +293,7 @@ impl<'a> Parser<'a> {
         error.with_context(self.context(end))
     }
 
-    /// Postgres shows the line up to the error, at most 50 bytes of it.
+    /// Returns the context of a syntax error. As in PostgreSQL, it shows at most 50 bytes of the line up to the error.
     fn context(&self, end: usize) -> String {
         let mut end = end.min(self.text.len());
         while !self.text.is_char_boundary(end) {
@@ -312,7 +312,8 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// A valid JSON number. Most are written as numeric prints them; the others may have an exponent, be -0 or be out of range.
+/// Converts a valid JSON number. Most numbers are already written as `numeric` prints them. The others may have an
+/// exponent, be -0 or be out of range.
 fn number(text: &str) -> Result<Draft<'_>> {
     let is_normal = text.len() <= 38 && !text.starts_with("-0") && !text.contains(['e', 'E']);
     Ok(if is_normal { Draft::Number(text.into()) } else { Draft::number(&Numeric::parse(text)?) })

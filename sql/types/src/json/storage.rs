@@ -45,7 +45,8 @@ const _: () = assert!(MAX_DEPTH <= u16::MAX as usize);
 pub struct Jsonb(Arc<[u8]>);
 
 impl Jsonb {
-    /// A copy of stored bytes. XX001 if they do not end as a value does; their content is not examined.
+    /// Copies a document from its stored bytes. Fails with XX001 if the bytes do not end like a valid value. Their
+    /// content is not examined.
     #[inline]
     pub fn from_bytes(bytes: &[u8]) -> Result<Self> {
         Ok(Self(JsonRef(bytes).checked_bytes()?.into()))
@@ -103,44 +104,44 @@ impl<'a> JsonRef<'a> {
         Jsonb::from_bytes(self.0).map(Datum::Jsonb)
     }
 
-    /// Whether it is JSON's null.
+    /// Returns whether the value is JSON null.
     pub fn is_null(self) -> bool {
         self.kind() == NULL
     }
 
-    /// Whether it is an array or an object.
+    /// Returns whether the value is an array or an object.
     pub fn is_container(self) -> bool {
         matches!(self.kind(), ARRAY | OBJECT)
     }
 
-    /// Whether it is a string with these characters.
+    /// Returns whether the value is a string equal to `text`.
     pub fn is_string(self, text: &str) -> bool {
         self.kind() == STRING && self.content() == text.as_bytes()
     }
 
-    /// The characters, if it is a string.
+    /// Returns the text, if the value is a string.
     pub fn as_str(self) -> Option<&'a str> {
         if self.kind() == STRING { std::str::from_utf8(self.content()).ok() } else { None }
     }
 
-    /// The elements, if it is an array.
+    /// Returns the elements, if the value is an array.
     #[inline]
     pub fn as_array(self) -> Option<JsonArray<'a>> {
         if self.kind() == ARRAY { Container::new(self.0).map(JsonArray) } else { None }
     }
 
-    /// The members, if it is an object.
+    /// Returns the members, if the value is an object.
     #[inline]
     pub fn as_object(self) -> Option<JsonObject<'a>> {
         if self.kind() == OBJECT { Container::new(self.0).map(JsonObject) } else { None }
     }
 
-    /// The value of a key, if it is an object with that key.
+    /// Returns the value of a key, if `self` is an object with that key.
     pub fn get(self, key: &str) -> Option<Self> {
         self.as_object()?.get(key)
     }
 
-    /// The kind in the tag. That of a damaged value may be none of the constants.
+    /// Returns the kind stored in the value's tag. The kind of a corrupt value may match none of the constants.
     #[inline]
     pub(super) fn kind(self) -> u8 {
         self.0.last().map_or(KIND_MASK, |tag| tag & KIND_MASK)
@@ -223,7 +224,7 @@ impl<'a> JsonObject<'a> {
         self.search(key.as_bytes())
     }
 
-    /// Whether it has a key.
+    /// Returns whether the object has this key.
     pub fn contains_key(self, key: &str) -> bool {
         self.get(key).is_some()
     }
@@ -267,7 +268,7 @@ impl<'a> JsonObject<'a> {
     }
 }
 
-/// A key that is not UTF-8 makes its value a damaged one.
+/// Converts a member's key to a string. If the key is not UTF-8, the member's value is returned as corrupt.
 fn with_text_key<'a>(member: (&'a [u8], JsonRef<'a>)) -> (&'a str, JsonRef<'a>) {
     let (key, value) = member;
     std::str::from_utf8(key).map_or(("", JsonRef::DAMAGED), |key| (key, value))

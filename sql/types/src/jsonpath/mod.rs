@@ -10,7 +10,8 @@ pub use parse::parse;
 /// A path with its mode.
 #[derive(Clone, Debug)]
 pub struct JsonPath {
-    /// Structural errors are errors; arrays are not opened by themselves.
+    /// Whether the path is in strict mode, in which structural errors are raised and arrays are not unwrapped
+    /// automatically.
     pub strict: bool,
     /// The expression.
     pub expr: PathExpr,
@@ -76,7 +77,7 @@ pub enum PathExpr {
     /// A first item and the steps from there.
     Steps(Box<PathExpr>, Vec<PathStep>),
     Binary(PathOperator, Box<PathExpr>, Box<PathExpr>),
-    /// `-` when true.
+    /// A unary sign. The flag is true for `-`.
     Sign(bool, Box<PathExpr>),
     Not(Box<PathExpr>),
     IsUnknown(Box<PathExpr>),
@@ -111,7 +112,7 @@ pub enum PathStep {
 }
 
 impl PathOperator {
-    /// As it is written.
+    /// Returns the operator as it is written.
     pub fn symbol(self) -> &'static str {
         use PathOperator::*;
         match self {
@@ -132,7 +133,7 @@ impl PathOperator {
         }
     }
 
-    /// The stronger, the greater.
+    /// Returns the operator's precedence. A greater number binds more tightly.
     fn priority(self) -> u8 {
         use PathOperator::*;
         match self {

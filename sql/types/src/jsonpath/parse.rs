@@ -33,7 +33,7 @@ fn syntax(near: &str) -> SqlError {
     SqlError::new(SqlState::SYNTAX_ERROR, message)
 }
 
-/// Reads a path; 42601 when it is none.
+/// Parses a path. Fails with 42601 if the text is not a valid path.
 pub fn parse(text: &str) -> Result<JsonPath> {
     if text.trim().is_empty() {
         return Err(crate::text::invalid_input("jsonpath", text));
@@ -188,7 +188,7 @@ struct Parser {
     depth: u32,
     /// The operands read so far: an upper bound of the height of the tree.
     operands: usize,
-    /// How many filters and subscripts are open: `@` and `last` stand there only.
+    /// The number of enclosing filters. `@` is allowed only in a filter, just as `last` is allowed only in a subscript.
     in_filter: u32,
     in_subscript: u32,
 }
@@ -251,7 +251,7 @@ impl Parser {
         }
     }
 
-    /// Operators of at least a priority, which lean to the left.
+    /// Parses left-associative binary operators whose precedence is at least `least`.
     fn binary(&mut self, least: u8) -> Result<PathExpr> {
         self.depth += 1;
         if self.depth > MAX_DEPTH {
@@ -377,7 +377,7 @@ impl Parser {
         })
     }
 
-    /// An integer between the parentheses of an item method.
+    /// Parses an integer between the parentheses of an item method.
     fn method_argument(&mut self, is_signed: bool) -> Result<i64> {
         let sign = if is_signed && !self.take("+") && self.take("-") { -1 } else { 1 };
         if let Some(Token::Number(digits)) = self.next()
@@ -466,7 +466,7 @@ impl Parser {
         }
     }
 
-    /// `{2}`, `{1 to last}` behind `.**`.
+    /// Parses the levels after `.**`, such as `{2}` or `{1 to last}`.
     fn levels(&mut self) -> Result<PathStep> {
         if !self.take("{") {
             return Ok(PathStep::Any { first: 0, last: u32::MAX });

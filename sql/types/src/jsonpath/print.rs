@@ -16,7 +16,7 @@ impl fmt::Display for Quoted<'_> {
 }
 
 impl JsonPath {
-    /// Its canonical text. 53200 if there is no memory for that, and the error of an interrupt.
+    /// Returns the path's canonical text. Fails with 53200 if memory is refused, and on an interrupt.
     pub fn text(&self) -> alluvium_base::error::Result<String> {
         let mut text = if self.strict { "strict " } else { "" }.to_owned();
         let printed = fmt::write(&mut text, format_args!("{}", fmt::from_fn(|out| print(&self.expr, true, out))));
@@ -34,7 +34,7 @@ fn priority(expr: &PathExpr) -> u8 {
     }
 }
 
-/// `enclosed`: operators stand in parentheses.
+/// Prints a path expression. With `enclosed`, an operator expression is parenthesized.
 fn print(expr: &PathExpr, enclosed: bool, out: &mut fmt::Formatter<'_>) -> fmt::Result {
     let (open, close) = if enclosed { ("(", ")") } else { ("", "") };
     match expr {

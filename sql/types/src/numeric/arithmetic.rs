@@ -8,7 +8,7 @@ use super::{MAX_SCALE, Numeric, Parts, big_power_of_ten, divide_rounding, divide
 
 /// Significant digits that a quotient (or a root, a logarithm …) has at least.
 pub(super) const MIN_SIGNIFICANT_DIGITS: i32 = 16;
-/// Fractional digits that such a result has at most.
+/// The maximum number of fractional digits of a quotient, root, logarithm or similar result.
 pub(super) const MAX_RESULT_SCALE: i32 = 1_000;
 
 fn division_by_zero() -> SqlError {
@@ -16,7 +16,7 @@ fn division_by_zero() -> SqlError {
 }
 
 impl Numeric {
-    /// The sum; scale of the longer operand.
+    /// Returns the sum, with the larger of the operands' scales.
     pub fn add(&self, other: &Self) -> Result<Self> {
         match (self.parts(), other.parts()) {
             (Parts::Small(a, x), Parts::Small(b, y)) => {
@@ -35,7 +35,7 @@ impl Numeric {
         }
     }
 
-    /// The difference; scale of the longer operand.
+    /// Returns the difference, with the larger of the operands' scales.
     pub fn sub(&self, other: &Self) -> Result<Self> {
         if let (Parts::Small(a, x), Parts::Small(b, y)) = (self.parts(), other.parts())
             && let Some((a, b, scale)) = align(a, x, b, y)
@@ -46,7 +46,7 @@ impl Numeric {
         self.add(&other.neg())
     }
 
-    /// The product; scales added.
+    /// Returns the product. Its scale is the sum of the operands' scales.
     pub fn mul(&self, other: &Self) -> Result<Self> {
         match (self.parts(), other.parts()) {
             (Parts::Small(a, x), Parts::Small(b, y)) => {
@@ -105,7 +105,7 @@ impl Numeric {
         Self::from_big(quotient, scale)
     }
 
-    /// PostgreSQL chooses the scale of a quotient from the operands' leading base-10000 digits.
+    /// Returns the scale of a quotient. As in PostgreSQL, it is chosen from the operands' leading base-10000 digits.
     fn quotient_scale(&self, other: &Self) -> u16 {
         let (weight, first) = self.leading_group();
         let (divisor_weight, divisor_first) = other.leading_group();
@@ -113,7 +113,7 @@ impl Numeric {
         self.result_scale(MIN_SIGNIFICANT_DIGITS - quotient_weight * 4, other)
     }
 
-    /// `scale`, but not below that of either operand nor above the limit.
+    /// Clamps `scale` to at least the scale of each operand, and to at most the limit.
     pub(super) fn result_scale(&self, scale: i32, other: &Self) -> u16 {
         let operands = self.scale().max(other.scale()).unwrap_or(0);
         scale.max(i32::from(operands)).clamp(0, MAX_RESULT_SCALE) as u16
@@ -126,7 +126,7 @@ impl Numeric {
         (weight, self.leading_digits(weight * 4))
     }
 
-    /// The digits down to the place of `10^exponent`; a few, so that they fit.
+    /// Returns the leading digits down to the place of `10^exponent`. They must be few enough to fit the result.
     pub(super) fn leading_digits(&self, exponent: i32) -> u32 {
         let (mantissa, scale) = match self.parts() {
             Parts::Small(mantissa, scale) => (mantissa, scale),
@@ -147,7 +147,7 @@ impl Numeric {
         digits as u32
     }
 
-    /// The remainder of division cut towards zero; sign of the dividend.
+    /// Returns the remainder of a division that truncates towards zero. It has the sign of the dividend.
     pub fn rem(&self, other: &Self) -> Result<Self> {
         match (self.parts(), other.parts()) {
             (Parts::NaN, _) | (_, Parts::NaN) => return Ok(Self::NAN),
@@ -174,7 +174,7 @@ impl Numeric {
         Self::from_big((a * big_power_of_ten(u32::from(y))) / (b * big_power_of_ten(u32::from(x))), 0)
     }
 
-    /// The value with its sign turned.
+    /// Returns the negated value.
     #[must_use]
     pub fn neg(&self) -> Self {
         match self.parts() {

@@ -163,7 +163,7 @@ impl Numeric {
         Ok(if odd { result.neg() } else { result })
     }
 
-    /// As POSIX `pow` treats infinities and NaN.
+    /// Computes a power that involves an infinity or NaN, following POSIX `pow`.
     fn power_special(&self, exponent: &Self) -> Result<Self> {
         if self.is_nan() {
             return Ok(if exponent.is_zero() { Self::ONE } else { Self::NAN });
@@ -196,7 +196,7 @@ impl Numeric {
         Ok(if grows { Self::INFINITY } else { Self::ZERO })
     }
 
-    /// By squaring, with as many significant digits as the result's scale needs.
+    /// Computes an integer power by repeated squaring, with as many significant digits as the result's scale needs.
     fn power_integer(&self, exponent: i32, scale: u16) -> Result<Self> {
         match exponent {
             0 => return Ok(Self::ONE.rescale_up(scale)),

@@ -55,7 +55,7 @@ enum Parts<'a> {
     Small(i128, u16),
     Big(&'a BigInt, u16),
     NaN,
-    /// True: positive.
+    /// An infinity. The flag is true if it is positive.
     Infinity(bool),
 }
 
@@ -198,12 +198,12 @@ impl Numeric {
         }
     }
 
-    /// NaN?
+    /// Returns whether the value is NaN.
     pub fn is_nan(&self) -> bool {
         matches!(self.0, Repr::NaN)
     }
 
-    /// Neither NaN nor an infinity?
+    /// Returns whether the value is neither NaN nor an infinity.
     pub fn is_finite(&self) -> bool {
         matches!(self.0, Repr::Small { .. } | Repr::Big(_))
     }
@@ -218,7 +218,7 @@ impl Numeric {
         }
     }
 
-    /// Zero of any scale?
+    /// Returns whether the value is zero, at any scale.
     pub fn is_zero(&self) -> bool {
         self.signum() == 0
     }
@@ -233,14 +233,14 @@ impl Numeric {
         }
     }
 
-    /// The value rounded half away from zero to `places` fractional digits (negative: to tens, hundreds …),
-    /// shown with at least none.
+    /// Rounds half away from zero to `places` fractional digits. Negative `places` round to tens, hundreds and so on,
+    /// and give a scale of 0.
     #[must_use]
     pub fn round(&self, places: i32) -> Self {
         self.checked_round(places).unwrap_or_else(|_| self.clone())
     }
 
-    /// Like [`Numeric::round`]; 22003 where rounding up leaves the limits of the type.
+    /// Rounds like [`Numeric::round`], but fails with 22003 if rounding up exceeds the limits of the type.
     pub fn checked_round(&self, places: i32) -> Result<Self> {
         self.cut(places, divide_rounding, divide_rounding_big)
     }
@@ -251,13 +251,13 @@ impl Numeric {
         self.cut(places, |a, b| a / b, |a, b| a / b).unwrap_or_else(|_| self.clone())
     }
 
-    /// The greatest whole number not above.
+    /// Returns the greatest integer that is not above the value.
     #[must_use]
     pub fn floor(&self) -> Self {
         self.cut(0, num_integer::div_floor, num_integer::Integer::div_floor).unwrap_or_else(|_| self.clone())
     }
 
-    /// The smallest whole number not below.
+    /// Returns the smallest integer that is not below the value.
     #[must_use]
     pub fn ceil(&self) -> Self {
         self.cut(0, num_integer::div_ceil, num_integer::Integer::div_ceil).unwrap_or_else(|_| self.clone())
@@ -296,7 +296,7 @@ impl Numeric {
         Self::from_big(mantissa, shown)
     }
 
-    /// The same value shown with `scale` digits, which is not below the present one.
+    /// Returns the value with a new scale, which must not be below its current scale.
     fn rescale_up(&self, scale: u16) -> Self {
         match self.parts() {
             Parts::Small(mantissa, from) => {
@@ -311,7 +311,7 @@ impl Numeric {
         }
     }
 
-    /// Like [`Numeric::from_big`] where the limits are known to hold.
+    /// Creates a value like [`Numeric::from_big`], for callers that know it to be within the limits of the type.
     fn shared(mantissa: BigInt, scale: u16) -> Self {
         match mantissa.to_i128() {
             Some(small) => Self::new(small, scale),

@@ -15,7 +15,7 @@ pub struct BitString {
 }
 
 impl BitString {
-    /// Of bytes that hold at least so many bits.
+    /// Creates a bit string from bytes that hold at least `length` bits.
     pub fn new(length: u32, mut bytes: Vec<u8>) -> Self {
         bytes.resize(length.div_ceil(8) as usize, 0);
         if let Some(last) = bytes.last_mut()
@@ -26,7 +26,7 @@ impl BitString {
         Self { length, bytes }
     }
 
-    /// From one bit after another.
+    /// Creates a bit string from a sequence of bits.
     pub fn from_bits(bits: impl Iterator<Item = bool>) -> Self {
         let mut length = 0u32;
         let mut bytes = Vec::new();
@@ -42,7 +42,8 @@ impl BitString {
         Self { length, bytes }
     }
 
-    /// As [`BitString::from_bits`], for any number of bits: it polls the interrupt. 54000 beyond 2³¹ bits.
+    /// Creates a bit string like [`BitString::from_bits`], but polls for interrupts, so the input may be of any length.
+    /// Fails with 54000 beyond 2³¹ bits.
     pub fn collect(mut bits: impl Iterator<Item = bool>) -> Result<Self> {
         const PIECE_BITS: usize = 1 << 16;
         let mut all = Self { length: 0, bytes: Vec::new() };
@@ -64,7 +65,7 @@ impl BitString {
         self.length
     }
 
-    /// No bits?
+    /// Returns whether the string has no bits.
     pub fn is_empty(&self) -> bool {
         self.length == 0
     }
@@ -83,13 +84,13 @@ impl BitString {
         (0..self.length).map(|at| self.get(at))
     }
 
-    /// A part of it, positions from 0; what lies outside is left out.
+    /// Returns the substring between two 0-based positions. Positions outside the string are ignored.
     #[must_use]
     pub fn part(&self, from: u32, to: u32) -> Self {
         Self::from_bits((from..to.min(self.length)).map(|at| self.get(at)))
     }
 
-    /// `1010`, or hexadecimal digits after an `x`.
+    /// Parses binary digits such as `1010`, or hexadecimal digits after an `x`.
     pub fn parse(text: &str) -> Result<Self> {
         let invalid = |digit: char, what: &str| {
             SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, format!("\"{digit}\" is not a valid {what} digit"))
@@ -119,7 +120,8 @@ impl BitString {
         Ok(())
     }
 
-    /// Fits it to `bit(n)` or, when `varying`, to `bit varying(n)`. An explicit cast cuts it or fills it with zeros.
+    /// Coerces the string to `bit(n)` or, with `varying`, to `bit varying(n)`. An explicit cast truncates the string or
+    /// pads it with zeros.
     pub fn fit(&self, wanted: u32, varying: bool, explicit: bool) -> Result<Self> {
         if self.length == wanted || varying && self.length < wanted {
             return Ok(self.clone());
@@ -139,7 +141,7 @@ impl BitString {
         })
     }
 
-    /// The lowest `length` bits of a number, its sign repeated on the left.
+    /// Creates a bit string from the lowest `length` bits of a number, with sign extension.
     pub fn from_integer(value: i64, length: u32) -> Self {
         // Beyond 64 bits, whole bytes of the sign come first. They are written at once, because there can be millions.
         let sign_bytes = length.saturating_sub(i64::BITS) / 8;
@@ -149,13 +151,13 @@ impl BitString {
         Self { length, bytes }
     }
 
-    /// The number that the bits are, if they are not more than `width`.
+    /// Converts the bits to an integer. Returns `None` if there are more than `width` bits.
     pub fn to_integer(&self, width: u32) -> Option<u64> {
         (self.length <= width).then(|| self.bits().fold(0, |number, bit| number << 1 | u64::from(bit)))
     }
 }
 
-/// By bits, then by length.
+/// Bit strings are ordered by their bits, and then by length.
 impl Ord for BitString {
     fn cmp(&self, other: &Self) -> Ordering {
         self.bytes.cmp(&other.bytes).then(self.length.cmp(&other.length))

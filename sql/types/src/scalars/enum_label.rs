@@ -9,12 +9,13 @@ use serde::{Deserialize, Serialize};
 pub struct EnumLabel {
     /// `pg_enum.oid`
     pub oid: u32,
-    /// Its place among all labels; see the module.
+    /// The label's sort position, which rows and keys store. Positions have gaps between them and never change.
     pub position: u64,
     pub name: String,
 }
 
-/// Room between two labels that were made together: so often may another one be put between the last two.
+/// The base-2 logarithm of the gap between labels that were created together. The gap can be halved this many times to
+/// insert new labels.
 const GAP_BITS: u32 = 40;
 /// Room before the first label, in gaps.
 const FIRST: u64 = 1 << 22;
@@ -46,8 +47,8 @@ impl EnumLabel {
         (low.position < position && position < high.position).then_some(position)
     }
 
-    /// `pg_enum.enumsortorder` of all labels. As in PostgreSQL, each label in the order of creation lies half way between
-    /// its neighbours, and all are numbered anew when a real cannot tell them apart.
+    /// Computes `pg_enum.enumsortorder` for all labels. As in PostgreSQL, labels are placed in order of creation, each
+    /// halfway between its neighbours. All labels are renumbered when a `real` can no longer distinguish them.
     pub fn sort_orders(labels: &[Self]) -> Vec<f32> {
         let mut created: Vec<&Self> = labels.iter().collect();
         created.sort_by_key(|label| label.oid);

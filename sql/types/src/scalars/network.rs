@@ -20,14 +20,14 @@ fn invalid(type_name: &str, text: &str) -> SqlError {
 }
 
 impl Inet {
-    /// The address and the port in `127.0.0.1:5432` or `[::1]:5432`, as far as there are such.
+    /// Parses the address and the port in text such as `127.0.0.1:5432` or `[::1]:5432`. A missing part is `None`.
     pub fn with_port(text: &str) -> (Option<Arc<Self>>, Option<i32>) {
         let Some((address, port)) = text.rsplit_once(':') else { return (None, None) };
         let address = address.trim_start_matches('[').trim_end_matches(']');
         (Self::parse(address, false).ok().map(Arc::new), port.parse().ok())
     }
 
-    /// Bits of an address of its family.
+    /// Returns the number of bits in an address of this value's family.
     pub fn width(&self) -> u8 {
         if self.address.is_ipv4() { 32 } else { 128 }
     }
@@ -40,7 +40,7 @@ impl Inet {
         }
     }
 
-    /// The same family and prefix with another address.
+    /// Returns a value with the same family and prefix length, but with the given address.
     #[must_use]
     pub fn with_number(&self, number: u128) -> Self {
         let address = match self.address {
@@ -69,7 +69,8 @@ impl Inet {
         self.address.is_ipv4() == other.address.is_ipv4() && (self.number() ^ other.number()) & self.mask(bits) == 0
     }
 
-    /// `192.168.1.5/24`; octets left out at the end are zero, and count towards the prefix of a cidr without one.
+    /// Parses text such as `192.168.1.5/24`. Omitted trailing octets are zero. An abbreviated cidr without a prefix
+    /// length gets the prefix of its address class, extended to cover all written octets.
     pub fn parse(text: &str, cidr: bool) -> Result<Self> {
         let name = if cidr { "cidr" } else { "inet" };
         let refuse = || invalid(name, text);
@@ -117,7 +118,8 @@ impl Inet {
         Ok(parsed)
     }
 
-    /// Appends the address, and the prefix where `always` or where it is not the whole address.
+    /// Appends the address. The prefix length is included if `always` is set, or if the prefix is shorter than the
+    /// address.
     pub fn format(&self, always: bool, out: &mut String) {
         match self.address {
             IpAddr::V4(address) => {
@@ -138,7 +140,7 @@ impl Inet {
         }
     }
 
-    /// As PostgreSQL sends it: family, prefix, whether cidr, length, address.
+    /// Encodes the value in PostgreSQL's binary format: family, prefix length, cidr flag, address length and address.
     pub fn to_wire(self, cidr: bool) -> Vec<u8> {
         let (family, address) = match self.address {
             IpAddr::V4(address) => (2, address.octets().to_vec()),

@@ -18,7 +18,8 @@ fn malformed(text: &str, detail: &str) -> SqlError {
     error.with_detail(detail)
 }
 
-/// Reads `{1,NULL,"a b"}`, nested for more dimensions, bounds before it: `[0:1]={1,2}`.
+/// Parses an array such as `{1,NULL,"a b"}`. Braces are nested for more dimensions, and bounds may precede them, as in
+/// `[0:1]={1,2}`.
 pub fn parse_array(text: &str, data_type: DataType, context: &EvalContext) -> Result<Datum> {
     let element = data_type.element().unwrap_or(data_type);
     let mut rest = text.trim_matches(is_blank);
@@ -90,7 +91,7 @@ impl<'a> Parser<'a> {
         malformed(self.text, detail)
     }
 
-    /// A list from its `{` to its `}`.
+    /// Parses a list from its `{` to its `}`.
     fn list(&mut self, depth: usize) -> Result<()> {
         if depth >= Array::MAX_DIMENSIONS {
             let message = format!("number of array dimensions ({}) exceeds the maximum allowed (6)", depth + 1);
@@ -323,7 +324,7 @@ pub fn format_record(record: &Record, context: &EvalContext, out: &mut String) -
     Ok(())
 }
 
-/// int2vector and oidvector: numbers between blanks, subscripts from 0.
+/// Parses an `int2vector` or `oidvector`, which is a list of numbers separated by blanks. Subscripts start at 0.
 pub(super) fn parse_vector(text: &str, data_type: DataType, context: &EvalContext) -> Result<Datum> {
     let element = data_type.element().unwrap_or(DataType::new(BaseType::Oid));
     let elements = text.split_ascii_whitespace().map(|item| parse(item, element, context));

@@ -64,7 +64,8 @@ pub fn format_hex(bytes: &[u8], out: &mut String) -> Result<()> {
     pieces(bytes).try_for_each(|piece| piece.map(|piece| put_hex(piece, out)))
 }
 
-/// Appends bytes as they are, but a backslash twice, and those for which `is_plain` is false as `\ooo`. Errors: see [`grow`].
+/// Appends bytes in the escape format. A backslash is doubled, and bytes for which `is_plain` is false are written as
+/// `\ooo`. Fails with the errors of [`grow`].
 pub(crate) fn format_escape(bytes: &[u8], is_plain: impl Fn(u8) -> bool, out: &mut String) -> Result<()> {
     let width = |byte| if is_plain(byte) { 1 + usize::from(byte == b'\\') } else { 4 };
     let _reserved = grow_escaped(out, bytes, width)?;

@@ -6,13 +6,13 @@ use hashbrown::HashMap;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeywordKind {
-    /// Any name.
+    /// The keyword may be used as any name.
     Unreserved,
-    /// A name, but not of a function or type.
+    /// The keyword may be used as any name except a function or type name.
     ColumnName,
-    /// The name of a function or type only.
+    /// The keyword may be used only as a function or type name.
     FunctionName,
-    /// No name.
+    /// The keyword may not be used as a name.
     Reserved,
 }
 
@@ -71,7 +71,7 @@ const NEEDS_AS: &str = "array as char character create day except fetch filter f
      isnull limit minute month notnull offset on order over overlaps precision returning second to union varying \
      where window with within without year";
 
-/// The kind of a keyword in lower case; `None` where it is none.
+/// Returns the kind of a lower-case keyword, or `None` if the word is not a keyword.
 pub fn keyword_kind(word: &str) -> Option<KeywordKind> {
     static KINDS: LazyLock<HashMap<&'static str, KeywordKind>> = LazyLock::new(|| keywords().collect());
     KINDS.get(word).copied()

@@ -42,8 +42,8 @@ pub fn invalid_input(type_name: &str, text: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message)
 }
 
-/// Reads a value as the type's input function does, modifier applied as on assignment: text too long for
-/// varchar(n) is 22001. For an explicit cast, which cuts it, read with the bare type and cast.
+/// Parses a value as the type's input function does. The modifier is applied as on assignment, so text that is too long
+/// for `varchar(n)` fails with 22001. For an explicit cast, which truncates, parse with the bare type and then cast.
 pub fn parse(text: &str, data_type: DataType, context: &EvalContext) -> Result<Datum> {
     let value = parse_bare(text, data_type, context)?;
     value.poll_if_large()?;
@@ -129,7 +129,7 @@ fn parse_bare(text: &str, data_type: DataType, context: &EvalContext) -> Result<
     })
 }
 
-/// Text without the byte that text cannot hold.
+/// Returns the text, or an error if it contains a zero byte.
 fn checked(text: &str) -> Result<&str> {
     if text.as_bytes().contains(&0) {
         let message = "invalid byte sequence for encoding \"UTF8\": 0x00";
@@ -149,7 +149,7 @@ pub fn single_character(text: &str) -> String {
     }
 }
 
-/// A name cut to the length that names have.
+/// Truncates a name to the maximum identifier length.
 pub fn truncate_name(text: &str) -> &str {
     &text[..text.floor_char_boundary(MAX_NAME_BYTES)]
 }
@@ -166,7 +166,8 @@ pub fn parse_bool(text: &str) -> Result<bool> {
     }
 }
 
-/// 32 hexadecimal digits, hyphens after any four, braces around.
+/// Parses a UUID of 32 hexadecimal digits. A hyphen may follow any group of four digits, and braces may enclose the
+/// whole.
 fn parse_uuid(text: &str) -> Result<[u8; 16]> {
     let invalid = || invalid_input("uuid", text);
     let bare = match text.strip_prefix('{') {

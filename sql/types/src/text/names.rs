@@ -172,12 +172,12 @@ pub fn quote_identifier(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
-/// quote_ident quotes all keywords but the unreserved ones.
+/// Returns whether `quote_ident` quotes this word as a keyword. It quotes all keywords except the unreserved ones.
 fn is_quoted_keyword(name: &str) -> bool {
     keyword_kind(name).is_some_and(|kind| kind != KeywordKind::Unreserved)
 }
 
-/// Splits `a."B".c` into its identifiers, folded; 42602 when it is no name.
+/// Splits a name such as `a."B".c` into its case-folded identifiers. Fails with 42602 if the name is invalid.
 pub fn split_qualified_name(text: &str) -> Result<Vec<String>> {
     // A part may be as short as two bytes.
     let _reserved = alluvium_base::memory::reserve(text.len().saturating_mul(size_of::<String>()))?;

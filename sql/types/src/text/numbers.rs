@@ -10,7 +10,7 @@ fn is_space(c: char) -> bool {
     c.is_ascii_whitespace() || c == '\x0b'
 }
 
-/// Reads a decimal integer with white space around; 22003 when it is one that does not fit.
+/// Parses a decimal integer, which may be surrounded by white space. Fails with 22003 if the integer is out of range.
 pub fn parse_integer<T: std::str::FromStr>(text: &str, type_name: &str) -> Result<T> {
     let trimmed = text.trim_matches(is_space);
     if let Ok(value) = trimmed.parse() {
@@ -96,7 +96,8 @@ fn special(text: &str) -> Option<f64> {
     }
 }
 
-/// Appends a double: the shortest text that reads back as it, or rounded when `extra_float_digits` is below 1.
+/// Appends a double as the shortest text that reads back exactly. If `extra_float_digits` is below 1, the value is
+/// rounded instead.
 pub fn format_float8(value: f64, extra_float_digits: i32, out: &mut String) {
     if put_special(value, out) {
         return;
@@ -175,7 +176,7 @@ fn put_rounded(value: f64, digits: usize, out: &mut String) {
     put_shortest(&format!("{mantissa}e{exponent}"), digits as i32, out);
 }
 
-/// From `d.ddde±x` to fixed notation, unless the exponent is below -4 or not below `limit`.
+/// Appends a number given as `d.ddde±x`. Uses fixed notation, unless the exponent is below -4 or at least `limit`.
 fn put_shortest(scientific: &str, limit: i32, out: &mut String) {
     let (mantissa, exponent) = scientific.split_once('e').unwrap_or((scientific, "0"));
     let exponent: i32 = exponent.parse().unwrap_or(0);

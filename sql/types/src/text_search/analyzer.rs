@@ -55,7 +55,7 @@ impl<'a> Analyzer<'a> {
         Ok(Outcome::Unknown)
     }
 
-    /// The tokens of a text. Those that are too long for a lexeme are left out with a notice.
+    /// Returns the tokens of a text. Tokens that are too long for a lexeme are skipped with a notice.
     pub fn tokens<'t>(&self, text: &'t str) -> impl Iterator<Item = (TokenType, &'t str)> + use<'a, 't> {
         let context = self.context;
         Tokens::new(text).filter(move |(_, token)| {

@@ -11,7 +11,8 @@ use super::invalid_parameter;
 use crate::functions::extensions::unaccent::unaccent;
 use crate::functions::strings::string::lower;
 
-/// The languages that have a stemmer, with the OIDs of their configurations. That of the dictionary is one less.
+/// The languages that have a stemmer, with the OIDs of their configurations. The OID of a language's dictionary is one
+/// less.
 pub(super) const LANGUAGES: &[(&str, Algorithm, u32)] = &[
     ("arabic", Algorithm::Arabic, 13_152),
     ("danish", Algorithm::Danish, 13_160),
@@ -33,7 +34,7 @@ pub(super) const LANGUAGES: &[(&str, Algorithm, u32)] = &[
     ("turkish", Algorithm::Turkish, 13_204),
 ];
 
-/// Longer words are not stemmed.
+/// The length of the longest word that is stemmed.
 const MAX_STEMMED_BYTES: usize = 1000;
 
 type StopWords = HashSet<&'static str>;
@@ -67,7 +68,7 @@ pub enum Template {
 }
 
 impl Template {
-    /// All of them.
+    /// All dictionary templates.
     pub const ALL: [Self; 3] = [Self::Simple, Self::Snowball, Self::Unaccent];
 
     /// `pg_ts_template.tmplname`
@@ -83,9 +84,9 @@ impl Template {
 /// The definition of a dictionary.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Dictionary {
-    /// Its algorithm.
+    /// The dictionary's algorithm.
     pub template: Template,
-    /// Names in lower case, and values.
+    /// The dictionary's options, as lower-case names with values.
     pub options: Vec<(String, String)>,
 }
 

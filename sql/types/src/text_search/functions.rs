@@ -27,7 +27,7 @@ const DICTIONARY: T = T::new(BaseType::Regdictionary);
 const TEXTS: T = T::array_of(BaseType::Text);
 const REALS: T = T::array_of(BaseType::Float4);
 
-/// Each signature as it is, with the default configuration, and with a configuration as its first argument.
+/// Defines each function twice: with the default configuration, and with a configuration as its first argument.
 macro_rules! configured {
     ($($name:literal [$($arg:expr),*] $result:expr, $body:expr;)*) => {
         &[$(
@@ -247,7 +247,7 @@ fn test(document: &Datum, condition: &Datum) -> Result<Datum> {
     matches(query(condition)?, &vector(document)?).map(Datum::Bool)
 }
 
-/// The positions of the second vector follow those of the first.
+/// Concatenates two `tsvector` values. The positions of the second follow the positions of the first.
 fn concatenate(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let first = vector(&args[0])?;
     let second = vector(&args[1])?;
@@ -383,7 +383,7 @@ fn unnest(vector: Vector<'_>) -> Result<Vec<Row>> {
     rows.collect()
 }
 
-/// 42704 unless an OID or a name is that of the default parser.
+/// Fails with 42704 unless an OID or a name is that of the default parser.
 fn require_parser(parser: &Datum) -> Result<()> {
     let name = match parser {
         Datum::Oid(PARSER_OID) => return Ok(()),
@@ -414,7 +414,7 @@ fn tokens(_: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
     })
 }
 
-/// Each token with its dictionaries, and the first of them that knows it.
+/// Returns a row for each token, with its dictionaries and the first dictionary that recognizes it.
 fn debug(configuration: u32, document: &str, context: &EvalContext) -> Result<Vec<Row>> {
     let mut analyzer = Analyzer::new(configuration, context)?;
     let mut rows = Vec::new();

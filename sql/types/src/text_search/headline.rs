@@ -24,7 +24,7 @@ pub(super) struct Options {
     min_words: usize,
     /// Words of at most this many bytes are avoided at the ends of an excerpt.
     short_word: usize,
-    /// 0: one excerpt.
+    /// The maximum number of fragments. 0 selects a single excerpt.
     max_fragments: usize,
     highlights_all: bool,
     start: String,
@@ -109,25 +109,25 @@ impl Options {
     }
 }
 
-/// A token of the document. One that several operands match is listed once for each.
+/// A token of the document. A token that matches several operands is listed once for each operand.
 #[derive(Clone, Copy)]
 struct Token<'a> {
     kind: T,
     text: &'a str,
     position: usize,
-    /// The lexeme of the operand that matches it. Its address identifies the operand.
+    /// The lexeme of the query operand that matches the token. The lexeme's address identifies the operand.
     operand: Option<&'a [u8]>,
     is_repeated: bool,
     is_shown: bool,
 }
 
 impl Token<'_> {
-    /// Whether its parts follow, and are shown in its place.
+    /// Returns whether the token is followed by its parts, which are shown instead of it.
     fn has_parts(&self) -> bool {
         matches!(self.kind, T::Url | T::NumCompound | T::AsciiCompound | T::Compound)
     }
 
-    /// 1 if it counts towards the length of an excerpt.
+    /// Returns 1 if the token counts towards the length of an excerpt, and 0 otherwise.
     fn words(&self) -> usize {
         usize::from(!self.has_parts() && !matches!(self.kind, T::Blank | T::Tag))
     }
@@ -137,7 +137,7 @@ impl Token<'_> {
     }
 }
 
-/// A stretch of tokens, of which those that operands match are listed.
+/// A run of tokens, with a list of the tokens that match query operands.
 struct Stretch<'a>(&'a [Token<'a>], &'a [usize]);
 
 impl Stretch<'_> {
@@ -191,7 +191,8 @@ impl Headline<'_> {
         end
     }
 
-    /// For each matched token, the cover that begins with it, unless it would be far longer than the excerpt.
+    /// Returns the cover, or shortest matching run of tokens, that begins at each matched token. Covers that would be
+    /// far longer than the excerpt are omitted.
     fn covers(&self, query: Query<'_>) -> Result<Vec<Range<usize>>> {
         let longest = (self.options.max_words * 10).max(100).saturating_mul(self.options.max_fragments.max(1));
         let matched: Vec<usize> = (0..self.tokens.len()).filter(|at| self.tokens[*at].operand.is_some()).collect();
@@ -208,7 +209,7 @@ impl Headline<'_> {
         Ok(covers)
     }
 
-    /// A cover that is cut to the most words allowed, or widened to the fewest: forwards first.
+    /// Truncates a cover to the maximum number of words, or extends it to the minimum. It is extended forwards first.
     fn excerpt(&self, cover: &Range<usize>) -> Range<usize> {
         let Options { min_words, max_words, .. } = *self.options;
         let mut start = cover.start;
@@ -236,7 +237,8 @@ impl Headline<'_> {
         start..end
     }
 
-    /// The excerpt that has its whole cover, then the most hits, then a good end.
+    /// Chooses the best excerpt. The criteria, in order, are containing the whole cover, having the most hits, and
+    /// ending on a suitable word.
     fn best_excerpt(&self, covers: &[Range<usize>]) -> Result<Option<Range<usize>>> {
         let mut rated = Vec::with_capacity(covers.len());
         for cover in covers {

@@ -12,7 +12,7 @@ use crate::{Datum, Row};
 /// The memory that a lexeme's counts take besides the lexeme, in the map and then in the sorter.
 const ENTRY_BYTES: usize = 128;
 
-/// The documents and the occurrences of a lexeme.
+/// The number of documents that contain a lexeme, and the number of its occurrences.
 type Counts = [i32; 2];
 
 /// Counts by lexeme. Beyond the limit they are written as sorted runs, whose partial counts are added at the end.
@@ -28,7 +28,7 @@ impl LexemeCounts {
         Self { recent: BTreeMap::new(), recent_bytes: 0, limit_bytes, sorter: Sorter::new(usize::MAX, space) }
     }
 
-    /// Counts one document with so many occurrences of a lexeme.
+    /// Counts one document in which a lexeme occurs `occurrences` times.
     pub(super) fn add_document(&mut self, lexeme: &[u8], occurrences: i32) -> Result<()> {
         if let Some(counts) = self.recent.get_mut(lexeme) {
             *counts = sum(*counts, [1, occurrences]);
@@ -42,7 +42,8 @@ impl LexemeCounts {
         Ok(())
     }
 
-    /// Keys are complemented and terminated, so that lexemes come in descending order. No lexeme has a zero byte.
+    /// Moves the in-memory counts to the sorter. Keys are zero-terminated and complemented, so that lexemes sort in
+    /// descending order. No lexeme contains a zero byte.
     fn move_to_sorter(&mut self) -> std::result::Result<(), SpillError> {
         self.recent_bytes = 0;
         for (mut key, counts) in std::mem::take(&mut self.recent) {

@@ -9,7 +9,8 @@ use super::{Node, Operand, Operator, Query, Vector};
 pub(super) trait Document {
     /// Whether the operand matches a word.
     fn contains(&self, operand: Operand<'_>) -> bool;
-    /// The positions of those words in any order; `None` if one of them has no positions.
+    /// Returns the positions of the words that the operand matches, in any order. Returns `None` if one of these words
+    /// has no positions.
     fn positions(&self, operand: Operand<'_>) -> Option<Vec<usize>>;
 }
 
@@ -46,7 +47,7 @@ pub(super) fn matches(query: Query<'_>, document: &impl Document) -> Result<bool
 /// The set of positions at which matches of a part of a phrase end.
 #[derive(Default)]
 struct Matches {
-    /// Ascending and distinct.
+    /// The listed positions, in ascending order and without duplicates.
     listed: Vec<usize>,
     /// Whether the set is all positions that are not listed.
     complement: bool,
@@ -59,7 +60,7 @@ impl Matches {
         self.listed.is_empty() && !self.complement
     }
 
-    /// Whether it has a position after all its own have been moved by `shift`.
+    /// Returns whether the set contains `position` after being shifted by `shift`.
     fn has(&self, position: usize, shift: usize) -> bool {
         position.checked_sub(shift).is_some_and(|own| self.listed.binary_search(&own).is_ok()) != self.complement
     }

@@ -23,7 +23,7 @@ const SIMPLE_CONFIGURATION_OID: u32 = 3748;
 const SIMPLE_DICTIONARY_OID: u32 = 3765;
 const ENGLISH_DICTIONARY_OID: u32 = 13_163;
 
-/// The kinds of objects. Each has its own names.
+/// The kinds of text search objects. Each kind has its own namespace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum TextSearchKind {
@@ -32,7 +32,7 @@ pub enum TextSearchKind {
 }
 
 impl TextSearchKind {
-    /// Its name in messages.
+    /// Returns the name of this kind of object in messages.
     pub fn noun(self) -> &'static str {
         match self {
             Self::Configuration => "text search configuration",
@@ -40,7 +40,7 @@ impl TextSearchKind {
         }
     }
 
-    /// 42704 for a name.
+    /// Creates error 42704 for an object of this kind that does not exist.
     pub fn undefined(self, name: &str) -> SqlError {
         SqlError::new(SqlState::UNDEFINED_OBJECT, format!("{} \"{name}\" does not exist", self.noun()))
     }
@@ -66,7 +66,7 @@ pub struct TextSearchObject {
     pub name: String,
     pub owner: u32,
     pub definition: TextSearchDefinition,
-    /// The extension that it is a member of.
+    /// The extension that the object is a member of.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub extension: Option<u32>,
 }
@@ -84,12 +84,12 @@ impl TextSearchObject {
         if let TextSearchDefinition::Configuration(mappings) = &self.definition { Some(mappings) } else { None }
     }
 
-    /// Whether it is a configuration that consults a dictionary.
+    /// Returns whether the object is a configuration that uses the given dictionary.
     pub fn uses(&self, dictionary: u32) -> bool {
         self.mappings().is_some_and(|mappings| mappings.values().any(|listed| listed.contains(&dictionary)))
     }
 
-    /// Whether it is a dictionary of a template.
+    /// Returns whether the object is a dictionary with the given template.
     pub fn has_template(&self, template: Template) -> bool {
         self.dictionary().is_some_and(|dictionary| dictionary.template == template)
     }
@@ -159,7 +159,8 @@ pub(super) fn dictionary(oid: u32, context: &EvalContext) -> Result<&Dictionary>
     by_oid(kind, oid, context).and_then(TextSearchObject::dictionary).ok_or_else(|| kind.undefined(&oid.to_string()))
 }
 
-/// Input of `regconfig` and `regdictionary`. 42704, or 42501 without USAGE on the named schema.
+/// Parses `regconfig` or `regdictionary` input. Fails with 42704 if the object does not exist, and with 42501 without
+/// USAGE on the named schema.
 pub fn oid_of(kind: TextSearchKind, text: &str, context: &EvalContext) -> Result<u32> {
     let parts = split_qualified_name(text)?;
     let (schema, name) = match parts.as_slice() {

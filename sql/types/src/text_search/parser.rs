@@ -49,7 +49,7 @@ token_types! {
 use TokenType as T;
 
 impl TokenType {
-    /// Its number, from 1.
+    /// Returns the token type's number, counted from 1.
     pub fn id(self) -> u8 {
         self as u8 + 1
     }
@@ -64,9 +64,9 @@ pub struct Tokens<'a> {
     at: usize,
     /// The parts of the last token.
     parts: VecDeque<(TokenType, &'a str)>,
-    /// Within a `script` or `style` element, where all but tags is blank.
+    /// Whether the parser is inside a `script` or `style` element, where everything except tags counts as blank.
     in_script: bool,
-    /// No host name begins before this offset. Without it a long run of labels would take quadratic time.
+    /// An offset before which no host name begins. It keeps a long run of labels from taking quadratic time.
     no_host_before: usize,
     /// The offsets that the last failed scan for a path has reached. A scan from behind a slash among them fails too.
     no_path: Range<usize>,
@@ -107,20 +107,21 @@ fn is_alphanumeric(character: char) -> bool {
     character.is_ascii_digit() || is_letter(character)
 }
 
-/// Letters, among which the C library counts the decimal digits outside ASCII.
+/// Returns whether a character is a letter. As in the C library, non-ASCII decimal digits count as letters.
 fn is_letter(character: char) -> bool {
     static DIGIT: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\p{Nd}").expect("the pattern is valid"));
     let is_digit = || matches!(DIGIT.is_match(character.encode_utf8(&mut [0; 4])), Ok(true));
     character.is_alphabetic() || !character.is_ascii() && character.is_numeric() && is_digit()
 }
 
-/// Letters, digits and combining marks.
+/// Returns whether a character is a letter, a digit or a combining mark.
 fn continues_word(character: char) -> bool {
     is_alphanumeric(character)
         || !character.is_ascii() && CanonicalCombiningClassMapBorrowed::new().get_u8(character) != 0
 }
 
-/// The type for a word of ASCII letters, for one of any letters, or for one with digits.
+/// Chooses among three token types, depending on whether the word has only ASCII letters, has other letters, or
+/// contains digits.
 fn classify(word: &str, [ascii, letters, with_digits]: [TokenType; 3]) -> TokenType {
     match word.bytes().any(|byte| byte.is_ascii_digit()) {
         true => with_digits,
@@ -168,7 +169,7 @@ impl<'a> Tokens<'a> {
         Some((T::Scientific, end))
     }
 
-    /// A number whose integer part ends at `at`, if it has a fraction or an exponent.
+    /// Scans a number whose integer part ends at `at`, if it has a fraction or an exponent.
     fn fraction(&self, at: usize) -> Option<Found> {
         let Some(end) = self.digits_after(b'.', at) else { return self.exponent(at) };
         let further = std::iter::successors(self.digits_after(b'.', end), |end| self.digits_after(b'.', *end));
@@ -193,7 +194,7 @@ impl<'a> Tokens<'a> {
         }
     }
 
-    /// A word, or a longer token that begins with one.
+    /// Scans a word, or a longer token that begins with one.
     fn word(&mut self, start: usize) -> Found {
         let end = self.end_of(start, continues_word);
         let kind = classify(&self.text[start..end], [T::AsciiWord, T::Word, T::NumWord]);
@@ -209,7 +210,7 @@ impl<'a> Tokens<'a> {
         longer.unwrap_or((kind, end))
     }
 
-    /// A hyphenated word whose first part ends at `first_end`. A number is not a part.
+    /// Scans a hyphenated word whose first part ends at `first_end`. A number is not a part.
     fn compound(&mut self, start: usize, first_end: usize) -> Option<Found> {
         let text = self.text;
         let mut end = first_end;
@@ -256,7 +257,7 @@ impl<'a> Tokens<'a> {
         }
     }
 
-    /// An address whose `@` is expected at `at`.
+    /// Scans an email address whose `@` is expected at `at`.
     fn email(&self, at: usize) -> Option<Found> {
         let end = (self.byte(at) == b'@').then(|| self.labels(at + 1).1)??;
         Some((T::Email, end))
@@ -284,7 +285,7 @@ impl<'a> Tokens<'a> {
         Some((T::Url, end))
     }
 
-    /// A file name or a path that continues at `at`, with a slash or with a component.
+    /// Scans a file name or a path that continues at `at`, with a slash or with a component.
     fn path(&mut self, mut at: usize) -> Option<Found> {
         let mut longest = None;
         at += usize::from(self.byte(at) == b'/');

@@ -28,7 +28,7 @@ pub struct Operand<'a> {
     pub lexeme: &'a [u8],
     /// A bit for each weight that matches; 0 matches all.
     pub weights: u8,
-    /// Whether it matches every lexeme that begins with this one.
+    /// Whether the operand matches every lexeme that begins with its own lexeme.
     pub prefix: bool,
 }
 
@@ -41,7 +41,7 @@ impl Operand<'_> {
         self.weights == 0 || self.weights & 1 << weight != 0
     }
 
-    /// The stored query that consists of it.
+    /// Returns the stored query that consists of only this operand.
     pub(super) fn to_query(self) -> Vec<u8> {
         [self.lexeme, &[self.weights, self.prefix.into(), OPERAND]].concat()
     }
@@ -69,7 +69,7 @@ impl Operator {
     /// The precedence of NOT.
     pub(super) const NOT_PRECEDENCE: u8 = 4;
 
-    /// Its number in the stored form and in the binary format, and its distance.
+    /// Returns the operator's code in the stored form and the binary format, and its phrase distance.
     pub(super) fn code(self) -> (u8, u16) {
         match self {
             Self::And => (2, 0),
@@ -136,7 +136,7 @@ pub enum Node<'a> {
 pub struct Query<'a>(pub &'a [u8]);
 
 impl<'a> Query<'a> {
-    /// Its root.
+    /// Returns the root node of the query.
     pub fn node(self) -> Node<'a> {
         match *self.0 {
             [ref lexeme @ .., weights, prefix, OPERAND] => {
@@ -166,7 +166,7 @@ impl<'a> Query<'a> {
         })
     }
 
-    /// Its operands, from right to left.
+    /// Returns the query's operands, from right to left.
     pub fn operands(self) -> impl Iterator<Item = Operand<'a>> {
         self.nodes().filter_map(|node| if let Node::Operand(operand) = node { Some(operand) } else { None })
     }

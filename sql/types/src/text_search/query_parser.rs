@@ -59,14 +59,14 @@ impl<'a> Scanner<'a> {
         Some(next)
     }
 
-    /// Digits. A number that is too large saturates.
+    /// Reads a sequence of digits. A number that is too large saturates.
     pub fn number(&mut self) -> Option<usize> {
         let (digits, rest) = self.rest.split_at(self.rest.bytes().take_while(u8::is_ascii_digit).count());
         self.rest = rest;
         (!digits.is_empty()).then(|| digits.parse().unwrap_or(usize::MAX))
     }
 
-    /// A lexeme, with or without quotes.
+    /// Parses a lexeme, with or without quotes.
     pub fn lexeme(&mut self) -> Result<String> {
         let notation = self.notation;
         let quoted = notation != Notation::Web && self.eat("'");
@@ -93,7 +93,7 @@ impl<'a> Scanner<'a> {
         if lexeme.is_empty() { Err(self.syntax_error()) } else { Ok(lexeme) }
     }
 
-    /// The weights and the prefix mark after a colon.
+    /// Parses the weights and the prefix mark after a colon.
     fn modifiers(&mut self) -> (u8, bool) {
         let mut weights = 0;
         let mut prefix = false;
@@ -117,7 +117,7 @@ impl<'a> Scanner<'a> {
         if self.eat(">") { Ok(operator) } else { Err(self.syntax_error()) }
     }
 
-    /// The word "or", unless it is the beginning of another word or nothing follows it.
+    /// Consumes the word "or", unless it is the beginning of another word or nothing follows it.
     fn eat_or(&mut self) -> bool {
         let Some((word, rest)) = self.rest.split_at_checked(2) else { return false };
         let mut following = rest.chars();
@@ -142,9 +142,10 @@ pub(super) fn phrase(distance: i64) -> Result<Operator> {
 /// A query from which stop words have been removed. The phrases around it must still leave room for them.
 #[derive(Default)]
 pub(super) struct Part {
-    /// Empty if it had only stop words.
+    /// The query in stored form. It is empty if the query had only stop words.
     stored: Vec<u8>,
-    /// The distances that were removed at its ends. They are equal in an empty part.
+    /// The phrase distance that was removed at the start of the part. `after` is the distance removed at its end. Both
+    /// are equal in an empty part.
     before: u16,
     after: u16,
 }
@@ -251,7 +252,7 @@ pub(super) fn standard(text: &str, normalize: &mut Normalize<'_>) -> Result<Part
     }
 }
 
-/// Reads words, phrases in double quotes, `or` and `-`. No text is a syntax error.
+/// Parses web search syntax: words, phrases in double quotes, `or` and `-`. It never raises a syntax error.
 pub(super) fn web(text: &str, normalize: &mut Normalize<'_>) -> Result<Part> {
     let mut scanner = Scanner::new(text, Notation::Web);
     let mut pending = Vec::new();

@@ -60,7 +60,8 @@ pub(super) fn by_frequency(weights: &Weights, vector: Vector<'_>, query: Query<'
     Ok(rank)
 }
 
-/// The n-th occurrence of a lexeme counts 1/n² of its weight, but the heaviest counts in full.
+/// Scores the occurrences of one lexeme. The n-th occurrence contributes 1/n² of its weight, but the occurrence with
+/// the highest weight contributes in full.
 fn frequency(weights: &Weights, entry: Entry<'_>) -> f32 {
     let mut sum = 0.0;
     let mut heaviest = -1.0;
@@ -77,7 +78,8 @@ fn frequency(weights: &Weights, entry: Entry<'_>) -> f32 {
     heaviest + sum - its_share
 }
 
-/// Each pair of occurrences of different operands is independent evidence, the stronger the closer they are. `None`: no pair.
+/// Scores the proximity of the operands. Each pair of occurrences of different operands counts as independent evidence,
+/// and closer pairs count more. Returns `None` if there is no pair.
 fn proximity(weights: &Weights, vector: Vector<'_>, operands: &[Operand<'_>]) -> Result<Option<f32>> {
     let closeness = |distance: usize| match distance {
         1..=100 => (1.0 / (1.005 + 0.05 * (distance as f64 / 1.5 - 2.0).exp())) as f32,

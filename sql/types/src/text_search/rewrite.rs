@@ -11,11 +11,11 @@ use super::{Node, Operand, Operator, Query};
 
 #[derive(Clone)]
 struct Tree<'a> {
-    /// The operands of an operator are in `children`.
+    /// The root node. If it is an operator, its operands are in `children`.
     root: Node<'a>,
-    /// From right to left.
+    /// The operands of the root, from right to left.
     children: Vec<Tree<'a>>,
-    /// Whether it is a substitute, which is not searched.
+    /// Whether this subtree is a substitute, which is not searched for further matches.
     is_final: bool,
 }
 
@@ -48,7 +48,8 @@ impl<'a> Tree<'a> {
         }
     }
 
-    /// PostgreSQL's order, which shows in the result. Weights and prefixes do not count.
+    /// Compares two trees in PostgreSQL's order, which is visible in the rewritten query. Weights and prefixes are
+    /// ignored.
     fn compare(&self, other: &Self) -> Ordering {
         let key = |tree: &Self| {
             let ((code, distance), operand) = match tree.root {

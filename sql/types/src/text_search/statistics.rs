@@ -10,7 +10,7 @@ use crate::functions::framework::define::string;
 use crate::functions::{EvalContext, FunctionRows};
 use crate::{BaseType, DataType, Datum};
 
-/// The rows of a query whose columns must be `count` of one type.
+/// Runs a query that must return `count` columns of type `base`, and returns its rows.
 fn rows_of(sql: &Datum, count: usize, base: BaseType, complaint: &str, context: &EvalContext) -> Result<FunctionRows> {
     let (types, rows) = context.session.clone().open_query(string(sql)?, context)?;
     let fits = types.len() == count && types.iter().all(|found| found.same_type(DataType::new(base)));

@@ -13,7 +13,7 @@ use super::position::{Position, WEIGHTS, weight_of};
 use super::query_parser::{Notation, Scanner};
 use super::{MAX_LEXEME_BYTES, MAX_VALUE_BYTES, Operand, quote, take, take_lexeme};
 
-/// The most positions that a lexeme has.
+/// The maximum number of positions of one lexeme.
 pub(super) const MAX_POSITIONS: usize = 256;
 
 /// A lexeme of a vector.
@@ -28,12 +28,12 @@ impl<'a> Entry<'a> {
         self.positions.iter().map(|bytes| Position(u16::from_le_bytes(*bytes)))
     }
 
-    /// Whether it has no positions.
+    /// Returns whether the lexeme has no positions.
     pub fn is_stripped(self) -> bool {
         self.positions.is_empty()
     }
 
-    /// Its positions, or else one that stands for them.
+    /// Returns the lexeme's positions, or `default` if it has none.
     pub fn positions_or(self, default: Position) -> impl Iterator<Item = Position> + Clone + 'a {
         self.positions().chain(self.is_stripped().then_some(default))
     }
@@ -54,7 +54,7 @@ impl<'a> Vector<'a> {
         Self { ends: ends.as_chunks().0, entries }
     }
 
-    /// Its lexemes in ascending order.
+    /// Returns the vector's lexemes in ascending order.
     pub fn lexemes(self) -> impl Iterator<Item = &'a [u8]> {
         self.entries().map(|entry| entry.lexeme)
     }
@@ -91,7 +91,8 @@ impl<'a> Vector<'a> {
         (low..self.ends.len()).map(move |at| self.entry(at)).take_while(move |entry| operand.matches(entry.lexeme))
     }
 
-    /// The size of the lexemes and positions in PostgreSQL, which its order and its limit depend on.
+    /// Returns the size that the lexemes and positions would have in PostgreSQL. The sort order and the size limit of
+    /// vectors depend on it.
     fn nominal_bytes(self) -> usize {
         self.entries().fold(0, |bytes, entry| match entry.positions.len() {
             0 => bytes + entry.lexeme.len(),
@@ -100,7 +101,7 @@ impl<'a> Vector<'a> {
     }
 }
 
-/// The stored form of words in any order. Of equal positions the heaviest is kept.
+/// Builds a stored vector from words in any order. Among equal positions, the one with the highest weight is kept.
 pub(super) fn build<L: AsRef<[u8]>>(mut words: Vec<(L, Position)>, max_positions: usize) -> Result<Vec<u8>> {
     words.sort_by(|(a, p), (b, q)| (a.as_ref(), p.number(), q.weight()).cmp(&(b.as_ref(), q.number(), p.weight())));
     let groups = || words.chunk_by(|a, b| a.0.as_ref() == b.0.as_ref());

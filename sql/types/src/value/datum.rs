@@ -103,7 +103,7 @@ impl Array {
         Datum::Array(Arc::new(Self { element, dimensions, elements, _sealed: Sealed }))
     }
 
-    /// As [`Array::unchecked`], with one dimension whose subscripts begin at 1.
+    /// Creates a one-dimensional array with subscripts from 1. Like [`Array::unchecked`], it does not check the size.
     pub fn unchecked_list(element: DataType, elements: Vec<Datum>) -> Datum {
         let dimensions = if elements.is_empty() { Vec::new() } else { vec![(elements.len() as u32, 1)] };
         Self::unchecked(element, dimensions, elements)
@@ -119,7 +119,7 @@ impl Datum {
         Datum::Text(Arc::from(text.as_ref()))
     }
 
-    /// Whether it is SQL NULL.
+    /// Returns whether the value is SQL NULL.
     pub fn is_null(&self) -> bool {
         matches!(self, Datum::Null)
     }

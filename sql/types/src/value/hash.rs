@@ -7,7 +7,7 @@ use hashbrown::HashTable;
 
 use crate::{Datum, Row, rows_identical};
 
-/// Seed of all hash tables here: executions are repeatable.
+/// The seed of all hash tables in this module. It is fixed so that executions are repeatable.
 const SEED: u64 = 0x616c_6c75_7669_756d;
 
 /// Hash of a key of several values.
@@ -45,7 +45,7 @@ impl RowSet {
         self.rows.len()
     }
 
-    /// Whether it has no row.
+    /// Returns whether the set has no rows.
     pub fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }
@@ -63,14 +63,14 @@ impl RowSet {
         found.map(|index| *index as usize)
     }
 
-    /// [`RowSet::find`] with the row's [`hash_row`].
+    /// Returns the number of an equal row like [`RowSet::find`], given the row's precomputed [`hash_row`].
     #[inline]
     pub fn find_hashed(&self, hash: u64, row: &[Datum]) -> Option<usize> {
         let found = self.table.find(hash, |index| rows_equal(&self.rows[*index as usize], row));
         found.map(|index| *index as usize)
     }
 
-    /// The number of an equal row, added if there was none; and whether it was added.
+    /// Adds a row unless an equal row is present. Returns the row's number, and whether it was added.
     #[inline]
     pub fn insert(&mut self, row: &[Datum]) -> (usize, bool) {
         let hash = hash_row(row);
@@ -80,7 +80,7 @@ impl RowSet {
         }
     }
 
-    /// Adds a row that is not there, with its [`hash_row`]; answers its number.
+    /// Adds a row that is not yet in the set, given its [`hash_row`]. Returns the row's number.
     #[inline]
     pub fn insert_hashed(&mut self, hash: u64, row: &[Datum]) -> usize {
         let index = self.rows.len();

@@ -12,7 +12,7 @@ use alluvium_base::supervision;
 
 use crate::{Array, Datum};
 
-/// Any step over a value below this size takes microseconds.
+/// The size below which any operation on a value takes only microseconds.
 const SMALL_VALUE_BYTES: usize = 1 << 10;
 
 impl Datum {
@@ -27,7 +27,7 @@ impl Datum {
         }
     }
 
-    /// 54000 for a new value beyond [`memory::max_value_bytes`] or with too many dimensions.
+    /// Fails with 54000 for a new value beyond [`memory::max_value_bytes`] or with too many dimensions.
     #[inline]
     pub fn check_limits(&self) -> Result<()> {
         match self {
@@ -69,7 +69,7 @@ impl Datum {
         memory::check_value_bytes(bytes)
     }
 
-    /// The bytes that a copy of its top level takes, as far as they are known without a walk.
+    /// Returns the size of a copy of the value's top level, as far as it is known without traversing the value.
     #[inline]
     pub(crate) fn shallow_bytes(&self) -> usize {
         match self {
@@ -89,11 +89,11 @@ pub(super) fn measure_parts(parts: &[Datum]) -> Result<usize> {
     })
 }
 
-/// 54000 for a row of many columns that are too large together. Its columns can all share one large value, which takes no memory, but
-/// hashing or comparing the row reads each of them in one step.
+/// Fails with 54000 for a row of many columns that are too large together. Its columns can all share one large value,
+/// which takes no memory, but hashing or comparing the row reads each of them in one step.
 #[inline]
 pub fn check_wide_row(row: &[Datum]) -> Result<()> {
-    /// A narrower row is bounded by the limit of its values.
+    /// The number of columns up to which a row is not checked, because the size limit of its values already bounds it.
     const NARROW_COLUMNS: usize = 32;
     const MAX_BYTES: usize = 2 << 30;
     if row.len() <= NARROW_COLUMNS {
@@ -110,7 +110,7 @@ pub fn check_wide_row(row: &[Datum]) -> Result<()> {
     Ok(())
 }
 
-/// Asks for the memory of an array of so many elements.
+/// Reserves the memory for an array of `count` elements.
 pub(crate) fn reserve_elements(count: usize) -> Result<Reserved> {
     let bytes = count.saturating_mul(size_of::<Datum>());
     memory::check_value_bytes(bytes)?;
@@ -118,8 +118,8 @@ pub(crate) fn reserve_elements(count: usize) -> Result<Reserved> {
 }
 
 impl Array {
-    /// 54000 unless `element` may be stored in this array in place. Mostly the array is not walked: if no element is larger than
-    /// its share of the limit, their sum stays within a small multiple of it.
+    /// Fails with 54000 unless `element` may be stored in this array in place. The array is usually not traversed. If
+    /// no element exceeds its share of the size limit, the total stays within a small multiple of that limit.
     #[inline]
     pub fn check_room_for(&self, element: &Datum) -> Result<()> {
         let bytes = size_of::<Datum>() + element.heap_bytes();

@@ -9,7 +9,8 @@ use std::hash::{Hash, Hasher};
 use crate::{Array, Datum, Interval, Numeric, json};
 
 impl Interval {
-    /// Length in microseconds, a month being 30 days and a day 24 hours: what comparisons go by.
+    /// Returns the length in microseconds by which intervals are compared. A month counts as 30 days, and a day as 24
+    /// hours.
     pub fn span_us(&self) -> i128 {
         const DAY_US: i128 = 86_400_000_000;
         i128::from(self.months) * 30 * DAY_US + i128::from(self.days) * DAY_US + i128::from(self.microseconds)
@@ -112,7 +113,7 @@ impl Datum {
         }
     }
 
-    /// A time with zone in UTC, then its zone: what comparisons go by.
+    /// Returns the key by which `timetz` values are compared: the time in UTC, and then the zone.
     pub(crate) fn timetz_key(&self) -> (i64, i32) {
         match self {
             Datum::Timetz(us, west) => (us + i64::from(*west) * 1_000_000, *west),
@@ -196,7 +197,7 @@ fn compare_ignoring_case(a: &str, b: &str) -> Ordering {
     a.chars().flat_map(char::to_lowercase).cmp(b.chars().flat_map(char::to_lowercase))
 }
 
-/// NaN equals itself and is the greatest; -0 equals 0.
+/// Compares two floats. NaN equals itself and is greater than all other values, and -0 equals 0.
 pub fn compare_floats(a: f64, b: f64) -> Ordering {
     a.partial_cmp(&b).unwrap_or_else(|| a.is_nan().cmp(&b.is_nan()))
 }

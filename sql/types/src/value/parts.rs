@@ -14,7 +14,7 @@ use crate::{Array, DataType, Datum, Record, RowType};
 #[derive(Debug, Default)]
 pub struct Parts {
     values: Vec<Datum>,
-    /// Their memory, with shared parts counted each time.
+    /// The memory of the parts. A shared part is counted each time that it occurs.
     bytes: usize,
 }
 
@@ -30,7 +30,7 @@ impl Parts {
         Ok(all)
     }
 
-    /// Parts that exist already. 54000 if they are too large together, and the error of an interrupt.
+    /// Creates a builder from existing values. Fails with 54000 if they are too large together, and on an interrupt.
     pub fn of(values: Vec<Datum>) -> Result<Self> {
         supervision::poll()?;
         let bytes = super::limit::measure_parts(&values)?;
@@ -53,7 +53,8 @@ impl Parts {
         Ok(Self { values, bytes })
     }
 
-    /// No parts yet, and room for `count`. 54000 or 53200 if so many are too large in any case.
+    /// Creates an empty builder with room for `count` parts. Fails with 54000 or 53200 if that many parts can never
+    /// fit.
     #[inline]
     pub fn with_capacity(count: usize) -> Result<Self> {
         let _reserved = super::limit::reserve_elements(count)?;

@@ -12,24 +12,24 @@ use crate::{BaseType, DataType, Datum};
 /// Where a value stands in the order of a column's values.
 #[derive(Clone, Debug)]
 pub enum Place {
-    /// Below all of them.
+    /// The value is below all values of the column.
     First,
-    /// Equal to this one.
+    /// The value equals this column value.
     At(Datum),
-    /// Greater than this one and less than the next.
+    /// The value lies between this column value and the next.
     Above(Datum),
-    /// Less than this one and greater than the one before.
+    /// The value lies between this column value and the previous one.
     Below(Datum),
-    /// Above all of them.
+    /// The value is above all values of the column.
     Last,
 }
 
 /// How well a search by a value of another type answers a comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SearchFit {
-    /// It finds exactly the rows that the comparison is true for.
+    /// The search finds exactly the rows for which the comparison is true.
     Exact,
-    /// It may find more: the comparison must still be tested.
+    /// The search may find additional rows, so the comparison must be rechecked.
     Loose,
 }
 
@@ -77,7 +77,7 @@ pub fn search_fit(column: DataType, value: DataType) -> Option<SearchFit> {
     Some(if exact { SearchFit::Exact } else { SearchFit::Loose })
 }
 
-/// Finds the place of a value, not NULL, among those of a column whose [`search_fit`] is not none.
+/// Locates a non-NULL value in the order of a column's values. [`search_fit`] must not return `None` for the two types.
 pub fn place(value: &Datum, column: DataType, end: SearchEnd, eval: &EvalContext) -> Place {
     use Datum::{Date, Float4, Float8, Int2, Int4, Int8, Numeric, Timestamp, Timestamptz};
     if column.array {
@@ -139,7 +139,8 @@ pub fn place(value: &Datum, column: DataType, end: SearchEnd, eval: &EvalContext
     }
 }
 
-/// The place of a whole number, or of one between it and the next.
+/// Locates a number among the values of an integer type. The number is `whole` if `exact`, and otherwise lies between
+/// `whole` and the next integer.
 fn among_integers(whole: i64, exact: bool, base: BaseType) -> Place {
     let (value, least) = match base {
         BaseType::Int2 => (i16::try_from(whole).ok().map(Datum::Int2), i64::from(i16::MIN)),

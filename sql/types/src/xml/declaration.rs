@@ -34,7 +34,8 @@ impl<'a> Declaration<'a> {
         rest[..stream.pos()].is_ascii().then_some((Self { version, encoding, standalone }, body))
     }
 
-    /// [`Self::split`] for a stored value. XMLROOT can make one with a malformed declaration, which then counts as text.
+    /// Splits the declaration off a stored value, like [`Self::split`]. XMLROOT can create a value with a malformed
+    /// declaration, which then counts as text.
     pub fn of_value(text: &'a str) -> (Self, &'a str) {
         Self::split(text).unwrap_or((Self::default(), text))
     }
@@ -73,7 +74,7 @@ pub(super) fn print(text: &str, out: &mut String) {
     out.push_str(if printed.is_empty() { body.strip_prefix('\n').unwrap_or(body) } else { body });
 }
 
-/// Values in a row, under one declaration that holds for all of them.
+/// A concatenation of XML values, with one declaration that is valid for all of them.
 #[derive(Default)]
 pub(super) struct Concatenation {
     /// The common version and `standalone`. `None` before the first value.
@@ -93,7 +94,7 @@ impl Concatenation {
         append(&mut self.body, body)
     }
 
-    /// The value; NULL if there was none.
+    /// Returns the concatenated value, or NULL if there was no input.
     pub fn value(&self) -> Result<crate::Datum> {
         let Some((version, standalone)) = &self.common else { return Ok(crate::Datum::Null) };
         let mut text = Declaration { version: version.as_deref(), encoding: None, standalone: *standalone }.printed();

@@ -80,7 +80,8 @@ pub fn name_of_identifier(identifier: &str, is_column: bool) -> String {
     name
 }
 
-/// Appends a value that is not NULL as content. Its text is escaped if `escapes`; that of an array's elements always is.
+/// Appends a non-NULL value as XML content. The text is escaped if `escapes` is set. The elements of an array are
+/// always escaped.
 pub(super) fn write_value(
     context: &EvalContext,
     value: &Datum,

@@ -11,28 +11,29 @@ use crate::functions::framework::define::{boolean, int4, string, typed};
 use crate::functions::{EvalContext, FunctionRef, ScalarFunction, Volatility};
 use crate::{BaseType, DataType, Datum};
 
-/// A function, by its arguments. Names are XML names already.
+/// An internal function behind the SQL/XML syntax. Each variant documents its arguments. Names have already been
+/// converted to XML names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Form {
-    /// Values of type xml.
+    /// XMLCONCAT, which takes values of type xml.
     Concat,
-    /// The name, the number of attributes, the name and value of each, then the content.
+    /// XMLELEMENT, which takes the name, the number of attributes, the name and value of each, then the content.
     Element,
-    /// Names and values alternately.
+    /// XMLFOREST, which takes names and values alternately.
     Forest,
-    /// A text, and whether it must be a document.
+    /// XMLPARSE, which takes a text, and whether it must be a document.
     Parse,
-    /// The target, and perhaps the text.
+    /// XMLPI, which takes the target and optionally the text.
     Instruction,
-    /// A value, its version, and perhaps STANDALONE, which is NULL for NO VALUE.
+    /// XMLROOT, which takes a value, its version and optionally STANDALONE. NULL stands for STANDALONE NO VALUE.
     Root,
-    /// A value, whether it must be a document, and INDENT.
+    /// XMLSERIALIZE, which takes a value, whether it must be a document, and INDENT.
     Serialize,
-    /// A value.
+    /// IS DOCUMENT, which takes a value.
     IsDocument,
-    /// An XPath expression and a document.
+    /// XMLEXISTS, which takes an XPath expression and a document.
     Exists,
-    /// The value and the name of a NOT NULL column of XMLTABLE.
+    /// The check of a NOT NULL column of XMLTABLE, which takes the value and the column's name.
     NotNull,
 }
 
@@ -40,13 +41,13 @@ const ANY: DataType = DataType::new(BaseType::Any);
 
 type Body = fn(&EvalContext, &[Datum], &[DataType]) -> Result<Datum>;
 
-/// A function as an immutable and as a stable one.
+/// Returns an immutable and a stable variant of a function.
 const fn both(name: &'static str, strict: bool, body: Body) -> [ScalarFunction; 2] {
     let stable = ScalarFunction { strict, ..typed(name, &[ANY], ANY, body).variadic() };
     [ScalarFunction { volatility: Volatility::Immutable, ..stable }, stable]
 }
 
-/// In the order of [`Form`].
+/// The immutable and the stable variant of each function, in the order of [`Form`].
 static FUNCTIONS: [[ScalarFunction; 2]; 10] = [
     both("XMLCONCAT", false, |_, args, _| concatenate(args)),
     both("XMLELEMENT", false, element),
@@ -78,13 +79,13 @@ static FUNCTIONS: [[ScalarFunction; 2]; 10] = [
 ];
 
 impl Form {
-    /// The function, as a stable or an immutable one.
+    /// Returns the stable or the immutable variant of the function.
     pub fn function(self, is_stable: bool) -> FunctionRef {
         FunctionRef::builtin(&FUNCTIONS[self as usize][usize::from(is_stable)])
     }
 }
 
-/// The values that are not NULL, one after the other.
+/// Concatenates the values that are not NULL.
 pub(super) fn concatenate(values: &[Datum]) -> Result<Datum> {
     let mut all = Concatenation::default();
     values.iter().filter(|value| !value.is_null()).try_for_each(|value| all.push(text(value)?))?;

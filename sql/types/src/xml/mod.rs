@@ -99,7 +99,7 @@ fn text(value: &Datum) -> Result<&str> {
     std::str::from_utf8(XML.bytes(value)?).map_err(|_| SqlError::internal("an XML value is not UTF-8"))
 }
 
-/// The value with a text, which is not checked. 54000 beyond the size limit of values.
+/// Creates an XML value from a text, without checking the text. Fails with 54000 beyond the size limit of values.
 fn datum(text: &str) -> Result<Datum> {
     let _reserved = alluvium_base::memory::reserve_value(text.len())?;
     Ok(XML.datum(text.as_bytes()))

@@ -12,9 +12,9 @@ use xmlparser::{ElementEnd, EntityDefinition, Stream, Token, Tokenizer, XmlCharE
 use super::declaration::Declaration;
 use super::{INVALID_CONTENT, INVALID_DOCUMENT};
 
-/// The most elements that may be open at once.
+/// The maximum nesting depth of elements.
 pub(super) const MAX_DEPTH: usize = 256;
-/// The most entities that may be open at once.
+/// The maximum nesting depth of entities.
 const MAX_ENTITY_DEPTH: usize = 16;
 /// Entities may expand to this many bytes, plus [`EXPANSION_FACTOR`] times the size of the document.
 const EXPANSION_BYTES: usize = 1 << 20;
@@ -52,7 +52,7 @@ pub(super) enum Event<'a> {
     Doctype(&'a str),
 }
 
-/// 2200M or 2200N unless a text is well-formed. Namespaces are not checked.
+/// Fails with 2200M or 2200N unless a text is well-formed. Namespaces are not checked.
 pub(super) fn check(text: &str, shape: Shape) -> Result<()> {
     if shape == Shape::Content && Declaration::split(text).is_none() {
         return Err(SqlError::new(INVALID_CONTENT, "invalid XML content: invalid XML declaration"));
@@ -109,7 +109,7 @@ pub(super) fn read(text: &str, shape: Shape, sink: &mut dyn FnMut(Event<'_>) -> 
     }
 }
 
-/// A text whose lines all end with a newline alone.
+/// Normalizes all line endings to a single newline.
 fn with_newlines(text: &str) -> Result<Cow<'_, str>> {
     if !text.contains('\r') {
         return Ok(text.into());

@@ -18,8 +18,9 @@ static ROWS: TableFunction = TableFunction {
     open,
 };
 
-/// The function with the arguments document, path of the rows, prefixes and URIs alternately, path of each column, and
-/// [`ColumnKind`] of each column. A row has the texts of the columns, and its number from 1.
+/// Returns the function behind XMLTABLE. Its arguments are the document, the row path, alternating prefixes and URIs,
+/// the column paths, and the [`ColumnKind`] of each column. Each result row has the texts of the columns and its
+/// 1-based row number.
 pub fn table_rows() -> TableFunctionRef {
     TableFunctionRef::builtin(&ROWS)
 }

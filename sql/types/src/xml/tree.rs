@@ -20,15 +20,16 @@ const BUILTIN: usize = 1;
 pub(super) struct Entry {
     pub kind: Kind,
     pub parent: usize,
-    /// The position after its last descendant.
+    /// The position after the node's last descendant.
     pub end: usize,
     /// The local name, the target of an instruction, or the prefix of a declaration.
     pub name: Rc<str>,
-    /// The position of the declaration of its name's namespace.
+    /// The position of the namespace declaration that applies to the node's name.
     namespace: Option<usize>,
     /// The text; empty for the root and for elements.
     pub value: String,
-    /// Whether it is a CDATA section. As in PostgreSQL, this is a text node apart from its neighbours.
+    /// Whether the node is a CDATA section. As in PostgreSQL, such a section is a text node separate from its
+    /// neighbours.
     is_cdata: bool,
 }
 

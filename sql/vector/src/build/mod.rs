@@ -29,9 +29,9 @@ const MIN_MEMORY_BYTES: usize = 1 << 20;
 /// Makes the entries of an index from all rows of its table.
 pub struct Builder {
     output: Output,
-    /// The rows without a prefix. They need no sort.
+    /// The rows without a prefix of leading index columns. They need no sorting.
     plain: Spool,
-    /// The records of the other rows, by prefix.
+    /// The records of the rows that have a prefix, sorted by prefix.
     prefixed: Sorter,
 }
 
@@ -40,9 +40,9 @@ struct Output {
     index: VectorIndex,
     memory_bytes: usize,
     space: Arc<SpillSpace>,
-    /// The values of equal keys are the postings of one block.
+    /// The index entries. Values with the same key are the postings of one block.
     entries: Sorter,
-    /// The leaves and the stored centre of the largest prefix.
+    /// The number of leaves and the stored centre of the largest prefix.
     anchor: Option<(u32, bytes::Bytes)>,
 }
 

@@ -8,7 +8,7 @@ use alluvium_storage::spill::{BlockFile, BlockPlace, SpillSpace};
 
 use crate::math::{Points, Random};
 
-/// The bytes from which a block is closed.
+/// The size at which a block is closed.
 const BLOCK_BYTES: usize = 256 << 10;
 
 /// A row as a spool holds it: the length of its key, its point, and its key.
@@ -26,7 +26,7 @@ pub(super) fn record(key: &[u8], point: &[f32]) -> Vec<u8> {
 pub(super) struct Spool {
     width: usize,
     rows: usize,
-    /// The most blocks in `kept`.
+    /// The maximum number of blocks in `kept`.
     room: usize,
     kept: Vec<Vec<u8>>,
     spilled: Vec<(Arc<BlockFile>, BlockPlace)>,

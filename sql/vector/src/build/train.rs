@@ -14,21 +14,21 @@ use crate::format::Prefix;
 use crate::format::keys::ROOT;
 use crate::math::{Centre, Means, Points, Random, Target, cluster, kernels};
 
-/// The least rows of a sample, however wide they are.
+/// The minimum number of rows in a sample, regardless of their width.
 const MIN_SAMPLE_ROWS: usize = 64;
-/// The least rows of a sample for each centre.
+/// The minimum number of sample rows for each centre.
 const MIN_ROWS_PER_CENTRE: usize = 4;
-/// The memory that centres may take whatever the limit. Beyond it cells get more rows.
+/// The memory that centres may use regardless of the build's limit. If they would need more, each cell gets more rows.
 const CENTRE_BYTES: usize = 256 << 20;
 /// The memory of a cell beside its centre and its code.
 const CELL_BYTES: usize = 256;
-/// The passes in which a row may go to any leaf, and not only to those of its group.
+/// The number of refinement passes, in which a row may move to any leaf and not only to the leaves of its group.
 const REFINEMENTS: usize = 1;
-/// The leaves whose centres such a pass compares.
+/// The number of leaves whose centres a refinement pass compares.
 const REFINEMENT_CELLS: usize = 6;
 
 impl Output {
-    /// The cells of a prefix, without postings of rows.
+    /// Builds the cells of a prefix, without postings of rows.
     pub(super) fn train(&self, prefix: &Prefix, rows: &Spool) -> Result<Cache> {
         let sizes = self.index.sizes;
         let width = self.index.width();
@@ -57,7 +57,8 @@ impl Output {
         self.tree_of(prefix, &centres)
     }
 
-    /// About `count` centres, from at most `capacity` rows of each group. The rows are sorted as their residuals, in bytes.
+    /// Computes about `count` centres from at most `capacity` rows of each group. For sorting, the rows are stored as
+    /// their residuals, quantized to bytes.
     fn cluster_groups(
         &self,
         rows: &Spool,
@@ -107,7 +108,8 @@ impl Output {
         Ok(means.centres())
     }
 
-    /// Leaves with these centres, numbered in their order after the root. A single one is the root itself.
+    /// Builds a tree whose leaves have these centres. The leaves are numbered in order after the root. A single leaf is
+    /// itself the root.
     fn tree_of(&self, prefix: &Prefix, centres: &[Centre]) -> Result<Cache> {
         let mut cache = Cache::new(prefix.clone());
         let mut cells = Cells { index: &self.index, statement: None, cache: &mut cache };

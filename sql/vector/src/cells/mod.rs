@@ -33,7 +33,7 @@ impl Cache {
         Self { prefix, parts: HashMap::new(), changed: BTreeSet::new(), whole: HashSet::new(), read_bytes: 0 }
     }
 
-    /// The approximate memory of the parts that it has read.
+    /// Returns the approximate memory of the cell parts that the cache has read.
     pub(crate) fn memory_bytes(&self) -> usize {
         self.read_bytes
     }
@@ -43,12 +43,13 @@ impl Cache {
         self.changed.iter().map(|name| (keys::part(&self.prefix, name.0, name.1), self.parts[name].as_ref()))
     }
 
-    /// Adds the range of a cell's parts from one on.
+    /// Adds the key range of a cell's parts, starting at part `first`.
     pub(crate) fn push_parts(&self, cell: u32, first: u32, ranges: &mut RangeBatch) {
         ranges.push_range(&keys::part(&self.prefix, cell, first), &keys::part(&self.prefix, cell, u32::MAX));
     }
 
-    /// Keeps a part that has been read, unless it is known. It may then have been changed.
+    /// Caches a part that has been read. A part that is already cached is left alone, because it may have been
+    /// modified.
     fn keep(&mut self, name: (u32, u32), stored: impl FnOnce() -> Option<Bytes>) -> &Option<Bytes> {
         self.parts.entry(name).or_insert_with(|| {
             let stored = stored();
@@ -57,7 +58,7 @@ impl Cache {
         })
     }
 
-    /// Adds the keys that bring a cell's centre, its state and about so many of its blocks into memory.
+    /// Adds the keys that prefetch a cell's centre, its state and about `blocks` of its blocks.
     pub(crate) fn name_parts(&self, index: &VectorIndex, cell: u32, blocks: u32, batch: &mut KeyBatch) {
         // A leaf of the tree holds two blocks or more.
         let end = (blocks > 0).then_some(u32::MAX);
@@ -161,7 +162,7 @@ impl Cells<'_> {
         self.part(slot.cell, slot.part)?.ok_or_else(|| self.index.damaged("block"))
     }
 
-    /// Calls `visit` with each block of a cell. It returns `None` for one that is damaged.
+    /// Calls `visit` with each block of a cell. `visit` returns `None` if the block is corrupt.
     fn for_each_block(&mut self, cell: u32, mut visit: impl FnMut(&Bytes) -> Option<()>) -> Result<()> {
         self.read_whole(std::iter::once(cell))?;
         let state = self.state(cell)?;

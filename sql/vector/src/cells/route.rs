@@ -8,24 +8,25 @@ use crate::format::keys::ROOT;
 use crate::format::posting;
 use crate::math::{Estimate, Estimator, Target, kernels};
 
-/// The leaves among which a row's two cells are chosen.
+/// The number of leaves among which a row's two cells are chosen.
 const PLACEMENT_CELLS: usize = 12;
-/// The children that are estimated for each cell that is wanted.
+/// The number of children whose distances are estimated for each requested cell.
 const CHILDREN_PER_CELL: usize = 32;
 
 /// The purpose of routing, which decides its effort.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Breadth {
-    /// For a row or a cell. Only centres are read.
+    /// Routing to place a row or a cell. Only centres are read.
     Placement,
-    /// For a search, which goes on to read the blocks.
+    /// Routing for a search, which then also reads the blocks.
     Search,
 }
 
 /// A child of an opened cell.
 #[derive(Clone, Copy)]
 struct Candidate {
-    /// The estimate in the high half, as a number with its order, and the cell in the low half.
+    /// The candidate's sort key. The high half is the estimate as an order-preserving integer, and the low half is the
+    /// cell's number.
     rank: u64,
     /// The estimate less one deviation.
     least: f32,
@@ -40,7 +41,8 @@ impl Candidate {
     }
 }
 
-/// The least `count` ranks, at least one, in any order. Few candidates are below those so far, so most take one comparison.
+/// Returns the `count` smallest ranks, in any order. `count` must be at least 1. Few candidates beat the best ranks so
+/// far, so most need only one comparison.
 fn least_ranks(candidates: &[Candidate], count: usize) -> Vec<u64> {
     let shorten = |ranks: &mut Vec<u64>| {
         let greatest = *ranks.select_nth_unstable(count - 1).1;
@@ -65,7 +67,8 @@ fn least_ranks(candidates: &[Candidate], count: usize) -> Vec<u64> {
 }
 
 impl Cells<'_> {
-    /// The exact scores and numbers of about the nearest `count` cells of a level, nearest first. Fewer only if there are no more.
+    /// Returns the approximately nearest `count` cells of a level, nearest first, with their exact scores. Returns
+    /// fewer only if the level has no more cells.
     pub(crate) fn nearest(
         &mut self,
         target: Target<'_>,

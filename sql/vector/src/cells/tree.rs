@@ -10,13 +10,13 @@ use crate::format::keys::{CENTRE, ROOT, STATE, TOTALS};
 use crate::format::{State, posting};
 use crate::math::{Centre, Points, Random, Target, cluster};
 
-/// The most memory of the points that a split is trained on.
+/// The maximum memory of the points that a split is trained on.
 const SAMPLE_BYTES: usize = 16 << 20;
-/// The inner cells whose centres are compared to find the parent of a cell.
+/// The number of inner cells whose centres are compared to find a cell's parent.
 const PARENT_CANDIDATES: usize = 4;
 
 impl Cells<'_> {
-    /// The most points that a split is trained on.
+    /// Returns the maximum number of points that a split is trained on.
     pub(crate) fn sample_size(&self) -> usize {
         SAMPLE_BYTES / (size_of::<f32>() * self.index.width())
     }
@@ -59,7 +59,7 @@ impl Cells<'_> {
         self.update(child, |state| state.parent = slot)
     }
 
-    /// Puts new cells of the same level in the place of one that is not the root.
+    /// Replaces a cell other than the root with new cells of the same level.
     pub(crate) fn replace(&mut self, cell: u32, new: &[u32]) -> Result<()> {
         let level = self.state(cell)?.level;
         for child in new {
@@ -124,7 +124,8 @@ impl Cells<'_> {
         Ok(Points::of_centres(self.index.width(), &centres))
     }
 
-    /// Gives cells of a level new parents, which it returns. `None`, and nothing changes, if their centres cannot be told apart.
+    /// Groups cells of one level under new parents, and returns the parents. Returns `None` and changes nothing if the
+    /// cells' centres are indistinguishable.
     pub(crate) fn group(&mut self, children: &[u32], level: u8) -> Result<Option<Vec<u32>>> {
         let count = (children.len() / self.index.sizes.inner_children).max(2);
         let centres = cluster(&self.sample_centres(children)?, count, &mut self.random()?)?;
@@ -147,9 +148,9 @@ impl Cells<'_> {
         Ok(Some(parents))
     }
 
-    /// Replaces the root by one above these cells of a level, with further levels between them if they are too many.
-    ///
-    /// Its centre is their mean. It is due again when they have doubled, so that its centre follows the rows.
+    /// Replaces the root with a new root above these cells, adding intermediate levels if there are too many cells. The
+    /// root's centre is their mean. The root is due for renewal when their number has doubled, so that its centre
+    /// follows the data.
     pub(crate) fn set_root(&mut self, mut children: Vec<u32>, mut level: u8) -> Result<()> {
         let most = self.index.sizes.root_children;
         while children.len() > most

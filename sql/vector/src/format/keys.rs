@@ -14,17 +14,17 @@ const MAX_ROW_KEY_BYTES: usize = 256;
 const HASHED: u8 = 0xFF;
 const HASH_BYTES: usize = 32;
 
-/// The number under which a prefix has its [`Totals`](super::Totals). It is no cell.
+/// The reserved cell number under which a prefix stores its [`Totals`](super::Totals). It denotes no real cell.
 pub(crate) const TOTALS: u32 = 0;
 /// The number of a prefix's root.
 pub(crate) const ROOT: u32 = 1;
 
-/// The parts of a cell: its centre, its [`State`](super::State), and then its blocks of postings.
+/// The part number of a cell's centre. It is followed by the cell's [`State`](super::State) and its blocks of postings.
 pub(crate) const CENTRE: u32 = 0;
 pub(crate) const STATE: u32 = 1;
 pub(crate) const FIRST_BLOCK: u32 = 2;
 
-/// The key of the [`Header`](super::Header), and the name of the lock of steps.
+/// The key of the [`Header`](super::Header). It is also the name of the lock that maintenance steps take.
 pub(crate) const HEADER: &[u8] = &[Kind::Header as u8];
 
 /// The kinds of entry, in the order of their keys.
@@ -39,20 +39,21 @@ pub(crate) enum Kind {
     Cell = 3,
     /// `prefix · loose · row`: a row without a code.
     Loose = 4,
-    /// `row`: its [`Place`](super::Place).
+    /// The [`Place`](super::Place) of a row, keyed by `row`.
     Place = 5,
     /// Seven bytes of a number: a [`Pending`](super::Pending) entry.
     Pending = 0xFF,
 }
 
 impl Kind {
-    /// All its keys.
+    /// Returns the range of all keys of this kind.
     pub(crate) fn range(self) -> KeyRange {
         KeyRange::prefix(vec![self as u8].into())
     }
 }
 
-/// The leading columns of a row in their stored form: the length and the bytes, or a hash. None is the beginning of another.
+/// The stored form of a row's leading index columns: their length and bytes, or a hash. No stored prefix is the
+/// beginning of another.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Prefix(Vec<u8>);
 
@@ -103,7 +104,7 @@ pub(crate) fn part(prefix: &Prefix, cell: u32, part: u32) -> Vec<u8> {
     [&[Kind::Cell as u8], prefix.as_bytes(), &cell.to_be_bytes(), &part.to_be_bytes()].concat()
 }
 
-/// The prefix, cell and part.
+/// Splits the key of a cell part into its prefix, cell number and part number.
 pub(crate) fn split_part(key: &[u8]) -> Option<(Prefix, u32, u32)> {
     let mut reader = Reader(key.get(1..)?);
     let fields = (Prefix::from_stored(reader.prefix()?), reader.ordered()?, reader.ordered()?);
@@ -116,7 +117,7 @@ pub(crate) fn name_of_part(key: &[u8]) -> Option<(u32, u32)> {
     reader.ordered().zip(reader.ordered())
 }
 
-/// The beginning of the keys of loose rows.
+/// Returns the common start of the keys of loose rows, which are rows without a vector code.
 pub(crate) fn loose_rows(prefix: &Prefix, loose: Loose) -> Vec<u8> {
     [&[Kind::Loose as u8], prefix.as_bytes(), &[loose as u8]].concat()
 }
@@ -148,7 +149,8 @@ fn with_row(start: Vec<u8>, row: &[u8]) -> Vec<u8> {
     }
 }
 
-/// The highest byte of the number is ignored, so a counter may go on from an earlier key.
+/// Returns the key of a pending entry. The highest byte of the number is ignored, so a counter may continue from an
+/// earlier key.
 pub(crate) fn pending(number: u64) -> [u8; 8] {
     let mut key = number.to_be_bytes();
     key[0] = Kind::Pending as u8;

@@ -11,7 +11,7 @@ use std::ops::Range;
 use super::reader::{Reader, put_number};
 use crate::math::Factors;
 
-/// The most bytes of a block with more than one posting. Longer values would not stay in the tree's leaves.
+/// The maximum size of a block with more than one posting. Longer values would not stay in the tree's leaves.
 pub(crate) const BLOCK_BYTES: usize = 2000;
 const FACTOR_BYTES: usize = 12;
 
@@ -22,7 +22,7 @@ pub(crate) struct Posting<'a> {
     pub key: Range<usize>,
     pub signs: &'a [u8],
     pub factors: Factors,
-    /// The position after it.
+    /// The offset just after the posting.
     pub end: usize,
 }
 
@@ -58,7 +58,7 @@ pub(crate) fn at(block: &[u8], start: usize, width: usize) -> Option<Posting<'_>
     Some(Posting { key: key_start..key_start + key_bytes, signs, factors, end: block.len() - reader.0.len() })
 }
 
-/// The key and the place of each posting of a block.
+/// Returns the key and the byte range of each posting in a block.
 pub(crate) fn list(block: &[u8], width: usize) -> Option<Vec<(&[u8], Range<usize>)>> {
     let mut postings = Vec::new();
     let mut start = 0;
@@ -70,7 +70,8 @@ pub(crate) fn list(block: &[u8], width: usize) -> Option<Vec<(&[u8], Range<usize
     Some(postings)
 }
 
-/// The place of the posting that has a key. `None` also if there is none.
+/// Returns the byte range of the posting with this key. Returns `None` if there is no such posting or the block is
+/// corrupt.
 pub(crate) fn find(block: &[u8], key: &[u8], width: usize) -> Option<Range<usize>> {
     let mut start = 0;
     loop {

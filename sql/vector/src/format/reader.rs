@@ -53,7 +53,7 @@ impl<'a> Reader<'a> {
         self.bytes(Prefix::stored_bytes(*self.0.first()?)?)
     }
 
-    /// `value`, if nothing is left.
+    /// Returns `value` if all input has been consumed.
     pub(super) fn end<T>(self, value: T) -> Option<T> {
         self.0.is_empty().then_some(value)
     }

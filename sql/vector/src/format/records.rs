@@ -16,7 +16,7 @@ pub(crate) struct Header {
     pub mark: u64,
     /// The number of the newest anchor; 0 without one.
     pub anchor: u32,
-    /// The leaves that the prefix of that anchor had.
+    /// The number of leaves that the newest anchor's prefix had when the anchor was created.
     pub anchor_leaves: u32,
 }
 
@@ -42,7 +42,7 @@ impl Header {
 pub(crate) struct Totals {
     /// The greatest number that a cell has had.
     pub last_cell: u32,
-    /// The leaves below the root.
+    /// The number of leaves below the root.
     pub leaves: u32,
 }
 
@@ -88,19 +88,19 @@ impl Slot {
 /// The part of a cell that changes, beside its blocks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct State {
-    /// 0 for a leaf.
+    /// The cell's level in the tree, which is 0 for a leaf.
     pub level: u8,
     /// The cell's posting in its parent; zeros for a root.
     pub parent: Slot,
     pub postings: usize,
-    /// The postings above which it is due to split.
+    /// The number of postings above which the cell is due to split.
     pub limit: usize,
     /// The bytes of each block. An empty block is not stored.
     pub fills: Vec<u32>,
 }
 
 impl State {
-    /// The most levels below a root.
+    /// The maximum number of levels below a root.
     const MAX_LEVEL: u8 = 64;
 
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -149,7 +149,8 @@ impl State {
         Some(())
     }
 
-    /// Lets a full cell grow by half before it is due. Equal vectors would otherwise split for ever.
+    /// Lets a full cell grow by half before it is due to split. A cell of equal vectors would otherwise be split
+    /// endlessly.
     pub(crate) fn make_room(&mut self) {
         self.limit = self.limit.max(self.postings + self.postings / 2);
     }
@@ -182,7 +183,8 @@ pub(crate) enum Spot {
     Cells(Vec<Slot>),
 }
 
-/// The entries of a row. A step finds them here, since the row's old value is gone.
+/// The location of a row's entries in the index. A maintenance step finds the entries through this record, because the
+/// row's old value is gone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Place {
     pub prefix: Prefix,
@@ -190,7 +192,7 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    /// It ends with the row's key if its own key has only a hash of that.
+    /// Encodes the record. The row's key is appended if the record's own key contains only a hash of it.
     pub(crate) fn encode(&self, row: &[u8]) -> Vec<u8> {
         let mut out = self.prefix.as_bytes().to_vec();
         match &self.spot {

@@ -9,7 +9,8 @@ const PRECISION: f32 = 64.0;
 /// The two floats before the bytes of a rounded centre.
 const RANGE_BYTES: usize = 8;
 
-/// `low`, `step` and a byte for each dimension, or a float for each if bytes are too coarse. The length tells which.
+/// The stored centre of a cell. It consists of `low`, `step` and one byte per dimension or, if bytes are too coarse, of
+/// one float per dimension. The length distinguishes the two forms.
 #[derive(Clone, Debug)]
 pub(crate) struct Centre {
     stored: Bytes,
@@ -26,7 +27,7 @@ impl Centre {
         Self { stored: point.iter().flat_map(|number| number.to_le_bytes()).collect(), width: point.len() }
     }
 
-    /// A point in 256 levels.
+    /// Creates a centre by quantizing each coordinate of a point to 256 levels.
     pub(crate) fn rounded(point: &[f32]) -> Self {
         let mut low = point[0];
         let mut high = point[0];
@@ -56,7 +57,7 @@ impl Centre {
         &self.stored
     }
 
-    /// Writes its numbers to `out`, which has its width.
+    /// Writes the centre's coordinates to `out`, which must have the same width.
     pub(crate) fn expand(&self, out: &mut [f32]) {
         let floats = self.stored.as_chunks().0;
         if floats.len() == self.width {

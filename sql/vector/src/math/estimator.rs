@@ -21,11 +21,11 @@ const ROUNDING: f32 = 1e-5;
 /// The numbers that a code has beside its signs. They are the same for all metrics.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Factors {
-    /// `‖r‖² / ⟨s, r⟩`.
+    /// The factor `‖r‖² / ⟨s, r⟩`, where `r` is the point's residual from the centre and `s` is the residual's signs.
     pub scale: f32,
-    /// The error of an estimate for a `w` of length 1.
+    /// The standard deviation of the estimated inner product of the residual with a unit vector.
     pub deviation: f32,
-    /// `⟨c, r⟩`.
+    /// The inner product `⟨c, r⟩` of the cell's centre and the point's residual.
     pub product: f32,
 }
 
@@ -41,7 +41,7 @@ impl Factors {
         Self { scale, deviation, product: kernels::dot(centre, &residual) }
     }
 
-    /// `‖r‖²`, which follows from the first two factors.
+    /// Returns the residual's squared length `‖r‖²`, which follows from `scale` and `deviation`.
     #[inline(always)]
     fn square(self, width: f32) -> f32 {
         width * self.scale * self.scale - (width - 1.0) * self.deviation * self.deviation
@@ -57,7 +57,7 @@ pub(crate) struct Target<'a> {
 }
 
 impl<'a> Target<'a> {
-    /// A target by distance, which places rows and cells under every metric.
+    /// Creates a target that is scored by distance. Such a target is used to place rows and cells under every metric.
     pub(crate) fn near(point: &'a [f32]) -> Self {
         Self { point, is_product: false }
     }
@@ -109,12 +109,13 @@ impl Estimator {
         Self { base, weights: [of_square, of_product, of_rest * step / 2.0], spread, planes, total }
     }
 
-    /// Calls `each` with the estimates of a block's postings. `None` if the block is damaged, or `each` says so.
+    /// Calls `each` with the estimate for each posting of a block. Returns `None` if the block is corrupt or `each`
+    /// returns `None`.
     pub(crate) fn estimate(&self, block: &[u8], mut each: impl FnMut(Estimate) -> Option<()>) -> Option<()> {
         dispatch!(Level::new(), simd => self.estimate_with(simd, block, &mut each))
     }
 
-    /// The level matters for the instruction that counts bits.
+    /// Implements `estimate` for one SIMD level, which determines the instruction that counts bits.
     #[inline(always)]
     fn estimate_with<S: Simd>(&self, _: S, block: &[u8], each: &mut impl FnMut(Estimate) -> Option<()>) -> Option<()> {
         let width = self.planes.len() * WORD_BITS;

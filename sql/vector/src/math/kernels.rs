@@ -42,7 +42,8 @@ pub(crate) fn distance(a: &[f32], b: &[f32]) -> f32 {
     dispatch!(Level::new(), simd => distance_with(simd, a, b))
 }
 
-/// The position and squared distance of the nearest of some points that lie one after another. The first wins a tie.
+/// Returns the index and the squared distance of the point in `others` that is nearest to `point`. `others` holds
+/// consecutive points. The first point wins a tie.
 pub(crate) fn nearest(point: &[f32], others: &[f32]) -> (usize, f32) {
     #[inline(always)]
     fn with<S: Simd>(simd: S, point: &[f32], others: &[f32]) -> (usize, f32) {
@@ -89,7 +90,8 @@ pub(super) fn put_signs(point: &[f32], out: &mut Vec<u8>) -> f32 {
     dispatch!(Level::new(), simd => with(simd, point, out))
 }
 
-/// A point in 16 levels, `±step × (m + ½)`. Returns the step, and for each word its signs and the three bits of `m`, lowest first.
+/// Quantizes a point to the 16 levels `±step × (m + ½)`. Returns the step, and for each word its signs and the three
+/// bits of `m`, lowest first.
 pub(super) fn planes(point: &[f32]) -> (f32, Vec<[u64; 4]>) {
     #[inline(always)]
     fn with<S: Simd>(simd: S, point: &[f32]) -> (f32, Vec<[u64; 4]>) {

@@ -5,11 +5,11 @@ use alluvium_base::supervision;
 
 use super::{Centre, Random, kernels};
 
-/// The most centres that are found at once. More are found in groups.
+/// The maximum number of centres that are computed at once. More centres are computed in groups.
 const MAX_FLAT: usize = 48;
-/// The most passes of one run.
+/// The maximum number of passes in one k-means run.
 const PASSES: usize = 6;
-/// The most points for each centre that a run is trained on.
+/// The maximum number of training points per centre in one k-means run.
 const POINTS_PER_CENTRE: usize = 256;
 /// The least ratio of squared lengths among points that count as lying on a sphere.
 const SPHERE: f32 = 0.98;
@@ -42,12 +42,12 @@ impl Points {
         &self.numbers[at * self.width..][..self.width]
     }
 
-    /// The position and squared distance of the one that is nearest to `point`.
+    /// Returns the index and the squared distance of the point that is nearest to `point`.
     pub(crate) fn nearest(&self, point: &[f32]) -> (usize, f32) {
         kernels::nearest(point, &self.numbers)
     }
 
-    /// Their mean. There must be a point.
+    /// Returns the mean of the points. There must be at least one point.
     pub(crate) fn mean(&self) -> Centre {
         let mut mean = vec![0.0; self.width];
         let count = self.len() as f32;
@@ -88,9 +88,9 @@ impl Means {
         self.squares = (self.squares.0.min(square), self.squares.1.max(square));
     }
 
-    /// The new centres that have points, each with its squared radius.
-    ///
-    /// Points on a sphere get centres on it. The mean of a wide cell lies deep inside, and would draw the points of its neighbours.
+    /// Returns the new centres that have points, each with its squared radius. If the points lie on a sphere, the
+    /// centres are projected onto it. The mean of a wide cell would otherwise lie deep inside the sphere and attract
+    /// the points of its neighbours.
     fn each(&self) -> impl Iterator<Item = (Vec<f32>, f32)> {
         let (least, greatest) = self.squares;
         let usual = self.distances.iter().sum::<f64>() / self.counts.iter().sum::<usize>() as f64;
@@ -115,7 +115,8 @@ impl Means {
     }
 }
 
-/// About `count` centres, near ones next to each other. Fewer if the points have fewer distinct values; none only without points.
+/// Computes about `count` centres, ordered so that nearby centres are adjacent. Returns fewer if there are fewer
+/// distinct points. The result is empty only if there are no points.
 pub(crate) fn cluster(points: &Points, count: usize, random: &mut Random) -> Result<Vec<Centre>> {
     let mut centres = Vec::new();
     divide(points, &(0..points.len()).collect::<Vec<_>>(), count.max(1), random, &mut centres)?;

@@ -34,14 +34,14 @@ impl KeySet {
         true
     }
 
-    /// Makes room for so many further keys.
+    /// Reserves room for `count` more keys.
     pub(super) fn reserve(&mut self, count: usize) {
         let Self { bytes, ends, table, hasher } = self;
         table.reserve(count, |at| hasher.hash_one(&bytes[range(ends, *at)]));
         ends.reserve(count);
     }
 
-    /// Whether it has a key.
+    /// Returns whether the set contains a key.
     pub fn contains(&self, key: &[u8]) -> bool {
         self.table.find(self.hasher.hash_one(key), |at| self.bytes[range(&self.ends, *at)] == *key).is_some()
     }
@@ -51,12 +51,12 @@ impl KeySet {
         self.ends.len()
     }
 
-    /// Whether it has no key.
+    /// Returns whether the set has no keys.
     pub fn is_empty(&self) -> bool {
         self.ends.is_empty()
     }
 
-    /// The memory that it holds.
+    /// Returns the memory that the set holds.
     pub fn memory_bytes(&self) -> usize {
         self.bytes.capacity() + size_of::<usize>() * self.ends.capacity() + self.table.allocation_size()
     }

@@ -19,13 +19,14 @@ use crate::format::{Loose, Prefix, keys};
 use crate::index::Point;
 use crate::{Metric, VectorIndex};
 
-/// The most rows of a round.
+/// The maximum number of rows that one round of a search returns.
 pub(crate) const MAX_ROUND_ROWS: usize = 4096;
-/// The candidates of the first round for each row that is wanted. Later rounds double.
+/// The number of candidates in the first round for each requested row. The number doubles in later rounds.
 const FIRST_ROUND: usize = 4;
-/// The postings that a search without a bound has seen for each row that it has returned.
+/// The number of postings that a search without a distance bound examines for each row that it returns.
 const POSTINGS_PER_ROW: usize = 8;
-/// The cells that are probed for each rank of the deepest one with a result, without and with a set of keys.
+/// The number of cells to probe, as a multiple of the rank of the deepest cell with a result. `REACH_WITH_KEYS` applies
+/// if the search is restricted to a set of keys.
 const REACH: f64 = 2.0;
 const REACH_WITH_KEYS: f64 = 2.5;
 /// The least memory of a search.
@@ -34,8 +35,8 @@ const MIN_MEMORY_BYTES: usize = 32 << 20;
 /// The parameters of a search.
 #[derive(Debug)]
 pub struct Query {
-    /// The vector whose neighbours are wanted. One that is NULL, has no direction under the cosine or the inner product, is huge,
-    /// or has other dimensions selects all rows of the table.
+    /// The vector whose neighbours are sought. The search selects all rows of the table if the vector is NULL, is huge,
+    /// has the wrong dimensions, or has no direction under the cosine or the inner product.
     pub vector: Option<Vec<f32>>,
     /// The [prefixes](crate::Value::prefix) to search: a single empty one if the index has no leading columns.
     pub prefixes: Vec<Vec<u8>>,
@@ -56,7 +57,7 @@ pub struct Query {
 pub struct Figures {
     /// Leaves whose postings were estimated.
     pub cells: u64,
-    /// Postings in those leaves.
+    /// The number of postings in the probed leaves.
     pub postings: u64,
     /// Pending entries that were read.
     pub pending: u64,
@@ -64,7 +65,7 @@ pub struct Figures {
     pub rows: u64,
     /// Rounds that returned keys.
     pub rounds: u64,
-    /// Searches that went on with all rows of the table.
+    /// The number of searches that fell back to all rows of the table.
     pub table_scans: u64,
 }
 
@@ -124,7 +125,8 @@ impl Search {
         Self { prober, norm, rows, round_rows, is_full: false, phase: Phase::New }
     }
 
-    /// Restricts it to the rows within a distance. Until there is a bound, it goes on as long as cells have any row within it.
+    /// Restricts the search to the rows within `radius`. Until the caller gives a bound, the search continues as long
+    /// as cells have any row within the radius.
     #[must_use]
     pub fn within(mut self, radius: f64) -> Self {
         self.prober.radius = self.score_of(radius);
@@ -186,7 +188,8 @@ impl Search {
         Ok(())
     }
 
-    /// The next candidates. Without any, it has probed further cells or changed the phase.
+    /// Returns the next candidates from the cells. An empty result means that the call has probed more cells or changed
+    /// the phase.
     fn next_of_cells(&mut self, statement: &Statement) -> Result<Vec<Vec<u8>>> {
         let Self { prober, rows, .. } = self;
         let Pool { bound, accepted, returned, filter, .. } = &prober.pool;
@@ -212,7 +215,8 @@ impl Search {
         Ok(Vec::new())
     }
 
-    /// The next rows of the table or of the loose ones. Each occurs once there, so they are not remembered.
+    /// Returns the next rows of the table, or the next rows without a code. Each row occurs only once there, so these
+    /// rows are not remembered.
     fn next_of_cursor(&mut self, statement: &Statement) -> Result<Vec<Vec<u8>>> {
         let Prober { pool, index, .. } = &self.prober;
         let mut keys = Vec::new();

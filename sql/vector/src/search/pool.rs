@@ -5,11 +5,12 @@ use std::ops::Range;
 use super::KeySet;
 use crate::math::Estimate;
 
-/// The deviations by which a row's true score may lie below its estimate. About 3 % of the rows right at the bound lie beyond.
+/// The number of standard deviations by which a row's true score may lie below its estimate. About 3 % of the rows
+/// exactly at the bound fall outside this margin.
 const DEVIATIONS: f32 = 1.9;
 /// A key up to this length is copied together with the bytes after it, because a copy of a fixed length needs no call.
 const SHORT_KEY_BYTES: usize = 16;
-/// The most candidates for which room is made before they are found.
+/// The maximum number of candidates for which memory is reserved in advance.
 const MAX_EXPECTED: usize = 1 << 14;
 
 /// The least score that a row is likely to have.
@@ -20,9 +21,9 @@ pub(super) fn least_score(estimate: &Estimate) -> f32 {
 /// The cell in which a posting was found.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Origin {
-    /// The position of its prefix in the search.
+    /// The position of the cell's prefix in the search.
     pub prefix: u32,
-    /// The number of cells of that prefix that were probed up to and including it.
+    /// The cell's position, from 1, in the order in which the cells of its prefix were probed.
     pub rank: u32,
 }
 
@@ -36,7 +37,7 @@ struct Candidate {
     /// The least score that the row is likely to have.
     least: f32,
     origin: Origin,
-    /// Its key in [`Pool::keys`].
+    /// The start of the row's key in [`Pool::keys`].
     start: usize,
     end: usize,
 }
@@ -45,7 +46,7 @@ struct Candidate {
 pub(super) struct Pool {
     /// The only rows that are wanted.
     pub filter: Option<KeySet>,
-    /// The bound, as a score. It never rises.
+    /// The caller's distance bound, as a score. It never increases.
     pub bound: f32,
     /// The postings of cells that have become candidates.
     pub accepted: usize,
@@ -67,7 +68,7 @@ impl Pool {
         self.filter.as_ref().is_none_or(|filter| filter.contains(key))
     }
 
-    /// Makes room for about so many postings, if they will all become candidates.
+    /// Reserves room for about `postings` postings, if they will all become candidates.
     pub(super) fn expect(&mut self, postings: usize) {
         if self.bound == f32::INFINITY && self.filter.is_none() {
             self.candidates.reserve(postings.min(MAX_EXPECTED));
@@ -101,7 +102,8 @@ impl Pool {
         self.add(block, estimate.key.clone(), estimate.score, least_score(estimate), origin);
     }
 
-    /// At most `count` new rows that may be within the bound, the best first. None only if there are no such rows.
+    /// Returns at most `count` new rows that may be within the bound, best first. The result is empty only if there are
+    /// no such rows.
     pub(super) fn take(&mut self, count: usize) -> Vec<Vec<u8>> {
         self.candidates.retain(|candidate| candidate.least <= self.bound);
         let worst_first = |a: &Candidate, b: &Candidate| b.score.total_cmp(&a.score).then(b.start.cmp(&a.start));

@@ -16,18 +16,18 @@ use crate::format::{Loose, Pending, Prefix};
 use crate::math::{Estimator, Target};
 use crate::{Metric, VectorIndex};
 
-/// The leaves from which the least number of probes grows, with their square root.
+/// The number of leaves above which the minimum number of probes grows with the square root of the leaf count.
 const GROWTH_FROM_LEAVES: f64 = 1024.0;
-/// The prefixes whose roots are read ahead together.
+/// The number of prefixes whose roots are prefetched together.
 const ROOTS_AHEAD: usize = 64;
 
 /// The progress within one prefix.
 struct Branch {
     cache: Cache,
     probed: HashSet<u32>,
-    /// Whether all its leaves have been probed.
+    /// Whether all leaves of the prefix have been probed.
     is_exhausted: bool,
-    /// The rank of its last leaf that may have a row within the radius, whether or not that row is wanted.
+    /// The rank of the prefix's last leaf that may have a row within the radius, whether or not that row is wanted.
     reached: usize,
 }
 
@@ -35,11 +35,11 @@ pub(super) struct Prober {
     pub index: VectorIndex,
     pub pool: Pool,
     pub figures: Figures,
-    /// As a score; infinite if there is none.
+    /// The search radius as a score, or infinity if there is no radius.
     pub radius: f32,
-    /// Empty if the vector has no point.
+    /// The query vector's point. Empty if the vector has no point.
     point: Vec<f32>,
-    /// By prefix, ascending.
+    /// The search progress of each prefix, in ascending order of prefix.
     branches: Vec<Branch>,
     least_cells: usize,
     least_share: f64,
@@ -83,7 +83,8 @@ impl Prober {
         self.pool.memory_bytes() + self.cached_bytes <= self.memory_bytes
     }
 
-    /// Reads the pending rows, the huge ones, and the first cells. False if the index cannot serve the search, or not in its memory.
+    /// Reads the pending rows, the rows with huge vectors, and the first cells. Returns false if the index cannot serve
+    /// the search at all or within the search's memory.
     pub(super) fn begin(&mut self, statement: &Statement) -> Result<bool> {
         if self.point.is_empty() {
             return Ok(false);
@@ -170,19 +171,21 @@ impl Prober {
         Ok(self.has_room())
     }
 
-    /// Twice the cells so far, for each branch that has more.
+    /// Returns each prefix that has unprobed cells, with twice the number of cells probed so far.
     pub(super) fn doubled(&self) -> Vec<(usize, usize)> {
         let open = self.branches.iter().enumerate().filter(|(_, branch)| !branch.is_exhausted);
         open.map(|(at, branch)| (at, 2 * branch.probed.len())).collect()
     }
 
-    /// The same of the branches that have not been probed far beyond the radius.
+    /// Returns the doubled probe counts like `doubled`, but only for the prefixes that have not been probed far beyond
+    /// the radius.
     pub(super) fn doubled_within_radius(&self, reach: f64) -> Vec<(usize, usize)> {
         let is_open = |branch: &Branch| reach * branch.reached as f64 > branch.probed.len() as f64;
         self.doubled().into_iter().filter(|(at, _)| is_open(&self.branches[*at])).collect()
     }
 
-    /// The branches whose results lie so deep that further cells may have more, with their new numbers of cells.
+    /// Returns the prefixes whose results came from such late cells that further cells may hold more. Each comes with
+    /// its new number of cells to probe.
     pub(super) fn widened(&mut self, rows: usize, reach: f64) -> Vec<(usize, usize)> {
         let ranks = self.pool.deepest_ranks(self.branches.len(), rows);
         let widen = |(at, (branch, rank)): (usize, (&Branch, usize))| {
@@ -193,7 +196,7 @@ impl Prober {
         self.branches.iter().zip(ranks).enumerate().filter_map(widen).collect()
     }
 
-    /// [`Prober::probe`] for several branches.
+    /// Runs [`Prober::probe`] for each prefix in `wanted`, with its number of leaves.
     pub(super) fn probe_all(&mut self, statement: &Statement, wanted: &[(usize, usize)]) -> Result<bool> {
         for (at, count) in wanted {
             if !self.probe(statement, *at, *count)? {

@@ -20,13 +20,14 @@ use crate::format::keys::{self, Kind};
 use crate::format::{Header, Prefix};
 use crate::{Rows, VectorIndex};
 
-/// The pending entries that one step takes.
+/// The number of pending entries that one maintenance step processes.
 pub const STEP_ROWS: usize = 256;
 
-/// The pending entries beyond which writers should run steps themselves. Every search reads them all.
+/// The number of pending entries above which writers should run maintenance steps themselves. Every search reads all
+/// pending entries.
 pub const MAX_PENDING_ROWS: usize = 4096;
 
-/// The outcome of a step.
+/// The outcome of a maintenance step, which reshapes a cell or moves pending rows into cells.
 #[derive(Clone, Debug)]
 pub enum Step {
     /// Nothing was to be done.
@@ -35,17 +36,17 @@ pub enum Step {
     Busy,
     /// Pending entries were drained.
     Placed {
-        /// Their number.
+        /// The number of pending entries that were drained.
         rows: usize,
     },
-    /// A cell that was due has been dealt with.
+    /// A cell that was due to split or dissolve has been processed.
     Reshaped,
     /// All pending rows fail, the first one with this error.
     Stuck(SqlError),
 }
 
 impl Step {
-    /// Whether it changed the index, so that another step may have work.
+    /// Returns whether the step changed the index, in which case another step may have work to do.
     pub fn has_worked(&self) -> bool {
         matches!(self, Self::Placed { .. } | Self::Reshaped)
     }
@@ -73,7 +74,8 @@ impl VectorIndex {
         Ok(step)
     }
 
-    /// The work for steps, counted up to `most`: pending entries, and cells that are due.
+    /// Counts the outstanding maintenance work, up to `most`. The count includes pending entries and cells that are due
+    /// to split or dissolve.
     pub fn pending(&self, statement: &Statement, most: usize) -> Result<usize> {
         let mut count = 0;
         for kind in [Kind::Pending, Kind::Due] {

@@ -169,7 +169,7 @@ impl Stepper<'_> {
         Ok(slots.first().map(|slot| slot.cell))
     }
 
-    /// The postings of a point. Those that it has already are taken out of `old`, and are not written again.
+    /// Plans the postings of a point. Postings that already exist are removed from `old`, and are not written again.
     fn plan_postings(
         &mut self,
         prefix: &Prefix,

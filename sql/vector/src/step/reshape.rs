@@ -11,9 +11,10 @@ use crate::format::{Prefix, State};
 use crate::index::Point;
 use crate::math::{Centre, Points, cluster};
 
-/// The most leaves that one leaf splits into.
+/// The maximum number of leaves that one leaf splits into.
 const MAX_PIECES: usize = 16;
-/// The growth of the leaves after which there is a new anchor.
+/// The factor by which the number of leaves must grow before a new anchor is created. An anchor is the centre for the
+/// codes of pending entries.
 const ANCHOR_GROWTH: u32 = 4;
 
 impl Stepper<'_> {
@@ -38,7 +39,8 @@ impl Stepper<'_> {
         Ok(true)
     }
 
-    /// Splits or dissolves a leaf, and places its rows anew. False if one of them fails, or if they cannot be told apart.
+    /// Splits or dissolves a leaf, and places its rows again. Returns false if an index expression fails for one of the
+    /// rows, or if the rows are indistinguishable.
     fn reshape_leaf(&mut self, prefix: &Prefix, cell: u32) -> Result<bool> {
         let members = self.cells(prefix).members(cell)?;
         let members: Vec<&[u8]> = members.iter().map(|key| &key[..]).collect();
@@ -63,7 +65,8 @@ impl Stepper<'_> {
         Ok(true)
     }
 
-    /// The centres of the pieces of a leaf. They come from the rows whose nearest cell it is, if those are enough.
+    /// Computes the centres of the leaves that a leaf splits into. It trains on the rows for which this leaf is the
+    /// nearest cell, if there are enough of them.
     fn train(&mut self, prefix: &Prefix, cell: u32, members: &[&[u8]]) -> Result<Vec<Centre>> {
         let sizes = self.index.sizes;
         let width = self.index.width();

@@ -11,7 +11,8 @@ use object_store::client::{
 
 const REPLACEMENT: &str = "\u{fffd}";
 
-/// See the module.
+/// An HTTP client layer that replaces the invalid parts of object names in listings with U+FFFD. `object_store` would
+/// otherwise fail the whole listing.
 #[derive(Debug)]
 pub(crate) struct LenientListings;
 

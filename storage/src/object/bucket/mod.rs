@@ -22,7 +22,8 @@ use super::{ObjectError, ObjectStore, RetryPolicy, S3Credentials, S3Options, s3}
 
 type Client = Arc<dyn object_store::ObjectStore>;
 
-/// See the module. `Debug` shows only the URL.
+/// The address and credentials of a bucket in S3, Google Cloud Storage or Azure Blob Storage. `Debug` shows only the
+/// URL.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bucket {
     /// `s3://bucket/prefix`, `gs://bucket/prefix` or `az://container/prefix`.
@@ -61,20 +62,21 @@ pub(super) fn install_tls() {
     let _ = rustls::crypto::ring::default_provider().install_default();
 }
 
-/// Our own policy retries; the client's long default would hide an outage for minutes.
+/// Returns the retry settings of the `object_store` client. Its long default would hide an outage for minutes, and our
+/// own policy retries anyway.
 pub(super) fn client_retries() -> RetryConfig {
     RetryConfig { max_retries: 2, retry_timeout: Duration::from_secs(20), ..Default::default() }
 }
 
 impl Bucket {
-    /// Opens it as a store of the database. It sends no request.
+    /// Opens the bucket as an object store of the database, without sending a request.
     pub fn open(&self, retry: RetryPolicy) -> Result<ObjectStore, ObjectError> {
         let (client, prefix) = self.client().map_err(|reason| ObjectError::Url { url: self.url.clone(), reason })?;
         Ok(ObjectStore::new(client, prefix, retry))
     }
 
-    /// Opens it for the files of other programs. It must have credentials, and the metrics of the database's store do not count its
-    /// requests. The error is the reason, without the URL.
+    /// Opens the bucket to access the files of other programs. The bucket must have credentials. Its requests are not
+    /// counted in the metrics of the database's store. An error gives the reason without the URL.
     pub fn open_foreign(&self, retry: RetryPolicy) -> Result<ObjectStore, String> {
         if self.credentials.is_none() {
             return Err("the credentials are missing".to_owned());
@@ -161,7 +163,7 @@ impl Bucket {
             .with_no_system_certificates(is_plain && self.credentials.is_some())
     }
 
-    /// The client's own message may quote the credentials.
+    /// Returns an error text that is safe to show. The client's own message may quote the credentials.
     fn reason(&self, error: &object_store::Error, expected: &str) -> String {
         match self.credentials {
             Some(_) => format!("the credentials are not {expected}, or the system has no CA certificates"),

@@ -17,15 +17,15 @@ use bytes::Bytes;
 
 use crate::encryption::{Cipher, DataKeys, FILLER, Purpose, SALT_BYTES, TAG_BYTES};
 
-/// Content of a frame.
+/// The number of plaintext bytes in a frame.
 pub(in crate::object) const FRAME_BYTES: usize = 4096;
-/// The key number and the salt, which all frames of an object share.
+/// The size of the key number and the salt, which all frames of an object share.
 const WRITE_BYTES: usize = 4 + SALT_BYTES;
 const HEAD_BYTES: usize = WRITE_BYTES + 8;
 pub(in crate::object) const STORED_FRAME_BYTES: usize = HEAD_BYTES + FRAME_BYTES + TAG_BYTES;
-/// The extent of a frame that is not the last of its upload.
+/// The value of the extent field (the content length) in every frame of an upload except the last.
 const CONTINUES: u64 = u64::MAX;
-/// Flag of an extent: there is a spare frame.
+/// The flag in the extent field that indicates that the object ends with a spare copy of one frame.
 const HAS_SPARE: u64 = 1 << 62;
 
 /// The frames that hold a range of the content, in bytes of the stored object.
@@ -40,7 +40,7 @@ pub(super) fn newest_key(stored: &[u8]) -> u32 {
     stored.chunks_exact(STORED_FRAME_BYTES).map(number).max().unwrap_or(0)
 }
 
-/// One write of an object.
+/// The encryption state of one write of an object.
 #[derive(Debug)]
 pub(in crate::object) struct Sealer {
     write: Vec<u8>,
@@ -79,7 +79,7 @@ impl Sealer {
         self.frames(contents, content.len() as u64 | if has_spare { HAS_SPARE } else { 0 })
     }
 
-    /// The next frames of an upload, which more content follows.
+    /// Encrypts a part of an upload other than the last, and returns its frames.
     pub fn part(&mut self, content: &[u8]) -> Bytes {
         assert!(content.len().is_multiple_of(FRAME_BYTES), "a part of {} bytes is not whole frames", content.len());
         self.frames(content.chunks(FRAME_BYTES), CONTINUES)
@@ -95,7 +95,7 @@ impl Sealer {
 /// The content of consecutive frames, with filler for each one that fails authentication.
 struct Opened {
     content: Vec<u8>,
-    /// From any sound frame that has it.
+    /// The extent field (the content length), taken from any intact frame that records it.
     extent: Option<u64>,
 }
 
@@ -140,7 +140,8 @@ fn open_frames(keys: &DataKeys, name: &str, first_frame: u64, stored: &[u8]) -> 
     Opened { content, extent }
 }
 
-/// The content of a whole object. It is as it was written only if the object is: filler marks what is damaged, missing or added.
+/// Decrypts a whole object. The result equals the original content only if the object is intact. Filler bytes mark
+/// corrupt, missing or added data.
 pub(super) fn open_whole(keys: &DataKeys, name: &str, stored: &[u8]) -> Bytes {
     let Opened { mut content, extent } = open_frames(keys, name, 0, stored);
     let Some(extent) = extent else {
@@ -161,7 +162,8 @@ pub(super) fn open_whole(keys: &DataKeys, name: &str, stored: &[u8]) -> Bytes {
     content.into()
 }
 
-/// `range` of the content, from all of its [`stored_range`]. `None` if the content ends earlier.
+/// Decrypts `range` of the content. `stored` must hold the whole [`stored_range`]. Returns `None` if the content ends
+/// before the range does.
 pub(super) fn open_range(keys: &DataKeys, name: &str, range: &Range<u64>, stored: &[u8]) -> Option<Bytes> {
     let Opened { content, extent } = open_frames(keys, name, range.start / FRAME_BYTES as u64, stored);
     let start = range.start as usize % FRAME_BYTES;

@@ -18,32 +18,33 @@ use crate::object::{ObjectError, ObjectStore, SwapError, Versioned};
 pub const RING_OBJECTS: [&str; 2] = ["keys/ring", "keys/ring-copy"];
 /// The prefixes of a database, an archive and backups. A store that has objects there cannot begin to be encrypted.
 const DATA_PREFIXES: [&str; 3] = ["identity", "branches", "log"];
-/// Attempts to change a ring beside other writers.
+/// The maximum number of attempts to change a key ring that other writers change concurrently.
 const ATTEMPTS: usize = 8;
 
 /// The public state of a ring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RingStatus {
-    /// The master key that wraps it.
+    /// The fingerprint of the master key that wraps the key ring.
     pub master: Fingerprint,
     /// The number of the data key that encrypts.
     pub data_key: u32,
 }
 
-/// See the module. Its errors are [`ObjectError::Url`] where a key is wrong or the store is not encrypted.
+/// The data keys of one object store, kept in two objects of that store. Its methods fail with [`ObjectError::Url`] if
+/// a key is wrong or the store is not encrypted.
 #[derive(Debug)]
 pub struct KeyRing {
-    /// Without encryption.
+    /// The underlying object store, without encryption.
     store: ObjectStore,
     url: String,
     masters: MasterKeys,
     keys: DataKeys,
-    /// The newest state that has been opened. It needs its master key no more.
+    /// The newest state of the ring that has been decrypted. Its master key is no longer needed.
     opened: Mutex<Option<SealedRing>>,
-    /// The stored form of that state.
+    /// The stored form of the newest state of the ring that has been decrypted.
     sealed: watch::Sender<Option<Bytes>>,
     is_writer: AtomicBool,
-    /// See [`KeyRing::refresh_before_next_write`].
+    /// Whether the next write must read the ring first, to use the newest data key.
     is_refresh_due: AtomicBool,
 }
 
@@ -55,7 +56,7 @@ pub(super) async fn read(store: &ObjectStore) -> Result<Found, ObjectError> {
 }
 
 impl KeyRing {
-    /// The ring of `store`, whose `url` errors name. It sends no request.
+    /// Creates a handle for the key ring of `store`, without sending a request. `url` is used in error messages.
     pub fn new(store: &ObjectStore, url: &str, masters: MasterKeys) -> KeyRing {
         let store = store.unprotected();
         let keys = DataKeys::new(Vec::new(), masters.random());
@@ -71,7 +72,7 @@ impl KeyRing {
         }
     }
 
-    /// Its data keys: none until it has been read.
+    /// Returns the ring's data keys. There are none until the ring has been read.
     pub fn keys(&self) -> &DataKeys {
         &self.keys
     }
@@ -86,8 +87,9 @@ impl KeyRing {
         self.sealed.subscribe()
     }
 
-    /// Takes the keys of such a copy, for reading local files while the store is away. It sends no request. [`KeyRing::check`] must
-    /// pass before the store is written: it refuses a store that has another ring, or none.
+    /// Loads the keys from a local copy of the ring, so that local files can be read while the store is unavailable. No
+    /// request is sent. [`KeyRing::check`] must pass before the store is written, because it rejects a store with a
+    /// different ring or none.
     pub async fn open_copy(&self, sealed: &Bytes) -> Result<(), ObjectError> {
         let ring = SealedRing::decode(sealed).map_err(|reason| self.refusal(reason))?;
         self.open(&ring.ok_or_else(|| self.refusal("the local copy of its key ring is damaged"))?).await.map(drop)

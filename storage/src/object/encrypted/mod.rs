@@ -22,11 +22,11 @@ pub use key_ring::{KeyRing, RING_OBJECTS, RingStatus};
 use super::{ObjectError, ObjectStore};
 use crate::encryption::{DataKeys, MasterKeys};
 
-/// The treatment of a store's objects.
+/// The encryption mode of a store's objects.
 #[derive(Clone, Debug)]
 pub(super) enum Protection {
     None,
-    /// Not encrypted, which is to be verified.
+    /// The store is expected to be unencrypted, and this must be verified.
     Refused(Arc<Unencrypted>),
     /// Encrypted with keys that the store does not hold.
     Keys(DataKeys),
@@ -41,8 +41,8 @@ pub(super) struct Unencrypted {
 }
 
 impl ObjectStore {
-    /// The same store, encrypted under `masters`. Without them, one that refuses to work if it turns out to be encrypted. Errors
-    /// name `url`. It sends no request.
+    /// Makes the store encrypt its objects under `masters`. If `masters` is `None`, the store refuses to work if it
+    /// turns out to be encrypted. `url` is used in error messages. No request is sent.
     pub fn with_master_keys(self, url: &str, masters: Option<MasterKeys>) -> ObjectStore {
         let protection = match masters {
             Some(masters) => Protection::Ring(Arc::new(KeyRing::new(&self, url, masters))),
@@ -51,12 +51,12 @@ impl ObjectStore {
         ObjectStore { protection, ..self }
     }
 
-    /// The same store, encrypted with keys that it does not hold, if there are any.
+    /// Makes the store encrypt its objects with `keys`, if given. The keys are not kept in the store.
     pub fn with_data_keys(self, keys: Option<DataKeys>) -> ObjectStore {
         ObjectStore { protection: keys.map_or(Protection::None, Protection::Keys), ..self }
     }
 
-    /// The stored bytes of the same objects.
+    /// Returns a view of the store that accesses the stored bytes, without encryption or decryption.
     pub(super) fn unprotected(&self) -> ObjectStore {
         ObjectStore { protection: Protection::None, ..self.clone() }
     }
@@ -75,7 +75,8 @@ impl ObjectStore {
         }
     }
 
-    /// [`ObjectError::Url`] if the key is wrong or missing, or the store has unencrypted data although there is a key.
+    /// Checks the encryption key. Fails with [`ObjectError::Url`] if the key is wrong or missing, or if a key is given
+    /// for a store with unencrypted data.
     pub fn check_key(&self) -> BoxFuture<'_, Result<(), ObjectError>> {
         Box::pin(async {
             match &self.protection {
@@ -100,7 +101,7 @@ impl ObjectStore {
         Ok(())
     }
 
-    /// To be called before every change. `None`: the store is not encrypted.
+    /// Returns the keys for a write, or `None` if the store is not encrypted. Must be called before every change.
     pub(super) async fn keys_to_write(&self) -> Result<Option<&DataKeys>, ObjectError> {
         match &self.protection {
             Protection::None => Ok(None),
@@ -110,7 +111,8 @@ impl ObjectStore {
         }
     }
 
-    /// To be called with everything that was read. `None`: the store is not encrypted.
+    /// Returns the keys that decrypt `stored`, or `None` if the store is not encrypted. Must be called with the result
+    /// of every read.
     async fn keys_to_read(&self, stored: &[u8]) -> Result<Option<&DataKeys>, ObjectError> {
         match &self.protection {
             Protection::Refused(unencrypted) => self.verify_unencrypted(unencrypted).await?,
@@ -131,7 +133,7 @@ impl ObjectStore {
         })
     }
 
-    /// The content of a whole object.
+    /// Returns the content of a whole object, decrypted if necessary.
     pub(super) async fn unseal(&self, key: &str, stored: Bytes) -> Result<Bytes, ObjectError> {
         Ok(match self.keys_to_read(&stored).await? {
             Some(keys) => frames::open_whole(keys, key, &stored),
@@ -144,7 +146,8 @@ impl ObjectStore {
         if self.data_keys().is_some() { frames::stored_range(range) } else { range.clone() }
     }
 
-    /// A range of the content, from all of its [`ObjectStore::stored_range`].
+    /// Returns a range of an object's content, decrypted if necessary. `stored` must hold the whole
+    /// [`ObjectStore::stored_range`].
     pub(super) async fn unseal_range(
         &self,
         key: &str,
@@ -158,7 +161,8 @@ impl ObjectStore {
         })
     }
 
-    /// To be called before a short object is taken for damaged: an unencrypted one is shorter than its frames would be.
+    /// Confirms that the encryption setting matches the store. Must be called before a short object is treated as
+    /// corrupt, because an unencrypted object is shorter than its encrypted form.
     pub(super) async fn confirm_key(&self) -> Result<(), ObjectError> {
         self.keys_to_read(&[]).await.map(drop)
     }

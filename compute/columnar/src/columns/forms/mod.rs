@@ -19,7 +19,7 @@ use crate::columns::values::{BYTES, Builder, MAX_PRECISION, Unrepresentable, arr
 /// Fractional digits that are assumed of a `numeric` column whose values are not known.
 const USUAL_SCALE: i32 = 2;
 
-/// The form that holds the values of a type unless they are odd.
+/// Returns the Arrow type that holds the values of an SQL type, apart from exceptional values such as NaN.
 fn declared_form(of: alluvium_types::DataType) -> DataType {
     match arrow_type(of) {
         // Without a length, the trailing blanks of each value count in its output.
@@ -33,7 +33,7 @@ pub(crate) fn is_number(of: alluvium_types::DataType) -> bool {
     of.base == BaseType::Numeric && !of.array
 }
 
-/// The form of a column whose values are not known, or are all NULL.
+/// Returns the Arrow type for a column whose values are unknown, or are all NULL.
 pub(crate) fn usual_form(of: alluvium_types::DataType) -> DataType {
     match declared_form(of) {
         BYTES if is_number(of) => {
@@ -44,7 +44,7 @@ pub(crate) fn usual_form(of: alluvium_types::DataType) -> DataType {
     }
 }
 
-/// The form that holds the values of all segments with these bounds.
+/// Returns the Arrow type that can hold the values of all segments with these bounds.
 pub(crate) fn common_form<'b>(of: alluvium_types::DataType, bounds: impl Iterator<Item = &'b ArrayRef>) -> DataType {
     let mut forms = bounds.filter(|bounds| !are_of_nulls(bounds)).map(|bounds| bounds.data_type());
     match forms.next() {
@@ -71,12 +71,12 @@ pub(crate) fn form_of_most(numbers: &BinaryViewArray, of: alluvium_types::DataTy
     })
 }
 
-/// The values of a segment in the [`common_form`] of it and others.
+/// Converts the values of a segment to `form`, the [`common_form`] of this segment and others.
 pub(crate) fn converted(array: &ArrayRef, of: alluvium_types::DataType, form: &DataType) -> Result<ArrayRef> {
     convert(array, of, form).map_err(|Unrepresentable| SqlError::internal(format!("cannot convert a column to {form}")))
 }
 
-/// The same values in the narrowest form.
+/// Converts values to the narrowest Arrow type that holds them.
 pub(crate) fn narrowed(array: ArrayRef, of: alluvium_types::DataType) -> ArrayRef {
     match declared_form(of) {
         _ if *array.data_type() != BYTES => array,
@@ -85,7 +85,8 @@ pub(crate) fn narrowed(array: ArrayRef, of: alluvium_types::DataType) -> ArrayRe
     }
 }
 
-/// None unless all numbers are short and show the same number of fractional digits.
+/// Converts numerics to a decimal array. Returns `None` unless all numbers fit in `MAX_PRECISION` digits and have the
+/// same scale.
 fn decimals(array: &ArrayRef) -> Option<ArrayRef> {
     let numbers = array.as_binary_view();
     let mut common = None;
@@ -101,7 +102,7 @@ fn decimals(array: &ArrayRef) -> Option<ArrayRef> {
     Some(std::sync::Arc::new(decimals.with_data_type(DataType::Decimal128(MAX_PRECISION, common? as i8))))
 }
 
-/// Builder of a segment's column in its narrowest form.
+/// A builder for a segment's column, which chooses the narrowest Arrow type that holds the values.
 pub(crate) struct ColumnBuilder {
     of: alluvium_types::DataType,
     values: Builder,
@@ -112,7 +113,7 @@ impl ColumnBuilder {
         ColumnBuilder { of, values: Builder::new(&declared_form(of)) }
     }
 
-    /// Appends a value. Answers about how many bytes it takes beyond a fixed width.
+    /// Appends a value. Returns the approximate number of bytes that it takes beyond a fixed width.
     pub(crate) fn push(&mut self, value: &Datum) -> Result<usize> {
         if self.values.push(value).is_err() {
             self.widen(value)?;

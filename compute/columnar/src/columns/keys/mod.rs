@@ -38,7 +38,8 @@ fn form_of(value: &Physical, schema: &Schema) -> alluvium_base::error::Result<Da
     value.data_type(schema).map_err(|error| refused(format!("columnar engine error: {error}")))
 }
 
-/// The key of values of a type: the same expression if it [is its own key](is_own_key).
+/// Returns an expression whose equality, hash and order in Arrow match those of `value` in SQL. This is `value` itself
+/// if `is_own_key` holds.
 pub(crate) fn key(
     value: Physical,
     of: alluvium_types::DataType,

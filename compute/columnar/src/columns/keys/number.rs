@@ -21,13 +21,14 @@ const POWERS_OF_TEN: [u64; GROUP_DIGITS as usize + 1] = {
     powers
 };
 
-/// The first three bytes. The digits before the point are added to `FINITE`, or the zeros after it subtracted: fewer than 2^20.
+/// The first three bytes of the key for zero. Other finite numbers begin with `FINITE`, plus the number of digits
+/// before the decimal point or minus the number of zeros after it. Both counts are below 2^20.
 const ZERO: u32 = 0x80_0000;
 const FINITE: u32 = 0xA0_0000;
 const INFINITE: u32 = 0xE0_0000;
 const NAN: u32 = 0xF0_0000;
 
-/// The keys of numerics in any form.
+/// Returns the comparison keys of numerics, whichever Arrow type holds them.
 pub(crate) fn number_keys(array: &dyn Array) -> Result<ArrayRef> {
     let numbers = Numbers::of(array)?;
     let nulls = array.nulls();
@@ -55,7 +56,7 @@ fn push_key(number: &Numeric, keys: &mut ViewBuilder) {
     }
 }
 
-/// The view of a key with one group.
+/// Returns the inline Arrow view of a key that has one group of digits.
 #[inline]
 fn view(head: u32, group: u64, is_negative: bool) -> u128 {
     let key = (u128::from(head) << 72) | (u128::from(group) << 8);

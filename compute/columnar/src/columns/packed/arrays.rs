@@ -18,7 +18,7 @@ fn values<T: ArrowPrimitiveType>(array: &ArrayRef) -> Vec<T::Native> {
 }
 
 impl Column {
-    /// The array, and the number that its values are distances from, if they are.
+    /// Converts the packed column to an Arrow array. If the values are stored as offsets, also returns their base.
     pub(crate) fn to_array(&self) -> Result<(ArrayRef, Option<i64>)> {
         Ok(match self {
             Column::Plain(array) => (array.clone(), None),
@@ -40,7 +40,7 @@ impl Column {
         })
     }
 
-    /// The column of type `of` again.
+    /// Rebuilds a packed column of type `of` from the result of `to_array`.
     pub(crate) fn from_array(array: &ArrayRef, least: Option<i64>, of: &DataType) -> Result<Column> {
         let unknown =
             || DataFusionError::Execution(format!("{} is not a valid representation of {of}", array.data_type()));

@@ -24,17 +24,18 @@ use hashbrown::HashMap;
 use crate::columns::values::compacted;
 use crate::operators::key_set::folded;
 
-/// Different values that a column may have to be stored as codes.
+/// The maximum number of distinct values in a dictionary-encoded column.
 const MAX_CODES: usize = 4096;
-/// Rows for each different number, at least, in a column that is stored as codes.
+/// The minimum number of rows per distinct number for a column to be dictionary-encoded.
 const ROWS_PER_CODE: usize = 4;
 
-/// See the module. It never changes.
+/// An immutable column, compressed where possible. Numbers use frame-of-reference encoding, and low-cardinality values
+/// use dictionary encoding.
 pub(crate) enum Column {
-    /// As Arrow has it.
+    /// An uncompressed Arrow array.
     Plain(ArrayRef),
     Numbers(Numbers),
-    /// Places in an array of values, one of which may be NULL.
+    /// Dictionary encoding: indexes into an array of values, one of which may be NULL.
     Codes(Codes, ArrayRef),
 }
 
@@ -54,21 +55,21 @@ enum Distances {
     One(Vec<u8>),
     Two(Vec<u16>),
     Four(Vec<u32>),
-    /// From 0.
+    /// Eight-byte values, whose base is 0.
     Eight(Vec<i64>),
 }
 
-/// Which rows of a column are asked for.
+/// A selection of the rows of a column.
 #[derive(Clone, Copy)]
 pub(crate) struct Rows<'r> {
     pub(crate) from: usize,
     pub(crate) length: usize,
-    /// Of these, the ones that are set; none: all.
+    /// A mask that selects rows within the range. `None` selects all of them.
     pub(crate) passing: Option<&'r BooleanBuffer>,
 }
 
 impl Rows<'_> {
-    /// How many they are.
+    /// Returns the number of selected rows.
     pub(crate) fn count(&self) -> usize {
         self.passing.map_or(self.length, BooleanBuffer::count_set_bits)
     }
@@ -85,7 +86,7 @@ impl Rows<'_> {
         }
     }
 
-    /// `values` of these rows.
+    /// Applies `convert` to the values of the selected rows.
     fn each<D: Copy, T>(&self, values: &[D], convert: impl Fn(D) -> T) -> Vec<T> {
         let values = &values[self.range()];
         match self.passing {
@@ -109,7 +110,7 @@ impl Rows<'_> {
     }
 }
 
-/// A bit for each value. Arrow's own conversion branches on each.
+/// Packs booleans into a bitmap. Arrow's own conversion branches on each value.
 pub(crate) fn bits(values: &[bool]) -> BooleanBuffer {
     // The product has the lowest bit of each of eight bytes in its highest byte.
     let byte =
@@ -213,12 +214,12 @@ impl Column {
         })
     }
 
-    /// The rows' codes, and what they stand for.
+    /// Returns the rows' dictionary codes and the dictionary, if the column is dictionary-encoded.
     pub(crate) fn codes(&self) -> Option<(&Codes, &ArrayRef)> {
         if let Column::Codes(codes, values) = self { Some((codes, values)) } else { None }
     }
 
-    /// Memory that it takes.
+    /// Returns the column's size in memory.
     pub(crate) fn bytes(&self) -> usize {
         match self {
             Column::Plain(array) => array.get_array_memory_size(),
@@ -249,7 +250,8 @@ impl Codes {
 }
 
 impl Numbers {
-    /// None where that would save nothing.
+    /// Packs an array of numbers with frame-of-reference encoding. Returns `None` if that is not possible or would save
+    /// nothing.
     fn new(array: &ArrayRef) -> Option<Numbers> {
         let (width, values) = match array.data_type() {
             DataType::Int16 => (2, values_of::<Int16Type>(array, |value| Some(value.into()))),
@@ -306,7 +308,8 @@ impl Numbers {
     }
 }
 
-/// None where there are more than `most` different `values`, which are those of `array`.
+/// Dictionary-encodes `array`, whose elements `values` yields. Returns `None` if there are more than `most` distinct
+/// values.
 fn codes<T: Hash + Eq>(array: &ArrayRef, values: impl IntoIterator<Item = T>, most: usize) -> Option<Column> {
     let mut known: HashMap<T, u16> = HashMap::new();
     let mut first_rows: Vec<u32> = Vec::new();

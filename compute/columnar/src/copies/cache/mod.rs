@@ -29,7 +29,8 @@ const INDEX_BYTES_PER_BLOCK: usize = 200;
 /// The index counts against the limit of memory beyond this size, so that a very small cache still holds columns.
 const UNCOUNTED_INDEX_BYTES: usize = 64 << 10;
 
-/// The largest file for a cache of `limit_bytes`. Its index takes at most four fifths of these, or 13 MB.
+/// Returns the maximum file size for a cache with `limit_bytes` of memory. The file's index takes at most four fifths
+/// of that memory, or 13 MB.
 pub(crate) fn max_disk_bytes(limit_bytes: usize) -> usize {
     limit_bytes.saturating_mul(64).max(1 << 30)
 }
@@ -37,17 +38,17 @@ pub(crate) fn max_disk_bytes(limit_bytes: usize) -> usize {
 /// The blocks of a column on disk. They are never evicted, because they may be its only copy.
 type Extent = Vec<(u64, Location)>;
 
-/// See the module.
+/// Keeps the columns of segments within a memory limit, and spills the others to local disk.
 pub(crate) struct ColumnCache {
     limit_bytes: usize,
     resident_bytes: AtomicUsize,
-    /// The counted memory of the index of `blocks`, which keeps its largest size.
+    /// The memory of the index of `blocks` that counts against the limit. The index never shrinks.
     index_bytes: AtomicUsize,
     /// The columns in memory; the first is the next candidate for eviction.
     queue: Mutex<VecDeque<Weak<CachedColumn>>>,
     directory: PathBuf,
     disk_bytes: u64,
-    /// Created by the first write. The file has no name, so it ends with the process.
+    /// The spill file, which the first write creates. The file has no name, so it disappears with the process.
     blocks: OnceLock<LocalCache<u64>>,
     next_block: AtomicU64,
     has_lost_columns: AtomicBool,
@@ -57,13 +58,13 @@ pub(crate) struct ColumnCache {
 pub(crate) struct CachedColumn {
     cache: Arc<ColumnCache>,
     of: DataType,
-    /// Its size in memory.
+    /// The column's size in memory.
     pub(crate) bytes: usize,
     is_referenced: AtomicBool,
     places: Mutex<Places>,
 }
 
-/// At least one is set.
+/// The locations of a column in memory and on disk. At least one of them is set.
 struct Places {
     resident: Option<Arc<Column>>,
     spilled: Option<Extent>,
@@ -199,7 +200,7 @@ impl CachedColumn {
         Ok(column)
     }
 
-    /// Memory that it takes now.
+    /// Returns the memory that the column currently takes.
     pub(crate) fn resident_bytes(&self) -> usize {
         if self.places.lock().resident.is_some() { self.bytes } else { 0 }
     }

@@ -21,16 +21,16 @@ use crate::copies::layout::Layout;
 use crate::copies::masked::{Masked, merge};
 use crate::copies::segment::{Range, SEGMENT_BYTES, SEGMENT_ROWS, Segment, SegmentWriter, VisibleTable};
 
-/// A segment with more changed rows than one in so many is rebuilt.
+/// A segment is rebuilt when more than 1 / `REBUILT_FROM` of its rows have changed.
 const REBUILT_FROM: usize = 32;
 
-/// See the module. A clone shares all values.
+/// The columnar copy of a table, as of one snapshot. A clone shares all values.
 #[derive(Clone)]
 pub(crate) struct TableCopy {
     pub(crate) layout: Arc<Layout>,
-    /// In key order, without overlap.
+    /// The segments in key order. Their key ranges do not overlap.
     pub(crate) segments: Vec<Masked>,
-    /// Oldest first. Each has live rows.
+    /// The patches, which hold the changed rows, oldest first. Each has live rows.
     pub(crate) patches: Vec<Masked>,
 }
 
@@ -57,12 +57,12 @@ impl TableCopy {
         self.all().map(|masked| masked.live_rows).sum()
     }
 
-    /// Its size when all of it is in memory.
+    /// Returns the size of the copy when all of it is in memory.
     pub(crate) fn bytes(&self) -> usize {
         self.all().map(|masked| masked.segment.bytes).sum()
     }
 
-    /// The size of the column at a position of the table, with that of its paths.
+    /// Returns the size of the table column at `position`, including its `jsonb` paths.
     pub(crate) fn column_bytes(&self, position: usize) -> usize {
         let columns = self.all().flat_map(|masked| self.layout.columns.iter().zip(&masked.segment.columns));
         columns.filter(|(id, _)| id.position == position).map(|(_, column)| column.bytes).sum()
@@ -119,12 +119,12 @@ impl TableCopy {
         Ok(())
     }
 
-    /// The same rows, with those segments rebuilt in which much has changed.
+    /// Returns a copy in which the segments with many changed rows are rebuilt.
     pub(crate) fn compacted(&self) -> Result<TableCopy> {
         self.rebuilt(|rows| rows / REBUILT_FROM)
     }
 
-    /// The same rows, in segments that hold no others.
+    /// Returns a copy whose segments hold only live rows.
     pub(crate) fn without_dead_rows(&self) -> Result<TableCopy> {
         self.rebuilt(|_| 0)
     }

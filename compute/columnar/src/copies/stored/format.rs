@@ -27,7 +27,7 @@ use crate::copies::layout::Layout;
 use crate::copies::segment::Segment;
 use crate::execution::supervised::reserve_copy;
 
-/// In a field's metadata: the number that the values are distances from.
+/// The key in a field's metadata that holds the base from which the values are offsets.
 const LEAST: &str = "least";
 
 /// Why an object cannot be used.
@@ -89,7 +89,7 @@ impl Writer {
         Ok(())
     }
 
-    /// The object's bytes, for this key only.
+    /// Returns the object's bytes, which are valid only under this key.
     pub(super) fn finish(mut self, key: &str) -> Bytes {
         let crc = crc_of(key, &self.0[4..]);
         self.0[..4].copy_from_slice(&crc.to_le_bytes());
@@ -101,7 +101,7 @@ impl Writer {
 pub(super) struct Reader(Bytes);
 
 impl Reader {
-    /// Checks it, and reads its header.
+    /// Verifies an object, and reads its header.
     pub(super) fn open<H: DeserializeOwned>(key: &str, mut bytes: Bytes) -> Result<(H, Reader), FormatError> {
         if bytes.len() < 5 || bytes.get_u32_le() != crc_of(key, &bytes) {
             return Err(FormatError::Damaged);
@@ -170,7 +170,7 @@ fn column(batch: &RecordBatch, at: usize, of: &DataType) -> Result<Column, Forma
     Ok(Column::from_array(batch.column(at), least.transpose().map_err(|_| FormatError::Damaged)?, of)?)
 }
 
-/// One column, for local disk.
+/// Encodes one column for local disk.
 pub(crate) fn encode_column(column: &Column) -> Result<Bytes, FormatError> {
     let mut writer = Writer::new(&())?;
     writer.batch_with(vec![column.to_array()?], None)?;
@@ -194,7 +194,7 @@ pub(super) fn write_changes<'k>(
     writer.batch(vec![(binary_of(keys), None)])
 }
 
-/// The leaves as of `at`, and the keys.
+/// Reads the table's leaves as of `at`, and the keys of changed rows.
 pub(super) fn read_changes(reader: &mut Reader, at: Lsn) -> Result<(Vec<Leaf>, Vec<Bytes>), FormatError> {
     let leaves = reader.batch()?;
     let keys = reader.batch()?;

@@ -39,27 +39,29 @@ use crate::copies::layout::Layout;
 use crate::copies::segment::Segment;
 use crate::execution::pool::Pool;
 
-/// A state that is so far behind the log is stored anew. The log keeps several times as much.
+/// The lag behind the log at which a stored copy is written again. The log retains several times as much.
 pub(crate) const STORE_EVERY_BYTES: u64 = 64 << 20;
-/// A state of another compute that is so far behind is not kept new any more.
+/// The lag behind the log at which another compute's stored copy counts as no longer maintained.
 const ABANDONED_BYTES: u64 = 3 * STORE_EVERY_BYTES;
-/// Objects that are written or read at a time.
+/// The number of objects that are written or read concurrently.
 const TOGETHER: usize = 4;
-/// So many writers may be at work.
+/// The number of recent writers that may still be active. Their unreferenced objects are not deleted.
 const LIVE_WRITERS: u64 = 4;
-/// A load that waits longer for one object is given up: the row engine answers, and the rows are read again.
+/// The timeout for loading one object. After it, the row engine answers the query, and the copy is rebuilt from the
+/// rows.
 const LOADED_WITHIN: Duration = Duration::from_secs(30);
-/// How often a change of the manifest is tried beside those of others.
+/// The maximum number of attempts to change the manifest while other computes change it too.
 const SWAPS: usize = 5;
 
-/// See the module.
+/// The columnar copies in the object store. They spare queries the wait for a rebuild after a start or a failover, and
+/// on a new replica.
 pub(crate) struct StoredCopies {
     objects: ObjectStore,
     prefix: String,
-    /// Room that the copies may take, once loaded: the oldest ones go when there are more.
+    /// The limit on the total size of the copies once loaded. Beyond it, the oldest copies are removed.
     limit_bytes: usize,
-    /// The random number after which this writer counts its objects. Writers' numbers repeat after the loss of a manifest, and a
-    /// repeated name would replace one table's segment with another's, under a valid checksum.
+    /// The random number from which this writer numbers its objects. Writer numbers repeat after the loss of a
+    /// manifest. A repeated object name would replace one table's segment with another's, under a valid checksum.
     base_number: u64,
     known: Mutex<Known>,
 }
@@ -69,12 +71,12 @@ struct Known {
     manifest: Manifest,
     /// Names that this process gives to objects: its number as a writer, and the next number.
     names: Option<(u64, u64)>,
-    /// States that could not be loaded.
+    /// The names of the stored copies that could not be loaded.
     unusable: HashSet<String>,
 }
 
 impl Known {
-    /// A table's state, if it may be loaded.
+    /// Returns the manifest entry of a table, if its stored copy may be loaded.
     fn usable(&self, tree: TreeId) -> Option<&Entry> {
         self.manifest.tables.get(&tree.0.0).filter(|entry| !self.unusable.contains(&entry.name))
     }
@@ -86,20 +88,21 @@ struct Manifest {
     changes: u64,
     /// The last writer's number.
     writer: u64,
-    /// By the root page of the table's tree.
+    /// The entry of each table, by the root page of the table's tree.
     tables: BTreeMap<u64, Entry>,
 }
 
-/// A table's state.
+/// The manifest entry for the newest stored state of a table's copy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Entry {
     name: String,
-    /// As of which LSN. Page servers read it, too: [`alluvium_storage::stored_columns::newest_lsn`].
+    /// The LSN of the stored state. Page servers read it too, in [`alluvium_storage::stored_columns::newest_lsn`].
     at: u64,
-    /// The LSN of the first state that it shares segments with. It holds no row that was gone by then. Page servers delete the
-    /// state when that LSN has left the history: [`alluvium_storage::stored_columns::expire`].
+    /// The LSN of the first stored state with which this state shares segments. The state holds no row that was deleted
+    /// before that LSN. Page servers delete the state when that LSN has left the history, in
+    /// [`alluvium_storage::stored_columns::expire`].
     since: u64,
-    /// Ascending.
+    /// The columns of the copy, in ascending order.
     columns: Vec<ColumnId>,
     /// Memory of the copy.
     bytes: usize,
@@ -111,23 +114,23 @@ impl Entry {
     }
 }
 
-/// A state's header.
+/// The header of the object that describes one stored state of a copy.
 #[derive(Debug, Serialize, Deserialize)]
 struct State {
     /// The names of the segments in key order.
     segments: Vec<String>,
-    /// Those of the columns. A table's may have changed since without a change of its rows.
+    /// The types of the columns. The table's types may have changed since then without a change of its rows.
     types: Vec<ColumnType>,
 }
 
 /// The version of a table that this process has stored or loaded.
 #[derive(Clone, Debug)]
 pub(crate) struct StoredAs {
-    /// The state's name; empty: another compute stores the table.
+    /// The name of the stored state. It is empty if another compute stores the table.
     name: String,
     pub(crate) at: Lsn,
     pub(crate) columns: Vec<ColumnId>,
-    /// Those in the state, with their names.
+    /// The segments of the stored state, with their object names.
     segments: Vec<(Weak<Segment>, String)>,
 }
 
@@ -206,7 +209,7 @@ impl StoredCopies {
         Ok((found, manifest))
     }
 
-    /// Changes the manifest. Answers the one before and the one after.
+    /// Changes the manifest, and returns it as it was before and after the change.
     async fn change(&self, change: impl Fn(&mut Manifest)) -> Result<(Manifest, Manifest)> {
         let key = self.key(MANIFEST);
         let mut trials = 0;
@@ -251,7 +254,7 @@ impl StoredCopies {
         Ok(next(&mut known).expect("there are names now"))
     }
 
-    /// Deletes what writers of long ago have left that no state names: they ended before it was complete.
+    /// Deletes the unreferenced objects of old writers, which ended before their stored state was complete.
     async fn sweep(&self, manifest: &Manifest) -> Result<()> {
         let mut named = HashSet::new();
         for entry in manifest.tables.values() {
@@ -268,8 +271,9 @@ impl StoredCopies {
         Ok(())
     }
 
-    /// Stores a copy, unless another compute does. `copy` and `leaves` are as of `at`, which is durable. `before`: what this process has stored
-    /// or loaded of the table. A first state holds no dead rows: the copy that was rebuilt for it is returned, and should replace `copy`.
+    /// Stores a copy, unless another compute does. `copy` and `leaves` are as of `at`, which is durable. `before` is
+    /// the version that this process has stored or loaded earlier. The first stored state holds no dead rows, so the
+    /// copy is rebuilt for it. The rebuilt copy is returned, and should replace `copy`.
     pub(crate) async fn save(
         &self,
         tree: TreeId,
@@ -341,7 +345,7 @@ impl StoredCopies {
         Ok(name)
     }
 
-    /// Deletes a state, and its segments but for `kept`.
+    /// Deletes a stored state and its segments, except for the segments in `kept`.
     async fn delete(&self, entry: &Entry, kept: &[String]) -> Result<()> {
         let (state, ..) = self.state(entry).await?;
         let kept: HashSet<&String> = kept.iter().collect();
@@ -351,7 +355,7 @@ impl StoredCopies {
         Ok(self.objects.delete(&self.key(&entry.name)).await?)
     }
 
-    /// A state: its header, the rest, and the length of the object.
+    /// Reads a stored state. Returns its header, a reader for the rest, and the length of the object.
     async fn state(&self, entry: &Entry) -> Result<(State, Reader, usize)> {
         let key = self.key(&entry.name);
         let bytes = get(&self.objects, &key).await?;
@@ -431,7 +435,7 @@ async fn get(objects: &ObjectStore, key: &str) -> Result<Bytes> {
 }
 
 impl Manifest {
-    /// Lets the tables go that were stored longest ago, dropped ones among them, until the others fit.
+    /// Evicts the least recently stored tables, which include dropped tables, until the others fit.
     fn evict(&mut self, limit_bytes: usize) {
         while self.tables.len() > 1 && self.tables.values().map(|entry| entry.bytes).sum::<usize>() > limit_bytes {
             let oldest = self.tables.iter().min_by_key(|(_, entry)| entry.at).map(|(tree, _)| *tree);

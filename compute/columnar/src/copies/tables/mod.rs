@@ -36,26 +36,27 @@ use crate::copies::stored::StoredAs;
 const RETRY_AFTER: Duration = Duration::from_secs(300);
 /// Failures that are remembered for each table.
 const MAX_FAILURES: usize = 32;
-/// A query waits until a table of so many rows has been read: that takes less than to run it without.
+/// The table size up to which a query waits for the columnar copy to be built. That is faster than running the query
+/// without the copy.
 const QUICK_ROWS: f64 = 100_000.0;
-/// Characters of texts that are taken for small.
+/// The maximum length, in characters, of a text column that counts as small.
 const LONGEST_SMALL_TEXT: i32 = 10;
 /// Approximate size of a value in a small column.
 const SMALL_BYTES: usize = 4;
 /// Columns that are read ahead of any query may take this fraction of the room: 1 / `SPARE`.
 const SPARE: usize = 4;
-/// Paths into documents that a copy keeps beside those of the query at hand.
+/// The maximum number of `jsonb` paths that a copy keeps besides those of the current query.
 const MAX_PATHS: usize = 64;
 
-/// See the module.
+/// The registry of columnar copies, and of the columns that queries need.
 pub(crate) struct Tables {
     cache: Arc<ColumnCache>,
-    /// Size of all copies together, in memory or on disk.
+    /// The limit on the total size of all copies, in memory or on disk.
     limit_bytes: usize,
     known: Mutex<Known>,
-    /// Without it, copies are lost when the process ends.
+    /// The access to the object store. Without it, copies are lost when the process ends.
     storing: Option<Storing>,
-    /// Held by the thread that reads a table in the background: one after another.
+    /// A lock that the thread reading a table in the background holds, so that tables are read one at a time.
     reading: Mutex<()>,
 }
 
@@ -86,9 +87,9 @@ struct KnownTable {
     older: Option<Version>,
     /// Columns that queries have asked for.
     wanted: BTreeSet<ColumnId>,
-    /// A thread reads it, or brings it up to date.
+    /// Whether a thread is reading the table or bringing its copy up to date.
     is_busy: bool,
-    /// Oldest first.
+    /// The failed attempts to read the table, oldest first.
     failures: Vec<Failure>,
     /// Reading columns ahead has failed: only those that queries ask for are read.
     lacks_room: bool,
@@ -97,11 +98,11 @@ struct KnownTable {
     source: Option<TableSource>,
     /// Rounds since the last upkeep.
     waited_rounds: u32,
-    /// Rounds from that to the next one: none after a query, else twice as many as the last time.
+    /// The number of rounds from the last upkeep to the next. It is 0 after a query, and otherwise doubles each time.
     pause_rounds: u32,
-    /// Its state in the object store.
+    /// The version of the copy in the object store.
     stored: Option<StoredAs>,
-    /// Bytes that were read there instead of rows.
+    /// The bytes that were loaded from the object store instead of being read from rows.
     loaded_bytes: usize,
 }
 
@@ -124,9 +125,10 @@ impl Failure {
 struct TableSource {
     store: Weak<dyn Store>,
     table: Arc<Table>,
-    /// OID of its database.
+    /// The OID of the table's database.
     database: u32,
-    /// The catalog that the table is from is that of all snapshots since.
+    /// The version of the catalog that the definition comes from. That catalog applies to all snapshots since this
+    /// version.
     catalog_version: u64,
     lock_key: u64,
 }
@@ -136,8 +138,9 @@ impl Tables {
         Tables { cache, limit_bytes, known: Mutex::default(), storing, reading: Mutex::default() }
     }
 
-    /// A table's copy with these columns, as the statement sees it. It may come from the object store. An error when there is none: `waits`
-    /// reads the rows now, else they are read in the background.
+    /// Returns a table's copy with these columns, as the statement sees it. The copy may come from the object store. If
+    /// there is none and `waits` is set, the rows are read now. Otherwise the call fails, and the rows are read in the
+    /// background.
     pub(crate) fn get(
         self: &Arc<Self>,
         table: &Arc<Table>,
@@ -275,7 +278,7 @@ impl Tables {
         self.newest(tree).map_or(0, |newest| newest.copy.segments.len())
     }
 
-    /// Keys that divide a table's copy into so many parts, of as many segments each.
+    /// Returns the keys that divide a table's copy into `parts` parts with equal numbers of segments.
     pub(crate) fn keys_between(&self, tree: TreeId, parts: usize) -> Vec<Bytes> {
         let newest = self.newest(tree);
         let segments = newest.as_ref().map_or(&[][..], |newest| &newest.copy.segments);
@@ -315,8 +318,8 @@ impl Tables {
         self.known.lock().tables.get(&tree).map_or_else(BTreeSet::new, |known| known.wanted.clone())
     }
 
-    /// Reads the columns that are `needed` or wanted, of the newest rows, and those that take little: the next queries will ask for some of
-    /// them, and each time the rows would have to be read again.
+    /// Builds a copy of the newest rows, with the columns that are `needed` or were requested earlier. Small columns
+    /// are included too, because later queries will ask for some of them, and each addition would read all rows again.
     fn read(&self, source: &TableSource, needed: &[ColumnId], interrupt: Arc<Interrupt>) -> Result<Version> {
         let table = &source.table;
         let began = Instant::now();
@@ -388,7 +391,8 @@ impl Tables {
         }
     }
 
-    /// `loads`: there is no copy yet, and the object store may have one.
+    /// Builds a table's copy in the background. `loads` means that there is no copy yet, and that the object store may
+    /// have one.
     fn read_in_background(self: &Arc<Self>, source: TableSource, loads: bool) {
         let tree = source.table.tree;
         if self.begin_work(tree) {
@@ -411,7 +415,7 @@ impl Tables {
         }
     }
 
-    /// False when another thread is at work on the table.
+    /// Marks a table as busy. Returns false if another thread is already working on it.
     fn begin_work(&self, tree: TreeId) -> bool {
         let mut known = self.known.lock();
         !std::mem::replace(&mut known.tables.entry(tree).or_default().is_busy, true)
@@ -450,7 +454,7 @@ impl KnownTable {
 }
 
 impl TableSource {
-    /// An error if the definition is not committed: copies outlive the transaction.
+    /// Captures a table's definition. Fails if the definition is not committed, because copies outlive the transaction.
     fn new(table: &Arc<Table>, context: &ExecContext) -> Result<TableSource> {
         if context.catalog.has_uncommitted_definition(table.oid) || context.statement.is_own_tree(table.tree) {
             return Err(refused(format!("this transaction has created or altered table {}", table.name)));
@@ -495,7 +499,7 @@ impl TableSource {
 }
 
 impl Known {
-    /// Lets the tables go that were used longest ago, until the others fit beside `kept`.
+    /// Evicts the least recently used tables, other than `kept`, until the rest fit.
     fn evict(&mut self, limit_bytes: usize, kept: TreeId) -> Vec<TreeId> {
         let bytes = |known: &KnownTable| known.newest.as_ref().map_or(0, |newest| newest.copy.bytes());
         let mut all: usize = self.tables.values().map(bytes).sum();
@@ -511,7 +515,7 @@ impl Known {
     }
 }
 
-/// Whether a column takes some bytes a row at most.
+/// Returns whether a column takes at most a few bytes per row.
 fn is_small(column: &alluvium_catalog::Column) -> bool {
     let is_short = match column.data_type.base {
         BaseType::Text | BaseType::Name | BaseType::Uuid => false,

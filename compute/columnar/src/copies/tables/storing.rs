@@ -20,9 +20,9 @@ use crate::copies::segment::VisibleTable;
 use crate::copies::stored::{Loaded, STORE_EVERY_BYTES, StoredAs, StoredCopies};
 use crate::execution::pool::{INTERRUPT_POLL, Pool};
 
-/// How long the store may take to say what it has.
+/// The timeout for reading the manifest of stored copies.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
-/// The store is not asked more often what it has.
+/// The minimum interval between reads of the manifest of stored copies.
 const ASK_EVERY: Duration = Duration::from_secs(10);
 
 /// The object store, and how it is reached from threads of queries.
@@ -142,7 +142,7 @@ impl Tables {
         Ok(Some(found))
     }
 
-    /// Stores a copy if what is stored of it is old. By the upkeep.
+    /// Stores a table's copy if the stored version is outdated. The background upkeep calls this.
     pub(super) fn store(&self, source: &TableSource) -> Result<()> {
         let (Some(storing), Some(store)) = (&self.storing, source.store.upgrade()) else { return Ok(()) };
         let tree = source.table.tree;

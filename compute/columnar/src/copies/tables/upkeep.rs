@@ -12,13 +12,15 @@ use crate::copies::segment::VisibleTable;
 
 /// How often copies are brought up to date while no query asks for them.
 const UPKEEP_EVERY: Duration = Duration::from_secs(1);
-/// Interval of patching on a replica. With a longer one, each query would first convert the rows loaded since.
+/// The interval at which a replica patches its copies. With a longer interval, each query would first have to convert
+/// the rows loaded meanwhile.
 const FOLLOW_EVERY: Duration = Duration::from_millis(100);
 /// Longest pause of upkeep at which a replica still patches a copy: it is reached about 15 rounds after a query.
 const FOLLOWED_PAUSE_ROUNDS: u32 = 8;
-/// A copy that no query reads is brought up to date less and less often, and after a pause of so many rounds no more.
+/// The longest pause between updates of a copy, in rounds. A copy that no query reads is updated less and less often,
+/// and not at all after a pause of this length.
 const LONGEST_PAUSE_ROUNDS: u32 = 128;
-/// Bringing copies up to date takes one part of the time of one thread in so many.
+/// The ratio of rest time to working time for the thread that brings copies up to date.
 const REST: u32 = 10;
 /// Rounds of rest at most: storing a large table once must not stop the upkeep for minutes.
 const LONGEST_REST_ROUNDS: u64 = 30;
@@ -54,8 +56,8 @@ impl Schedule {
 }
 
 impl Tables {
-    /// Brings the copies up to date that queries have used of late. The keys of changed rows would else fill the memory that is meant
-    /// for them, and the next query would have to look all of them up.
+    /// Brings the recently used copies up to date. Otherwise the keys of changed rows would fill the memory that is
+    /// reserved for them, and the next query would have to look all of them up.
     fn upkeep(&self) {
         if self.cache.take_loss() {
             tracing::warn!("columnar data on local disk is unreadable; rebuilding all columnar copies");

@@ -14,7 +14,7 @@ use arrow::error::Result;
 
 use super::no_result;
 
-/// The same values in another type. Fails if one is out of that type's range.
+/// Casts values to another Arrow type. Fails if a value is out of that type's range.
 pub(crate) fn cast(values: &dyn Array, to: &DataType) -> Result<ArrayRef> {
     use DataType::{Boolean, Decimal128, Float32, Float64, Int16, Int32, Int64};
     let integers = || values.as_primitive::<Int64Type>();

@@ -10,7 +10,8 @@ use datafusion_common::Result;
 
 use super::{Function, Physical, no_result};
 
-/// `may_be_zero` tells for which operands a result of zero is no underflow.
+/// Applies a floating-point operation with checks for overflow and underflow. `may_be_zero` identifies the operands for
+/// which a result of zero is not an underflow.
 fn checked(
     arrays: &[ArrayRef],
     operation: impl Fn(f64, f64) -> f64,

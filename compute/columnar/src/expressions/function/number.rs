@@ -15,8 +15,8 @@ use super::{Function, Physical, no_result};
 use crate::columns::numeric_bytes::{ViewBuilder, number_at};
 use crate::columns::values::BYTES;
 
-/// A quotient has at least 16 significant digits. With a smaller dividend, in units of the divisor's last digit, rounding to them cannot
-/// reach an integer.
+/// The dividend, in units of the divisor's last digit, below which rounding a quotient cannot turn it into an integer.
+/// A quotient has at least 16 significant digits.
 const EXACT_DIVIDEND: u64 = 10u64.pow(16);
 
 /// An array of numerics in any form.
@@ -73,7 +73,7 @@ fn each_number(arrays: &[ArrayRef], result: impl Fn(usize) -> Option<Numeric>) -
     Ok(results.finish())
 }
 
-/// The same for results of a primitive type.
+/// Builds an array of a primitive type by calling `result` for each row in which no operand is NULL.
 fn each<T: ArrowPrimitiveType>(
     arrays: &[ArrayRef],
     of: &DataType,
@@ -108,7 +108,7 @@ pub(crate) fn unary(
     })
 }
 
-/// The same numbers as [`BYTES`].
+/// Returns an expression that converts numbers to [`BYTES`].
 pub(crate) fn to_bytes(value: Physical) -> Physical {
     unary("numeric to bytes".to_owned(), value, BYTES, Some)
 }

@@ -21,7 +21,7 @@ const EPOCH_DAYS: i64 = 10_957;
 pub(crate) const EPOCH_US: i64 = EPOCH_DAYS * DAY_US;
 /// Kernels fail on later timestamps, some 250,000 years from now, so that adding a day cannot overflow.
 const LATEST_US: i64 = 91_000_000 * DAY_US;
-/// Entries of a [`DayCache`]: 22 years without a collision.
+/// The number of entries in a [`DayCache`], which covers 22 years without a collision.
 const CACHED_DAYS: usize = 8192;
 
 /// A direct-mapped cache of a function of the day, shared by the threads of a query. An entry has the day and the value.
@@ -49,7 +49,7 @@ impl DayCache {
 
 /// A conversion from UTC to local time, or back.
 pub(crate) struct Shift {
-    /// None in UTC.
+    /// The conversion function, or `None` for UTC.
     convert: Option<Box<dyn Fn(i64) -> Option<i64> + Send + Sync>>,
     offsets: DayCache,
 }
@@ -66,7 +66,8 @@ impl Shift {
         Shift { convert: Some(Box::new(convert)), offsets: DayCache::default() }
     }
 
-    /// A day that begins and ends with one offset has it throughout: no zone has changed its offset and back within a day.
+    /// Converts a timestamp, using the cached offset of its day. A day that begins and ends with the same offset has it
+    /// throughout, because no zone has changed its offset and changed back within a day.
     #[inline]
     pub(crate) fn apply(&self, us: i64) -> Option<i64> {
         let Some(convert) = &self.convert else { return Some(us) };
@@ -80,7 +81,7 @@ impl Shift {
     }
 }
 
-/// None for a timestamp that the kernels leave to the row engine.
+/// Returns the timestamp if it is within the kernels' range, or `None` if it is left to the row engine.
 #[inline]
 pub(crate) fn in_range(us: i64) -> Option<i64> {
     (MIN_TIMESTAMP_US..=LATEST_US).contains(&us).then_some(us)
@@ -91,7 +92,8 @@ fn from_arrow(us: i64) -> Option<i64> {
     in_range(us.checked_sub(EPOCH_US)?)
 }
 
-/// `infinities` are the results for `-infinity` and `infinity`, if there are any.
+/// Applies `result` to each finite timestamp. `infinities` holds the results for `-infinity` and `infinity`, if they
+/// are defined.
 fn each<T: ArrowPrimitiveType>(
     timestamps: &ArrayRef,
     of: &DataType,
@@ -131,7 +133,7 @@ pub(crate) fn field(
     })
 }
 
-/// Seconds with six fractional digits.
+/// The Arrow type for seconds with six fractional digits.
 const SECONDS: DataType = DataType::Decimal128(20, 6);
 
 /// A field of finite timestamps in seconds. `result` gives microseconds.

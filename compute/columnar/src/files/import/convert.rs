@@ -43,7 +43,7 @@ fn is_json(of: DataType) -> bool {
     is(of, BaseType::Json) || is(of, BaseType::Jsonb)
 }
 
-/// The type that a primitive column has on its way to `to`.
+/// Returns the intermediate SQL type through which a primitive Parquet column is converted to `to`.
 fn counterpart(leaf: Leaf, to: DataType) -> DataType {
     match leaf {
         Leaf::Null | Leaf::Text => DataType::TEXT,
@@ -96,7 +96,7 @@ fn is_null(shape: &Shape, array: &dyn Array, row: usize) -> bool {
     matches!(shape, Shape::Leaf(Leaf::Null)) || array.is_null(row)
 }
 
-/// The value in a row of an array, as one of a column of type `to`.
+/// Converts the value in a row of an array for a table column of type `to`.
 pub(super) fn value(shape: &Shape, array: &dyn Array, row: usize, to: DataType, eval: &EvalContext) -> Result<Datum> {
     match shape {
         _ if is_null(shape, array, row) => Ok(Datum::Null),

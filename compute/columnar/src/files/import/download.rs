@@ -30,7 +30,7 @@ pub(super) fn failed(error: ObjectError) -> SqlError {
     store_failed("could not read from the object store", &error)
 }
 
-/// 58P01 if the store works, and does not return this object.
+/// Converts the error of a read. The result is 58P01 if the store works but does not return this object.
 fn read_failed(error: ObjectError) -> SqlError {
     if error.is_transient() {
         return failed(error);
@@ -54,14 +54,14 @@ impl Object {
         self.object.bytes()
     }
 
-    /// The last `length` bytes, or all of a shorter object. Those of the first call are kept.
+    /// Returns the last `length` bytes, or all of a shorter object. The result of the first call is cached.
     pub(super) fn tail(self: &Arc<Self>, length: u64) -> Result<Bytes> {
         let tail = self.request(self.bytes().saturating_sub(length)..self.bytes()).wait(self)?;
         self.tail.get_or_init(|| tail.clone());
         Ok(tail)
     }
 
-    /// `range` lies within the object.
+    /// Starts a read of `range`, which must lie within the object.
     fn request(self: &Arc<Self>, range: Range<u64>) -> Request {
         let this = self.clone();
         Request(self.pool.hand_off(&self.supervisor, async move {
@@ -102,10 +102,10 @@ pub(super) struct Download {
     object: Arc<Object>,
     range: Range<u64>,
     window_bytes: u64,
-    /// Where `window` begins.
+    /// The position at which `window` begins.
     start: u64,
     window: Bytes,
-    /// The window after it.
+    /// The request for the next window.
     next: Option<Request>,
 }
 
@@ -123,7 +123,7 @@ impl Download {
         self.object.request(start..self.range.end.min(start + self.window_bytes))
     }
 
-    /// At most `length` bytes from a position. None if it is outside the range.
+    /// Returns at most `length` bytes from a position. The result is empty if the position is outside the range.
     pub(super) fn some(&mut self, at: u64, length: usize) -> Result<Bytes> {
         if !self.range.contains(&at) {
             return Ok(Bytes::new());

@@ -14,7 +14,7 @@ use glob::{MatchOptions, Pattern};
 use super::download::failed;
 use crate::execution::part::Workers;
 
-/// Most files of one statement without NEW_FILES.
+/// The maximum number of files in one statement without NEW_FILES.
 pub(super) const MAX_FILES: usize = 100_000;
 /// Files of one batch.
 pub(super) const BATCH_FILES: usize = 1000;

@@ -41,7 +41,7 @@ use crate::execution::pool::Pool;
 const OPEN_FILES: usize = 4;
 /// Requests that one statement has in flight at most.
 const MAX_REQUESTS: usize = 16;
-/// Input that is converted at a time, about.
+/// The approximate amount of input that is converted at a time.
 const PIECE_BYTES: usize = 128 << 10;
 /// A piece that holds more memory than this enters only an empty queue.
 const LARGE_PIECE_BYTES: usize = 2 << 20;
@@ -54,7 +54,7 @@ enum Piece {
     Binary(Bytes),
     Rows(DecodedRows),
     Failed(BadRow),
-    /// A closed queue does not mean this: its thread may have panicked.
+    /// The end of the file. A closed queue does not imply the end, because the reading thread may have panicked.
     End,
 }
 
@@ -66,8 +66,8 @@ struct Queue {
 }
 
 impl Queue {
-    /// Has a worker make the next piece, of input that takes `held_bytes` of memory. Blocks while the queue is full. An error once the
-    /// statement has ended.
+    /// Queues the next piece, which a worker computes from input that takes `held_bytes` of memory. Blocks while the
+    /// queue is full. Fails once the statement has ended.
     fn push(&self, file_bytes: u64, held_bytes: usize, make: impl FnOnce() -> Piece + Send + 'static) -> Result<()> {
         let places = if held_bytes > LARGE_PIECE_BYTES { self.sender.max_capacity() } else { 1 };
         // The interrupt does not end this wait, because the error of the interrupt must be queued too.

@@ -33,7 +33,7 @@ pub(super) enum Leaf {
     Int96,
     /// An integer that Arrow's metadata declares a duration.
     Duration(TimeUnit),
-    /// Arrow's type says all. This is its counterpart in SQL.
+    /// A column that its Arrow type describes completely. Holds the corresponding SQL type.
     Plain(alluvium_types::DataType),
 }
 
@@ -70,8 +70,9 @@ pub(super) fn leaf_types(of: &DataType, leaves: &mut Vec<DataType>) {
 }
 
 impl Shape {
-    /// `read` is the type that the reader gives. `leaves` has the primitive columns of the original schema, each with the type that
-    /// Arrow's metadata declares. 0A000 for a type without a counterpart.
+    /// Determines the shape of a column from `read`, the type that the reader returns. `leaves` yields the primitive
+    /// columns of the original schema, each with the type that Arrow's metadata declares. Fails with 0A000 for a type
+    /// without an SQL counterpart.
     pub(super) fn of<'a>(
         read: &DataType,
         leaves: &mut dyn Iterator<Item = (&'a ColumnDescriptor, &'a DataType)>,

@@ -27,7 +27,7 @@ pub(super) fn list_of(of: &DataType) -> DataType {
 pub(super) struct Collect {
     of: DataType,
     total: usize,
-    /// Pairs of a group's number and a value: the distinct ones if there is a set, or else all.
+    /// The set of distinct pairs of group number and value, if duplicates are removed. Otherwise `all` holds all pairs.
     distinct: Option<Box<dyn GroupValues>>,
     all: Vec<(UInt32Array, ArrayRef)>,
     all_bytes: usize,
@@ -127,7 +127,7 @@ impl States for Collect {
         Ok(Arc::new(ListArray::try_new(element(&self.of), offsets, values, None)?))
     }
 
-    /// Emitting takes as much again.
+    /// Returns the memory in use, including the copy that emitting the values needs.
     fn size(&self) -> usize {
         2 * self.all_bytes + self.distinct.as_ref().map_or(0, |set| set.size())
     }
@@ -135,9 +135,9 @@ impl States for Collect {
 
 /// The first value of each group that is not NULL.
 pub(super) struct First {
-    /// The first array is one NULL.
+    /// The arrays that hold the values. The first array is a single NULL.
     arrays: Vec<ArrayRef>,
-    /// For each group an array and a row in it.
+    /// The location of each group's value: an index into `arrays`, and a row in that array.
     places: Vec<(usize, usize)>,
 }
 

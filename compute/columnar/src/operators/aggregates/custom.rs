@@ -104,7 +104,7 @@ impl AggregateUDFImpl for Custom {
     }
 }
 
-/// All rows as group 0. The lock only makes it `Sync`.
+/// An aggregate without grouping, which treats all rows as group 0. The mutex only serves to make it `Sync`.
 struct Ungrouped(Mutex<Box<dyn States>>);
 
 impl fmt::Debug for Ungrouped {

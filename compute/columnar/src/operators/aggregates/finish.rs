@@ -39,7 +39,7 @@ pub(crate) fn length(list: Physical) -> Physical {
     })
 }
 
-/// Lists of numerics in any form as lists of the keys that they have as [`BYTES`].
+/// Converts lists of numerics, in any Arrow type, to lists of the comparison keys that the numerics have as [`BYTES`].
 pub(crate) fn listed_number_keys(list: Physical) -> Physical {
     Function::total("keys of listed numbers", vec![list], list_of(&BYTES), |arrays| {
         let offsets = OffsetBuffer::<i32>::from_lengths(lists(&arrays[0]).map(|rows| rows.len()));
@@ -141,14 +141,15 @@ pub(crate) struct Replay {
     /// The type of each argument, and its value if that is constant.
     pub(crate) arguments: Vec<(alluvium_types::DataType, Option<Datum>)>,
     pub(crate) order: Vec<SortOptions>,
-    /// Of rows with equal sort keys only one counts.
+    /// Whether only one of the rows with equal sort keys is aggregated.
     pub(crate) is_distinct: bool,
     pub(crate) eval: Arc<EvalContext>,
     pub(crate) result: DataType,
 }
 
 impl Replay {
-    /// `lists`: those of the sort keys, then those of the arguments that are not constant.
+    /// Returns the expression that computes the aggregate from collected lists. `lists` holds the lists of the sort
+    /// keys, and then those of the non-constant arguments.
     pub(crate) fn over(self, lists: Vec<Physical>) -> Physical {
         let name = format!("{} {:?} {:?} {}", self.function.name(), self.arguments, self.order, self.is_distinct);
         Function::nullable(name, lists, self.result.clone(), move |arrays| self.results(arrays))

@@ -9,19 +9,21 @@ use datafusion_expr::EmitTo;
 
 use super::custom::States;
 
-/// Frames of up to so many rows are folded from their first row to their last, so that floats are added in PostgreSQL's order.
+/// The maximum number of rows in a frame that is folded from its first row to its last, so that floats are added in
+/// PostgreSQL's order.
 const NARROW_FRAME: usize = 32;
 
 /// An associative operation, and the conversion of its values from and to arrays.
 pub(crate) trait Semigroup: Send + Sync + 'static {
     type Value: Clone + Send;
 
-    /// Calls `each` with the number and the value of every row that is not NULL. It takes arguments, and the results of `write`.
+    /// Calls `each` with the number and the value of every row that is not NULL. `arrays` may hold the aggregate's
+    /// arguments, or a result of `write`.
     fn read(&self, arrays: &[ArrayRef], each: impl FnMut(usize, Self::Value) -> Result<()>) -> Result<()>;
 
     fn combine(&self, earlier: &mut Self::Value, later: &Self::Value) -> Result<()>;
 
-    /// `None` is the result for no rows.
+    /// Converts values to an array. `None` stands for the result over no rows.
     fn write(&self, values: Vec<Option<Self::Value>>) -> Result<ArrayRef>;
 
     /// Memory of a value beyond its own size, in bytes.

@@ -56,7 +56,7 @@ fn function(kind: Kind) -> Arc<AggregateUDF> {
     ALL[kind as usize].clone()
 }
 
-/// Of values that are not NULL, or of distinct integers.
+/// Returns the aggregate that counts non-NULL values, or distinct integers.
 fn count() -> Arc<AggregateUDF> {
     function(Kind::Count)
 }
@@ -69,8 +69,8 @@ fn max() -> Arc<AggregateUDF> {
     function(Kind::Max)
 }
 
-/// Calls a macro with the Arrow type of a column: those of [`crate::columns::values::arrow_type`] that are numbers inside, but for
-/// floating-point ones, whose order differs.
+/// Calls a macro with the Arrow type of a column. It covers the types of [`crate::columns::values::arrow_type`] that
+/// are represented as numbers, except for floating-point types, whose order differs from SQL's.
 macro_rules! with_number {
     ($of:expr, $then:ident, $otherwise:expr) => {
         match $of {
@@ -167,7 +167,7 @@ impl AggregateUDFImpl for Function {
     }
 }
 
-/// Of all rows.
+/// The state of `count` without grouping.
 #[derive(Debug)]
 struct Count(i64);
 
@@ -195,7 +195,7 @@ impl Accumulator for Count {
     }
 }
 
-/// Of each group.
+/// The state of `count` for each group.
 #[derive(Default)]
 struct Counts(Vec<i64>);
 
@@ -242,7 +242,7 @@ impl GroupsAccumulator for Counts {
 struct Texts {
     is_max: bool,
     found: Vec<Option<Box<str>>>,
-    /// Of the texts.
+    /// The total size of the texts.
     bytes: usize,
 }
 

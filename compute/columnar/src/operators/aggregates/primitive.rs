@@ -15,13 +15,14 @@ use crate::columns::forms::is_number;
 use crate::columns::values::BYTES;
 use crate::operators::exact_sum::exact_sum;
 
-/// See the module. The methods take the Arrow type of the first argument.
+/// An aggregate that operators compute directly. Each SQL aggregate is an expression over such primitives. The methods
+/// take the Arrow type of the first argument.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Primitive {
     Count,
-    /// Of integers.
+    /// The number of distinct integers.
     CountDistinct,
-    /// Of values of this type.
+    /// The sum of values of this type.
     Sum(alluvium_types::DataType),
     /// The least (`Less`) or the greatest value of this type.
     Extreme(Ordering, alluvium_types::DataType),
@@ -49,7 +50,7 @@ impl Primitive {
         }
     }
 
-    /// Its form for window frames, if it has one.
+    /// Returns the implementation for window frames, if there is one.
     pub(crate) fn fold(self, form: &DataType) -> Option<Arc<dyn Fold>> {
         let (extreme, of) = match self {
             Primitive::Count => return Some(Arc::new(Count)),
@@ -69,7 +70,7 @@ impl Primitive {
         Some(fold)
     }
 
-    /// Its form for groups.
+    /// Returns the implementation for groups.
     pub(crate) fn function(self, form: &DataType) -> Arc<AggregateUDF> {
         let result = self.result(form);
         let of = form.clone();

@@ -192,7 +192,8 @@ pub(super) fn sums_at(array: &FixedSizeBinaryArray, row: usize) -> Sums {
     std::array::from_fn(|at| f64::from_le_bytes(floats[at]))
 }
 
-/// Sums for variances and regressions. A row is added as Youngs and Cramer do, a set of rows as Chan, Golub and LeVeque do.
+/// The sums for variances and regressions. A row is added by the Youngs-Cramer algorithm, and a set of rows by the
+/// algorithm of Chan, Golub and LeVeque.
 pub(super) struct Moments {
     pub(super) has_pairs: bool,
 }

@@ -41,9 +41,9 @@ use crate::execution::yielding::TimeSlice;
 use crate::expressions::row_function::RowFunction;
 use crate::operators::key_set::ScanFilter;
 
-/// Rows that operators are given at a time.
+/// The number of rows that operators receive at a time.
 const BATCH_ROWS: usize = 8192;
-/// Once filters have left one row in so many, the next ones are given only those.
+/// Once at most 1 / `READ_ALONE_FROM` of the rows remain, further filters are evaluated only on the remaining rows.
 const READ_ALONE_FROM: usize = 4;
 /// The [`cost`] of a filter that calls the row engine.
 const BY_ROWS_COST: u32 = 2;
@@ -53,14 +53,14 @@ const BY_ROWS_COST: u32 = 2;
 struct Piece {
     columns: Vec<(Arc<CachedColumn>, OnceLock<Arc<Column>>)>,
     bounds: Vec<ArrayRef>,
-    /// For the columns that the segment holds in another form than the scan gives: their type, and that form.
+    /// The SQL type and the scan's Arrow type of each column that the segment holds in a different Arrow type.
     conversions: Vec<Option<(alluvium_types::DataType, DataType)>>,
-    /// The bounds come out in place of the rows.
+    /// Whether the scan returns the segment's minimum and maximum values instead of its rows.
     gives_bounds: bool,
     rows: usize,
-    /// The rows that count; none: all.
+    /// The mask of the live rows, or `None` if all rows are live.
     live: Option<BooleanBuffer>,
-    /// Some of these rows may belong to another scan.
+    /// This scan's share of the rows, if some of them may belong to another scan.
     share: Option<Share>,
     /// Counts the values that are converted to bytes.
     widened: Arc<AtomicUsize>,
@@ -71,7 +71,7 @@ fn external(error: alluvium_base::error::SqlError) -> DataFusionError {
 }
 
 impl Piece {
-    /// A column in the segment's own form.
+    /// Returns a column in the Arrow type in which the segment holds it.
     fn column(&self, at: usize) -> Result<&Arc<Column>> {
         let (cached, pinned) = &self.columns[at];
         if let Some(column) = pinned.get() {
@@ -81,12 +81,12 @@ impl Piece {
         Ok(pinned.get_or_init(|| column))
     }
 
-    /// A column, if the segment holds it in the scan's form.
+    /// Returns a column if the segment already holds it in the scan's Arrow type.
     fn unconverted(&self, at: usize) -> Result<Option<&Arc<Column>>> {
         self.conversions[at].is_none().then(|| self.column(at)).transpose()
     }
 
-    /// Values of a column in the scan's form.
+    /// Converts values of a column to the scan's Arrow type.
     fn in_form(&self, at: usize, values: ArrayRef) -> Result<ArrayRef> {
         match (&self.conversions[at], values.as_binary_view_opt()) {
             (None, _) => Ok(values),
@@ -114,9 +114,9 @@ impl Piece {
 /// A filter, over the columns that it looks at.
 struct Filter {
     expr: Arc<dyn PhysicalExpr>,
-    /// The same as a range of its one column, if it is one.
+    /// The filter as a range of numbers on a single column, if it has that form.
     numbers: Option<RangeInclusive<i128>>,
-    /// The row engine computes a part of it, which costs more than picking the rows does.
+    /// Whether the row engine computes a part of the filter, which costs more than selecting the remaining rows first.
     is_by_rows: bool,
     columns: Vec<usize>,
     schema: SchemaRef,
@@ -133,22 +133,22 @@ pub(crate) struct Projection<'a> {
 
 /// State shared by the partitions of a scan.
 pub(crate) struct Input {
-    /// Of what comes out: the first of the columns that are read.
+    /// The output schema, which is a prefix of the columns that are read.
     schema: SchemaRef,
     columns: Vec<usize>,
-    /// Of all columns that are read.
+    /// The SQL types of all columns that are read.
     types: Vec<alluvium_types::DataType>,
     pieces: Vec<Piece>,
     filters: Vec<Filter>,
-    /// So many of them run before the filters of joins.
+    /// The number of the scan's own filters that run before the join filters.
     cheap_filters: usize,
     next: AtomicUsize,
-    /// Segments without a row that could pass the filters.
+    /// The number of segments that were skipped because none of their rows could pass the filters.
     pub(crate) skipped: usize,
 }
 
 impl Filter {
-    /// `schema`: of all columns that the scan reads.
+    /// Creates a filter from an expression. `schema` describes all columns that the scan reads.
     fn new(expr: Arc<dyn PhysicalExpr>, schema: &SchemaRef) -> Result<Filter> {
         let columns: BTreeSet<usize> = collect_columns(&expr).iter().map(|column| column.index()).collect();
         let columns: Vec<usize> = columns.into_iter().collect();
@@ -171,7 +171,7 @@ impl Filter {
         })
     }
 
-    /// Those of the `passing` rows that pass this filter, too.
+    /// Returns the rows in `passing` that also pass this filter.
     fn narrow(
         &self,
         piece: &Piece,
@@ -263,7 +263,8 @@ impl Input {
         input.in_forms(schema, filters)
     }
 
-    /// The scan of the same segments with its columns in the forms of `schema`, and with the same filters over these forms.
+    /// Makes the scan return its columns in the Arrow types of `schema`. `filters` must be the scan's filters,
+    /// translated for these types.
     pub(crate) fn in_forms(mut self, schema: &SchemaRef, mut filters: Vec<Arc<dyn PhysicalExpr>>) -> Result<Input> {
         filters.sort_by_key(|filter| (cost(filter), bounds::passing_numbers(filter).is_none()));
         for piece in &mut self.pieces {
@@ -279,7 +280,7 @@ impl Input {
         Ok(self)
     }
 
-    /// The narrowest form of one of its columns that holds the values of the segments which are not skipped.
+    /// Returns the narrowest Arrow type that holds a column's values in all segments that are not skipped.
     pub(crate) fn narrowest_form(&self, column: usize, of: alluvium_types::DataType) -> DataType {
         common_form(of, self.pieces.iter().map(|piece| &piece.bounds[column]))
     }
@@ -295,7 +296,7 @@ impl Input {
         self.pieces.iter().filter(|piece| piece.gives_bounds).count()
     }
 
-    /// The packed size of the columns that it may read.
+    /// Returns the packed size of the columns that the scan may read.
     pub(crate) fn bytes(&self) -> usize {
         self.pieces.iter().flat_map(|piece| &piece.columns).map(|(column, _)| column.bytes).sum()
     }
@@ -341,7 +342,8 @@ impl Input {
     }
 }
 
-/// Those of the rows that also pass a filter. It is asked about these only if they are few, else about all.
+/// Returns the rows in `passing` that also pass `filter`. If few rows remain, the filter is evaluated only on them, and
+/// otherwise on all rows.
 fn narrowed(
     passing: Option<BooleanBuffer>,
     from: usize,
@@ -362,7 +364,7 @@ fn both(passing: Option<BooleanBuffer>, found: BooleanBuffer) -> BooleanBuffer {
     passing.map(|passing| &passing & &found).unwrap_or(found)
 }
 
-/// Those of `rows` that `passing` has, which counts them only.
+/// Returns the subset of `rows` that `passing` selects. `passing` has one bit for each set bit of `rows`.
 fn among(rows: &BooleanBuffer, passing: &BooleanBuffer) -> BooleanBuffer {
     let mut found = vec![false; rows.len()];
     rows.set_indices().zip(passing).for_each(|(row, passes)| found[row] = passes);
@@ -374,7 +376,8 @@ pub(crate) fn is_by_rows(filter: &Arc<dyn PhysicalExpr>) -> bool {
     cost(filter) == BY_ROWS_COST
 }
 
-/// Disjunctions, patterns and what is left to the row engine come last: others leave them fewer rows.
+/// Returns the cost by which filters are ordered. Disjunctions, patterns and row engine expressions run last, so that
+/// they see fewer rows.
 fn cost(filter: &Arc<dyn PhysicalExpr>) -> u32 {
     let is_of_rows = filter.downcast_ref::<RowFunction>().is_some();
     let is_or = filter.downcast_ref::<BinaryExpr>().is_some_and(|binary| *binary.op() == Operator::Or);
@@ -382,7 +385,7 @@ fn cost(filter: &Arc<dyn PhysicalExpr>) -> u32 {
     filter.children().into_iter().map(cost).fold(here, u32::max)
 }
 
-/// The operator. Each partition takes the next piece that none has taken.
+/// The scan operator. Each partition takes the next unclaimed segment or patch.
 pub(crate) struct ScanExec {
     input: Arc<Input>,
     join_filters: Vec<Arc<ScanFilter>>,

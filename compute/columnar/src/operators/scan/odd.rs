@@ -24,9 +24,9 @@ const SAMPLED_ROWS: usize = 1024;
 /// The rows of a segment that one of two scans takes.
 #[derive(Clone)]
 pub(super) struct Share {
-    /// The columns with odd values, each with its usual form.
+    /// The columns that have odd values, such as NaN, each with the Arrow type of its ordinary values.
     columns: Vec<(usize, DataType)>,
-    /// Found by the scan that comes first.
+    /// The mask of the ordinary rows. Whichever of the two scans comes first computes it.
     ordinary_rows: Arc<OnceLock<BooleanBuffer>>,
     is_ordinary: bool,
 }
@@ -41,7 +41,7 @@ fn ordinary(values: &ArrayRef, form: &DataType) -> BooleanBuffer {
 }
 
 impl Piece {
-    /// The same without the rows that the other scan takes.
+    /// Masks out the rows that belong to the other scan.
     pub(super) fn with_own_rows(mut self) -> Result<Piece> {
         let Some(share) = &self.share else { return Ok(self) };
         let ordinary = match share.ordinary_rows.get() {
@@ -70,8 +70,9 @@ impl Piece {
 }
 
 impl Input {
-    /// Moves the ordinary rows to a scan of their own, if there may be odd ones. Infinite times count only `with_times`.
-    /// Returns that scan and its forms. The scan needs [`Input::in_forms`] before it is read.
+    /// Moves the ordinary rows to a separate scan, if some rows may have odd values such as NaN. Infinite times count
+    /// as odd only if `with_times`. Returns the new scan and its Arrow types. That scan needs [`Input::in_forms`]
+    /// before it is read.
     pub(crate) fn take_ordinary(&mut self, with_times: bool) -> Result<Option<(Input, Vec<DataType>)>> {
         let forms = (0..self.types.len()).map(|column| self.usual_form(column)).collect::<Result<Vec<_>>>()?;
         let odd: Vec<_> = self.pieces.iter().map(|piece| self.odd_columns(piece, &forms, with_times)).collect();
@@ -118,7 +119,8 @@ impl Input {
         Some(columns)
     }
 
-    /// The form of more than half of a column's rows; bytes if there is none.
+    /// Returns the Arrow type that holds more than half of a column's rows, or the byte encoding if there is no such
+    /// type.
     fn usual_form(&self, column: usize) -> Result<DataType> {
         let of = self.types[column];
         let narrowest = self.narrowest_form(column, of);

@@ -13,9 +13,9 @@ use crate::expressions::function::{Physical, arrays_of};
 #[derive(Clone)]
 pub(crate) enum Bound {
     Unbounded,
-    /// So many rows after the current one.
+    /// This number of rows after the current row.
     Rows(i64),
-    /// So many groups of peers after the current one.
+    /// This number of peer groups after the current row's group.
     Groups(i64),
     /// RANGE with an offset: the sort key of each row, and the key at the edge of its frame.
     Key([Physical; 2], SortOptions),
@@ -38,7 +38,8 @@ impl Frame {
 }
 
 impl Bound {
-    /// For each row the first one of its frame or, for the end, the one after the last.
+    /// Returns, for each row, the first row of its frame. With `is_end`, returns the row after the frame's last
+    /// instead.
     fn rows(&self, batch: &RecordBatch, layout: &Layout, is_end: bool) -> Result<Vec<usize>> {
         let moved = |from: usize, by: i64, within: &Range<usize>| {
             (from + usize::from(is_end)).saturating_add_signed(by as isize).clamp(within.start, within.end)

@@ -29,7 +29,7 @@ use crate::operators::streaming::{BatchStream, StreamingExec, pieces};
 
 /// The message of the error for a partition that is too large. No other choice of operators would help.
 pub(crate) const TOO_LARGE: &str = "a window partition needs more memory";
-/// Rows of the batches that long partitions are cut into.
+/// The number of rows in the batches into which long partitions are split.
 const BATCH_ROWS: usize = 8192;
 /// Memory for the frame and the values of a row while one function is computed, and for each result.
 const WORK_BYTES: usize = 80;
@@ -40,11 +40,12 @@ pub(crate) enum Call {
     Rank(Rank),
     PercentRank,
     CumeDist,
-    /// The number of buckets is positive.
+    /// `ntile`, with a positive number of buckets.
     Ntile(usize),
-    /// The value so many rows later, or the default. These are the arguments; the second may be absent.
+    /// The value at this offset after the current row, or the default. The arguments are the value and, optionally, the
+    /// default.
     Lead(Vec<Physical>, i64),
-    /// The value in a row of the frame, counted from 0; none: in its last.
+    /// The value in the given row of the frame, counted from 0. `None` means the frame's last row.
     Nth(Physical, Frame, Option<usize>),
     Aggregate(Arc<dyn Fold>, Vec<Physical>, Frame),
 }
@@ -65,7 +66,7 @@ fn changes(keys: &[ArrayRef], rows: usize) -> Result<BooleanBuffer> {
     })
 }
 
-/// The first row of each run between changes, and at last the number of rows.
+/// Returns the first row of each run between changes, followed by the total number of rows.
 fn starts(changes: &BooleanBuffer) -> Vec<usize> {
     std::iter::once(0).chain(changes.set_indices().map(|before| before + 1)).chain([changes.len() + 1]).collect()
 }
@@ -76,11 +77,11 @@ pub(crate) struct Layout {
     peers: Vec<usize>,
 }
 
-/// The place of a row.
+/// The position of a row within its window partition and peer group.
 pub(crate) struct Place {
     row: usize,
     partition: Range<usize>,
-    /// The number of its group of peers, and the numbers of those in its partition.
+    /// The number of the row's peer group. `groups` holds the numbers of all peer groups in its partition.
     group: usize,
     groups: Range<usize>,
 }
@@ -171,7 +172,8 @@ struct Partitions {
 }
 
 impl Partitions {
-    /// The rows are held twice while they are joined into one batch.
+    /// Buffers a batch and reserves memory for it. The rows count twice, because they are copied when the batches are
+    /// concatenated.
     fn hold(&mut self, batch: RecordBatch) -> Result<()> {
         let work = batch.num_rows() * (WORK_BYTES + RESULT_BYTES * self.window.calls.len());
         let too_large = |_| DataFusionError::External(Box::new(SqlError::new(SqlState::OUT_OF_MEMORY, TOO_LARGE)));
@@ -205,7 +207,7 @@ impl Partitions {
 }
 
 impl Window {
-    /// The operator. No partition of the window may be in two partitions of `input`.
+    /// Returns the operator that computes the window. No window partition may span two partitions of `input`.
     pub(crate) fn operator(self, input: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
         let schema = self.schema.clone();
         let window = Arc::new(self);

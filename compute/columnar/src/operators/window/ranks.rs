@@ -27,7 +27,8 @@ pub(super) struct Counters {
 }
 
 impl Counters {
-    /// The ranks of the next rows, given for each whether it begins a partition, and whether a group of peers.
+    /// Returns the ranks of the next rows. `changes` says for each row whether it begins a partition, and whether it
+    /// begins a peer group.
     pub(super) fn ranks(&mut self, kind: Rank, changes: impl Iterator<Item = (bool, bool)>) -> ArrayRef {
         let ranks = changes.map(|(begins_partition, begins_peers)| {
             if begins_partition {

@@ -23,9 +23,9 @@ use parking_lot::Mutex;
 use self::spilled::SpilledMoves;
 use crate::dependency::Observed;
 
-/// Memory for the moves of one transaction.
+/// The memory limit for the row moves (primary key changes) of one transaction.
 const TRANSACTION_LIMIT_BYTES: usize = 4 << 20;
-/// Memory for committed moves.
+/// The memory limit for committed row moves (primary key changes).
 const LIMIT_BYTES: usize = 4 * TRANSACTION_LIMIT_BYTES;
 /// Runs of committed moves, each of which is an open file.
 const RUN_LIMIT: usize = 128;
@@ -44,7 +44,7 @@ impl Move {
     }
 }
 
-/// The moves of one transaction, in order.
+/// The row moves (primary key changes) of one transaction, in order.
 #[derive(Default)]
 pub(crate) struct Moves {
     /// The moves before those of `list`.
@@ -53,7 +53,7 @@ pub(crate) struct Moves {
     bytes: usize,
     /// Trees with moves that exceeded the limit.
     incomplete: Vec<TreeId>,
-    /// The number of those moves.
+    /// The number of moves that exceeded the limit and were not recorded.
     unrecorded: u64,
     has_cursor: bool,
 }
@@ -107,7 +107,7 @@ impl Moves {
         self.spilled.last().map_or(0, |run| run.numbers.end)
     }
 
-    /// A position for [`Moves::locate`].
+    /// Returns the current position in the list of moves, from which [`Moves::locate`] follows a cursor's row.
     pub(crate) fn mark_cursor(&mut self, snapshot: Option<Lsn>) -> CursorMark {
         self.has_cursor = true;
         CursorMark { snapshot, recorded_moves: self.mark(), unrecorded_moves: self.unrecorded }
@@ -151,7 +151,7 @@ impl Moves {
         self.list.is_empty() && self.spilled.is_empty() && self.incomplete.is_empty()
     }
 
-    /// A position for [`Moves::rollback_to`].
+    /// Returns the current position in the list of moves, for [`Moves::rollback_to`].
     pub(crate) fn mark(&self) -> usize {
         self.spilled_count() + self.list.len()
     }
@@ -173,15 +173,15 @@ impl Moves {
 /// The present place of a row that a snapshot shows.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Location {
-    /// At the same key, unless it was deleted.
+    /// The row is at the same key, unless it was deleted.
     Same,
-    /// At this key, unless it was deleted.
+    /// The row has moved to this key, unless it was deleted.
     Moved(Bytes),
-    /// Deleted: another row has moved to its key.
+    /// The row was deleted, and another row has moved to its key.
     Replaced,
-    /// Some moves in its tree since the snapshot are not remembered.
+    /// The location is unknown, because some moves in the row's tree since the snapshot are not remembered.
     Unknown,
-    /// In another partition.
+    /// The row has moved to another partition.
     OtherTree,
 }
 
@@ -197,14 +197,14 @@ fn unreadable(error: &SpillError) -> Location {
     Location::Unknown
 }
 
-/// The committed moves of a compute.
+/// The committed row moves (primary key changes) of a compute.
 #[derive(Default)]
 pub(crate) struct MovedRows {
     /// The newest commit with moves: later snapshots need not take the mutex.
     last_lsn: AtomicU64,
     /// The number of [`MovingCommit`]s that have begun.
     begun_commits: AtomicU64,
-    /// The number of those that have ended.
+    /// The number of commits with row moves that have ended.
     ended_commits: AtomicU64,
     history: Mutex<History>,
 }
@@ -222,7 +222,7 @@ impl Drop for MovingCommit<'_> {
 struct History {
     /// Departures from a key, with the new key, and arrivals at it.
     events: BTreeMap<(TreeId, Bytes, Position), Option<Bytes>>,
-    /// Oldest first.
+    /// The committed moves in memory, oldest first.
     moves: VecDeque<(Position, Move)>,
     bytes: usize,
     /// Further moves, in order of publication.

@@ -22,7 +22,7 @@ pub(super) struct SpilledMoves {
     /// Keeps the last block for the next lookup.
     cursor: Mutex<RunCursor>,
     pub(super) trees: BTreeSet<TreeId>,
-    /// Moves with higher numbers were rolled back.
+    /// The numbers of the valid moves. Moves with higher numbers were rolled back.
     pub(super) numbers: Range<usize>,
     /// The newest commit; 0 until the transaction commits.
     pub(super) commit: Lsn,

@@ -20,19 +20,19 @@ pub(crate) fn entry_bytes(key: &[u8], write: Option<&Write>) -> usize {
     key.len() + write.map_or(0, Write::bytes) + ENTRY_OVERHEAD_BYTES
 }
 
-/// See the module.
+/// An in-memory segment of a transaction's uncommitted writes, with an undo log for the savepoints within it.
 pub(super) struct Layer {
     start: Sequence,
-    /// No map is empty.
+    /// The writes to each tree. No tree's map is empty.
     trees: HashMap<TreeId, Arc<TreeWrites>>,
-    /// Oldest first. Complete from the first savepoint after `start` on.
+    /// The undo log, oldest entry first. It is complete from the first savepoint after `start` on.
     undo: Vec<Undo>,
     bytes: usize,
 }
 
 /// The entry that a merged layer replaced.
 struct Undo {
-    /// The start of that layer.
+    /// The start of the merged layer that replaced the entry.
     sequence: Sequence,
     tree: TreeId,
     key: Box<[u8]>,
@@ -40,7 +40,7 @@ struct Undo {
 }
 
 impl Layer {
-    /// `trees` is empty.
+    /// Creates a layer that begins at `start`. `trees` must be empty.
     pub(super) fn new(start: Sequence, trees: HashMap<TreeId, Arc<TreeWrites>>) -> Self {
         Self { start, trees, undo: Vec::new(), bytes: 0 }
     }
@@ -68,7 +68,7 @@ impl Layer {
         self.trees.retain(|tree, _| !tree.is_temporary());
     }
 
-    /// Returns the memory of the entry that it replaces.
+    /// Inserts a write, and returns the memory size of the entry that it replaces.
     #[inline]
     pub(super) fn insert(&mut self, tree: TreeId, key: &[u8], write: Write) -> usize {
         self.bytes += entry_bytes(key, Some(&write));

@@ -44,31 +44,31 @@ use super::runs::{Runs, Sequence, SpilledRun};
 use super::spilling::{Charge, Spilling};
 use crate::writes::{TreeWrites, Write, Writes, spilled_key};
 
-/// The starts of all segments.
+/// A range that includes the start of every segment.
 const ALL: Range<Sequence> = 0..Sequence::MAX;
 
 /// A tree that exists only here. For each key written by a statement nested in another writer, it holds the greatest id of such
 /// statements. As ordinary writes, its entries are spilled and rolled back with the rows.
 const NESTED_WRITERS: TreeId = TreeId(PageNo(u64::MAX - 1));
 
-/// The memory of the layers from which on a load bypasses them.
+/// The size of the in-memory layers from which a bulk load bypasses them.
 const LOAD_BYTES: usize = 16 << 20;
 /// The keys and values of the smallest batch that counts as part of a load.
 const LOAD_BATCH_BYTES: usize = 256 << 10;
 
-/// See the module.
+/// A transaction's uncommitted writes.
 pub(crate) struct Overlay {
     /// The number of the newest statement or savepoint.
     sequence: Sequence,
     /// Open statements, ascending.
     statements: SmallVec<[Sequence; 2]>,
-    /// Ascending.
+    /// The positions of the open savepoints, in ascending order.
     savepoints: Vec<Sequence>,
-    /// Older than all layers.
+    /// The segments on disk. They are older than all in-memory layers.
     runs: Runs,
-    /// The space of the runs, from the first one on.
+    /// The spill space of the runs. It is set when the first run is written.
     space: Option<Arc<SpillSpace>>,
-    /// Oldest first.
+    /// The segments in memory, oldest first.
     layers: SmallVec<[Layer; 2]>,
     /// The emptied map of a merged layer, which saves the next statement an allocation.
     spare: HashMap<TreeId, Arc<TreeWrites>>,
@@ -166,14 +166,15 @@ impl Overlay {
         self.runs.is_empty() && self.layers.iter().all(|layer| layer.trees().next().is_none())
     }
 
-    /// Everything, to be committed: trees in order of their ids, none empty.
+    /// Removes and returns all writes for the commit, ordered by tree id. No tree's writes are empty.
     pub(crate) fn take(&mut self) -> Vec<Writes> {
         let taken = self.final_writes();
         self.clear();
         taken
     }
 
-    /// [`Overlay::take`] for the temporary trees alone. Only the commit or the rollback of the rest may follow.
+    /// Removes and returns the writes to temporary trees. Only the commit or rollback of the remaining writes may
+    /// follow.
     pub(crate) fn take_temporary(&mut self) -> Vec<Writes> {
         let mut taken = self.final_writes();
         taken.retain(|writes| writes.tree().is_temporary());
@@ -244,7 +245,7 @@ impl Overlay {
         Ok(Sequence::from_be_bytes(id[..].try_into().expect("an id was stored")))
     }
 
-    /// The newest write to a key in the segments with these starts.
+    /// Returns the newest write to a key among the segments that start within `starts`.
     #[inline]
     fn find(&self, starts: Range<Sequence>, tree: TreeId, key: &[u8]) -> Result<Option<Write>> {
         let mut layers = self.layers.iter().rev().filter(|layer| starts.contains(&layer.start()));
@@ -288,8 +289,8 @@ impl Overlay {
         self.write_all(tree, std::iter::once((key, write)))
     }
 
-    /// [`Overlay::write`] for many rows of one tree. A watched tree's rows stay in memory while they fit, as only there can its
-    /// watchers read them.
+    /// Writes many rows of one tree. The rows of a watched tree stay in memory while they fit, because its watchers can
+    /// read them only there.
     pub(crate) fn put_all(
         &mut self,
         tree: TreeId,
@@ -372,7 +373,7 @@ impl Overlay {
         Ok(())
     }
 
-    /// `None` on a compute without a spill directory.
+    /// Returns the transaction's spill space, or `None` on a compute without a spill directory.
     fn space(&mut self) -> Option<Arc<SpillSpace>> {
         self.space = self.space.take().or_else(|| self.spilling.new_space());
         self.space.clone()
@@ -406,7 +407,7 @@ fn copy_values(rows: &mut [(&[u8], Bytes)]) {
 }
 
 impl Spilling {
-    /// The error of a transaction that has no disk to go to.
+    /// Returns the error for a transaction that exceeds its memory and cannot spill to disk.
     #[cold]
     fn too_large(&self) -> SqlError {
         SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "transaction is too large")

@@ -20,7 +20,7 @@ use crate::positions::Positions;
 use crate::private::spilling::Spilling;
 use crate::writes::Write;
 
-/// Trees share so many mutexes.
+/// The number of mutexes over which the trees are striped.
 const STRIPES: usize = 32;
 
 /// The transactions that have reservations, by tree. Locked before the values of a holder.
@@ -39,7 +39,7 @@ struct Holder {
 }
 
 impl Holder {
-    /// One of its values that conflicts with a request.
+    /// Returns a value that this holder has reserved and that conflicts with a request.
     fn rival(&self, request: &Reservation<'_>) -> Result<Option<Bytes>> {
         // Held throughout: the owner would copy a map that a cursor still shares.
         let values = self.values.lock();

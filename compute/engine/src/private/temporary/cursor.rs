@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use crate::writes::{Write, Writes, WritesCursor};
 
-/// See the module.
+/// A cursor over a transaction's writes to a temporary tree, merged with the tree's committed rows.
 pub(crate) struct StackCursor {
     newer: Option<WritesCursor>,
     older: Option<WritesCursor>,

@@ -33,7 +33,7 @@ use crate::writes::Writes;
 
 /// The temporary trees of all sessions of a compute.
 pub(crate) struct TemporaryStore {
-    /// By process number.
+    /// The temporary trees of each session, by process number.
     sessions: Mutex<BTreeMap<u32, Arc<Mutex<SessionTrees>>>>,
     existing: Arc<Mutex<BTreeSet<TreeId>>>,
     next_tree: AtomicU64,
@@ -115,7 +115,7 @@ impl std::ops::Add for Size {
 /// One transaction's changes to the temporary trees of its session, apart from the rows in its overlay.
 pub(crate) struct TemporaryChanges {
     committed: Arc<Mutex<SessionTrees>>,
-    /// With their positions in the transaction, which ascend.
+    /// The created trees, each with its position in the transaction, in ascending order.
     created: Vec<(Sequence, Registration)>,
     dropped: Vec<(Sequence, TreeId)>,
     /// The sum of all writes to each tree, including those that were replaced or undone.
@@ -139,7 +139,7 @@ impl TemporaryChanges {
         *sum = *sum + size;
     }
 
-    /// False unless the tree is new, and has had neither a write nor a load.
+    /// Begins a bulk load into a tree. Returns false unless the tree is new, and has had neither a write nor a load.
     pub(crate) fn begin_load(&mut self, tree: TreeId) -> bool {
         let is_unused = !self.written.contains_key(&tree) && self.created.iter().rev().any(|(_, new)| new.tree == tree);
         self.note_written(tree, Size::default());

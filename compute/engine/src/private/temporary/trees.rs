@@ -19,10 +19,10 @@ use crate::private::overlay::entry_bytes;
 use crate::private::spilling::{Charge, Spilling};
 use crate::writes::{TreeWrites, Write, Writes, spilled_key};
 
-/// See the module.
+/// The committed rows of a session's temporary trees, stored as a log-structured merge tree.
 pub(super) struct SessionTrees {
     trees: BTreeMap<TreeId, Tree>,
-    /// Oldest first.
+    /// The segments on disk, oldest first.
     segments: Vec<Segment>,
     /// The memory of all maps.
     memory_bytes: usize,
@@ -32,16 +32,17 @@ pub(super) struct SessionTrees {
 
 struct Tree {
     _registration: Registration,
-    /// Newer than all segments. It has deletions only if a segment has the tree.
+    /// The entries in memory, which are newer than all segments. They include deletions only if a segment has entries
+    /// of the tree.
     memory: Arc<TreeWrites>,
     memory_bytes: usize,
 }
 
 struct Segment {
     run: Arc<Run>,
-    /// The trees that have entries in it, unless they were dropped.
+    /// The size of each tree's entries in the segment, excluding dropped trees.
     sizes: BTreeMap<TreeId, Size>,
-    /// The bytes of all its entries.
+    /// The size of all entries in the segment.
     bytes: u64,
 }
 
@@ -52,7 +53,7 @@ impl Segment {
         kept.fold(Size::default(), |sum, (_, size)| sum + *size)
     }
 
-    /// Whether a small rest keeps the space of dropped trees occupied.
+    /// Returns whether the segment consists mostly of dropped trees, whose space a few live entries keep occupied.
     fn is_mostly_garbage(&self, dropped: &BTreeSet<TreeId>) -> bool {
         (1..self.bytes / 2).contains(&self.without(dropped).bytes)
     }
@@ -60,9 +61,9 @@ impl Segment {
 
 /// The changes of one commit.
 pub(super) struct Batch {
-    /// None of them is to a dropped tree.
+    /// The writes to each tree, excluding dropped trees.
     pub(super) writes: BTreeMap<TreeId, Writes>,
-    /// An upper bound of their number.
+    /// An upper bound on the number of writes.
     pub(super) entries: u64,
     pub(super) dropped: BTreeSet<TreeId>,
 }
@@ -213,7 +214,7 @@ impl SessionTrees {
         self.memory_bytes += tree.memory_bytes;
     }
 
-    /// Ends a commit, whatever its outcome.
+    /// Releases the reserved memory that is not in use. Called at the end of a commit, whatever its outcome.
     pub(super) fn release_unused_memory(&mut self) {
         self.charge.shrink(self.memory_bytes);
     }

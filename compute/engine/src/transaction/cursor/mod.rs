@@ -62,7 +62,8 @@ impl Base {
     }
 }
 
-/// See [`alluvium_base::store::Statement::peek`].
+/// Visits the committed rows of a range, to find keys worth prefetching. Implements
+/// [`alluvium_base::store::Statement::peek`].
 pub(super) fn peek(
     cache: &Arc<PageCache>,
     tree: TreeId,
@@ -101,13 +102,13 @@ fn within(key: &[u8], range: &KeyRange, direction: Direction) -> bool {
     }
 }
 
-/// See the module.
+/// A cursor over a tree at a snapshot, merged with the transaction's own writes.
 pub(super) struct MergeCursor {
     range: KeyRange,
     direction: Direction,
     interrupt: Arc<Interrupt>,
     base: Option<Base>,
-    /// The base cursor stands on a row of the range that was not answered yet.
+    /// Whether the base cursor is on a row of the range that has not been returned yet.
     base_ready: bool,
     overlay: Option<WritesCursor>,
     current: Current,
@@ -120,7 +121,8 @@ enum Current {
 }
 
 impl MergeCursor {
-    /// `base_at`: the LSN to read committed rows at; none for a tree that has none.
+    /// Opens a cursor. `base_at` is the LSN at which committed rows are read, or `None` for a tree without committed
+    /// rows.
     pub(super) fn new(
         cache: &Arc<PageCache>,
         tree: TreeId,

@@ -23,7 +23,7 @@ use crate::cache::{CacheError, PageCache, SealedPage, SnapshotReader};
 /// The leaves that are prefetched together: first their headers, and one group later their entries. All headers fall into the same few
 /// sets of the CPU's caches, so many more would evict each other.
 const GROUP_LEAVES: usize = 4;
-/// An inner page is prefetched whole for so many ranges.
+/// The number of ranges from which an inner page is prefetched whole.
 const MANY_RANGES: usize = 16;
 /// The bytes that are prefetched of a page, and of each value. The reader of a single key may need no more.
 const HEAD_BYTES: usize = 128;
@@ -32,7 +32,7 @@ const HEAD_BYTES: usize = 128;
 struct Visit {
     page: PageNo,
     ranges: Range<usize>,
-    /// The slots of the first of those ranges, once a leaf has been searched for it.
+    /// The slots of the page's first range, once the leaf has been searched for it.
     slots: Option<Range<usize>>,
 }
 
@@ -40,11 +40,11 @@ struct Visit {
 #[derive(Default)]
 struct Level {
     visits: VecDeque<Visit>,
-    /// The number of those, from the first on, whose pages have been loaded.
+    /// The number of leading queue entries whose pages have been loaded.
     loaded: usize,
 }
 
-/// See the module.
+/// A cursor over the committed rows of many keys and short ranges, with one descent for all of them.
 pub(in crate::transaction) struct RangesCursor {
     cache: Arc<PageCache>,
     reader: SnapshotReader,

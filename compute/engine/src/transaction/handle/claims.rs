@@ -13,7 +13,7 @@ use super::EngineTransaction;
 use super::row_locks::RowWait;
 use crate::lock::{Acquired, LockModes, LockName};
 
-/// The number of claims that are taken before the transaction is told of them.
+/// The number of unique keys that are claimed before the claims are recorded in the transaction.
 const CLAIMS_AT_A_TIME: usize = 64;
 
 impl EngineTransaction {
@@ -109,7 +109,7 @@ impl EngineTransaction {
         Ok(true)
     }
 
-    /// Whether nothing stands at any of the keys, one by one.
+    /// Returns whether none of the keys has a row, checking them one by one.
     fn none_latest(&self, tree: TreeId, keys: &[&[u8]]) -> Result<bool> {
         for key in keys {
             if self.get_latest(tree, key)?.is_some() {

@@ -44,7 +44,8 @@ impl EngineTransaction {
         }
     }
 
-    /// Locks the row that `snapshot` shows at `key` where commits have left it. Each further round needs another such commit.
+    /// Locks the row that `snapshot` shows at `key`, at the key to which later commits have moved it. It retries only
+    /// if another commit moves the row.
     fn lock_committed_key(&self, tree: TreeId, key: &[u8], snapshot: Lsn, mode: RowLockMode) -> Result<Option<Bytes>> {
         let locate = || self.dependencies.accept(self.engine.moved_rows.locate(tree, key, snapshot));
         let before = self.row_locks_mark(&self.shared.state.lock());
@@ -95,7 +96,8 @@ impl EngineTransaction {
         Ok(None)
     }
 
-    /// Whether the committed row at `key` is another than one of the snapshot, which has this origin.
+    /// Returns whether the committed row at `key` is a different row from the snapshot's row, which the transaction
+    /// `origin` inserted.
     fn is_replaced(&self, tree: TreeId, key: &[u8], origin: Option<u32>) -> Result<bool> {
         if origin.is_none() {
             return Ok(false);

@@ -45,27 +45,28 @@ use crate::serializable::Participant;
 use crate::snapshot::Snapshot;
 use crate::writes::{TreeWrites, Write, Writes};
 
-/// See the module.
+/// The engine's transaction, as the SQL layer holds it.
 pub(crate) struct EngineTransaction {
     engine: Arc<Engine>,
     options: TransactionOptions,
-    /// Since SET TRANSACTION READ ONLY.
+    /// Whether SET TRANSACTION READ ONLY is in effect.
     read_only: AtomicBool,
-    /// See [`Transaction::commit_lsn`]. Made when it is first asked for.
+    /// The cell that receives the commit's LSN before any snapshot can see the commit. It is created on first use.
     commit_lsn: OnceLock<Arc<OnceLock<Lsn>>>,
     reads_history: AtomicBool,
-    /// See [`Transaction::allow_asynchronous_commit`].
+    /// Whether the commit may become visible before it is durable.
     is_asynchronous: AtomicBool,
     owner: OwnerId,
-    /// The registration of one open statement, or of the last one. Statements beside it have their own.
+    /// The snapshot registration of one open statement, or of the last statement. Other open statements have their own.
     snapshot: Snapshot,
     /// The commits that the transaction has learnt of beyond its snapshots.
     dependencies: Dependencies,
-    /// Its last snapshot that other transactions could not see yet, or 0.
+    /// The transaction's last snapshot that other transactions could not see yet, or 0.
     undurable_snapshot: AtomicU64,
-    /// The LSN that the newest statement's snapshot must hold, which is taken at its first read; 0: it has been taken.
+    /// The LSN that the newest statement's snapshot must include, or 0 once that snapshot has been taken. It is taken
+    /// at the statement's first read.
     unsettled: AtomicU64,
-    /// Present under SERIALIZABLE.
+    /// The handle to the conflict tracker, under SERIALIZABLE.
     serializable: Option<Arc<Participant>>,
     shared: Arc<Shared>,
 }
@@ -116,8 +117,9 @@ impl EngineTransaction {
         self.dependencies.handover(&self.engine.positions)
     }
 
-    /// Precedes the release of the locks that were granted since [`Dependencies::under_locks`] had this value. If they have brought no
-    /// later commit, the exception for the next holder rests on locks that the transaction keeps.
+    /// Prepares the release of the locks granted since [`Dependencies::under_locks`] had this value, by ending the
+    /// right to return rows early. That right remains if these locks brought no later commit, because it then comes
+    /// from locks that the transaction keeps.
     fn end_exception_since(&self, under_earlier_locks: Lsn) {
         if self.dependencies.under_locks() > under_earlier_locks {
             self.dependencies.end_exception(under_earlier_locks);
@@ -169,7 +171,7 @@ impl EngineTransaction {
         }
     }
 
-    /// The end of everything but the commit itself, which ends at `committed`.
+    /// Ends the transaction, apart from the commit itself. `committed` is the end LSN of that commit, if any.
     fn finish(&self, state: &mut State, committed: Option<Lsn>) {
         assert!(!state.finished, "a transaction ends twice, the second time with the commit {committed:?}");
         if let Some(lsn) = committed {
@@ -216,7 +218,7 @@ impl EngineTransaction {
         }
     }
 
-    /// The writes with what the tree of pending frees must learn.
+    /// Builds the commit from the transaction's writes, including the updates to the tree of pending frees.
     fn assemble(
         &self,
         state: &mut State,
@@ -297,7 +299,7 @@ impl EngineTransaction {
 }
 
 impl EngineTransaction {
-    /// In one go within the sequencer, or, if there is much of it, mostly outside.
+    /// Applies a commit. A small commit is applied entirely inside the sequencer, and a large commit mostly outside.
     fn commit_assembled(&self, commit: &Commit) -> Result<Lsn> {
         assert!(
             commit.trees.is_sorted_by(|a, b| a.tree < b.tree),

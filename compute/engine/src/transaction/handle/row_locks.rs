@@ -15,7 +15,7 @@ use crate::sequencer::Since;
 use crate::serializable::Span;
 use crate::transaction::read;
 
-/// A transaction's row locks, and the commit that its locks had brought, before it locks another row.
+/// A transaction's row locks, and the commit dependency from its locks, as they were before it locks another row.
 #[derive(Clone, Copy)]
 pub(super) struct RowLocksMark {
     position: u64,
@@ -42,7 +42,7 @@ impl<'a> RowWait<'a> {
         Self { policy: WaitPolicy::Block, is_still_wanted: Some(is_wanted) }
     }
 
-    /// The test in the form that the lock table takes.
+    /// Returns `is_still_wanted` in the form that the lock table accepts.
     pub(super) fn recheck(self) -> Option<Recheck<'a>> {
         let is_wanted = self.is_still_wanted.filter(|_| self.policy == WaitPolicy::Block)?;
         Some(Recheck { after: RecheckAfter::Replacement, is_wanted })
@@ -157,7 +157,8 @@ impl EngineTransaction {
         self.keep_lock(name, modes, self.request_rechecking(name, modes, recheck)?)
     }
 
-    /// 40001 if a commit since `snapshot` has deleted the row at a key, put another row there, or updated it under the strongest lock.
+    /// Fails with SQLSTATE 40001 if a commit since `snapshot` has deleted the row at a key, put another row there, or
+    /// updated it under the strongest lock.
     fn require_same_keys(&self, tree: TreeId, key: &[u8], snapshot: Lsn) -> Result<()> {
         let newest = match self.dependencies.accept(self.engine.sequencer.changed_since(tree, key, snapshot)?) {
             Since::Unchanged => return Ok(()),
@@ -183,7 +184,8 @@ impl EngineTransaction {
         Ok(state.trees.own(tree).is_some() || state.overlay.latest(tree, key)?.is_some())
     }
 
-    /// Takes the lock of a row; false if it was skipped. `None` as for [`EngineTransaction::lock_row_if`].
+    /// Takes the lock of a row, and returns false if the row was skipped. Returns `None` if `is_wanted` was false after
+    /// the wait, in which case a new lock is released again.
     pub(super) fn acquire_row_if(
         &self,
         tree: TreeId,
@@ -215,7 +217,8 @@ impl EngineTransaction {
         Ok(self.dependencies.accept(acquired))
     }
 
-    /// [`EngineTransaction::request_lock`] for a wait that `recheck` may end.
+    /// Requests a lock from the lock table, and lets `recheck` end the wait. If the lock is granted, the transaction
+    /// depends on the commit of its last holder.
     fn request_rechecking(&self, name: LockName, modes: LockModes, recheck: Recheck<'_>) -> Result<Acquired> {
         let acquired = self.engine.locks.lock_rechecking(self.owner, name, modes, &self.shared.interrupt, recheck)?;
         Ok(self.dependencies.accept(acquired))
@@ -362,8 +365,9 @@ impl EngineTransaction {
         }
     }
 
-    /// For a key that was written since a statement began: whether a commit had deleted the row that the statement has read, so that
-    /// the write was that of another row. The write's lock or claim keeps the committed state of the key as it was then.
+    /// Returns whether a commit had deleted the row that a statement has read before its key was written again, so that
+    /// the write concerned another row. The key must have been written since the statement began. The write's lock or
+    /// claim has kept the key's committed state unchanged since.
     #[cold]
     fn was_deleted_before_write(&self, id: StatementId, tree: TreeId, key: &[u8], origin: u32) -> Result<bool> {
         {
@@ -410,13 +414,14 @@ impl EngineTransaction {
         Ok(Some(read::get_at(&self.engine.cache, tree, key, snapshot)?.is_some()))
     }
 
-    /// Takes an advisory lock or that of a row until the transaction ends. False: [`WaitPolicy::Skip`], and another has it.
+    /// Takes an advisory lock or a row lock until the transaction ends. Returns false if the policy is
+    /// [`WaitPolicy::Skip`] and another owner holds the lock.
     pub(super) fn acquire(&self, name: LockName, modes: LockModes, wait: WaitPolicy) -> Result<bool> {
         let acquired = self.request_lock(name, modes, wait)?;
         self.keep_lock(name, modes, acquired)
     }
 
-    /// False: the lock was skipped.
+    /// Records a granted lock in the transaction. Returns false if the lock was skipped.
     fn keep_lock(&self, name: LockName, modes: LockModes, acquired: Acquired) -> Result<bool> {
         if acquired == Acquired::Skipped {
             return Ok(false);
@@ -442,12 +447,12 @@ impl EngineTransaction {
     }
 }
 
-/// Whether a key has no row, or one of another origin.
+/// Returns whether there is no row, or the row was inserted by a transaction other than `origin`.
 fn lacks_origin(row: Option<Bytes>, origin: u32) -> bool {
     row.is_none_or(|row| LockedRow::Changed(row).of_origin(origin) == LockedRow::Deleted)
 }
 
-/// The origin of a table's row.
+/// Returns the number of the transaction that inserted a table row.
 pub(super) fn origin_of(row: &[u8]) -> Option<u32> {
     RowVersion::split(row).ok().map(|(_, version)| version.origin)
 }

@@ -16,13 +16,15 @@ use crate::threads;
 use crate::transaction::read;
 
 impl EngineTransaction {
-    /// The role with which the transaction joins. SET TRANSACTION READ ONLY ends with an earlier savepoint.
+    /// Returns the role with which the transaction joins the conflict tracker. SET TRANSACTION READ ONLY does not count
+    /// while a savepoint is open, because it can end with that savepoint.
     pub(super) fn role(&self, state: &State) -> Role {
         let stays_read_only = self.options.read_only || self.options().read_only && state.savepoint_marks.is_empty();
         if stays_read_only { Role::Reader } else { Role::Writer }
     }
 
-    /// [`EngineTransaction::role`], unless the transaction has its snapshot.
+    /// Returns the role with which the transaction would join the conflict tracker, or `None` if it already has its
+    /// snapshot.
     fn role_before_snapshot(&self) -> Result<Option<Role>> {
         let state = self.shared.state.lock();
         if state.finished {
@@ -31,7 +33,8 @@ impl EngineTransaction {
         Ok(state.transaction_snapshot.is_none().then(|| self.role(&state)))
     }
 
-    /// Precedes each statement. The first one joins the tracker, or takes a safe snapshot on a replica.
+    /// Joins the conflict tracker, or takes a safe snapshot on a replica. Called before each statement, but only the
+    /// first call has an effect.
     #[cold]
     pub(super) fn join_serializable(&self, participant: &Participant) -> Result<()> {
         if self.engine.standby.is_some() {
@@ -129,7 +132,7 @@ impl EngineTransaction {
         Ok(())
     }
 
-    /// [`EngineTransaction::had_key`] for a check, which records the absence of the key.
+    /// Returns whether the snapshot has a key, for a constraint check. The absence of the key is recorded as a read.
     pub(super) fn check_key(&self, tree: TreeId, key: &[u8], snapshot: Lsn) -> Result<Option<bool>> {
         let found = self.had_key(tree, key, snapshot)?;
         if let Some(participant) = &self.serializable
@@ -153,7 +156,7 @@ impl EngineTransaction {
         participant.commit_reads().inspect_err(|_| self.abort(state))
     }
 
-    /// Precedes the commit of a transaction that has written.
+    /// Begins the commit of a serializable transaction that has written.
     #[cold]
     pub(super) fn begin_serializable_commit(&self, participant: &Participant, commit: &Commit) -> Result<()> {
         if commit.validation.is_none() {

@@ -30,14 +30,14 @@ use crate::writes::Write;
 
 /// The place where a statement finds a key.
 enum Source {
-    /// The value follows without a page: the transaction has written it, or sees no pages of the tree.
+    /// The value is known without reading a page, because the transaction has written it or sees no pages of the tree.
     Known(Option<Bytes>),
     Pages(Lsn),
 }
 
 impl EngineTransaction {
-    /// Makes the snapshot of the newest READ COMMITTED statement final, before its first read: it must hold the commits that
-    /// its session has seen. A statement that only writes is spared the seal.
+    /// Finalizes the snapshot of the newest READ COMMITTED statement before its first read. The snapshot must include
+    /// the commits that the session has seen. A statement that only writes avoids the cost of sealing them.
     #[inline]
     pub(super) fn settle(&self) -> Result<()> {
         match self.unsettled.load(Ordering::Acquire) {

@@ -15,7 +15,7 @@ use crate::transaction::state::Shared;
 use crate::writes::{Write, Writes};
 
 impl EngineTransaction {
-    /// The transaction's changes, which begin with the first call.
+    /// Returns the transaction's changes to temporary trees, and creates that state on the first call.
     pub(super) fn temporary_changes<'s>(
         &self,
         slot: &'s mut Option<Box<TemporaryChanges>>,

@@ -16,9 +16,10 @@ use crate::console::{Console, HISTORY_SECONDS};
 const STORE_EVERY: Duration = Duration::from_secs(60);
 /// The time for which a request waits for the stored history.
 const LOAD_WITHIN: Duration = Duration::from_secs(20);
-/// A shorter range has too few summaries for a chart.
+/// The shortest time range that is read from summaries. A shorter range has too few summaries for a chart.
 const LEAST_SUMMARIZED_SECONDS: u64 = 3600;
-/// The statements of one branch whose plans are stored in one round: first those whose plan has changed, then the heaviest.
+/// The maximum number of a branch's statements whose plans are stored in one round. Statements whose plan has changed
+/// come first, and then the most expensive ones.
 const MAX_STATEMENTS: usize = 16;
 
 impl Console {
@@ -45,7 +46,7 @@ impl Console {
         }
     }
 
-    /// Remembers the plans that matter of the branches that have run statements since a time.
+    /// Copies the important plans into the history, for the branches that have run statements since `since`.
     async fn copy_plans(&self, since: u64) {
         let mut heaviest = BTreeMap::<String, Vec<(String, String)>>::new();
         let summaries = summarize(self.history.lock().after(since).flatten());

@@ -23,7 +23,7 @@ const TEXT_OVERHEAD_BYTES: usize = 64;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Interval {
-    /// Its end, in seconds since 1970 UTC.
+    /// The end of the interval, in seconds since 1970 UTC.
     pub time: u64,
     /// In a summary, the number of intervals that it adds up; otherwise 0. The sessions are added up too, like the counters.
     pub summed: u64,
@@ -31,9 +31,9 @@ pub struct Interval {
     pub branch: Arc<str>,
     /// Name of the compute.
     pub node: Arc<str>,
-    /// Sessions at its end.
+    /// The number of sessions at the end of the interval.
     pub sessions: u64,
-    /// Of these, the ones that are idle in a transaction.
+    /// The number of sessions that were idle in a transaction at the end of the interval.
     pub idle_in_transaction: u64,
     /// Transactions that committed.
     pub commits: u64,
@@ -41,11 +41,11 @@ pub struct Interval {
     pub rollbacks: u64,
     /// Statements that completed.
     pub calls: u64,
-    /// Their execution time.
+    /// The execution time of the completed statements.
     pub total_ms: f64,
     /// Log that a primary wrote.
     pub log_bytes: u64,
-    /// Lag of a replica at its end.
+    /// The lag of a replica at the end of the interval.
     pub lag_seconds: Option<f64>,
     /// Pages that were read from memory, the disk cache, cache nodes and page servers.
     pub page_reads: [u64; 4],
@@ -55,7 +55,7 @@ pub struct Interval {
     pub cache_bytes: u64,
     /// The cores that the compute's process has used on average. A process may run several computes.
     pub cpu_cores: Option<f64>,
-    /// The resident memory of that process, without pages of files.
+    /// The resident memory of the compute's process, excluding file-backed pages.
     pub memory_bytes: Option<u64>,
     /// The sampled time by role, application and address.
     pub shares: Vec<Share>,
@@ -69,7 +69,7 @@ pub struct Interval {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Load {
     pub database: Arc<str>,
-    /// The statement, by [`statement_text`]; empty for all others.
+    /// The statement, normalized by [`statement_text`]. It is empty in the entry that sums up all other statements.
     pub statement: Arc<str>,
     /// `CPU`, `Lock`, `PageRead`, `Log`, `Backpressure`, `Client` or `Sleep`.
     pub wait: Arc<str>,
@@ -91,9 +91,9 @@ pub enum Dimension {
 pub struct Share {
     /// The kind of `name`.
     pub dimension: Dimension,
-    /// `None` for the sum of the smaller entries.
+    /// The role, application or address, or `None` for the sum of the smaller entries.
     pub name: Option<Arc<str>>,
-    /// As in [`Load`].
+    /// The wait event, with the same values as in [`Load`].
     pub wait: Arc<str>,
     /// The time.
     pub seconds: f64,
@@ -105,11 +105,11 @@ pub struct StatementCost {
     pub database: Arc<str>,
     /// The statement, by [`statement_text`].
     pub statement: Arc<str>,
-    /// Their number.
+    /// The number of executions.
     pub calls: u64,
-    /// Rows that they returned or changed.
+    /// The number of rows that the executions returned or changed.
     pub rows: u64,
-    /// Their time.
+    /// The total time of the executions.
     pub total_ms: f64,
 }
 
@@ -127,7 +127,7 @@ impl Interval {
         [&mut self.branch, &mut self.node].into_iter().chain(load).chain(costs).chain(shares)
     }
 
-    /// Its memory without the texts.
+    /// Returns the interval's memory use, excluding its texts.
     fn bytes(&self) -> usize {
         let lists = self.load.capacity() * size_of::<Load>() + self.statements.capacity() * size_of::<StatementCost>();
         size_of::<Interval>() + lists + self.shares.capacity() * size_of::<Share>()

@@ -7,12 +7,13 @@ use super::{Dimension, Interval, Load, Share, StatementCost};
 
 /// Length of a summary. Summaries end at multiples of it.
 pub(in crate::console) const SUMMARY_SECONDS: u64 = 300;
-/// Statements that a summary names. The load of the others is added up without a statement.
+/// The maximum number of statements that a summary names. The load of the others is added up without a statement.
 const MAX_STATEMENTS: usize = 8;
-/// The same for the roles, the applications and the addresses.
+/// The maximum number of roles, of applications and of addresses that a summary names. The load of the others is added
+/// up without a name.
 const MAX_NAMES: usize = 4;
 
-/// The summaries of some intervals. One whose period is not over has fewer [`Interval::summed`].
+/// Returns the summaries of some intervals. A summary whose period is not over has a lower [`Interval::summed`].
 pub(super) fn summarize<'a>(intervals: impl Iterator<Item = &'a Interval>) -> Vec<Interval> {
     let mut groups = BTreeMap::<_, Vec<&Interval>>::new();
     for interval in intervals {

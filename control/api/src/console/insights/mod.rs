@@ -13,9 +13,9 @@ use super::parameters::Parameters;
 use super::{Answer, Dimension, INTERVAL_SECONDS, Interval, Shared};
 use crate::admin::{Failures, Scope, json};
 
-/// Roles, applications or addresses in an answer.
+/// The maximum number of roles, applications or addresses in a response.
 const MAX_SHARES: usize = 20;
-/// Statements in an answer.
+/// The maximum number of statements in a response.
 const MAX_STATEMENTS: usize = 50;
 /// The tiers of [`Interval::page_reads`].
 pub(super) const CACHE_TIERS: [&str; 4] = ["memory", "disk cache", "cache nodes", "page servers"];
@@ -92,7 +92,7 @@ pub struct Insights {
     pub cache_bytes: u64,
 }
 
-/// The share of one tier in the reads that reached it.
+/// Returns the fraction of the reads reaching a cache tier that this tier served.
 pub(super) fn hit_rate(pages: &[u64; 4], tier: usize) -> Option<f64> {
     let reached: u64 = pages[tier..].iter().sum();
     (reached > 0).then(|| pages[tier] as f64 / reached as f64)
@@ -102,7 +102,8 @@ pub(super) fn page_reads(intervals: &[&Interval]) -> [u64; 4] {
     std::array::from_fn(|tier| intervals.iter().map(|interval| interval.page_reads[tier]).sum())
 }
 
-/// The number of distinct times of intervals that are in order. A summary counts for the times that it adds up.
+/// Returns the number of distinct times among intervals that are sorted by time. A summary counts as the number of
+/// intervals that it adds up.
 pub(super) fn ticks(intervals: &[&Interval]) -> u64 {
     let of_time = |same_time: &[&Interval]| same_time.iter().map(|interval| interval.summed).fold(1, u64::max);
     intervals.chunk_by(|one, other| one.time == other.time).map(of_time).sum()

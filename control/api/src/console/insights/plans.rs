@@ -14,7 +14,7 @@ use crate::admin::{ErrorBody, Failures, Scope, json};
 use crate::console::parameters::Parameters;
 use crate::console::{Answer, Console, Question, Shared, invalid, statement_text};
 
-/// Plans in an answer, the newest ones.
+/// The maximum number of plans in a response. The newest are returned.
 pub const MAX_PLANS: usize = 200;
 
 /// A time in which a statement has run with one plan, for one role on one compute.
@@ -52,7 +52,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// The fields that tell it from every other period of a branch.
+    /// Returns the fields that distinguish this plan period from every other period of the branch.
     pub(in crate::console) fn period(&self) -> [String; 6] {
         [&self.node, &self.database, &self.role, &self.query_id, &self.plan_id, &self.first_use_time].map(String::clone)
     }
@@ -64,7 +64,8 @@ impl Plan {
 }
 
 impl Console {
-    /// The plans of one statement on the running computes of a branch, given by its database and text, or else their changes of plans.
+    /// Asks the running computes of a branch for the plans of one statement, given by its database and text. Without a
+    /// statement, asks for their plan changes.
     pub(in crate::console) async fn running_plans(
         &self,
         branch: &str,

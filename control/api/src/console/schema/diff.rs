@@ -18,7 +18,7 @@ use crate::console::sql::Peer;
 use crate::console::{Answer, Console, Shared, SqlFailure, SqlResult, sql_client};
 
 const OBJECTS: &str = include_str!("objects.sql");
-/// The memory for the rows of one side.
+/// The memory limit for the schema rows of one of the compared branches.
 const MAX_SCHEMA_BYTES: usize = 32 << 20;
 /// Limits of an answer. Further differences are only counted.
 const MAX_DIFFERENCES: usize = 5000;

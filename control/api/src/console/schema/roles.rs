@@ -16,7 +16,7 @@ use crate::console::parameters::{Parameters, request};
 use crate::console::sql::Peer;
 use crate::console::{Answer, Question, Shared, SqlAnswer, invalid, sql_client};
 
-/// SQL would cut a longer name, and then mean another object.
+/// The maximum length of a name. SQL would truncate a longer name, which would then refer to another object.
 const MAX_NAME_BYTES: usize = 63;
 const MAX_PASSWORD_BYTES: usize = 1024;
 

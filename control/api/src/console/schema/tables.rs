@@ -10,7 +10,7 @@ use crate::admin::{ErrorBody, Failures, Scope, json};
 use crate::console::parameters::Parameters;
 use crate::console::{Answer, Console, Question, Shared, invalid, time_text};
 
-/// The relations of one question about scans.
+/// The maximum number of relations in one request for scan counts.
 const MAX_ASKED_RELATIONS: usize = 4000;
 
 /// A table. Its sizes are estimates from the upper levels of its trees. Its scans are summed over the computes of the branch.
@@ -60,14 +60,14 @@ pub struct TableColumn {
 pub enum TableFilter {
     #[default]
     All,
-    /// Those whose `schema.name` contains this text, in either case.
+    /// The tables whose `schema.name` contains this text, ignoring case.
     Search(String),
     /// One table, with its columns and keys.
     One { schema: String, name: String },
 }
 
 impl TableFilter {
-    /// Whether a table is one of them.
+    /// Returns whether a table matches the filter.
     pub fn admits(&self, schema: &str, name: &str) -> bool {
         match self {
             TableFilter::All => true,
@@ -126,7 +126,7 @@ pub struct Tables {
 }
 
 impl Tables {
-    /// The OID and the counters of each table and index. An index has none for the rows.
+    /// Returns the OID and the counters of each table and index. An index has no row counter.
     fn counters(&mut self) -> impl Iterator<Item = (u32, &mut u64, Option<&mut u64>)> {
         self.tables.iter_mut().flat_map(|table| {
             let own = (table.oid, &mut table.sequential_scans, Some(&mut table.scanned_rows));

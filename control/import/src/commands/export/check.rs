@@ -10,9 +10,9 @@ use crate::server::{Server, Side};
 use crate::state::Registry;
 use crate::{Level, dump, failure, schema};
 
-/// The dump of Alluvium has the syntax of this version.
+/// The oldest PostgreSQL version that an export supports. A dump of Alluvium uses the syntax of this version.
 const MIN_VERSION: u32 = 15;
-/// The default of PostgreSQL's server may be an encoding that lacks some characters.
+/// The encoding clause for the new database. The PostgreSQL server's default encoding may lack some characters.
 const ENCODING: &str = " ENCODING 'UTF8'";
 
 impl Check<'_> {

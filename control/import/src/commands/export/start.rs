@@ -13,7 +13,7 @@ use crate::progress::Meter;
 use crate::server::{PATIENCE, Side};
 use crate::{StartOptions, Step, failure, fence, now, schema, stream, transfer};
 
-/// The time between two looks at the initial copy.
+/// The interval at which the initial copy is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Import<'_> {
@@ -54,7 +54,8 @@ impl Import<'_> {
         self.repair_marked_tables()
     }
 
-    /// Creates all that precedes the rows, in one transaction with the target's fence.
+    /// Creates the objects that must exist before the rows are copied, in one transaction with the target's write
+    /// fence.
     fn export_tables(&mut self, options: &StartOptions) -> Result<()> {
         let dumped = trusted_definitions(self.context, options, &mut self.source)?;
         self.state.plan.definitions = dump::hashes(&dumped);
@@ -129,7 +130,8 @@ impl Import<'_> {
         }
     }
 
-    /// Creates all that follows the rows. The subscription is disabled meanwhile, or its locks could deadlock with those of DDL.
+    /// Creates the objects that are added after the rows have been copied. The subscription is disabled meanwhile,
+    /// because its locks could deadlock with those of DDL.
     fn export_late_definitions(&mut self, options: &StartOptions) -> Result<()> {
         let context = self.context;
         let mut late = trusted_definitions(context, options, &mut self.source)?;

@@ -47,7 +47,8 @@ impl Statement {
         self.transaction.lock_row(self.id, tree, key, mode, wait)
     }
 
-    /// [`Statement::lock_row`] that does not read the tree, so the name need not be a row's key. False if the lock was skipped.
+    /// Takes a lock like [`Statement::lock_row`], but does not read the tree, so `name` need not be the key of a row.
+    /// Returns false if the lock was skipped.
     pub fn lock_name(&self, tree: TreeId, name: &[u8], mode: RowLockMode, wait: WaitPolicy) -> Result<bool> {
         self.transaction.lock_name(self.id, tree, name, mode, wait)
     }
@@ -84,22 +85,25 @@ impl Statement {
 /// The row as found once its lock is held.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LockedRow {
-    /// Still what the snapshot (plus earlier own statements) shows, or never existed.
+    /// The row is still as the snapshot and the transaction's earlier statements show it, or it never existed.
     Unchanged,
-    /// Changed after the snapshot (READ COMMITTED, or see [`Statement::follow_row`]): the latest value. Re-check the predicate.
+    /// The row was changed after the snapshot, and this is its latest value. The caller must recheck its predicate.
+    /// This occurs under READ COMMITTED and with [`Statement::follow_row`].
     Changed(Bytes),
-    /// Deleted after the snapshot (READ COMMITTED only).
+    /// The row was deleted after the snapshot. This occurs only under READ COMMITTED.
     Deleted,
-    /// Already written by this statement: leave it alone.
+    /// This statement has already written the row, and must not change it again.
     WrittenByThisStatement,
-    /// Written by a statement that began after this one: a nested one, or any beside a cursor.
+    /// The row was written by a statement that began later: a nested statement, or any statement that ran while this
+    /// cursor was open.
     WrittenByLaterStatement,
-    /// [`WaitPolicy::Skip`] and another transaction holds it.
+    /// Another transaction holds the row's lock, and the policy is [`WaitPolicy::Skip`].
     Skipped,
 }
 
 impl LockedRow {
-    /// The outcome for a table's row with this [`RowVersion::origin`]: it is deleted if another row has been inserted under its key.
+    /// Adjusts the outcome for the table row with this [`RowVersion::origin`]. The row counts as deleted if a different
+    /// row has been inserted under its key.
     #[inline]
     pub fn of_origin(self, origin: u32) -> Self {
         let is_other = |row: &[u8]| RowVersion::split(row).is_ok_and(|(_, version)| version.origin != origin);
@@ -112,8 +116,8 @@ impl LockedRow {
 pub struct CursorMark {
     /// The cursor's snapshot; `None` if key changes by other transactions are not followed.
     pub snapshot: Option<Lsn>,
-    /// The transaction's own key changes until then that were recorded.
+    /// The number of the transaction's own key changes that had been recorded when the cursor read its keys.
     pub recorded_moves: usize,
-    /// Those that exceeded the limit.
+    /// The number of the transaction's key changes that were not recorded, because they exceeded the limit.
     pub unrecorded_moves: u64,
 }

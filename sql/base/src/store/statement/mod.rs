@@ -37,16 +37,18 @@ pub struct StatementId(pub u64);
 /// The snapshot that a statement takes, and whether it may write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StatementMode {
-    /// Reads and locks rows. Its snapshot is a new one under READ COMMITTED, else the transaction's.
+    /// The statement reads and locks rows. It takes a new snapshot under READ COMMITTED, and otherwise uses the
+    /// transaction's snapshot.
     Query,
-    /// The same snapshot; it may write.
+    /// The statement may write. It takes its snapshot in the same way as `Query`.
     Write,
-    /// May write. Its snapshot holds every commit applied by now, whatever the isolation level.
+    /// The statement may write. Its snapshot includes every commit applied so far, regardless of the isolation level.
     WriteAtNewest,
 }
 
 impl StatementMode {
-    /// The mode of a writer that sees the newest rows of a tree. Every snapshot has those of a temporary one, without a wait for the log.
+    /// Returns the mode for a writing statement that must see the newest rows of a tree. Every snapshot sees the newest
+    /// rows of a temporary tree, so such a tree needs no wait for the log.
     pub fn at_newest_of(tree: TreeId) -> Self {
         if tree.is_temporary() { Self::Write } else { Self::WriteAtNewest }
     }
@@ -55,11 +57,11 @@ impl StatementMode {
 /// The end of a statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StatementOutcome {
-    /// Its writes stay in the transaction.
+    /// The statement's writes remain part of the transaction.
     Keep,
-    /// All writes since its beginning are undone, and later statements and savepoints end. Locks stay.
+    /// All writes since the statement began are undone, and later statements and savepoints end. Locks are kept.
     Discard,
-    /// One [hold](Statement::hold) on it ends.
+    /// One [hold](Statement::hold) on the statement is released.
     Release,
 }
 
@@ -68,7 +70,7 @@ pub enum StatementOutcome {
 #[allow(missing_docs)]
 pub trait Statements: StatementReads + StatementLocks + StatementWrites + StatementPages {
     fn open_statement(&self, mode: StatementMode) -> Result<StatementId>;
-    /// Does nothing for a statement that has ended with a rollback or with the transaction.
+    /// Ends a statement. Does nothing if a rollback or the end of the transaction has already ended it.
     fn close_statement(&self, id: StatementId, outcome: StatementOutcome);
     fn hold_statement(&self, id: StatementId) -> Result<()>;
     fn snapshot_lsn(&self, id: StatementId) -> Result<Lsn>;
@@ -99,12 +101,12 @@ impl dyn Transaction {
     }
 }
 
-/// The owner of a statement. Dropping it ends the statement; one that may write is then discarded, unless it was
-/// [finished](OpenStatement::finish).
+/// The owning handle of a statement. Dropping the handle ends the statement. The statement's writes are then discarded,
+/// unless it was [finished](OpenStatement::finish).
 #[must_use = "dropping it ends the statement"]
 pub struct OpenStatement {
     statement: Statement,
-    /// `None`: it has been detached.
+    /// How the statement ends when this handle is dropped. `None` if the statement has been detached.
     outcome: Option<StatementOutcome>,
 }
 
@@ -120,7 +122,7 @@ impl OpenStatement {
         self.handle()
     }
 
-    /// A handle that reads and writes through it while it is open.
+    /// Returns a handle for reading and writing through the statement while it is open.
     pub fn handle(&self) -> Statement {
         self.statement.clone()
     }
@@ -143,7 +145,8 @@ impl Drop for OpenStatement {
     }
 }
 
-/// A handle of a statement; see the module. It dereferences to its transaction.
+/// A handle through which a statement reads and writes rows. The statement sees its snapshot and the writes that its
+/// transaction made before it began. The handle dereferences to the transaction.
 #[derive(Clone)]
 pub struct Statement {
     transaction: Arc<dyn Transaction>,
@@ -164,7 +167,8 @@ impl Statement {
         &self.transaction
     }
 
-    /// Keeps its view readable after it has finished, until the result is dropped. A rollback ends it all the same.
+    /// Keeps the statement's view readable after the statement has finished, until the result is dropped. A rollback
+    /// still ends the statement.
     pub fn hold(&self) -> Result<OpenStatement> {
         self.transaction.hold_statement(self.id)?;
         Ok(OpenStatement { statement: self.clone(), outcome: Some(StatementOutcome::Release) })
@@ -175,8 +179,8 @@ impl Statement {
         self.hold().map(drop)
     }
 
-    /// The LSN that it reads at, which is final from now on. Waits until it is durable: callers label shared caches and files with it,
-    /// and send it to other computes.
+    /// Returns the LSN of the statement's snapshot and makes the snapshot final. Waits until the LSN is durable,
+    /// because callers label shared caches and files with it and send it to other computes.
     pub fn snapshot_lsn(&self) -> Result<Lsn> {
         self.transaction.snapshot_lsn(self.id)
     }

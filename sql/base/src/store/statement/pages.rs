@@ -34,8 +34,8 @@ impl Statement {
         self.transaction.leaves(self.id, tree)
     }
 
-    /// Brings the pages of keys and their values into memory, with one round trip for each level of the trees. This changes only
-    /// how long later reads take; damage is left for those to report.
+    /// Prefetches the pages of the keys and their values, with one round trip for each tree level. This affects only
+    /// the speed of later reads. Corruption is left for those reads to report.
     pub fn load(&self, keys: &KeyBatch) -> Result<()> {
         if keys.is_empty() { Ok(()) } else { self.transaction.load(self.id, keys) }
     }
@@ -46,7 +46,7 @@ impl Statement {
         self.peek_in(tree, range, Direction::Forward, visit)
     }
 
-    /// [`Statement::peek`] in either direction.
+    /// Visits the committed rows of a range like [`Statement::peek`], in the given direction.
     pub fn peek_in(
         &self,
         tree: TreeId,
@@ -77,14 +77,14 @@ impl Statement {
     }
 }
 
-/// Neighbouring rows of a tree, at a snapshot.
+/// A leaf page of a tree, which holds adjacent rows, as seen at a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leaf {
-    /// The page that holds them.
+    /// The page that holds the leaf's rows.
     pub page: PageNo,
-    /// Its keys are at or above this, and below that of the next leaf.
+    /// The inclusive lower bound of the leaf's keys. All of its keys are below the lower bound of the next leaf.
     pub lower: Box<[u8]>,
-    /// Nothing that the snapshot shows has changed the page after this LSN.
+    /// An LSN after which no commit that is visible to the snapshot has changed the page.
     pub last_change: Lsn,
 }
 
@@ -100,7 +100,8 @@ pub struct LeafSample {
 /// Something wrong with a page, as [`Statement::check_pages`] finds it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PageProblem {
-    /// The tree on whose way it was found; none for what belongs to the branch as a whole.
+    /// The tree that was being traversed when the problem was found. `None` if the problem concerns the branch as a
+    /// whole.
     pub tree: Option<TreeId>,
     pub page: PageNo,
     pub problem: String,

@@ -22,7 +22,7 @@ pub trait StatementReads {
         out: &mut Vec<u8>,
     ) -> Result<bool>;
     fn scan(&self, id: StatementId, tree: TreeId, range: KeyRange, direction: Direction) -> Result<Box<dyn Cursor>>;
-    /// `None` if the ranges must be read one by one.
+    /// Opens one cursor over a batch of ranges. Returns `None` if the ranges must be read one by one.
     fn scan_ranges(&self, id: StatementId, tree: TreeId, ranges: &Arc<RangeBatch>) -> Result<Option<Box<dyn Cursor>>>;
     fn note_read_of_copy(&self, id: StatementId, tree: TreeId);
     fn record_reads(&self, id: StatementId);
@@ -35,8 +35,8 @@ impl Statement {
         self.transaction.get(self.id, tree, key)
     }
 
-    /// [`Statement::get`] that appends the value to `out`, and returns whether there is one. A key near the last one of the same
-    /// `hint` is found without a descent from the root.
+    /// Looks up a key like [`Statement::get`], appends its value to `out`, and returns whether the key exists. A key
+    /// near the previous key of the same `hint` is found without descending from the root.
     #[inline]
     pub fn get_near(&self, tree: TreeId, key: &[u8], hint: &mut LeafHint, out: &mut Vec<u8>) -> Result<bool> {
         self.transaction.get_near(self.id, tree, key, hint, out)

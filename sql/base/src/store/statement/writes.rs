@@ -9,26 +9,28 @@ use crate::store::{Statement, StatementId};
 /// The writes of a statement. The engine implements this trait, and other code calls it through [`Statement`].
 #[allow(missing_docs)]
 pub trait StatementWrites {
-    /// `None` deletes.
+    /// Writes the value of a key, or deletes the key if `value` is `None`.
     fn write(&self, id: StatementId, tree: TreeId, key: &[u8], value: Option<Bytes>) -> Result<()>;
     fn put_all(&self, id: StatementId, tree: TreeId, rows: Vec<(&[u8], Bytes)>) -> Result<()>;
     fn written_keys(&self, id: StatementId, tree: TreeId) -> Result<Option<Vec<Bytes>>>;
 }
 
 impl Statement {
-    /// Inserts or replaces. The caller holds the row lock or the claim of the key, or knows the key to be its own (row ids).
+    /// Inserts or replaces the value of a key. The caller must hold the row lock or the claim of the key, or know that
+    /// no other transaction uses the key, as with row ids.
     #[inline]
     pub fn put(&self, tree: TreeId, key: &[u8], value: Bytes) -> Result<()> {
         self.transaction.write(self.id, tree, key, Some(value))
     }
 
-    /// Deletes; a missing key is no error.
+    /// Deletes a key. A missing key is not an error.
     #[inline]
     pub fn delete(&self, tree: TreeId, key: &[u8]) -> Result<()> {
         self.transaction.write(self.id, tree, key, None)
     }
 
-    /// [`Statement::put`] for many keys, which ascend. Of equal keys the last counts.
+    /// Writes many rows like [`Statement::put`]. The keys must be in ascending order. If a key is repeated, its last
+    /// value is used.
     pub fn put_all(&self, tree: TreeId, rows: Vec<(&[u8], Bytes)>) -> Result<()> {
         self.transaction.put_all(self.id, tree, rows)
     }

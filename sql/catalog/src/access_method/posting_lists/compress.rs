@@ -11,19 +11,21 @@ use super::read::{SkipScan, below};
 use super::{LATER_SUMMARY, LIST_BYTES, LISTS, ListReader, ListWriter, SINGLES, SUMMARY, TOMBSTONES, key_in};
 use crate::terms::row_key;
 
-/// The most single entries in one step. An index with fewer is left as it is.
+/// The maximum number of uncompressed entries in one compression step. An index with fewer is left unchanged.
 pub(super) const STEP_ENTRIES: usize = 4096;
 
-/// One step. The caller keeps purges and other steps out from its preparation to its commit, so that the lists do not change.
+/// One step of moving single index entries into posting lists. The caller must exclude purges and other steps from
+/// preparation until commit, so that the lists do not change.
 pub struct Compression {
     tree: TreeId,
     singles: Vec<Vec<u8>>,
-    /// The new lists. Each list that they replace has the key of one of them.
+    /// The new posting lists. Every replaced list has the same key as one of the new lists.
     lists: Vec<ListWriter>,
 }
 
 impl Compression {
-    /// Merges the first single entries with up to `limit` lists, in memory and beside writers. `None` if they are too few.
+    /// Merges the first single entries with up to `limit` posting lists, in memory and concurrently with writers.
+    /// Returns `None` if there are too few single entries.
     pub fn prepare(statement: &Statement, tree: TreeId, limit: usize) -> Result<Option<Self>> {
         let range = KeyRange { lower: Bound::Unbounded, upper: below(LISTS) };
         let mut cursor = statement.scan(tree, range, Direction::Forward)?;
@@ -94,7 +96,8 @@ impl Compression {
     }
 }
 
-/// Divides ascending entries into lists. A short rest stays in the list before it, or each addition to a full list would split it.
+/// Divides ascending entries into posting lists. A short remainder stays in the preceding list, because otherwise every
+/// addition to a full list would split it.
 fn add_lists(entries: &[Vec<u8>], lists: &mut Vec<ListWriter>) {
     let mut list = ListWriter::default();
     let mut start = 0;

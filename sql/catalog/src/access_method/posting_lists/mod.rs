@@ -37,13 +37,14 @@ const SINGLES: u8 = 0x00;
 const LISTS: u8 = 0x40;
 const TOMBSTONES: u8 = 0x80;
 const SUMMARY: u8 = 0xC0;
-/// The summary of [`Compression`]. It precedes the lists, since only keys that are added at the end of a tree fill their pages.
+/// The key byte of the summary that [`Compression`] writes. It sorts before the lists, because only keys that are
+/// appended at the end of a tree fill their pages.
 const LATER_SUMMARY: u8 = LISTS;
 
-/// A list ends with the entry that makes it this long. A search decodes half a list on average.
+/// The size at which a posting list is closed. A search decodes half a list on average.
 const LIST_BYTES: usize = 384;
 
-/// The counterpart of a key in a region.
+/// Returns a copy of a key with its region bits set to `region`.
 fn key_in(region: u8, key: &[u8]) -> Vec<u8> {
     let mut key = key.to_vec();
     key[0] = (key[0] & !SUMMARY) | region;
@@ -58,7 +59,7 @@ struct ListWriter {
 }
 
 impl ListWriter {
-    /// Appends an entry. The number of shared bytes is left out if it has the length of the one before.
+    /// Appends an entry. The length of the shared prefix is omitted if the entry is as long as the previous entry.
     fn push(&mut self, entry: &[u8]) {
         let before: &[u8] = if self.bytes.is_empty() { &[] } else { &self.last };
         let shared = common_prefix_len(before, entry);

@@ -9,10 +9,10 @@ use bytes::Bytes;
 
 use super::{LATER_SUMMARY, LISTS, ListReader, SINGLES, SUMMARY, TOMBSTONES, key_in};
 
-/// Steps to a later key before the tree is searched for it.
+/// The maximum number of cursor steps towards a later key before the tree is searched for it instead.
 const MAX_STEPS: usize = 16;
 
-/// The entries of an index up to an end.
+/// A reader of an index's entries, up to an upper bound.
 pub(crate) struct Entries {
     singles: SkipScan,
     listed: Option<Box<Listed>>,
@@ -46,7 +46,7 @@ pub fn scan(statement: &Statement, tree: TreeId, range: KeyRange, has_lists: boo
     Ok(Box::new(EntryCursor { entries: Entries::new(tree, range.upper, true), statement: statement.clone(), next }))
 }
 
-/// Adds the keys to a batch at which a search for a prefix begins.
+/// Adds to `keys` the keys at which a search for a prefix begins.
 pub(crate) fn add_beginnings(tree: TreeId, prefix: &[u8], has_lists: bool, keys: &mut KeyBatch) {
     keys.push(tree, prefix);
     if has_lists {
@@ -84,7 +84,7 @@ impl Cursor for EntryCursor {
     }
 }
 
-/// The end before a region.
+/// Returns the upper bound that excludes a region of the index and all later keys.
 pub(super) fn below(region: u8) -> Bound<Bytes> {
     Bound::Excluded(Bytes::from(vec![region]))
 }
@@ -170,7 +170,7 @@ impl Listed {
 pub(super) struct SkipScan {
     tree: TreeId,
     end: Bound<Bytes>,
-    /// Always on a key.
+    /// The open cursor, which is always positioned on a key.
     cursor: Option<Box<dyn Cursor>>,
     has_ended: bool,
 }

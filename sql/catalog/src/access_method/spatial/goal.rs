@@ -17,7 +17,8 @@ pub(super) enum Goal {
 }
 
 impl Goal {
-    /// `None` for a value that has no place on a grid, and for an axis that no code has.
+    /// Returns the search goal for an ordering. Returns `None` for a value that fits on no grid, and for an axis that
+    /// the Z-order codes do not include.
     pub fn of(ordering: &IndexCondition<Datum>) -> Result<Option<Self>> {
         if let (Intrinsic::CubeBound, Datum::Int4(number)) = (ordering.operator, &ordering.value) {
             let at = (number.unsigned_abs() as usize).checked_sub(1).filter(|at| at / 2 < Extent::MAX_AXES);
@@ -27,7 +28,7 @@ impl Goal {
         Ok(target.map(|target| Self::Distance { operator: ordering.operator, target, margin: margin(&target) }))
     }
 
-    /// A lower bound for the values without a place.
+    /// Returns a lower bound of the ordering value for the values that fit on no grid.
     pub fn least_of_any(&self) -> f64 {
         if matches!(self, Self::Distance { .. }) { 0.0 } else { f64::NEG_INFINITY }
     }
@@ -56,7 +57,7 @@ impl Goal {
         }
     }
 
-    /// The step of a dimension at which the number is least. It may be beyond the grid.
+    /// Returns the grid step of a dimension at which the ordering value is smallest. It may be beyond the grid.
     pub fn best_step(&self, grid: Grid, dimension: usize) -> i64 {
         match self {
             Self::Distance { target, .. } => grid.step_of(target.low[dimension % grid.axes]),

@@ -10,13 +10,14 @@ pub(super) const MAX_DIMENSIONS: usize = 2 * Extent::MAX_AXES;
 /// The bits of a coordinate, where a code has room for them.
 const MAX_BITS: u32 = 40;
 
-/// A grid is 2 to this power times as wide as the one before. A value loses up to so many bits, and a search asks every grid in use.
+/// The base-2 logarithm of the ratio between the widths of successive grids. A value loses up to this many bits of
+/// precision, and a search visits every grid in use.
 const SCALE_STEP: i32 = 8;
 
 /// The scale of the grid that reaches from -1 to 1.
 const UNIT_SCALE: u8 = 8;
 
-/// The widest grid reaches 2^256, so squares of distances on it are finite.
+/// The scale of the widest grid. That grid reaches 2^256, so squared distances on it are finite.
 const MAX_SCALE: u8 = 40;
 
 /// For each number of dimensions and each step: runs of `2^step` ones, with room for the other dimensions between them.
@@ -40,7 +41,8 @@ const RUNS: [[u128; 7]; MAX_DIMENSIONS + 1] = {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Grid {
     pub axes: usize,
-    /// Whether its values have two corners. The dimensions of a code are then the low corner's axes, followed by the high one's.
+    /// Whether the grid's values have two corners. A code's dimensions are then the axes of the low corner, followed by
+    /// the axes of the high corner.
     has_size: bool,
     scale: u8,
 }
@@ -74,7 +76,8 @@ impl Grid {
         self.axes << u8::from(self.has_size)
     }
 
-    /// The dimension that holds the high corner on an axis. That of the low corner has the number of the axis.
+    /// Returns the dimension that holds the high corner on an axis. The low corner's dimension equals the number of the
+    /// axis.
     pub fn high_dimension(self, axis: usize) -> usize {
         self.dimensions() - self.axes + axis
     }
@@ -97,7 +100,8 @@ impl Grid {
         reach(self.scale) / (1_u64 << (self.bits() - 1)) as f64
     }
 
-    /// The step in which a coordinate lies. It is out of range for one beyond the grid.
+    /// Returns the grid step that contains a coordinate. The result is out of range if the coordinate is outside the
+    /// grid.
     pub fn step_of(self, coordinate: f64) -> i64 {
         ((coordinate / self.unit()).floor() as i64).saturating_add(1 << (self.bits() - 1))
     }
@@ -130,7 +134,7 @@ impl Grid {
         self.levels().fold(own, |bits, at| (bits | bits >> ((dimensions - 1) << at)) & RUNS[dimensions][at + 1]) as i64
     }
 
-    /// The halvings that take the bits of a step apart.
+    /// Returns the rounds of halving that are needed to spread out the bits of a grid step.
     fn levels(self) -> std::ops::Range<usize> {
         0..self.bits().next_power_of_two().ilog2() as usize
     }

@@ -37,7 +37,7 @@ impl Queued {
     }
 }
 
-/// The nearest is the greatest.
+/// The nearest item compares as the greatest.
 impl Ord for Queued {
     fn cmp(&self, other: &Self) -> Ordering {
         other.distance.total_cmp(&self.distance)
@@ -68,7 +68,8 @@ struct Search {
     abandoned_at: Option<f64>,
 }
 
-/// The rows by their distance from a value; `None` if the codes tell nothing of it.
+/// Searches for rows in the order of their distance from a value. Returns `None` if the Z-order codes give no
+/// information about that distance.
 pub(in crate::access_method) fn search(
     index: IndexReader<'_>,
     distance: &IndexCondition<Datum>,

@@ -23,7 +23,7 @@ const UNLIMITED: Limits = [f64::NEG_INFINITY, f64::INFINITY];
 struct Window([[Limits; 2]; Extent::MAX_AXES]);
 
 impl Window {
-    /// Narrows it to the values for which `value operator searched` may hold.
+    /// Narrows the window to the values for which `value operator searched` may hold.
     fn narrow(&mut self, operator: Intrinsic, searched: &Extent) {
         let margin = margin(searched);
         let up_to = |bound: f64| [UNLIMITED[0], bound + margin];
@@ -70,7 +70,7 @@ impl Window {
 /// A window on a grid. The bits of one dimension compare as its steps do, so no code is taken apart.
 pub(super) struct CodeWindow {
     grid: Grid,
-    /// The codes of its lowest and its highest corner.
+    /// The codes of the window's lowest and highest corner.
     ends: [u128; 2],
     masks: Vec<u128>,
 }
@@ -80,12 +80,12 @@ impl CodeWindow {
         Self { grid, ends, masks: (0..grid.dimensions()).map(|dimension| grid.mask(dimension)).collect() }
     }
 
-    /// Whether it has a code of the cell between two corners.
+    /// Returns whether the window contains any code of the cell between the corners `first` and `last`.
     pub fn meets(&self, first: u128, last: u128) -> bool {
         self.masks.iter().all(|mask| first & mask <= self.ends[1] & mask && last & mask >= self.ends[0] & mask)
     }
 
-    /// Its least code above another. The codes above that one form a cell for each of its zero bits.
+    /// Returns the window's smallest code above `code`. The codes above `code` form one cell for each of its zero bits.
     pub fn next_after(&self, code: u128) -> Option<u128> {
         // A cell keeps the bits above its own, so none helps below the highest bit at which the code leaves the window.
         let beyond = |mask: &u128| (code & mask) ^ (code & mask).clamp(self.ends[0] & mask, self.ends[1] & mask);
@@ -96,7 +96,7 @@ impl CodeWindow {
         Some(self.masks.iter().fold(0, |next, mask| next | (first & mask).max(self.ends[0] & mask)))
     }
 
-    /// Visits the keys of its rows until `visit` returns false, and returns whether that has not happened.
+    /// Visits the keys of the rows in the window until `visit` returns false. Returns true if the scan ran to the end.
     fn scan(&self, column: Column, index: IndexReader<'_>, visit: &mut dyn FnMut(&[u8]) -> bool) -> Result<bool> {
         let [mut next, last] = self.ends;
         let statement = index.statement;
@@ -124,8 +124,8 @@ impl CodeWindow {
     }
 }
 
-/// At least the rows that meet all of some conditions on one column. `None` if no condition has an extent, or if the keys take more
-/// than `free_bytes`, which is otherwise lowered by their size.
+/// Returns a superset of the rows that meet all given conditions on one column, and subtracts the size of their keys
+/// from `free_bytes`. Returns `None` if no condition has an extent, or if the keys need more than `free_bytes`.
 pub(in crate::access_method) fn search<'c>(
     index: IndexReader<'_>,
     number: usize,

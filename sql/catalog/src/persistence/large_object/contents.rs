@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::{LargeObjects, Part, damaged, key, number_at};
 use crate::Oid;
 
-/// The size of a page. It is that of PostgreSQL, and the longest value that a leaf holds itself.
+/// The size of a large object page. It equals PostgreSQL's, and is also the longest value that a leaf stores inline.
 pub const PAGE_BYTES: u64 = 2048;
 /// The size of the largest object, as in PostgreSQL: `pg_largeobject.pageno` is an `integer`.
 pub const MAX_BYTES: u64 = i32::MAX as u64 * PAGE_BYTES;

@@ -46,7 +46,7 @@ fn number_at(key: &[u8], at: usize) -> Result<u32> {
     bytes.map(|bytes| u32::from_be_bytes(*bytes)).ok_or_else(|| damaged(format_args!("key {key:02x?}")))
 }
 
-/// 42704.
+/// Creates error 42704 for a large object that does not exist.
 pub fn undefined(oid: Oid) -> SqlError {
     SqlError::new(SqlState::UNDEFINED_OBJECT, format!("large object {oid} does not exist"))
 }
@@ -79,7 +79,7 @@ impl Metadata {
         catalog.allows(role, Securable::LargeObject, self.owner, &self.privileges, privilege)
     }
 
-    /// Whether a role is its owner, or has been granted something.
+    /// Returns whether a role owns the large object or has been granted a privilege on it.
     pub fn names(&self, role: Oid) -> bool {
         self.owner == role || self.privileges.iter().any(|grant| grant.grantee == role)
     }
@@ -90,8 +90,9 @@ pub fn lock(transaction: &dyn UniqueKeys, tree: TreeId, oid: Oid) -> Result<()> 
     transaction.lock_key(tree, &key(Part::Metadata, oid))
 }
 
-/// Locks the use of a role by large objects: [`RowLockMode::KeyShare`] to name it in one, [`RowLockMode::Exclusive`] to find them all.
-/// This is not the role's own lock, so that ALTER ROLE does not wait for transactions that create objects.
+/// Locks the use of a role by large objects. Take [`RowLockMode::KeyShare`] to refer to the role in an object, and
+/// [`RowLockMode::Exclusive`] to find all such objects. This is not the role's own lock, so that ALTER ROLE does not
+/// wait for transactions that create objects.
 pub fn lock_role(statement: &Statement, store: &dyn Store, role: Oid, mode: RowLockMode) -> Result<()> {
     // No kind of catalog row has this number.
     let name = [&[0xFE][..], &role.to_be_bytes()].concat();
@@ -102,7 +103,7 @@ pub fn lock_role(statement: &Statement, store: &dyn Store, role: Oid, mode: RowL
 #[derive(Clone, Copy)]
 pub struct LargeObjects<'a> {
     pub statement: &'a Statement,
-    /// See [`Catalog::large_objects`].
+    /// The tree that holds the database's large objects, from [`Catalog::large_objects`].
     pub tree: TreeId,
 }
 
@@ -112,7 +113,7 @@ impl LargeObjects<'_> {
         self.statement.get(self.tree, &key(Part::Metadata, oid))?.map(|value| Metadata::decode(&value)).transpose()
     }
 
-    /// The same, or 42704.
+    /// Returns the metadata of a large object. Fails with 42704 if the object does not exist.
     pub fn metadata(self, oid: Oid) -> Result<Metadata> {
         self.find(oid)?.ok_or_else(|| undefined(oid))
     }

@@ -46,7 +46,7 @@ pub enum RangeValue {
 }
 
 impl RangeValue {
-    /// Its place relative to a value of the key.
+    /// Compares this bound with a value of the partition key.
     pub(super) fn compare(&self, value: &Datum) -> Ordering {
         match self {
             Self::Min => Ordering::Less,

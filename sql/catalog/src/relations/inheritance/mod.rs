@@ -40,10 +40,10 @@ pub struct Inheritance {
     /// The bound of a partition.
     #[serde(skip_serializing_if = "is_default")]
     pub bound: Option<PartitionBound>,
-    /// Positions of the columns that only its parents define: `attislocal` is false.
+    /// The positions of the columns that only the table's parents define, for which `attislocal` is false.
     #[serde(skip_serializing_if = "is_default")]
     pub inherited_columns: Vec<usize>,
-    /// The checks that only its parents define.
+    /// The checks that only the table's parents define.
     #[serde(skip_serializing_if = "is_default")]
     pub inherited_checks: Vec<Oid>,
     /// The checks that are marked NO INHERIT.
@@ -52,7 +52,7 @@ pub struct Inheritance {
     /// Indexes and foreign keys of a partition, each with the parent's object that it is a part of.
     #[serde(skip_serializing_if = "is_default")]
     pub attached: Vec<(Oid, Oid)>,
-    /// Number of times that DETACH PARTITION or NO INHERIT has taken a child from it.
+    /// The number of times that DETACH PARTITION or NO INHERIT has removed a child from the table.
     #[serde(skip_serializing_if = "is_default")]
     pub detachments: u64,
 }
@@ -77,10 +77,10 @@ pub enum PartitionStrategy {
 /// A column or an expression of a partition key.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct KeyPart {
-    /// The source of its values.
+    /// The column or expression that supplies the key's values.
     pub source: KeySource,
     pub data_type: DataType,
-    /// COLLATE, where it is not that of the column.
+    /// The COLLATE clause, if it differs from the column's collation.
     #[serde(default, skip_serializing_if = "is_default")]
     pub collation: Option<Oid>,
     /// The collator by which bounds are compared; `None`: by bytes.
@@ -101,7 +101,7 @@ pub enum KeySource {
 }
 
 impl PartitionStrategy {
-    /// Its name in messages.
+    /// Returns the strategy's name in messages.
     pub fn name(self) -> &'static str {
         match self {
             Self::Range => "range",
@@ -112,7 +112,7 @@ impl PartitionStrategy {
 }
 
 impl PartitionKey {
-    /// Whether its values depend on a column.
+    /// Returns whether the partition key depends on a column.
     pub fn reads(&self, column: usize) -> bool {
         self.parts.iter().any(|part| match &part.source {
             KeySource::Column(position) => *position == column,
@@ -120,7 +120,7 @@ impl PartitionKey {
         })
     }
 
-    /// Its expressions.
+    /// Returns the expressions in the partition key.
     pub fn definitions(&self) -> impl Iterator<Item = &Definition> {
         self.parts.iter().filter_map(|part| match &part.source {
             KeySource::Column(_) => None,
@@ -130,34 +130,34 @@ impl PartitionKey {
 }
 
 impl Table {
-    /// Whether its rows are stored in partitions.
+    /// Returns whether the table's rows are stored in partitions.
     #[inline]
     pub fn is_partitioned(&self) -> bool {
         self.inheritance.key.is_some()
     }
 
-    /// Whether it is a partition of another table.
+    /// Returns whether the table is a partition of another table.
     #[inline]
     pub fn is_partition(&self) -> bool {
         self.inheritance.bound.is_some()
     }
 
-    /// The table that it is a partition of.
+    /// Returns the parent table, if this table is a partition.
     pub fn partition_of(&self) -> Option<Oid> {
         self.inheritance.parents.first().copied().filter(|_| self.is_partition())
     }
 
-    /// The parent's index or foreign key that one of this partition's is a part of.
+    /// Returns the parent's index or foreign key to which this partition's object `own` is attached.
     pub fn attached_to(&self, own: Oid) -> Option<Oid> {
         self.inheritance.attached.iter().find(|(part, _)| *part == own).map(|(_, whole)| *whole)
     }
 
-    /// The index or foreign key of this partition that is a part of one of the parent's.
+    /// Returns this partition's index or foreign key that is attached to the given object of the parent.
     pub fn part_of(&self, parents: Oid) -> Option<Oid> {
         self.inheritance.attached.iter().find(|(_, whole)| *whole == parents).map(|(part, _)| *part)
     }
 
-    /// For each of its columns, the position of the column of the same name in another table.
+    /// Returns, for each column of this table, the position of the column with the same name in `other`.
     pub fn positions_in(&self, other: &Table) -> Vec<Option<usize>> {
         let find = |(at, column): (usize, &crate::Column)| match other.columns.get(at) {
             _ if column.dropped => None,
@@ -173,7 +173,8 @@ impl Table {
 pub(crate) struct ChildIndex {
     /// Parent and child.
     links: SharedMap<(Oid, Oid), ()>,
-    /// Computed on first use, and replaced whenever a descendant changes.
+    /// The properties that each table derives from its descendants. They are computed on first use, and replaced
+    /// whenever a descendant changes.
     summaries: SharedMap<Oid, Arc<Derived>>,
 }
 
@@ -208,7 +209,7 @@ impl Catalog {
         self.forget_summaries(table.inheritance.parents.clone());
     }
 
-    /// Resets the summaries that a table counts in.
+    /// Resets the cached summaries of a table's ancestors.
     pub(crate) fn forget_parents_summaries(&mut self, table: Oid) {
         self.forget_summaries(self.table(table).map_or_else(Vec::new, |table| table.inheritance.parents.clone()));
     }
@@ -354,7 +355,8 @@ impl Catalog {
                 .all(|child| child.part_of(index).is_some_and(|part| self.is_index_complete(child, part)))
     }
 
-    /// The part that a partition at any level has of an index or foreign key of its ancestor `root`.
+    /// Returns the index or foreign key of a partition, at any level, that corresponds to `object` of its ancestor
+    /// `root`.
     pub fn part_in(&self, partition: &Table, root: Oid, object: Oid) -> Option<Oid> {
         if partition.oid == root {
             return Some(object);
@@ -362,7 +364,8 @@ impl Catalog {
         partition.part_of(self.part_in(self.table(partition.partition_of()?)?, root, object)?)
     }
 
-    /// The partitions' parts of a table's index or foreign key, at all levels: each with its table.
+    /// Returns the child objects of a table's index or foreign key in its partitions at all levels, each with its
+    /// table.
     pub fn parts_of(&self, table: Oid, object: Oid) -> Vec<(Oid, Oid)> {
         let part = |partition: &Arc<Table>| Some((partition.oid, self.part_in(partition, table, object)?));
         self.descendants(table).into_iter().filter_map(part).collect()

@@ -19,7 +19,8 @@ use crate::{Oid, Table};
 pub struct PartitionSet {
     strategy: PartitionStrategy,
     types: Vec<DataType>,
-    /// One entry for each column of the key; empty if all compare by bytes. The bounds have the sort keys of their values.
+    /// The collator of each key column. Empty if all columns compare by bytes. The bounds hold the sort keys of their
+    /// values.
     collators: Vec<Option<Collator>>,
     members: Vec<(Oid, PartitionBound)>,
     /// The values of list partitions, ascending, each with its partition's number.
@@ -46,7 +47,7 @@ impl KeyInterval {
         Self { lower: Included(value.clone()), upper: Included(value) }
     }
 
-    /// The values in both; `None` if there are none.
+    /// Returns the values that are in both intervals, or `None` if there are none.
     pub fn intersection(&self, other: &Self) -> Option<Self> {
         let tighter = |a: &Bound<Datum>, b: &Bound<Datum>, inward: Ordering| match (a, b) {
             (Unbounded, end) | (end, Unbounded) => end.clone(),
@@ -297,7 +298,8 @@ impl PartitionSet {
         Ok(())
     }
 
-    /// Returns whether the partitions that it has found hold all such rows. `fixed` are the values of the leading columns.
+    /// Adds the range partitions that may hold rows in the intervals `key`, and returns whether they hold all such
+    /// rows. `fixed` are the values of the leading columns.
     fn select_ranges<'a>(&self, key: &'a [KeyInterval], fixed: Vec<&'a Datum>, found: &mut Vec<usize>) -> bool {
         if key.iter().any(|column| column.as_point().is_some_and(Datum::is_null)) {
             return false;

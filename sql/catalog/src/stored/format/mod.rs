@@ -44,7 +44,7 @@ pub enum Tree {
 pub(super) struct EncodedTree(Arc<[u8]>);
 
 impl EncodedTree {
-    /// 54001 if the tree is too deep for the stack.
+    /// Encodes a syntax tree. Fails with 54001 if the tree is too deep for the stack.
     pub fn new(tree: &Tree) -> Result<Self> {
         let mut bytes = vec![TREE_VERSION];
         tree.write(&mut bytes)?;
@@ -184,7 +184,8 @@ impl Node for Expr {
         self.kind.write(out)
     }
 
-    /// The position tells the binder that the names are resolved, and that no string in the expression is the client's.
+    /// Reads an expression. Its special position indicates to the binder that the names are resolved, and that none of
+    /// its strings came from the client.
     fn read(input: &mut Input<'_>) -> Result<Self> {
         Node::read(input).map(|kind| Expr::new(kind, Pos::STORED))
     }

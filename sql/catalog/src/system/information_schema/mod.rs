@@ -110,8 +110,8 @@ pub(super) fn schema<'a>(context: &SystemContext<'a>, oid: Oid) -> &'a str {
     context.catalog.schema_name(oid).unwrap_or_default()
 }
 
-/// Tables that the reader may do anything with: the others are not shown, nor are materialized views, which the standard
-/// does not know.
+/// Returns the tables on which the current role has any privilege. Materialized views are omitted, because the SQL
+/// standard does not define them.
 pub(super) fn visible_tables<'a>(context: &SystemContext<'a>) -> impl Iterator<Item = &'a Arc<Table>> + use<'a> {
     let reader = context.information().current_role();
     let catalog: &'a Catalog = context.catalog;
@@ -139,7 +139,7 @@ fn schemata(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-/// By column of a view: whether it can be written. Empty: none of them.
+/// Returns, for each column of a view, whether it is updatable. An empty result means that no column is.
 fn updatable_columns(context: &SystemContext<'_>, view: &Arc<View>) -> Vec<bool> {
     let view = Relation::View(view.clone());
     crate::relations::updatable::updatable_columns(context.catalog, &context.search_path(), &view).unwrap_or_default()

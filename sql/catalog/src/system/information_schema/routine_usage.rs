@@ -175,7 +175,8 @@ fn check_constraint_routine_usage(context: &SystemContext<'_>, rows: &mut Rows) 
     Ok(())
 }
 
-/// The grants by or to a role whose rights the current one has; `with_public`, also those to PUBLIC.
+/// Adds the grants by or to roles whose privileges the current role has. With `with_public`, also adds the grants to
+/// PUBLIC.
 fn add_grants(context: &SystemContext<'_>, rows: &mut Rows, with_public: bool) {
     let database = context.database_name();
     for function in context.catalog.functions() {

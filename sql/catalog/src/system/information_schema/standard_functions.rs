@@ -6,7 +6,7 @@ use alluvium_types::{DataType, Datum};
 
 use super::sizes;
 
-/// Calls such a function; `None` when it is none of them.
+/// Calls a helper function of `information_schema`. Returns `None` for any other function.
 pub(crate) fn call(function: F, args: &[Datum]) -> Result<Option<Datum>> {
     Ok(match (function, args) {
         (F::PgTruetypid, [column, of]) => Some(beneath_domain(column, "atttypid", of, "typbasetype")?),

@@ -58,7 +58,8 @@ system_views! { "information_schema"
     }
 }
 
-/// Columns that are arrays, with the type of their elements. The last column names it as `dtd_identifier` of `columns` does.
+/// Adds a row with the element type of each array column. `collection_type_identifier` matches the column's
+/// `dtd_identifier` in `columns`.
 fn element_types(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     let database = context.database_name();
     for table in visible_tables(context) {
@@ -123,7 +124,7 @@ fn column_privileges(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()>
     Ok(())
 }
 
-/// Of what can be used without being a table: sequences.
+/// Adds a row for each grant of USAGE on a sequence.
 fn usage_privileges(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for sequence in context.catalog.sequences() {
         let acl = Acl::of(Securable::Sequence, sequence.owner, &sequence.privileges, None);
@@ -139,7 +140,8 @@ fn usage_privileges(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
     Ok(())
 }
 
-/// Memberships of the roles that the reader is a member of, or only those that may be passed on.
+/// Adds the memberships of the roles that the current role is a member of. With `only_grantable`, adds only memberships
+/// that may be granted to others.
 fn add_roles(context: &SystemContext<'_>, rows: &mut Rows, only_grantable: bool) {
     let reader = context.information().current_role();
     for member in context.catalog.roles().filter(|role| context.catalog.is_member(reader, role.oid)) {

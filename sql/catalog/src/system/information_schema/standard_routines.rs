@@ -49,7 +49,7 @@ system_views! { "information_schema"
     }
 }
 
-/// Functions of one name are told apart by their OID.
+/// Returns a routine's specific name, which includes its OID to distinguish overloads.
 fn specific_name(routine: &Routine) -> String {
     format!("{}_{}", routine.name, routine.oid)
 }

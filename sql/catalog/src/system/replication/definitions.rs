@@ -89,7 +89,7 @@ fn alluvium_publications(context: &SystemContext<'_>, rows: &mut Rows) -> Result
     Ok(())
 }
 
-/// The number of times that DDL has computed the rows of each table anew. A publication of rows alone does not carry these values.
+/// Lists how often DDL has rewritten each table. A publication of rows alone does not replicate the rewritten values.
 fn alluvium_table_rewrites(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for table in context.catalog.tables() {
         row!(rows, relid: table.oid, rewrites: table.rewrites.cast_signed());

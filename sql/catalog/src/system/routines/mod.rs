@@ -88,7 +88,7 @@ pub(super) struct Routine {
     pub strict: bool,
     set: bool,
     pub volatility: Volatility,
-    /// Of a function that returns rows of several columns.
+    /// The output columns, if the function returns rows of several columns.
     pub columns: &'static [(&'static str, DataType)],
 }
 
@@ -160,7 +160,8 @@ fn functions_of_type(name: &str, functions: oids::TypeFunctions) -> Vec<Routine>
     all.into_iter().filter(exists).map(|(oid, name, args, result)| Routine::new(oid, name, args, result)).collect()
 }
 
-/// All routines, each OID once: operators share functions among them and with functions of another name.
+/// All built-in routines, with each OID listed once. Operators may share a function with each other, and with functions
+/// of another name.
 static ROUTINES: LazyLock<Vec<Routine>> = LazyLock::new(|| {
     let mut all = Vec::new();
     for function in all_scalars().filter(|function| !function.operator) {
@@ -284,7 +285,8 @@ pub struct DirectCall {
 }
 
 impl DirectCall {
-    /// 42883 for an unknown OID, and 0A000 unless it is that of a plain function with one result.
+    /// Builds the query for a function's OID. Fails with 42883 for an unknown OID, and with 0A000 unless the function
+    /// is a plain function with one result.
     pub fn new(catalog: &crate::Catalog, oid: u32) -> Result<Self> {
         let undefined =
             || SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function with OID {oid} does not exist"));
@@ -348,7 +350,7 @@ fn pg_proc(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     super::routines::user_routines::add_functions(context, rows)
 }
 
-/// The operator that answers the same with its operands exchanged.
+/// Returns the operator that gives the same result when the operands are exchanged.
 fn commutator(symbol: &str) -> Option<&'static str> {
     let symmetric = ["=", "<>", "+", "*", "&", "|", "#", "&&"].map(|symbol| (symbol, symbol));
     let mut pairs = symmetric.into_iter().chain([("<", ">"), ("<=", ">="), ("@>", "<@")]);
@@ -359,7 +361,7 @@ fn commutator(symbol: &str) -> Option<&'static str> {
     })
 }
 
-/// The operator that answers the contrary.
+/// Returns the operator that gives the opposite result.
 fn negator(symbol: &str) -> Option<&'static str> {
     let pairs = [("=", "<>"), ("<", ">="), (">", "<="), ("~~", "!~~"), ("~~*", "!~~*"), ("~", "!~"), ("~*", "!~*")];
     pairs.into_iter().find_map(|(one, other)| match symbol {
@@ -462,7 +464,8 @@ pub fn function_signature(oid: u32) -> Option<String> {
     Some(format!("{}({})", quote_identifier(&routine.name), args.join(",")))
 }
 
-/// The only function of a name, in `pg_catalog` or without a schema, as `regproc` reads it. 42883, 42725.
+/// Looks up the only function with a name, as `regproc` input does. The name is unqualified or in `pg_catalog`. Fails
+/// with 42883 if there is none, and with 42725 if there are several.
 pub fn function_by_name(text: &str) -> Result<u32> {
     let parts = alluvium_types::text::split_qualified_name(text)?;
     let name = match parts.as_slice() {

@@ -98,7 +98,8 @@ pub(crate) fn add_aggregates(context: &SystemContext<'_>, rows: &mut Rows) {
     }
 }
 
-/// The commutator or negator of an operator: the one that it names, or else one that names it. 0 if there is none.
+/// Returns the commutator or negator of an operator, or 0 if there is none. The link may be declared by either
+/// operator, and the declaration of `operator` takes precedence.
 fn counterpart(
     catalog: &Catalog,
     operator: &Operator,

@@ -32,7 +32,8 @@ impl SystemContext<'_> {
         self.bootstrap_acl(kind, self.catalog.built_in_privileges(kind, oid), None)
     }
 
-    /// The same of any list of an object that the bootstrap role owns, or of one of its columns.
+    /// Returns the privileges on an object that the bootstrap role owns, or on one of its columns, as an array of
+    /// `aclitem`. Default privileges are shown as NULL.
     pub(in crate::system) fn bootstrap_acl(&self, kind: Securable, stored: &[Grant], column: Option<usize>) -> Datum {
         acl_items(self.catalog.acl_items(kind, BOOTSTRAP_ROLE_OID, stored, column))
     }

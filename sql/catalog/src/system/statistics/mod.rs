@@ -260,7 +260,7 @@ fn user_indexes(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-/// System tables have no indexes here.
+/// Adds no rows, because system tables have no indexes here.
 fn system_indexes(_: &SystemContext<'_>, _: &mut Rows) -> Result<()> {
     Ok(())
 }
@@ -306,7 +306,8 @@ fn pg_stat_database(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
     Ok(())
 }
 
-/// The columns of PostgreSQL 16 to 18. A compute never writes, extends or syncs a relation, so those are NULL.
+/// Adds the rows of `pg_stat_io`, with the columns of PostgreSQL 16 to 18. A compute never writes, extends or syncs a
+/// relation, so those counters are NULL.
 fn pg_stat_io(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     let usage = context.information().io_usage();
     for (backend, counts) in [("client backend", usage.clients), ("background worker", usage.background)] {
@@ -320,7 +321,7 @@ fn pg_stat_io(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-/// There is no background writer to count anything: pages are never written back.
+/// Fills `pg_stat_bgwriter`. There is no background writer activity to count, because pages are never written back.
 fn pg_stat_bgwriter(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     row!(rows,
         checkpoints_timed: 0i64, checkpoints_req: 0i64, checkpoint_write_time: 0.0f64, checkpoint_sync_time: 0.0f64,
@@ -329,7 +330,7 @@ fn pg_stat_bgwriter(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
     Ok(())
 }
 
-/// No `archive_command` runs: the log service archives by itself.
+/// Fills `pg_stat_archiver`. No `archive_command` runs, because the log service does its own archiving.
 fn pg_stat_archiver(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     row!(rows, archived_count: 0i64, failed_count: 0i64, stats_reset: context.started());
     Ok(())

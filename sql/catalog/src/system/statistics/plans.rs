@@ -18,10 +18,10 @@ system_views! { "pg_catalog"
     }
 }
 
-/// A time in which a statement has run with one plan.
+/// A period in which a statement used the same plan.
 #[derive(Clone, Debug)]
 pub struct PlanPeriod {
-    /// The role that has run it.
+    /// The role that ran the statement.
     pub role: Oid,
     /// The database.
     pub database: Oid,
@@ -31,23 +31,24 @@ pub struct PlanPeriod {
     pub statement: StatementText,
     /// The fingerprint of the plan.
     pub plan_id: i64,
-    /// The plan before it; `None` for the statement's first.
+    /// The fingerprint of the previous plan, or `None` for the statement's first plan.
     pub previous_plan_id: Option<i64>,
     /// The text of EXPLAIN, without constants.
     pub plan: Arc<String>,
     /// The start of the first execution, microseconds since 2000-01-01 UTC.
     pub first_used_us: i64,
-    /// The same of the last one.
+    /// The start of the last execution, in microseconds since 2000-01-01 UTC.
     pub last_used_us: i64,
     /// Executions that have completed.
     pub calls: i64,
-    /// The rows that they have returned or changed.
+    /// The number of rows that the completed executions returned or changed.
     pub rows: i64,
-    /// Their time.
+    /// The total time of the completed executions, in milliseconds.
     pub total_ms: f64,
 }
 
-/// Texts and identifiers are visible as in `pg_stat_statements`, but only superusers see comments.
+/// Lists the plans that statements have used. Texts and identifiers are visible as in `pg_stat_statements`, but only
+/// superusers see comments.
 fn alluvium_statement_plans(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     let reader = context.information().current_role();
     let sees_all = context.catalog.acts_as(reader, READ_ALL_STATS_OID);

@@ -30,7 +30,8 @@ pub use self::portable::is_replicable;
 use crate::tables::alter_table::table_of;
 use crate::transaction::DdlTransaction;
 
-/// The table stays empty, because a subscriber's initial copy of it would be executed.
+/// The definition of the table `alluvium.ddl`. The table stays empty, because a subscriber would execute the rows of
+/// its initial copy.
 const DDL_TABLE: &str = "
     CREATE TABLE alluvium.ddl (role text, settings text, statement text, CONSTRAINT is_empty CHECK (false));
     GRANT USAGE ON SCHEMA alluvium TO PUBLIC;
@@ -39,16 +40,17 @@ const DDL_TABLE: &str = "
 /// The effects of a running statement that decide how it is published.
 #[derive(Default)]
 pub(crate) struct Outcome {
-    /// The permanent objects whose catalog rows it has written or deleted.
+    /// The permanent objects whose catalog rows the statement has written or deleted.
     permanent: BTreeSet<Oid>,
     has_temporary: bool,
-    /// Whether it has computed a constant that would be another at a subscriber, such as `'now'`.
+    /// Whether the statement has computed a constant that would differ on a subscriber, such as `'now'`.
     has_local_constant: Cell<bool>,
-    /// The objects on which it had the right to grant or revoke something.
+    /// The objects on which the statement had the right to grant or revoke a privilege.
     granted: BTreeSet<Oid>,
     /// The values that stable defaults have given to existing rows, by the name of the new column.
     defaults: BTreeMap<String, (Datum, DataType)>,
-    /// For each table, the columns whose new values a subscriber cannot compute. No columns: its rows may be other ones altogether.
+    /// For each table, the columns whose new values a subscriber cannot compute. An empty list means that the
+    /// subscriber may have entirely different rows.
     unrepeatable: BTreeMap<Oid, Vec<usize>>,
 }
 
@@ -138,12 +140,14 @@ impl DdlTransaction<'_> {
         bound
     }
 
-    /// Precedes work in other transactions, which a refusal at the end of the statement would not undo.
+    /// Fails if DDL is published and the statement has computed a constant such as `'now'`. Call this before doing work
+    /// in other transactions, which an error at the end of the statement would not undo.
     pub fn refuse_local_constant(&mut self) -> Result<()> {
         if self.outcome.has_local_constant.get() && self.publishes_ddl()? { Err(local_constant()) } else { Ok(()) }
     }
 
-    /// Follows each statement, and captures it if it is published. `before` is the catalog with which it began.
+    /// Captures a statement after it has run, if it is published. `before` is the catalog with which the statement
+    /// began.
     pub fn capture_statement(&mut self, statement: &Ddl, before: &Catalog) -> Result<()> {
         let outcome = std::mem::take(&mut self.outcome);
         let has_effect = match statement {

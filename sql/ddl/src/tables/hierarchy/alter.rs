@@ -187,7 +187,8 @@ impl Recursion<'_, '_> {
         })
     }
 
-    /// Follows a drop down the hierarchy as long as `remove` finds the object to be no child's own. With ONLY, it becomes that.
+    /// Propagates a drop down the hierarchy for as long as `remove` finds that a child only inherits the object. With
+    /// ONLY, the object becomes local to the children instead.
     fn drop_inherited(
         &mut self,
         parent: Oid,
@@ -263,7 +264,8 @@ impl Recursion<'_, '_> {
         self.on_descendants(self.action)
     }
 
-    /// Partitions store no identity of their ancestors, so they follow a change by themselves.
+    /// Changes an identity column of a table in a hierarchy. Partitions do not store their ancestors' identity, so they
+    /// follow the change automatically.
     fn alter_identity(&mut self, at: usize, change: &str) -> Result<()> {
         let column = &self.table.columns[at];
         if self.work.catalog.column_identity(&self.table, column) != column.identity {
@@ -421,7 +423,7 @@ impl Recursion<'_, '_> {
         added.try_for_each(|object| self.work.pass_to_partitions(new.oid, object))
     }
 
-    /// The index or foreign key behind a constraint, which may have parts.
+    /// Returns the index or foreign key that implements a constraint. It may have counterparts in partitions.
     fn object_of(&self, name: &str) -> Option<Oid> {
         match find_constraint(&self.table, name)? {
             FoundConstraint::PrimaryKey => self.table.primary_key.as_ref().map(|key| key.oid),
@@ -522,7 +524,7 @@ impl Recursion<'_, '_> {
         self.on_table()
     }
 
-    /// ENABLE and DISABLE TRIGGER, which the parts of row triggers follow.
+    /// Runs ENABLE or DISABLE TRIGGER, also for the copies of row triggers in partitions.
     fn set_firing(&mut self, which: &TriggerSelection) -> Result<()> {
         self.on_table()?;
         let table = self.work.table(self.table.oid)?;

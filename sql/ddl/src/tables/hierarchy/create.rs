@@ -29,7 +29,8 @@ pub(super) fn inherited_column(parent: &Table, column: &Column) -> Result<Column
 }
 
 impl DdlTransaction<'_> {
-    /// Locks the parents of a new table, and gives it their columns. Returns the constraints that stand behind a partition's columns.
+    /// Locks the parents of a new table and gives the table their columns. Returns the column constraints written for a
+    /// partition.
     pub fn inherit_columns(&mut self, table: &mut Table, statement: &CreateTable) -> Result<ColumnConstraints> {
         if let Some(TableOrigin::Partition { parent, bound }) = &statement.origin {
             let parent = self.lock_parent(table, parent, NewLink::CreatedPartition)?;

@@ -19,7 +19,7 @@ pub(super) enum NewLink {
     ExistingChild,
 }
 
-/// The number of steps until `next` leads nowhere.
+/// Returns the number of levels that can be reached from `first` by following `next`.
 fn levels(first: Oid, next: impl Fn(Oid) -> Vec<Oid>) -> usize {
     let step = |level: &Vec<Oid>| {
         let mut found: Vec<Oid> = level.iter().flat_map(|oid| next(*oid)).collect();
@@ -306,7 +306,7 @@ impl DdlTransaction<'_> {
         self.own_orphans(child)
     }
 
-    /// Makes the columns and checks that no parent has any more a table's own.
+    /// Marks as local the columns and checks of a table that no parent has any longer.
     pub(super) fn own_orphans(&mut self, oid: Oid) -> Result<()> {
         let table = self.table(oid)?;
         let catalog = self.catalog.clone();

@@ -26,12 +26,12 @@ fn error<T>(state: SqlState, message: impl Into<String>) -> Result<T> {
     Err(SqlError::new(state, message))
 }
 
-/// 42P16.
+/// Returns an error for an invalid table definition (42P16).
 fn invalid(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message)
 }
 
-/// 42809.
+/// Fails with an error for a wrong object type (42809).
 fn wrong_kind<T>(message: impl Into<String>) -> Result<T> {
     error(SqlState::WRONG_OBJECT_TYPE, message)
 }

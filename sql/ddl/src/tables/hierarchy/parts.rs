@@ -12,7 +12,7 @@ use crate::constraints::constraint::{ConstraintKind, NewConstraint, NewKey, find
 use crate::indexes::order::oldest_first;
 use crate::transaction::{DdlTransaction, QualifiedName, qualified, undefined_relation};
 
-/// The objects of a table that can be parts or have parts.
+/// Returns the objects of a table that can have a counterpart in its parent or in its partitions.
 pub(super) fn objects(table: &Table) -> impl Iterator<Item = Oid> + '_ {
     let triggers = table.triggers.iter().filter(|trigger| trigger.for_each_row).map(|trigger| trigger.oid);
     oldest_first(table).chain(table.foreign_keys.iter().map(|key| key.oid)).chain(triggers)
@@ -27,7 +27,8 @@ fn translated(parent: &Table, positions: &[usize], partition: &Table) -> Result<
     names(parent, positions).iter().map(|name| crate::tables::alter_table::position(partition, name)).collect()
 }
 
-/// Everything of an index that its parts must share, by the names of its columns.
+/// Describes the properties of an index that the matching indexes of partitions must share. Columns are identified by
+/// name.
 fn shape(index: &TableIndex) -> Result<String> {
     let table = &*index.table;
     let definition = index.index.as_deref();
@@ -134,19 +135,21 @@ impl DdlTransaction<'_> {
         self.children_of(oid).into_iter().try_for_each(|child| self.enforce_check(child, name, not_valid))
     }
 
-    /// Validates a locked table that has just become a partition, and gives it its parts.
+    /// Validates a locked table that has just become a partition, and gives it the parent's indexes, foreign keys and
+    /// row triggers.
     pub(super) fn adopt_partition(&mut self, parent: Oid, partition: Oid) -> Result<()> {
         self.validate_partition(parent, partition)?;
         let parent = self.table(parent)?;
         objects(&parent).try_for_each(|object| self.add_part(&parent, object, partition, false))
     }
 
-    /// Gives the partitions of a locked table, at all levels, their parts of an index, foreign key or row trigger.
+    /// Propagates an index, foreign key or row trigger of a locked table to its partitions at all levels.
     pub fn pass_to_partitions(&mut self, table: Oid, object: Oid) -> Result<()> {
         self.pass_down(table, object, false)
     }
 
-    /// [`Self::pass_to_partitions`]. With `replaces`, a partition's own trigger of the same name becomes the part.
+    /// Propagates an object to the partitions like [`Self::pass_to_partitions`]. With `replaces`, a partition's own
+    /// trigger of the same name becomes the inherited trigger.
     pub fn pass_down(&mut self, table: Oid, object: Oid, replaces: bool) -> Result<()> {
         let parent = self.table(table)?;
         for partition in self.children_of(table).into_iter().filter(|_| parent.is_partitioned()) {
@@ -177,7 +180,8 @@ impl DdlTransaction<'_> {
         }
     }
 
-    /// The part of an index: the one that a partition has, an equivalent index of its own, or a new one.
+    /// Returns a partition's index for the parent's index `whole`. This is the index that is already attached, an
+    /// equivalent index of the partition, or a new index.
     fn index_part(&mut self, whole: &TableIndex, table: &Arc<Table>) -> Result<Oid> {
         if let Some(part) = table.part_of(whole.oid()) {
             return Ok(part);
@@ -265,7 +269,7 @@ impl DdlTransaction<'_> {
         self.change_table(table.oid, |table| table.foreign_keys.push(part)).map(|()| oid)
     }
 
-    /// Creates the part of a trigger, or brings it up to date.
+    /// Creates or updates a partition's copy of the parent's trigger.
     fn trigger_part(&mut self, parent: &Table, whole: &Trigger, table: &Arc<Table>, replaces: bool) -> Result<Oid> {
         let known = table.part_of(whole.oid).and_then(|part| table.triggers.iter().find(|own| own.oid == part));
         let namesake =
@@ -340,7 +344,7 @@ impl DdlTransaction<'_> {
             .with_detail(detail))
     }
 
-    /// Drops the parts of an index that has been dropped.
+    /// Drops the partitions' indexes that belong to a dropped parent index.
     pub fn drop_index_parts(&mut self, table: Oid, index: Oid, cascade: bool) -> Result<()> {
         if !self.table(table)?.is_partitioned() {
             return Ok(());

@@ -23,7 +23,7 @@ pub(super) enum Command {
 }
 
 impl Command {
-    /// Its row; `None` if its object no longer exists.
+    /// Returns the command's row in `pg_event_trigger_ddl_commands`, or `None` if its object no longer exists.
     pub fn row(&self, catalog: &Catalog, eval: &EvalContext) -> Result<Option<Row>> {
         let mut row = match self {
             Self::Privileges(tag, kind) => {
@@ -73,7 +73,8 @@ pub(crate) fn dispatch_and_collect(statement: &Ddl, work: &mut DdlTransaction<'_
     Ok(tag)
 }
 
-/// The object of a statement whose writes do not tell it. For CREATE INDEX, which may write in other transactions, the newest index.
+/// Returns the object of a statement whose catalog writes do not identify it. For CREATE INDEX, which may write in
+/// other transactions, this is the newest index.
 fn named_object(statement: &Ddl, work: &DdlTransaction<'_>) -> Option<ObjectId> {
     let relation = |name: &ast::QualifiedName| work.find(&qualified(name, work).ok()?).ok()?;
     let table = |name: &ast::QualifiedName| work.catalog.table(relation(name)?.oid());

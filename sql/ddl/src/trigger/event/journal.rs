@@ -18,7 +18,7 @@ use super::parts::{self, ObjectId};
 use crate::drop::Target;
 use crate::transaction::DdlTransaction;
 
-/// See the module.
+/// The record of the objects that appear and disappear as a DDL statement writes catalog rows.
 #[derive(Default)]
 pub(crate) struct Journal {
     /// The command tag of the statement.
@@ -55,7 +55,7 @@ pub struct DdlEffects {
 }
 
 impl DdlEffects {
-    /// Those of the event `table_rewrite`.
+    /// Returns the effects for a `table_rewrite` event.
     pub fn of_rewrite(table: Oid, reason: i32) -> Self {
         Self { rewrite: Some((table, reason)), ..Self::default() }
     }

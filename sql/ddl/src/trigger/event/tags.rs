@@ -13,7 +13,8 @@ pub fn fires_event_triggers(statement: &Ddl) -> bool {
     }
 }
 
-/// Objects of the whole cluster are not covered. Neither are event triggers, so that a broken one can be dropped.
+/// Returns whether DDL on this kind of object fires event triggers. Cluster-wide objects are excluded. So are event
+/// triggers themselves, so that a broken one can be dropped.
 fn is_covered(kind: ObjectKind) -> bool {
     use ObjectKind::*;
     !matches!(kind, Database | EventTrigger | Parameter | Role | Store | Tablespace)

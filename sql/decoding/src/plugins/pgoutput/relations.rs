@@ -12,13 +12,14 @@ use super::encoded;
 use crate::plugins::{Context, Requested};
 use crate::protocol::{self, Column, Message, Relation};
 
-/// The columns of all tables that one stream remembers. Beyond them, every table is announced again.
+/// The maximum total number of table columns that one stream caches. Above this limit, every table is announced again.
 const MAX_COLUMNS: usize = 50_000;
 
 /// A table that the consumer's publications cover.
 pub(super) struct Published {
     pub route: Route,
-    /// The table in whose name its changes are sent, and then the table itself if that is another.
+    /// The definition of the table under whose name the changes are sent, followed by that of the table itself if it is
+    /// a different table.
     definitions: Vec<Definition>,
 }
 
@@ -87,7 +88,8 @@ impl Relations {
 }
 
 impl Definition {
-    /// 22P05 if the encoding lacks a character of a name by which the consumer finds the table or a column.
+    /// Builds the messages that describe a table. Fails with 22P05 if the encoding cannot represent a name by which the
+    /// consumer finds the table or a column.
     fn new(table: &TableDescription, positions: &[usize], encoding: Encoding) -> Result<Self> {
         let described = || positions.iter().map(|at| &table.columns[*at]);
         let identity = match table.identity {

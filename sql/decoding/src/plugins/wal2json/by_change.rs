@@ -13,7 +13,7 @@ use crate::plugins::{Context, Plugin};
 pub(super) struct ByChange(pub Options);
 
 impl ByChange {
-    /// Opens a document with the members that all have.
+    /// Opens a document and writes the members that all documents have.
     fn open(&self, action: &str, lsn: Lsn, context: &Context<'_>) -> Result<Json> {
         let include = &self.0.include;
         let mut json = Json::default();

@@ -15,8 +15,8 @@ use super::options::Options;
 use super::{Field, action_name, fields, identity, lacks_identity, put_default, put_message, put_type, put_value};
 use crate::plugins::{Context, Plugin};
 
-/// The part of the largest value (1/n) beyond which a document takes no further change. A row's change is no larger than that part,
-/// and the text of a message is no larger than the rest.
+/// The divisor of the maximum value size that gives the size at which a document accepts no more changes. A row change
+/// is no larger than that fraction, and the text of a message is no larger than the remainder.
 const VALUE_SHARE: usize = 4;
 /// The length of the longest escape of one byte in JSON.
 const ESCAPE_BYTES: usize = 6;

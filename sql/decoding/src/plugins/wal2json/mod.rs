@@ -66,7 +66,7 @@ fn put_value(json: &mut Json, field: Field<'_>, options: &Options, eval: &EvalCo
     }
 }
 
-/// Writes the name of a column's type with its modifier. One that is a single quoted identifier loses its quotes.
+/// Writes the name of a column's type with its modifier. A name that is a single quoted identifier loses its quotes.
 fn put_type(json: &mut Json, column: &ColumnDescription, options: &Options) -> Result<()> {
     let name = format!("{}{}", options.type_names.qualifier(column), column.full_type_name());
     let unquoted = name.strip_prefix('"').and_then(|name| name.strip_suffix('"'));

@@ -28,7 +28,7 @@ pub(super) struct Included {
 
 #[derive(Default)]
 pub(super) struct Options {
-    /// Format 2.
+    /// Whether format 2 is used, which writes one document for each change.
     pub is_by_change: bool,
     pub include: Included,
     pub is_pretty: bool,
@@ -36,7 +36,7 @@ pub(super) struct Options {
     pub quotes_numbers: bool,
     pub type_names: TypeNames,
     actions: Selection<String>,
-    /// Schemas and names, in which `None` is any.
+    /// The selected tables, as pairs of schema and table name. `None` matches any name.
     tables: Selection<[Option<String>; 2]>,
     prefixes: Selection<String>,
 }

@@ -7,11 +7,11 @@ use alluvium_base::error::Result;
 
 const WINDOW_BYTES: usize = 4095;
 const MAX_MATCH_BYTES: usize = 273;
-/// The length of a match that ends the search. It shrinks by a tenth with each candidate.
+/// The match length at which the search stops. This threshold shrinks by a tenth with each candidate.
 const GOOD_MATCH_BYTES: usize = 128;
-/// The output after which compression is given up if it has no reference yet.
+/// The output size at which compression is abandoned if no back reference has been found.
 const FIRST_MATCH_BYTES: usize = 1024;
-/// The output beyond which no index has room, so that its exact length does not matter.
+/// The output size above which a value fits in no index, so that its exact length does not matter.
 const MAX_OUTPUT_BYTES: usize = 8192;
 
 /// The positions of the input so far, chained by the hash of their first four bytes.

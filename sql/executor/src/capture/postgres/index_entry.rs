@@ -25,11 +25,11 @@ pub(super) struct BTree {
     name: String,
     /// The values of an entry, and then the condition of a partial index.
     program: RowProgram,
-    /// The types of those values.
+    /// The types of an entry's values.
     types: Vec<DataType>,
     /// The columns that the program reads.
     reads: Vec<usize>,
-    /// Whether it has neither expressions nor a condition, and so runs no code of a role.
+    /// Whether the index has neither expressions nor a predicate, and therefore runs no user-defined code.
     is_plain: bool,
 }
 

@@ -43,7 +43,7 @@ pub(super) struct PostgresLimits {
 }
 
 impl PostgresLimits {
-    /// The limits that a publication sets, if it has the option.
+    /// Returns the limits that a publication sets, if it has the option `postgres_encoding`.
     pub fn new(publication: &Publication, table: &Table, eval: &EvalContext) -> Result<Option<Self>> {
         let Some(name) = &publication.postgres_encoding else { return Ok(None) };
         let (encoding, name) =

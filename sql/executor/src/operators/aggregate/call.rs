@@ -21,9 +21,9 @@ use crate::{CompiledExpr, Context, Reservation};
 pub(crate) struct AggregateFunctionCode {
     pub(crate) function: AggregateRef,
     pub(crate) args: Vec<CompiledExpr>,
-    /// Their declared types.
+    /// The declared types of the arguments.
     pub(crate) types: Vec<DataType>,
-    /// Whether some arguments are the sort keys of values of these types.
+    /// Whether some arguments are the sort keys of values of the declared types.
     pub(crate) has_keys: bool,
     pub(crate) distinct: bool,
     pub(crate) filter: Option<CompiledExpr>,
@@ -71,9 +71,9 @@ impl AggregateFunctionCode {
 /// The state of one call over one group.
 pub(super) enum CallState {
     Summary(Box<dyn AggregateState>),
-    /// Its memory is counted after each row.
+    /// A state that can grow, so its memory is counted after each row.
     Growing(Box<dyn AggregateState>),
-    /// All rows are deferred. So many have a last argument that is not NULL.
+    /// All rows are deferred until they are sorted. The state counts the rows whose last argument is not NULL.
     Sorted {
         values: usize,
     },
@@ -105,12 +105,12 @@ impl Deferred {
 #[derive(Clone, Copy)]
 pub(super) struct GroupedRow<'r> {
     pub(super) row: &'r [Datum],
-    /// Groups are put out in the order of these numbers.
+    /// The group number. Groups are output in the order of their numbers.
     pub(super) group: i64,
 }
 
 impl CallInput {
-    /// Takes one input row. `args` is scratch, and `memory` that of the groups.
+    /// Processes one input row. `args` is scratch space, and `memory` is the reservation for the groups.
     #[inline]
     pub(super) fn update(
         &mut self,

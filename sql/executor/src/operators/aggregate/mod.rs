@@ -48,7 +48,7 @@ struct Aggregate {
     calls: Vec<CallOutput>,
     /// The memory of the groups.
     memory: Reservation,
-    /// Rows of other groups, with the grouping set that they are to be grouped by.
+    /// The spilled rows of the remaining groups, each partition with the grouping set that it is grouped by.
     parts: Vec<(usize, Partition)>,
 }
 
@@ -64,14 +64,14 @@ struct Groups {
     /// Position of the set.
     set: usize,
     keys: RowSet,
-    /// For each group, one for each call.
+    /// The aggregate states. Each group has one state for each call.
     states: Vec<CallState>,
     spilled: Partitions,
 }
 
 /// The groups of one grouping set that have not been put out.
 struct CompleteGroups {
-    /// The [`group_number`] of the next one.
+    /// The [`group_number`] of the next group to output.
     next: i64,
     keys: std::vec::IntoIter<Row>,
     states: std::vec::IntoIter<CallState>,
@@ -141,7 +141,7 @@ impl Aggregate {
         self.fold_rows(move |row, keys| code.read(&mut source, row, keys, cx), sets, cx)
     }
 
-    /// The same for the rows that `read` gives with their keys.
+    /// Groups the rows that `read` returns with their keys, by some of the grouping sets.
     fn fold_rows(
         &mut self,
         mut read: impl FnMut(&mut Row, &mut Row) -> Result<bool>,

@@ -14,7 +14,7 @@ use crate::{Context, Reservation};
 
 /// The compiled operator.
 pub(crate) struct GroupAggregateCode {
-    /// Its only grouping set has all keys.
+    /// The compiled aggregation. It has one grouping set, which contains all keys.
     pub(crate) aggregate: Arc<AggregateCode>,
     /// The number of keys that are the same throughout a run.
     pub(crate) presorted: usize,
@@ -26,12 +26,12 @@ struct Run {
     /// The row that was read last, with its keys.
     row: Row,
     keys: Row,
-    /// That row begins the next run.
+    /// Whether `row` begins the next run.
     is_ahead: bool,
     group_keys: Row,
     calls: Vec<(CallState, CallInput)>,
     memory: Reservation,
-    /// Scratch.
+    /// Scratch space for the arguments of a call.
     args: Row,
 }
 

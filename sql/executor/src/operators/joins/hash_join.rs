@@ -26,7 +26,7 @@ pub(crate) struct HashJoinCode {
     pub(crate) filter: Option<CompiledExpr>,
     pub(crate) left_width: usize,
     pub(crate) right_width: usize,
-    /// The first left row is expected to cost less than the table.
+    /// Whether reading the first left row is expected to cost less than building the hash table.
     pub(crate) left_starts_sooner: bool,
 }
 
@@ -71,7 +71,7 @@ impl Table {
         index.insert_unique(hash, chain, |chain| hash_row(&keys[*chain as usize]));
     }
 
-    /// A row that no key finds.
+    /// Stores a row without linking it to a key, and returns the row's number.
     fn push(&mut self, row: Row) -> u32 {
         self.rows.push(row);
         self.next.push(NONE);
@@ -95,7 +95,7 @@ struct HashJoin {
     active: bool,
     matched: bool,
     right_matched: Vec<bool>,
-    /// RIGHT and FULL after the last left row: the next right row to look at.
+    /// The next right row to examine in a RIGHT or FULL join, after the last left row.
     tail: Option<usize>,
 }
 
@@ -176,8 +176,9 @@ impl HashJoinCode {
         matches!(self.kind, JoinKind::Right | JoinKind::Full)
     }
 
-    /// Whether a left row is read before the table is made, which is needless if there is none. An empty table saves reading the left
-    /// side, so the cheaper test comes first, as in PostgreSQL.
+    /// Returns whether a left row is read before the hash table is built. An empty left side makes the table
+    /// unnecessary, and an empty table makes reading the left side unnecessary. As in PostgreSQL, the cheaper test
+    /// comes first.
     fn reads_left_first(&self) -> bool {
         !self.keeps_right() && (self.keeps_left() || self.left_starts_sooner)
     }
@@ -264,7 +265,8 @@ impl HashJoin {
         false
     }
 
-    /// Makes the next table, of the inputs and then of one partition after another; false when there are no more.
+    /// Builds the next hash table, first from the inputs and then from each spilled partition. Returns false when none
+    /// is left.
     fn next_table(&mut self, cx: &Context) -> Result<bool> {
         let code = Arc::clone(&self.code);
         // Its memory serves the next one.
@@ -316,7 +318,7 @@ impl HashJoin {
         Ok(true)
     }
 
-    /// The next row of the table at hand.
+    /// Produces the next result row from the current hash table.
     fn next_of_table(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
         let code = Arc::clone(&self.code);
         let kind = code.kind;

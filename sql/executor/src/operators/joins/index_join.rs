@@ -19,7 +19,7 @@ pub(crate) struct IndexJoinCode {
     pub(crate) left: Node,
     pub(crate) output: RowOutput,
     pub(crate) searched: Searched,
-    /// Set if the search gives entries, not rows.
+    /// The decoder of index entries, if the search returns entries instead of table rows.
     pub(crate) entries: Option<EntryOutput>,
     /// The left side and the search keys have no side effects, so they may be evaluated early.
     pub(crate) may_read_ahead: bool,

@@ -21,13 +21,13 @@ pub(crate) struct MergeJoinCode {
     /// The order of evaluated keys.
     pub(crate) order: SortOrder,
     pub(crate) filter: Option<CompiledExpr>,
-    /// The columns of the result.
+    /// The number of result columns.
     pub(crate) width: usize,
 }
 
 /// The right input, and its rows of one key.
 struct RightSide {
-    /// `None` after its last row.
+    /// The right input, or `None` after its last row.
     input: Option<Box<dyn Operator>>,
     key: Row,
     group: RowBuffer,
@@ -35,12 +35,13 @@ struct RightSide {
     /// The row that was read last, with its key.
     head: Row,
     head_key: Row,
-    /// That row has been neither added to the group nor passed over.
+    /// Whether `head` has been neither added to the group nor skipped.
     is_ahead: bool,
 }
 
 impl RightSide {
-    /// A row of the group, which is read if it is the next one. `None` after the last.
+    /// Returns row `number` of the current key group, reading it from the input if it is the next row. Returns `None`
+    /// after the last row.
     fn row(&mut self, number: usize, code: &MergeJoinCode, cx: &Context) -> Result<Option<&[Datum]>> {
         while number == self.group.len() {
             if !self.is_ahead && !self.read(code, cx)? {
@@ -59,7 +60,8 @@ impl RightSide {
         self.group.row(number, &mut self.cursor).map(Some)
     }
 
-    /// Replaces `out` by NULLs and the next row, unless the current left row or a later one may match it. `is_in_tail`: there are none.
+    /// Puts the next right row into `out`, preceded by NULLs, unless the current or a later left row may match it.
+    /// `is_in_tail` says that no left rows remain.
     fn next_unmatched(&mut self, is_in_tail: bool, code: &MergeJoinCode, cx: &Context, out: &mut Row) -> Result<bool> {
         if !self.is_ahead && !self.read(code, cx)? {
             return Ok(false);
@@ -100,7 +102,7 @@ struct MergeJoin {
     code: Arc<MergeJoinCode>,
     left: Box<dyn Operator>,
     left_row: Row,
-    /// Scratch.
+    /// Scratch space for the key of a left row.
     left_key: Row,
     right: RightSide,
     /// The next row of the group to try for the left row; `None` between left rows.

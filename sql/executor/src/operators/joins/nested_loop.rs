@@ -30,7 +30,8 @@ struct NestedLoop {
     right_row: Row,
     /// The right side while it runs: for this left row if the join is lateral, and otherwise once.
     right: Option<Box<dyn Operator>>,
-    /// Not lateral: the right rows read so far, the place in them, and for RIGHT and FULL which have found a partner.
+    /// The right rows read so far, if the join is not lateral. The following fields hold the position in these rows
+    /// and, for RIGHT and FULL joins, which rows have matched.
     buffer: Option<RowBuffer>,
     position: RowPosition,
     number: usize,

@@ -17,7 +17,7 @@ use crate::Context;
 use crate::operators::{Factory, Need, Operator};
 use crate::table::{TableAccess, full_row_key, take_field};
 
-/// The place in the output of each field of a key or value, up to the last one that has any.
+/// The output position of each field of an entry's key or value. The list ends at the last field that is output.
 type Places = Vec<Option<usize>>;
 
 /// The output of a scan, as it is decoded from an index entry.
@@ -76,7 +76,7 @@ impl EntryOutput {
     }
 }
 
-/// The places of fields that hold these columns of the table. They are taken out of the `missing` output columns.
+/// Returns the output positions of the fields that hold these table columns, and removes the columns from `missing`.
 fn places(fields: impl Iterator<Item = Option<usize>>, missing: &mut [Option<usize>]) -> Places {
     let take = |field: Option<usize>| {
         let place = missing.iter().position(|column| column.is_some() && *column == field)?;

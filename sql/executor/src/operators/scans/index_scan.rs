@@ -23,11 +23,12 @@ use crate::tally::index_path;
 
 /// The target and conditions of an index search.
 pub(crate) struct Searched {
-    /// `None`: the table itself, by its primary key.
+    /// The secondary index, or `None` to search the table by its primary key.
     pub(crate) index: Option<IndexAccess>,
-    /// The table and the index that the search counts for.
+    /// The table and the index whose statistics count this search.
     pub(crate) path: AccessPath,
-    /// See [`alluvium_catalog::Table::entry_columns`].
+    /// The key columns of an entry. In an ordered secondary index, they end with the primary key (see
+    /// [`alluvium_catalog::Table::entry_columns`]).
     pub(crate) columns: Vec<KeyColumn>,
     pub(crate) range: IndexRange<SearchKey>,
     /// Each range names one key: every column of the primary key, or of a unique index, by equality.
@@ -39,7 +40,7 @@ pub(crate) struct Searched {
     pub(crate) is_limited: bool,
 }
 
-/// A search under way. The default one has ended.
+/// A search in progress. The default value is a finished search.
 #[derive(Default)]
 pub(crate) struct Search {
     current: Reading,
@@ -65,7 +66,7 @@ enum Reading {
 }
 
 struct EntryRange {
-    /// `None` once a batch has taken the last entry.
+    /// The index cursor, or `None` once a batch has taken the last entry.
     cursor: Option<IndexCursor>,
     window: Window,
     batch: LookupBatch,
@@ -91,7 +92,8 @@ impl Searched {
         }
     }
 
-    /// Appends a value of the column at a position; false if no row can equal it. `foreign`: see [`SearchKey`].
+    /// Appends a search value for the column at position `at`. Returns false if no row can equal the value. `foreign`
+    /// says that the value's type may differ from the column's (see [`SearchKey`]).
     #[inline]
     pub(super) fn put_value(
         &self,
@@ -113,7 +115,8 @@ impl Searched {
         }
     }
 
-    /// Appends the values of some leading columns, of lists those at position `number`; false if no row can equal them.
+    /// Appends the search values of some leading columns. From a list, the value at position `number` is taken. Returns
+    /// false if no row can equal the values.
     #[inline]
     pub(super) fn put_leading(
         &self,
@@ -165,8 +168,8 @@ impl Searched {
         if self.backward { Direction::Backward } else { Direction::Forward }
     }
 
-    /// Loads the pages of the searches over some rows, and returns for how many. Each search is expected to read at most
-    /// `most_rows` from the table.
+    /// Loads the pages that the searches for `rows` will read, and returns the number of rows covered. Each search is
+    /// expected to read at most `most_rows` table rows.
     pub(crate) fn load(&self, output: &RowOutput, rows: &[Row], most_rows: usize, cx: &Context) -> Result<usize> {
         // For each row, the number of ranges up to its last.
         let mut ranges = Vec::new();
@@ -502,7 +505,7 @@ fn next_entry<'a>(
     cx.tally.in_index(index_path(access.table(), Some(index.index())), || cursor.next(index, &context))
 }
 
-/// Rows by primary key or index, in its order or backward.
+/// A compiled scan of the primary key or of a secondary index, forward or backward.
 pub(crate) struct IndexScanCode {
     pub(crate) output: RowOutput,
     pub(crate) searched: Searched,

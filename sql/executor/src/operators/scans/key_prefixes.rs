@@ -17,7 +17,8 @@ use super::range_ends::{Ends, after, with_prefix};
 use crate::Context;
 use crate::table::TableAccess;
 
-/// Combinations that are searched without probes, for each value of the longest list.
+/// The maximum number of value combinations, per value of the longest list, that are searched without first probing the
+/// index.
 const MAX_COMBINATIONS_PER_VALUE: usize = 16;
 
 enum Values {
@@ -151,7 +152,7 @@ impl KeyPrefixes {
     }
 }
 
-/// The number of values at the beginning of a list that follow a prefix in no entry.
+/// Returns the number of leading values of `list` for which no index entry begins with `prefix` followed by the value.
 fn absent_values(
     searched: &Searched,
     access: &Arc<TableAccess>,

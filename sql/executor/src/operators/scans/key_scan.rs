@@ -29,7 +29,8 @@ pub(crate) struct KeyScanCode {
 enum Search {
     /// The search gives no keys, but ranges of the table. Each is removed at its end.
     Table(VecDeque<Box<dyn Cursor>>),
-    /// With the ascending values of a search by `ctid` alone, for which no filter tests the versions of the rows.
+    /// The row keys that the search returns. A search by `ctid` alone also has its values in ascending order, because
+    /// no filter checks the row versions.
     Index(RowKeys, Option<Vec<Bytes>>),
     Ended,
 }

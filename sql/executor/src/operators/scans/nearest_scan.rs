@@ -35,16 +35,17 @@ pub(crate) struct NearestScanCode {
     pub(crate) output: RowOutput,
     pub(crate) index: IndexAccess,
     pub(crate) ordering: IndexCondition<CompiledExpr>,
-    /// Reads a row of the output.
+    /// The distance expression, which reads an output row.
     pub(crate) distance: CompiledExpr,
 }
 
 struct NearestScan {
     code: Arc<NearestScanCode>,
     is_started: bool,
-    /// `None` once no more are taken.
+    /// The source of candidate rows, or `None` once no more are taken.
     candidates: Option<Box<dyn Neighbours>>,
-    /// Keys of rows that have passed the filter. Those below `bound` are returned from here, and no others.
+    /// The keys of rows that have passed the filter, by distance. Only rows nearer than `bound` are returned from this
+    /// queue.
     queue: BinaryHeap<Reverse<(Distance, Vec<u8>)>>,
     bound: Distance,
     memory: Reservation,

@@ -17,7 +17,7 @@ const PRESENT: u8 = 1;
 /// A value to search by.
 pub(crate) struct SearchKey {
     pub(crate) value: CompiledExpr,
-    /// It may be of another type than its column.
+    /// Whether the value's type may differ from the type of its column.
     pub(crate) foreign: bool,
 }
 
@@ -76,7 +76,7 @@ impl Ends {
     }
 }
 
-/// `None` if no row lies within the end.
+/// Evaluates one bound of a range. Returns `None` if no row can satisfy the bound.
 fn eval_end(
     end: &RangeEnd<SearchKey>,
     side: SearchEnd,

@@ -15,9 +15,10 @@ use crate::memory::Reservation;
 
 const MIN_BATCH_ROWS: usize = 16;
 const MAX_BATCH_ROWS: usize = 1024;
-/// The keys and values of a batch. Rows beyond that, or beyond `work_mem`, are read when they are returned.
+/// The maximum size of the keys and values in a batch. Rows beyond this size or beyond `work_mem` are read only when
+/// they are returned.
 const MAX_BATCH_BYTES: usize = 1 << 20;
-/// Below LIMIT, a batch has one row for so many that have been returned.
+/// The number of rows that must have been returned for each row in a batch, below a LIMIT.
 const ROWS_PER_ROW_AHEAD: usize = 4;
 
 /// A series of lookups in one tree.
@@ -73,7 +74,8 @@ impl LookupBatch {
         (!is_recorded).then_some(rows)
     }
 
-    /// Takes the keys of at most so many rows. `next_key` appends one, or returns false at the end of the range, as this does.
+    /// Collects the keys of at most `rows` rows. `next_key` appends one key. Both `next_key` and this function return
+    /// false at the end of the range.
     pub(super) fn take_keys(
         &mut self,
         rows: usize,
@@ -133,7 +135,7 @@ impl LookupBatch {
     }
 }
 
-/// The size of a batch after so many rows; `None` while it would be too small to pay.
+/// Returns the batch size to use after `requested` rows, or `None` while a batch would be too small to be worthwhile.
 fn batch_rows(requested: usize, is_limited: bool) -> Option<usize> {
     let rows = if is_limited { requested / ROWS_PER_ROW_AHEAD } else { requested };
     (rows >= MIN_BATCH_ROWS).then_some(rows.min(MAX_BATCH_ROWS))

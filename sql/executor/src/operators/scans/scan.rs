@@ -14,7 +14,7 @@ use crate::read_ahead::{RowLoader, Window};
 use crate::table::{ColumnDecoder, TableAccess, decode_columns, scan_in_key_order, version_of};
 use crate::{CompiledExpr, Context};
 
-/// Rows of a scan between two looks for long values.
+/// The number of rows that a scan reads between two checks for long values.
 const ROWS_BETWEEN_CHECKS: usize = 16;
 
 /// Which columns of a stored row are put out, under which condition. Columns that only the output needs are
@@ -27,7 +27,7 @@ pub(crate) struct RowOutput {
     filter: Option<CompiledExpr>,
     /// Position in the output and decoder of the columns that the filter reads.
     early: Vec<(usize, ColumnDecoder)>,
-    /// The others.
+    /// The output positions and decoders of the columns that the filter does not read.
     late: Vec<(usize, ColumnDecoder)>,
     all: Vec<ColumnDecoder>,
     /// Table positions of the columns whose long values are read ahead for every row, whatever the filter says.
@@ -35,8 +35,8 @@ pub(crate) struct RowOutput {
 }
 
 impl RowOutput {
-    /// `reads`: which columns the filter reads; `None` when it may read any. `start`: the columns of a join's left row, which come
-    /// before those of the output.
+    /// Creates the output of a scan. `reads` lists the columns that the filter reads, or is `None` if it may read any.
+    /// `start` is the number of columns in a join's left row, which precede the output columns.
     pub(crate) fn new(
         access: Arc<TableAccess>,
         output: &ScanOutput,
@@ -62,7 +62,7 @@ impl RowOutput {
         !self.long_columns.is_empty()
     }
 
-    /// Reads ahead what the output needs of rows.
+    /// Returns a loader that reads ahead the row data that the output needs.
     pub(crate) fn loader<'a>(&'a self, cx: &'a Context) -> RowLoader<'a> {
         let statement = cx.statement();
         let batch_pages = cx.exec().store.batch_pages();
@@ -75,7 +75,7 @@ impl RowOutput {
         AccessPath::of_table(self.access.table().oid)
     }
 
-    /// [`RowLoader::load_rows`], whose pages count for the table.
+    /// Loads rows with [`RowLoader::load_rows`], and counts the pages in the table's statistics.
     pub(crate) fn load_rows(&self, rows: &KeyBatch, cx: &Context) -> Result<usize> {
         cx.tally.in_table(self.path(), || self.loader(cx).load_rows(rows))
     }
@@ -123,7 +123,7 @@ impl RowOutput {
         Ok(())
     }
 
-    /// Whether it has no filter, and the stored keys have the order of the table.
+    /// Returns whether there is no filter and the stored keys are in the table's key order.
     fn is_plain(&self) -> bool {
         self.filter.is_none() && !self.access.table().may_have_long_keys()
     }
@@ -209,7 +209,7 @@ impl RowOutput {
     }
 }
 
-/// Whole table in key order.
+/// A compiled scan of a whole table in key order.
 pub(crate) struct SeqScanCode {
     pub(crate) output: RowOutput,
     /// The consumer may stop early.
@@ -219,7 +219,7 @@ pub(crate) struct SeqScanCode {
 struct SeqScan {
     code: Arc<SeqScanCode>,
     cursor: Option<Box<dyn Cursor>>,
-    /// The cursor is on a row, and may give way to one that prefetches whole rows.
+    /// Whether the cursor is on a row and may be replaced with a cursor that prefetches whole rows.
     may_switch: bool,
     has_switched: bool,
     window: Window,

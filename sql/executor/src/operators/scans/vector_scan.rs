@@ -26,9 +26,10 @@ use crate::read_ahead::Window;
 use crate::table::elements_of;
 use crate::{CompiledExpr, Context, Reservation};
 
-/// The most keys of a filter whose rows cost no more than a search of the cells.
+/// The maximum number of filter keys for which reading their rows costs no more than searching the index's cells.
 const MAX_EXACT_KEYS: usize = 2000;
-/// The most values of the leading columns that are searched one by one. The table is read for more.
+/// The maximum number of values of the leading columns that are searched individually. With more values, the table is
+/// scanned.
 const MAX_PREFIXES: usize = 10_000;
 /// The memory of a key in a [`KeySet`], as a guess.
 const KEY_BYTES: usize = 32;
@@ -40,7 +41,7 @@ pub(crate) struct VectorScanCode {
     /// The scan of the whole table, which has the filter and the output.
     pub(crate) table: Arc<SeqScanCode>,
     pub(crate) cells: VectorIndex,
-    /// The option of an `ivfflat` index; `None` for `hnsw`.
+    /// The `lists` option of an `ivfflat` index, or `None` for `hnsw`.
     pub(crate) lists: Option<u32>,
     pub(crate) query: CompiledExpr,
     /// The values of the leading columns.
@@ -60,15 +61,16 @@ enum Source {
 /// The rows of the present round, in the order of their keys.
 struct Round {
     keys: Arc<RangeBatch>,
-    /// It passes over the keys of deleted rows, whose postings stay until a step has read their pending entries.
+    /// The cursor over the rows. It skips the keys of deleted rows, whose postings remain until a maintenance step has
+    /// read their pending entries.
     rows: Box<dyn Cursor>,
     /// The number of rows that have been read.
     read: usize,
 }
 
-/// At least the keys of the rows that pass the filter.
+/// A superset of the keys of the rows that pass the filter.
 enum FilterKeys {
-    /// At most [`MAX_EXACT_KEYS`], ascending.
+    /// At most [`MAX_EXACT_KEYS`] keys, in ascending order.
     Few(RangeBatch),
     Many(KeySet),
 }
@@ -97,7 +99,7 @@ impl Factory for VectorScanCode {
 }
 
 impl VectorScan {
-    /// Evaluates the values of the search, and chooses its way.
+    /// Evaluates the search values and chooses the search strategy.
     fn start(&mut self, cx: &Context) -> Result<Source> {
         let code = Arc::clone(&self.code);
         let output = &code.table.output;
@@ -131,7 +133,8 @@ impl VectorScan {
         Ok(Source::Cells(Box::new(Search::new(&code.cells, query).within(radius))))
     }
 
-    /// `None` if no index gives the keys, or they exceed the memory.
+    /// Reads the keys of the rows that may pass the filter. Returns `None` if no index provides them, or if they do not
+    /// fit in memory.
     fn filter_keys(&mut self, code: &VectorScanCode, output: &RowOutput, cx: &Context) -> Result<Option<FilterKeys>> {
         let Some(search) = &code.keys else { return Ok(None) };
         let most = (cx.exec().work_mem_bytes / KEY_BYTES).max(MAX_EXACT_KEYS);

@@ -15,7 +15,7 @@ use super::rows::PartitionRows;
 use crate::spill::RowCursor;
 use crate::{CompiledExpr, Context, compare};
 
-/// Rows of a partition: the first, and the one behind the last.
+/// A half-open range of row numbers in a partition.
 pub(super) type Span = (usize, usize);
 
 /// The current row of a partition. The partition and the peers may lack rows beyond the [`Reach`] of the calls.
@@ -65,9 +65,10 @@ impl Seeker {
 /// One end of the frames of a call.
 #[derive(Default)]
 struct Edge {
-    /// ROWS and GROUPS: so many behind the current one. RANGE over times of day: so many microseconds.
+    /// The offset from the current row, negative for PRECEDING. It counts rows for ROWS, peer groups for GROUPS, and
+    /// microseconds for RANGE over times of day.
     offset: i64,
-    /// RANGE over floats: so far behind the current one.
+    /// The offset from the current row's key for RANGE over floats, negative for PRECEDING.
     distance: Option<f64>,
     /// RANGE: the offset is negative, which is an error only once a frame is needed.
     is_invalid: bool,
@@ -105,7 +106,7 @@ impl Edge {
         Ok(())
     }
 
-    /// The frame's first row or, with `is_end`, the one behind its last.
+    /// Returns the number of the frame's first row. With `is_end`, returns the number of the row after its last row.
     fn find(&mut self, call: &WindowCallCode, is_end: bool, current: Current<'_>, cx: &Context) -> Result<usize> {
         let Current { partition, number, row, peers } = current;
         let moved = |from: i64| from.saturating_add(self.offset).saturating_add(i64::from(is_end));
@@ -190,7 +191,8 @@ impl Frames {
         }
     }
 
-    /// The frame of the current row, in up to three pieces. Without EXCLUDE it is the first. Must be called for each row in turn.
+    /// Returns the frame of the current row in up to three pieces. Without EXCLUDE, the first piece is the whole frame.
+    /// Must be called for each row in order.
     pub(super) fn of(&mut self, call: &WindowCallCode, current: Current<'_>, cx: &Context) -> Result<[Span; 3]> {
         let number = current.number;
         if number == 0 {

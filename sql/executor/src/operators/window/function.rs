@@ -17,7 +17,7 @@ use crate::{CompiledExpr, Context};
 #[derive(Default)]
 pub(super) struct CallState {
     frames: Frames,
-    /// Reads other rows than the current one.
+    /// The cursor for reading rows other than the current row.
     cursor: RowCursor,
     /// The argument of `ntile` in the partition's first row.
     buckets: Option<i64>,
@@ -166,7 +166,8 @@ impl CallState {
         Ok(Datum::Int4((bucket + 1) as i32))
     }
 
-    /// Frames that only grow at their end are folded once where the aggregate allows it, others anew for each row.
+    /// Computes an aggregate over the current frame. A frame that grows only at its end is accumulated incrementally,
+    /// if the aggregate allows it. Other frames are recomputed for each row.
     fn aggregate(
         &mut self,
         call: &WindowCallCode,

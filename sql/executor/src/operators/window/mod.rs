@@ -51,7 +51,7 @@ pub(crate) struct WindowCode {
     /// The input's partitions are adjacent and sorted already.
     pub(crate) is_sorted: bool,
     pub(crate) calls: Vec<WindowCallCode>,
-    /// The output ends before the first row that fails it.
+    /// A condition on the output rows. The output ends before the first row that fails the condition.
     pub(crate) run_condition: Option<CompiledExpr>,
 }
 
@@ -65,7 +65,7 @@ struct Window {
     group: i64,
     peers_start: usize,
     peers_end: Seeker,
-    /// Empty before the first call of `next`.
+    /// The state of each window call. The list is empty before the first call of `next`.
     calls: Vec<CallState>,
     /// A row has failed the run condition.
     has_ended: bool,

@@ -9,7 +9,7 @@ use crate::Context;
 use crate::operators::Operator;
 use crate::spill::{RowSorter, SortedRows};
 
-/// A beginning of a partition: at least so many rows, and so many complete groups of peers.
+/// A prefix of a partition, given as a minimum number of rows and of complete peer groups.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Reach {
     rows: i64,
@@ -19,12 +19,12 @@ pub(super) struct Reach {
 impl Reach {
     pub(super) const ALL: Self = Self { rows: i64::MAX, groups: 0 };
 
-    /// Through the row that lies `offset` behind the row of a number.
+    /// Returns the prefix that ends `offset` rows after row `number`.
     pub(super) fn row(number: usize, offset: i64) -> Self {
         Self { rows: (number as i64 + 1).saturating_add(offset), groups: 0 }
     }
 
-    /// Through the group of peers that lies `offset` behind the group of a number.
+    /// Returns the prefix that ends `offset` peer groups after group `number`.
     pub(super) fn group(number: i64, offset: i64) -> Self {
         Self { rows: 0, groups: (number + 1).saturating_add(offset) }
     }
@@ -75,7 +75,7 @@ impl Partition {
         self.push(row).map(|()| true)
     }
 
-    /// Reads rows until it has those of `reach`, or all.
+    /// Reads rows until `reach` is covered or the partition ends.
     pub(super) fn load(&mut self, reach: Reach, code: &WindowCode, cx: &Context) -> Result<()> {
         while !self.is_complete && (reach.rows > self.rows.len() as i64 || reach.groups > self.last_group) {
             let Some(row) = self.read(code, cx)? else {

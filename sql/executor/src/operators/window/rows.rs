@@ -44,7 +44,7 @@ impl PartitionRows {
         self.buffer.row(number.checked_sub(self.first).expect("a needed row is kept"), cursor)
     }
 
-    /// Forgets the rows before a number, once they are enough to pay for moving the others.
+    /// Discards the rows before row `needed`, once there are enough of them to justify moving the rest.
     pub(super) fn trim(&mut self, needed: usize, cx: &Context) -> Result<()> {
         let freed = needed.saturating_sub(self.first);
         let factor = if self.buffer.has_spilled() { FREED_PER_COPIED_ROW } else { 1 };

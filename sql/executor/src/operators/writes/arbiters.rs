@@ -19,9 +19,9 @@ pub(super) struct Arbiters<'a> {
     /// The table that would store the row.
     pub(super) access: &'a TableAccess,
     pub(super) keys: &'a [UniqueKey],
-    /// DO UPDATE has none.
+    /// The exclusion constraints that act as arbiters. DO UPDATE has none.
     pub(super) exclusions: &'a [Exclusion],
-    /// The row as that table would store it.
+    /// The proposed row, in the layout of the table that would store it.
     pub(super) row: &'a [Datum],
     pub(super) cx: &'a Context,
 }
@@ -38,7 +38,8 @@ enum Search<'a> {
 }
 
 impl Arbiters<'_> {
-    /// Waits for the writers of the row's keys that precede an arbiter, if the row is going to be inserted. 23505 if one keeps its key.
+    /// Waits for other transactions that are writing those keys of the row that precede an arbiter, if the row is going
+    /// to be inserted. Fails with 23505 if such a transaction keeps its key.
     #[inline]
     pub(super) fn wait_for_earlier_keys(&self) -> Result<()> {
         // Each further round needs another transaction that writes one of these keys.
@@ -55,7 +56,7 @@ impl Arbiters<'_> {
         Ok(())
     }
 
-    /// The first key of the row that precedes an arbiter, is none itself, and is being written by another transaction.
+    /// Returns the row's first non-arbiter key that precedes an arbiter and that another transaction is writing.
     fn busy_earlier_key(&self) -> Result<Option<AwaitedKey>> {
         let keys = self.access.awaited_keys();
         let last_arbiter = keys.iter().rposition(|key| self.is_arbiter(*key)).unwrap_or(0);

@@ -14,7 +14,7 @@ use crate::{CompiledExpr, Context, RowWriter};
 
 pub(crate) struct DeleteCode {
     pub(crate) recheck: Recheck<CompiledExpr>,
-    /// Of the columns that input rows begin with: they read a changed row anew.
+    /// The decoders for the leading columns of an input row, used to reread a row that has changed.
     pub(crate) decoders: Vec<ColumnDecoder>,
 }
 

@@ -21,9 +21,9 @@ pub(crate) struct LockTargetCode {
     pub(crate) mode: RowLockMode,
     /// Positions of the columns that are not dropped.
     pub(crate) columns: Vec<usize>,
-    /// Read these columns of a changed row anew.
+    /// The decoders for `columns`, used to reread a row that has changed.
     pub(crate) decoders: Vec<ColumnDecoder>,
-    /// Present if the locator names the descendant that stores the row.
+    /// The descendant tables, if a row's locator identifies the descendant that stores it.
     pub(crate) members: Option<Box<Members>>,
 }
 

@@ -17,7 +17,7 @@ use crate::{CompiledExpr, Context, InsertBuffer, RowWriter};
 pub(crate) struct MergeCode {
     /// Whether a changed row still matches the source's.
     pub(crate) recheck: Recheck<CompiledExpr>,
-    /// Read a changed row anew.
+    /// The decoders used to reread a row that has changed.
     pub(crate) decoders: Vec<ColumnDecoder>,
     pub(crate) clauses: Vec<MergeClauseCode>,
     /// Whether there are clauses for NOT MATCHED BY SOURCE.
@@ -37,15 +37,15 @@ pub(crate) enum MergeActionCode {
     Insert(Vec<CompiledExpr>),
 }
 
-/// The row of the table that an input row matches, as far as it still does.
+/// The outcome of locking the target row that an input row matched.
 enum Matched<'a> {
-    /// Locked, for this action.
+    /// The target row is locked, and this action applies to it.
     Row(TargetRow, &'a MergeActionCode),
-    /// It is gone or meets the condition no more: the source's row matches nothing.
+    /// The target row was deleted or no longer meets the join condition, so the source row is unmatched.
     Gone,
-    /// Locked, and meets the condition no more: neither row matches anything.
+    /// The target row is locked but no longer meets the join condition, so both rows are unmatched.
     Separated(TargetRow),
-    /// Nothing is to be done with it.
+    /// No action applies to the target row.
     Left,
 }
 
@@ -168,8 +168,9 @@ impl MergeCode {
         Ok(action.filter(|action| matches!(action, MergeActionCode::Update(_) | MergeActionCode::Delete)))
     }
 
-    /// Locks a row that is to be deleted. If the row has changed, its action is chosen anew. As in PostgreSQL, it then keeps the strongest
-    /// lock only if a clause assigns a key, so that a row which is updated or left in the end holds up no foreign key.
+    /// Locks a row that is to be deleted. If the row has changed, its action is chosen again. As in PostgreSQL, the row
+    /// then keeps the strongest lock only if a clause assigns a key. A row that ends up updated or unchanged therefore
+    /// blocks no foreign key check.
     fn lock_for_deletion(&self, writer: &RowWriter, row: &mut Row, cx: &Context) -> Result<TargetState> {
         let assigns_key = |clause: &MergeClauseCode| match &clause.action {
             MergeActionCode::Update(assignments) => assignments.assigns_key(),

@@ -19,16 +19,17 @@ pub(crate) struct ModifyCode<C> {
     pub(crate) command: C,
     pub(crate) writer: RowWriter,
     pub(crate) input: Node,
-    /// Present if the input may be read ahead, and the rows that it leads to look up keys.
+    /// A prediction of the rows that will be written. It is present if the input may be read ahead and the writes look
+    /// up keys.
     pub(crate) forecast: Option<WriteForecast>,
     pub(crate) returning: Option<Vec<CompiledExpr>>,
-    /// See [`ResultRelation::returned_locator`](alluvium_planner::plan::ResultRelation::returned_locator).
+    /// The position of the written row's locator in the input of RETURNING, if RETURNING reads it.
     pub(crate) returned_locator: Option<usize>,
-    /// The statement itself, not a query of its WITH: its rows count.
+    /// Whether this is the main statement rather than a WITH query. Only the main statement's rows are counted.
     pub(crate) main: bool,
 }
 
-/// The part in which the four statements differ: which rows they write, and with which values.
+/// The behaviour that differs between INSERT, UPDATE, DELETE and MERGE: which rows are written, and with which values.
 pub(crate) trait Command: Send + Sync + 'static {
     /// Whether the statement may take an action on a row.
     fn may(&self, action: RowAction) -> bool;
@@ -41,7 +42,7 @@ pub(crate) struct Changes<'a> {
     main: bool,
     returning: Option<&'a [CompiledExpr]>,
     returned: &'a mut Option<RowBuffer>,
-    /// The place of the locator that RETURNING reads, and whether it names a member.
+    /// The position of the locator that RETURNING reads, and whether the locator identifies a table of a hierarchy.
     locator: Option<(usize, bool)>,
 }
 

@@ -15,7 +15,7 @@ use crate::{CompiledExpr, Context, RowWriter};
 pub(crate) struct UpdateCode {
     pub(crate) assignments: Assignments,
     pub(crate) recheck: Recheck<CompiledExpr>,
-    /// Read a changed row anew.
+    /// The decoders used to reread a row that has changed.
     pub(crate) decoders: Vec<ColumnDecoder>,
 }
 

@@ -20,7 +20,8 @@ pub(crate) enum AwaitedKey {
     Exclusion(usize),
 }
 
-/// See the module.
+/// The order in which a written row claims its keys. As in PostgreSQL, this is the order in which their indexes were
+/// created.
 #[derive(Debug)]
 pub(super) struct ClaimOrder {
     keys: Vec<AwaitedKey>,
@@ -62,8 +63,8 @@ impl TableAccess {
         })
     }
 
-    /// Takes the keys that the write of a row would take too late, except those that the row had when it was `old`. It stops at a
-    /// unique key that another row has, and returns that key.
+    /// Claims in advance the keys that the write itself would claim too late. Keys that the old version `old` already
+    /// had are skipped. Stops at a unique key that another row has, and returns that key.
     #[inline]
     pub(super) fn take_early_keys(
         &self,
@@ -80,8 +81,9 @@ impl TableAccess {
         Ok(None)
     }
 
-    /// Claims or reserves one key of a row. A key that the row does not need, or had when it was `old`, counts as free. So do values that
-    /// could be reserved, because a conflict with a committed row is found by the constraint's check.
+    /// Claims or reserves one key of a row. A key counts as free if the row does not need it or the old version `old`
+    /// already had it. Values that could be reserved also count as free, because the constraint's check finds conflicts
+    /// with committed rows.
     fn take_key(
         &self,
         context: WriteContext<'_>,

@@ -17,7 +17,8 @@ pub struct WrittenKey {
     pub index: Oid,
     /// The indexed values, without the row's own key.
     pub key: Bytes,
-    /// Whether the write has kept other writers of conflicting values from passing their checks. If not, the check does that first.
+    /// Whether the write reserved the key, so that other writers of conflicting values cannot pass their checks.
+    /// Otherwise the check reserves it first.
     pub is_reserved: bool,
 }
 

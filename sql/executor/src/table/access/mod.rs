@@ -106,17 +106,17 @@ impl TableAccess {
         &self.table
     }
 
-    /// The codec of its rows.
+    /// Returns the codec for the table's rows.
     pub fn codec(&self) -> &RowCodec {
         &self.codec
     }
 
-    /// The tree of its rows.
+    /// Returns the tree that stores the table's rows.
     pub fn tree(&self) -> TreeId {
         self.table.tree
     }
 
-    /// Its secondary indexes, in the descriptor's order.
+    /// Returns the table's secondary indexes, in the descriptor's order.
     pub fn indexes(&self) -> &[IndexAccess] {
         &self.indexes
     }
@@ -130,7 +130,7 @@ impl TableAccess {
         self.primary_key_of(|column| &row[column], out)
     }
 
-    /// [`TableAccess::primary_key`] of a row whose values are given by their positions.
+    /// Appends the primary key like [`TableAccess::primary_key`], for a row whose values `value` returns by position.
     #[inline]
     pub(super) fn primary_key_of<'v>(&self, value: impl Fn(usize) -> &'v Datum, out: &mut Vec<u8>) -> Result<bool> {
         let Some(primary) = &self.table.primary_key else { return Ok(false) };
@@ -146,7 +146,8 @@ impl TableAccess {
         Ok(true)
     }
 
-    /// Positions in [`TableAccess::indexes`] of those whose constraint is deferrable, or is an EXCLUDE constraint.
+    /// Returns the positions in [`TableAccess::indexes`] of the indexes that belong to deferrable or EXCLUDE
+    /// constraints.
     pub fn deferrable(&self) -> &[usize] {
         &self.deferrable
     }
@@ -187,8 +188,8 @@ impl TableAccess {
         Ok(bytes.into())
     }
 
-    /// A row's key and version as scans hand them to what changes the row. Where the table can have long values, a byte between
-    /// them tells whether the row has any.
+    /// Builds a row's locator, which scans pass to the operators that change the row. It holds the key and the version.
+    /// If the table can have long values, a byte between them says whether the row has any.
     #[inline]
     pub(crate) fn locator(&self, key: &[u8], version: RowVersion, has_out_of_line: bool) -> Datum {
         let is_marked = self.table.out_of_line.is_some();
@@ -201,7 +202,7 @@ impl TableAccess {
         Datum::Bytea(locator.into())
     }
 
-    /// A locator of this table as a scan of its hierarchy gives it.
+    /// Converts a locator of this table to the form that a scan of its hierarchy returns.
     pub(crate) fn member_locator(&self, locator: &Datum) -> Result<Datum> {
         let table = &self.table;
         alluvium_types::functions::member_locator(
@@ -247,8 +248,8 @@ impl TableAccess {
         Ok(Written { key, version, unplaced: None })
     }
 
-    /// [`TableAccess::insert`] for a row that an update moves here from another partition. A duplicate is left
-    /// [unplaced](Written::unplaced).
+    /// Inserts a row that an update moves here from another partition. Unlike in [`TableAccess::insert`], a duplicate
+    /// is left [unplaced](Written::unplaced).
     pub(crate) fn insert_moved(&self, context: WriteContext<'_>, row: &[Datum]) -> Result<Written> {
         // A key that is taken is met again below.
         self.take_early_keys(context, None, row)?;
@@ -525,8 +526,8 @@ impl TableAccess {
         context.statement.delete(index.tree(), entry)
     }
 
-    /// Whether this transaction has given a unique key to another row before its old row, which has just been replaced or deleted,
-    /// gave it up. An unchecked index may lag behind its table, so the key may have seemed free.
+    /// Returns whether this transaction gave a unique key to another row before the row that was just replaced or
+    /// deleted released it. An unchecked index may lag behind its table, so the key may have seemed free.
     #[cold]
     fn is_taken_over(&self, context: WriteContext<'_>, index: &IndexAccess, entry: &[u8]) -> Result<bool> {
         let statement = context.statement;
@@ -551,7 +552,7 @@ impl TableAccess {
         })
     }
 
-    /// 23505 of a row.
+    /// Returns the unique violation error (23505) for a row.
     #[cold]
     pub fn duplicate(&self, unique: UniqueKey, row: &[Datum], eval: &EvalContext) -> SqlError {
         match unique {
@@ -570,8 +571,9 @@ impl TableAccess {
         }
     }
 
-    /// Positions of the columns that are part of a key that others can refer to: partial indexes and those over expressions
-    /// are none, as in Postgres. Deferrable keys and those WITHOUT OVERLAPS count, although their indexes accept any rows.
+    /// Returns the positions of the columns in keys that foreign keys can reference. As in PostgreSQL, partial and
+    /// expression indexes do not count. Deferrable keys and keys WITHOUT OVERLAPS count, although their indexes accept
+    /// any rows.
     pub(crate) fn unique_columns(&self) -> Vec<usize> {
         let is_key = |index: &Index| {
             index.unique || index.without_overlaps || index.deferral.is_deferrable() && !index.is_exclusion()
@@ -591,7 +593,7 @@ impl TableAccess {
         }
     }
 
-    /// The path that a search of a unique key counts for.
+    /// Returns the table and index whose statistics count a search of a unique key.
     pub(crate) fn unique_path(&self, unique: UniqueKey) -> AccessPath {
         match unique {
             UniqueKey::Primary => index_path(&self.table, None),

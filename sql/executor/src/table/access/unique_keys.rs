@@ -27,7 +27,7 @@ impl TableAccess {
         Ok(is_exclusive.then_some(key))
     }
 
-    /// The key of the row that has a unique key, if `value` stands at that key.
+    /// Returns the key of the row that holds a unique key, given the `value` stored under that unique key.
     pub(crate) fn row_key_of<'a>(&self, unique: UniqueKey, key: &'a [u8], value: &'a [u8]) -> Result<&'a [u8]> {
         match unique {
             UniqueKey::Primary => Ok(key),
@@ -118,8 +118,8 @@ impl TableAccess {
         }
     }
 
-    /// Claims a unique key, or returns what stands there now: the row (primary key) or the entry's value (index).
-    /// 40001 if the key is free, but taken in the snapshot.
+    /// Claims a unique key, or returns the value currently stored under it. That value is the row for a primary key,
+    /// and the entry's value for an index. Fails with 40001 if the key is free now but taken in the snapshot.
     pub(in crate::table) fn holder(
         &self,
         statement: &Statement,

@@ -48,7 +48,7 @@ impl IndexAccess {
         }
     }
 
-    /// Some of the values as a key: those whose operators pass a test.
+    /// Encodes as a key the values whose operators pass `test`.
     fn key_of(&self, values: &[Datum], test: impl Fn(&str) -> bool) -> Result<Vec<u8>> {
         let mut key = Vec::new();
         for ((column, value), operator) in self.columns().iter().zip(values).zip(&self.index().exclusion) {
@@ -59,7 +59,7 @@ impl IndexAccess {
         Ok(key)
     }
 
-    /// The values in the form in which they wait for [`Exclusion::check_written`].
+    /// Encodes the values in the form in which they are queued for [`Exclusion::check_written`].
     pub(crate) fn excluded_key(&self, values: &[Datum]) -> Result<Vec<u8>> {
         self.key_of(values, |_| true)
     }
@@ -141,7 +141,7 @@ impl Exclusion {
         self.index.excluded_values(context.eval, &row)
     }
 
-    /// Visits the rows of the table that can conflict with any, until `visit` returns true.
+    /// Visits the table rows that are able to conflict with other rows, until `visit` returns true.
     fn scan(&self, context: &RunContext<'_>, visit: &mut dyn FnMut(&[u8], Row) -> Result<bool>) -> Result<()> {
         let mut cursor = context.statement.scan(context.table.tree, KeyRange::ALL, Direction::Forward)?;
         while cursor.advance()? {
@@ -155,8 +155,8 @@ impl Exclusion {
         Ok(())
     }
 
-    /// Visits at least the rows that conflict with some values, until `visit` returns true. If any can conflict with them, rows
-    /// with the same values are among those visited.
+    /// Visits a superset of the rows that conflict with `values`, until `visit` returns true. If any row can conflict
+    /// with `values`, the rows with the same values are visited too.
     fn search(
         &self,
         context: &RunContext<'_>,
@@ -210,7 +210,7 @@ impl Exclusion {
         })
     }
 
-    /// The entries of an index by value that have these values.
+    /// Returns the key range of the entries with these values, in an index that is searched by whole values.
     fn range_of(&self, values: &[Datum]) -> Result<KeyRange> {
         let mut prefix = Vec::new();
         self.index.put_prefix(values.iter(), &mut prefix)?;

@@ -10,7 +10,7 @@ use alluvium_types::Row;
 use super::Exclusion;
 use crate::table::RunContext;
 
-/// Entries that are visited for one column of one search. A longer list is not used to find rows.
+/// The maximum number of entries that are visited for one column of one search. A longer list is not used to find rows.
 const MAX_ENTRIES: usize = 256;
 
 /// The ranges of entries that a search reads, for each column. A row that it finds has an entry in each of these lists.
@@ -27,7 +27,7 @@ impl Exclusion {
         self.load(context, keys.filter_map(|key| self.index.decode_excluded(key)), batch_pages)
     }
 
-    /// The same for [`Exclusion::arbitrate`] and rows of the table. No user-defined function is run.
+    /// Loads the pages that [`Exclusion::arbitrate`] will read for these table rows. No user-defined function is run.
     pub(crate) fn load_proposed(&self, context: &RunContext<'_>, rows: &[Row], batch_pages: usize) -> Result<()> {
         if self.index.index().definitions().any(Definition::calls_routines) {
             return Ok(());
@@ -36,7 +36,8 @@ impl Exclusion {
         self.load(context, values, batch_pages)
     }
 
-    /// An error in some values is left to their check.
+    /// Loads the index entries and rows that the searches for `values` will read. An error in some values is ignored
+    /// here and left to their check.
     fn load(&self, context: &RunContext<'_>, values: impl Iterator<Item = Row>, batch_pages: usize) -> Result<()> {
         let searches: Vec<Search> = values.filter_map(|values| self.ranges(context, &values).ok()).collect();
         let mut ends = KeyBatch::default();

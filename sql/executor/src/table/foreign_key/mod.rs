@@ -40,14 +40,14 @@ pub struct ForeignKeyAccess {
     period: Option<Exclusion>,
     /// The partition of `parent` whose rows are written, and the positions of the referenced columns in it.
     partition: Option<(Arc<Table>, Vec<usize>)>,
-    /// The same constraint to each partition that has been searched.
+    /// The same foreign key, directed at each partition that has been searched.
     parts: Mutex<HashMap<Oid, Arc<ForeignKeyAccess>>>,
 }
 
 /// The key that a referencing row requires.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Wanted {
-    /// Nothing: a column is NULL.
+    /// No key is required, because a referencing column is NULL.
     Nothing,
     /// MATCH FULL, and some columns are NULL, others not.
     Mixed,
@@ -207,8 +207,8 @@ impl ForeignKeyAccess {
         }
     }
 
-    /// The index of the referencing table that begins with the most referencing columns, and these. `None` in place of an index is
-    /// the primary key.
+    /// Returns the index of the referencing table that begins with the most referencing columns, together with those
+    /// columns. An index of `None` is the primary key.
     pub(crate) fn referring_index<'a>(
         &self,
         child: &'a TableAccess,
@@ -253,8 +253,8 @@ impl ForeignKeyAccess {
         Some(KeyRange::prefix(prefix.into()))
     }
 
-    /// Whether values of the referenced columns differ that may be equal: 0 and -0, 1.0 and 1.00. Cascading hands on what
-    /// was written.
+    /// Returns whether the old and new referenced values differ even though they may compare equal, like 0 and -0, or
+    /// 1.0 and 1.00. A cascade propagates the value as it was written.
     pub fn looks_different(&self, old: &[Datum], new: &[Datum], eval: &EvalContext) -> bool {
         self.referenced_columns().iter().zip(self.parent_types()).any(|(column, data_type)| {
             let shown = |row: &[Datum]| text::to_string(&row[*column], data_type, eval).ok();
@@ -296,7 +296,7 @@ impl ForeignKeyAccess {
         Ok(part.own_place(part.key_of_values(&values)?.map(Cow::Owned)))
     }
 
-    /// The same constraint to the partition that these values of the referenced columns belong to.
+    /// Returns this foreign key directed at the partition that stores these values of the referenced columns.
     fn storing_part(
         &self,
         values: &[Datum],
@@ -329,7 +329,7 @@ impl ForeignKeyAccess {
         }
     }
 
-    /// The path that a search of the referenced key counts for.
+    /// Returns the table and index whose statistics count a search of the referenced key.
     pub(crate) fn path(&self) -> AccessPath {
         self.parent.unique_path(self.key)
     }
@@ -339,7 +339,7 @@ impl ForeignKeyAccess {
         key.map_or_else(KeyPlace::default, |key| KeyPlace::new(&self.parent, self.key, key))
     }
 
-    /// The same constraint to a partition of the referenced table.
+    /// Returns this foreign key directed at one partition of the referenced table.
     fn part(&self, partition: &Arc<Table>, catalog: &Catalog, eval: &EvalContext) -> Result<Arc<Self>> {
         let parent_index =
             catalog.part_in(partition, self.parent().oid, self.constraint.parent_index).unwrap_or_default();
@@ -354,7 +354,7 @@ impl ForeignKeyAccess {
         Ok(part)
     }
 
-    /// 23503 for a row of the referencing table.
+    /// Returns the foreign key violation (23503) for a row of the referencing table.
     #[cold]
     pub fn missing(&self, row: &[Datum], mixed: bool, eval: &EvalContext) -> SqlError {
         if mixed {

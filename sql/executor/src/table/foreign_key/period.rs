@@ -20,7 +20,7 @@ use crate::table::{Exclusion, RunContext};
 pub struct PeriodReference<'a> {
     root: &'a ForeignKeyAccess,
     part: Option<Arc<ForeignKeyAccess>>,
-    /// In the order of the referenced index.
+    /// The referenced values, in the column order of the referenced index.
     values: Row,
     period: Arc<Ranges>,
 }
@@ -35,7 +35,8 @@ impl ForeignKeyAccess {
         key.index().columns().iter().map(|key| value(key.column)).collect()
     }
 
-    /// [`ForeignKeyAccess::key_of_values`]: all values. No tree has such a key.
+    /// Encodes all referenced values as one key, as [`ForeignKeyAccess::key_of_values`] does for a foreign key with
+    /// PERIOD. No tree stores such a key.
     pub(super) fn period_key(&self, key: &Exclusion, values: &[Datum]) -> Result<Option<Vec<u8>>> {
         if values.iter().any(Datum::is_null) {
             return Ok(None);
@@ -102,7 +103,8 @@ impl PeriodReference<'_> {
         Ok(!self.period.spans.is_empty() && self.gaps(context, &mut |_, _| Ok(()))?.spans.is_empty())
     }
 
-    /// Whether the period is covered now, and at the snapshot of a REPEATABLE READ transaction. 40001 if only there.
+    /// Returns whether the period is covered both now and in the snapshot of a REPEATABLE READ transaction. Fails with
+    /// 40001 if it is covered only in the snapshot.
     pub fn is_covered(&self, context: &RunContext<'_>) -> Result<bool> {
         let is_now = !self.period.spans.is_empty() && self.newest_gaps(context)?.spans.is_empty();
         if context.statement.options().isolation.is_by_statement() {

@@ -42,7 +42,8 @@ impl<'a> KeyPlace<'a> {
         self.0.as_ref().map_or(Ok(false), |place| Ok(statement.get(place.tree(), &place.key)?.is_some()))
     }
 
-    /// Locks the row that has the key, as a search of an execution. Returns the path on which it is found.
+    /// Locks the row that has the key, and counts the search for the execution. Returns the access path by which the
+    /// row was found.
     pub(crate) fn lock(&self, cx: &crate::Context) -> Result<Option<AccessPath>> {
         let Some(place) = &self.0 else { return Ok(None) };
         let path = place.table.unique_path(place.unique);
@@ -52,7 +53,7 @@ impl<'a> KeyPlace<'a> {
         Ok(is_found.then_some(path))
     }
 
-    /// Locks the row that has the key, as a search that follows an execution. Returns whether there is one.
+    /// Locks the row that has the key, after the execution has ended. Returns whether the row exists.
     pub fn lock_later(&self, transaction: &Arc<dyn Transaction>) -> Result<bool> {
         let Some(place) = &self.0 else { return Ok(false) };
         let mut meter = Meter::of_scan(transaction.interrupt(), place.table.unique_path(place.unique));

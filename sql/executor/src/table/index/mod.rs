@@ -30,16 +30,17 @@ use super::long_key::{
     MAX_FULL_KEY_BYTES, PREFIX_BYTES, RunContext, Runs, abbreviate, full_primary_key, is_abbreviated, some_columns,
 };
 
-/// How a row stands in an index.
+/// The kind of entry that a row has in an index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Entry {
-    /// Not at all: the index is partial.
+    /// The row has no entry, because the index is partial.
     Absent,
-    /// By an entry of its own, whose key ends with the row's key.
+    /// The row has its own entry, whose key ends with the row's key.
     Shared,
-    /// By an entry of its own with an abbreviated key. Its value has the row's key.
+    /// The row has its own entry with an abbreviated key. The entry's value holds the row's key.
     SharedAbbreviated,
-    /// By an entry that only one row may have: the index is unique and no column is NULL. Its value has the row's key.
+    /// The row has an entry that no other row may have, because the index is unique and no column is NULL. The entry's
+    /// value holds the row's key.
     Exclusive,
 }
 
@@ -49,20 +50,21 @@ pub struct IndexAccess {
     index: Arc<Index>,
     columns: Vec<KeyColumn>,
     tree: TreeId,
-    /// Of a partial index or one on expressions. An error is raised for every entry that is asked for.
+    /// The compiled expressions and predicate of an expression index or a partial index. A stored error is raised
+    /// whenever an entry is requested.
     bound: Option<Result<CompiledIndex>>,
-    /// The owner of the table, if the expressions or the condition may run the code of a role.
+    /// The owner of the table, if the expressions or the predicate may run user-defined code.
     code_owner: Option<Oid>,
     /// Whether a row always gets the same entries. It holds for the whole life of the tree, and is false if the index cannot be bound.
     is_repeatable: bool,
     method: &'static dyn AccessMethod,
-    /// The answer of the method, which every search and write needs.
+    /// The kinds of range search that the access method supports. It is cached because every search and write needs it.
     ranges: Ranges,
-    /// See [`Index::stored_columns`].
+    /// The INCLUDE columns that the entries hold (see [`Index::stored_columns`]).
     included: Vec<usize>,
-    /// The shape of each of those.
+    /// The shape of each column in `included`.
     shapes: Vec<Option<Arc<Shape>>>,
-    /// Of a vector index, unless its operator class stores nothing.
+    /// The structure of a vector index, unless its operator class stores nothing.
     cells: Option<VectorIndex>,
 }
 
@@ -120,7 +122,7 @@ impl IndexAccess {
         }
     }
 
-    /// A loader of its entries. The tree must be new and empty.
+    /// Returns a bulk loader for the index's entries. The tree must be new and empty.
     pub fn bulk_load(&self, statement: &Statement) -> Result<Box<dyn BulkLoader>> {
         let loader = statement.bulk_load(self.tree)?;
         if !self.index.has_posting_lists() {
@@ -129,7 +131,7 @@ impl IndexAccess {
         Ok(Box::new(posting_lists::ListLoader::new(loader)))
     }
 
-    /// A forward scan of its entries, listed ones included. Long keys stay abbreviated.
+    /// Opens a forward scan of the index's entries, including the entries in posting lists. Long keys stay abbreviated.
     pub fn scan(&self, statement: &Statement, range: KeyRange) -> Result<Box<dyn Cursor>> {
         posting_lists::scan(statement, self.tree, self.of_entries(range), self.index.has_posting_lists())
     }
@@ -143,7 +145,7 @@ impl IndexAccess {
         range
     }
 
-    /// Whether it lists the entries of each row, so that they are removed without being computed again.
+    /// Returns whether the index lists the entries of each row, so that they can be removed without being recomputed.
     #[inline]
     pub fn has_back_references(&self) -> bool {
         // A vector index finds the place of a row by the row's key anyway.
@@ -189,7 +191,7 @@ impl IndexAccess {
         Ok(entries)
     }
 
-    /// Table positions of the columns in the values of its entries.
+    /// Returns the table positions of the columns that are stored in the entries' values.
     pub(crate) fn included(&self) -> &[usize] {
         &self.included
     }
@@ -208,7 +210,7 @@ impl IndexAccess {
         &self.columns
     }
 
-    /// Whether a row's entry follows from the columns alone, so that it stays when they do.
+    /// Returns whether a row's entry depends only on its columns, so that the entry is unchanged if the columns are.
     pub(super) fn is_plain(&self) -> bool {
         self.bound.is_none()
     }
@@ -270,7 +272,8 @@ impl IndexAccess {
         Ok(if entry == Entry::Shared { Entry::SharedAbbreviated } else { entry })
     }
 
-    /// [`IndexAccess::entry_key`] of an index without expressions, such as one that a foreign key refers to.
+    /// Appends the key of a row's entry like [`IndexAccess::entry_key`], for an index without expressions, such as an
+    /// index that a foreign key references.
     pub(super) fn plain_key(&self, row: &[Datum], out: &mut Vec<u8>) -> Result<Entry> {
         static UNUSED: std::sync::LazyLock<EvalContext> = std::sync::LazyLock::new(EvalContext::detached);
         self.entry_key(&UNUSED, row, &[], out)
@@ -341,7 +344,8 @@ impl IndexAccess {
         self.ranges == Ranges::Ordered
     }
 
-    /// Whether a row has one entry, which its whole values find. Otherwise it may have any number.
+    /// Returns whether each row has one entry, which is found by the row's complete indexed values. Otherwise a row may
+    /// have any number of entries.
     pub(super) fn is_by_value(&self) -> bool {
         self.ranges != Ranges::Unsupported
     }

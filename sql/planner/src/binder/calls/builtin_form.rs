@@ -7,7 +7,7 @@ use alluvium_types::functions::aggregates::ordered_set::ORDERED_SET;
 
 use crate::plan::WindowFunction;
 
-/// The tag of such a function.
+/// Identifies a built-in function that the binder implements itself.
 pub(crate) enum BuiltinForm {
     /// A window function that is no aggregate, with its result type unless that is the type of its argument.
     Window(WindowFunction, Option<DataType>),
@@ -21,7 +21,8 @@ pub(crate) enum BuiltinForm {
     View(&'static str),
 }
 
-/// Functions that PostgreSQL's views are made of, and the views, which tell the same here.
+/// The functions that underlie PostgreSQL's system views, each paired with the view that provides the same information
+/// here.
 const VIEW_FUNCTIONS: &[(&str, &str)] = &[
     ("pg_show_all_settings", "pg_settings"),
     ("pg_lock_status", "pg_locks"),
@@ -43,7 +44,8 @@ pub(crate) fn added_column(view: &str) -> Option<&'static str> {
 }
 
 impl BuiltinForm {
-    /// The form that a call of this name can mean. A user-defined function that fits the arguments comes before it.
+    /// Returns the built-in form that a call of this name can refer to. A user-defined function that matches the
+    /// arguments takes precedence.
     pub fn of(name: &str, overloads: &Overloads<'_>) -> Option<Self> {
         if !overloads.has_builtins() {
             return None;
@@ -58,7 +60,8 @@ impl BuiltinForm {
     }
 }
 
-/// Window functions that are no aggregates, with their result; `None`: the type of the first argument.
+/// Looks up a non-aggregate window function and its result type. A result type of `None` means the type of the first
+/// argument.
 fn plain_function(name: &str) -> Option<(WindowFunction, Option<DataType>)> {
     Some(match name {
         "row_number" => (WindowFunction::RowNumber, Some(DataType::INT8)),

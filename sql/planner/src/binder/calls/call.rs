@@ -25,7 +25,7 @@ pub(crate) struct Call<'a> {
     /// The position of the name.
     pub pos: ast::Pos,
     pub overloads: Overloads<'a>,
-    /// In the order of the signature. The value of WITHIN GROUP is the last one.
+    /// The arguments, in the order of the signature. The value of WITHIN GROUP comes last.
     pub args: &'a [&'a Expr],
     pub distinct: bool,
     pub order_by: &'a [OrderBy],
@@ -35,7 +35,8 @@ pub(crate) struct Call<'a> {
     pub variadic: Option<&'a ast::Call>,
 }
 
-/// A parameter of type void stands for a result: JDBC's `{? = call f(?)}` sends one among the arguments.
+/// Returns whether an argument is a parameter of type void. JDBC's `{? = call f(?)}` sends such a parameter as a
+/// placeholder for the result.
 pub(crate) fn is_void(arg: &Scalar) -> bool {
     matches!(arg, Scalar::Parameter { data_type, .. } if data_type.base == BaseType::Void)
 }
@@ -107,7 +108,7 @@ impl Binder<'_> {
         self.plain_call(&call, bound, scope).map_err(|error| self.place_call(error, call.args, pos))
     }
 
-    /// A call of a built-in function whose last argument is `VARIADIC array`.
+    /// Binds a call of a built-in function whose last argument is `VARIADIC array`.
     fn variadic_call(&mut self, function: &ast::Call, scope: &Scope<'_>) -> Result<Scalar> {
         require_plain_call(function)?;
         let name = &function.name.0;
@@ -141,7 +142,7 @@ impl Binder<'_> {
         }))
     }
 
-    /// The arguments of a call in the order of the signature, once its name and its clauses are found valid.
+    /// Validates the name and the clauses of a call, and returns its arguments in the order of the signature.
     pub(crate) fn call_arguments<'a>(&self, function: &'a ast::Call) -> Result<Vec<&'a Expr>> {
         let name = &function.name.0;
         let overloads = self.overloads(name);
@@ -173,7 +174,8 @@ impl Binder<'_> {
         Ok(bound)
     }
 
-    /// A function by name on bound arguments: scalar, set-returning, or a cast written as a call.
+    /// Resolves a call whose arguments are already bound. The name may refer to a scalar function, a set-returning
+    /// function or a function-style cast.
     fn plain_call(&mut self, call: &Call<'_>, args: Vec<Scalar>, scope: &Scope<'_>) -> Result<Scalar> {
         let name = call.name;
         let types: Vec<DataType> = args.iter().map(Scalar::data_type).collect();
@@ -239,13 +241,14 @@ impl Binder<'_> {
         }
     }
 
-    /// The type whose name a call of one argument may be a cast to.
+    /// Returns the target type if a one-argument call of this name can be a function-style cast.
     fn type_of_call(&self, name: &str) -> Option<DataType> {
         let exists = |found: &DataType| self.context.catalog.schema_of_builtin(found.extension()).is_some();
         DataType::from_name(name).ok().filter(|found| found.modifier < 0 && (self.in_stored() || exists(found)))
     }
 
-    /// The column of a set-returning call. A key of ORDER BY or GROUP BY means an equal call of the select list.
+    /// Registers a set-returning call and returns its column. An ORDER BY or GROUP BY key reuses an equal call in the
+    /// select list.
     pub(crate) fn add_set(&self, set: SetCall, scope: &Scope<'_>) -> Scalar {
         let mut sets = scope.level.sets.borrow_mut();
         let is_same = |other: &&SetCall| {
@@ -263,14 +266,15 @@ impl Binder<'_> {
         self.columns.scalar(column)
     }
 
-    /// A built-in function called by name on bound arguments (for syntax that stands for a call).
+    /// Builds a call of the named built-in function on bound arguments, for syntax that is equivalent to a call.
     pub(crate) fn named(&mut self, name: &str, args: Vec<Scalar>) -> Result<Scalar> {
         let types: Vec<DataType> = args.iter().map(Scalar::data_type).collect();
         let resolved = Overloads::builtin(name).naming(&self.context.eval).function(&types)?;
         self.call(resolved, args)
     }
 
-    /// An aggregate call: its result is a column of the level's aggregation. `bound` are its arguments, if they have been bound.
+    /// Binds an aggregate call, whose result is a column of the query level's aggregation. `bound` holds the arguments
+    /// if they are already bound.
     fn aggregate(&mut self, call: &Call<'_>, bound: Option<Vec<Scalar>>, scope: &Scope<'_>) -> Result<Scalar> {
         bound.iter().flatten().try_for_each(|arg| require_plain_argument(arg, scope))?;
         let nested = scope.level.in_aggregate.replace(true);
@@ -294,7 +298,7 @@ impl Binder<'_> {
         }
     }
 
-    /// The column of an aggregate, in the query level that it belongs to.
+    /// Adds an aggregate to the query level that it belongs to, and returns its result column.
     pub(crate) fn add_aggregate(&mut self, aggregate: Aggregate, name: &str, scope: &Scope<'_>) -> Result<Scalar> {
         let mut columns = Vec::new();
         aggregate.for_each_scalar(&mut |scalar| scalar.for_each_column(&mut |id| columns.push(id)));
@@ -373,7 +377,7 @@ impl Binder<'_> {
     }
 }
 
-/// 42809 for the clauses of an aggregate in the call of another function.
+/// Fails with 42809 if the call of a non-aggregate function has clauses that only aggregates accept.
 pub(crate) fn require_plain_call(call: &ast::Call) -> Result<()> {
     let name = &call.name.0.name;
     let clause = match call {
@@ -433,7 +437,8 @@ fn within_group<'a>(name: &str, ordered_set: bool, function: &'a ast::Call) -> R
     }
 }
 
-/// The query level that an aggregate or GROUPING belongs to: the innermost whose columns it reads, else its own.
+/// Returns the query level that an aggregate or GROUPING call belongs to. This is the innermost level whose columns the
+/// call reads, or else the level where the call is written.
 pub(crate) fn owner_of<'s>(columns: &[ColumnId], scope: &'s Scope<'s>) -> Scope<'s> {
     let mut level = Some(scope);
     while let Some(candidate) = level {

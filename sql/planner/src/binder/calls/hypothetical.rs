@@ -80,7 +80,8 @@ impl Binder<'_> {
         self.operator(Operator::builtin("/"), dividend, divisor)
     }
 
-    /// The condition that a row sorts before the arguments, or `with_peers` not behind them; and the keys of the order.
+    /// Returns the condition that a row sorts before the call's arguments, together with the sort keys. With
+    /// `with_peers`, rows that sort equal also meet the condition.
     fn sorts_before(&mut self, call: &ast::Call, with_peers: bool, scope: &Scope<'_>) -> Result<(Scalar, Vec<Scalar>)> {
         let mut before = Scalar::bool(with_peers);
         let mut keys = Vec::new();

@@ -42,7 +42,7 @@ fn default_of(name: &str) -> Option<&'static Expr> {
     }
 }
 
-/// The arguments by position.
+/// Reorders named arguments into the positions of the function's signature.
 pub(crate) fn positional<'a>(function: &str, args: &'a [Argument]) -> Result<Vec<&'a Expr>> {
     let Some(first_named) = args.iter().position(|arg| arg.name.is_some()) else {
         return Ok(args.iter().map(|arg| &arg.value).collect());

@@ -15,14 +15,15 @@ use crate::logical::scalar::Scalar;
 pub(crate) struct Operator<'a> {
     pub schema: Option<&'a str>,
     pub symbol: &'a str,
-    /// The user-defined operator that a stored definition means by it.
+    /// The OID of the user-defined operator that the name refers to in a stored definition.
     pub oid: Option<Oid>,
     /// The position of the name; none where other syntax implies the operator.
     pub pos: Pos,
 }
 
 impl<'a> Operator<'a> {
-    /// An operator that the binder makes up, and that the search path must not redirect.
+    /// Names a built-in operator for an expression that the binder generates. The search path does not affect the
+    /// lookup.
     pub fn builtin(symbol: &'a str) -> Self {
         Self { schema: Some("pg_catalog"), symbol, oid: None, pos: Pos::NONE }
     }
@@ -98,8 +99,9 @@ impl<'c> Binder<'c> {
         self.typed_operator(resolved, &left.into_iter().chain([right]).collect::<Vec<_>>())
     }
 
-    /// The built-in operator of the operands' types, if the chosen one wants a domain that an operand is not of. Selection takes a domain
-    /// for its base type, so any role's operator could otherwise capture the calls of an extension's.
+    /// Returns the built-in operator for the operand types, if the chosen operator expects a domain that an operand
+    /// does not have. Operator resolution treats a domain as its base type. Without this check, any role's operator
+    /// could capture calls meant for an extension's operator.
     fn better_builtin(
         &self,
         chosen: &Resolved,
@@ -123,8 +125,8 @@ impl<'c> Binder<'c> {
         (is_exact && schema.is_none_or(|schema| catalog.schema_oid(schema) == Some(home))).then_some(found)
     }
 
-    /// The candidates for an operator. In a view or a constraint, one without an identity is built in, unless the annotation of its
-    /// expression lists it.
+    /// Returns the candidates for an operator. In a view or a constraint, an operator without a stored identity is
+    /// built in, unless the expression's annotation lists it.
     pub(crate) fn operators<'n>(&self, Operator { schema, symbol, oid, .. }: Operator<'n>) -> Overloads<'n>
     where
         'c: 'n,

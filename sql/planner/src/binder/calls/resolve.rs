@@ -31,7 +31,7 @@ pub(crate) fn builtin_operator(symbol: &str, left: Option<DataType>, right: Data
     Overloads::builtin(symbol).operator(left, right)
 }
 
-/// `None` when the call means a function of another kind.
+/// Resolves a call of a set-returning function. Returns `None` if the call refers to another kind of function.
 pub(crate) fn table_function(overloads: &Overloads<'_>, args: &[DataType]) -> Result<Option<ResolvedTable>> {
     let Some(resolved) = overloads.table_function(args)? else { return Ok(None) };
     let element = resolved.args.first().and_then(|array| array.element()).unwrap_or(resolved.result);
@@ -49,7 +49,7 @@ pub(crate) fn parse_text(value: &str, to: DataType, eval: &EvalContext) -> Resul
     text::parse(value, to, eval)
 }
 
-/// Whether a value of one type already is one of the other, in the same representation.
+/// Returns whether a value of type `from` is already a valid value of type `to`, with the same representation.
 pub(crate) fn is_relabelling(from: DataType, to: DataType) -> bool {
     if from.same_type(to) || is_polymorphic(to) {
         return true;
@@ -94,7 +94,7 @@ pub(crate) fn is_polymorphic(data_type: DataType) -> bool {
     data_type.base.is_polymorphic()
 }
 
-/// The `=` of the operands of a comparison.
+/// Returns the `=` operator for the operand types of another comparison operator.
 pub(crate) fn equal_operator(other: &FunctionRef) -> Option<FunctionRef> {
     let [left, right] = other.args() else { return None };
     Overloads::builtin("=").operator(Some(*left), *right).ok().map(|resolved| resolved.function)

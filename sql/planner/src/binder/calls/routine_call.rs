@@ -25,7 +25,7 @@ pub fn procedure_query(call: &ast::Call) -> Dml {
     Dml::Query(Box::new(ast::Query::new(QueryBody::Select(Box::new(select)), Pos::NONE)))
 }
 
-/// The meaning of a call whose name a user-defined routine has.
+/// The result of resolving a call whose name matches a user-defined routine.
 pub(crate) enum Meaning<T> {
     /// A user-defined function.
     Routine(T),
@@ -86,7 +86,7 @@ impl<'c> Binder<'c> {
         Ok(Meaning::Routine(BoundCall { function: chosen.function, routine, args }))
     }
 
-    /// A call in an expression.
+    /// Binds a call of a user-defined function in an expression.
     pub(crate) fn routine_value(&mut self, call: BoundCall<'_>, scope: &Scope<'_>) -> Result<Scalar> {
         if let Some(inlined) = (!call.function.returns_set).then(|| self.inline_expression(&call)).flatten() {
             return Ok(inlined);
@@ -111,7 +111,8 @@ impl<'c> Binder<'c> {
         Ok(self.add_set(SetCall { column, function: reference(routine)?, args, row_type }, scope))
     }
 
-    /// The columns that a call in FROM has if it returns rows: those of its type, or else those of the query's list.
+    /// Returns the columns of a call in FROM, if the function returns rows. They come from the result type, or else
+    /// from the query's column definition list.
     fn columns_in_from(&mut self, routine: &Routine, definitions: &[ast::TypedColumn]) -> Result<Option<Arc<RowType>>> {
         let is_anonymous = routine.result == DataType::RECORD;
         let message = match (&routine.row_type, definitions.is_empty()) {
@@ -130,7 +131,7 @@ impl<'c> Binder<'c> {
         Err(SqlError::new(SqlState::SYNTAX_ERROR, message))
     }
 
-    /// A call in FROM. `visible` is the name of the entry.
+    /// Binds a call of a user-defined function in FROM. `visible` is the name of the FROM entry.
     pub(crate) fn routine_in_from(
         &mut self,
         call: BoundCall<'_>,
@@ -171,7 +172,7 @@ impl<'c> Binder<'c> {
         Ok((rel, names))
     }
 
-    /// The value of [`procedure_query`].
+    /// Binds the procedure call that is the only output of [`procedure_query`].
     pub(crate) fn procedure_call(&mut self, call: &ast::Call, scope: &Scope<'_>) -> Result<Scalar> {
         let name = &call.name.0;
         let catalog: &'c Catalog = &self.context.catalog;
@@ -199,7 +200,7 @@ impl<'c> Binder<'c> {
         Ok(Scalar::Call { function, args, data_type: DataType::RECORD })
     }
 
-    /// Gives a user-defined operator the types of one use.
+    /// Specializes a user-defined operator for the operand types of one call.
     pub(crate) fn typed_operator(
         &self,
         resolved: Resolved<FunctionRef>,
@@ -220,7 +221,8 @@ impl<'c> Binder<'c> {
         Ok(Resolved { args, result: routine.result, function: reference(routine)? })
     }
 
-    /// Gives a user-defined aggregate the types of one call, and finds its functions. `pos` is that of its name.
+    /// Specializes a user-defined aggregate for the argument types of one call, and looks up its support functions.
+    /// `pos` is the position of the aggregate's name.
     pub(crate) fn typed_aggregate(
         &mut self,
         resolved: Resolved<AggregateRef>,

@@ -26,7 +26,8 @@ pub(crate) struct Candidate<'a> {
 }
 
 impl<'a> Candidate<'a> {
-    /// `count` is the number of arguments. Those of a CALL include the output parameters.
+    /// Matches a routine against a call with `count` arguments. The arguments of a CALL statement include the output
+    /// parameters.
     fn new(function: &'a Arc<Function>, call: &ast::Call, count: usize, is_procedure: bool) -> Option<Self> {
         let all = &function.parameters;
         let passed: Vec<usize> = (0..all.len()).filter(|at| is_procedure || all[*at].mode.is_input()).collect();
@@ -66,7 +67,7 @@ fn is_builtin_name(name: &str) -> bool {
     [FunctionKind::Scalar, FunctionKind::Aggregate, FunctionKind::Table].into_iter().any(|kind| builtin.has(kind))
 }
 
-/// 42601 for arguments that are named twice, or that have no name after one that has.
+/// Fails with 42601 if an argument name is used twice, or if a positional argument follows a named one.
 fn check_names(call: &ast::Call) -> Result<()> {
     let mut seen: Vec<&str> = Vec::new();
     for arg in &call.args {
@@ -97,15 +98,16 @@ pub(crate) fn resolved_call(function: &Function, types: &Polymorphic, catalog: &
 }
 
 impl<'c> Binder<'c> {
-    /// The catalog that has the objects of stored definitions. Expressions over a row alone are bound with an empty one, and
-    /// their routines are found where their types are.
+    /// Returns the catalog in which the objects of stored definitions are looked up. Expressions that read only one row
+    /// are bound with an empty catalog, so their routines come from the same source as their types.
     pub(crate) fn stored_catalog(&self) -> &'c Catalog {
         let context = self.context;
         let is_empty = context.catalog.database_oid() == 0;
         is_empty.then(|| Catalog::of_types(&context.eval)).flatten().unwrap_or(&context.catalog)
     }
 
-    /// The user-defined routines that a name can mean. `None`: it means built-in functions only.
+    /// Returns the user-defined routines that a name can refer to, or `None` if the name refers only to built-in
+    /// functions.
     pub(crate) fn user_functions(&self, name: &ast::QualifiedName) -> Option<VisibleFunctions<'c>> {
         let catalog: &'c Catalog = &self.context.catalog;
         let catalog = match (name.oid(), name.schema()) {
@@ -131,7 +133,8 @@ impl<'c> Binder<'c> {
         format!("{}({})", call.name.0.dotted(), types.iter().enumerate().map(shown).collect::<Vec<_>>().join(", "))
     }
 
-    /// The routine that a call means. `None`: it is left to the built-in functions. 42883, 42725.
+    /// Chooses the user-defined routine for a call. Returns `None` if the built-in functions should be tried instead.
+    /// Fails with 42883 if nothing matches, and with 42725 if the call is ambiguous.
     pub(crate) fn choose_routine(
         &mut self,
         call: &ast::Call,
@@ -266,7 +269,7 @@ impl<'c> Binder<'c> {
         })
     }
 
-    /// 42809 unless the chosen routine is of a kind that the call can have.
+    /// Fails with 42809 unless the chosen routine is of a kind that this call may invoke.
     pub(crate) fn require_routine_kind(
         &self,
         call: &ast::Call,

@@ -18,7 +18,8 @@ use crate::binder::{Binder, fold_cast};
 use crate::logical::rel::Rel;
 use crate::logical::scalar::{ColumnId, Scalar};
 
-/// The most calls that are inlined in one statement. Functions that call each other several times could multiply without it.
+/// The maximum number of calls that are inlined in one statement. Without this limit, functions that call each other
+/// several times could expand exponentially.
 pub(crate) const MAX_INLINED_CALLS: usize = 256;
 
 /// Replaces `$n` by the name that [`Namespace::of_arguments`] gives it.
@@ -70,12 +71,12 @@ fn may_repeat(arg: &Scalar) -> bool {
         })
 }
 
-/// Whether the body of a function means the same in the place of its call.
+/// Returns whether the body of a function keeps its meaning when it replaces the call.
 fn is_transparent(function: &Function) -> bool {
     function.language == Language::Sql && !function.security_definer && function.settings.is_empty()
 }
 
-/// Whether an expression gives the same for the same columns in every session.
+/// Returns whether an expression gives the same result for the same column values in every session.
 fn is_immutable(scalar: &Scalar) -> bool {
     !scalar.any(&|part| match part {
         Scalar::Call { function, .. } | Scalar::Quantified { operator: function, .. } => {
@@ -171,7 +172,8 @@ impl Binder<'_> {
         bound.ok()
     }
 
-    /// A value of a body as one of the declared type. As in PostgreSQL, this conversion is not a part of a bound body, and sees all casts.
+    /// Converts the value of a function body to the declared result type. As in PostgreSQL, this conversion is not part
+    /// of a bound body, so it may use any cast.
     fn as_result(&mut self, value: Scalar, to: DataType) -> Result<Scalar> {
         let value = self.settle(value)?;
         let value = self.coerce(value, to, Context::Assignment)?;
@@ -271,7 +273,8 @@ impl Binder<'_> {
 /// The state of inlining in one statement.
 #[derive(Default)]
 pub(crate) struct Inlining {
-    /// Zero in a definition, and in an expression outside a statement: those outlast the version of a function.
+    /// The number of calls that may still be inlined. It is zero in a definition and in an expression outside a
+    /// statement, because both outlive the current version of a function.
     pub calls_left: usize,
     /// The functions whose bodies are being bound.
     functions: Vec<alluvium_catalog::Oid>,

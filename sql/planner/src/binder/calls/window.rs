@@ -16,7 +16,7 @@ use crate::logical::scalar::{Order, Scalar};
 use crate::plan::{FrameBound, FrameUnits, WindowFrame, WindowFunction as Plain};
 
 impl Binder<'_> {
-    /// WINDOW name AS (…).
+    /// Registers the named windows of a WINDOW clause.
     pub(crate) fn define_windows(&mut self, named: &[(Ident, Window)], level: &Level) -> Result<()> {
         for (Ident { name, .. }, definition) in named {
             if level.window_definitions.borrow().iter().any(|(known, _)| known == name) {
@@ -133,7 +133,8 @@ impl Binder<'_> {
         Ok(window(WindowFunction::Aggregate(aggregate), Vec::new(), resolved.result))
     }
 
-    /// Checks and coerces the arguments of a plain window function; `None`: it answers its argument's type.
+    /// Checks and coerces the arguments of a non-aggregate window function. If `result` is `None`, the function returns
+    /// the type of its argument.
     fn window_args(
         &mut self,
         name: &str,
@@ -204,7 +205,7 @@ fn find_window(level: &Level, Ident { name, .. }: &Ident) -> Result<Window> {
     found.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, format!("window \"{name}\" does not exist")))
 }
 
-/// A window that begins with another's name takes that one's clauses.
+/// Completes a window definition with the clauses of the existing window that it names, if any.
 fn based(level: &Level, mut spec: Window) -> Result<Window> {
     let Some(name) = spec.base.take() else { return Ok(spec) };
     let base = find_window(level, &name)?;
@@ -226,7 +227,7 @@ fn based(level: &Level, mut spec: Window) -> Result<Window> {
     Ok(Window { partition_by: base.partition_by, order_by, ..spec })
 }
 
-/// The type that a key is moved by an offset in, and the offset's.
+/// Returns the type in which a RANGE offset is applied to the sort key, and the type of the offset.
 fn range_types(key: DataType) -> Option<(DataType, DataType)> {
     if key.array {
         return None;

@@ -7,11 +7,11 @@ use alluvium_catalog::{Oid, collation};
 pub(super) enum Strength {
     /// The database's default.
     Default,
-    /// That of the type `name` and of the system catalogs: the byte order of C.UTF-8.
+    /// The collation of the type `name` and of the system catalogs, which is the byte order of C.UTF-8.
     System,
-    /// That of a column, a domain or a variable.
+    /// The collation of a column, a domain or a variable.
     Implicit,
-    /// An explicit one, as a column that an operator of the same query has computed passes it on.
+    /// An explicit collation that is passed on through a column computed by an operator of the same query.
     Passed,
     /// A COLLATE clause.
     Explicit,
@@ -20,13 +20,13 @@ pub(super) enum Strength {
 /// The collation of an expression.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) enum Derivation {
-    /// Its type has none.
+    /// The expression's type is not collatable.
     #[default]
     None,
     Known(Oid, Strength),
-    /// Its operands have these two implicit ones.
+    /// The operands have these two conflicting implicit collations.
     Conflict(Oid, Oid),
-    /// Those of the fields of a row, or of the rows in an array.
+    /// The derivations of the fields of a row, or of the rows in an array.
     Row(Vec<Derivation>),
 }
 
@@ -39,7 +39,7 @@ impl Derivation {
         if oid == collation::DEFAULT { Self::DEFAULT } else { Self::Known(oid, Strength::Implicit) }
     }
 
-    /// The same with at most this strength.
+    /// Returns the derivation with its strength limited to `most`.
     pub fn weakened(self, most: Strength) -> Self {
         match self {
             Self::Known(oid, strength) if strength > most && most == Strength::Implicit => Self::implicit(oid),
@@ -48,7 +48,7 @@ impl Derivation {
         }
     }
 
-    /// The derivation of two operands together. The error has two different explicit collations.
+    /// Combines the derivations of two operands. If they have different explicit collations, the error holds both.
     pub fn merge(self, other: Self) -> Result<Self, (Oid, Oid)> {
         Ok(match (self, other) {
             (Self::None, one) | (one, Self::None) => one,
@@ -68,7 +68,7 @@ impl Derivation {
         })
     }
 
-    /// Two implicit collations that conflict in it.
+    /// Returns two implicit collations that conflict in this derivation, if there are any.
     pub fn conflict(&self) -> Option<(Oid, Oid)> {
         match self {
             Self::Conflict(left, right) => Some((*left, *right)),

@@ -7,7 +7,7 @@ use alluvium_types::functions::strings::collation::{KEY_VALUE, SORT_KEY};
 use crate::logical::scalar::Scalar;
 
 impl Scalar {
-    /// The operand and the collator, if it is the sort key of a text or of an array of texts.
+    /// Returns the operand and the collator if this expression is the sort key of a text value or a text array.
     pub(crate) fn as_sort_key(&self) -> Option<(&Scalar, &Collator)> {
         match self {
             Scalar::Call { function, args, .. } if function.is(&SORT_KEY) => match args.as_slice() {
@@ -21,12 +21,14 @@ impl Scalar {
         }
     }
 
-    /// The operand and the collator of a sort key; any other scalar itself, which compares by bytes.
+    /// Returns the operand and the collator of a sort key. Any other expression compares by bytes and is returned
+    /// unchanged, without a collator.
     pub(crate) fn ordered_by(&self) -> (&Scalar, Option<&Collator>) {
         self.as_sort_key().map_or((self, None), |(operand, collator)| (operand, Some(collator)))
     }
 
-    /// Whether it is the one text that stands for a group of equal ones. Conditions on it do not apply to the others.
+    /// Returns whether this expression is the text value that represents a group of equal values. A condition on the
+    /// representative does not apply to the other values of the group.
     pub(crate) fn is_group_value(&self) -> bool {
         matches!(self, Scalar::Call { function, .. } if function.is(&KEY_VALUE))
     }

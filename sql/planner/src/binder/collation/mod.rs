@@ -35,11 +35,11 @@ static MARKER: ScalarFunction =
 /// The collation of a value that a definition stores or indexes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OutputCollation {
-    /// That of its type, if it has one.
+    /// The collation of the value's type, if the type has one.
     OfType,
-    /// The one of this OID.
+    /// The collation with this OID.
     Derived(Oid),
-    /// None, because its operands have different ones.
+    /// No collation, because the operands have different collations.
     Indeterminate,
 }
 
@@ -56,7 +56,8 @@ pub(super) fn may_hold_text(data_type: DataType) -> bool {
     is_collatable(data_type) || data_type.base == BaseType::Record
 }
 
-/// Whether a scalar is a marker. Its first argument is the value.
+/// Returns whether an expression is the marker call that attaches a collation to a value. The first argument of the
+/// call is the value.
 pub(super) fn is_marker(scalar: &Scalar) -> bool {
     matches!(scalar, Scalar::Call { function, .. } if function.is(&MARKER))
 }
@@ -105,7 +106,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Gives a column that is not a table's the collation that its definition has.
+    /// Records the declared collation of a column that does not belong to a table.
     pub(super) fn declare_collation(&mut self, id: ColumnId, declared: Option<Oid>) {
         if let Some(oid) = declared {
             self.has_collations = true;
@@ -120,7 +121,8 @@ impl Binder<'_> {
                 if args.iter().any(|arg| may_hold_text(arg.data_type())) && function.collation_use().is_some())
     }
 
-    /// Applies the collations in a complete query. Returns those of its output; empty if all are those of their types.
+    /// Applies the collations in a complete query, and returns the collations of its output columns. The list is empty
+    /// if every column has the collation of its type.
     pub(super) fn apply_collations(&mut self, query: &mut Query) -> Result<Vec<OutputCollation>> {
         if !self.has_collations {
             return Ok(Vec::new());
@@ -132,7 +134,7 @@ impl Binder<'_> {
         pass.finish().map(|()| outputs)
     }
 
-    /// Applies the collations in a complete expression, and returns its own.
+    /// Applies the collations in a complete expression, and returns the collation of the result.
     pub(super) fn apply_collations_in(&mut self, scalar: &mut Scalar) -> Result<OutputCollation> {
         if !self.has_collations {
             return Ok(OutputCollation::OfType);
@@ -143,7 +145,7 @@ impl Binder<'_> {
         pass.finish().map(|()| output)
     }
 
-    /// A value that compares by its bytes, whatever its collation is.
+    /// Makes a value compare by its bytes, regardless of its collation.
     pub(super) fn bytewise(&mut self, value: Scalar) -> Scalar {
         if self.has_collations { self.with_collation(value, collation::C, true) } else { value }
     }

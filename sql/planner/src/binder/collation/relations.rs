@@ -211,7 +211,7 @@ impl Pass<'_> {
         is_key
     }
 
-    /// [`Pass::key`] for a key of a sort or a grouping, where a conflict is an error at once.
+    /// Applies [`Pass::key`] to a sort or grouping key. For such a key, a collation conflict is an immediate error.
     fn ordering_key(&mut self, key: &mut Scalar, derived: &Derivation, need: Need) -> bool {
         let Some(conflict) = derived.conflict() else { return self.key(key, derived, need) };
         self.fail_conflict(conflict);
@@ -295,7 +295,8 @@ impl Pass<'_> {
         add_columns(term, keys);
     }
 
-    /// 42P21 unless both terms of a recursive query together give a column the collation of the first.
+    /// Reports 42P21 unless the overall collation of a recursive query's column equals its collation in the
+    /// non-recursive term.
     fn require_same_collation(&mut self, query: &str, at: usize, own: Oid, overall: &Derivation, is_distinct: bool) {
         let other = match (overall.conflict(), overall.chosen()) {
             (Some(conflict), _) if is_distinct => return self.fail_conflict(conflict),

@@ -57,7 +57,7 @@ pub(super) fn take(scalar: &mut Scalar) -> Scalar {
     std::mem::replace(scalar, Scalar::bool(false))
 }
 
-/// Replaces a scalar by a call of it and a constant.
+/// Replaces `scalar` with the call `function(scalar, constant)`.
 fn wrap(scalar: &mut Scalar, function: &'static ScalarFunction, constant: Scalar, data_type: DataType) {
     *scalar = Scalar::Call { function: FunctionRef::builtin(function), args: vec![take(scalar), constant], data_type };
 }
@@ -168,7 +168,7 @@ impl<'a> Pass<'a> {
         self.declared(self.columns.infos[id].data_type, declared)
     }
 
-    /// The derivation of a result whose operands have `input`.
+    /// Returns the collation derivation of a result whose operands have the derivation `input`.
     pub fn result(&mut self, input: Derivation, data_type: DataType) -> Derivation {
         match input {
             Derivation::Row(_) if data_type.is_pseudo_record() => input,
@@ -204,7 +204,8 @@ impl<'a> Pass<'a> {
         collator.filter(|collator| need == Need::Order || !collator.is_deterministic()).map(Rule::Text)
     }
 
-    /// Replaces an operand by its sort key, unless its bytes compare as the collation does. Returns whether it has.
+    /// Replaces an operand with its sort key, unless comparing bytes agrees with the collation. Returns whether the
+    /// operand was replaced.
     pub fn key(&mut self, operand: &mut Scalar, derived: &Derivation, need: Need) -> bool {
         if derived.conflict().is_some() {
             refuse(operand, &INDETERMINATE, "string comparison");
@@ -223,13 +224,13 @@ impl<'a> Pass<'a> {
         true
     }
 
-    /// Replaces those of some operands that hold text by their sort keys. Returns whether it has.
+    /// Replaces the operands that hold text with their sort keys. Returns whether they were replaced.
     fn keys<'s>(&mut self, operands: impl IntoIterator<Item = &'s mut Scalar>, input: &Derivation, need: Need) -> bool {
         let is_text = |operand: &&mut Scalar| may_hold_text(operand.data_type()) || operand.data_type().is_unknown();
         operands.into_iter().filter(is_text).fold(false, |any, operand| self.key(operand, input, need) | any)
     }
 
-    /// Applies the collations in an expression, and returns its own.
+    /// Applies the collations in an expression, and returns the derivation of the result.
     pub fn scalar(&mut self, scalar: &mut Scalar) -> Derivation {
         if !self.may_descend() {
             return Derivation::None;
@@ -379,7 +380,8 @@ impl<'a> Pass<'a> {
         false
     }
 
-    /// Gives the support functions of a user-defined aggregate the collation of its arguments. A built-in one cannot take it.
+    /// Passes the collation of the arguments to the support functions of a user-defined aggregate. A built-in support
+    /// function cannot take a collation.
     pub fn support_functions(&mut self, aggregate: &mut AggregateRef, input: &Derivation) {
         let Some(routine) = aggregate.as_routine() else { return };
         let RoutineBody::Aggregate(Some(steps)) = &routine.body else { return };
@@ -434,7 +436,7 @@ impl<'a> Pass<'a> {
         Some(if intrinsic == Intrinsic::Like { like } else { Scalar::Not(Box::new(like)) })
     }
 
-    /// ILIKE as LIKE of lower case, where the collation pairs other letters than Unicode does.
+    /// Rewrites ILIKE as LIKE on lower-case operands, for collations whose case mapping differs from Unicode's.
     fn caseless_match(&mut self, function: &FunctionRef, args: &[Scalar], input: &Derivation) -> Option<Scalar> {
         let rules = self.rules(input);
         let is_special =

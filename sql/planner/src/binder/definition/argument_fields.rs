@@ -10,7 +10,8 @@ use super::recorder::written_name;
 /// The arguments that are rows, with their numbers.
 struct RowArguments<'a>(Vec<(&'a str, u32)>);
 
-/// Rewrites the references to fields of arguments. A relation of an argument's name, anywhere in the statement, hides it.
+/// Rewrites the references to fields of routine arguments. An argument is hidden by a relation of the same name
+/// anywhere in the statement.
 pub(super) fn select_fields(statement: &mut Dml, function: &Function) -> Result<()> {
     let rows = function.inputs().zip(1..).filter(|(input, _)| input.data_type.is_record());
     let mut arguments = RowArguments(rows.map(|(input, number)| (input.name.as_str(), number)).collect());

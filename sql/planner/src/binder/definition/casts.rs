@@ -63,7 +63,8 @@ impl Binder<'_> {
         recorder.casts.extend(casts.into_iter().filter_map(|(operand, to)| Some((number(operand.pos)?, to.bare()))));
     }
 
-    /// Gives a string constant the type that PostgreSQL reads it as, where the binder took another with the same values.
+    /// Gives a string constant the type that PostgreSQL would choose, where the binder chose another type with the same
+    /// values.
     fn retype_constant(&mut self, operand: &Expr, to: DataType) {
         let (Some(recorder), Some(own)) = (&mut self.recorder, number(operand.pos)) else { return };
         let Some([(read_as, _)]) = recorder.constants.get_mut(&own).map(Vec::as_mut_slice) else { return };
@@ -78,7 +79,8 @@ impl Binder<'_> {
         self.recorder.as_ref()?.types.get(&number(expr.pos)?).copied()
     }
 
-    /// Whether a conversion is shown. That of a string constant is part of the constant.
+    /// Returns whether an implicit cast is shown in the definition. The cast of a string constant is part of the
+    /// constant.
     fn is_shown(&self, operand: &Expr, to: DataType) -> bool {
         let Some(from) = self.type_of(operand) else { return false };
         if to.is_unknown() || to.is_record() || to.is_pseudo_record() || to.is_domain() || resolve::is_polymorphic(to) {
@@ -105,7 +107,8 @@ impl Binder<'_> {
         Some(paired([left, right], self.operator_types(op, self.type_of(left)?, self.type_of(right)?)?))
     }
 
-    /// One operand that is compared with several. Its cast is shown only if all comparisons agree on it.
+    /// Returns the casts for comparing one operand with several others. The cast of `left` is shown only if all
+    /// comparisons agree on it.
     fn compared_with_each<'e>(&self, left: &'e Expr, symbol: &str, others: &[&'e Expr]) -> Option<Casts<'e>> {
         let mut casts = Vec::new();
         let mut own = Vec::new();

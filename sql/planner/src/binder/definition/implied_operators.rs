@@ -23,17 +23,18 @@ use crate::binder::names::Scope;
 use crate::binder::queries::output_names::output_name;
 use crate::logical::scalar::Scalar;
 
-/// The most bytes of SQL text in all copies of an expression's operands. Nested forms would otherwise double it at each level.
+/// The maximum size of the SQL text in all copies of an expression's operands. Without this limit, nested forms would
+/// double the text at each level.
 const MAX_COPIED_BYTES: usize = 256 << 10;
 
 /// The part of a recorder for implied operators.
 #[derive(Default)]
 pub(super) struct ImpliedOperators {
-    /// Those that the node which is being bound has applied so far.
+    /// The implied operators that the current node has applied so far.
     noted: RefCell<Vec<Oid>>,
-    /// Those of each node that keeps its form, by the node's number.
+    /// The implied operators of each node that keeps its written form, by node number.
     pub annotated: HashMap<usize, Vec<Oid>>,
-    /// The node at which binding has stopped. It is repeated with that node's explicit form.
+    /// The node at which binding stopped. Binding is repeated with the explicit form of that node.
     pub to_write_out: Option<WriteOut>,
 }
 
@@ -44,7 +45,7 @@ impl ImpliedOperators {
     }
 }
 
-/// An expression that is to get its explicit form.
+/// An expression that must be rewritten so that it names its operators explicitly.
 #[derive(Clone, Copy)]
 pub(super) struct WriteOut {
     number: usize,
@@ -212,7 +213,7 @@ struct Replacement {
 }
 
 impl VisitorMut for Replacement {
-    /// NULLIF gives its name to an output, which CASE would not.
+    /// Preserves the output column name that NULLIF provides, which the equivalent CASE would lose.
     fn select(&mut self, select: &mut Select) -> Result<()> {
         let name = SpecialForm::NullIf.name();
         for target in select.targets.iter_mut().filter(|target| output_name(&target.expr) == name) {

@@ -131,7 +131,8 @@ impl Definer {
     }
 }
 
-/// An error with its place in the statement. The numbered tree has no positions, so the written one is bound for it.
+/// Adds the statement position to an error. The numbered tree has no positions, so the written tree is bound to find
+/// the position.
 fn located<T>(
     error: SqlError,
     written: &T,
@@ -144,7 +145,7 @@ fn located<T>(
     }
 }
 
-/// The number of a node of the written tree. Nodes that were put in have none.
+/// Returns the number of a node of the written tree. Nodes that were inserted later have no number.
 fn number(pos: Pos) -> Option<usize> {
     pos.offset()
 }

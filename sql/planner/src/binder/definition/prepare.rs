@@ -10,7 +10,8 @@ use alluvium_syntax::{VisitorMut, Walk};
 
 use super::casts::reads_column;
 
-/// The origin of a tree, which was loaded from the catalog if it is a copy as for CREATE TABLE LIKE. Removes the list of its casts.
+/// Returns the origin of a syntax tree, and removes the tree's list of casts. A copied tree, as in CREATE TABLE LIKE,
+/// originates from the catalog.
 pub(super) fn take_origin(tree: &mut dyn Walk) -> Result<Origin> {
     struct Found(Origin);
     impl VisitorMut for Found {
@@ -98,7 +99,8 @@ impl VisitorMut for RepeatConstants {
     }
 }
 
-/// Whether an expression has one of the forms above. Copying those could double the tree at each level.
+/// Returns whether an expression contains BETWEEN or an IN list. Copying such expressions could double the tree at each
+/// level.
 fn repeats(expr: &Expr) -> bool {
     struct Finder(bool);
     impl alluvium_syntax::Visitor for Finder {

@@ -22,24 +22,24 @@ use crate::binder::queries::output_names::{self, output_name};
 use crate::logical::rel::Rel;
 use crate::logical::scalar::{ColumnId, Scalar};
 
-/// The mark of an entry of FROM in a definition.
+/// Identifies a FROM entry in a definition.
 #[derive(Clone, Copy, Debug)]
 pub struct EntryId {
     pub(super) number: usize,
-    /// The table or view whose columns it has.
+    /// The table or view whose columns the entry has.
     pub relation: Option<Oid>,
 }
 
 /// An entry of FROM.
 #[derive(Default)]
 pub(super) struct Entry {
-    /// Its alias in the stored tree.
+    /// The entry's alias in the stored tree.
     pub alias: Ident,
-    /// The relation that it reads, in stored form.
+    /// The relation that the entry reads, in stored form.
     pub source: Option<QualifiedName>,
-    /// Whether its columns are those of a table or view, which have identities.
+    /// Whether the entry's columns belong to a table or view, and therefore have identities.
     pub has_identities: bool,
-    /// Unique names for its other columns.
+    /// Unique names for the entry's columns that have no identities.
     pub columns: Vec<Ident>,
     /// Whether a column is read whose written name is not unique.
     pub needs_column_list: bool,
@@ -66,7 +66,7 @@ pub(super) enum Star {
     Fields(Vec<(String, Ident)>),
 }
 
-/// See the module's header. The maps are keyed by the numbers of nodes.
+/// The information that the binder records about the nodes of a definition. The maps are keyed by node number.
 pub struct Recorder {
     pub(super) definer: Definer,
     pub(super) entries: HashMap<usize, Entry>,
@@ -85,7 +85,7 @@ pub struct Recorder {
     pub(super) notations: HashMap<usize, (ExprKind, ExprKind)>,
     /// The equalities of USING and NATURAL.
     pub(super) joins: HashMap<usize, Vec<(Ident, Expr)>>,
-    /// Those of the join that is being bound.
+    /// The USING or NATURAL equalities of the join that is being bound.
     pub(super) equalities: Vec<(Ident, Expr)>,
     /// The relation whose columns the function that is being bound returns.
     populated: Option<Oid>,
@@ -220,7 +220,7 @@ impl Recorder {
         self.definer.role
     }
 
-    /// The syntax of a column of FROM, or of what USING makes of two.
+    /// Returns the syntax for a column of FROM, or for the column that USING merges from two columns.
     fn syntax_of(&mut self, scalar: &Scalar) -> Option<Expr> {
         Some(match scalar {
             Scalar::Column { id, .. } => {
@@ -427,7 +427,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Notes that a call means a field, or a field a call.
+    /// Records that a function call was resolved as a field selection, or the reverse.
     pub(in crate::binder) fn record_notation(&mut self, written: &Expr, bound: ExprKind) {
         if let Some(recorder) = &mut self.recorder {
             recorder.notations.extend(number(written.pos).map(|number| (number, (written.kind.clone(), bound))));
@@ -565,8 +565,8 @@ impl Binder<'_> {
         Ok(Some(value))
     }
 
-    /// Makes a string constant that has just been read one of type `to`, if that is an array of a domain. Its elements are checked now.
-    /// False for any other string or type.
+    /// Gives the type `to` to a string constant that was just read, if `to` is an array of a domain. The elements are
+    /// checked immediately. Returns false for any other string or type.
     pub(in crate::binder) fn record_checked_elements(
         &mut self,
         text: &str,

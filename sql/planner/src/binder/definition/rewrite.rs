@@ -59,7 +59,8 @@ impl Rewrite<'_> {
         })
     }
 
-    /// An item of a list in which `relation.*` would be expanded. COALESCE keeps a whole row one value there.
+    /// Wraps a whole-row reference in COALESCE, so that it stays one value in a list where `relation.*` would be
+    /// expanded.
     fn single(&self, expr: Expr) -> Expr {
         let stored = number(expr.pos).and_then(|number| self.recorder.columns.get(&number));
         match stored.map(|stored| &stored.kind) {
@@ -70,7 +71,7 @@ impl Rewrite<'_> {
         }
     }
 
-    /// Writes out the stars of a list of values.
+    /// Expands each `*` in a list of values.
     pub(super) fn expand(&self, list: &mut Vec<Expr>) {
         for expr in std::mem::take(list) {
             match self.expansion(&expr) {
@@ -80,7 +81,7 @@ impl Rewrite<'_> {
         }
     }
 
-    /// Writes out the stars of a select list, and gives each output its name.
+    /// Expands each `*` in a select list, and gives each output its name.
     pub(super) fn expand_targets(&self, select: &mut Select) {
         for Target { expr, alias } in std::mem::take(&mut select.targets) {
             let outputs = self.expansion(&expr).unwrap_or_else(|| {

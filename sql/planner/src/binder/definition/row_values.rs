@@ -10,7 +10,8 @@ use hashbrown::HashMap;
 use super::number;
 use crate::binder::Binder;
 
-/// The part of a recorder for such nodes. An *object* is a composite type or a relation.
+/// The recorder's state for nodes that list the attributes of a row type by position. An *object* is a composite type
+/// or a relation.
 #[derive(Default)]
 pub(super) struct RowValues {
     /// The object of each node that is marked, by the node's number.
@@ -27,7 +28,7 @@ impl RowValues {
         self.marked.values().copied().map(Dependency::Values).chain(unplaced)
     }
 
-    /// Takes a node for one of the unplaced lists of an object.
+    /// Marks `node` as a positional attribute list of `object`, and removes one matching entry from the unplaced lists.
     fn place(&mut self, node: &Expr, object: Oid) {
         if let (Some(own), Some(at)) = (number(node.pos), self.unplaced.iter().rposition(|other| *other == object))
             && *self.marked.entry(own).or_insert(object) == object
@@ -49,7 +50,8 @@ impl Binder<'_> {
         }
     }
 
-    /// Notes the type that an operand has been converted to. If that is `ROW(…)` or an array of such, it is the list.
+    /// Records the type that an operand was converted to. If the operand is `ROW(…)` or an array of such rows, each row
+    /// is marked as a positional attribute list.
     pub(super) fn record_rows(&mut self, operand: &Expr, to: DataType) {
         let (Some(recorder), Some(object)) = (&mut self.recorder, object_of(to)) else { return };
         match &operand.kind {
@@ -78,7 +80,8 @@ impl Binder<'_> {
         }
     }
 
-    /// Follows the binding of a function in FROM. `only` is its call, if its columns are all of its entry.
+    /// Finishes recording a function in FROM. `only` is the call, if the function supplies all columns of the FROM
+    /// entry.
     pub(in crate::binder) fn record_function_end(&mut self, only: Option<&Expr>) {
         if let Some(recorder) = &mut self.recorder
             && let Some(object) = recorder.rows.numbered.take()

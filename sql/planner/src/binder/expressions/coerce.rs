@@ -55,7 +55,7 @@ impl Binder<'_> {
         self.convert(scalar, to, context)
     }
 
-    /// The array of a domain that a domain is over, directly or through other domains.
+    /// Returns the base type of a domain, if that base type is an array of a domain. Intermediate domains are skipped.
     pub(super) fn array_of_domain_under(&self, mut data_type: DataType) -> Option<DataType> {
         if !data_type.array || !data_type.is_domain() {
             return None;
@@ -66,7 +66,7 @@ impl Binder<'_> {
         (data_type.scope == DomainScope::Elements).then_some(data_type)
     }
 
-    /// [`Binder::try_coerce`] without the rules of domains.
+    /// Coerces an expression like [`Binder::try_coerce`], but does not apply the rules of domains.
     fn convert(&mut self, scalar: Scalar, to: DataType, context: Context) -> Result<Option<Scalar>> {
         let from = scalar.data_type();
         if !from.is_unknown()
@@ -146,7 +146,7 @@ impl Binder<'_> {
         Ok(Some(self.cast(scalar, to, context)))
     }
 
-    /// A cast that is allowed, done at once on literals.
+    /// Builds a cast that is known to be allowed. A literal is converted immediately.
     fn cast(&mut self, scalar: Scalar, to: DataType, context: Context) -> Scalar {
         self.note_restricted(|catalog| catalog.restricted_for_cast(scalar.data_type(), to));
         let cast = Scalar::Cast { expr: Box::new(scalar), to, explicit: context == Context::Explicit };
@@ -244,7 +244,7 @@ impl Binder<'_> {
         }
     }
 
-    /// A condition: must be boolean. `clause` names it in the error.
+    /// Requires a condition to be boolean. `clause` names the clause in the error message.
     pub(crate) fn boolean(&mut self, scalar: Scalar, clause: &str) -> Result<Scalar> {
         let from = scalar.data_type();
         match self.try_coerce(scalar, DataType::BOOL, Context::Assignment)? {
@@ -262,7 +262,7 @@ impl Binder<'_> {
         self.common_type_of(&types, clause)
     }
 
-    /// Coerces all to their common type.
+    /// Coerces all expressions to their common type.
     pub(crate) fn unify(&mut self, scalars: Vec<Scalar>, clause: &str) -> Result<(Vec<Scalar>, DataType)> {
         let common = self.common_type(&scalars, clause)?;
         let mut unified = Vec::with_capacity(scalars.len());
@@ -298,13 +298,13 @@ impl Binder<'_> {
     }
 }
 
-/// A value of the type beneath a domain as one of the domain.
+/// Converts a value of the base type to the domain.
 fn domain_value(value: Scalar, to: DataType, elements: Elements) -> Scalar {
     let oid = Scalar::Literal { value: Datum::Oid(to.declared_oid()), data_type: DataType::OID };
     Scalar::Call { function: domain_function(elements), args: vec![value, oid], data_type: to }
 }
 
-/// The value that a domain's rules are asked for.
+/// Returns the operand of a cast to a domain. Any other expression is returned unchanged.
 pub(crate) fn beneath_domain(scalar: Scalar) -> Scalar {
     match scalar {
         Scalar::Call { function, mut args, .. } if function.is_domain_cast() => args.swap_remove(0),
@@ -312,7 +312,7 @@ pub(crate) fn beneath_domain(scalar: Scalar) -> Scalar {
     }
 }
 
-/// Does an immutable cast of a literal at once. One that fails is left for run time.
+/// Evaluates an immutable cast of a literal. A cast that fails is left for run time.
 pub(crate) fn fold_cast(scalar: Scalar, eval: &EvalContext) -> Scalar {
     if let Scalar::Cast { expr, to, explicit } = &scalar
         && let Scalar::Literal { value, data_type } = &**expr
@@ -324,7 +324,7 @@ pub(crate) fn fold_cast(scalar: Scalar, eval: &EvalContext) -> Scalar {
     scalar
 }
 
-/// The same value under another type's name, without a conversion at run time.
+/// Changes the declared type of an expression, without a conversion at run time.
 fn retype(mut scalar: Scalar, to: DataType) -> Scalar {
     match &mut scalar {
         Scalar::Literal { data_type, .. } | Scalar::Column { data_type, .. } | Scalar::Call { data_type, .. } => {
@@ -335,7 +335,7 @@ fn retype(mut scalar: Scalar, to: DataType) -> Scalar {
     }
 }
 
-/// Another type for the same value.
+/// Relabels an expression with another type. The value does not change.
 pub(crate) fn relabel(scalar: Scalar, to: DataType) -> Scalar {
     match scalar {
         Scalar::Literal { value, .. } => Scalar::Literal { value, data_type: to },

@@ -14,8 +14,8 @@ use crate::binder::Binder;
 use crate::binder::calls::resolve;
 use crate::logical::scalar::Scalar;
 
-/// For an operator that converts one of its operands itself (date, timestamp and timestamptz with each other): the equivalent
-/// operator over the wider type alone.
+/// Returns the equivalent operator on the wider type alone, given an operator that converts one of its operands itself.
+/// Such operators compare date, timestamp and timestamptz with each other.
 pub(crate) fn same_type_operator(operator: &FunctionRef) -> Option<FunctionRef> {
     const WIDENING: [DataType; 3] = [DataType::DATE, DataType::TIMESTAMP, DataType::TIMESTAMPTZ];
     let rank = |at: usize| operator.args().get(at).and_then(|arg| WIDENING.iter().position(|own| own.same_type(*arg)));
@@ -48,7 +48,8 @@ pub(crate) fn list_agrees_with_operators(left: DataType, items: &[Scalar], commo
 }
 
 impl Scalar {
-    /// The value as a comparison with a wider type of dates and timestamps converts it. Any other value stays as it is.
+    /// Converts a date or timestamp as a comparison with the wider type `to` would. Any other value is returned
+    /// unchanged.
     pub(crate) fn widened(self, to: DataType) -> Scalar {
         match widening(self.data_type(), to) {
             Some(function) => Scalar::Call { function, args: vec![self], data_type: to.bare() },

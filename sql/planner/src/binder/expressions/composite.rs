@@ -39,7 +39,7 @@ impl Binder<'_> {
         self.context.eval.row_type(data_type)
     }
 
-    /// The fields of a row, where they are known before it runs.
+    /// Returns the fields of a row expression, if they are known before execution.
     pub(crate) fn row_type(&mut self, row: &Scalar) -> Option<Arc<RowType>> {
         match row.data_type() {
             data_type if data_type.is_composite() && !matches!(row, Scalar::Record { .. }) => {
@@ -65,7 +65,7 @@ impl Binder<'_> {
         self.context.catalog.row_type(data_type).map(|row_type| RowNames::new(data_type, row_type))
     }
 
-    /// A row of these fields as one of a named type.
+    /// Builds a row of the named type `to` from these fields.
     pub(crate) fn convert_fields(&mut self, fields: Vec<Scalar>, to: DataType, context: Context) -> Result<Scalar> {
         let row_type = self.fields_of(to)?;
         let plan = self.context;

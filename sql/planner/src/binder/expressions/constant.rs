@@ -7,7 +7,8 @@ use crate::binder::Binder;
 use crate::logical::scalar::Scalar;
 
 impl Binder<'_> {
-    /// Evaluates an immutable call of literals. One that fails is left for run time: it may never be reached.
+    /// Evaluates an immutable call whose arguments are literals. A call that fails is left for run time, because it may
+    /// never be reached.
     pub(crate) fn fold_call(&self, scalar: Scalar) -> Scalar {
         if self.awaits_collation(&scalar) { scalar } else { fold(scalar, &self.context.eval) }
     }
@@ -40,7 +41,8 @@ pub(crate) fn fold(scalar: Scalar, eval: &EvalContext) -> Scalar {
     }
 }
 
-/// Whether it is a call of literals that was not folded: its error is the statement's.
+/// Returns whether an expression is a call on literals that could not be folded. The statement raises the error of such
+/// a call.
 fn fails(scalar: &Scalar) -> bool {
     let Scalar::Call { function, args, .. } = scalar else { return false };
     function.volatility() == Volatility::Immutable
@@ -135,7 +137,7 @@ pub(crate) fn not(term: Scalar) -> Scalar {
     }
 }
 
-/// CASE: branches that are known not to be taken go away.
+/// Builds a CASE expression, omitting the branches that can never be taken.
 pub(crate) fn case(branches: Vec<(Scalar, Scalar)>, otherwise: Option<Box<Scalar>>, data_type: DataType) -> Scalar {
     let mut kept = Vec::with_capacity(branches.len());
     let mut otherwise = otherwise;

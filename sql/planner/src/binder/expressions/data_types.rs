@@ -58,7 +58,8 @@ fn undefined_type(TypeName { name, array_bounds, .. }: &TypeName) -> SqlError {
     SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type \"{}{brackets}\" does not exist", name.dotted()))
 }
 
-/// [`built_in_type`], unless it belongs to an extension that the catalog does not have, or a user-defined type hides it.
+/// Resolves a type name like [`built_in_type`]. The type is not found if its extension is not installed, or if a
+/// user-defined type hides it.
 pub fn existing_built_in_type<'a>(
     name: &TypeName,
     search_path: &[String],

@@ -202,7 +202,7 @@ impl Binder<'_> {
         }
     }
 
-    /// AND and OR.
+    /// Binds an AND or OR expression.
     fn connective(&mut self, terms: &[Expr], and: bool, scope: &Scope<'_>) -> Result<Scalar> {
         let name = if and { "AND" } else { "OR" };
         let mut bound = Vec::with_capacity(terms.len());
@@ -304,7 +304,7 @@ impl Binder<'_> {
         }
     }
 
-    /// A resolved call: arguments coerced, folded when constant.
+    /// Builds a resolved call. The arguments are coerced, and a constant call is folded.
     pub(crate) fn call(&mut self, resolved: resolve::Resolved, args: Vec<Scalar>) -> Result<Scalar> {
         self.note_call(&resolved.function);
         // These functions change the fields of a row, which must then obey its domain again.
@@ -342,7 +342,7 @@ impl Binder<'_> {
         self.explicit_cast(operand, to, pos, scope)
     }
 
-    /// CAST: explicit conversions. That of `ARRAY[…]` reaches its elements.
+    /// Binds an explicit CAST. A cast of `ARRAY[…]` is applied to the elements.
     fn explicit_cast(&mut self, inner: &Expr, to: DataType, pos: Pos, scope: &Scope<'_>) -> Result<Scalar> {
         // A constant array of a domain is read as such, and its elements are checked only once.
         let is_constant = match &inner.kind {
@@ -617,8 +617,8 @@ impl Binder<'_> {
     }
 }
 
-/// An argument without a written cast that changes nothing. `lower(name::text)`, as a dump has it, is then the same expression
-/// as `lower(name)` for indexes and for GROUP BY.
+/// Removes a written cast that has no effect from an argument. `lower(name::text)`, as a dump writes it, then matches
+/// `lower(name)` for indexes and for GROUP BY.
 fn without_relabelling(arg: Scalar, parameter: DataType) -> Scalar {
     match arg {
         Scalar::Cast { expr, to, .. }

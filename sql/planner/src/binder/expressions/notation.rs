@@ -14,7 +14,8 @@ fn is_simple(row: &Expr) -> bool {
     matches!(row.kind, ExprKind::Column(_) | ExprKind::Parameter(_))
 }
 
-/// The expression in the other notation. New nodes have the position of the old one.
+/// Converts between function notation, `f(row)`, and field notation, `row.f`. New nodes get the position of the
+/// original node.
 fn other_notation(expr: &Expr, state: SqlState) -> Option<ExprKind> {
     let call = |name: &Ident, row: Expr| {
         let name = QualifiedName { pos: expr.pos, ..QualifiedName::new(None, &name.name) };
@@ -50,7 +51,8 @@ fn other_notation(expr: &Expr, state: SqlState) -> Option<ExprKind> {
 }
 
 impl Binder<'_> {
-    /// Binds an expression that has failed with `error` in the other notation. If that fails too, the error stands.
+    /// Binds a failed expression again after switching between `f(row)` and `row.f`. If that also fails, returns the
+    /// original `error`.
     #[cold]
     pub(crate) fn retry_notation(&mut self, expr: &Expr, error: SqlError, scope: &Scope<'_>) -> Result<Scalar> {
         let Some(other) = other_notation(expr, error.state()) else { return Err(error) };

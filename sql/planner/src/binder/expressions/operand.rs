@@ -29,7 +29,8 @@ impl Binder<'_> {
         if operand.is_volatile() { self.in_slot(operand, shared) } else { self.share_large(operand, shared) }
     }
 
-    /// As [`Binder::share`], for constructs in which PostgreSQL evaluates a volatile operand several times.
+    /// Shares a large operand like [`Binder::share`]. This variant is for constructs in which PostgreSQL evaluates a
+    /// volatile operand several times.
     pub(crate) fn share_large(&mut self, operand: Scalar, shared: &mut SharedOperands) -> Scalar {
         if operand.size() > Scalar::MAX_COPIED_SIZE { self.in_slot(operand, shared) } else { operand }
     }

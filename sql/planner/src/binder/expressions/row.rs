@@ -51,14 +51,14 @@ pub(crate) fn row_of(item: &Item) -> Scalar {
 }
 
 impl Columns {
-    /// A new computed column of rows.
+    /// Adds a computed column whose values are rows of this type.
     pub(crate) fn add_row(&mut self, row_type: &Arc<RowType>, name: &str) -> ColumnId {
         let id = self.add(DataType::RECORD, name);
         self.rows.insert(id, row_type.clone());
         id
     }
 
-    /// Notes what a computed column of rows holds.
+    /// Records the row type of a computed column of type `record`, if it is known.
     pub(crate) fn describe_row(&mut self, id: ColumnId, scalar: &Scalar) {
         if scalar.data_type() == DataType::RECORD
             && let Some(row_type) = self.row_type(scalar)
@@ -67,7 +67,7 @@ impl Columns {
         }
     }
 
-    /// The columns of an anonymous row, where they are known before it runs.
+    /// Returns the columns of an anonymous row, if they are known before execution.
     pub(crate) fn row_type(&self, scalar: &Scalar) -> Option<Arc<RowType>> {
         match scalar {
             Scalar::Record { names: Some(names), .. } => Some(names.row_type.clone()),
@@ -114,7 +114,7 @@ impl Binder<'_> {
         rel.mapped(vec![(id, present)])
     }
 
-    /// Takes out the markers that are not read: they would only stand in the planner's way.
+    /// Removes the outer-join marker columns that nothing reads, because they would hinder planning.
     pub(crate) fn drop_markers(&self, rel: &mut Rel) {
         if self.markers.is_empty() {
             return;
@@ -285,7 +285,7 @@ impl Binder<'_> {
         Ok(Scalar::ArrayLiteral { elements, data_type: DataType::TEXT.to_array() })
     }
 
-    /// `a[1:2]`. Beside a slice, an index is a slice from 1.
+    /// Binds an array slice such as `a[1:2]`. If any subscript is a slice, a plain index is treated as a slice from 1.
     fn slice(&mut self, array: Scalar, chain: &[Step], scope: &Scope<'_>) -> Result<Scalar> {
         let data_type = array.data_type().beneath();
         if data_type.element().is_none() {
@@ -296,7 +296,8 @@ impl Binder<'_> {
         Ok(Scalar::Call { function: alluvium_types::functions::containers::array::slice_function(), args, data_type })
     }
 
-    /// For each subscript its lower and upper bound, each with whether it was given.
+    /// Returns the lower and upper bound of each subscript. Each bound comes with a flag that says whether it was
+    /// given.
     pub(crate) fn bounds(&mut self, chain: &[Step], scope: &Scope<'_>) -> Result<Vec<Scalar>> {
         let number = |value: i32| Scalar::Literal { value: Datum::Int4(value), data_type: DataType::INT4 };
         let mut bounds = Vec::with_capacity(chain.len() * 4);
@@ -330,7 +331,7 @@ impl Binder<'_> {
         Ok(row)
     }
 
-    /// A common table expression's columns keep what is known of their rows.
+    /// Copies the known row types from the columns `from` to the columns `to`, so that a CTE's columns keep them.
     pub(crate) fn copy_rows(&mut self, from: &[ColumnId], to: &[ColumnId]) {
         for (from, to) in from.iter().zip(to) {
             if let Some(row_type) = self.columns.rows.get(from).cloned() {
@@ -340,7 +341,8 @@ impl Binder<'_> {
     }
 }
 
-/// Column `at` of a row: what it was made of, where that can be seen.
+/// Returns an expression for field `at` of a row. If the row's construction is visible, this is the field's original
+/// expression.
 pub(crate) fn field_at(row: Scalar, at: usize, data_type: DataType) -> Scalar {
     match row {
         Scalar::Record { mut fields, .. } => fields.swap_remove(at),
@@ -355,7 +357,7 @@ pub(crate) fn field_at(row: Scalar, at: usize, data_type: DataType) -> Scalar {
     }
 }
 
-/// A column that a relation's row does not have is named as `relation.column`.
+/// Rewrites the error for a missing field of a relation's row so that it names `relation.column`.
 fn named_row(error: SqlError, root: &Expr, column: &Ident) -> SqlError {
     match root.as_name() {
         Some(relation) if error.state() == SqlState::UNDEFINED_COLUMN => SqlError::new(
@@ -391,7 +393,8 @@ pub(crate) fn is_slice(chain: &[Step]) -> bool {
     chain.iter().any(|access| matches!(access, Step::Slice(..)))
 }
 
-/// Whether it is a `ROW(…)`, which compares column by column, and not a row that came from somewhere.
+/// Returns whether an expression is a `ROW(…)` constructor, which is compared column by column, rather than another row
+/// value.
 pub(crate) fn is_constructor(scalar: &Scalar) -> bool {
     matches!(scalar, Scalar::Record { names: None, .. })
 }

@@ -88,7 +88,7 @@ impl<'c> Binder<'c> {
         Binder { origin: self.origin.clone(), ..Binder::for_row(collations, self.context) }
     }
 
-    /// As [`bind_over_row`], for an expression of this statement.
+    /// Binds an expression of this statement over the rows of a table, like [`bind_over_row`].
     pub(crate) fn over_row(&self, expr: &ast::Expr, table: &Table) -> Result<Scalar> {
         let (columns, collations) = columns_of(table);
         let mut inner = self.for_own_row(&collations);
@@ -97,7 +97,7 @@ impl<'c> Binder<'c> {
         Ok(scalar)
     }
 
-    /// The same for an expression that may read the parameters of this statement.
+    /// Binds an expression over the rows of a table. The expression may read the parameters of this statement.
     pub(crate) fn over_row_with_parameters(&mut self, expr: &ast::Expr, table: &Table) -> Result<Scalar> {
         let (columns, collations) = columns_of(table);
         let mut inner = Binder { parameters: self.parameters.clone(), ..self.for_own_row(&collations) };

@@ -86,7 +86,7 @@ impl Binder<'_> {
         Ok(self.columns.scalar(id))
     }
 
-    /// `CURRENT_DATE`, `CURRENT_TIME(3)` and the like are functions of the same name.
+    /// Binds `CURRENT_DATE`, `CURRENT_TIME(3)` and the like as calls of functions with the same name.
     pub(crate) fn value_function(&mut self, function: ValueFunction, precision: Option<u32>) -> Result<Scalar> {
         self.named(function.name(), precision.map(|digits| super::expr::integer(digits.into())).into_iter().collect())
     }

@@ -200,7 +200,8 @@ impl Binder<'_> {
         Err(self.place(SqlError::new(SqlState::SYNTAX_ERROR, message), pos))
     }
 
-    /// The columns of a subquery of at most one row. All come from one plan, so that they are of the same row.
+    /// Returns the columns of a subquery that yields at most one row. All columns come from one plan, so that they
+    /// belong to the same row.
     pub(crate) fn single_row(&mut self, query: Query, shared: &mut SharedOperands) -> Vec<Scalar> {
         let fields: Vec<Scalar> = query.output.iter().map(|output| self.columns.scalar(output.id)).collect();
         let id = self.columns.add(DataType::RECORD, "row");
@@ -216,7 +217,7 @@ impl Binder<'_> {
         fields.iter().enumerate().map(|(at, field)| field_at(row.clone(), at, field.data_type())).collect()
     }
 
-    /// NOT IN is `<>` ALL.
+    /// Negates an IN test. NOT IN becomes `<> ALL`.
     fn negate_quantified(&mut self, tested: Scalar) -> Result<Scalar> {
         let Scalar::Subquery(mut subquery) = tested else { return Ok(constant::not(tested)) };
         if let SubqueryKind::Quantified { left, operators, all } = &mut subquery.kind
@@ -277,7 +278,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Rows compare by their first fields that differ.
+    /// Builds the comparison of two rows. The first pair of fields that differ decides the result.
     pub(crate) fn compare_rows(
         &mut self,
         operator: Operator<'_>,

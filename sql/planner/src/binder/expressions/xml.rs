@@ -94,7 +94,8 @@ impl Binder<'_> {
         self.fold_call(Scalar::Call { function: form.function(false), args, data_type })
     }
 
-    /// XMLELEMENT or XMLFOREST, whose values of any type follow `args`. It is stable if the text of one depends on a setting.
+    /// Binds XMLELEMENT or XMLFOREST. The values, which may have any type, are appended to `args`. The call is stable
+    /// if the text form of a value depends on a setting.
     fn xml_constructor(
         &mut self,
         form: Form,

@@ -54,8 +54,8 @@ impl Binder<'_> {
         Ok((rel.unwrap_or_else(Rel::unit), namespace))
     }
 
-    /// One FROM entry with its joins. `lateral` is what LATERAL entries see besides the joins' left sides,
-    /// `parent` what ordinary ones see.
+    /// Binds one FROM entry with its joins. LATERAL entries see the scope `lateral` and the left sides of the joins.
+    /// Ordinary entries see the scope `parent`.
     fn joins(
         &mut self,
         item: &FromItem,
@@ -323,7 +323,7 @@ impl Binder<'_> {
         Ok((rel, columns))
     }
 
-    /// The rows of a view, whatever the privileges on it.
+    /// Binds the rows of a view, regardless of the privileges on the view.
     pub(crate) fn view_rows(&mut self, view: &View) -> Result<(Rel, Vec<(String, Scalar)>)> {
         if self.views.contains(&view.oid) {
             return Err(SqlError::new(

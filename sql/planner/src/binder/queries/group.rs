@@ -19,7 +19,7 @@ pub(crate) struct Groups {
     keys: Vec<(ColumnId, Scalar)>,
     /// For each key of the clause, the item of the select list that it stands for.
     items: Vec<Option<usize>>,
-    /// Items that repeat an earlier key but are keys of their own, with their columns.
+    /// The select list items that repeat an earlier key but count as separate keys, each with its column.
     twins: Vec<(usize, ColumnId)>,
     /// Grouping sets, as positions in `keys`; `None` for a plain GROUP BY.
     sets: Option<Vec<Vec<usize>>>,
@@ -39,7 +39,7 @@ impl Groups {
         found
     }
 
-    /// Whether an expression over the keys reads one that some grouping set omits.
+    /// Returns whether an expression reads a grouping key that some grouping set omits.
     fn reads_omitted_key(&self, scalar: &Scalar) -> bool {
         let mut columns = Vec::new();
         columns_read(scalar, false, &mut columns);
@@ -132,7 +132,8 @@ impl Binder<'_> {
         exprs.iter().map(|expr| self.group_key(expr, items, scope, groups)).collect()
     }
 
-    /// One key: an output position, a column of FROM, an output name, else an expression.
+    /// Binds one GROUP BY key. The key is tried as an output position, a column of FROM, an output name, and finally an
+    /// expression.
     fn group_key(&mut self, expr: &Expr, items: &[Item], scope: &Scope<'_>, groups: &mut Groups) -> Result<usize> {
         let place = |binder: &Self, error| binder.place(error, expr.start());
         let position = order::output_position(expr, items.len(), "GROUP BY").map_err(|error| place(self, error))?;
@@ -276,7 +277,8 @@ impl Binder<'_> {
         Ok(self.with_grouping(rel, groups, aggregates, resolved))
     }
 
-    /// GROUPING(…) is a constant within each grouping set: one aggregation for each, appended.
+    /// Builds one aggregation for each grouping set and appends the results. `GROUPING(…)` is then a constant within
+    /// each aggregation.
     fn with_grouping(
         &mut self,
         rel: Rel,
@@ -401,7 +403,7 @@ fn direct_args(call: &Aggregate) -> &[Scalar] {
     }
 }
 
-/// The columns that an expression reads, each with whether a subquery in it does.
+/// Collects the columns that an expression reads. Each column is flagged if it is read inside a subquery.
 pub(crate) fn columns_read(scalar: &Scalar, in_subquery: bool, columns: &mut Vec<(ColumnId, bool)>) {
     if let Scalar::Column { id, .. } = scalar {
         columns.push((*id, in_subquery));
@@ -412,7 +414,7 @@ pub(crate) fn columns_read(scalar: &Scalar, in_subquery: bool, columns: &mut Vec
     scalar.for_each_child(&mut |child| columns_read(child, in_subquery, columns));
 }
 
-/// Replaces what equals a key by the key's column, outermost first.
+/// Replaces subexpressions that equal a grouping key with the key's column, outermost first.
 fn replace_keys(scalar: &mut Scalar, keys: &[(ColumnId, Scalar)]) {
     if let Some((id, key)) = keys.iter().find(|(_, key)| key.same_key(scalar)) {
         *scalar = Scalar::Column { id: *id, data_type: key.data_type() };
@@ -449,7 +451,8 @@ fn replace_keys(scalar: &mut Scalar, keys: &[(ColumnId, Scalar)]) {
 
 /// Replaces the ORDER BY expression in the key and the edges of a RANGE frame.
 fn replace_range_key(frame: &mut WindowFrame<Scalar>, from: &Scalar, to: &Scalar) {
-    /// The expression is the first operand, below casts and the operator of an edge.
+    /// Replaces `from` with `to`, descending only into first operands. That is where the ORDER BY expression is found,
+    /// below casts and the operator of a frame edge.
     fn replace_first(scalar: &mut Scalar, from: &Scalar, to: &Scalar) {
         if scalar.same_key(from) {
             *scalar = to.clone();
@@ -479,7 +482,7 @@ fn depends_on_key(id: ColumnId, namespace: &Namespace, keys: &[ColumnId]) -> boo
     })
 }
 
-/// 42803 of GROUPING over something that is no key.
+/// Returns error 42803 for an argument of GROUPING that is not a grouping key.
 pub(crate) fn ungrouped_arguments() -> SqlError {
     let message = "arguments to GROUPING must be grouping expressions of the associated query level";
     SqlError::new(SqlState::GROUPING_ERROR, message)

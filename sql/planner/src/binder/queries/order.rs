@@ -9,7 +9,7 @@ use crate::binder::Binder;
 use crate::logical::scalar::{Order, Scalar};
 
 impl Binder<'_> {
-    /// A sort key: NULLs come last ascending and first descending, unless told.
+    /// Builds a sort key. By default, NULLs come last in ascending order and first in descending order.
     pub(crate) fn order_key(&mut self, mut expr: Scalar, item: &OrderBy) -> Result<Order> {
         if !expr.data_type().has_equality() || expr.data_type().base == BaseType::Cid {
             let error = no_operator("ordering", expr.data_type(), &self.context.eval);
@@ -45,7 +45,7 @@ fn no_operator(kind: &str, data_type: DataType, eval: &EvalContext) -> SqlError 
     SqlError::new(SqlState::UNDEFINED_FUNCTION, message)
 }
 
-/// An integer literal in ORDER BY, GROUP BY or DISTINCT ON means an output column: its position from 0.
+/// Returns the zero-based output position that an integer literal in ORDER BY, GROUP BY or DISTINCT ON refers to.
 pub(crate) fn output_position(expr: &Expr, outputs: usize, clause: &str) -> Result<Option<usize>> {
     match expr.as_literal() {
         Some(Literal::Integer(number)) if (1..=outputs as i64).contains(number) => Ok(Some(*number as usize - 1)),

@@ -29,7 +29,8 @@ fn name_in(mut query: &Query) -> Option<(&str, bool)> {
     }
 }
 
-/// The name, and whether it is a strong one (a type's name is weak: a cast's operand goes first).
+/// Returns the output name of an expression, and whether the name is strong. A type name is weak, so the name of a
+/// cast's operand takes precedence.
 fn name(expr: &Expr) -> Option<(&str, bool)> {
     let strong = match &expr.kind {
         ExprKind::Column(column) => &column.parts.last()?.name,

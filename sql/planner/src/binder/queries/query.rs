@@ -56,7 +56,7 @@ impl Binder<'_> {
         Query { rel: rel.mapped(copies), output }
     }
 
-    /// ORDER BY and LIMIT over a bound query whose output is all that can be named.
+    /// Applies ORDER BY and LIMIT to a bound query. Only the query's output columns can be referenced.
     fn finish_query(&mut self, bound: Query, tail: &ast::Query, parent: Option<&Scope<'_>>) -> Result<Query> {
         let Query { mut rel, output } = bound;
         if !tail.locking.is_empty() {

@@ -17,7 +17,7 @@ use crate::binder::names::{Namespace, Scope};
 use crate::logical::rel::Rel;
 use crate::logical::scalar::Scalar;
 
-/// A column with its type and what it is where the object has no such member.
+/// The requested columns. Each has a name, a type, and the value to use if the JSON object lacks that member.
 type Wanted = Vec<(String, DataType, Scalar)>;
 
 impl Binder<'_> {
@@ -91,7 +91,8 @@ impl Binder<'_> {
         Ok((rel.mapped(computed), names))
     }
 
-    /// The columns of a definition list, with the fields of an anonymous row where the object has no members.
+    /// Returns the columns of a column definition list. The fields of the anonymous row `base` supply the values of
+    /// members that the JSON object lacks.
     fn columns_of_base(&mut self, base: &Expr, definitions: &[TypedColumn], scope: &Scope<'_>) -> Result<Wanted> {
         let row = self.expr(base, scope)?;
         let row = self.settle(row)?;

@@ -24,7 +24,7 @@ pub(crate) fn misplaced(name: &str, place: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_RECURSION, message)
 }
 
-/// A forbidden place as messages name it; `None` is a permitted one.
+/// A place where a recursive reference is forbidden, as error messages name it. `None` is a permitted place.
 type Place = Option<&'static str>;
 
 /// The places of the references to one CTE.

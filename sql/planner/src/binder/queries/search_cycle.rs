@@ -14,7 +14,7 @@ use crate::binder::names::{Clause, Level, Namespace, Scope};
 use crate::logical::rel::Rel;
 use crate::logical::scalar::{ColumnId, Scalar};
 
-/// The added columns of one query.
+/// The columns that SEARCH and CYCLE add to one recursive query.
 pub(crate) struct Traversal {
     added: Vec<(String, Added)>,
     /// Names that the recursive term mentions. An added column is in its scope only by name, not through `*`.
@@ -29,7 +29,7 @@ enum Added {
     Depth(Vec<usize>),
     /// An array with a row of the columns for each ancestor and for the row itself.
     Path(Vec<usize>),
-    /// `found` if the parent's path, which is the next column, has the row.
+    /// The cycle mark. Its value is `found` if the parent's path contains the row. The path is the next added column.
     Mark { columns: Vec<usize>, found: Scalar, otherwise: Scalar },
 }
 
@@ -43,7 +43,8 @@ impl Traversal {
 }
 
 impl Binder<'_> {
-    /// Checks the clauses of a query with these columns; `None` if it has neither.
+    /// Validates the SEARCH and CYCLE clauses of a query with these columns. Returns `None` if the query has neither
+    /// clause.
     pub(crate) fn traversal(
         &mut self,
         cte: &ast::Cte,
@@ -103,7 +104,7 @@ impl Binder<'_> {
         Ok((both.remove(0), both.remove(0)))
     }
 
-    /// Adds the columns to the non-recursive term, and their names to `columns`.
+    /// Adds the SEARCH and CYCLE columns to the non-recursive term, and adds their names to `columns`.
     pub(crate) fn begin_traversal(
         &mut self,
         traversal: &Traversal,
@@ -124,7 +125,8 @@ impl Binder<'_> {
         Ok(self.with_added(traversal, rel, values, output))
     }
 
-    /// Adds the columns to the recursive term, which then does not go on from a row that has closed a cycle.
+    /// Adds the SEARCH and CYCLE columns to the recursive term. The term does not recurse from a row that has closed a
+    /// cycle.
     pub(crate) fn continue_traversal(
         &mut self,
         traversal: &Traversal,

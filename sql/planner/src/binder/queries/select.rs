@@ -15,7 +15,7 @@ use crate::logical::rel::{LockItem, Rel, SetCall};
 use crate::logical::scalar::{ColumnId, Order, Scalar};
 use crate::plan::Recheck;
 
-/// The most columns of a query, as in PostgreSQL (`MaxTupleAttributeNumber`).
+/// The maximum number of output columns of a query, as in PostgreSQL (`MaxTupleAttributeNumber`).
 const MAX_TARGETS: usize = 1664;
 
 /// 54011 for a select list or a row of VALUES with too many columns.
@@ -313,7 +313,7 @@ impl Binder<'_> {
         Ok(true)
     }
 
-    /// Select list → computed columns and the output.
+    /// Converts a select list into computed columns and the query's output.
     pub(crate) fn project(
         &mut self,
         items: Vec<Item>,
@@ -447,7 +447,8 @@ impl Binder<'_> {
     }
 }
 
-/// Runs set-returning functions over a tree; one that takes another's rows as an argument runs over these.
+/// Adds set-returning calls above a tree. A call that takes the result of another such call as an argument runs over
+/// that call's rows.
 pub(crate) fn with_sets(mut rel: Rel, mut sets: Vec<SetCall>) -> Rel {
     while !sets.is_empty() {
         let waits = |set: &SetCall| {

@@ -124,7 +124,8 @@ impl Binder<'_> {
         Ok((rel.mapped(converted), columns))
     }
 
-    /// A column still of unknown type is given one where it is defined: in the select list or VALUES.
+    /// Gives a type to a column whose type is still unknown, by coercing its definition in the select list or in
+    /// VALUES.
     pub(crate) fn open_definition(&mut self, rel: &mut Rel, id: ColumnId, to: DataType) -> Result<Option<()>> {
         if !self.columns.infos[id].data_type.is_unknown() {
             return Ok(None);
@@ -172,7 +173,7 @@ impl Binder<'_> {
     }
 }
 
-/// Where a query's select item stands.
+/// Returns the source position of item `at` of a query's select list.
 fn item_position(query: &ast::Query, at: usize) -> Pos {
     let item = match &query.body {
         QueryBody::Select(select) => select.targets.get(at).map(|target| &target.expr),

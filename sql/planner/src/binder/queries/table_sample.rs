@@ -14,7 +14,8 @@ use crate::binder::names::{Clause, Level, Namespace, Scope};
 use crate::logical::rel::Rel;
 use crate::logical::scalar::Scalar;
 
-/// Keys that differ in so many of their last bits only are sampled together by SYSTEM, as rows of one page are in Postgres.
+/// SYSTEM sampling selects keys together if they differ only in this many low bits. Such keys play the role of the rows
+/// of one page in PostgreSQL.
 const NEIGHBOURS_BITS: u8 = 6;
 
 const fn sampling(name: &'static str, eval: fn(&EvalContext, &[Datum]) -> Result<Datum>) -> ScalarFunction {

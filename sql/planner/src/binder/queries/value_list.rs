@@ -7,12 +7,13 @@ use crate::binder::Binder;
 use crate::binder::names::Scope;
 use crate::logical::scalar::Scalar;
 
-/// A list whose stars are bound. Its other items are bound when their targets are known, since they may be DEFAULT.
+/// A list of values in which each `row.*` is already bound. The other items may be DEFAULT, so they are bound once
+/// their target columns are known.
 pub(crate) struct ValueList<'e> {
     written: std::slice::Iter<'e, Expr>,
     /// The fields of each star that is still to come, the last star first.
     stars: Vec<Vec<Scalar>>,
-    /// The rest of the current star.
+    /// The remaining fields of the current `row.*`.
     fields: (Pos, std::vec::IntoIter<Scalar>),
     /// The number of values.
     pub width: usize,
@@ -21,7 +22,7 @@ pub(crate) struct ValueList<'e> {
 /// An item of a [`ValueList`].
 pub(crate) enum Value<'e> {
     Written(&'e Expr),
-    /// A field of the star at a position.
+    /// A field of a `row.*`, with the source position of that item.
     Field(Pos, Scalar),
 }
 
@@ -63,12 +64,12 @@ impl<'e> Iterator for ValueList<'e> {
 }
 
 impl Value<'_> {
-    /// Whether it is DEFAULT.
+    /// Returns whether the value is DEFAULT.
     pub fn is_default(&self) -> bool {
         matches!(self, Self::Written(expr) if crate::binder::writes::insert::is_default(expr))
     }
 
-    /// Where it begins.
+    /// Returns the source position where the value begins.
     pub fn start(&self) -> Pos {
         match self {
             Self::Written(expr) => expr.start(),

@@ -21,9 +21,9 @@ pub(crate) struct CteEntry {
     name: String,
     id: usize,
     columns: Vec<(String, DataType)>,
-    /// The columns of its query.
+    /// The output columns of the CTE's query.
     output: Vec<ColumnId>,
-    /// Its recursive term is being bound: a reference reads the working table.
+    /// Whether the CTE's recursive term is being bound. A reference then reads the working table.
     working: bool,
     /// The columns that SEARCH and CYCLE add to the working table.
     traversal: Option<Traversal>,
@@ -298,7 +298,7 @@ fn mentions(tree: &dyn Walk, name: &str) -> Result<bool> {
 #[derive(Default)]
 struct Relations {
     all: HashSet<String>,
-    /// Those that no enclosing WITH within the query defines.
+    /// The relation names that no enclosing WITH inside the query defines.
     outer: HashSet<String>,
     /// The names that each enclosing query defines.
     defined: Vec<HashSet<String>>,

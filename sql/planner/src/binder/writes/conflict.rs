@@ -181,8 +181,8 @@ impl Binder<'_> {
         }
     }
 
-    /// The unique index that has the described columns and expressions, in any order, and whose condition follows from the
-    /// described one.
+    /// Infers the unique index for a conflict target. The index must have the given columns and expressions, in any
+    /// order. Its predicate must follow from the given predicate.
     fn inferred(
         &mut self,
         keys: &[ConflictKey],

@@ -105,7 +105,7 @@ impl Binder<'_> {
         Ok(Writing { target, scan, input, seen, namespace, opened })
     }
 
-    /// SET lists.
+    /// Binds a SET list.
     pub(crate) fn assignments(
         &mut self,
         list: &[Assignment],
@@ -190,7 +190,8 @@ impl Binder<'_> {
         self.assign(scalar, table, position).map_err(|error| self.place(error, pos))
     }
 
-    /// `(a, b) = (SELECT …)`, and the errors of any source that is neither this nor a row of the right width.
+    /// Binds `(a, b) = (SELECT …)`. Also raises the errors for a source that is neither a subquery nor a row of the
+    /// right width.
     fn assign_subquery(
         &mut self,
         columns: &[ColumnTarget],

@@ -20,9 +20,9 @@ use crate::plan::{PolicyCheck, RowCheck};
 /// A column that INSERT gives a value for.
 pub(crate) struct InsertColumn {
     pub name: String,
-    /// In the table; `None`: a view computes it.
+    /// The column's position in the table, or `None` if a view computes the column.
     pub position: Option<usize>,
-    /// The path to the part that is given.
+    /// The subscripts and field names, if the value is for only a part of the column.
     pub part: Option<Vec<Step>>,
 }
 
@@ -268,7 +268,7 @@ impl Binder<'_> {
         self.assign(scalar, table, position).map_err(|error| self.place(error, pos))
     }
 
-    /// Whether a value given for an identity column is not to be used; an error where it must not be given.
+    /// Returns whether a value supplied for an identity column is ignored. Fails if no value may be supplied.
     fn ignores_given(
         &self,
         table: &Table,
@@ -296,7 +296,7 @@ impl Binder<'_> {
         }
     }
 
-    /// A value for a column, by assignment cast.
+    /// Converts a value to a column's type with an assignment cast.
     pub(crate) fn assign(&mut self, scalar: Scalar, table: &Table, position: usize) -> Result<Scalar> {
         let column = &table.columns[position];
         let from = scalar.data_type();
@@ -391,7 +391,7 @@ impl Binder<'_> {
     }
 }
 
-/// DEFAULT in place of a value.
+/// Returns whether an expression is the keyword DEFAULT.
 pub(crate) fn is_default(expr: &Expr) -> bool {
     matches!(expr.kind, ExprKind::Default)
 }

@@ -26,7 +26,8 @@ pub(crate) fn default_for_part(steps: &[Step]) -> SqlError {
 }
 
 impl Binder<'_> {
-    /// The position and the type of a field that is assigned to. `name` is that of the column or field that has it.
+    /// Returns the position and the type of an assigned field. `name` is the name of the column or field that contains
+    /// it.
     fn assigned_field(&mut self, name: &str, whole: DataType, field: &str) -> Result<(usize, DataType)> {
         let shown = whole.name(&self.context.eval);
         let refuse = |state, reason: String| {

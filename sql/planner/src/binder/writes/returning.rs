@@ -18,11 +18,11 @@ use crate::rewrite::simplify::substitute;
 /// The kind of change that produced the rows of RETURNING.
 #[derive(Clone, Copy)]
 pub(crate) enum Change {
-    /// With the column that tells whether ON CONFLICT has updated the row.
+    /// An INSERT, with the column that indicates whether ON CONFLICT updated the row.
     Insert(Option<ColumnId>),
     Update,
     Delete,
-    /// With the column of `merge_action()`.
+    /// A MERGE, with the column of `merge_action()`.
     Merge(ColumnId),
 }
 

@@ -21,17 +21,17 @@ use crate::plan::RowCheck;
 /// A table that is written to, with the views that the statement sees it through.
 pub(crate) struct WriteTarget {
     pub table: Arc<Table>,
-    /// As [`Scan::inherit`].
+    /// Whether the target includes the rows of descendant tables, as in [`Scan::inherit`].
     pub inherit: bool,
     write: Write,
-    /// Outermost first.
+    /// The views through which the table is written, outermost first.
     layers: Vec<Layer>,
 }
 
 /// The rows of a target as the statement sees them.
 pub(crate) struct Seen {
     pub item: Item,
-    /// Conditions of views, innermost first: rows that do not meet them are not there for the statement.
+    /// The conditions of the views, innermost first. Rows that fail them are invisible to the statement.
     filters: Vec<ViewFilter>,
     /// WITH CHECK OPTION.
     pub checks: Vec<(RowCheck, Scalar)>,
@@ -114,13 +114,14 @@ impl WriteTarget {
             .with_detail("View columns that are not columns of their base relation are not updatable.")
     }
 
-    /// 42703
+    /// Returns error 42703 for a column that the target does not have.
     pub fn no_column(&self, name: &str) -> SqlError {
         let message = format!("column \"{name}\" of relation \"{}\" does not exist", self.name());
         SqlError::new(SqlState::UNDEFINED_COLUMN, message)
     }
 
-    /// Positions of the table's columns in what the statement names.
+    /// Maps column positions in the table to positions in the view at `layer`. Without such a view, the positions are
+    /// unchanged.
     fn visible(&self, layer: usize, positions: &[usize]) -> Vec<usize> {
         match self.layers.get(layer) {
             None => positions.to_vec(),
@@ -133,7 +134,7 @@ impl WriteTarget {
 }
 
 impl Binder<'_> {
-    /// Finds what a statement writes to.
+    /// Resolves the relation that a statement writes to.
     pub(crate) fn find_target(
         &mut self,
         RelationRef { name, only }: &RelationRef,
@@ -253,7 +254,8 @@ impl Binder<'_> {
         Ok((columns, conditions))
     }
 
-    /// Notes that the statement writes to the target, whose rows are `seen`; answers what later calls name it by.
+    /// Records the privileges needed to write to the target, whose rows are `seen`. Returns the id of the first column,
+    /// which identifies the target in later calls.
     pub(crate) fn open_target(
         &mut self,
         target: &WriteTarget,
@@ -290,8 +292,8 @@ impl Binder<'_> {
     }
 }
 
-/// Ids of the columns of a relation that is written to, by position. Behind them stand the key, and the columns that a view shows
-/// only as part of an expression: reading those takes the right to read the whole relation.
+/// Returns the column ids of a written relation, by position. They are followed by the key and by the columns that a
+/// view exposes only inside expressions. Reading these extra ids requires the privilege to read the whole relation.
 fn ids(columns: &ItemColumns, scan: &Scan) -> Vec<ColumnId> {
     let ItemColumns::Listed(listed) = columns else { return (scan.first..=scan.key()).collect() };
     let id = |(_, scalar): &(String, Scalar)| match scalar {

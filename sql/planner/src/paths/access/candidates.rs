@@ -24,15 +24,15 @@ use crate::plan::KeyMatch;
 use crate::proofs::casts::{conversion, estimated_column};
 use crate::what_if::Candidate;
 
-/// The candidates of one statement.
+/// The maximum number of candidate indexes for one statement.
 const MAX_CANDIDATES: usize = 64;
-/// The operands of one scan that are considered.
+/// The maximum number of operands that are considered for one scan.
 const MAX_OPERANDS: usize = 12;
-/// The keys of a candidate for equalities, and those for an order.
+/// The maximum number of equality keys in a candidate index. The same limit applies to its ordering keys.
 const MAX_KEYS_OF_A_KIND: usize = 3;
-/// The nodes of an indexed expression.
+/// The maximum number of nodes in an indexed expression.
 const MAX_EXPRESSION_SIZE: usize = 12;
-/// The branches of an OR that are considered.
+/// The maximum number of OR branches that are considered.
 const MAX_BRANCHES: usize = 4;
 
 /// A key of a candidate.
@@ -82,7 +82,8 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// B-trees that begin with equalities and go on with a range or the order, and inverted indexes.
+    /// Proposes B-tree and inverted indexes for a scan. A B-tree begins with the equality keys and continues with a
+    /// range key or the sort keys.
     fn shapes(&self, matcher: Matcher<'_>, order: &[Order]) -> Vec<Shape> {
         let mut equal = Vec::new();
         let mut ranged = Vec::new();
@@ -129,7 +130,8 @@ impl Planner<'_> {
         shapes
     }
 
-    /// An index of the best operator class that `is_useful`: GIN before GiST, and `jsonb_path_ops`, which is smaller, before the default.
+    /// Proposes an index with the best operator class for which `is_useful` holds. GIN is preferred to GiST.
+    /// `jsonb_path_ops` is preferred to the default class because it is smaller.
     fn inverted_shape(
         &self,
         expr: &Scalar,
@@ -157,7 +159,7 @@ impl Planner<'_> {
         })
     }
 
-    /// `None` if the primary key does the same.
+    /// Builds a candidate index from these keys. Returns `None` if the primary key already serves the same purpose.
     fn candidate(
         &mut self,
         matcher: Matcher<'_>,
@@ -247,7 +249,7 @@ fn is_like(predicate: &Scalar) -> bool {
     matches!(predicate, Scalar::Call { function, .. } if function.intrinsic() == Some(Intrinsic::Like))
 }
 
-/// An operand as the matcher takes the key of an index.
+/// Converts an operand to an index key in the form that the matcher expects.
 fn index_key(operand: &Scalar, class: Option<&'static OperatorClass>) -> IndexKey {
     let (expr, collator) = operand.ordered_by();
     let data_type = expr.data_type();

@@ -79,7 +79,8 @@ impl Planner<'_> {
         Ok(self.physical(node, if is_filtering { left.layout } else { layout }, rows, startup, total))
     }
 
-    /// Columns that a scan puts out: those asked for, in that order, then those its filter reads.
+    /// Returns the output columns of a scan. The requested columns come first, in order, followed by the columns that
+    /// the filter reads.
     fn scan_output<'s>(
         &self,
         scan: &Scan,

@@ -19,7 +19,7 @@ use crate::what_if::IndexChanges;
 
 /// An index that may be read.
 pub(super) struct IndexInfo {
-    /// `None` is the primary key.
+    /// The secondary index, or `None` for the primary key.
     pub index: Option<Arc<Index>>,
     pub method: &'static dyn AccessMethod,
     /// The declared keys, and then those of the primary key: see [`alluvium_catalog::Table::entry_columns`].
@@ -34,10 +34,10 @@ pub(super) struct IndexInfo {
 /// One key of an index.
 pub(super) struct IndexKey {
     pub expr: Scalar,
-    /// Its type, order, collation and class.
+    /// The key's type, sort order, collation and operator class.
     pub column: KeyColumn,
     pub is_never_null: bool,
-    /// An earlier key determines its value.
+    /// Whether an earlier key determines the value of this key.
     pub is_repeat: bool,
 }
 
@@ -52,17 +52,19 @@ impl IndexInfo {
         self.method.ranges() == Ranges::Ordered
     }
 
-    /// Whether it has all rows that meet the predicates.
+    /// Returns whether the index contains all rows that meet the predicates.
     pub fn has_rows_of(&self, predicates: &[Scalar]) -> bool {
         self.condition.as_ref().is_none_or(|condition| implies(predicates, condition))
     }
 
-    /// The keys that every entry has in its key.
+    /// Returns the key columns that are part of every entry's key. For a unique index, these are only the declared
+    /// keys.
     pub fn searchable_keys(&self) -> &[IndexKey] {
         if self.is_unique { &self.keys[..self.width] } else { &self.keys }
     }
 
-    /// The columns that can be read from its first `keys` keys and its included columns; `None` if it has no index-only scan.
+    /// Returns the columns that can be read from the index's first `keys` keys and its included columns. Returns `None`
+    /// if the index does not support index-only scans.
     pub fn held(&self, scan: &Scan, keys: usize) -> Option<ColumnSet> {
         let index = self.index.as_ref().filter(|_| self.is_ordered())?;
         let columns = self.keys[..keys].iter().map(|key| &key.column).filter(|key| {
@@ -119,7 +121,7 @@ impl Planner<'_> {
     }
 }
 
-/// An expression over a table's row as one over a scan of it.
+/// Rewrites an expression over a table's row to use the column ids of a scan of that table.
 fn over(scan: &Scan, expression: &Scalar) -> Scalar {
     let mut expression = expression.clone();
     expression.rewrite(&mut |part| {

@@ -65,7 +65,8 @@ impl<'a> Operand<'a> {
 pub(super) struct Bounds {
     pub lower: Option<RangeEnd<Scalar>>,
     pub upper: Option<RangeEnd<Scalar>>,
-    /// Positions of the predicates that they come from, each with whether the range decides it.
+    /// The positions of the predicates that supply the bounds. Each is flagged if the range fully enforces the
+    /// predicate.
     pub used: Vec<(usize, bool)>,
 }
 
@@ -114,7 +115,8 @@ impl Matcher<'_> {
         }
     }
 
-    /// The position of a predicate that allows a key only one value or only NULL, and the search that decides it.
+    /// Finds a predicate that restricts a key to one value or to NULL. Returns the predicate's position and the search
+    /// that enforces it.
     pub fn single(self, key: Operand<'_>) -> Option<(usize, KeyMatch<Scalar>)> {
         self.predicates.iter().enumerate().find_map(|(at, predicate)| match null_test(predicate, key) {
             Some(true) => Some((at, KeyMatch::Null)),
@@ -145,7 +147,7 @@ impl Matcher<'_> {
         Some(branches.iter().map(find).collect::<Option<Vec<_>>>()?.into_iter().unzip())
     }
 
-    /// The range of the first of some keys. A comparison of rows extends it to the next ones.
+    /// Returns the range bounds for the first of `keys`. A row comparison extends the bounds to the following keys.
     pub fn bounds(self, keys: &[IndexKey]) -> Bounds {
         let Some(key) = keys.first().map(IndexKey::operand) else { return Bounds::default() };
         // The lower and the upper end, each with its entry of `used`.
@@ -180,7 +182,8 @@ impl Matcher<'_> {
         Some(RangeEnd { values: vec![value.clone()], included: operator.is_inclusive() })
     }
 
-    /// Ends around the values that meet a predicate, which is still to be tested: a pattern, or an inexact equality.
+    /// Returns bounds that enclose all values that match a pattern or an inexact equality. The predicate must still be
+    /// tested on each row.
     fn enclosing(self, predicate: &Scalar, key: Operand<'_>) -> Option<[Option<RangeEnd<Scalar>>; 2]> {
         let end = |value: Scalar, included: bool| RangeEnd { values: vec![value], included };
         if let Some((Comparison::Equal, value, SearchFit::Loose)) = self.compared(predicate, key) {
@@ -190,8 +193,9 @@ impl Matcher<'_> {
         Some([Some(end(low, true)), high.map(|high| end(high, false))])
     }
 
-    /// An inequality, or `(a, b) > (1, 2)`, which is bound as `a > 1 OR (a = 1 AND b > 2)`: whether it is a lower end, its values
-    /// for as many of the keys as it covers, and whether those say all.
+    /// Derives a range bound from an inequality or from a row comparison such as `(a, b) > (1, 2)`, which is bound as
+    /// `a > 1 OR (a = 1 AND b > 2)`. Returns whether it is a lower bound, its values for the keys that it covers, and
+    /// whether it expresses the whole predicate.
     fn row_end(self, predicate: &Scalar, keys: &[IndexKey]) -> Option<(bool, RangeEnd<Scalar>, bool)> {
         let (next, rest) = keys.split_first()?;
         if let Scalar::Or(branches) = predicate
@@ -223,7 +227,8 @@ impl Matcher<'_> {
         (operator != Comparison::Equal).then_some((operator.is_lower_bound(), end, fit == SearchFit::Exact))
     }
 
-    /// A call as `key operator value`, for one of the keys and an operator that an access method `takes`.
+    /// Matches a call against `key operator value`. The key must be one of `keys`, and `takes` says which operators the
+    /// access method supports.
     pub fn operation(
         self,
         call: &Scalar,
@@ -242,7 +247,8 @@ impl Matcher<'_> {
         })
     }
 
-    /// The same for `key IN (…)` and `key operator ANY (array)`, with the type of one value.
+    /// Matches `key IN (…)` or `key operator ANY (array)` against the keys and operators of an access method. The
+    /// result includes the type of one value.
     pub fn listed_operation(
         self,
         predicate: &Scalar,
@@ -279,7 +285,8 @@ pub(super) fn terms(branch: &Scalar) -> &[Scalar] {
     }
 }
 
-/// True for `key IS NULL`, false for `key IS NOT NULL`. Those of a composite value test its fields, which no search does.
+/// Returns true for `key IS NULL` and false for `key IS NOT NULL`. On a composite value these tests examine the fields,
+/// which an index search cannot do.
 fn null_test(predicate: &Scalar, key: Operand<'_>) -> Option<bool> {
     let Scalar::IsNull { expr, negated } = predicate else { return None };
     (expr.same(key.expr) && key.data_type.base != BaseType::Record).then_some(!*negated)
@@ -297,7 +304,7 @@ fn has_value_of(side: &Scalar, key: &Scalar) -> bool {
         || matches!(side, Scalar::Cast { expr, to, .. } if keeps_value(expr.data_type(), *to) && expr.same(key))
 }
 
-/// `key LIKE 'abc%'`: from `abc`, below `abd`.
+/// Returns the key range for a prefix pattern. For `key LIKE 'abc%'`, the range starts at `abc` and ends before `abd`.
 fn prefix_range(predicate: &Scalar, key: Operand<'_>) -> Option<(Scalar, Option<Scalar>)> {
     let Scalar::Call { function, args, .. } = predicate else { return None };
     let [side, Scalar::Literal { value: Datum::Text(pattern), .. }] = args.as_slice() else { return None };

@@ -53,16 +53,17 @@ const SKIPPED_SHARE: f64 = 0.002;
 /// A way to read a table.
 #[derive(Clone, Debug)]
 pub(crate) struct AccessPath {
-    /// Rows after all predicates; the same for all paths of one call.
+    /// The estimated number of rows after all predicates. It is the same for all paths that one call generates.
     pub rows: f64,
     pub startup_cost: f64,
     /// The cost of all rows, without a sort.
     pub total_cost: f64,
-    /// The number of leading keys of the demanded order that it delivers. Keys that an equality fixes count.
+    /// The number of leading keys of the requested order that the path delivers. Keys that an equality fixes are
+    /// included.
     pub sorted_keys: usize,
-    /// Columns outside the table that its index conditions read.
+    /// The columns of other relations that the path's index conditions read.
     pub searched_by: ColumnSet,
-    /// It is narrowed by index conditions or a partial index, and is no pass over a whole table or index.
+    /// Whether index conditions or a partial index restrict the path, so that it does not scan a whole table or index.
     pub is_search: bool,
     method: Method,
     /// Positions of the predicates that need no test on the rows.
@@ -76,7 +77,7 @@ enum Method {
         index: Option<Arc<Index>>,
         range: IndexRange<Scalar>,
         backward: bool,
-        /// See [`IndexInfo::held`].
+        /// The columns that can be read from the index alone, or `None` if an index-only scan is not possible.
         held: Option<ColumnSet>,
     },
     Keys(RowSearch<Scalar>),
@@ -96,7 +97,7 @@ impl AccessPath {
         matches!(self.method, Method::Vector { .. })
     }
 
-    /// Whether [`Planner::create_index_join`] takes it.
+    /// Returns whether [`Planner::create_index_join`] accepts this path.
     pub fn supports_index_join(&self) -> bool {
         self.is_search && matches!(self.method, Method::Range { backward: false, .. })
     }
@@ -135,8 +136,8 @@ impl Request<'_> {
 }
 
 impl Planner<'_> {
-    /// The reasonable ways to read a table without its descendants; at least one. Nothing is lowered. A unique key that is given in
-    /// full is the only path.
+    /// Returns the reasonable access paths for a table, excluding its descendants. There is always at least one path.
+    /// If a unique key is fully specified, its lookup is the only path. No expression is lowered.
     pub(crate) fn access_paths(
         &mut self,
         scan: &Scan,
@@ -194,7 +195,7 @@ impl Planner<'_> {
         Ok(paths)
     }
 
-    /// Whether a pass over a whole index has an order or a size that the sequential scan has not.
+    /// Returns whether a full index scan has an advantage over a sequential scan, in order or in size.
     fn is_useful_pass(&self, request: &Request<'_>, index: &IndexInfo) -> bool {
         let (sorted_keys, backward) = request.order.of_index(index);
         if sorted_keys > request.order.constant_keys() {
@@ -226,7 +227,8 @@ impl Planner<'_> {
         AccessPath { sorted_keys, is_search: search.is_narrowed, decided: search.decided, ..path }
     }
 
-    /// `table_order`: the sorted keys of rows in the order of the primary key.
+    /// Builds a path that fetches the rows of a key set. `table_order` is the number of requested sort keys that
+    /// primary key order satisfies.
     fn key_set_path(&self, request: &Request<'_>, set: KeySet, table_order: usize) -> AccessPath {
         let table = &request.matcher.scan.table;
         let total = set.total_cost + set.found * (self.fetch_cost(table, set.found) + request.row_cost(&set.decided));

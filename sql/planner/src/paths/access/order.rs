@@ -12,7 +12,7 @@ use crate::proofs::implication::implies;
 /// A demanded order under the predicates of a scan.
 pub(super) struct WantedOrder<'a> {
     matcher: Matcher<'a>,
-    /// The number of its keys.
+    /// The number of keys in the requested order.
     width: usize,
     /// The keys that may differ between the rows of one scan, with their positions.
     varying: Vec<(usize, &'a Order)>,
@@ -26,7 +26,7 @@ impl<'a> WantedOrder<'a> {
         Self { matcher, width: order.len(), varying: varying.collect() }
     }
 
-    /// The number of leading keys that rows in any order are sorted by.
+    /// Returns the number of leading sort keys that are constant, so that any row order satisfies them.
     pub fn constant_keys(&self) -> usize {
         self.varying.first().map_or(self.width, |(at, _)| *at)
     }
@@ -60,7 +60,8 @@ impl<'a> WantedOrder<'a> {
         (self.width, backward == Some(true))
     }
 
-    /// The first key that varies, if it is an ascending distance that an index's method `takes`.
+    /// Returns the first non-constant sort key, if it is an ascending distance that the index's access method supports
+    /// according to `takes`.
     pub fn distance(
         &self,
         index: &IndexInfo,
@@ -79,7 +80,8 @@ impl<'a> WantedOrder<'a> {
                 && index.keys[..index.width].iter().all(|key| self.has_no_null(key))
     }
 
-    /// Whether a key of the order is the reverse of one of an index; `None` if it is neither that nor the same.
+    /// Returns whether a requested sort key is the reverse of an index key. Returns `None` if it matches the index key
+    /// in neither direction.
     fn is_reverse(&self, key: &IndexKey, wanted: &Order) -> Option<bool> {
         let (expr, collator) = wanted.expr.ordered_by();
         if !expr.same(&key.expr) || collator != key.column.collator.as_ref() {

@@ -11,7 +11,7 @@ use crate::binder::expressions::constant::fold;
 use crate::logical::scalar::Scalar;
 use crate::rewrite::simplify::searchable;
 
-/// The most operators around a distance.
+/// The maximum number of operators around the distance in a score expression.
 const MAX_OPERATORS: usize = 4;
 /// The greatest constant of a score, and the reciprocal of its least factor. Beyond them, rounding could hide the distance.
 const MAX_CONSTANT: f64 = 1e6;
@@ -77,7 +77,8 @@ impl Solver<'_> {
         Some(Inequality { score, bound, is_lower: known.is_lower != is_falling })
     }
 
-    /// Of two operands, the one that depends on the row, the other as a `float8`, and whether that other comes first.
+    /// Splits two operands into the operand that depends on the row and the other operand, as a `float8`. Also returns
+    /// whether the latter comes first.
     fn split<'p>(&self, args: &'p [Scalar]) -> Option<(&'p Scalar, Scalar, bool)> {
         let [left, right] = args else { return None };
         let (score, value, is_value_first) = [(left, right, false), (right, left, true)]

@@ -14,33 +14,33 @@ use crate::plan::{IndexRange, KeyMatch};
 use crate::proofs::casts::estimated_column;
 use crate::proofs::implication::implies;
 
-/// A key is skipped only if the table has so many rows for each range that results.
+/// The minimum number of table rows per resulting range for a skip scan over a key.
 const ROWS_PER_SKIP: f64 = 64.0;
 
 /// A search with its estimates.
 pub(super) struct RangeSearch {
     pub range: IndexRange<Scalar>,
-    /// Positions of the predicates that narrow it.
+    /// The positions of the predicates that restrict the search.
     pub used: Vec<usize>,
-    /// Those of them that all its rows meet.
+    /// The positions of the used predicates that every row of the search meets.
     pub decided: Vec<usize>,
-    /// It reads only some of the table's rows.
+    /// Whether the search reads only some of the table's rows.
     pub is_narrowed: bool,
-    /// Each of its ranges is a whole unique key.
+    /// Whether each range of the search is a complete unique key.
     pub is_unique: bool,
-    /// The entries that it reads.
+    /// The estimated number of entries that the search reads.
     pub found: f64,
-    /// The cost of its descents, and for the primary key that of its pages.
+    /// The cost of the search's tree descents. For the primary key, it includes the cost of the pages read.
     pub cost: f64,
 }
 
 /// The values that one predicate allows for one key, or for several in a row.
 pub(super) struct KeyList {
     pub predicate: usize,
-    /// One for each key.
+    /// The allowed values for each key.
     pub values: Vec<KeyMatch<Scalar>>,
     pub count: f64,
-    /// The predicate says nothing more.
+    /// Whether the values express the whole predicate.
     pub is_complete: bool,
     selectivity: f64,
 }
@@ -49,9 +49,9 @@ pub(super) struct KeyList {
 #[derive(Clone)]
 struct Draft {
     range: IndexRange<Scalar>,
-    /// Predicates other than lists, each with whether it is decided.
+    /// The used predicates other than lists. Each is flagged if the search fully enforces it.
     used: Vec<(usize, bool)>,
-    /// The same for lists.
+    /// The used list predicates. Each is flagged if the search fully enforces it.
     lists: Vec<(usize, bool)>,
     list_selectivity: f64,
     ranges: f64,
@@ -60,7 +60,8 @@ struct Draft {
 }
 
 impl Planner<'_> {
-    /// The searches of an index, the one by the most keys last. A pass over all its entries may be among them.
+    /// Returns the possible range searches of an index. The search that uses the most keys comes last. A full index
+    /// scan may be included.
     pub(super) fn range_searches(&self, matcher: Matcher<'_>, index: &IndexInfo) -> Vec<RangeSearch> {
         let mut searches = Vec::new();
         if !self.scans.index || index.method.ranges() == Ranges::Unsupported || !index.has_rows_of(matcher.predicates) {
@@ -126,7 +127,8 @@ impl Planner<'_> {
         lists.min_by(|a, b| a.count.total_cmp(&b.count))
     }
 
-    /// `(a = 1 AND b = 2) OR (a = 3 AND b = 4)`, for as many of the keys as every branch gives a value.
+    /// Derives value lists from an OR such as `(a = 1 AND b = 2) OR (a = 3 AND b = 4)`. The lists cover as many keys as
+    /// have a value in every branch.
     fn list_of_branches(
         &self,
         matcher: Matcher<'_>,
@@ -148,7 +150,7 @@ impl Planner<'_> {
         Some(KeyList { predicate, values, count, is_complete, selectivity: selectivity.min(1.0) })
     }
 
-    /// Lets a search take each value of a key, if it is known to have few.
+    /// Makes the search a skip scan over a key, if the key is known to have few distinct values.
     fn skip_key(&self, matcher: Matcher<'_>, key: &IndexKey, draft: &mut Draft) -> bool {
         let distinct = match &key.expr {
             _ if matcher.predicates.is_empty() => return false,
@@ -164,7 +166,8 @@ impl Planner<'_> {
         draft.ranges * ROWS_PER_SKIP <= matcher.table_rows
     }
 
-    /// Completes a draft by the bounds on its next key. `None` if the index cannot run it, or if it skips a key for nothing.
+    /// Completes a draft search with the bounds on its next key. Returns `None` if the index cannot run the search, or
+    /// if the search skips a key without benefit.
     fn end_search(
         &self,
         matcher: Matcher<'_>,

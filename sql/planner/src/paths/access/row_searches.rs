@@ -13,25 +13,25 @@ use crate::logical::scalar::{ColumnId, Scalar};
 use crate::paths::cost;
 use crate::plan::{IndexRange, KeyMatch, RowSearch};
 
-/// The branches of all ORs of a scan for which searches are tried.
+/// The maximum number of OR branches for which index searches are tried, over all ORs of a scan.
 const MAX_BRANCHES: usize = 64;
 
 /// The cost of sorting the key of a row.
 const SORTED_KEY: f64 = 2.0 * cost::ROW;
 
-/// Fewer rows than these are fetched without asking a further index.
+/// The minimum number of rows for which another index is intersected. Fewer rows are fetched directly.
 const MIN_INTERSECTED_ROWS: f64 = 32.0;
 
-/// A search with its estimates. The costs are those of the keys, without their rows.
+/// A search that yields row keys, with its estimates. The costs cover finding the keys, but not fetching the rows.
 #[derive(Clone)]
 pub(super) struct KeySet {
     pub search: RowSearch<Scalar>,
     pub found: f64,
     pub startup_cost: f64,
     pub total_cost: f64,
-    /// Positions of the predicates that all its rows meet.
+    /// The positions of the predicates that every row of the search meets.
     pub decided: Vec<usize>,
-    /// Positions of the predicates that narrow it.
+    /// The positions of the predicates that restrict the search.
     pub used: Vec<usize>,
 }
 
@@ -51,14 +51,15 @@ impl KeySet {
         }
     }
 
-    /// Orders sets by their cost with the rows, each of which costs `fetch`.
+    /// Compares two key sets by cost, including a cost of `fetch` for each row.
     fn compare(&self, other: &Self, fetch: f64) -> std::cmp::Ordering {
         (self.total_cost + self.found * fetch).total_cmp(&(other.total_cost + other.found * fetch))
     }
 }
 
 impl Planner<'_> {
-    /// The sets that are worth a path. `ranges` has the searches of each index, which are used only in combinations.
+    /// Returns the key sets that are worth turning into paths. `ranges` holds the range searches of each index, which
+    /// are used here only in combinations.
     pub(super) fn key_sets(
         &self,
         matcher: Matcher<'_>,
@@ -94,7 +95,7 @@ impl Planner<'_> {
         Ok(sets)
     }
 
-    /// The search by all predicates that an index's method answers.
+    /// Builds a search from all predicates that an index's access method supports.
     fn by_operators(&self, matcher: Matcher<'_>, index: &IndexInfo) -> Option<KeySet> {
         let keys = &index.keys[..index.width];
         let method = index.method;
@@ -114,7 +115,8 @@ impl Planner<'_> {
         Some(KeySet { search, found, startup_cost, total_cost, decided: Vec::new(), used })
     }
 
-    /// The searches for each value of the predicate at a position, if an index's method answers its operator.
+    /// Builds a search for each listed value of the predicate at position `at`, if the index's access method supports
+    /// the operator.
     fn by_list(&self, matcher: Matcher<'_>, index: &IndexInfo, at: usize) -> Option<KeySet> {
         let predicate = &matcher.predicates[at];
         let keys = &index.keys[..index.width];
@@ -141,7 +143,8 @@ impl Planner<'_> {
         matcher.predicates.iter().find_map(|own| find_ctid(own, matcher.scan.key())).map(Operand::of)
     }
 
-    /// The search by the ends that the predicates give `ctid`. It decides none of them.
+    /// Builds a search from the bounds that the predicates place on `ctid`. The predicates must still be tested on each
+    /// row.
     pub(super) fn tid_range(&self, matcher: Matcher<'_>) -> Option<RowSearch<Scalar>> {
         let ctid = self.searched_ctid(matcher)?;
         let range = IndexRange { leading: Vec::new(), lower: matcher.end(ctid, true), upper: matcher.end(ctid, false) };
@@ -201,7 +204,8 @@ impl Planner<'_> {
         Ok(Some(KeySet { search, found, startup_cost, total_cost, decided: Vec::new(), used }))
     }
 
-    /// The best set, narrowed by each other one that uses other predicates and costs less than the rows that it removes.
+    /// Intersects the best key set with other sets. A set is added if it uses other predicates and costs less than the
+    /// rows that it removes.
     fn intersection_of(&self, matcher: Matcher<'_>, mut sets: Vec<KeySet>) -> Option<KeySet> {
         let fetch = self.fetch_cost(&matcher.scan.table, 1.0);
         sets.sort_by(|a, b| a.compare(b, fetch));

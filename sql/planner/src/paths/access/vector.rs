@@ -19,15 +19,16 @@ const PROBE: f64 = 50.0;
 const POSTING: f64 = 1.5 * cost::ROW;
 /// The greatest share of the rows for which the keys of a filter are read from another index.
 const MAX_KEYS_SHARE: f64 = 0.25;
-/// The most keys of a filter that are expected to cost less than the rows which fail it.
+/// The maximum number of filter keys that are read from another index. Up to this number, the keys are expected to cost
+/// less than the rows that fail the filter.
 const MAX_KEYS: f64 = 200_000.0;
 
 /// The values of the columns before the vector.
 struct Prefix {
     range: IndexRange<Scalar>,
-    /// Positions of the predicates that give them.
+    /// The positions of the predicates that supply the prefix values.
     used: Vec<usize>,
-    /// The number of their combinations.
+    /// The number of combinations of prefix values.
     count: f64,
 }
 
@@ -80,7 +81,8 @@ impl Planner<'_> {
         Some(AccessPath { sorted_keys: 1, ..path })
     }
 
-    /// `None` unless the predicates give each column before the vector a value or a list.
+    /// Returns the values for the index columns before the vector. Returns `None` unless the predicates give each such
+    /// column a value or a list.
     fn prefix(&self, matcher: Matcher<'_>, index: &IndexInfo) -> Option<Prefix> {
         let mut leading = Vec::new();
         let mut used = Vec::new();

@@ -14,9 +14,9 @@ use crate::proofs::casts::{keeps_order, searchable_operand};
 /// The operands of the conditions of all levels of one scan.
 pub(super) struct Operands {
     own: ColumnSet,
-    /// Each with whether its comparison depends on the time zone.
+    /// The operands. Each is flagged if its comparison depends on the time zone.
     values: Vec<(Scalar, bool)>,
-    /// Those of `values` that are known now.
+    /// The value of each operand, if it is known at planning time.
     literals: Vec<Option<Datum>>,
 }
 
@@ -28,7 +28,7 @@ struct Key<'a> {
 }
 
 impl Key<'_> {
-    /// The column of the key that a scalar is, possibly under a cast that keeps its order.
+    /// Returns the partition key column that an expression matches, ignoring casts that preserve order.
     fn column(&self, scalar: &Scalar) -> Option<usize> {
         self.parts.iter().position(|part| part.same(scalar)).or_else(|| match scalar {
             Scalar::Cast { expr, to, .. } if keeps_order(expr.data_type(), *to) => self.column(expr),
@@ -36,7 +36,8 @@ impl Key<'_> {
         })
     }
 
-    /// The column that a scalar is, if the operator compares it with a value of this type as the bounds are compared.
+    /// Returns the partition key column that an expression matches. The operator must compare the column with a value
+    /// of this type in the same way as partition bounds are compared.
     fn compared(&self, scalar: &Scalar, operator: Comparison, value: DataType) -> Option<usize> {
         let (operand, by) = scalar.ordered_by();
         let column = self.column(operand).or_else(|| self.column(searchable_operand(operand, value)?))?;
@@ -169,7 +170,7 @@ impl Operands {
     }
 }
 
-/// All of some conditions, or any of them.
+/// Combines conditions with AND if `all` is set, and otherwise with OR.
 fn combine(terms: impl Iterator<Item = Option<KeyCondition>>, all: bool) -> Option<KeyCondition> {
     if all {
         Some(KeyCondition::And(terms.flatten().collect()))

@@ -16,7 +16,8 @@ struct Scanned {
 }
 
 impl Scanned {
-    /// `deferred` is a partition that is locked only if parameters choose it.
+    /// Collects the tables that a plan scans. `deferred` is a partition that is locked only if the parameters select
+    /// it.
     fn add(&mut self, plan: &Plan, deferred: Option<Oid>) {
         plan.for_each_subplan(&mut |subplan| self.add(subplan, None));
         match &plan.node {

@@ -50,7 +50,8 @@ pub fn partition_levels(table: &Table, context: &PlanContext<'_>) -> Result<Vec<
     Ok(levels)
 }
 
-/// The rules for the writes to a table that a statement reaches through `root`. Its policies and privileges do not count.
+/// Plans the writes to a table that a statement reaches through `root`. The table's own policies and privileges do not
+/// apply.
 pub fn plan_member(
     table: &Arc<Table>,
     root: &Table,
@@ -79,7 +80,8 @@ pub fn plan_member(
 }
 
 impl Planner<'_> {
-    /// The descendants of a table whose rows are written or locked, if they count.
+    /// Describes the descendants of a table whose rows are written or locked. Returns `None` unless the table is
+    /// partitioned or `inherit` is set.
     pub(crate) fn members(
         &self,
         table: &Table,

@@ -31,7 +31,7 @@ use crate::logical::scalar::{ColumnId, Order, Scalar};
 use crate::plan::{Branch, KeyCondition, Operand, Pruning, PruningLevel};
 use crate::rewrite::simplify::substitute;
 
-/// Partitions whose sizes are asked for, to estimate that of their parent.
+/// The number of partitions whose sizes are sampled to estimate the size of their parent.
 const SAMPLED_PARTITIONS: usize = 8;
 
 /// The choice among partitions that is left to each start of the scan.

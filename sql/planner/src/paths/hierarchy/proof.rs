@@ -14,7 +14,8 @@ use crate::logical::rel::Scan;
 use crate::logical::scalar::Scalar;
 use crate::proofs::nulls::is_declared_not_null;
 
-/// Whether the valid checks of a partition, with NOT NULL, exclude all other partitions and all keys that have none, at every level.
+/// Returns whether a partition's valid CHECK and NOT NULL constraints imply its bounds at every level. They must
+/// exclude all other partitions, and all keys that belong to no partition.
 pub fn constraints_imply_bounds(table: &Arc<Table>, context: &PlanContext<'_>) -> Result<bool> {
     let mut facts = Vec::new();
     for check in table.checks.iter().filter(|check| !check.not_valid) {

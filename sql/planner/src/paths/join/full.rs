@@ -57,7 +57,7 @@ fn merged<'r>(left: &PathRef<'r>, right: &PathRef<'r>, keys: &[JoinKey]) -> Path
     full_join([left, right], JoinMethod::Merge(keys.to_vec()), Vec::new(), costs)
 }
 
-/// The path of one method. Its costs are those before it puts out rows.
+/// Builds the path of a full join for one join method. The given costs exclude the cost of emitting rows.
 fn full_join<'r>(
     [left, right]: [&PathRef<'r>; 2],
     method: JoinMethod,

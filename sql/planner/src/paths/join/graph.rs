@@ -17,13 +17,14 @@ use crate::plan::JoinKind;
 use crate::proofs::equality::{equi_sides, of_one_type, strict_equi_sides};
 use crate::proofs::equivalence::{EquivalenceClasses, equated_columns};
 
-/// Leaves are numbered; sets of leaves are bits.
+/// A set of join inputs (leaves), with one bit for each leaf number.
 pub(super) type Leaves = u64;
 
 /// Positions in [`JoinGraph::conditions`].
 pub(super) type Conditions = SmallVec<[usize; 8]>;
 
-/// Joins that are ordered together. Those below them in a longer list are a leaf, ordered on their own.
+/// The maximum number of joins that are ordered together. In a longer list, the lower joins form one leaf and are
+/// ordered separately.
 pub(super) const MAX_JOINS: usize = 60;
 const _: () = assert!(MAX_JOINS < Leaves::BITS as usize, "too many relations for the join bitmap");
 
@@ -34,19 +35,19 @@ const MAX_CLASS: usize = 10;
 #[derive(Clone)]
 pub(super) struct Leaf<'r> {
     pub rel: &'r Rel,
-    /// `Inner`, or how it is joined to what is there before it.
+    /// `Inner`, or the kind of join that attaches this leaf to the leaves before it.
     pub kind: JoinKind,
-    /// Leaves that must be there first.
+    /// The leaves that must be joined before this leaf.
     pub requires: Leaves,
-    /// It reads columns of `requires` itself.
+    /// Whether the leaf itself reads columns of the leaves in `requires`.
     pub is_lateral: bool,
     pub columns: ColumnSet,
-    /// The columns that it reads from other leaves and from outer queries.
+    /// The columns that this leaf reads from other leaves and from outer queries.
     pub free: ColumnSet,
 }
 
 impl<'r> Leaf<'r> {
-    /// The table and its predicates, when it is one without descendants.
+    /// Returns the table and its predicates, if the leaf is a table without descendants.
     pub fn scan(&self) -> Option<(&'r Scan, &'r [Scalar])> {
         let (rel, predicates) = match self.rel {
             Rel::Filter { input, predicates } => (input.as_ref(), predicates.as_slice()),
@@ -61,7 +62,7 @@ impl<'r> Leaf<'r> {
         }
     }
 
-    /// Whether it may be the first input of a join.
+    /// Returns whether the leaf may be the first input of a join.
     pub fn may_start(&self) -> bool {
         self.kind == JoinKind::Inner && self.requires == 0
     }
@@ -77,19 +78,19 @@ impl<'r> Leaf<'r> {
 pub(super) struct Condition {
     pub scalar: Scalar,
     pub leaves: Leaves,
-    /// The leaf whose left, semi or anti join it is a condition of.
+    /// The leaf whose left, semi or anti join this condition belongs to.
     pub on: Option<usize>,
     /// For an equality that can be hashed: the leaves of both sides.
     pub sides: Option<(Leaves, Leaves)>,
     /// For an equality of columns of two leaves: those columns.
     pub columns: Option<(ColumnId, ColumnId)>,
-    /// Whether it is one of the equalities of an equivalence class.
+    /// Whether the condition is one of the equalities of an equivalence class.
     pub is_transitive: bool,
     pub is_volatile: bool,
 }
 
 impl Condition {
-    /// Whether it is an equality between two sets.
+    /// Returns whether the condition is an equality between the leaf sets `left` and `right`.
     pub fn is_hashable(&self, left: Leaves, right: Leaves) -> bool {
         let covers = |inside: Leaves, set: Leaves| inside != 0 && inside & !set == 0;
         self.sides.is_some_and(|(a, b)| covers(a, left) && covers(b, right) || covers(a, right) && covers(b, left))
@@ -101,7 +102,7 @@ impl Condition {
         [(a, b), (b, a)].into_iter().find(|(_, own)| leaf.columns.contains(*own))
     }
 
-    /// Whether it is decided where `right` is joined to `left`, and not before.
+    /// Returns whether the condition is evaluated at the join of `left` and `right`, and not earlier.
     fn is_due(&self, left: Leaves, right: Leaves) -> bool {
         match self.on {
             Some(leaf) => right == 1 << leaf,
@@ -123,7 +124,7 @@ pub(super) struct JoinGraph<'r> {
 }
 
 impl<'r> JoinGraph<'r> {
-    /// Takes a join tree with the predicates over it apart.
+    /// Builds the join graph from a join tree and the predicates above it.
     pub fn new(planner: &Planner<'_>, rel: &'r Rel, predicates: &[Scalar]) -> Self {
         let mut graph = Self::default();
         let mut conditions = Vec::new();
@@ -271,8 +272,9 @@ impl<'r> JoinGraph<'r> {
         conditions.iter().map(|at| self.conditions[*at].scalar.clone()).collect()
     }
 
-    /// A semi-joined leaf whose condition is nothing but equalities with its columns may as well be joined by its distinct
-    /// rows, and then come first: the graph for that, and those columns.
+    /// Returns a graph in which the semi-joined leaf `at` is joined by its distinct rows instead, so that it can come
+    /// first. Also returns the columns to deduplicate. The join condition must consist only of equalities with the
+    /// leaf's columns.
     pub fn with_distinct(&self, at: usize) -> Option<(Self, Vec<ColumnId>)> {
         let leaf = &self.leaves[at];
         let on = self.select(|condition| condition.on == Some(at));

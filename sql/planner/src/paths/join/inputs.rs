@@ -17,28 +17,29 @@ use crate::paths::{Demand, ascending, unique};
 use crate::plan::JoinKind;
 use crate::rewrite::ctes::has_effects;
 
-/// Rows from which a merge join can save more than it costs to plan.
+/// The minimum number of rows for which a merge join can save more than it costs to plan.
 const MIN_MERGED_ROWS: f64 = 1000.0;
-/// Levels of join trees in a leaf up to which it has parameterized paths. Each level plans those below it several times.
+/// The maximum nesting of join trees in a leaf that still gets parameterized paths. Each level plans the levels below
+/// it several times.
 const MAX_NESTING: usize = 4;
 
 /// A leaf with its paths.
 #[derive(Clone)]
 pub(super) struct Input<'r> {
-    /// Its columns that the join or the parent reads.
+    /// The leaf's columns that the join or its parent reads.
     pub columns: Vec<ColumnId>,
-    /// Rows after its own predicates; of a lateral leaf, for one left row.
+    /// The estimated rows after the leaf's own predicates. For a lateral leaf, this is the estimate per left row.
     pub rows: f64,
-    /// Rows before its predicates, if it is a table or a list of values.
+    /// The number of rows before the leaf's predicates, if the leaf is a table or a list of values.
     pub table_rows: Option<f64>,
-    /// It is certain to have at most one row.
+    /// Whether the leaf is certain to have at most one row.
     pub is_single: bool,
-    /// Its columns that have one value.
+    /// The leaf's columns that have a single value.
     pub constants: ColumnSet,
-    /// Its cheapest path as the right side of a join.
+    /// The leaf's cheapest path as the right side of a join.
     pub whole: PathRef<'r>,
     pub candidates: Vec<Candidate<'r>>,
-    /// `None` if it cannot be searched for each left row.
+    /// The leaf's parameterized paths, or `None` if the leaf cannot be searched for each left row.
     pub lookups: Option<Lookups>,
 }
 
@@ -166,8 +167,8 @@ pub(super) fn is_repeatable(rel: &Rel) -> bool {
     !rel.is_volatile() && !has_effects(rel)
 }
 
-/// The levels of join trees in a subtree; more than [`MAX_NESTING`] if it has very many `joins`. `is_joined`: a join at its top belongs to
-/// the tree above it.
+/// Returns the nesting depth of join trees in a subtree. The result exceeds [`MAX_NESTING`] if the subtree has very
+/// many `joins`. With `is_joined`, a join at the top counts as part of the tree above.
 fn nesting(rel: &Rel, is_joined: bool, joins: &mut usize) -> usize {
     match rel {
         _ if *joins > MAX_JOINS => MAX_NESTING + 1,

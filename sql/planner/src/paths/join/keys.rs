@@ -11,7 +11,7 @@ pub(super) fn hash_keys(conditions: Vec<Scalar>, left: &ColumnSet, right: &Colum
     split(conditions, left, right, true)
 }
 
-/// The same for merge keys, which IS NOT DISTINCT FROM is not.
+/// Splits join conditions into merge keys and the rest. IS NOT DISTINCT FROM cannot be a merge key.
 pub(super) fn merge_keys(conditions: Vec<Scalar>, left: &ColumnSet, right: &ColumnSet) -> (Vec<JoinKey>, Vec<Scalar>) {
     split(conditions, left, right, false)
 }

@@ -22,9 +22,11 @@ use crate::rewrite::ctes::count_readers;
 use crate::rewrite::fallible::node_may_fail;
 use crate::rewrite::leakproof::leaky_columns;
 
-/// Sets of conditions for which a table is costed. Further sets make do with one of their subsets.
+/// The maximum number of condition sets for which lookups into a table are costed. A further set reuses the result for
+/// one of its subsets.
 const MAX_TABLE_LOOKUPS: usize = 64;
-/// The same for any other leaf, which is planned again for each.
+/// The maximum number of condition sets that are costed for a leaf that is not a table. Such a leaf is planned again
+/// for each set.
 const MAX_SUBTREE_LOOKUPS: usize = 4;
 
 /// A condition, as far as the cost of a lookup depends on it.
@@ -38,10 +40,11 @@ enum Parameter {
 /// A parameterized path.
 #[derive(Clone)]
 pub(super) struct Lookup {
-    /// The join conditions that it decides.
+    /// The join conditions that the lookup enforces.
     conditions: Conditions,
     pub path: PathRef<'static>,
-    /// Whether indexes find its rows by the left row. Otherwise it serves only a single left row.
+    /// Whether the lookup uses indexes to find the matches of a left row. Otherwise it is used only for a single left
+    /// row.
     pub is_indexed: bool,
 }
 
@@ -63,7 +66,8 @@ impl Lookups {
         }
     }
 
-    /// Whether a join condition, moved into the leaf, may fail on a row that PostgreSQL keeps from it.
+    /// Returns whether a join condition, once moved into the leaf, may fail on a row for which PostgreSQL would not
+    /// evaluate it.
     fn may_fail(&self, leaf: &Leaf<'_>, condition: &Scalar) -> bool {
         self.fallible.as_ref().is_some_and(|fallible| {
             condition.any(&|part| match part {
@@ -85,7 +89,7 @@ fn has_groups(rel: &Rel) -> bool {
 }
 
 impl<'r> JoinSearch<'_, '_, 'r> {
-    /// A lookup into leaf `at` that costs what one by these join conditions does.
+    /// Returns a lookup into leaf `at` that has the same cost as a lookup by these join conditions.
     pub fn lookup(&mut self, at: usize, conditions: &[usize]) -> Result<Option<Rc<Lookup>>> {
         let Some(Lookups { known, capacity, .. }) = &self.inputs[at].lookups else { return Ok(None) };
         let (parameters, conditions) = self.parameters(at, conditions);
@@ -104,7 +108,8 @@ impl<'r> JoinSearch<'_, '_, 'r> {
         Ok(Some(lookup))
     }
 
-    /// The path for exactly these join conditions, for which `costed` has stood in, and the conditions that it decides.
+    /// Builds the lookup path for exactly these join conditions, replacing the equivalent `costed` lookup that the
+    /// search used. Also returns the conditions that the path enforces.
     pub fn lookup_path(
         &mut self,
         at: usize,

@@ -15,11 +15,12 @@ use crate::plan::JoinKind;
 
 /// The cost of comparing a left row with a right one in a nested loop.
 const PAIR_COST: f64 = 2.0 * cost::OPERATOR;
-/// The largest table that a loop passes over for each left row to keep their order, although it could be hashed.
+/// The maximum number of rows in a table that a nested loop scans for each left row although a hash join is possible.
+/// The loop is used to preserve the left order.
 const MAX_LOOPED_ROWS: f64 = 1000.0;
 /// The share of its inputs that a merge join is assumed to skip before its first match.
 const MERGE_SKIPPED: f64 = 0.1;
-/// Left rows from which lookups are cached.
+/// The minimum number of left rows for which lookups are cached.
 const MIN_MEMOIZED_ROWS: f64 = 100.0;
 /// Rows that are expected to fit into the cache of one join.
 const MAX_CACHED_ROWS: f64 = 20_000.0;
@@ -27,25 +28,25 @@ const MAX_CACHED_ROWS: f64 = 20_000.0;
 /// A join method with its right side.
 #[derive(Clone)]
 pub(super) enum Method<'r> {
-    /// `is_exchanged`: the left side becomes the hash table.
+    /// A hash join. With `is_exchanged`, the hash table is built from the left side.
     Hash {
         right: Rc<Candidate<'r>>,
         is_exchanged: bool,
     },
-    /// By one `condition`, which equates the left and the right of `keys`.
+    /// A merge join on one `condition`, which equates the left and right columns in `keys`.
     Merge {
         right: Rc<Candidate<'r>>,
         condition: usize,
         keys: (ColumnId, ColumnId),
     },
-    /// By all equalities, after sorting both sides.
+    /// A merge join on all equalities, after sorting both sides.
     SortMerge {
         right: Rc<Candidate<'r>>,
     },
     Materialized {
         right: Rc<Candidate<'r>>,
     },
-    /// A leaf that runs for each left row: as a `lookup`, or as it is.
+    /// A nested loop that runs a leaf for each left row, either as a `lookup` or unchanged.
     Parameterized {
         leaf: usize,
         lookup: Option<Rc<Lookup>>,
@@ -53,7 +54,7 @@ pub(super) enum Method<'r> {
     },
 }
 
-/// Two sets that are joined.
+/// Two sets of leaves that are being joined.
 struct Pair<'a, 'r> {
     left: &'a JoinRel<'r>,
     right: &'a JoinRel<'r>,
@@ -71,7 +72,8 @@ pub(super) struct JoinCost {
 }
 
 impl<'r> JoinSearch<'_, '_, 'r> {
-    /// Adds the candidates for the join of two sets to `joined`: at least one, unless it has better ones.
+    /// Adds the candidates for joining two sets of leaves to `joined`. At least one is added, unless `joined` already
+    /// has better candidates.
     pub fn add_joins(&mut self, left: &JoinRel<'r>, right: &JoinRel<'r>, joined: &mut JoinRel<'r>) -> Result<()> {
         let conditions = self.graph.join_conditions(left.leaves, right.leaves);
         let leaf = single(right.leaves);
@@ -117,7 +119,8 @@ impl<'r> JoinSearch<'_, '_, 'r> {
         }
     }
 
-    /// Where there is an equality, comparing each row with each is worthwhile only to keep an order beside a small right side.
+    /// Adds nested loops that compare every pair of rows. If the join has an equality, such a loop is worthwhile only
+    /// to preserve an order when the right side is small.
     fn add_materialized(&self, pair: &mut Pair<'_, 'r>, is_hashable: bool) {
         let left = pair.left;
         let right = pair.right;
@@ -161,7 +164,7 @@ impl<'r> JoinSearch<'_, '_, 'r> {
         }
     }
 
-    /// Merge joins of inputs that have their order anyway: sorting costs more than hashing.
+    /// Adds merge joins for inputs that are already sorted. Sorting an input would cost more than hashing.
     fn add_merge_joins(&self, pair: &mut Pair<'_, 'r>, at: usize) {
         let left = pair.left;
         let right = pair.right;
@@ -243,7 +246,7 @@ impl<'r> JoinSearch<'_, '_, 'r> {
         }
     }
 
-    /// Adds one candidate. Its costs are those before it puts out rows.
+    /// Adds one join candidate. The given costs exclude the cost of emitting rows.
     fn offer(
         &self,
         pair: &mut Pair<'_, 'r>,

@@ -27,7 +27,8 @@ use crate::logical::rel::Rel;
 use crate::logical::scalar::Scalar;
 use crate::plan::JoinKind;
 
-/// The bound of the searches with a semi join made an inner join: their number times the square of the number of leaves.
+/// The limit on the extra searches that turn a semi join into an inner join. Effort is the number of searches times the
+/// square of the number of leaves.
 const MAX_DISTINCT_EFFORT: usize = 4096;
 
 impl Planner<'_> {
@@ -67,7 +68,8 @@ impl Planner<'_> {
 }
 
 impl<'r> JoinSearch<'_, '_, 'r> {
-    /// The paths of the whole join, which has `rows`: as it stands, and with one semi join after another made an inner join.
+    /// Returns the paths of the whole join, which yields `rows` rows. The join is first searched as written, and then
+    /// with one semi join after another turned into an inner join.
     fn paths(&mut self, rows: f64) -> Result<Vec<Path<'r>>> {
         let rank = |rel: &JoinRel<'_>| (rel.loops, rel.cheapest().rank(1.0));
         let solved = self.solve()?;

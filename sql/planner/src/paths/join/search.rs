@@ -21,11 +21,11 @@ use crate::logical::scalar::ColumnId;
 use crate::paths::cost::{self, Estimate};
 use crate::paths::path::{PathRef, add_unless_dominated};
 
-/// The sets of each size in the first search.
+/// The beam width of the first search, which is the number of leaf sets kept for each size.
 const NARROW_BEAM: usize = 6;
-/// The bound of the work of the second search: the width of its beam times the square of the number of leaves.
+/// The maximum effort of the second search. Effort is the beam width times the square of the number of leaves.
 const MAX_EFFORT: f64 = 20_000.0;
-/// That work for each unit of the first plan's cost.
+/// The effort that the second search may spend for each unit of the first plan's cost.
 const EFFORT_PER_COST: f64 = 0.1;
 /// The sets of each size that are tried as the right side of a bushy join, at most.
 const MAX_BUSHY: usize = 16;
@@ -37,17 +37,17 @@ const LATER_COST: f64 = 5.0 * cost::ROW;
 pub(super) struct Candidate<'r> {
     pub leaves: Leaves,
     pub estimate: Estimate,
-    /// See [`crate::paths::path::Path::penalty`].
+    /// The extra cost of disabled operators, as in [`crate::paths::path::Path::penalty`].
     pub penalty: f64,
-    /// The number of leading keys of the demanded order by which its rows are sorted.
+    /// The number of leading keys of the requested order by which the candidate's rows are sorted.
     pub sorted_keys: usize,
-    /// A column of a later join in whose ascending order its rows are.
+    /// A column that a later join uses, and by which the candidate's rows are sorted in ascending order.
     pub merge_key: Option<ColumnId>,
     pub source: Source<'r>,
 }
 
 impl Candidate<'_> {
-    /// The cost by which it is compared with other candidates, for a share of its rows.
+    /// Returns the cost used to compare candidates, if only the fraction `share` of the rows is fetched.
     pub fn rank(&self, share: f64) -> f64 {
         self.estimate.cost_of(share) + self.penalty
     }
@@ -64,9 +64,9 @@ pub(super) enum Source<'r> {
 pub(super) struct JoinRel<'r> {
     pub leaves: Leaves,
     pub rows: f64,
-    /// It is certain to have at most one row.
+    /// Whether the join of these leaves is certain to have at most one row.
     pub is_single: bool,
-    /// The loops without an index in each of its candidates.
+    /// The number of nested loops without an index in each candidate of this set.
     pub loops: u32,
     pub candidates: Vec<Rc<Candidate<'r>>>,
 }
@@ -179,7 +179,8 @@ impl<'r> JoinSearch<'_, '_, 'r> {
         Ok(())
     }
 
-    /// The leaves that may be joined to a set, and those of them that a condition or a dependency connects with it.
+    /// Returns the leaves that may be joined to a set. Also returns the subset of those leaves that a condition or a
+    /// dependency connects to the set.
     fn neighbours(&self, set: Leaves) -> (Leaves, Leaves) {
         let mut ready = 0;
         let mut connected = 0;
@@ -195,7 +196,7 @@ impl<'r> JoinSearch<'_, '_, 'r> {
         (ready, connected)
     }
 
-    /// The `width` best sets for the rows that are fetched, and as many for all rows.
+    /// Keeps the `width` best leaf sets for the rows that are fetched, and the `width` best sets for all rows.
     fn most_promising(&self, mut rest: Vec<JoinRel<'r>>, width: usize) -> Vec<JoinRel<'r>> {
         let mut kept = Vec::new();
         for share in [self.share].into_iter().chain((self.share < 1.0).then_some(1.0)) {
@@ -206,7 +207,8 @@ impl<'r> JoinSearch<'_, '_, 'r> {
         kept
     }
 
-    /// The cost of a set and of passing its rows on, if only a `share` is needed of those in the demanded order.
+    /// Returns the cost of a leaf set plus the cost of passing its rows on. Of rows that come in the requested order,
+    /// only the fraction `share` is needed.
     fn score(&self, rel: &JoinRel<'_>, share: f64) -> f64 {
         let costs = rel.candidates.iter().map(|candidate| {
             let share = if self.is_ordered && candidate.sorted_keys == 0 { 1.0 } else { share };

@@ -94,8 +94,8 @@ impl JoinSizes {
     }
 }
 
-/// Several equalities between two leaves are not independent. Their columns together have as many values as the table whose unique key
-/// they cover has rows, and never more than the larger side.
+/// Estimates the distinct values of a multi-column join key, whose equalities are not independent. If the columns cover
+/// a unique key, the estimate is the row count of that table. It never exceeds the row count of the larger side.
 fn composite_key_values(
     planner: &Planner<'_>,
     graph: &JoinGraph<'_>,

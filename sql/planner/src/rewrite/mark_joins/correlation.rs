@@ -17,7 +17,8 @@ pub(super) struct Tie {
 }
 
 impl Tie {
-    /// `output` and `defined` are the columns of the subquery.
+    /// Recognizes a condition that compares a value of the subquery with a value of the outer row. `output` and
+    /// `defined` are the columns of the subquery.
     fn of(condition: &Scalar, output: &ColumnSet, defined: &ColumnSet) -> Option<Self> {
         let mut condition = condition.clone();
         // The conversion of a timestamp to a time zone does not keep the order, so it must come before `min` and `max`.
@@ -46,7 +47,8 @@ impl Tie {
         condition
     }
 
-    /// The least value, the greatest or both: an inequality holds for one of these if it does for any row.
+    /// Returns the aggregates for the minimum, the maximum or both. If the inequality holds for any row, it holds for
+    /// one of these values.
     fn extremes(&self) -> Option<Vec<Aggregate>> {
         let Scalar::Call { function, .. } = &self.condition else { return None };
         let data_type = self.inner.data_type();
@@ -64,7 +66,8 @@ impl Tie {
     }
 }
 
-/// See the module.
+/// The conditions that correlate a subquery with the outer rows, classified by how a join with the subquery's groups
+/// evaluates them.
 #[derive(Default)]
 pub(super) struct Correlation {
     /// Equalities, whose inner operands are the keys of the groups.

@@ -13,7 +13,8 @@ use crate::paths::Demand;
 use crate::plan::JoinKind;
 use crate::proofs::equal_values::depends_only_on;
 
-/// The most rows of a subquery for each key. A columnar hash join tests all of them, while the row engine stops at the first match.
+/// The maximum number of subquery rows per join key. A columnar hash join tests all of these rows, while the row engine
+/// stops at the first match.
 const MAX_ROWS_PER_KEY: f64 = 100.0;
 
 impl Planner<'_> {
@@ -79,7 +80,8 @@ fn can_be_key(of: DataType) -> bool {
         && Overloads::builtin("=").operator(Some(of.bare()), of.bare()).is_ok_and(|equal| equal.function.is_equality())
 }
 
-/// Whether a copy of a tree has identical rows. Those of a limit or of a sum of floats depend on the order of reading.
+/// Returns whether a copy of a tree produces identical rows. The result of a limit or of a floating-point sum depends
+/// on the read order.
 fn is_deterministic(rel: &Rel) -> bool {
     let mut found = matches!(
         rel,

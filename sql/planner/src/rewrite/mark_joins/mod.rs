@@ -23,7 +23,7 @@ use crate::logical::rel::Rel;
 use crate::logical::scalar::{Aggregate, ColumnId, Scalar, Subquery, SubqueryKind};
 use crate::plan::JoinKind;
 
-/// The most subqueries that are joined. Each makes the tree deeper.
+/// The maximum number of subqueries that become joins. Each join makes the tree deeper.
 const MAX_SUBQUERIES: usize = 32;
 
 impl Planner<'_> {
@@ -54,7 +54,7 @@ struct Joiner<'p, 'c> {
 enum Pending {
     /// The right side and the conditions.
     Join(Rel, Vec<Scalar>),
-    /// The arguments of [`Planner::matched_values`].
+    /// A join with the outer values that have a match. The fields are the arguments of [`Planner::matched_values`].
     Matches { query: Rel, on: Vec<Scalar>, mark: ColumnId },
 }
 
@@ -100,7 +100,7 @@ impl Joiner<'_, '_> {
         outcome
     }
 
-    /// Adds the pending joins to the input of an operator, and rewrites that.
+    /// Adds the pending joins to the input of an operator, and rewrites the input.
     fn input(&mut self, input: &mut Rel) -> Option<()> {
         if !self.pending.is_empty() && is_sorted(input) {
             return None;

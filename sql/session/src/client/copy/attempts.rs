@@ -16,7 +16,7 @@ use alluvium_storage::{Lsn, TreeId};
 
 /// The unfinished attempts after which a file is given up. The first may have ended for any reason, such as a failover.
 const MAX_ATTEMPTS: u8 = 2;
-/// The files that one record keeps. The oldest is forgotten for a further one.
+/// The maximum number of files in one record. A further file evicts the oldest.
 const MAX_FILES: usize = 64;
 
 /// See the module.
@@ -33,7 +33,7 @@ pub(super) struct Attempts {
 #[derive(Debug, PartialEq, Eq)]
 struct File {
     url: String,
-    /// Its size and its ETag.
+    /// The file's size and ETag.
     version: String,
     attempts: u8,
 }
@@ -47,7 +47,8 @@ impl Attempts {
         Ok(Self { store: store.clone(), tree, key, files, is_changed: false })
     }
 
-    /// Counts an attempt, and waits until that is durable. False, without a count, if this version of the file has had all of its own.
+    /// Counts an attempt, and waits until the count is durable. Returns false without counting if this version of the
+    /// file has used up its attempts.
     pub(super) fn begin(&mut self, url: &str, object: &ForeignObject) -> Result<bool> {
         let version = format!("{} {}", object.bytes(), object.e_tag().unwrap_or_default());
         let known = self.files.iter().find(|file| file.url == url && file.version == version);

@@ -29,7 +29,7 @@ pub(crate) struct Export {
 }
 
 impl Export {
-    /// Writes all rows. Answers the command tag.
+    /// Writes all rows, and returns the command tag.
     pub(crate) fn run(&mut self) -> Result<String> {
         let mut buffer = Vec::new();
         loop {
@@ -49,7 +49,7 @@ impl Export {
 }
 
 impl Session {
-    /// 42501 unless the role may write on the server.
+    /// Fails with 42501 unless the role may write files on the server.
     pub(crate) fn require_export_privilege(&self) -> Result<()> {
         if self.context.catalog()?.acts_as(self.context.role(), WRITE_SERVER_FILES_OID) {
             return Ok(());
@@ -59,7 +59,7 @@ impl Session {
             .with_hint("COPY TO STDOUT and psql's \\copy need no such privilege."))
     }
 
-    /// Creates or replaces what COPY TO names: an absolute path, or the object at `url`.
+    /// Creates or replaces the destination of COPY TO: a file at an absolute path, or the object at `url`.
     pub(super) fn create_export(&mut self, name: &str, url: Option<&StoreUrl<'_>>) -> Result<Box<dyn ExportFile>> {
         if let Some(url) = url {
             let transaction = self.transaction()?.clone();

@@ -139,7 +139,8 @@ impl Session {
         Ok(Load { copy: Box::new(copy), statement, _tables: runner.use_tables_of(&plan) })
     }
 
-    /// [`CopyTarget::defaults`] for the columns at these positions of a locked table.
+    /// Returns the default expressions for the columns at these positions of a locked table, for
+    /// `CopyTarget::defaults`.
     fn field_defaults(&mut self, name: &QualifiedName, positions: &[usize]) -> Result<Vec<(usize, Expr)>> {
         let table = self.copied_table(name, "to")?;
         let catalog = self.context.catalog()?;
@@ -171,12 +172,12 @@ impl Session {
         Ok(fields.map(|(field, at)| (field, insert.values[*at].clone())).collect())
     }
 
-    /// Returns the number of rows.
+    /// Finishes a COPY FROM, and returns the number of rows.
     pub(super) fn finish_copy_in(&mut self, Load { copy, statement, _tables }: Load) -> Result<u64> {
         copy.finish(statement).map_err(|error| self.with_schema_name(error))
     }
 
-    /// Also answers the number of columns.
+    /// Starts a COPY TO. The result includes the number of columns.
     fn start_copy_out(
         &mut self,
         parsed: &ParsedStatement,
@@ -231,7 +232,7 @@ impl Session {
         Ok((copy, columns.len()))
     }
 
-    /// The columnar engine; without one, 0A000 for `feature`.
+    /// Returns the columnar engine. If there is none, fails with 0A000, naming `feature`.
     pub(crate) fn engine_for(&self, feature: &str) -> Result<&Arc<dyn Engine>> {
         self.context.server.engine.as_ref().ok_or_else(|| {
             SqlError::unsupported(format!("{feature} without the columnar engine"))
@@ -239,14 +240,14 @@ impl Session {
         })
     }
 
-    /// Prepares a statement of our own making.
+    /// Prepares a statement that the server has generated.
     pub(crate) fn prepare_internal(&mut self, text: &str) -> Result<(Arc<Prepared>, Arc<EvalContext>)> {
         let parsed = self.parse_script(text)?.pop();
         let prepared = Arc::new(self.prepare_parsed(parsed, &[])?);
         Ok((prepared, self.context.eval_context()))
     }
 
-    /// The system catalog of a name, if it is one that is a table in PostgreSQL.
+    /// Returns the system catalog with this name, if that catalog is a table in PostgreSQL.
     fn copied_catalog(&self, name: &QualifiedName) -> Result<Option<&'static SystemView>> {
         if name.database().is_some() {
             return Ok(None);
@@ -293,7 +294,7 @@ impl Session {
         }
     }
 
-    /// CopyDone: the command tag.
+    /// Handles a CopyDone message, and returns the command tag.
     pub fn copy_done(&mut self) -> Result<String> {
         let Some(CopyInProgress::In(load)) = self.copy_in.take() else {
             return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, "no COPY FROM is in progress"));
@@ -301,14 +302,14 @@ impl Session {
         self.finish_copy_in(load).map(|rows| format!("COPY {rows}"))
     }
 
-    /// CopyFail: the error to report.
+    /// Handles a CopyFail message, and returns the error to report.
     pub fn copy_fail(&mut self, reason: &str) -> SqlError {
         self.copy_in = None;
         SqlError::new(SqlState::QUERY_CANCELED, format!("COPY from stdin failed: {reason}"))
     }
 
-    /// Gives COPY TO's data, piece by piece, until `take` asks for a pause (`None`) or it is at its end: then
-    /// the command tag.
+    /// Passes the data of COPY TO to `take`, piece by piece. Returns `None` if `take` asks for a pause, or the command
+    /// tag at the end of the data.
     pub fn copy_out(&mut self, take: &mut dyn FnMut(&[u8]) -> bool) -> Result<Option<String>> {
         let Some(CopyInProgress::Out(out)) = &mut self.copy_in else {
             return Err(SqlError::internal("no COPY TO is in progress"));
@@ -341,7 +342,7 @@ fn duplicate_column(name: &str) -> SqlError {
     SqlError::new(SqlState::DUPLICATE_COLUMN, format!("column \"{name}\" specified more than once"))
 }
 
-/// The named columns of a system catalog, or all, in quotes.
+/// Returns the quoted names of the given columns of a system catalog, or of all its columns if none is given.
 fn catalog_columns(catalog: &SystemView, names: &[Ident]) -> Result<Vec<String>> {
     if names.is_empty() {
         return Ok(catalog.columns.iter().map(|(name, _)| quoted(name)).collect());

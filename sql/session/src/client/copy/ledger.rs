@@ -29,7 +29,7 @@ fn ledger_table(context: &SessionContext, oid: Oid) -> Result<Arc<Table>> {
     table.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_TABLE, format!("table with OID {oid} does not exist")))
 }
 
-/// Takes the lock of a ledger's writers, and returns the table as it is then.
+/// Locks a table's ledger of loaded files for writing, and returns the table's definition under that lock.
 pub(super) fn lock_ledger(context: &SessionContext, table: Oid, command: &str) -> Result<Arc<Table>> {
     let transaction = ledger_transaction(context)?;
     if transaction.options().read_only {
@@ -45,7 +45,7 @@ pub(super) fn lock_ledger(context: &SessionContext, table: Oid, command: &str) -
     ledger_table(context, table)
 }
 
-/// The same for a function that only the owner may call.
+/// Locks a table's ledger of loaded files, for a function that only the table's owner may call.
 fn lock_own_ledger(context: &SessionContext, oid: Oid, command: &str) -> Result<Arc<Table>> {
     let table = ledger_table(context, oid)?;
     if !context.catalog()?.acts_as(context.role(), table.owner) {
@@ -105,7 +105,8 @@ pub(crate) fn forget_file(context: &SessionContext, oid: Oid, url: &str) -> Resu
     Ok(exists)
 }
 
-/// `alluvium_loaded_files`. Reasons quote rows, so the role must be allowed to read all of the table.
+/// Returns the rows of `alluvium_loaded_files`. Failure reasons quote rows, so the role must be allowed to read the
+/// whole table.
 pub(crate) fn ledger_rows(context: &SessionContext, oid: Oid) -> Result<FunctionRows> {
     let transaction = ledger_transaction(context)?;
     let table = ledger_table(context, oid)?;

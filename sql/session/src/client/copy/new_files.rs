@@ -26,14 +26,14 @@ use crate::runner::Runner;
 
 /// The length at which each line of an entry's reason is cut.
 const MAX_REASON_BYTES: usize = 1024;
-/// The reason of a file that has had all its attempts.
+/// The failure reason that is recorded for a file that has used up its attempts.
 const UNFINISHED: &str = "XX000: the server or the session has ended twice while this file was being loaded";
 
 /// The files that a session has recorded as failed. A job has no client that could read the warnings, so its run reports them.
 #[derive(Default)]
 pub(crate) struct FailedFiles {
     count: u64,
-    /// The URL and the reason of the first.
+    /// The URL and the failure reason of the first failed file.
     first: Option<String>,
 }
 
@@ -43,7 +43,8 @@ impl FailedFiles {
         self.first.get_or_insert_with(|| format!("The first is \"{url}\": {reason}"));
     }
 
-    /// An error that tells of them, if there are any. `tag` is the outcome of the command, whose work has committed.
+    /// Returns an error that reports the failed files, if there are any. `tag` is the outcome of the command, whose
+    /// work has committed.
     pub(crate) fn error(&self, tag: &str) -> Option<SqlError> {
         let files = if self.count == 1 { "1 file".to_owned() } else { format!("{} files", self.count) };
         let message = format!("{files} could not be loaded; the rest of the command has committed ({tag})");
@@ -100,7 +101,8 @@ impl Session {
     }
 }
 
-/// 55000 if a table without a ledger has rows or has had a ledger. Neither a dump nor a subscription has the ledger.
+/// Fails with 55000 if a table without a ledger of loaded files has rows, or once had a ledger. Neither a dump nor a
+/// subscription copies the ledger, so files could be loaded twice.
 fn require_new(Runner { context, transaction }: &Runner, table: &Table) -> Result<()> {
     let refusal = |problem: &str| {
         SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("table \"{}\" {problem}", table.name))
@@ -217,8 +219,8 @@ impl Run<'_> {
         Ok(true)
     }
 
-    /// Makes an attempt to load a file, unless it has had too many. An error that is not caused by the file ends the run.
-    /// `earlier_reason` is that of its entry, if it was unreadable.
+    /// Attempts to load a file, unless it has used up its attempts. An error that is not caused by the file ends the
+    /// run. `earlier_reason` is the reason in the file's ledger entry, if the file was unreadable.
     fn load(&mut self, url: &str, object: ForeignObject, earlier_reason: Option<&str>) -> Result<LedgerEntry> {
         let context = self.runner.context.clone();
         let entry = LedgerEntry {
@@ -248,7 +250,8 @@ impl Run<'_> {
         Ok(entry)
     }
 
-    /// Copies one file in a subtransaction. The outer error is that of a COPY that could not begin, and the inner one that of its rows.
+    /// Copies one file in a subtransaction. The outer error means that the COPY could not begin. The inner error comes
+    /// from loading its rows.
     fn copy(&mut self, object: ForeignObject) -> Result<Result<u64>> {
         let context = self.runner.context.clone();
         let savepoint = self.runner.context.savepoint();

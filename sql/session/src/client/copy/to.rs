@@ -10,10 +10,10 @@ use alluvium_types::functions::EvalContext;
 
 use crate::plans::source::Source;
 
-/// Longest message with a piece of a file.
+/// The maximum size of a message that carries a piece of a file.
 const PIECE_BYTES: usize = 64 << 10;
 
-/// See the module.
+/// A running COPY TO, which turns the rows of a query into messages for the client.
 pub(crate) struct CopyTo {
     execution: Source,
     eval: Arc<EvalContext>,
@@ -25,7 +25,8 @@ pub(crate) struct CopyTo {
 pub(crate) enum Writer {
     /// A message for each row.
     Lines { writer: Box<CopyOut>, line: Vec<u8>, is_begun: bool },
-    /// Messages of any size. `given`: how many of the bytes that are written. No file: it has been ended.
+    /// A Parquet file, sent in messages of any size. `given` counts the bytes of `written` that have been sent. `file`
+    /// is `None` once the file is finished.
     Parquet { file: Option<Box<dyn ParquetFile>>, written: Vec<u8>, given: usize },
 }
 
@@ -44,7 +45,7 @@ impl CopyTo {
         CopyTo { execution, eval, writer, progress: Arc::default() }
     }
 
-    /// Gives messages until `take` asks for a pause (`None`), or all are given: then the command tag.
+    /// Passes messages to `take`. Returns `None` if `take` asks for a pause, or the command tag after the last message.
     pub(crate) fn give(&mut self, take: &mut dyn FnMut(&[u8]) -> bool) -> Result<Option<String>> {
         let CopyTo { execution, eval, writer, progress } = self;
         let mut take = |bytes: &[u8]| {

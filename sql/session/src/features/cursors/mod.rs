@@ -24,22 +24,23 @@ pub(crate) struct Cursor {
     /// WITH HOLD.
     pub hold: bool,
     pub binary: bool,
-    /// The table that its rows are of, if WHERE CURRENT OF may name it.
+    /// The table that the cursor reads, if WHERE CURRENT OF may use the cursor.
     pub table: Option<CursorTable>,
     /// Its text, as `pg_cursors` shows it.
     pub statement: String,
-    /// Microseconds since 2000-01-01 UTC.
+    /// The creation time, in microseconds since 2000-01-01 UTC.
     pub made_us: i64,
-    /// The value of [`Cursors::mark`] before it was opened.
+    /// The value of `Cursors::mark` before the cursor was opened.
     pub number: u64,
-    /// Its transaction has ended, and it keeps its rows.
+    /// Whether the cursor has kept its rows beyond the end of its transaction.
     pub held: AtomicBool,
-    /// A FOR loop reads it: it cannot be closed, and it outlives COMMIT and ROLLBACK in the loop.
+    /// Whether a FOR loop is reading the cursor. Such a cursor cannot be closed, and outlives COMMIT and ROLLBACK in
+    /// the loop.
     pub pinned: AtomicBool,
 }
 
 impl Cursor {
-    /// Its rows. 55000 if its own query asks for them, or has failed.
+    /// Locks the cursor's rows. Fails with 55000 if the cursor's own query asks for them, or if that query has failed.
     pub fn lock(&self) -> Result<MutexGuard<'_, CursorRows>> {
         self.rows.try_lock().filter(|rows| !rows.has_failed()).ok_or_else(|| cannot_run(&self.name))
     }
@@ -56,7 +57,7 @@ impl Cursor {
 /// The cursors that [`Cursors::hide`] has taken away.
 pub(crate) struct HiddenCursors(HashMap<String, Arc<Cursor>>);
 
-/// See the module. The map is never locked while a query runs.
+/// The open cursors of a session, which SQL and PL/pgSQL share. The map is never locked while a query runs.
 #[derive(Default)]
 pub(crate) struct Cursors {
     open: Mutex<HashMap<String, Arc<Cursor>>>,
@@ -76,7 +77,7 @@ impl Cursors {
         self.is_used.load(Ordering::Relaxed).then(|| self.open.lock().get(name).cloned()).flatten()
     }
 
-    /// As [`Cursors::get`]; 34000 if there is none.
+    /// Returns the cursor with this name. Fails with 34000 if there is none.
     pub fn require(&self, name: &str) -> Result<Arc<Cursor>> {
         self.get(name).ok_or_else(|| missing_cursor(name))
     }

@@ -10,46 +10,47 @@ use alluvium_types::{Datum, Row};
 
 use crate::plans::source::Source;
 
-/// The rows of a cursor, and where it stands.
+/// The rows of a cursor, and its current position.
 pub(crate) struct CursorRows {
     scroll: Scroll,
-    /// The row that it is on, counted from 1: 0 is before the first, one more than there are after the last.
+    /// The number of the current row, from 1. Zero is before the first row, and the row count plus one is after the
+    /// last.
     at: u64,
     eval: Arc<EvalContext>,
-    /// The tables that its query keeps in use.
+    /// The tables that the cursor's query keeps in use.
     tables: Option<Arc<[Oid]>>,
     /// A fetch has failed: the execution cannot go on.
     failed: bool,
-    /// The last columns of each row, which are not given: the key of its table's row.
+    /// The number of trailing columns that hold the key of the table row. They are not returned to the caller.
     pub(crate) key_columns: usize,
-    /// The key of the row that it is on.
+    /// The key of the current row.
     key: Option<Vec<Datum>>,
 }
 
-/// Where a cursor goes.
+/// A movement of a cursor.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Walk {
-    /// So many rows on.
+    /// Moves forward by this number of rows.
     Forward(u64),
-    /// So many rows back.
+    /// Moves backward by this number of rows.
     Backward(u64),
-    /// To one row, from the first (1) or the last (-1).
+    /// Moves to one row, counted from the first (1) or the last (-1).
     Absolute(i64),
-    /// To one row, seen from here.
+    /// Moves to one row, counted from the current row.
     Relative(i64),
 }
 
-/// How a walk ended.
+/// The way in which a cursor movement ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Walked {
-    /// The client is to be written to first.
+    /// Output must be written to the client before the movement continues.
     Paused,
     /// All rows asked for have been given, or there are no more.
     End,
 }
 
 impl CursorRows {
-    /// `at`: the rows that `source` has given already.
+    /// Creates the rows of a cursor. `at` is the number of rows that `source` has already returned.
     pub fn new(source: Source, at: u64, keep: Keep, eval: Arc<EvalContext>, tables: Option<Arc<[Oid]>>) -> Self {
         let scroll = match source {
             Source::Execution(execution) => Scroll::new(execution, at, keep),
@@ -81,12 +82,13 @@ impl CursorRows {
         Ok(walked == Walked::Paused)
     }
 
-    /// The key of the table's row that it is on.
+    /// Returns the key of the table row on which the cursor is positioned.
     pub fn key(&self) -> Option<Vec<Datum>> {
         self.key.clone()
     }
 
-    /// Goes where `walk` says, which keeps what is left to go.
+    /// Moves the cursor as `walk` specifies, and passes the rows to `give`. `walk` is updated to hold the remaining
+    /// movement.
     pub fn walk(
         &mut self,
         walk: &mut Walk,
@@ -139,7 +141,8 @@ impl CursorRows {
         }
     }
 
-    /// Whether there is a row `to`; the cursor stands there, or before or after all rows.
+    /// Moves to row number `to`, and returns whether that row exists. If it does not, the cursor is left before the
+    /// first row or after the last.
     fn go_to(&mut self, to: u64, row: &mut Row) -> Result<bool> {
         if to == 0 && (self.at == 0 || self.scroll.is_scrollable()) {
             self.at = 0;

@@ -15,12 +15,13 @@ use parking_lot::Mutex;
 use super::Notification;
 use super::spool::{Entry, Spool};
 
-/// The disk space beyond which a listener that has stopped reading is given no further commit.
+/// The disk space beyond which a listener that has stopped reading receives no notifications of further commits.
 const MAX_BACKLOG_BYTES: usize = if cfg!(test) { 4 << 20 } else { 1 << 30 };
-/// A listener that has read within this time may have [`READER_FACTOR`] times as much: a large commit takes it a while.
+/// A listener that has read within this time may have a backlog `READER_FACTOR` times as large, because reading a large
+/// commit takes a while.
 const READ_WITHIN_US: i64 = 10_000_000;
 const READER_FACTOR: usize = 8;
-/// The blocks that are taken at a time.
+/// The number of blocks that are taken from the backlog at a time.
 const TAKEN_BLOCKS: usize = 16;
 
 type Clock = Arc<dyn Fn() -> i64 + Send + Sync>;
@@ -117,7 +118,7 @@ impl Inbox {
         self.interrupt.raise(InterruptReason::Shutdown);
     }
 
-    /// The part of its limit that the backlog takes, from 0 to 1.
+    /// Returns the size of the backlog as a fraction of its limit, from 0 to 1.
     pub(super) fn usage(&self) -> f64 {
         let backlog = self.backlog.lock();
         (backlog.pinned_bytes().max(backlog.bytes()) as f64 / MAX_BACKLOG_BYTES as f64).min(1.0)

@@ -33,14 +33,14 @@ use parking_lot::Mutex;
 use self::inbox::Inbox;
 use self::spool::{CurrentFile, Entry, Spool};
 
-/// The longest payload is a byte shorter, as in PostgreSQL.
+/// A payload must be shorter than this, as in PostgreSQL.
 const PAYLOAD_LIMIT_BYTES: usize = 8000;
-/// The longest name of a channel is a byte shorter.
+/// A channel name must be shorter than this.
 const CHANNEL_LIMIT_BYTES: usize = 64;
 
 /// A message on a channel.
 pub struct Notification {
-    /// The session that sent it.
+    /// The process number of the session that sent the notification.
     pub process: u32,
     pub channel: String,
     pub payload: String,
@@ -57,7 +57,7 @@ pub(crate) struct Announcements {
 
 enum Subscription {
     Listen(String),
-    /// None: every channel.
+    /// UNLISTEN of one channel, or of all channels for `None`.
     Unlisten(Option<String>),
 }
 
@@ -69,7 +69,7 @@ pub(crate) struct AnnouncementsMark {
 }
 
 impl Announcements {
-    /// Take it at SAVEPOINT.
+    /// Returns a mark of the current state. Call this at SAVEPOINT.
     pub fn mark(&self) -> AnnouncementsMark {
         AnnouncementsMark { subscriptions: self.subscriptions.len(), notification_bytes: self.notifications.bytes() }
     }
@@ -81,12 +81,12 @@ impl Announcements {
         self.last = None;
     }
 
-    /// LISTEN: from the commit on.
+    /// Runs LISTEN, which takes effect at commit.
     pub(crate) fn listen(&mut self, channel: String) {
         self.subscriptions.push(Subscription::Listen(channel));
     }
 
-    /// UNLISTEN of a channel or of all: from the commit on.
+    /// Runs UNLISTEN for one channel or for all, which takes effect at commit.
     pub(crate) fn unlisten(&mut self, channel: Option<String>) {
         self.subscriptions.push(Subscription::Unlisten(channel));
     }
@@ -131,7 +131,8 @@ struct Batch {
 #[derive(Default)]
 pub(crate) struct Channels {
     state: Mutex<ChannelsState>,
-    /// Commits under way and in the queue: mostly none, so that others need not lock the state.
+    /// The number of commits with notifications that are in progress or queued. It is usually 0, and other commits then
+    /// need not lock the state.
     commits: AtomicUsize,
     /// All commits spill to one file at a time, so that listeners keep few files open.
     file: CurrentFile,
@@ -141,13 +142,14 @@ pub(crate) struct Channels {
 struct ChannelsState {
     listeners: HashMap<(Oid, String), Vec<Arc<Inbox>>>,
     next_number: u64,
-    /// Commits whose LSN is not known yet, with what the LSN is not below.
+    /// The commits whose LSN is not known yet, each with a lower bound for that LSN.
     under_way: BTreeMap<u64, Lsn>,
-    /// By LSN; those that wrote nothing share one.
+    /// The notifications of commits, ordered by LSN. Commits that wrote nothing can share an LSN.
     queue: BTreeMap<(Lsn, u64), (Oid, Batch)>,
 }
 
-/// A commit with notifications that is under way. Dropped without having committed, it announces nothing.
+/// A commit with notifications that is in progress. If it is dropped before the transaction has committed, nothing is
+/// sent.
 pub(crate) struct Announcing<'a> {
     listener: &'a Listener,
     number: u64,
@@ -157,7 +159,8 @@ pub(crate) struct Announcing<'a> {
 }
 
 impl Announcing<'_> {
-    /// The transaction has committed, as the last thing before `lsn`.
+    /// Applies LISTEN and UNLISTEN and queues the notifications, after the transaction has committed. The commit ends
+    /// at `lsn`.
     pub fn committed(mut self, lsn: Lsn) {
         for (channel, listens) in self.listening.drain(..) {
             if listens { self.listener.start_listening(channel) } else { self.listener.stop_listening(&channel) }
@@ -317,7 +320,7 @@ impl Listener {
         }
     }
 
-    /// Listens to nothing any more, at once.
+    /// Stops listening to all channels immediately.
     pub(crate) fn stop_listening_to_all(&self) {
         self.listening().iter().for_each(|channel| self.stop_listening(channel));
     }

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 
 /// The memory of a spool. Beyond it, the entries become a block on disk.
 const BLOCK_BYTES: usize = 64 << 10;
-/// The blocks of one file. A file is removed when all of them have been read.
+/// The number of blocks in one file. A file is removed when all its blocks have been read.
 const FILE_BLOCKS: usize = if cfg!(test) { 8 } else { 256 };
 const HEADER_BYTES: usize = 8;
 
@@ -42,13 +42,14 @@ fn entries(mut bytes: &[u8]) -> impl Iterator<Item = Entry<'_>> {
 struct Block {
     file: Arc<BlockFile>,
     place: BlockPlace,
-    /// The bytes that count; a rollback may have cut off others.
+    /// The number of valid bytes. A rollback may have truncated the block.
     bytes: usize,
-    /// The channels whose entries count; `None`: all.
+    /// The channels whose entries are included, or `None` for all channels.
     channels: Option<Arc<BTreeSet<String>>>,
 }
 
-/// The file that spools append their blocks to, and its blocks so far. It lasts as long as a spool has one of these.
+/// The file to which spools append their blocks, and the number of blocks in it. The file exists as long as a spool
+/// holds one of its blocks.
 #[derive(Clone, Default)]
 pub(super) struct CurrentFile(Arc<Mutex<(Weak<BlockFile>, usize)>>);
 
@@ -70,16 +71,16 @@ impl CurrentFile {
     }
 }
 
-/// See the module.
+/// A sequence of notifications. The newest are in memory, and the rest are in temporary files.
 #[derive(Default)]
 pub(super) struct Spool {
     blocks: VecDeque<Block>,
-    /// The number of these in each file, by the file's address.
+    /// The number of the spool's blocks in each file, by the file's address.
     files: BTreeMap<usize, usize>,
-    /// The sum of their bytes.
+    /// The total size of the spool's blocks.
     block_bytes: usize,
     tail: Vec<u8>,
-    /// `None` until it is needed.
+    /// The file for new blocks, or `None` until a file is needed.
     file: Option<CurrentFile>,
 }
 
@@ -89,7 +90,7 @@ impl Spool {
         Self { file: Some(file.clone()), ..Self::default() }
     }
 
-    /// The size of its entries, in memory and on disk.
+    /// Returns the size of the spool's entries, in memory and on disk.
     pub fn bytes(&self) -> usize {
         self.block_bytes + self.tail.len()
     }
@@ -98,12 +99,12 @@ impl Spool {
         !self.blocks.is_empty()
     }
 
-    /// The number of its blocks on disk.
+    /// Returns the number of the spool's blocks on disk.
     pub fn blocks(&self) -> usize {
         self.blocks.len()
     }
 
-    /// The disk space that it may keep from being freed: a block keeps its whole file.
+    /// Returns the disk space that the spool may keep from being freed. A single block pins its whole file.
     pub fn pinned_bytes(&self) -> usize {
         self.files.len() * FILE_BLOCKS * BLOCK_BYTES
     }
@@ -149,7 +150,8 @@ impl Spool {
         Ok(())
     }
 
-    /// Appends the entries on some channels in some blocks of `other`, without copying them. This spool must have none in memory.
+    /// Appends the entries for `channels` from the given blocks of `other`, without copying them. This spool must have
+    /// no entries in memory.
     pub fn share(&mut self, other: &Spool, blocks: &BTreeSet<usize>, channels: &Arc<BTreeSet<String>>) {
         assert!(self.tail.is_empty(), "entries in memory would lose their order");
         for number in blocks {

@@ -29,9 +29,11 @@ pub(crate) struct UsageSource {
     is_client: bool,
     interrupt: Arc<Interrupt>,
     spill_space: Arc<SpillSpace>,
-    /// The totals of its temporary relations, which only its own catalog has. Locked after the server's totals.
+    /// The totals of the session's temporary relations, which exist only in the session's own catalog. They must be
+    /// locked after the server's totals.
     temporary: Mutex<RelationTotals>,
-    /// The transaction and the start of the statement for which all sessions were last folded.
+    /// The transaction and the statement start time for which the counts of all sessions were last merged into the
+    /// totals.
     folded_for: Mutex<Option<(u64, i64)>>,
 }
 
@@ -48,7 +50,8 @@ impl UsageSource {
         Arc::new(Self { database, is_client, interrupt, spill_space, temporary, folded_for })
     }
 
-    /// Its key among the sessions. Those of the server's own work share process numbers.
+    /// Returns a unique key for the session. The process number would not do, because background sessions share process
+    /// numbers.
     fn key(&self) -> usize {
         std::ptr::from_ref(self).addr()
     }
@@ -56,9 +59,9 @@ impl UsageSource {
 
 #[derive(Default)]
 struct DatabaseTotals {
-    /// Without the transactions, which [`crate::Activity`] counts.
+    /// The database's counters, except for transactions, which `Activity` counts.
     usage: DatabaseUsage,
-    /// Those at the last reset.
+    /// The transaction counts at the last reset.
     transactions_before: TransactionCounts,
     relations: RelationTotals,
 }
@@ -72,7 +75,7 @@ struct Totals {
 /// The totals of a compute, and its sessions.
 #[derive(Default)]
 pub(crate) struct UsageStatistics {
-    /// Locked before the totals.
+    /// The registered sessions. They must be locked before the totals.
     sources: Mutex<HashMap<usize, Arc<UsageSource>>>,
     totals: Mutex<Totals>,
 }
@@ -103,7 +106,7 @@ impl Totals {
 }
 
 impl UsageStatistics {
-    /// Enters a session that has read the catalog of its database.
+    /// Registers a session that has read the catalog of its database.
     pub(crate) fn enter(&self, source: &Arc<UsageSource>, catalogs: &CatalogManager) {
         self.sources.lock().insert(source.key(), Arc::clone(source));
         let databases = &mut self.totals.lock().databases;
@@ -114,7 +117,7 @@ impl UsageStatistics {
         databases.entry(source.database).or_default().usage.sessions += u64::from(source.is_client);
     }
 
-    /// Takes a session out, and keeps its counts.
+    /// Unregisters a session, and keeps its counts.
     pub(crate) fn leave(&self, source: &UsageSource, catalogs: &CatalogManager) {
         let mut sources = self.sources.lock();
         if sources.remove(&source.key()).is_some() {
@@ -177,7 +180,8 @@ impl SessionUsage<'_> {
         Ok(())
     }
 
-    /// The totals with all transactions that had ended when the statement first asked. A statement may ask for each of many rows.
+    /// Returns the totals, including all transactions that had ended at the statement's first call. The sessions'
+    /// counts are merged only once, because a statement may call this for each of many rows.
     fn totals(&self) -> MutexGuard<'_, Totals> {
         let statement = Some((self.source.interrupt.usage.transactions(), self.activity.now.lock().query_started_us));
         let is_folded = std::mem::replace(&mut *self.source.folded_for.lock(), statement) == statement;
@@ -208,7 +212,7 @@ impl SessionUsage<'_> {
         self.totals().io
     }
 
-    /// Has the next read of the totals fold all sessions again.
+    /// Makes the next read of the totals merge the counts of all sessions again.
     pub(crate) fn clear_usage_snapshot(&self) -> Datum {
         *self.source.folded_for.lock() = None;
         Datum::text("")

@@ -14,11 +14,12 @@ struct Entry {
     is_missing: bool,
 }
 
-/// See the module. It has at most three entries for each relation that exists, and twice [`MIN_GROWTH`].
+/// The counters of relations by OID. Dropped relations are pruned, so there are at most three entries for each existing
+/// relation, plus twice `MIN_GROWTH`.
 #[derive(Default)]
 pub(super) struct RelationTotals {
     entries: HashMap<Oid, Entry>,
-    /// The size beyond which the next search is due, less [`MIN_GROWTH`].
+    /// The size beyond which the next search for dropped relations is due, minus `MIN_GROWTH`.
     limit: usize,
 }
 
@@ -41,7 +42,7 @@ impl RelationTotals {
         }
     }
 
-    /// Whether it has grown enough for [`RelationTotals::prune`].
+    /// Returns whether the map has grown enough for `RelationTotals::prune` to run.
     pub(super) fn is_due(&self) -> bool {
         self.entries.len() > self.limit + MIN_GROWTH
     }

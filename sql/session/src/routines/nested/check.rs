@@ -35,7 +35,8 @@ impl NestedStatement {
 }
 
 impl Nested<'static> {
-    /// For the check of a routine. A procedure is taken to be called by the client, which gives it the session.
+    /// Creates the environment in which a routine is checked. A procedure is assumed to be called directly by the
+    /// client, and so to have access to the session.
     pub fn for_check(runner: Runner, caller: &EvalContext, is_procedure: bool) -> Self {
         Self { may_commit: is_procedure, ..Self::new(runner, caller, Snapshot::PerStatement) }
     }
@@ -133,7 +134,7 @@ fn only_parsed(parsed: &ParsedStatement) -> SqlError {
     undecided(format!("only the syntax of this {} is checked", command_name(parsed)))
 }
 
-/// 42704 for an unknown setting. An application may define any whose name has a dot.
+/// Fails with 42704 for an unknown setting. An application may define any setting whose name contains a dot.
 fn require_setting(context: &SessionContext, name: &str) -> Result<()> {
     if name.contains('.') { Ok(()) } else { context.settings().show(name).map(drop) }
 }

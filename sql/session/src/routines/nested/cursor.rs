@@ -33,7 +33,7 @@ fn returns_no_rows(statement: &NestedStatement) -> SqlError {
 }
 
 impl Nested<'_> {
-    /// Opens a cursor. One without a name gets a new name.
+    /// Opens a cursor. If `name` is `None`, a name is generated.
     pub(super) fn open_named(
         &mut self,
         name: Option<&str>,

@@ -40,9 +40,10 @@ use crate::runner::timing::NestedTiming;
 /// The data that nested statements see.
 #[derive(Clone)]
 pub(crate) enum Snapshot {
-    /// Each statement has its own, and may write: VOLATILE.
+    /// Each statement takes its own snapshot, and may write. This applies to VOLATILE routines.
     PerStatement,
-    /// That of the calling statement, if there is one. Nothing may be written: STABLE and IMMUTABLE.
+    /// The snapshot of the calling statement, if there is one. Nothing may be written. This applies to STABLE and
+    /// IMMUTABLE routines.
     Caller(Option<Statement>),
 }
 
@@ -55,7 +56,7 @@ pub(crate) struct NestedRows {
 }
 
 enum Rows {
-    /// With the tables that the query keeps in use.
+    /// The rows of a plan, and the tables that the query keeps in use.
     Plan {
         source: Source,
         _tables: Option<Arc<[Oid]>>,
@@ -65,7 +66,7 @@ enum Rows {
         fetching: Fetching,
         _pin: cursor::Pin,
     },
-    /// With the number of rows that the statement has processed.
+    /// Rows that are already computed, and the number of rows that the statement has processed.
     Listed(VecDeque<Row>, Option<u64>),
 }
 
@@ -74,7 +75,7 @@ impl NestedRows {
         Self { columns, rows, timing: None }
     }
 
-    /// Rows that exist already.
+    /// Creates a result from rows that are already computed.
     pub fn listed(columns: Option<Arc<[OutputColumn]>>, rows: Vec<Row>) -> Self {
         Self::new(columns, Rows::Listed(rows.into(), None))
     }
@@ -115,29 +116,29 @@ impl NestedRows {
     }
 }
 
-/// The environment of the statements of one call.
+/// The environment in which the statements of one routine call or DO block run.
 pub(crate) struct Nested<'s> {
     pub runner: Runner,
-    /// Follows the settings and the catalog: see [`Nested::refresh`].
+    /// The evaluation context. `Nested::refresh` updates it after changes to the settings and the catalog.
     pub eval: Arc<EvalContext>,
     snapshot: Snapshot,
     session: Option<&'s mut (dyn ClientSession + 'static)>,
     /// Whether the callers allow COMMIT and ROLLBACK.
     may_commit: bool,
-    /// Whether the running statement, such as EXECUTE, forbids them to the procedure that it calls.
+    /// Whether the running statement, such as EXECUTE, forbids COMMIT and ROLLBACK in the procedure that it calls.
     forbids_commit: bool,
-    /// Those of the running blocks with exception handlers, innermost last.
+    /// The savepoints of the running blocks that have exception handlers, innermost last.
     subtransactions: Vec<Savepoint>,
     /// The count of changes to the settings, and the catalog, that `eval` was made for.
     seen: (u64, Option<Arc<Catalog>>),
     /// Counts the changes of `eval`.
     generation: u64,
-    /// The environment of plans, once it has been asked for in this generation.
+    /// The plan environment, if it has been requested since `eval` last changed.
     environment: Option<Arc<PlanEnvironment>>,
 }
 
 impl Nested<'static> {
-    /// For a routine that a running statement calls.
+    /// Creates the environment for a routine that a running statement calls.
     pub fn new(runner: Runner, caller: &EvalContext, snapshot: Snapshot) -> Self {
         Self::with_session(runner, caller.statement_timestamp_us, snapshot, None)
     }
@@ -166,7 +167,8 @@ impl<'s> Nested<'s> {
         }
     }
 
-    /// For a DO or CALL of the client. Outside a transaction block it may end the transaction.
+    /// Creates the environment for a client's DO or CALL. Outside a transaction block, that statement may end the
+    /// transaction.
     pub fn in_session(session: &'s mut (dyn ClientSession + 'static), parsed: &ParsedStatement) -> Result<Self> {
         let runner = session.runner()?.clone();
         let may_commit = !session.is_in_block(parsed);
@@ -176,7 +178,7 @@ impl<'s> Nested<'s> {
         Ok(Self { may_commit, ..Self::with_session(runner, started_us, Snapshot::PerStatement, Some(session)) })
     }
 
-    /// For a DO or CALL among these statements. Call [`Nested::refresh`] when it has ended.
+    /// Creates the environment for a nested DO or CALL. Call `Nested::refresh` when that statement has ended.
     pub fn inner(&mut self, may_commit: bool) -> Nested<'_> {
         let may_commit = may_commit && self.may_commit && !self.forbids_commit;
         let runner = self.runner.clone();
@@ -185,7 +187,7 @@ impl<'s> Nested<'s> {
         Nested { may_commit, ..inner }
     }
 
-    /// Follows what nested code has done to the transaction, the settings and the catalog.
+    /// Picks up the changes that nested code has made to the transaction, the settings and the catalog.
     pub fn refresh(&mut self) {
         let mut changed = false;
         if let Some(runner) = self.session.as_ref().and_then(|session| session.current_runner())
@@ -237,7 +239,8 @@ impl<'s> Nested<'s> {
         self.timed(statement, |nested| nested.run_untimed(statement, values))
     }
 
-    /// Starts a statement by `start`, and has it counted in `pg_stat_statements` if nested ones are.
+    /// Starts a statement by calling `start`. The statement is counted in `pg_stat_statements` if nested statements are
+    /// tracked.
     #[inline]
     fn timed(
         &mut self,
@@ -331,7 +334,7 @@ impl<'s> Nested<'s> {
     }
 }
 
-/// The context of expressions now, within a statement of the client that began at `started_us`.
+/// Returns a current evaluation context, within a client's statement that began at `started_us`.
 fn eval_context(runner: &Runner, started_us: i64, snapshot: &Snapshot) -> Arc<EvalContext> {
     let mut eval = runner.context.eval_context();
     let context = Arc::make_mut(&mut eval);

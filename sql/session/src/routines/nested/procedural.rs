@@ -18,13 +18,15 @@ use crate::routines::Invocation;
 use crate::routines::frame::in_routine;
 use crate::runner::Runner;
 
-/// Routines whose plans a session keeps.
+/// The maximum number of routines whose plans a session caches.
 const MAX_ROUTINES: usize = 4096;
-/// Sets of argument types and search paths for which it keeps those of one routine.
+/// The maximum number of combinations of argument types and search path for which a session caches the plans of one
+/// routine.
 const MAX_INSTANCES: usize = 16;
 
-/// An instance, and the environment whose search path has resolved the types of its variables. It serves no other search path:
-/// the checks of a domain that one role has put there must not run for another.
+/// A routine instance, and the environment whose search path resolved the types of its variables. The instance is not
+/// used with another search path, because the checks of a domain that one role has put on its path must not run for
+/// another role.
 type KeptInstance = (Arc<PlanEnvironment>, Arc<Instance>);
 
 /// The instances that a session has called, by routine and result type.
@@ -162,7 +164,8 @@ impl Nested<'_> {
         self.trial_instance(function, None)?.check_shadowing(self)
     }
 
-    /// An instance for no particular call, in which polymorphic types stand for integers. `table` is that of a trigger.
+    /// Creates a routine instance for no particular call, in which polymorphic types are taken as integers. `table` is
+    /// the table of a trigger.
     pub fn trial_instance(&self, function: &Function, table: Option<Oid>) -> Result<Instance> {
         let concrete = |declared: DataType| match declared.base {
             BaseType::Trigger | BaseType::EventTrigger => table.map_or(DataType::RECORD, DataType::row_of),

@@ -145,7 +145,8 @@ impl Nested<'_> {
         Ok(NestedRows::done(None))
     }
 
-    /// The statement that an EXECUTE names, and the values that it gives. A function finds only those that PREPARE has made.
+    /// Returns the prepared statement that an EXECUTE names, and the parameter values. A function can find only
+    /// statements that PREPARE has created.
     pub(super) fn executed(
         &self,
         execute: &Execute,

@@ -23,9 +23,8 @@ use crate::runner::Runner;
 /// The number of referenced keys that are remembered, so that each of them is locked only once.
 const MAX_FOUND_KEYS: usize = 10_000;
 
-/// The state that consecutive checks share.
-///
-/// Events run in *rounds*. A round has the events that were queued when it began, and those that they add make the next one.
+/// The state that consecutive constraint checks share. Events run in *rounds*. A round consists of the events that were
+/// queued when it began. The events that it adds form the next round.
 pub(crate) struct Checks<'a> {
     runner: &'a Runner,
     eval: Arc<EvalContext>,
@@ -57,14 +56,16 @@ impl<'a> Checks<'a> {
         self.actions.has_seen_newest = false;
     }
 
-    /// To be called before statements of the user run, and if they have run since the events were queued.
+    /// Records that other statements intervene between the checks. Call this before user statements run, and if any
+    /// have run since the events were queued.
     pub(crate) fn note_other_statements(&mut self) {
         self.unique.release();
         self.found_keys.clear();
         self.may_be_outdated = true;
     }
 
-    /// To be called before each event. `coming` gives so many events from that one on, and their pages are loaded.
+    /// Prefetches the pages of upcoming events. Call this before each event. `coming` returns the requested number of
+    /// events, starting with the current one.
     pub(crate) fn read_ahead(&mut self, coming: impl FnOnce(usize) -> Result<Vec<Event>>) -> Result<()> {
         let store = &*self.runner.context.server.store;
         let Some(count) = self.window.advance(store) else { return Ok(()) };
@@ -78,7 +79,7 @@ impl<'a> Checks<'a> {
         Ok(())
     }
 
-    /// 23505 or 23P01 if two rows conflict on a key.
+    /// Fails with 23505 or 23P01 if two rows conflict on a key.
     pub(crate) fn check_unique(&mut self, key: &WrittenKey) -> Result<()> {
         self.unique.check(key)
     }
@@ -119,7 +120,8 @@ impl<'a> Checks<'a> {
         runner.follow_key(&key, ForeignKeyAction::NoAction, &self.eval, &mut self.actions)
     }
 
-    /// Takes the action for a removed key. `events` is the statement's queue, to which the action adds. A deferred event has none.
+    /// Runs the referential action for a removed key. `events` is the statement's event queue, to which the action
+    /// adds. A deferred event has no such queue.
     pub(crate) fn act(&mut self, key: TakenKey, events: &mut Option<Box<StatementEvents>>) -> Result<()> {
         // An event keeps the action that it was queued with.
         let action = key.action();
@@ -162,7 +164,8 @@ impl<'a> Checks<'a> {
     }
 }
 
-/// Whether an event is an action that changes rows or RESTRICT. Those are never deferred, whatever their constraint says.
+/// Returns whether an event is RESTRICT or a referential action that changes rows. Such events are never deferred, even
+/// if their constraint is.
 fn is_immediate_action(event: &Event) -> bool {
     matches!(event, Event::RemovedKey(key) if key.action() != ForeignKeyAction::NoAction)
 }
@@ -215,8 +218,9 @@ impl Runner {
         }
     }
 
-    /// Moves the deferred ones among the events from `first` on to the transaction's log, and returns their [series](series_of).
-    /// As in PostgreSQL, that precedes the round, so they come before the events of the statements that its triggers run.
+    /// Moves the deferred events from position `first` on to the transaction's event log, and returns the OIDs of their
+    /// constraints or triggers. As in PostgreSQL, this happens before the round runs. The events therefore precede
+    /// those of any statement that the round's triggers run.
     fn defer_round(&self, events: &StatementEvents, first: usize) -> Result<Vec<Oid>> {
         let mut deferred = Vec::new();
         let mut position = EventPosition::after(first);

@@ -60,7 +60,7 @@ impl Runner {
         }
     }
 
-    /// Whether an event is that of one of these constraints.
+    /// Returns whether an event belongs to one of these constraints.
     fn belongs_to(&self, event: &Event, constraints: &[Oid]) -> Result<bool> {
         let catalog = self.context.catalog()?;
         let constraint = match event {
@@ -95,7 +95,7 @@ impl Runner {
         self.call_trigger(&call).map(drop)
     }
 
-    /// SET CONSTRAINTS; without names, of all.
+    /// Runs SET CONSTRAINTS. An empty list of names means ALL.
     pub(crate) fn set_constraints(&self, names: &[QualifiedName], deferred: bool) -> Result<()> {
         let catalog = self.context.catalog()?;
         let mut constraints = Vec::new();

@@ -24,17 +24,19 @@ use alluvium_types::{BaseType, DataType, Datum, Row};
 use crate::runner::timing::NestedTiming;
 use crate::runner::{Frame, Runner};
 
-/// The state that consecutive actions share.
+/// The state that consecutive referential actions share.
 #[derive(Default)]
 pub(super) struct ActionState {
-    /// Whether one of them has waited for all commits so far. A commit that was made while a key was awaited may not be durable yet.
+    /// Whether one of the actions has waited for all commits so far. A commit that was made during the wait for a key
+    /// may not be durable yet.
     pub(super) has_seen_newest: bool,
-    /// The queue to which they add their events.
+    /// The queue to which the actions add their events.
     pub(super) events: Option<Box<StatementEvents>>,
 }
 
 impl Runner {
-    /// Takes an action for a removed key. For the key of a new reference, 23503 if it is missing and a row refers to it.
+    /// Runs a referential action for a removed key. For the key of a new reference, fails with 23503 if the key is
+    /// missing and a row refers to it.
     pub(super) fn follow_key(
         &self,
         key: &TakenKey,
@@ -57,7 +59,8 @@ impl Runner {
         self.act_on_referring(key, action, old, types, eval, state)
     }
 
-    /// The periods that no referencing row may overlap, of a removed key. For that of a new reference, its own unless it is covered now.
+    /// Returns the periods of a removed key that no referencing row may overlap. For the key of a new reference,
+    /// returns the reference's own period unless it is now covered.
     fn lacking_periods(&self, key: &TakenKey, eval: &EvalContext) -> Result<Vec<Datum>> {
         let statement = self.transaction.begin_query()?;
         let (work_mem_bytes, spill_space) = self.context.work_space();
@@ -201,7 +204,7 @@ fn cast_to_parent(types: (DataType, DataType)) -> String {
     format!("::pg_catalog.{}", parent.beneath().builtin_internal_name())
 }
 
-/// The COLLATE clause that makes a referencing column equal to the values that the referenced key is equal to.
+/// Returns the COLLATE clause that gives a referencing column the same equality as the referenced key.
 fn collate_clause(access: &ForeignKeyAccess, at: usize, catalog: &Catalog) -> String {
     if !catalog.has_collations() {
         return String::new();
@@ -215,7 +218,7 @@ fn collate_clause(access: &ForeignKeyAccess, at: usize, catalog: &Catalog) -> St
     }
 }
 
-/// The statement of an action: `$1` … are the old key, then comes the new one.
+/// Returns the SQL text of a referential action. Its parameters are the old key, followed by the new key.
 fn statement(table: &str, names: &[String], key: &TakenKey, action: ForeignKeyAction, catalog: &Catalog) -> String {
     let access = &*key.constraint;
     let update = key.new.is_some();

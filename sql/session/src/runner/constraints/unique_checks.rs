@@ -12,10 +12,10 @@ use alluvium_types::functions::EvalContext;
 use crate::context::identity::restricted;
 use crate::runner::Runner;
 
-/// The state that consecutive checks share.
+/// The state that consecutive checks of deferrable unique keys and exclusion constraints share.
 pub(super) struct UniqueChecks<'a> {
     runner: &'a Runner,
-    /// The statement through which they read, and whether its snapshot is good for permanent tables.
+    /// The statement through which the checks read, and whether its snapshot is valid for permanent tables.
     statement: Option<(OpenStatement, bool)>,
     /// Whether a statement of this round has waited for all commits so far.
     has_seen_newest: bool,
@@ -43,7 +43,8 @@ impl<'a> UniqueChecks<'a> {
         self.exclusion = None;
     }
 
-    /// Begins a statement unless the open one serves. Only permanent tables need the wait for the commits of others.
+    /// Begins a statement, unless the open statement is sufficient. Only checks of permanent tables must wait for the
+    /// commits of other transactions.
     fn open_statement(&mut self, is_permanent: bool) -> Result<()> {
         if self.statement.as_ref().is_some_and(|(_, is_recent)| *is_recent || !is_permanent) {
             return Ok(());
@@ -58,7 +59,7 @@ impl<'a> UniqueChecks<'a> {
         Ok(())
     }
 
-    /// 23505 or 23P01 if two rows conflict on a key.
+    /// Fails with 23505 or 23P01 if two rows conflict on a key.
     pub(super) fn check(&mut self, key: &WrittenKey) -> Result<()> {
         let session = &self.runner.context;
         let catalog = session.catalog()?;
@@ -134,7 +135,8 @@ impl Runner {
         Ok(is_deferred && !self.context.statement.frames.is_confined())
     }
 
-    /// The error for a check that has failed at the end of a statement. It tells if the check should have been deferred.
+    /// Returns the error for a check that has failed at the end of a statement. If a security-restricted operation kept
+    /// the check from being deferred, the error reports that instead.
     pub(super) fn explain_conflict(&self, key: &WrittenKey, error: SqlError) -> SqlError {
         let is_conflict = matches!(error.state(), SqlState::UNIQUE_VIOLATION | SqlState::EXCLUSION_VIOLATION);
         let index = self.context.catalog().ok().and_then(|catalog| catalog.index_by_oid(key.index)?.index);

@@ -20,7 +20,8 @@ impl Runner {
         }
     }
 
-    /// The arguments name the tsvector column, the configuration or the column that has it, and the columns of the document.
+    /// Runs the built-in trigger that updates a tsvector column. The arguments name that column, the configuration or
+    /// the column that holds it, and the columns of the document.
     fn update_tsvector(&self, call: &TriggerCall<'_>, by_column: bool) -> Result<Row> {
         let (Some(new), TriggerTiming::Before) = (call.new, call.trigger.timing) else {
             return Err(misfired("tsvector_update_trigger", "must be fired BEFORE INSERT or UPDATE, for each row"));
@@ -93,7 +94,7 @@ fn suppress_redundant_update(call: &TriggerCall<'_>) -> Result<Option<Row>> {
     Err(misfired(BuiltinTrigger::SuppressRedundantUpdates.name(), fault))
 }
 
-/// The argument names the column that gets the time of the transaction.
+/// Sets the column that the trigger's argument names to the transaction's timestamp.
 fn set_modification_time(call: &TriggerCall<'_>) -> Result<Row> {
     let (Some((_, new)), TriggerTiming::Before) = (call.old.zip(call.new), call.trigger.timing) else {
         return Err(misfired("moddatetime", "must be fired BEFORE UPDATE, for each row"));

@@ -16,7 +16,8 @@ use crate::context::frames::{FrameKind, RunningEvent};
 use crate::runner::Runner;
 
 impl Runner {
-    /// Runs a DDL statement and its event triggers, and returns its command tag. See [`alluvium_ddl::execute_with`] for the arguments.
+    /// Runs a DDL statement and its event triggers, and returns its command tag. Error positions refer to `source`.
+    /// `variables` holds a routine's variables, which only the query of CREATE TABLE AS sees.
     pub fn execute_ddl(&self, statement: &Ddl, source: &str, variables: Option<VariableValues<'_>>) -> Result<String> {
         self.context.audit_ddl(statement, || {
             let caller = self.context.role();
@@ -69,7 +70,8 @@ impl Runner {
         self.fire_event_triggers(DdlEvent::Rewrite, tag, Arc::new(DdlEffects::of_rewrite(table, reason)))
     }
 
-    /// A read-only transaction fires none: it refuses the statement or, on a replica, changes only temporary objects.
+    /// Returns whether a statement may fire event triggers. A read-only transaction fires none, because it refuses the
+    /// statement or, on a replica, changes only temporary objects.
     fn may_fire_event_triggers(&self, statement: &Ddl) -> Result<bool> {
         if self.transaction.options().read_only || self.context.catalog()?.event_triggers().next().is_none() {
             return Ok(false);

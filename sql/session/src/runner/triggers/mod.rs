@@ -33,7 +33,8 @@ impl Runner {
         }
     }
 
-    /// Runs a referential action on a table. In PostgreSQL that is a trigger, and applications tell it by `pg_trigger_depth`.
+    /// Runs a referential action on a table. PostgreSQL implements such actions as triggers, and applications detect
+    /// them with `pg_trigger_depth`.
     pub(crate) fn as_internal_trigger<T>(&self, table: Oid, run: impl FnOnce() -> T) -> T {
         let running = RunningTrigger { oid: 0, table, names: Vec::new(), transition: None };
         let _frame = self.context.enter(FrameKind::Trigger(running));

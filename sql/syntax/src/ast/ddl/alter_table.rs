@@ -14,7 +14,7 @@ pub struct AlterTable {
     pub actions: Vec<TableAction>,
 }
 
-/// One change of a relation. Those up to `Sequence` stand alone in their statement.
+/// One change to a relation. The variants up to `Sequence` cannot be combined with other actions in a statement.
 #[derive(Clone, Debug, PartialEq)]
 pub enum TableAction {
     /// `RENAME TO name`.
@@ -85,7 +85,7 @@ pub enum TableAction {
     /// `OPTIONS (…)`.
     ForeignOptions(Vec<ForeignOption>),
     SetTablespace(Ident),
-    /// `None`: `DEFAULT`.
+    /// `SET ACCESS METHOD name`. `None` stands for `DEFAULT`.
     SetAccessMethod(Option<Ident>),
     ClusterOn(Ident),
     /// `mode TRIGGER which`.
@@ -157,7 +157,7 @@ pub enum TriggerSelection {
 /// The part of `ALTER COLUMN` after the name.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ColumnAction {
-    /// `None`: `DROP DEFAULT`.
+    /// `SET DEFAULT expr`, or `DROP DEFAULT` for `None`.
     SetDefault(Option<Expr>),
     /// `{ SET | DROP } NOT NULL`.
     SetNotNull(bool),
@@ -185,7 +185,7 @@ pub enum ColumnAction {
     DropIdentity {
         if_exists: bool,
     },
-    /// `None`: `DEFAULT`.
+    /// `SET STATISTICS target`. `None` stands for `DEFAULT`.
     SetStatistics(Option<i32>),
     SetStorage(Ident),
     SetCompression(Ident),

@@ -42,7 +42,7 @@ pub enum ConstraintKind {
     ForeignKey(ForeignKey),
 }
 
-/// The clauses after a constraint. `None`: neither form is written.
+/// The clauses after a constraint. A field is `None` if neither form of its clause is written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ConstraintAttributes {
     /// `[NOT] DEFERRABLE`.

@@ -14,7 +14,7 @@ pub struct CreateType {
 /// The kind of a new type.
 #[derive(Clone, Debug, PartialEq)]
 pub enum TypeDefinition {
-    /// The name alone.
+    /// A shell type, which has only a name.
     Shell,
     /// `(INPUT = …, …)`.
     Base(Vec<Definition>),
@@ -91,7 +91,7 @@ pub struct AlterDomain {
 /// A change of a domain's rules.
 #[derive(Clone, Debug, PartialEq)]
 pub enum DomainAction {
-    /// `None`: `DROP DEFAULT`.
+    /// `SET DEFAULT expr`, or `DROP DEFAULT` for `None`.
     SetDefault(Option<Expr>),
     /// `{ SET | DROP } NOT NULL`.
     SetNotNull(bool),

@@ -33,7 +33,7 @@ pub struct Vacuum {
 pub struct Reindex {
     pub options: Vec<UtilityOption>,
     pub scope: ReindexScope,
-    /// Only DATABASE and SYSTEM may lack it.
+    /// The object to reindex. The name is optional only for DATABASE and SYSTEM.
     pub name: Option<QualifiedName>,
 }
 

@@ -121,7 +121,8 @@ pub enum Ddl {
 }
 
 impl Ddl {
-    /// Makes it fit for a subscriber, which runs it in a transaction block and lacks the indexes whose concurrent build has failed.
+    /// Adapts a CONCURRENTLY statement for a subscriber. The subscriber runs the statement in a transaction block, and
+    /// does not have the indexes whose concurrent build has failed.
     pub fn remove_concurrently(&mut self) {
         match self {
             Self::CreateIndex(create) => create.concurrently = false,

@@ -93,7 +93,7 @@ pub enum ObjectAddress {
 #[derive(Clone, Debug, PartialEq)]
 pub struct RoutineSignature {
     pub name: FunctionName,
-    /// `None` without parentheses. The `(*)` of an aggregate is an empty list.
+    /// The parameters, or `None` if no parentheses are written. The `(*)` of an aggregate is an empty list.
     pub parameters: Option<Vec<RoutineParameter>>,
     /// The parameters after the `ORDER BY` of an ordered-set aggregate.
     pub ordered: Vec<RoutineParameter>,
@@ -159,7 +159,7 @@ pub struct Comment {
 #[derive(Clone, Debug, PartialEq)]
 pub struct AlterObject {
     pub kind: ObjectKind,
-    /// Only policies have it.
+    /// Whether `IF EXISTS` is written. Only policies accept this clause.
     pub if_exists: bool,
     pub object: ObjectAddress,
     pub action: ObjectAction,

@@ -62,7 +62,7 @@ phrases! {
 /// `ALTER { ROLE | USER | GROUP } { role | ALL } action`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AlterRole {
-    /// `None`: `ALL`, which only settings have.
+    /// The role to alter. `None` stands for `ALL`, which is allowed only when changing settings.
     pub role: Option<RoleSpec>,
     pub action: RoleAction,
 }
@@ -120,7 +120,7 @@ pub struct Grant {
 /// `name [(columns)]`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Privilege {
-    /// `None`: `ALL`.
+    /// The name of the privilege, or `None` for `ALL`.
     pub name: Option<Ident>,
     pub columns: Vec<Ident>,
 }

@@ -61,7 +61,7 @@ pub struct ForeignOption {
     /// `SET`: the option has a value already.
     pub replace: bool,
     pub name: Ident,
-    /// `None`: `DROP`.
+    /// The option's value, or `None` for `DROP`.
     pub value: Option<String>,
 }
 
@@ -101,7 +101,7 @@ phrases! {
 #[derive(Clone, Debug, PartialEq)]
 pub struct PartitionBy {
     pub strategy: PartitionStrategy,
-    /// They have no order, and their classes no options.
+    /// The partition keys. They have no sort order, and their operator classes have no options.
     pub keys: Vec<IndexElement>,
 }
 
@@ -248,9 +248,9 @@ pub enum SequenceOptionKind {
     Increment(Literal),
     /// `LOGGED` or `UNLOGGED`.
     Logged(bool),
-    /// `None`: `NO MAXVALUE`.
+    /// `MAXVALUE value`, or `NO MAXVALUE` for `None`.
     MaxValue(Option<Literal>),
-    /// `None`: `NO MINVALUE`.
+    /// `MINVALUE value`, or `NO MINVALUE` for `None`.
     MinValue(Option<Literal>),
     /// `OWNED BY { table.column | NONE }`.
     OwnedBy(QualifiedName),

@@ -11,7 +11,7 @@ use crate::parser::Parser;
 use crate::token::Tk;
 
 impl Parser<'_> {
-    /// After `ALTER kind`.
+    /// Parses the rest of the statement after `ALTER kind`.
     pub(super) fn alter_relation(&mut self, kind: ObjectKind) -> Result<Ddl> {
         if matches!(kind, ObjectKind::Table | ObjectKind::Index | ObjectKind::MaterializedView) && self.eat(Kw::All) {
             return self.move_all(kind).map(Ddl::MoveAll);
@@ -36,14 +36,14 @@ impl Parser<'_> {
         Ok(MoveAll { kind, from, owners, to: self.ident()?, nowait: self.eat(Kw::Nowait) })
     }
 
-    /// `from TO to`.
+    /// Parses `from TO to`.
     pub(super) fn old_and_new_name(&mut self) -> Result<(Ident, Ident)> {
         let from = self.ident()?;
         self.expect(Kw::To)?;
         Ok((from, self.ident()?))
     }
 
-    /// An action that cannot be combined with others.
+    /// Parses an action that cannot be combined with others.
     fn sole_table_action(&mut self, kind: ObjectKind) -> Result<Option<TableAction>> {
         use ObjectKind::{Index, MaterializedView, Sequence, Table};
         Ok(Some(if self.eat(Kw::Rename) {
@@ -77,7 +77,7 @@ impl Parser<'_> {
         }))
     }
 
-    /// Whether an action comes next that no option of a sequence begins like.
+    /// Returns whether the next tokens begin a table action that cannot be mistaken for a sequence option.
     fn at_table_action(&self) -> bool {
         matches!(self.keyword(), Some(Kw::Set | Kw::Reset | Kw::Owner | Kw::Add | Kw::Drop | Kw::Alter))
     }
@@ -127,7 +127,7 @@ impl Parser<'_> {
         rest(self)
     }
 
-    /// The name after keywords that must come next.
+    /// Parses the name after keywords that must come next.
     pub(super) fn ident_after<const N: usize>(&mut self, keywords: [Kw; N]) -> Result<Ident> {
         self.expect(keywords)?;
         self.ident()

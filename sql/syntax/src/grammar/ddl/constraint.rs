@@ -39,7 +39,8 @@ impl Attribute {
         }
     }
 
-    /// Records it. If one of its kind was recorded before, returns whether the two agree.
+    /// Records this attribute in `attributes`. If an attribute of the same kind was recorded before, returns whether
+    /// the two agree.
     fn record(self, attributes: &mut ConstraintAttributes) -> Option<bool> {
         let (slot, value) = match self {
             Self::Deferrable(value) => (&mut attributes.deferrable, value),
@@ -55,7 +56,7 @@ fn is_contradictory(attributes: &ConstraintAttributes) -> bool {
 }
 
 impl Parser<'_> {
-    /// The clauses after the type of a column or, with `of_domain`, of a domain.
+    /// Parses the clauses after the type of a column or, with `of_domain`, of a domain.
     pub(super) fn qualifiers(&mut self, of_domain: bool) -> Result<Qualifiers> {
         let mut found = Qualifiers::default();
         loop {
@@ -158,7 +159,7 @@ impl Parser<'_> {
         Ok(ConstraintKind::Generated { expr, stored })
     }
 
-    /// `ALWAYS | BY DEFAULT`: whether it is ALWAYS.
+    /// Parses `ALWAYS | BY DEFAULT`, and returns true for ALWAYS.
     pub(super) fn generated_when(&mut self) -> Result<bool> {
         if self.eat(Kw::Always) { Ok(true) } else { self.expect([Kw::By, Kw::Default]).map(|()| false) }
     }
@@ -177,7 +178,8 @@ impl Parser<'_> {
             || self.at((Kw::Exclude, Tk::LParen))
     }
 
-    /// A constraint of a table or, with `of_domain`, of ALTER DOMAIN, where NOT NULL names no column.
+    /// Parses a table constraint or, if `of_domain` is set, a constraint of ALTER DOMAIN. In a domain constraint, NOT
+    /// NULL names no column.
     pub(super) fn table_constraint(&mut self, of_domain: bool) -> Result<Constraint> {
         let pos = self.pos();
         let name = self.after(Kw::Constraint, Self::ident)?;
@@ -213,7 +215,7 @@ impl Parser<'_> {
         Err(self.error(start, SqlState::FEATURE_NOT_SUPPORTED, message))
     }
 
-    /// The attributes of a table constraint, in any order.
+    /// Parses the attributes of a table constraint, in any order.
     pub(super) fn constraint_attributes(&mut self) -> Result<ConstraintAttributes> {
         let mut attributes = ConstraintAttributes::default();
         loop {
@@ -236,7 +238,8 @@ impl Parser<'_> {
         }
     }
 
-    /// `PRIMARY KEY | UNIQUE [NULLS [NOT] DISTINCT]`: whether it is primary, and whether nulls are not distinct.
+    /// Parses `PRIMARY KEY | UNIQUE [NULLS [NOT] DISTINCT]`. Returns whether the key is primary, and whether nulls are
+    /// not distinct.
     fn key_head(&mut self) -> Result<(bool, bool)> {
         if self.eat(Kw::Unique) {
             return Ok((false, self.nulls_not_distinct()?));
@@ -285,7 +288,7 @@ impl Parser<'_> {
         Ok(Exclusion { method, elements, index, predicate })
     }
 
-    /// A key with its collation and operator class, as a partitioned table has it.
+    /// Parses a partition key with its collation and operator class.
     pub(super) fn partition_key(&mut self) -> Result<IndexElement> {
         let expr = self.key_expression()?;
         let collation = self.after(Kw::Collate, Self::collation_name)?;
@@ -294,7 +297,7 @@ impl Parser<'_> {
         Ok(IndexElement { expr, collation, class, class_options: Vec::new(), descending: None, nulls_first: None })
     }
 
-    /// A column, a call, or an expression in parentheses.
+    /// Parses a column, a call, or an expression in parentheses.
     pub(super) fn key_expression(&mut self) -> Result<Expr> {
         if self.at(Tk::LParen) {
             self.parenthesized(Self::expr)

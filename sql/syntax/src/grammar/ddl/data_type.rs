@@ -50,7 +50,7 @@ impl Parser<'_> {
         Ok(Ddl::CreateCollation(CreateCollation { if_not_exists, name, source }))
     }
 
-    /// After `ALTER TYPE` or `ALTER DOMAIN`.
+    /// Parses the rest of the statement after `ALTER TYPE` or `ALTER DOMAIN`.
     pub(super) fn alter_type_or_domain(&mut self, kind: ObjectKind) -> Result<Ddl> {
         let name = self.any_name()?;
         Ok(match self.alter_named_object(kind, &name)? {

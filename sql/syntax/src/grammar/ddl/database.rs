@@ -37,7 +37,7 @@ impl Parser<'_> {
         Ok(options)
     }
 
-    /// After `ALTER DATABASE`.
+    /// Parses the rest of the statement after `ALTER DATABASE`.
     pub(super) fn alter_database(&mut self, kind: ObjectKind) -> Result<Ddl> {
         let name = self.ident()?;
         if let Some(statement) = self.alter_named_object(kind, &name.clone().into())? {
@@ -55,7 +55,7 @@ impl Parser<'_> {
         Ok(Ddl::AlterDatabase(AlterDatabase { name, action }))
     }
 
-    /// From DATABASE on.
+    /// Parses DROP DATABASE, starting at DATABASE.
     pub(super) fn drop_database(&mut self) -> Result<DropDatabase> {
         self.expect(Kw::Database)?;
         let if_exists = self.eat_if_exists();
@@ -130,7 +130,7 @@ impl Parser<'_> {
         }
     }
 
-    /// After `ALTER EXTENSION`.
+    /// Parses the rest of the statement after `ALTER EXTENSION`.
     pub(super) fn alter_extension(&mut self, kind: ObjectKind) -> Result<Ddl> {
         let name = self.ident()?;
         if let Some(statement) = self.alter_named_object(kind, &name.clone().into())? {

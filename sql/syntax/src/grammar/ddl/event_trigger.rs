@@ -8,7 +8,7 @@ use crate::parser::Parser;
 use crate::token::Tk;
 
 impl Parser<'_> {
-    /// After CREATE.
+    /// Parses CREATE EVENT TRIGGER, starting after CREATE.
     pub(super) fn create_event_trigger(&mut self) -> Result<Ddl> {
         self.expect([Kw::Event, Kw::Trigger])?;
         let name = self.ident()?;
@@ -27,7 +27,7 @@ impl Parser<'_> {
         Ok(Ddl::CreateEventTrigger(CreateEventTrigger { name, event, filters, function }))
     }
 
-    /// After ALTER EVENT TRIGGER.
+    /// Parses the rest of the statement after ALTER EVENT TRIGGER.
     pub(super) fn alter_event_trigger(&mut self, kind: ObjectKind) -> Result<Ddl> {
         let name = self.ident()?;
         if let Some(statement) = self.alter_named_object(kind, &name.clone().into())? {

@@ -25,7 +25,7 @@ impl Head {
 }
 
 impl Parser<'_> {
-    /// GRANT or REVOKE, of privileges or of roles.
+    /// Parses GRANT or REVOKE, of privileges or of roles.
     pub(super) fn grant_statement(&mut self) -> Result<Ddl> {
         let head = self.grant_head()?;
         if self.at(Kw::On) || head.has_grant_option() || head.privileges.iter().any(|given| given.name.is_none()) {
@@ -39,7 +39,8 @@ impl Parser<'_> {
         self.at([Kw::Security, Kw::Label, Kw::For]) && self.label_at(3).is_some_and(|found| found.name == provider)
     }
 
-    /// `SECURITY LABEL FOR alluvium_membership ON ROLE name IS 'role TO member WITH …'`: a dump's spelling of GRANT.
+    /// Parses `SECURITY LABEL FOR alluvium_membership ON ROLE name IS 'role TO member WITH …'`. Dumps use this form in
+    /// place of GRANT.
     pub(crate) fn membership_label(&mut self) -> Result<Ddl> {
         self.skip(4);
         self.expect([Kw::On, Kw::Role])?;
@@ -48,7 +49,8 @@ impl Parser<'_> {
             .map(Ddl::GrantRole)
     }
 
-    /// `SECURITY LABEL FOR alluvium_maintain ON { TABLE | [MATERIALIZED] VIEW } name IS 'role …'`: a dump's spelling of GRANT MAINTAIN.
+    /// Parses `SECURITY LABEL FOR alluvium_maintain ON { TABLE | [MATERIALIZED] VIEW } name IS 'role …'`. Dumps use
+    /// this form in place of GRANT MAINTAIN.
     pub(crate) fn maintain_label(&mut self) -> Result<Ddl> {
         self.skip(4);
         self.expect(Kw::On)?;
@@ -62,7 +64,7 @@ impl Parser<'_> {
         Ok(Ddl::Grant(Grant { target, ..grant }))
     }
 
-    /// `IS 'words'`, where `head` and the words are one statement.
+    /// Reads `IS 'words'`, and parses `head` followed by these words as one statement.
     fn grant_in_label<T>(&mut self, head: &str, production: fn(&mut Parser<'_>) -> Result<T>) -> Result<T> {
         self.expect(Kw::Is)?;
         let pos = self.pos();
@@ -102,7 +104,7 @@ impl Parser<'_> {
         Ok(Privilege { name: Some(name), columns: self.optional_ident_list()? })
     }
 
-    /// From ON on.
+    /// Parses a GRANT or REVOKE of privileges, starting at ON.
     fn grant_privileges(&mut self, head: Head, target: fn(&mut Self) -> Result<GrantTarget>) -> Result<Grant> {
         let revoke = head.revoke;
         let option_only = head.has_grant_option();
@@ -146,7 +148,7 @@ impl Parser<'_> {
         Ok(GrantTarget::Objects(kind, objects))
     }
 
-    /// The kind after ON. Without one, tables are meant.
+    /// Parses the object kind after ON. The default is a table.
     fn granted_kind(&mut self) -> ObjectKind {
         use ObjectKind::*;
         let (kind, length) = match self.phrase_at(0) {
@@ -165,7 +167,7 @@ impl Parser<'_> {
         kind
     }
 
-    /// From TO or FROM on.
+    /// Parses a GRANT or REVOKE of roles, starting at TO or FROM.
     fn grant_roles(&mut self, Head { revoke, option, privileges }: Head) -> Result<GrantRole> {
         self.expect(if revoke { Kw::From } else { Kw::To })?;
         let members = self.role_list()?;
@@ -188,7 +190,7 @@ impl Parser<'_> {
         })
     }
 
-    /// After `ALTER DEFAULT`.
+    /// Parses the rest of the statement after `ALTER DEFAULT`.
     pub(super) fn alter_default_privileges(&mut self) -> Result<AlterDefaultPrivileges> {
         self.expect(Kw::Privileges)?;
         let mut roles = None;

@@ -25,7 +25,7 @@ impl Parser<'_> {
         Ok(Refresh { concurrently, name: self.qualified_name()?, with_data: self.with_data()? })
     }
 
-    /// Options in parentheses or, without any, the keywords in their order.
+    /// Parses a parenthesized option list. If there is none, accepts `keywords` as options, in the given order.
     fn maintenance_options(&mut self, keywords: &[Kw]) -> Result<Vec<UtilityOption>> {
         if self.at(Tk::LParen) {
             return self.utility_options();
@@ -39,7 +39,7 @@ impl Parser<'_> {
         given.then(|| UtilityOption { name: Ident::at(keyword.as_str(), pos), value: None })
     }
 
-    /// VACUUM or ANALYZE.
+    /// Parses VACUUM or ANALYZE.
     pub(super) fn vacuum(&mut self) -> Result<Vacuum> {
         let analyze_only = self.advance().kind != Tk::Keyword(Kw::Vacuum);
         let keywords: &[Kw] =

@@ -27,7 +27,7 @@ use crate::parser::Parser;
 use crate::token::Tk;
 
 impl Parser<'_> {
-    /// A statement of [`Ddl`]. `None`: another statement comes next, and nothing is taken.
+    /// Parses a [`Ddl`] statement. Returns `None` without consuming any token if another kind of statement comes next.
     pub(crate) fn ddl(&mut self) -> Result<Option<Ddl>> {
         Ok(Some(match self.keyword() {
             Some(Kw::Create) => return self.create_statement(),
@@ -84,7 +84,7 @@ impl Parser<'_> {
             .is_some_and(|word| matches!(word, Kw::Table | Kw::View | Kw::Sequence) || modifiers.contains(&word))
     }
 
-    /// A table, view, materialized view or sequence, after CREATE.
+    /// Parses a table, view, materialized view or sequence, after CREATE.
     fn create_relation(&mut self) -> Result<Ddl> {
         let or_replace = self.eat([Kw::Or, Kw::Replace]);
         let persistence = self.persistence();
@@ -135,7 +135,7 @@ impl Parser<'_> {
         production(self, kind).map(Some)
     }
 
-    /// The longest phrase that stands `places` ahead, and its number of words.
+    /// Returns the longest phrase that begins `places` tokens ahead, and its number of words.
     fn phrase_at<P: Phrase>(&self, places: usize) -> Option<(P, usize)> {
         let stands = |sql: &str| sql.split(' ').enumerate().all(|(index, word)| self.is_word_at(places + index, word));
         let found = P::ALL.iter().filter(|(_, sql)| stands(sql));
@@ -152,7 +152,7 @@ impl Parser<'_> {
         Some(phrase)
     }
 
-    /// A phrase, or the error at the first word that continues none.
+    /// Parses a phrase. Fails at the first word that does not continue any phrase.
     fn expect_phrase<P: Phrase>(&mut self) -> Result<P> {
         if let Some(phrase) = self.eat_phrase() {
             return Ok(phrase);
@@ -172,7 +172,7 @@ impl Parser<'_> {
         Ok(self.after([Kw::If, Kw::Not], |parser| parser.expect(Kw::Exists))?.is_some())
     }
 
-    /// `[CASCADE | RESTRICT]`: whether it is CASCADE.
+    /// Parses `[CASCADE | RESTRICT]`, and returns true for CASCADE.
     pub(crate) fn drop_behavior(&mut self) -> bool {
         self.eat_one_of(&[(Kw::Cascade, true), (Kw::Restrict, false)]).unwrap_or(false)
     }
@@ -216,7 +216,7 @@ impl Parser<'_> {
         Ok(DefinitionValue::Literal(Literal::String(text)))
     }
 
-    /// A word that is not reserved, or a string.
+    /// Parses a word that is not reserved, or a string.
     fn text_or_word(&mut self) -> Result<String> {
         if self.at(Tk::String) { self.string() } else { Ok(self.non_reserved_word()?.name) }
     }

@@ -11,7 +11,7 @@ use crate::parser::Parser;
 use crate::token::Tk;
 
 impl Parser<'_> {
-    /// The kind that stands `places` ahead, and its number of words.
+    /// Returns the object kind that begins `places` tokens ahead, and its number of words.
     pub(super) fn object_kind_at(&self, places: usize) -> Option<(ObjectKind, usize)> {
         if self.at_offset(places, [Kw::Procedural, Kw::Language]) {
             return Some((ObjectKind::Language, 2));
@@ -19,7 +19,7 @@ impl Parser<'_> {
         self.phrase_at(places)
     }
 
-    /// The words that name a kind of object.
+    /// Parses the words that name a kind of object.
     pub(crate) fn object_kind(&mut self) -> Result<ObjectKind> {
         if self.eat([Kw::Procedural, Kw::Language]) {
             return Ok(ObjectKind::Language);
@@ -32,7 +32,7 @@ impl Parser<'_> {
         }
     }
 
-    /// The words that identify an object, after its kind.
+    /// Parses the words that identify an object, after its kind.
     pub(crate) fn object_address(&mut self, kind: ObjectKind) -> Result<ObjectAddress> {
         use ObjectKind::*;
         Ok(match kind {
@@ -129,7 +129,7 @@ impl Parser<'_> {
         Ok(RoutineParameter { mode, name, data_type, of_column })
     }
 
-    /// A type, or `table.column%TYPE`; and whether it is the latter.
+    /// Parses a type name or `table.column%TYPE`. The returned flag is true for `%TYPE`.
     pub(crate) fn type_or_column_type(&mut self) -> Result<(TypeName, bool)> {
         let data_type = self.type_name()?;
         Ok((data_type, self.eat((Tk::Percent, Kw::Type))))
@@ -197,7 +197,7 @@ impl Parser<'_> {
                 || follows(&[Kw::Depends, Kw::On, Kw::Extension]))
     }
 
-    /// After `ALTER kind`.
+    /// Parses the rest of the statement after `ALTER kind`.
     pub(super) fn alter_object(&mut self, kind: ObjectKind) -> Result<Ddl> {
         let if_exists = kind == ObjectKind::Policy && self.eat_if_exists();
         let object = self.object_address(kind)?;
@@ -211,7 +211,8 @@ impl Parser<'_> {
         Ok(Ddl::AlterObject(AlterObject { kind, if_exists, object, action }))
     }
 
-    /// The statement, if an [`ObjectAction`] follows the name of an object that has other actions too.
+    /// Parses the rest of an ALTER statement if an [`ObjectAction`] follows the object's name. This is for kinds of
+    /// objects that also have other actions.
     pub(super) fn alter_named_object(&mut self, kind: ObjectKind, name: &QualifiedName) -> Result<Option<Ddl>> {
         let Some(action) = self.object_action(kind)? else { return Ok(None) };
         let object = ObjectAddress::Name(name.clone());
@@ -236,7 +237,7 @@ impl Parser<'_> {
         }))
     }
 
-    /// `[NO] DEPENDS ON EXTENSION name`: the name, and whether NO is written.
+    /// Parses `[NO] DEPENDS ON EXTENSION name`. Returns the name and whether NO is written.
     pub(super) fn depends_on_extension(&mut self) -> Result<Option<(Ident, bool)>> {
         let remove = self.eat([Kw::No, Kw::Depends]);
         if !remove && !self.eat(Kw::Depends) {

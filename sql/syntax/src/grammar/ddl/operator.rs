@@ -27,7 +27,7 @@ impl Parser<'_> {
         Ok(Ddl::CreateOperator(CreateOperator { name: self.bare_operator_name()?, attributes: self.definitions()? }))
     }
 
-    /// After `ALTER OPERATOR`.
+    /// Parses the rest of the statement after `ALTER OPERATOR`.
     pub(super) fn alter_operator(&mut self, kind: ObjectKind) -> Result<Ddl> {
         let operator = self.object_address(kind)?;
         self.expect(Kw::Set)?;

@@ -9,7 +9,7 @@ use crate::ast::{
 use crate::keyword::Kw;
 use crate::parser::Parser;
 
-/// `WITH RECURSIVE name (columns) AS (query) SELECT columns FROM name`.
+/// Builds `WITH RECURSIVE name (columns) AS (query) SELECT columns FROM name`.
 fn recursive_query(name: &str, columns: &[Ident], query: Box<Query>) -> Box<Query> {
     let relation = RelationRef { name: QualifiedName::new(None, name), only: false };
     let select = Select {
@@ -26,7 +26,7 @@ fn recursive_query(name: &str, columns: &[Ident], query: Box<Query>) -> Box<Quer
 }
 
 impl Parser<'_> {
-    /// From `[RECURSIVE] VIEW` on.
+    /// Parses CREATE VIEW, starting at `[RECURSIVE] VIEW`.
     pub(super) fn create_view(&mut self, or_replace: bool, persistence: Persistence) -> Result<CreateView> {
         let recursive = self.eat(Kw::Recursive);
         self.expect(Kw::View)?;
@@ -50,7 +50,7 @@ impl Parser<'_> {
         Ok(CreateView { or_replace, persistence, name, columns, options, query, check_option })
     }
 
-    /// From `[UNIQUE] INDEX` on.
+    /// Parses CREATE INDEX, starting at `[UNIQUE] INDEX`.
     pub(super) fn create_index(&mut self) -> Result<Ddl> {
         let unique = self.eat(Kw::Unique);
         self.expect(Kw::Index)?;
@@ -76,7 +76,7 @@ impl Parser<'_> {
         }))
     }
 
-    /// From SEQUENCE on.
+    /// Parses CREATE SEQUENCE, starting at SEQUENCE.
     pub(super) fn create_sequence(&mut self, persistence: Persistence) -> Result<CreateSequence> {
         self.expect(Kw::Sequence)?;
         let if_not_exists = self.eat_if_not_exists()?;
@@ -96,7 +96,7 @@ impl Parser<'_> {
         Ok(options)
     }
 
-    /// One or more options.
+    /// Parses one or more sequence options.
     pub(super) fn some_sequence_options(&mut self) -> Result<Vec<SequenceOption>> {
         let options = self.sequence_options()?;
         if options.is_empty() { self.unexpected() } else { Ok(options) }

@@ -11,7 +11,7 @@ use crate::parser::Parser;
 use crate::token::Tk;
 
 impl Parser<'_> {
-    /// After CREATE.
+    /// Parses CREATE PUBLICATION, starting after CREATE.
     pub(super) fn create_publication(&mut self) -> Result<Ddl> {
         self.expect(Kw::Publication)?;
         let name = self.ident()?;
@@ -20,7 +20,7 @@ impl Parser<'_> {
         Ok(Ddl::CreatePublication(CreatePublication { name, all_tables, objects, options: self.with_definitions()? }))
     }
 
-    /// After ALTER PUBLICATION.
+    /// Parses the rest of the statement after ALTER PUBLICATION.
     pub(super) fn alter_publication(&mut self, kind: ObjectKind) -> Result<Ddl> {
         let name = self.ident()?;
         if let Some(statement) = self.alter_named_object(kind, &name.clone().into())? {
@@ -35,7 +35,8 @@ impl Parser<'_> {
         Ok(Ddl::AlterPublication(AlterPublication { name, action }))
     }
 
-    /// `SECURITY LABEL FOR alluvium_option ON { PUBLICATION | SUBSCRIPTION } name IS 'value'`: a dump's spelling of `ALTER … SET`.
+    /// Parses `SECURITY LABEL FOR alluvium_option ON { PUBLICATION | SUBSCRIPTION } name IS
+    /// 'value'`. Dumps use this form in place of `ALTER … SET`.
     pub(crate) fn option_label(&mut self) -> Result<Ddl> {
         self.expect([Kw::Security, Kw::Label, Kw::For])?;
         let mut option = self.ident()?;
@@ -56,7 +57,8 @@ impl Parser<'_> {
         })
     }
 
-    /// An entry without TABLE or TABLES IN SCHEMA is of the same kind as the one before it.
+    /// Parses the object list of a publication. An entry without TABLE or TABLES IN SCHEMA has the same kind as the
+    /// preceding entry.
     fn publication_objects(&mut self) -> Result<Vec<PublicationObject>> {
         if !self.at(Kw::Table) && !self.at([Kw::Tables, Kw::In]) {
             let detail = "One of TABLE or TABLES IN SCHEMA must be specified before a standalone table or schema name.";
@@ -93,7 +95,7 @@ impl Parser<'_> {
         Ok(PublicationObject::Table(PublicationTable { relation, columns, filter }))
     }
 
-    /// After CREATE.
+    /// Parses CREATE SUBSCRIPTION, starting after CREATE.
     pub(super) fn create_subscription(&mut self) -> Result<Ddl> {
         self.expect(Kw::Subscription)?;
         let name = self.ident()?;
@@ -105,7 +107,7 @@ impl Parser<'_> {
         Ok(Ddl::CreateSubscription(CreateSubscription { name, connection, publications, options }))
     }
 
-    /// After ALTER SUBSCRIPTION.
+    /// Parses the rest of the statement after ALTER SUBSCRIPTION.
     pub(super) fn alter_subscription(&mut self, kind: ObjectKind) -> Result<Ddl> {
         let name = self.ident()?;
         if let Some(statement) = self.alter_named_object(kind, &name.clone().into())? {

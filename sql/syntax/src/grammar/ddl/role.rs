@@ -11,7 +11,7 @@ use crate::parser::Parser;
 use crate::token::Tk;
 
 impl Parser<'_> {
-    /// A role's name, or a keyword that stands for a role.
+    /// Parses a role's name, or a keyword that stands for a role.
     pub(crate) fn role_spec(&mut self) -> Result<RoleSpec> {
         if self.eat(Kw::CurrentUser) || self.eat(Kw::CurrentRole) {
             return Ok(RoleSpec::CurrentUser);
@@ -31,7 +31,7 @@ impl Parser<'_> {
         self.list(Self::role_spec)
     }
 
-    /// A role that is given by its name.
+    /// Parses a role that is given by its name.
     fn role_id(&mut self) -> Result<Ident> {
         let pos = self.pos();
         let written = self.text();
@@ -48,7 +48,7 @@ impl Parser<'_> {
         Err(self.error(pos, SqlState::RESERVED_NAME, message))
     }
 
-    /// From ROLE, USER or GROUP on.
+    /// Parses CREATE ROLE, starting at ROLE, USER or GROUP.
     pub(super) fn create_role(&mut self) -> Result<Ddl> {
         let is_user = self.advance().kind == Tk::Keyword(Kw::User);
         Ok(Ddl::CreateRole(CreateRole { is_user, name: self.role_id()?, options: self.role_options(true)? }))
@@ -106,7 +106,7 @@ impl Parser<'_> {
         }
     }
 
-    /// From ROLE, USER or GROUP on.
+    /// Parses ALTER ROLE, starting at ROLE, USER or GROUP.
     pub(super) fn alter_role(&mut self) -> Result<Ddl> {
         self.advance();
         if self.eat(Kw::All) {
@@ -139,13 +139,13 @@ impl Parser<'_> {
         Ok(RoleAction::Setting { database, clause: self.setting_clause()? })
     }
 
-    /// From ROLE, USER or GROUP on.
+    /// Parses DROP ROLE, starting at ROLE, USER or GROUP.
     pub(super) fn drop_role(&mut self) -> Result<DropRole> {
         self.advance();
         Ok(DropRole { if_exists: self.eat_if_exists(), roles: self.role_list()? })
     }
 
-    /// From OWNED on.
+    /// Parses DROP OWNED, starting at OWNED.
     pub(super) fn drop_owned(&mut self) -> Result<DropOwned> {
         self.expect([Kw::Owned, Kw::By])?;
         Ok(DropOwned { roles: self.role_list()?, cascade: self.drop_behavior() })

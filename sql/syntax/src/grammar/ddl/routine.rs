@@ -67,7 +67,7 @@ impl Parser<'_> {
         self.type_or_column_type().map(|(name, of_column)| ResultType { name, of_column })
     }
 
-    /// An option of CREATE, if one comes next.
+    /// Parses an option of CREATE FUNCTION or CREATE PROCEDURE, if one comes next.
     fn new_routine_option(&mut self) -> Result<Option<RoutineOption>> {
         Ok(Some(if self.eat(Kw::As) {
             RoutineOption::As { definition: self.string()?, symbol: self.after(Tk::Comma, Self::string)? }
@@ -85,7 +85,7 @@ impl Parser<'_> {
         }))
     }
 
-    /// An option of both CREATE and ALTER, if one comes next.
+    /// Parses a routine option that both CREATE and ALTER accept, if one comes next.
     fn routine_option(&mut self) -> Result<Option<RoutineOption>> {
         let volatilities = [
             (Kw::Immutable, RoutineVolatility::Immutable),

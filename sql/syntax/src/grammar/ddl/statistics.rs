@@ -8,7 +8,7 @@ use crate::parser::Parser;
 use crate::token::Tk;
 
 impl Parser<'_> {
-    /// After `CREATE`.
+    /// Parses CREATE STATISTICS, starting after CREATE.
     pub(super) fn create_statistics(&mut self) -> Result<Ddl> {
         self.expect(Kw::Statistics)?;
         let if_not_exists = self.eat_if_not_exists()?;
@@ -26,7 +26,7 @@ impl Parser<'_> {
         Ok(Ddl::CreateStatistics(CreateStatistics { if_not_exists, name, kinds, keys, table }))
     }
 
-    /// After `ALTER STATISTICS`.
+    /// Parses the rest of the statement after `ALTER STATISTICS`.
     pub(super) fn alter_statistics(&mut self, kind: ObjectKind) -> Result<Ddl> {
         if self.ends_in_object_action(kind) {
             return self.alter_object(kind);

@@ -11,7 +11,7 @@ use crate::parser::Parser;
 use crate::token::Tk;
 
 impl Parser<'_> {
-    /// From TABLE on.
+    /// Parses CREATE TABLE, starting at TABLE.
     pub(super) fn create_table(&mut self, persistence: Persistence) -> Result<Ddl> {
         self.expect(Kw::Table)?;
         let if_not_exists = self.eat_if_not_exists()?;
@@ -39,7 +39,7 @@ impl Parser<'_> {
         Ok(Ddl::CreateTable(create))
     }
 
-    /// From MATERIALIZED on.
+    /// Parses CREATE MATERIALIZED VIEW, starting at MATERIALIZED.
     pub(super) fn create_materialized_view(&mut self, persistence: Persistence) -> Result<CreateTableAs> {
         self.expect([Kw::Materialized, Kw::View])?;
         let if_not_exists = self.eat_if_not_exists()?;
@@ -65,7 +65,7 @@ impl Parser<'_> {
         Ok(CreateTableAs { persistence, materialized, if_not_exists, name, columns, storage, source, with_data })
     }
 
-    /// `[WITH [NO] DATA]`: whether there are to be rows.
+    /// Parses `[WITH [NO] DATA]`, and returns whether the relation is to be populated.
     pub(super) fn with_data(&mut self) -> Result<bool> {
         if !self.eat(Kw::With) {
             return Ok(true);
@@ -102,7 +102,7 @@ impl Parser<'_> {
         })
     }
 
-    /// The optional elements of a typed table or a partition.
+    /// Parses the optional elements of a typed table or a partition.
     fn derived_table_elements(&mut self) -> Result<Vec<TableElement>> {
         if !self.at(Tk::LParen) {
             return Ok(Vec::new());
@@ -125,7 +125,7 @@ impl Parser<'_> {
         Ok(like)
     }
 
-    /// A column with its type and constraints.
+    /// Parses a column with its type and constraints.
     pub(crate) fn column_definition(&mut self) -> Result<ColumnDefinition> {
         Ok(ColumnDefinition {
             name: self.ident()?,
@@ -137,12 +137,12 @@ impl Parser<'_> {
         })
     }
 
-    /// A name, or `DEFAULT` as the name `default`.
+    /// Parses a name, or `DEFAULT` as the name `default`.
     pub(super) fn ident_or_default(&mut self) -> Result<Ident> {
         if self.at(Kw::Default) { self.label() } else { self.ident() }
     }
 
-    /// The parentheses after OPTIONS.
+    /// Parses the parenthesized list after OPTIONS.
     pub(super) fn foreign_options(&mut self) -> Result<Vec<ForeignOption>> {
         self.parenthesized_list(|parser| {
             let verbs = [(Kw::Add, Kw::Add), (Kw::Set, Kw::Set), (Kw::Drop, Kw::Drop)];

@@ -7,20 +7,20 @@ use crate::keyword::Kw;
 use crate::parser::Parser;
 
 impl Parser<'_> {
-    /// Whether the kind of a configuration or a dictionary follows the verb.
+    /// Returns whether TEXT SEARCH CONFIGURATION or TEXT SEARCH DICTIONARY follows the statement's first keyword.
     pub(super) fn at_text_search(&self) -> bool {
         let kind = self.object_kind_at(1);
         matches!(kind, Some((ObjectKind::TextSearchConfiguration | ObjectKind::TextSearchDictionary, _)))
     }
 
-    /// After `CREATE`.
+    /// Parses CREATE TEXT SEARCH, starting after CREATE.
     pub(super) fn create_text_search(&mut self) -> Result<Ddl> {
         let kind = self.object_kind()?;
         let name = self.any_name()?;
         Ok(Ddl::CreateTextSearch(CreateTextSearch { kind, name, options: self.definitions()? }))
     }
 
-    /// After `ALTER` and the kind.
+    /// Parses ALTER TEXT SEARCH, starting after the object kind.
     pub(super) fn alter_text_search(&mut self, kind: ObjectKind) -> Result<Ddl> {
         let name = self.any_name()?;
         if let Some(statement) = self.alter_named_object(kind, &name)? {

@@ -18,7 +18,7 @@ impl Parser<'_> {
         self.is_name_at(0, accepts) && self.at_offset(places, Tk::LParen) || self.at_special_call()
     }
 
-    /// A call without WITHIN GROUP, FILTER and OVER, as in FROM and in an index's keys.
+    /// Parses a call without WITHIN GROUP, FILTER and OVER, as in FROM and in an index's keys.
     pub(crate) fn windowless_call(&mut self) -> Result<Expr> {
         if self.at_special_call() {
             return self.special_call(false);

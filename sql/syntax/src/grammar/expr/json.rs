@@ -28,7 +28,7 @@ pub(crate) fn json_function(keyword: Kw) -> Option<JsonFunction> {
 }
 
 impl Parser<'_> {
-    /// The rest of a call after its keyword. `has_clauses` allows FILTER and OVER after an aggregate.
+    /// Parses the rest of a call after its keyword. `has_clauses` allows FILTER and OVER after an aggregate.
     pub(crate) fn json_call(&mut self, function: JsonFunction, has_clauses: bool, pos: Pos) -> Result<Expr> {
         let mut call = Box::new(JsonCall::new(function));
         self.parenthesized(|parser| parser.json_arguments(&mut call))?;

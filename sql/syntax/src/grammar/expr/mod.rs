@@ -21,29 +21,30 @@ use crate::token::Tk;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Operators {
     All,
-    /// All, but a keyword that ends an entry of the select list is its label.
+    /// All operators are allowed, but a keyword at the end of a select list entry is read as its label.
     InTarget,
-    /// Symbols, casts and IS DISTINCT FROM: none that could be the keyword after the expression.
+    /// Only symbolic operators, casts and IS DISTINCT FROM are allowed. These cannot be confused with a keyword that
+    /// follows the expression.
     Restricted,
 }
 
 impl Parser<'_> {
-    /// Any expression.
+    /// Parses any expression.
     pub(crate) fn expr(&mut self) -> Result<Expr> {
         self.expr_above(Level::Loosest, Operators::All)
     }
 
-    /// The expression of an entry of SELECT's or RETURNING's list.
+    /// Parses the expression of an entry of SELECT's or RETURNING's list.
     pub(super) fn target_expr(&mut self) -> Result<Expr> {
         self.expr_above(Level::Loosest, Operators::InTarget)
     }
 
-    /// An expression that a keyword such as NOT, AND, IN or COLLATE may follow.
+    /// Parses an expression that a keyword such as NOT, AND, IN or COLLATE may follow.
     pub(crate) fn restricted_expr(&mut self) -> Result<Expr> {
         self.expr_above(Level::Loosest, Operators::Restricted)
     }
 
-    /// An expression whose infix and postfix operators bind tighter than `floor`.
+    /// Parses an expression whose infix and postfix operators bind tighter than `floor`.
     fn expr_above(&mut self, floor: Level, operators: Operators) -> Result<Expr> {
         self.nested(|parser| {
             let mut expr = parser.prefixed(operators)?;
@@ -95,7 +96,7 @@ impl Parser<'_> {
         matches!(self.peek_at(places), Tk::Comma | Tk::End | Tk::Semicolon | Tk::RParen | Tk::Keyword(Kw::From))
     }
 
-    /// An operand with its prefix operators.
+    /// Parses an operand with its prefix operators.
     fn prefixed(&mut self, operators: Operators) -> Result<Expr> {
         let pos = self.pos();
         let floor = match self.peek() {
@@ -215,7 +216,7 @@ impl Parser<'_> {
         Ok(Expr::new(kind, pos))
     }
 
-    /// The words after `IS JSON`.
+    /// Parses the words after `IS JSON`.
     fn json_test(&mut self) -> Test {
         use JsonKind::*;
         let kinds = [(Kw::Value, Value), (Kw::Array, Array), (Kw::Object, Object), (Kw::Scalar, Scalar)];

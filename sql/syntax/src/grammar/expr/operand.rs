@@ -10,7 +10,7 @@ use crate::token::Tk;
 use crate::unquote;
 
 impl Parser<'_> {
-    /// An expression that has no operator outside parentheses.
+    /// Parses an expression that has no operator outside parentheses.
     pub(crate) fn operand(&mut self) -> Result<Expr> {
         match self.peek() {
             Tk::Word | Tk::QuotedName => self.named_operand(),
@@ -64,7 +64,7 @@ impl Parser<'_> {
         Ok(Expr::new(ExprKind::Exists(self.parenthesized(Self::query)?), pos))
     }
 
-    /// A column reference, a call, or a constant after its type's name.
+    /// Parses a column reference, a call, or a constant after its type's name.
     fn named_operand(&mut self) -> Result<Expr> {
         let first =
             if matches!(self.peek_at(1), Tk::LParen | Tk::String) && self.is_name_at(0, Category::names_function) {
@@ -108,7 +108,7 @@ impl Parser<'_> {
         Ok(Expr::new(ExprKind::Call(call), pos))
     }
 
-    /// The string of `type 'string'`.
+    /// Parses the string of `type 'string'`.
     fn typed_constant(&mut self, to: TypeName) -> Result<Expr> {
         if !self.at(Tk::String) {
             return self.unexpected();
@@ -135,7 +135,7 @@ impl Parser<'_> {
         Ok(Expr::new(ExprKind::Indirection { base: Box::new(base), steps: self.steps()? }, pos))
     }
 
-    /// Any number of `[index]`, `[lower:upper]` and `.field`, and at most one `.*` after them.
+    /// Parses any number of `[index]`, `[lower:upper]` and `.field`, and at most one `.*` after them.
     pub(crate) fn steps(&mut self) -> Result<Vec<Step>> {
         let mut steps = Vec::new();
         loop {
@@ -180,7 +180,7 @@ impl Parser<'_> {
         if fields.len() > 1 { self.row_or_overlaps(fields, false, pos) } else { self.indirection(fields.remove(0)) }
     }
 
-    /// The fields of `ROW(…)` or of `(a, b)`.
+    /// Parses the fields of `ROW(…)` or of `(a, b)`.
     fn row_fields(&mut self) -> Result<Vec<Expr>> {
         if self.eat(Kw::Row) && self.eat([Tk::LParen, Tk::RParen]) {
             return Ok(Vec::new());

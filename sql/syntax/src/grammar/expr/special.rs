@@ -10,7 +10,7 @@ use crate::token::Tk;
 pub(crate) const NORMAL_FORMS: &[(Kw, &str)] =
     &[(Kw::Nfc, "NFC"), (Kw::Nfd, "NFD"), (Kw::Nfkc, "NFKC"), (Kw::Nfkd, "NFKD")];
 
-/// A call of a function of `pg_catalog` that is written with keywords.
+/// Builds a call of a function of `pg_catalog` that is written with keywords.
 pub(crate) fn sql_call(name: &str, args: Vec<Expr>, pos: Pos) -> Expr {
     let call = Call { sql_syntax: true, ..Call::new(QualifiedName::system(name, pos), args) };
     Expr::new(ExprKind::Call(Box::new(call)), pos)
@@ -48,7 +48,7 @@ impl Kw {
 }
 
 impl Parser<'_> {
-    /// Whether one of these functions comes next.
+    /// Returns whether a function with special syntax, such as CAST or EXTRACT, comes next.
     pub(crate) fn at_special_call(&self) -> bool {
         use Kw::*;
         let (Some(keyword), opens) = (self.keyword(), self.at_offset(1, Tk::LParen)) else { return false };
@@ -88,7 +88,8 @@ impl Parser<'_> {
         end == 2 && self.at(Kw::JsonObject)
     }
 
-    /// One of these functions. `has_clauses` allows FILTER and OVER after an aggregate.
+    /// Parses a function with special syntax, such as CAST or EXTRACT. `has_clauses` allows FILTER and OVER after an
+    /// aggregate.
     pub(crate) fn special_call(&mut self, has_clauses: bool) -> Result<Expr> {
         let (pos, Some(keyword)) = (self.pos(), self.keyword()) else { return self.unexpected() };
         self.advance();
@@ -176,7 +177,7 @@ impl Parser<'_> {
         Ok(sql_call("position", vec![self.restricted_expr()?, needle], pos))
     }
 
-    /// Both take keywords or commas between their arguments.
+    /// Parses the arguments of SUBSTRING or OVERLAY, which may be separated by keywords or by commas.
     fn substring_or_overlay(&mut self, keyword: Kw, pos: Pos) -> Result<Expr> {
         let mut args = if self.at(Tk::RParen) { Vec::new() } else { self.list(Self::call_argument)? };
         if self.at(Tk::RParen) || !matches!(args.as_slice(), [Argument { name: None, .. }]) {

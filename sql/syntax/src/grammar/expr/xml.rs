@@ -8,7 +8,7 @@ use crate::parser::Parser;
 use crate::token::Tk;
 
 impl Parser<'_> {
-    /// The parenthesis after the keyword of one of these functions.
+    /// Parses the parenthesized arguments after the keyword of an SQL/XML function.
     pub(crate) fn xml_call(&mut self, keyword: Kw, pos: Pos) -> Result<Expr> {
         let mut named = Vec::new();
         let mut args = Vec::new();

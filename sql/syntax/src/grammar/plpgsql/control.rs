@@ -43,7 +43,8 @@ impl PlParser<'_> {
         Ok(PlKind::Case { operand, branches, otherwise })
     }
 
-    /// `value, …` as the condition that the operand in the variable `name` is among them.
+    /// Parses `value, …`, and builds the condition that the CASE operand in the variable `name` equals one of the
+    /// values.
     fn case_values(&mut self, name: &str) -> Result<PlQueryId> {
         let start = self.sql.pos();
         let mut query = self.select_until(&["then"])?;
@@ -56,7 +57,7 @@ impl PlParser<'_> {
         self.add_expression(query, start)
     }
 
-    /// LOOP, WHILE, FOR and FOREACH.
+    /// Parses LOOP, WHILE, FOR and FOREACH.
     pub(super) fn any_loop(&mut self, label: Option<String>) -> Result<PlStatement> {
         let place = self.place("LOOP");
         self.scopes.push(Scope::new(label, ScopeKind::Loop(place)));
@@ -86,7 +87,8 @@ impl PlParser<'_> {
         Ok(names)
     }
 
-    /// The declared variables of a loop. `unknown` is the message if the only one does not exist.
+    /// Resolves the targets of a loop to declared variables. `unknown` is the error message if there is a single target
+    /// and it does not exist.
     fn loop_targets(&self, names: &[Vec<Ident>], unknown: &str) -> Result<Vec<PlTarget>> {
         match names {
             [only] if lookup(&self.scopes, only).is_none() => Err(self.sql.syntax_error(only[0].pos, unknown)),
@@ -195,7 +197,7 @@ impl PlParser<'_> {
         Ok(PlKind::Exit { continues, target, condition })
     }
 
-    /// RETURN, RETURN NEXT and RETURN QUERY.
+    /// Parses RETURN, RETURN NEXT and RETURN QUERY.
     pub(super) fn any_return(&mut self) -> Result<PlKind> {
         let pos = self.sql.pos();
         let result = self.routine.result;

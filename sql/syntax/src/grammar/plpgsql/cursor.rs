@@ -42,7 +42,7 @@ impl PlParser<'_> {
         Ok(PlKind::Open { cursor, scroll, rows: self.rows(";")? })
     }
 
-    /// The values of a bound cursor's arguments, by position or by name, in the order of the declaration.
+    /// Parses the values of a bound cursor's arguments, by position or by name, in the order of the declaration.
     pub(super) fn cursor_arguments(&mut self, cursor: PlVariableId) -> Result<Vec<PlQueryId>> {
         let declared = &self.variables[cursor];
         let name = declared.name.clone();
@@ -87,7 +87,7 @@ impl PlParser<'_> {
         Ok(values.into_iter().flatten().collect())
     }
 
-    /// FETCH and MOVE.
+    /// Parses FETCH and MOVE.
     pub(super) fn fetch(&mut self) -> Result<PlKind> {
         let pos = self.sql.pos();
         let moves = self.sql.at(Kw::Move);
@@ -109,7 +109,7 @@ impl PlParser<'_> {
         Ok(PlKind::Fetch { cursor, direction, targets })
     }
 
-    /// `[direction {FROM | IN}]`, and whether that is at most one row.
+    /// Parses `[direction {FROM | IN}]`. Also returns whether the direction selects at most one row.
     fn direction(&mut self) -> Result<(PlDirection, bool)> {
         let next = (PlDirection::Fixed(FetchDirection::Forward(1)), true);
         let is_name = self.sql.at(Tk::Parameter)

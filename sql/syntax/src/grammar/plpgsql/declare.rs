@@ -28,7 +28,7 @@ impl PlParser<'_> {
         Ok(variables)
     }
 
-    /// The name of a new variable.
+    /// Parses the name of a new variable.
     fn new_name(&mut self) -> Result<Ident> {
         let written = self.sql.text();
         let name = self.name()?;
@@ -41,7 +41,7 @@ impl PlParser<'_> {
         Ok(name)
     }
 
-    /// One declaration. An alias makes no variable.
+    /// Parses one declaration. Returns `None` for an alias, which creates no variable.
     fn declaration(&mut self) -> Result<Option<PlVariableId>> {
         let place = Some(self.place("statement block"));
         let name = self.new_name()?.name;
@@ -120,7 +120,7 @@ impl PlParser<'_> {
         Ok(PlCursor { arguments, query, scroll })
     }
 
-    /// A type name, `name%TYPE` or `name%ROWTYPE`.
+    /// Parses a type name, `name%TYPE` or `name%ROWTYPE`.
     fn data_type(&mut self) -> Result<PlType> {
         if matches!(self.sql.peek(), Tk::Semicolon | Tk::Assign | Tk::Eq | Tk::Comma | Tk::RParen) {
             return Err(self.sql.error_near("missing data type declaration"));
@@ -159,7 +159,8 @@ impl PlParser<'_> {
         Ok(if is_array { PlType::ArrayOf(Box::new(copied)) } else { copied })
     }
 
-    /// Whether a variable is declared as the row of a table. Any other may share its name with a table.
+    /// Returns whether a variable is declared with the row type of a table. Any other variable may have the same name
+    /// as a table.
     fn is_row(&self, variable: PlVariableId) -> bool {
         matches!(self.variables[variable].data_type, PlType::RowOf(_))
     }

@@ -19,7 +19,8 @@ const LEVELS: [(&str, RaiseLevel); 6] = [
 const OPTIONS: [&str; 9] =
     ["ERRCODE", "MESSAGE", "DETAIL", "HINT", "COLUMN", "CONSTRAINT", "DATATYPE", "TABLE", "SCHEMA"];
 
-/// Each item, and whether it belongs to GET STACKED DIAGNOSTICS. `None`: to both forms.
+/// The items of GET DIAGNOSTICS, each with a flag for whether it belongs to the STACKED form. The flag is `None` if
+/// both forms accept the item.
 const DIAGNOSTICS: [(&str, PlDiagnostic, Option<bool>); 13] = [
     ("ROW_COUNT", PlDiagnostic::RowCount, Some(false)),
     ("PG_ROUTINE_OID", PlDiagnostic::RoutineOid, Some(false)),

@@ -73,7 +73,7 @@ struct PlParser<'s> {
     variables: Vec<PlVariable>,
     queries: Vec<PlQuery>,
     places: Vec<(u32, &'static str)>,
-    /// Innermost last.
+    /// The open scopes, with the innermost last.
     scopes: Vec<Scope>,
     shadowing: Vec<Ident>,
     /// An offset that the parser has passed, and its line.
@@ -88,7 +88,8 @@ impl PlParser<'_> {
         self.line.1
     }
 
-    /// A new place at the next token.
+    /// Records the line of the next token with a statement name, for the context of errors. Returns the index of the
+    /// record.
     fn place(&mut self, name: &'static str) -> PlPlace {
         let line = self.current_line();
         self.places.push((line, name));
@@ -103,7 +104,7 @@ impl PlParser<'_> {
         self.sql.is_name_at(0, |_| true) && !RESERVED.iter().any(|word| self.sql.at_word(word))
     }
 
-    /// The name of a variable or a label.
+    /// Parses the name of a variable or a label.
     fn name(&mut self) -> Result<Ident> {
         if self.at_name() { self.sql.label() } else { self.sql.unexpected() }
     }
@@ -148,7 +149,7 @@ impl PlParser<'_> {
         Ok(Some(label.name))
     }
 
-    /// The label after END, which must repeat that of the innermost scope. The scope ends.
+    /// Closes the innermost scope. A label after END must match the label of that scope.
     fn end_scope(&mut self) -> Result<()> {
         let label = self.scopes.pop().and_then(|scope| scope.label);
         if !self.at_name() {
@@ -205,7 +206,7 @@ impl PlParser<'_> {
         Ok(PlHandler { conditions, statements: self.statements()? })
     }
 
-    /// The string after SQLSTATE.
+    /// Parses the string after SQLSTATE.
     fn sqlstate(&mut self) -> Result<String> {
         let pos = self.sql.pos();
         let written = self.sql.text();
@@ -289,7 +290,7 @@ impl PlParser<'_> {
     }
 }
 
-/// 42704 unless the name is that of a condition.
+/// Fails with 42704 unless `name` is a known condition name.
 fn check_condition(name: &str) -> Result<()> {
     let unknown = || SqlError::new(SqlState::UNDEFINED_OBJECT, format!("unrecognized exception condition \"{name}\""));
     SqlState::of_condition(name).next().map(drop).ok_or_else(unknown)

@@ -33,7 +33,8 @@ impl Scope {
     }
 }
 
-/// The variable that dotted names begin with, and how many of them name it: 1, or 2 with a label.
+/// Finds the variable that a dotted name begins with. Also returns how many parts name the variable: 1, or 2 with a
+/// label.
 pub(super) fn lookup(scopes: &[Scope], names: &[Ident]) -> Option<(PlVariableId, usize)> {
     let first = &names.first()?.name;
     scopes.iter().rev().find_map(|scope| {
@@ -80,7 +81,7 @@ impl Visitor for References<'_> {
 }
 
 impl PlParser<'_> {
-    /// A variable that has no name in any scope yet.
+    /// Adds a variable that has no name in any scope yet.
     pub(super) fn add_variable(&mut self, name: &str, data_type: PlType) -> PlVariableId {
         let name = name.to_owned();
         let variable = PlVariable {
@@ -126,7 +127,7 @@ impl PlParser<'_> {
         Ok(names)
     }
 
-    /// The variable that names begin with, and the names after it.
+    /// Returns the variable that a dotted name begins with, and the remaining parts of the name.
     pub(super) fn variable_of<'n>(&self, names: &'n [Ident]) -> Result<(PlVariableId, &'n [Ident])> {
         match lookup(&self.scopes, names) {
             Some((variable, used)) => Ok((variable, &names[used..])),

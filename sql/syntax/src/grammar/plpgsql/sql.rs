@@ -63,7 +63,7 @@ impl PlParser<'_> {
         }
     }
 
-    /// The query that the tokens up to one of `ends` make after `SELECT`.
+    /// Parses the tokens up to one of `ends` as a query, as if `SELECT` preceded them.
     pub(super) fn select_until(&mut self, ends: &[&str]) -> Result<Box<Query>> {
         let tokens = self.tokens_until(ends, EXPRESSION)?;
         let mut inner = self.sql.part(Some(Kw::Select), tokens);
@@ -75,7 +75,7 @@ impl PlParser<'_> {
         }
     }
 
-    /// An expression, which ends before one of `ends`.
+    /// Parses an expression, which ends before one of `ends`.
     pub(super) fn expression(&mut self, ends: &[&str]) -> Result<PlQueryId> {
         let start = self.sql.pos();
         let query = self.select_until(ends)?;
@@ -87,7 +87,7 @@ impl PlParser<'_> {
         self.add_query(Statement::Dml(Dml::Query(query)), self.sql.text_since(start).to_owned(), start, EXPRESSION)
     }
 
-    /// An SQL statement without INTO, which ends before one of `ends`.
+    /// Parses an SQL statement without INTO, which ends before one of `ends`.
     pub(super) fn query(&mut self, ends: &[&str]) -> Result<PlQueryId> {
         let start = self.sql.pos();
         let tokens = self.tokens_until(ends, STATEMENT)?;
@@ -166,7 +166,7 @@ impl PlParser<'_> {
         Ok(PlInto { targets: self.targets()?, strict })
     }
 
-    /// Any SQL statement. Its INTO clause, wherever it stands, names variables.
+    /// Parses any SQL statement. Its INTO clause, wherever it stands, names variables.
     pub(super) fn sql_statement(&mut self) -> Result<PlKind> {
         let start = self.sql.pos();
         let routine_at = if self.sql.at([Kw::Create, Kw::Or]) { 3 } else { 1 };
@@ -229,7 +229,7 @@ impl PlParser<'_> {
         }
     }
 
-    /// `expression, …`. `ends` has the comma.
+    /// Parses `expression, …`. `ends` must include the comma.
     pub(super) fn expressions(&mut self, ends: &[&str]) -> Result<Vec<PlQueryId>> {
         let mut expressions = vec![self.expression(ends)?];
         while self.sql.eat(Tk::Comma) {
@@ -238,7 +238,7 @@ impl PlParser<'_> {
         Ok(expressions)
     }
 
-    /// A query, or `EXECUTE text [USING values]`, before `end`.
+    /// Parses a query, or `EXECUTE text [USING values]`, before `end`.
     pub(super) fn rows(&mut self, end: &str) -> Result<PlRows> {
         if !self.sql.eat(Kw::Execute) {
             return self.query(&[end]).map(PlRows::Static);
@@ -248,7 +248,7 @@ impl PlParser<'_> {
         Ok(PlRows::Dynamic(PlDynamic { text, using }))
     }
 
-    /// CALL and DO.
+    /// Parses CALL and DO.
     pub(super) fn call(&mut self) -> Result<PlKind> {
         let statement = self.query(&[";"])?;
         let targets = match &self.queries[statement].parsed.ast {
@@ -269,7 +269,7 @@ impl PlParser<'_> {
         Some(PlTarget { variable, field: names.get(used).map(|field| field.name.clone()) })
     }
 
-    /// 42804 at the next token.
+    /// Creates a datatype mismatch error (42804) at the next token.
     pub(super) fn mismatch(&self, message: &str) -> SqlError {
         self.sql.error(self.sql.pos(), SqlState::DATATYPE_MISMATCH, message)
     }

@@ -16,7 +16,7 @@ impl Printer {
         self.separated(" ", options, |out, option| option.print(out)).text_if(!options.is_empty(), ")")
     }
 
-    /// Each attribute after a space. NO INHERIT comes first, where a column's constraint must have it.
+    /// Prints each attribute after a space. NO INHERIT comes first, where a column's constraint must have it.
     pub(super) fn constraint_attributes(&mut self, attributes: &ConstraintAttributes) -> &mut Self {
         self.text_if(attributes.no_inherit, " NO INHERIT")
             .tristate(attributes.deferrable, " DEFERRABLE", " NOT DEFERRABLE")
@@ -25,7 +25,7 @@ impl Printer {
             .text_if(attributes.not_valid, " NOT VALID")
     }
 
-    /// Each qualifier after a space.
+    /// Prints each qualifier after a space.
     pub(super) fn qualifiers(&mut self, qualifiers: &Qualifiers) -> &mut Self {
         self.optional(" COLLATE ", &qualifiers.collation).each_after_space(&qualifiers.constraints)
     }

@@ -89,17 +89,17 @@ impl Printer {
         self.text_if(given, " CASCADE")
     }
 
-    /// One of two texts.
+    /// Prints `yes` if the condition holds, and `no` otherwise.
     fn either(&mut self, condition: bool, yes: &str, no: &str) -> &mut Self {
         self.text(if condition { yes } else { no })
     }
 
-    /// One of two texts, or nothing.
+    /// Prints `yes` for `Some(true)`, `no` for `Some(false)`, and nothing for `None`.
     fn tristate(&mut self, value: Option<bool>, yes: &str, no: &str) -> &mut Self {
         self.text(value.map_or("", |value| if value { yes } else { no }))
     }
 
-    /// The word before the kind of a new relation, with a space after it.
+    /// Prints the word before the kind of a new relation, with a space after it.
     fn persistence_word(&mut self, persistence: Persistence) -> &mut Self {
         self.text(match persistence {
             Persistence::Permanent => "",
@@ -108,12 +108,12 @@ impl Printer {
         })
     }
 
-    /// Each node after a space.
+    /// Prints each node after a space.
     fn each_after_space(&mut self, nodes: &[impl Print]) -> &mut Self {
         nodes.iter().fold(self, |out, node| out.text(" ").node(node))
     }
 
-    /// A string constant, or `NULL`.
+    /// Prints a string constant, or `NULL`.
     fn string_or_null(&mut self, value: &Option<String>) -> &mut Self {
         match value {
             Some(value) => self.string(value),

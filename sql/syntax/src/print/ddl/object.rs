@@ -22,7 +22,8 @@ impl Printer {
 }
 
 impl Printer {
-    /// An object of a kind. An aggregate without parameters is written with `(*)`.
+    /// Prints the words that identify an object of the given kind. An aggregate without parameters is written with
+    /// `(*)`.
     fn object_address(&mut self, kind: ObjectKind, object: &ObjectAddress) -> &mut Self {
         match object {
             ObjectAddress::Routine(RoutineSignature { name, parameters: Some(parameters), ordered })

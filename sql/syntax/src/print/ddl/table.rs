@@ -7,7 +7,7 @@ use crate::ast::{
 use crate::print::{Print, Printer};
 
 impl Printer {
-    /// Each clause after a space.
+    /// Prints each clause after a space.
     fn table_storage(&mut self, storage: &TableStorage) -> &mut Self {
         self.optional(" USING ", &storage.access_method).parenthesized_clause(" WITH ", &storage.options);
         if let Some(action) = storage.on_commit {

@@ -12,7 +12,7 @@ use super::super::{AggregateFunction, AggregateState, EvalContext};
 use super::aggregate;
 use crate::{BaseType, DataType, Datum, Interval, Numeric};
 
-/// Rows; with an argument, rows where it is not NULL.
+/// The state of `count`. It counts all rows or, with an argument, the rows where the argument is not NULL.
 #[derive(Default)]
 struct Count(i64);
 
@@ -125,7 +125,7 @@ impl AggregateState for Numerics {
     }
 }
 
-/// Floats; the result is float4 only for sum(float4).
+/// The aggregate state for floats. The result is `float4` only for `sum(float4)`.
 #[derive(Default)]
 struct Floats {
     sum: f64,

@@ -9,7 +9,7 @@ use super::super::{AggregateFunction, AggregateState, EvalContext};
 use super::{MAX_RESULT_BYTES, aggregate, check_size};
 use crate::{Array, BaseType, DataType, Datum, Parts};
 
-/// string_agg of text or bytea: a value's own delimiter stands before it, except the first's.
+/// The state of `string_agg` for text or bytea. Each value except the first is preceded by its own delimiter.
 #[derive(Default)]
 struct Concatenation {
     bytes: Option<Vec<u8>>,
@@ -85,7 +85,7 @@ impl AggregateState for Elements {
     }
 }
 
-/// array_agg of arrays: one dimension more.
+/// The state of `array_agg` over arrays. The result has one more dimension than the input.
 #[derive(Default)]
 struct Arrays {
     arrays: Vec<Arc<Array>>,

@@ -16,7 +16,7 @@ const ANY: DataType = DataType::new(BaseType::Any);
 /// The memory of a collected value besides its bytes.
 const ITEM_BYTES: usize = size_of::<Jsonb>() + 16;
 
-/// json_agg: text grows as rows come; nothing seen is NULL.
+/// The state of `json_agg`. The text is extended for each row, and the result is NULL if there are no rows.
 struct List(String, DataType);
 
 impl AggregateState for List {
@@ -51,7 +51,7 @@ impl AggregateState for List {
     }
 }
 
-/// json_object_agg: every pair as it came, equal keys too.
+/// The state of `json_object_agg`. It keeps all pairs in input order, including duplicate keys.
 struct Object(String, [DataType; 2]);
 
 impl AggregateState for Object {
@@ -154,12 +154,12 @@ struct Checked {
     /// The keys so far, if they must be unique.
     keys: Option<hashbrown::HashSet<String>>,
     key_type: DataType,
-    /// The result if every row is left out, and whether there was a row.
+    /// Produces the result for the case that there are rows, but all of them are omitted.
     empty: fn() -> Result<Datum>,
     has_rows: bool,
 }
 
-/// A variant of the aggregate at a position among the signatures.
+/// Creates the state of a `_strict` or `_unique` variant of the aggregate at index `plain` of `AGGREGATES`.
 fn checked(plain: usize, skips_nulls: bool, unique_keys: bool) -> Box<dyn AggregateState> {
     let empty: [fn() -> Result<Datum>; 4] = [
         || Ok(Datum::Json("[]".into())),
@@ -200,7 +200,7 @@ impl AggregateState for Checked {
     }
 }
 
-/// The variants of [`AGGREGATES`].
+/// The `_strict` and `_unique` variants of [`AGGREGATES`].
 pub const VARIANTS: &[AggregateFunction] = &[
     aggregate("json_agg_strict", &[ANY], DataType::JSON, || checked(0, true, false)),
     aggregate("json_object_agg_strict", &[ANY, ANY], DataType::JSON, || checked(2, true, false)),
@@ -212,7 +212,7 @@ pub const VARIANTS: &[AggregateFunction] = &[
     aggregate("jsonb_object_agg_unique_strict", &[ANY, ANY], DataType::JSONB, || checked(3, true, true)),
 ];
 
-/// The signatures.
+/// The signatures of the JSON aggregates.
 pub const AGGREGATES: &[AggregateFunction] = &[
     aggregate("json_agg", &[ANY], DataType::JSON, || Box::new(List(String::new(), DataType::TEXT))),
     aggregate("jsonb_agg", &[ANY], DataType::JSONB, || {

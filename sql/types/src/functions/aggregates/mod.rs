@@ -14,10 +14,11 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use super::{AggregateFunction, AggregateState};
 use crate::DataType;
 
-/// The most memory of a result. It is one value and cannot spill. PostgreSQL has the same limit for the stored size of a value.
+/// The maximum size of an aggregate's result. It is one value and cannot spill. PostgreSQL has the same limit for the
+/// stored size of a value.
 const MAX_RESULT_BYTES: usize = if cfg!(test) { 1 << 20 } else { 1 << 30 };
 
-/// 54000 for a result of more than `most_bytes`.
+/// Fails with 54000 for a result of more than `most_bytes`.
 fn check_size(bytes: usize, most_bytes: usize) -> Result<()> {
     if bytes <= most_bytes {
         return alluvium_base::memory::check_value_bytes(bytes);

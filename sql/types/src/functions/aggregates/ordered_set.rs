@@ -13,9 +13,11 @@ use crate::{BaseType, DataType, Datum, Parts};
 /// Names of the functions that need WITHIN GROUP.
 pub const ORDERED_SET: [&str; 3] = ["mode", "percentile_cont", "percentile_disc"];
 
-/// A percentile of values that come sorted. If their number is announced, it keeps only those that the answer needs.
+/// The state of a percentile over sorted input. If the number of values is announced in advance, only the values that
+/// the result needs are kept.
 struct Percentile {
-    /// `percentile_cont`, which interpolates between two values. Otherwise the first value that has the fraction of all at or below it.
+    /// Whether this is `percentile_cont`, which interpolates between two values. Otherwise the result is the first
+    /// value whose cumulative share of the input reaches the fraction.
     is_continuous: bool,
     element: DataType,
     fraction: Datum,
@@ -66,7 +68,7 @@ impl Percentile {
         }
     }
 
-    /// The answer to one fraction.
+    /// Returns the percentile for one fraction.
     fn at(&self, fraction: &Datum) -> Result<Datum> {
         let fraction = match fraction {
             Datum::Null => return Ok(Datum::Null),
@@ -132,7 +134,7 @@ impl AggregateState for Percentile {
     }
 }
 
-/// The first of the commonest values, which come sorted.
+/// The state of `mode`, which finds the most frequent value in sorted input. The first value wins a tie.
 #[derive(Default)]
 struct Mode {
     /// A value and how often it has occurred.

@@ -9,7 +9,8 @@ use super::aggregate;
 use crate::range::Ranges;
 use crate::{DataType as T, Datum};
 
-/// The union. Spans are joined at the end, and meanwhile whenever their number has doubled.
+/// The state of `range_agg`, which computes a union. Spans are merged whenever their number has doubled, and again at
+/// the end.
 #[derive(Default)]
 struct Union {
     all: Option<Ranges>,
@@ -37,7 +38,7 @@ impl AggregateState for Union {
     }
 }
 
-/// The intersection.
+/// The state of `range_intersect_agg`, which computes an intersection.
 #[derive(Default)]
 struct Intersection(Option<Ranges>);
 
@@ -56,7 +57,7 @@ impl AggregateState for Intersection {
 
 macro_rules! signatures {
     ($($range:ident $multirange:ident;)*) => {
-        /// The signatures.
+        /// The signatures of the range and multirange aggregates.
         pub const AGGREGATES: &[AggregateFunction] = &[$(
             aggregate("range_agg", &[T::$range], T::$multirange, || Box::new(Union::default())),
             aggregate("range_agg", &[T::$multirange], T::$multirange, || Box::new(Union::default())),

@@ -15,7 +15,7 @@ const ELEMENT: T = T::new(BaseType::AnyCompatible);
 const TEXTS: T = T::array_of(BaseType::Text);
 const INTEGERS: T = T::array_of(BaseType::Int4);
 
-/// The signatures.
+/// The signatures of the array functions.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("array_length", &[ANY, T::INT4], T::INT4, |_, args| {
         Ok(dimension(args)?.map_or(Datum::Null, |(length, _)| Datum::Int4(length as i32)))
@@ -109,7 +109,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("string_to_array", &[T::TEXT, T::TEXT, T::TEXT], TEXTS, |_, args| cut(args)).nullable(),
 ];
 
-/// The set-returning ones.
+/// The set-returning array functions.
 pub static TABLE_FUNCTIONS: &[TableFunction] = &[
     TableFunction {
         name: "unnest",
@@ -197,7 +197,7 @@ fn dimension(args: &[Datum]) -> Result<Option<(u32, i32)>> {
     Ok(usize::try_from(wanted).ok().and_then(|wanted| from.dimensions.get(wanted.checked_sub(1)?).copied()))
 }
 
-/// NULL is the same as NULL here.
+/// Returns whether two values are equal, treating NULL as equal to NULL.
 fn same(a: &Datum, b: &Datum) -> bool {
     a.compare(b).is_eq()
 }
@@ -296,7 +296,7 @@ fn cut(args: &[Datum]) -> Result<Datum> {
     Ok(parts.into_list(T::TEXT))
 }
 
-/// `a[1:2]`: the array, then for each bound its value and whether it was given.
+/// The function for `a[1:2]`. Its arguments are the array and then, for each bound, its value and whether it was given.
 static SLICE: ScalarFunction = scalar("array slice", &[ANY, T::INT4], ANY, |_, args| slice(args)).variadic().nullable();
 
 /// The internal function for an array slice; not callable by name.
@@ -344,13 +344,15 @@ fn slice(args: &[Datum]) -> Result<Datum> {
     Ok(elements.into_array(array.element, dimensions))
 }
 
-/// An array in which an element is searched. 42883 if it has elements without an equality.
+/// Returns the array in which to search for an element. Fails with 42883 if it has elements whose type has no equality
+/// operator.
 fn searched(value: &Datum) -> Result<&Array> {
     let found = array(value)?;
     if found.elements.is_empty() { Ok(found) } else { found.require_equality().map(|()| found) }
 }
 
-/// As [`searched`], for the position of `wanted`. NULL is known to be absent without an equality, which CHECK constraints rely on.
+/// Returns the array in which to find the position of `wanted`, like [`searched`]. No equality operator is needed to
+/// determine that NULL is absent. CHECK constraints rely on this.
 fn searched_for<'a>(value: &'a Datum, wanted: &Datum) -> Result<&'a Array> {
     let found = array(value)?;
     if wanted.is_null() && !found.elements.iter().any(Datum::is_null) { Ok(found) } else { searched(value) }

@@ -11,7 +11,7 @@ use crate::{Array, BaseType, DataType as T, Datum, Parts};
 
 const ARRAY: T = T::new(BaseType::AnyArray);
 
-/// The signatures.
+/// The signatures of the functions that reorder arrays, and of `width_bucket` over thresholds.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("array_sort", &[ARRAY], ARRAY, sort),
     scalar("array_sort", &[ARRAY, T::BOOL], ARRAY, sort),
@@ -45,7 +45,8 @@ fn items(from: &Array) -> Vec<&[Datum]> {
     from.elements.chunks((from.elements.len() / length).max(1)).collect()
 }
 
-/// An array of some of the items of another, whose lower bound it keeps unless one is given.
+/// Builds an array from selected items of `from`. The result keeps the lower bound of `from`, unless `lower_bound` is
+/// given.
 fn assemble(from: &Array, items: &[&[Datum]], lower_bound: Option<i32>) -> Result<Datum> {
     let mut dimensions = if items.is_empty() { Vec::new() } else { from.dimensions.clone() };
     if let Some(first) = dimensions.first_mut() {
@@ -55,12 +56,12 @@ fn assemble(from: &Array, items: &[&[Datum]], lower_bound: Option<i32>) -> Resul
 }
 
 impl Array {
-    /// 42883 unless its element type has an equality.
+    /// Fails with 42883 unless the array's element type has an equality operator.
     pub(crate) fn require_equality(&self) -> Result<()> {
         self.require_comparison("an equality operator")
     }
 
-    /// 42883 unless its element type has an order.
+    /// Fails with 42883 unless the array's element type has an ordering.
     pub(crate) fn require_order(&self) -> Result<()> {
         self.require_comparison("a comparison function")
     }

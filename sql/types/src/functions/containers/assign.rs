@@ -13,7 +13,8 @@ use crate::{Array, BaseType, DataType as T, Datum, Parts};
 const ANY: T = T::new(BaseType::Any);
 pub const MAX_ELEMENTS: i64 = 134_217_727;
 
-/// The array, the value, then for each subscript its lower and upper bound, each with whether it was given.
+/// The function that assigns to an array element. Its arguments are the array, the value, and the lower and upper bound
+/// of each subscript. Each bound comes with a flag for whether it was given.
 static ELEMENT: ScalarFunction =
     typed("array assignment", &[ANY, ANY, T::INT4], ANY, |_, args, types| set_element(args, types[0]))
         .variadic()
@@ -22,7 +23,7 @@ static SLICE: ScalarFunction =
     typed("array slice assignment", &[ANY, ANY, T::INT4], ANY, |_, args, types| set_slice(args, types[0]))
         .variadic()
         .nullable();
-/// The document, the path, the value.
+/// The function that assigns to a member of a jsonb. Its arguments are the document, the path and the value.
 static MEMBER: ScalarFunction =
     scalar("jsonb assignment", &[T::JSONB, T::array_of(BaseType::Text), T::JSONB], T::JSONB, |_, args| {
         set_member(args)
@@ -70,7 +71,7 @@ fn original(value: &Datum, data_type: T) -> Result<Array> {
     array(value).cloned()
 }
 
-/// The value of a copy after its changes.
+/// Converts the modified copy of an array back to a value.
 fn changed(copy: Array) -> Result<Datum> {
     Ok(Parts::of(copy.elements)?.into_array(copy.element, copy.dimensions))
 }

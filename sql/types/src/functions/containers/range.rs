@@ -76,7 +76,7 @@ pub fn construct_range(result: T, args: &[Datum], context: &EvalContext) -> Resu
     }
 }
 
-/// A range made of others: it cannot have a gap.
+/// Returns the result of a range operation as a single range. Fails if the result has a gap.
 fn contiguous(value: Ranges, what: &str) -> Result<Datum> {
     if value.spans.len() > 1 {
         let message = format!("result of range {what} would not be contiguous");
@@ -154,7 +154,7 @@ fn value_is_contained(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     Ok(Datum::Bool(ranges(&args[1])?.contains_value(&args[0])))
 }
 
-/// The smallest range with all of both, gaps included.
+/// Returns the smallest range that contains both arguments, including any gap between them.
 fn merge(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let all = args.iter().skip(1).try_fold(ranges(&args[0])?.clone(), |all, arg| Ok(all.union(ranges(arg)?)))?;
     datum(Ranges { subtype: all.subtype, spans: all.extent().into_iter().collect() })
@@ -172,7 +172,7 @@ fn difference(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     datum(ranges(&args[0])?.difference(ranges(&args[1])?))
 }
 
-/// The set-returning function.
+/// The set-returning function among the range and multirange functions.
 pub static TABLE_FUNCTIONS: &[TableFunction] = &[TableFunction {
     name: "unnest",
     args: &[T::ANYMULTIRANGE],
@@ -185,8 +185,8 @@ pub static TABLE_FUNCTIONS: &[TableFunction] = &[TableFunction {
     },
 }];
 
-/// The same for each range type, its multirange type and the type of its bounds. User-defined types share polymorphic
-/// signatures, and have their constructors in the catalog.
+/// Generates the signatures for each range type, given its multirange type and its subtype. User-defined types share
+/// polymorphic signatures, and have their constructors in the catalog.
 macro_rules! range_types {
     ($($functions:ident $range:ident $multirange:ident $subtype:ident $($name:literal $multirange_name:literal)?;)*) => {
         $(pub static $functions: &[ScalarFunction] = &[

@@ -13,7 +13,7 @@ use crate::{DataType as T, Datum, Interval, Numeric};
 
 macro_rules! parts {
     ($($name:literal $type:ident $result:ident $eval:ident;)*) => {
-        /// The signatures.
+        /// The signatures of `extract` and `date_part`.
         pub static FUNCTIONS: &[ScalarFunction] =
             &[$(scalar($name, &[T::TEXT, T::$type], T::$result, $eval).in_zone()),*];
     };
@@ -42,7 +42,7 @@ fn date_part(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
     Ok(field(context, string(&args[0])?, &args[1])?.map_or(Datum::Null, |value| Datum::Float8(value.to_f64())))
 }
 
-/// A date is taken as a timestamp here.
+/// Implements `date_part` for a date, which is treated as a timestamp.
 fn date_part_of_date(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
     date_part(context, &[args[0].clone(), Datum::Timestamp(super::moment(&args[1])?)])
 }
@@ -95,7 +95,8 @@ fn whole(value: i64) -> Option<Numeric> {
     Some(Numeric::from(value))
 }
 
-/// Years of centuries and millennia count from 1; there is no year 0.
+/// Returns the century or millennium of a year, where `years` is the length of the period. Years count from 1, and
+/// there is no year 0.
 fn century(year: i32, years: i32) -> i64 {
     i64::from(if year > 0 { (year + years - 1) / years } else { (year - years) / years })
 }

@@ -10,7 +10,7 @@ use crate::functions::framework::define::{interval, scalar, string};
 use crate::functions::{EvalContext, ScalarFunction};
 use crate::{DataType as T, Datum};
 
-/// The signatures.
+/// The signatures of `to_char` for timestamps and intervals.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("to_char", &[T::TIMESTAMP, T::TEXT], T::TEXT, to_char_timestamp),
     scalar("to_char", &[T::TIMESTAMPTZ, T::TEXT], T::TEXT, to_char_timestamp).stable(),
@@ -27,11 +27,11 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
 pub(crate) enum Piece {
     /// A pattern by its upper-case name, with the case it was written in.
     Field { name: &'static str, written: String, fill: bool, ordinal: Option<bool> },
-    /// Anything else; `quoted` stood between double quotes.
+    /// Text that is not a pattern. `quoted` is true if it was enclosed in double quotes.
     Literal { text: String, quoted: bool },
 }
 
-/// Longer patterns first, so that the first that fits is meant.
+/// The template patterns. Longer patterns come first, so that the first match is the intended one.
 const PATTERNS: &[&str] = &[
     "SSSSS", "SSSS", "Y,YYY", "MONTH", "A.D.", "A.M.", "B.C.", "P.M.", "HH24", "HH12", "IYYY", "IDDD", "YYYY", "DAY",
     "DDD", "FF1", "FF2", "FF3", "FF4", "FF5", "FF6", "IYY", "MON", "TZH", "TZM", "YYY", "AD", "AM", "BC", "CC", "DD",
@@ -39,7 +39,8 @@ const PATTERNS: &[&str] = &[
     "W", "Y",
 ];
 
-/// Patterns are written in one case; only names of months and days have a capitalised form.
+/// Returns whether `text` is a valid spelling of the pattern `name`. A pattern is written in a single case, except that
+/// month and day names may also be capitalised.
 fn is_written(name: &str, text: &str) -> bool {
     let capitalised = matches!(name, "MONTH" | "MON" | "DAY" | "DY")
         && text.starts_with(|first: char| first.is_ascii_uppercase())

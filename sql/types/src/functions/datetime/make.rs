@@ -15,7 +15,7 @@ use crate::{DataType as T, Datum, Interval};
 const I: T = T::INT4;
 const F: T = T::FLOAT8;
 
-/// The signatures.
+/// The signatures of the date and time constructors.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("make_date", &[I, I, I], T::DATE, |_, args| check_date(date(args)?).map(Datum::Date)),
     scalar("make_time", &[I, I, F], T::TIME, |_, args| time(args).map(Datum::Time)),

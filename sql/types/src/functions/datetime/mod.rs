@@ -56,7 +56,7 @@ fn current_time(context: &EvalContext, digits: i32) -> Datum {
     Datum::Timetz(round_to_digits(local_now(context).rem_euclid(DAY_US), digits.clamp(0, 6)), west)
 }
 
-/// The same moment of the day on the clock of another zone.
+/// Converts a `timetz` value to the zone that is `west` seconds west of Greenwich.
 fn in_zone(value: &Datum, west: i64) -> Result<Datum> {
     match value {
         Datum::Timetz(..) => {

@@ -13,7 +13,7 @@ use crate::{DataType as T, Datum, Interval};
 
 macro_rules! signatures {
     (periods { $($start:ident),* } $($others:expr,)*) => {
-        /// The signatures.
+        /// The signatures for OVERLAPS, for arithmetic in a named time zone, and for AT LOCAL.
         pub static FUNCTIONS: &[ScalarFunction] = &[
             $(
                 scalar("overlaps", &[T::$start, T::INTERVAL, T::$start, T::INTERVAL], T::BOOL, with_lengths).nullable().in_zone(),
@@ -72,7 +72,7 @@ fn shift(context: &EvalContext, args: &[Datum], by: &Interval) -> Result<Datum> 
     add_interval_in_zone(utc, by, named.as_ref().unwrap_or(&context.time_zone())).map(Datum::Timestamptz)
 }
 
-/// A date with a time of day.
+/// Combines a date with a time of day.
 fn at_time(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
     match (&args[0], &args[1]) {
         (Datum::Date(i32::MIN | i32::MAX), _) => moment(&args[0]).map(Datum::Timestamptz),

@@ -15,7 +15,7 @@ use crate::datetime::{
 };
 use crate::{DataType as T, Datum, Interval};
 
-/// The signatures.
+/// The signatures of `date_trunc` and `date_bin`.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("date_trunc", &[T::TEXT, T::TIMESTAMP], T::TIMESTAMP, |_, args| {
         let us = moment(&args[1])?;

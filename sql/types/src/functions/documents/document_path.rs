@@ -41,12 +41,12 @@ impl DocumentPath {
         Some(self)
     }
 
-    /// The type of its values: `text` or `jsonb`.
+    /// Returns the type of the path's result: `text` or `jsonb`.
     pub fn data_type(&self) -> DataType {
         if self.is_text { DataType::TEXT } else { DataType::JSONB }
     }
 
-    /// Its value in a document, which may be NULL.
+    /// Returns the value at this path in a document, which may be NULL.
     pub fn value_in(&self, document: &Datum) -> Result<Datum> {
         let Datum::Jsonb(document) = document else { return Ok(Datum::Null) };
         let value = self.steps.iter().try_fold(document.root(), |value, step| match step {

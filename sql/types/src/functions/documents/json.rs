@@ -8,7 +8,7 @@ use crate::functions::{EvalContext, FunctionRows, ScalarFunction, TableFunction}
 use crate::json::{Json, JsonRef, Jsonb};
 use crate::{DataType as T, Datum, Row, json};
 
-/// The signatures.
+/// The signatures of the JSON inspection functions.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("jsonb_typeof", &[T::JSONB], T::TEXT, |_, args| type_name(jsonb(&args[0])?)),
     scalar("json_typeof", &[T::JSON], T::TEXT, |_, args| type_name(json::parse_jsonb(string(&args[0])?)?.root())),
@@ -25,7 +25,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
 
 macro_rules! table_functions {
     ($($name:literal ($arg:ident) -> [$($column:literal $type:ident),*] = $open:expr;)*) => {
-        /// The set-returning ones.
+        /// The set-returning JSON inspection functions.
         pub static TABLE_FUNCTIONS: &[TableFunction] = &[
             $(TableFunction { name: $name, args: &[T::$arg], columns: &[$(($column, T::$type)),*], open: $open },)*
         ];
@@ -215,7 +215,7 @@ fn pieces(text: &str) -> Result<Vec<&str>> {
     Ok(pieces)
 }
 
-/// Where the string literal that the text begins with ends.
+/// Returns the end offset of the string literal at the start of `text`.
 fn string_end(text: &str) -> usize {
     let bytes = text.as_bytes();
     let mut at = 1;

@@ -15,7 +15,7 @@ const ANY_ARRAY: T = T::new(BaseType::AnyArray);
 const ELEMENT: T = T::new(BaseType::AnyElement);
 const TEXTS: T = T::array_of(BaseType::Text);
 
-/// The signatures.
+/// The signatures of the JSON constructors.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     typed("to_json", &[ELEMENT], T::JSON, |context, args, types| to_json(context, &args[0], types[0])),
     typed("to_jsonb", &[ELEMENT], T::JSONB, |context, args, types| {
@@ -114,7 +114,8 @@ pub(crate) fn to_json(context: &EvalContext, value: &Datum, data_type: T) -> Res
     Ok(Datum::Json(out.into()))
 }
 
-/// Appends the value as JSON text: numbers and bools bare, moments in ISO 8601, the rest as strings.
+/// Appends the value as JSON text. Numbers and booleans are unquoted, dates and times use ISO 8601, and other values
+/// become strings.
 pub(crate) fn write_json(context: &EvalContext, value: &Datum, data_type: T, out: &mut String) -> Result<()> {
     alluvium_base::supervision::poll()?;
     match value {
@@ -135,7 +136,7 @@ pub(crate) fn write_json(context: &EvalContext, value: &Datum, data_type: T, out
     Ok(())
 }
 
-/// The outermost elements or members on lines of their own.
+/// Formats the value as JSON, with each outermost element or member on its own line.
 fn on_lines(context: &EvalContext, value: &Datum, data_type: T) -> Result<String> {
     let mut out = String::new();
     match value {
@@ -187,7 +188,7 @@ pub(crate) fn plain(context: &EvalContext, value: &Datum, data_type: T) -> Resul
     })
 }
 
-/// The name of a member.
+/// Converts a value to the key of an object member.
 pub(crate) fn key(context: &EvalContext, value: &Datum, data_type: T) -> Result<String> {
     match value {
         Datum::Bool(value) => Ok(if *value { "true" } else { "false" }.to_owned()),

@@ -14,7 +14,7 @@ use crate::{Array, BaseType, DataType as T, Datum, Parts, Record, json, text};
 const ANY: T = T::new(BaseType::Any);
 const ELEMENT: T = T::new(BaseType::AnyElement);
 
-/// A part of a document. That of a json value keeps the text that it was given.
+/// A part of a JSON document. A part of a `json` value keeps its original text.
 #[derive(Clone, Copy)]
 enum Node<'a> {
     Text(&'a str),
@@ -95,7 +95,7 @@ enum Object<'a> {
 }
 
 impl<'a> Object<'a> {
-    /// The last member of a name.
+    /// Returns the last member with this name.
     fn get(&self, name: &str) -> Option<Node<'a>> {
         match self {
             Self::Text(members) => members.iter().rfind(|(key, _)| key == name).map(|(_, text)| Node::Text(text)),
@@ -108,7 +108,8 @@ fn invalid(message: String) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
-/// The object, the member's name, and what it is where the object has none; that value's type is the result's.
+/// The function that extracts a column from a JSON object. Its arguments are the object, the member's name, and the
+/// default for a missing member. The result has the type of the default.
 static MEMBER: ScalarFunction = typed("member of", &[ANY, T::TEXT, ANY], ANY, |context, args, types| {
     if args[0].is_null() {
         return Ok(args[2].clone());
@@ -156,7 +157,7 @@ pub static TABLE_FUNCTIONS: [TableFunction; 2] = [
 ];
 
 impl TableFunctionRef {
-    /// Whether it learns the type of its rows from its first argument, which therefore must not be NULL.
+    /// Returns whether the function takes its row type from its first argument, which therefore must not be NULL.
     pub fn needs_model_row(&self) -> bool {
         TABLE_FUNCTIONS.iter().any(|function| self.is(function))
     }
@@ -204,7 +205,7 @@ fn populate_recordset(function: &str, args: &[Datum], context: &EvalContext) -> 
     Ok(Box::new(items.into_iter().map(row).collect::<Result<Vec<_>>>()?.into_iter().map(Ok)))
 }
 
-/// A row with the fields replaced that an object has members for. All fields must obey their domains.
+/// Replaces each field of a row for which the object has a member. All fields must satisfy their domains.
 fn populate(row: Record, object: &Object<'_>, context: &EvalContext) -> Result<Datum> {
     alluvium_base::supervision::descend()?;
     let fields = row.values.into_iter().zip(&row.row_type.columns).map(|(old, (name, data_type))| {

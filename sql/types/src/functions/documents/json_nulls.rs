@@ -14,7 +14,7 @@ use crate::{BaseType, DataType as T, Datum, json};
 const J: T = T::JSONB;
 const PATH: T = T::array_of(BaseType::Text);
 
-/// The signatures.
+/// The signatures of `json_strip_nulls`, `jsonb_strip_nulls` and `jsonb_set_lax`.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("json_strip_nulls", &[T::JSON], T::JSON, strip),
     scalar("json_strip_nulls", &[T::JSON, T::BOOL], T::JSON, strip),

@@ -12,7 +12,7 @@ use crate::{BaseType, DataType as T, Datum, json};
 
 const TEXTS: T = T::array_of(BaseType::Text);
 
-/// The signatures.
+/// The signatures of the functions and operators that access and modify JSON.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("->", &[T::JSONB, T::TEXT], T::JSONB, |_, args| found(key(&args[0], &args[1])?)).infix(),
     scalar("->", &[T::JSONB, T::INT4], T::JSONB, |_, args| found(index(&args[0], &args[1])?)).infix(),
@@ -89,7 +89,8 @@ pub(crate) fn found(value: Option<JsonRef<'_>>) -> Result<Datum> {
     value.map_or(Ok(Datum::Null), JsonRef::to_datum)
 }
 
-/// A string without its quotes, null as NULL, anything else as it prints.
+/// Converts a JSON value to text. A string loses its quotes, JSON null becomes NULL, and any other value is printed as
+/// JSON.
 pub(crate) fn as_text(value: Option<JsonRef<'_>>) -> Result<Datum> {
     let Some(value) = value else { return Ok(Datum::Null) };
     Ok(match value.read()? {
@@ -120,13 +121,13 @@ pub(crate) fn element_at(from: JsonRef<'_>, wanted: i32) -> Option<JsonRef<'_>> 
     }
 }
 
-/// Negative positions count from the end.
+/// Converts an array subscript to an index. Negative subscripts count from the end.
 fn position(length: usize, index: i64) -> Option<usize> {
     let index = if index < 0 { length as i64 + index } else { index };
     usize::try_from(index).ok()
 }
 
-/// The elements of a path; one that is NULL leads nowhere.
+/// Returns the elements of a path. A NULL element matches nothing.
 fn path(from: &Datum) -> Result<Vec<&str>> {
     words(&array(from)?.elements)
 }
@@ -308,7 +309,7 @@ fn slice(from: &Datum, path: &[&str], as_text: bool) -> Result<Datum> {
     finish(rest, as_text)
 }
 
-/// `json ->> key` looks into objects only.
+/// Implements `json ->> key`, which searches only objects.
 fn slice_key(from: &Datum, key: &str) -> Result<Datum> {
     if string(from)?.trim().starts_with('{') { slice(from, &[key], true) } else { Ok(Datum::Null) }
 }

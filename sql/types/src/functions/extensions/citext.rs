@@ -31,7 +31,7 @@ pub static EXTENSION: AvailableExtension = AvailableExtension {
     ..AvailableExtension::new("citext", "1.6", "data type for case-insensitive character strings")
 };
 
-/// The signatures.
+/// The signatures of the case-insensitive string functions of `citext`.
 static FUNCTIONS: &[ScalarFunction] = &[
     scalar("citext_cmp", &[C, C], T::INT4, |_, args| Ok(Datum::Int4(args[0].compare(&args[1]) as i32))),
     scalar("citext_larger", &[C, C], C, |_, args| Ok(args[usize::from(args[0].compare(&args[1]).is_le())].clone())),
@@ -56,7 +56,7 @@ static FUNCTIONS: &[ScalarFunction] = &[
     }),
 ];
 
-/// The set-returning ones.
+/// The set-returning functions of `citext`.
 static TABLE_FUNCTIONS: &[TableFunction] = &[
     TableFunction { name: "regexp_matches", args: &[C, C], columns: &[("regexp_matches", TEXTS)], open: matches },
     TableFunction { name: "regexp_matches", args: &[C, C, S], columns: &[("regexp_matches", TEXTS)], open: matches },
@@ -74,12 +74,12 @@ static TABLE_FUNCTIONS: &[TableFunction] = &[
     },
 ];
 
-/// The given flags behind an `i`, which a `c` among them cancels.
+/// Prefixes the given regular expression flags with `i`. A `c` among the given flags overrides it.
 fn flags(given: Option<&Datum>) -> Datum {
     given.map_or(Some(""), Datum::as_str).map_or(Datum::Null, |flags| Datum::text(format!("i{flags}")))
 }
 
-/// Text, pattern and flags.
+/// Returns the text, pattern and flags arguments for a regular expression function.
 fn with_flags(args: &[Datum]) -> [Datum; 3] {
     [args[0].clone(), args[1].clone(), flags(args.get(2))]
 }
@@ -104,7 +104,7 @@ fn split_to_table(context: &EvalContext, args: &[Datum]) -> Result<FunctionRows>
     regexp::split_to_table(context, &with_flags(args))
 }
 
-/// Unlike the function for text, it gives NULL for a field that does not exist.
+/// Implements `split_part` for citext. Unlike the function for text, it returns NULL for a field that does not exist.
 fn split_part(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let parts = match (string(&args[0])?, string(&args[1])?) {
         ("", _) => Vec::new(),

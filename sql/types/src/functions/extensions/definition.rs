@@ -8,43 +8,46 @@ use crate::{BaseType, DataType};
 pub struct AvailableExtension {
     /// `pg_extension.extname`
     pub name: &'static str,
-    /// Its only version.
+    /// The extension's only version.
     pub version: &'static str,
-    /// The comment that CREATE EXTENSION gives it.
+    /// The comment that CREATE EXTENSION attaches to the extension.
     pub comment: &'static str,
-    /// Whether a role with CREATE on the database may create it. The others need a superuser.
+    /// Whether a role with CREATE on the database may create the extension. An untrusted extension requires a
+    /// superuser.
     pub trusted: bool,
-    /// Whether it can be in any schema. The others are in `pg_catalog`.
+    /// Whether the extension can be in any schema. Otherwise it is in `pg_catalog`.
     pub relocatable: bool,
-    /// The databases that have its objects.
+    /// The databases that have the extension's objects.
     pub presence: Presence,
-    /// The extensions that must be created before it.
+    /// The extensions that must be created before this extension.
     pub requires: &'static [&'static AvailableExtension],
-    /// Its types, each with its array type. A built-in function that takes or returns one is a member too.
+    /// The extension's types, each with its array type. A built-in function that takes or returns such a type is also a
+    /// member of the extension.
     pub types: &'static [BaseType],
-    /// Its functions and operators, in groups.
+    /// The extension's functions and operators, in groups.
     pub functions: &'static [&'static [ScalarFunction]],
-    /// Its aggregates.
+    /// The extension's aggregates.
     pub aggregates: &'static [AggregateFunction],
-    /// Its set-returning functions.
+    /// The extension's set-returning functions.
     pub table_functions: &'static [TableFunction],
-    /// Its casts between an array and a type that is none. Other casts are listed by its types.
+    /// The extension's casts between an array type and a non-array type. Other casts are listed by its types.
     pub array_casts: &'static [Cast<DataType>],
-    /// The names of functions of `pg_catalog` that its schema has too.
+    /// The names of `pg_catalog` functions that also appear in the extension's schema.
     pub aliases: &'static [&'static str],
-    /// Its index access methods: `pg_am.amname` and OID.
+    /// The extension's index access methods, each as `pg_am.amname` and OID.
     pub access_methods: &'static [(&'static str, u32)],
-    /// Its operator classes.
+    /// The extension's operator classes.
     pub operator_classes: &'static [ClassDefinition],
-    /// Its settings. They exist in every database, and their prefixes are reserved in those that have the extension.
+    /// The extension's settings. They exist in every database, and their prefixes are reserved in databases that have
+    /// the extension.
     pub settings: &'static [SettingDefinition],
-    /// Its type whose subscript is a key, if it has one.
+    /// The extension's type that is subscripted by key, if any.
     pub map_type: Option<MapType>,
-    /// Its type that has the operators of `text`, applied to lower case, if it has one.
+    /// The extension's case-insensitive type, if any. It has the operators of `text`, applied to lower-cased values.
     pub caseless_type: Option<BaseType>,
-    /// The names of its functions that order their arguments by a collation.
+    /// The names of the extension's functions that order their arguments by a collation.
     pub collated_functions: &'static [&'static str],
-    /// The OIDs of its functions and operators.
+    /// The OIDs of the extension's functions and operators.
     pub oids: Oids,
     /// The part of CREATE EXTENSION that stores objects in the catalog.
     pub script: Option<Script>,
@@ -53,15 +56,15 @@ pub struct AvailableExtension {
 /// A setting of an extension, which any session may change.
 #[derive(Clone, Copy, Debug)]
 pub struct SettingDefinition {
-    /// A prefix, a dot and a word.
+    /// The setting's name, which consists of a prefix, a dot and a word.
     pub name: &'static str,
-    /// The values that it takes.
+    /// The values that the setting accepts.
     pub values: SettingValues,
-    /// Its value at connection.
+    /// The setting's value at the start of a session.
     pub default: &'static str,
-    /// Its effect, in one sentence. `None` for a hint without effect.
+    /// The setting's effect, in one sentence. `None` for a hint without effect.
     pub effect: Option<&'static str>,
-    /// Whether sessions that differ in it need plans of their own.
+    /// Whether sessions with different values of the setting need separate plans.
     pub changes_plans: bool,
 }
 
@@ -98,11 +101,11 @@ pub struct MapType {
 /// The databases that have the objects of an extension.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Presence {
-    /// Those in which it has been created.
+    /// The objects exist in the databases in which the extension has been created.
     Created,
-    /// All. It can be created and dropped nevertheless, which moves its objects.
+    /// The objects exist in all databases. The extension can still be created and dropped, which moves its objects.
     Implicit,
-    /// All. It is created with the database, and cannot be dropped.
+    /// The objects exist in all databases. The extension is created with the database, and cannot be dropped.
     Permanent,
 }
 
@@ -125,11 +128,11 @@ pub enum Script {
 /// they must never change.
 #[derive(Clone, Copy, Debug)]
 pub struct Oids {
-    /// As `functions.txt`.
+    /// The OIDs of functions, in the format of `functions.txt`.
     pub functions: &'static str,
-    /// As `operators.txt`.
+    /// The OIDs of operators, in the format of `operators.txt`.
     pub operators: &'static str,
-    /// As `types.txt`.
+    /// The OIDs for types, in the format of `types.txt`.
     pub types: &'static str,
 }
 
@@ -145,9 +148,9 @@ pub struct ClassDefinition {
     pub method: &'static str,
     /// `pg_opclass.opcname`
     pub name: &'static str,
-    /// The type that it indexes.
+    /// The type that the operator class indexes.
     pub input: DataType,
-    /// Whether an index that names no class gets it.
+    /// Whether this operator class is used by an index that names no class.
     pub is_default: bool,
     /// The entries that an index has for a value.
     pub entries: ClassEntries,
@@ -166,7 +169,7 @@ pub enum ClassEntries {
     Trigrams,
     /// The keys and the values of a map.
     Keys,
-    /// A path of labels, or each in an array.
+    /// A label path, or each path in an array.
     Path,
     /// The bounding box of a cube.
     Extent,
@@ -180,7 +183,7 @@ impl ClassDefinition {
         Self { method, name, input, is_default: true, entries }
     }
 
-    /// The same class, used only by indexes that name it.
+    /// Makes the operator class non-default, so that only indexes that name it use it.
     #[must_use]
     pub const fn optional(self) -> Self {
         Self { is_default: false, ..self }
@@ -220,7 +223,7 @@ impl AvailableExtension {
         super::EXTENSIONS.iter().copied().find(|extension| extension.name == name)
     }
 
-    /// Whether a function of any kind is an entry of its tables.
+    /// Returns whether the extension's tables list this function, which may be of any kind.
     pub(crate) fn lists<F>(&self, function: &F) -> bool {
         fn holds<T, F>(table: &[T], function: &F) -> bool {
             table.as_ptr_range().contains(&std::ptr::from_ref(function).cast())

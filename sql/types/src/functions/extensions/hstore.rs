@@ -101,7 +101,7 @@ fn with_key(key: &Datum, value_of: &Datum) -> Result<Datum> {
     if key.is_null() { Ok(Datum::Null) } else { datum(vec![(string(key)?.into(), value(value_of)?)]) }
 }
 
-/// `{a,1,b,2}` or `{{a,1},{b,2}}`.
+/// Builds an hstore from an array of the form `{a,1,b,2}` or `{{a,1},{b,2}}`.
 fn of_pairs(pairs: &Datum) -> Result<Datum> {
     let pairs = array(pairs)?;
     if !pairs.elements.len().is_multiple_of(2) || pairs.dimensions.get(1).is_some_and(|(length, _)| *length != 2) {
@@ -151,7 +151,7 @@ fn of_row(context: &EvalContext, args: &[Datum], types: &[T]) -> Result<Datum> {
     datum(row.values.iter().zip(&row.row_type.columns).map(pair).collect::<Result<_>>()?)
 }
 
-/// A row with the fields replaced that an hstore has keys for.
+/// Replaces each field of a row for which the hstore has a key.
 fn populate_record(context: &EvalContext, args: &[Datum], types: &[T]) -> Result<Datum> {
     let row = model_row("populate_record", &args[0], types[0], context)?;
     if args[1].is_null() {
@@ -172,7 +172,7 @@ fn populate_record(context: &EvalContext, args: &[Datum], types: &[T]) -> Result
 
 macro_rules! twice {
     ($($name:literal $symbol:literal $args:expr, $result:expr, $eval:expr;)*) => {
-        /// Those that have an operator and a function.
+        /// The hstore operations that exist both as an operator and as a function.
         static BOTH: &[ScalarFunction] =
             &[$(scalar($name, $args, $result, $eval), scalar($symbol, $args, $result, $eval).infix()),*];
     };
@@ -216,7 +216,7 @@ twice! {
     };
 }
 
-/// The others.
+/// The hstore functions and operators that are not in `BOTH`.
 static FUNCTIONS: &[ScalarFunction] = &[
     scalar("hstore", &[T::TEXT, T::TEXT], T::HSTORE, |_, args| with_key(&args[0], &args[1])).nullable(),
     scalar("hstore", &[TEXTS], T::HSTORE, |_, args| of_pairs(&args[0])),
@@ -248,7 +248,7 @@ fn rows(value: &Datum, row: impl Fn(&str, Option<&str>) -> Vec<Datum>) -> Result
     Ok(Box::new(rows.into_iter().map(Ok)))
 }
 
-/// The set-returning ones.
+/// The set-returning functions of hstore.
 static TABLE_FUNCTIONS: &[TableFunction] = &[
     TableFunction {
         name: "each",

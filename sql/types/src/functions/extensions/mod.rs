@@ -34,7 +34,7 @@ use hashbrown::HashMap;
 use super::framework::registry;
 use crate::{BaseType, DataType};
 
-/// All of them.
+/// All available extensions.
 pub static EXTENSIONS: &[&AvailableExtension] = &[
     &indexes::bloom::EXTENSION,
     &indexes::btree_gin::EXTENSION,
@@ -93,7 +93,7 @@ pub struct CaselessType {
 }
 
 impl CaselessType {
-    /// Those of all extensions.
+    /// Returns the case-insensitive types of all extensions.
     pub fn all() -> impl Iterator<Item = Self> {
         EXTENSIONS.iter().filter_map(|of| Some(Self { extension: of.name, base: of.caseless_type? }))
     }
@@ -120,7 +120,7 @@ pub fn extension_of_function(name: &str) -> Option<&'static str> {
     FUNCTION_NAMES.get(name).filter(|(_, is_shared)| !is_shared).map(|(extension, _)| *extension)
 }
 
-/// The name of the extension that has functions of this name beside those of `pg_catalog`.
+/// Returns the extension that adds overloads to the `pg_catalog` functions of this name.
 pub fn extension_with_namesake(name: &str) -> Option<&'static str> {
     FUNCTION_NAMES.get(name).filter(|(_, is_shared)| *is_shared).map(|(extension, _)| *extension)
 }

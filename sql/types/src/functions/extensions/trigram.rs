@@ -51,7 +51,7 @@ pub static EXTENSION: AvailableExtension = AvailableExtension {
     ..AvailableExtension::new("pg_trgm", "1.6", "text similarity measurement and index searching based on trigrams")
 };
 
-/// The signatures.
+/// The signatures of the functions of `pg_trgm`.
 static FUNCTIONS: &[ScalarFunction] = &[
     scalar("similarity", TEXTS, T::FLOAT4, |context, args| {
         Measure::Whole.of(&args[0], &args[1], context).map(Datum::Float4)
@@ -98,11 +98,11 @@ const TEXTS: &[T] = &[T::TEXT, T::TEXT];
 /// The ways in which the similarity of two texts is measured.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Measure {
-    /// Of the whole texts.
+    /// The similarity of the whole texts.
     Whole,
-    /// Of the first text and the most similar stretch of the second.
+    /// The similarity between the first text and the most similar extent of the second.
     Word,
-    /// The same with a stretch of whole words.
+    /// The similarity between the first text and the most similar sequence of whole words in the second.
     StrictWord,
 }
 
@@ -130,7 +130,7 @@ impl Measure {
         }
     }
 
-    /// The least similarity at which its operators are true.
+    /// Returns the minimum similarity at which the operators of this measure return true.
     pub fn threshold(self, context: &EvalContext) -> Result<f64> {
         let value = context.session.system_information().setting(self.setting())?;
         value.parse().map_err(|_| SqlError::internal(format!("{} is {value}", self.setting())))
@@ -188,7 +188,7 @@ fn add(word: &str, starts: bool, ends: bool, found: &mut impl Extend<Trigram>) {
     found.extend(padded.windows(3).map(|window| [window[0], window[1], window[2]]));
 }
 
-/// The trigrams that every text has that matches a LIKE pattern.
+/// Returns the trigrams that a text must contain to match a LIKE pattern.
 pub fn of_pattern(pattern: &str) -> BTreeSet<Trigram> {
     /// A character of the pattern, or a wildcard.
     #[derive(Clone, Copy, PartialEq)]
@@ -228,8 +228,8 @@ pub fn of_pattern(pattern: &str) -> BTreeSet<Trigram> {
     found
 }
 
-/// Trigrams that every text has that matches a regular expression: those of the literal text outside groups and brackets. There
-/// are none if it has alternatives, escapes or embedded options.
+/// Returns trigrams that a text must contain to match a regular expression. They come from the literal text outside
+/// groups and brackets. The set is empty if the expression has alternatives, escapes or embedded options.
 pub fn of_regular_expression(expression: &str) -> BTreeSet<Trigram> {
     if expression.contains(['\\', '|']) || expression.starts_with("***") || expression.contains("(?") {
         return BTreeSet::new();
@@ -257,7 +257,7 @@ pub fn greatest_similarity(shared: usize, count: usize) -> f32 {
     shared as f32 / count.max(1) as f32
 }
 
-/// Shared trigrams among all of both texts, from 0 to 1.
+/// Returns the fraction of the trigrams of two texts that both texts share, from 0 to 1.
 fn similarity(a: &str, b: &str) -> Result<f32> {
     let a = trigrams(a)?;
     let b = trigrams(b)?;

@@ -62,7 +62,7 @@ fn known(uuid: uuid::Uuid) -> Datum {
 
 /// Version 1: the time, and a random node instead of a network card's address.
 fn time_based(context: &EvalContext) -> Datum {
-    /// From 1582-10-15, where these count from, to 2000-01-01, in units of 100 ns.
+    /// The time from the UUID epoch, 1582-10-15, to 2000-01-01, in units of 100 ns.
     const TO_2000: u64 = 0x01B2_1DD2_1381_4000 + 946_684_800 * 10_000_000;
     let random = random_bytes();
     // Those of one microsecond differ in the random bits.

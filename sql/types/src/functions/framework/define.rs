@@ -23,7 +23,7 @@ pub const fn scalar(name: &'static str, args: &'static [DataType], result: DataT
     }
 }
 
-/// A stable, strict function of values of any type, whose declared types it is told.
+/// Defines a stable, strict function that accepts values of any type and also receives their declared types.
 pub(crate) const fn typed(
     name: &'static str,
     args: &'static [DataType],
@@ -34,19 +34,20 @@ pub(crate) const fn typed(
     ScalarFunction { body: Body::Typed(eval), volatility: Volatility::Stable, ..function }
 }
 
-/// A strict function that the session answers.
+/// Defines a strict function that the session implements.
 pub(crate) const fn session(tag: SessionFunction, args: &'static [DataType], result: DataType) -> ScalarFunction {
     let function = scalar(tag.name(), args, result, |_, _| Ok(Datum::Null));
     ScalarFunction { body: Body::Session(tag), volatility: Volatility::Stable, ..function }
 }
 
 impl ScalarFunction {
-    /// The same within a statement.
+    /// Marks the function as stable: its result does not change within a statement.
     pub(crate) const fn stable(self) -> Self {
         Self { volatility: Volatility::Stable, ..self }
     }
 
-    /// The same within a statement if an argument is a timestamptz, whose fields depend on the TimeZone setting; else always the same.
+    /// Marks the function as stable if an argument is a timestamptz, whose fields depend on the TimeZone setting.
+    /// Otherwise the function remains immutable.
     pub(crate) const fn in_zone(mut self) -> Self {
         let mut at = 0;
         while at < self.args.len() {
@@ -58,22 +59,22 @@ impl ScalarFunction {
         self
     }
 
-    /// May differ from call to call.
+    /// Marks the function as volatile: its result may differ from call to call.
     pub const fn volatile(self) -> Self {
         Self { volatility: Volatility::Volatile, ..self }
     }
 
-    /// Is called with NULLs.
+    /// Marks the function as not strict, so that it is also called with NULL arguments.
     pub const fn nullable(self) -> Self {
         Self { strict: false, ..self }
     }
 
-    /// Takes any number of its last argument.
+    /// Marks the function as variadic: its last argument may be repeated any number of times.
     pub const fn variadic(self) -> Self {
         Self { variadic: true, ..self }
     }
 
-    /// Is written as an operator.
+    /// Marks the function as an operator.
     pub(crate) const fn infix(self) -> Self {
         Self { operator: true, ..self }
     }
@@ -91,7 +92,8 @@ macro_rules! accessors {
     };
 }
 
-/// An argument is not of the signature's type: the binder has left out a conversion.
+/// Creates the error for an argument that does not have the signature's type. This means that the binder has omitted a
+/// conversion.
 #[cold]
 pub(crate) fn unexpected(value: &Datum) -> SqlError {
     SqlError::internal(format!("unexpected function argument {value:?}"))
@@ -100,24 +102,24 @@ pub(crate) fn unexpected(value: &Datum) -> SqlError {
 accessors! {
     /// The characters of an argument.
     string -> &str { Datum::Text(text) | Datum::Bpchar(text) | Datum::Citext(text) | Datum::Json(text) => text }
-    /// An int4.
+    /// Reads an argument as an int4.
     int4 -> i32 { Datum::Int4(value) => *value, Datum::Int2(value) => (*value).into() }
-    /// An int8 (or narrower).
+    /// Reads an argument as an int8 (or narrower).
     int8 -> i64 { Datum::Int8(value) => *value, Datum::Int4(value) => (*value).into(), Datum::Int2(value) => (*value).into() }
-    /// An OID.
+    /// Reads an argument as an OID.
     oid -> u32 { Datum::Oid(value) => *value }
-    /// A float8.
+    /// Reads an argument as a float8.
     float8 -> f64 { Datum::Float8(value) => *value, Datum::Float4(value) => (*value).into() }
-    /// A numeric.
+    /// Reads an argument as a numeric.
     numeric -> &Numeric { Datum::Numeric(value) => value }
-    /// A bool.
+    /// Reads an argument as a bool.
     boolean -> bool { Datum::Bool(value) => *value }
     /// The bytes of a bytea.
     bytea -> &bytes::Bytes { Datum::Bytea(bytes) => bytes }
-    /// An interval.
+    /// Reads an argument as an interval.
     interval -> &Interval { Datum::Interval(value) => value }
-    /// An array.
+    /// Reads an argument as an array.
     array -> &Array { Datum::Array(array) => array }
-    /// A jsonb.
+    /// Reads an argument as a jsonb.
     jsonb -> crate::json::JsonRef<'_> { Datum::Jsonb(document) => document.root() }
 }

@@ -77,12 +77,12 @@ impl SessionFunctions for LookupsOnly {
 }
 
 impl EvalContext {
-    /// The same context, except that it fails where it would run a routine, a query or a domain's check.
+    /// Returns a copy of the context that fails instead of running a routine, a query or a domain check.
     pub fn without_code(&self) -> Self {
         self.lookups_only(true)
     }
 
-    /// As [`EvalContext::without_code`], and it sends no notice either.
+    /// Returns a context that runs no user code, like [`EvalContext::without_code`], and also sends no notices.
     pub fn without_effects(&self) -> Self {
         self.lookups_only(false)
     }

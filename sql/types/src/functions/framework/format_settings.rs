@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use crate::datetime::{DateFormat, IntervalStyle};
 use crate::functions::DateOrder;
 
-/// The values of the settings.
+/// The values of the settings that affect the input and output of values.
 #[derive(Clone, PartialEq)]
 pub struct Formats {
     pub time_zone: jiff::tz::TimeZone,
@@ -46,7 +46,8 @@ impl Default for Formats {
 #[derive(Default)]
 pub struct FormatSettings {
     at_start: Formats,
-    /// Allocated by the first clone or change.
+    /// The settings as changed during the statement, shared with clones. The cell is allocated by the first clone or
+    /// change.
     changed: OnceLock<Arc<OnceLock<Mutex<Formats>>>>,
 }
 

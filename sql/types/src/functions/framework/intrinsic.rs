@@ -20,7 +20,7 @@ pub enum Comparison {
 }
 
 impl Comparison {
-    /// Whether it is true of operands in this order.
+    /// Returns whether the comparison is true for operands that compare as `order`.
     #[inline]
     pub fn holds(self, order: Ordering) -> bool {
         match self {
@@ -44,17 +44,17 @@ impl Comparison {
         }
     }
 
-    /// Whether it is `<` or `<=`.
+    /// Returns whether the comparison is `<` or `<=`.
     pub fn is_upper_bound(self) -> bool {
         matches!(self, Self::Less | Self::LessOrEqual)
     }
 
-    /// Whether it is `>` or `>=`.
+    /// Returns whether the comparison is `>` or `>=`.
     pub fn is_lower_bound(self) -> bool {
         matches!(self, Self::Greater | Self::GreaterOrEqual)
     }
 
-    /// Whether it is true of equal operands.
+    /// Returns whether the comparison is true for equal operands.
     pub fn is_inclusive(self) -> bool {
         self.holds(Ordering::Equal)
     }
@@ -68,7 +68,8 @@ pub enum Position {
     Right,
     Below,
     Above,
-    /// `&<`: it does not extend to the right of the other, like the next three in their directions.
+    /// `&<`: the first shape does not extend to the right of the second. `NotLeft`, `NotAbove` and `NotBelow` are
+    /// analogous.
     NotRight,
     NotLeft,
     NotAbove,
@@ -102,9 +103,10 @@ pub enum Intrinsic {
     HasSimilarWord,
     StrictlySimilarWordIn,
     HasStrictlySimilarWord,
-    /// `<->`, named after its meaning for all types but `tsquery`. That of vectors has the next tag.
+    /// `<->`, which is a distance for all types except `tsquery`. For vectors, this operator has the tag
+    /// `VectorDistance`.
     Distance,
-    /// `<<->`: the distance of a word from the most similar part of a text. The next has its operands exchanged.
+    /// `<<->`: the distance of a word from the most similar part of a text. `DistanceOfWord` is its commutator.
     WordDistanceIn,
     DistanceOfWord,
     StrictWordDistanceIn,
@@ -154,7 +156,7 @@ pub enum Intrinsic {
     Length,
     OctetLength,
     Substring,
-    /// [`crate::functions::strings::collation::SORT_KEY`].
+    /// The function that computes a collation sort key, [`crate::functions::strings::collation::SORT_KEY`].
     SortKey,
     /// A function of its argument's type or collation, which an untyped literal does not have.
     TypeOf,
@@ -231,7 +233,8 @@ const OPERATORS: &[(&str, Intrinsic)] = &[
     ("?&", Intrinsic::HasAllKeys),
 ];
 
-/// Tags of the operators of shapes. Their comparisons have none: they are of sizes, or have a tolerance.
+/// The tags of the geometric operators. Geometric comparisons have no tags, because they compare sizes or use a
+/// tolerance.
 const GEOMETRIC_OPERATORS: &[(&str, Intrinsic)] = &[
     ("<->", Intrinsic::Distance),
     ("@>", Intrinsic::Contains),
@@ -264,7 +267,7 @@ impl Intrinsic {
         OPERATORS.iter().chain(GEOMETRIC_OPERATORS).find(|(_, tag)| *tag == self).map(|(symbol, _)| *symbol)
     }
 
-    /// Whether an index may give the rows in the exact order of its result.
+    /// Returns whether an index may return rows in the exact order of this operator's result.
     pub fn is_ordering(self) -> bool {
         use Intrinsic::*;
         matches!(self, Distance | TaxicabDistance | ChebyshevDistance | CubeBound)
@@ -349,7 +352,8 @@ impl Intrinsic {
     }
 }
 
-/// The cost of a built-in function in PostgreSQL. The helpers of collations and shared operands are no calls there.
+/// Returns the cost that a built-in function has in PostgreSQL. The internal helpers for collations and shared operands
+/// cost nothing, because they are not function calls in PostgreSQL.
 pub(crate) fn builtin_cost(name: &str) -> f32 {
     match name {
         "sort key" | "key value" | "ascii pattern" | "with operand" | "operand" | "column of" => 0.0,
@@ -359,9 +363,10 @@ pub(crate) fn builtin_cost(name: &str) -> f32 {
     }
 }
 
-/// Functions that take microseconds for any short arguments. A number may ask for any amount of work (`repeat`, `lpad`, `^`), a
-/// pattern too, and some functions wait: `pg_sleep`, or `nextval`, whose reservation waits for the log with the sequence locked.
-/// On a socket thread, which the log's answer needs, that wait would never end.
+/// The functions that take microseconds for any short arguments. This excludes functions for which a number (`repeat`,
+/// `lpad`, `^`) or a pattern can demand any amount of work. It also excludes functions that wait, such as `pg_sleep`
+/// and `nextval`. `nextval` waits for the log with the sequence locked. On a socket thread, which must process the
+/// log's response, that wait would never end.
 pub(crate) const QUICK_FUNCTIONS: &[&str] = &[
     "abs",
     "char_length",
@@ -407,6 +412,6 @@ pub(crate) const QUICK_FUNCTIONS: &[&str] = &[
     "version",
 ];
 
-/// Operators of the same kind.
+/// The operators that take microseconds for any short operands.
 pub(crate) const QUICK_OPERATORS: &[&str] =
     &["=", "<>", "<", "<=", ">", ">=", "+", "-", "*", "/", "%", "||", "->", "->>", "&", "|", "#"];

@@ -11,11 +11,12 @@ use super::define::scalar;
 use crate::functions::{ANY, EvalContext, FunctionRef, ScalarFunction};
 use crate::{DataType, Datum};
 
-/// `(slot, value, body)`: stores `value` in the slot, then evaluates `body`.
+/// An internal function with the arguments `(slot, value, body)`. It stores `value` in the slot and then evaluates
+/// `body`.
 pub static WITH_OPERAND: ScalarFunction =
     scalar("with operand", &[DataType::INT4, ANY, ANY], ANY, uncompiled).volatile().nullable();
 
-/// `(slot)`: the value last stored in the slot.
+/// An internal function with the argument `(slot)`. It returns the value that was last stored in the slot.
 pub static OPERAND: ScalarFunction = scalar("operand", &[DataType::INT4], ANY, uncompiled).volatile().nullable();
 
 /// `(column, value)`: `value`, which the precheck of a security barrier also has in one of its columns.

@@ -18,19 +18,20 @@ pub struct Overloads<'a> {
     routines: Vec<Arc<Routine>>,
     /// The number of routines that come before the built-in functions; `None` if those are not visible.
     builtins_at: Option<usize>,
-    /// Names user-defined types in errors.
+    /// The context that provides the names of user-defined types for error messages.
     names: Option<&'a EvalContext>,
     /// The pairs of types between which users have made casts implicit.
     casts: Vec<(DataType, DataType)>,
 }
 
 impl<'a> Overloads<'a> {
-    /// No candidates yet.
+    /// Creates an empty set of candidates for a name.
     pub fn new(name: &'a str) -> Self {
         Self { name, routines: Vec::new(), builtins_at: None, names: None, casts: Vec::new() }
     }
 
-    /// The built-in functions alone, for calls that the server makes up and that the search path must not redirect.
+    /// Creates a set of only the built-in candidates. This is for calls that the server generates, which the search
+    /// path must not redirect.
     pub fn builtin(name: &'a str) -> Self {
         Self { builtins_at: Some(0), ..Self::new(name) }
     }
@@ -78,7 +79,8 @@ impl<'a> Overloads<'a> {
                 }
     }
 
-    /// The routine that fits the arguments best; `None` if a built-in function does. 42883, 42725.
+    /// Returns the routine that best matches the arguments, or `None` if a built-in function matches best. Fails with
+    /// 42883 if nothing matches, and with 42725 if the call is ambiguous.
     pub fn choose(&self, args: &[DataType]) -> Result<Option<Arc<Routine>>> {
         let builtins = (registry::aggregates(self.name).iter().map(AnyKind::of))
             .chain(registry::table_functions(self.name).iter().map(AnyKind::of))
@@ -87,12 +89,14 @@ impl<'a> Overloads<'a> {
         Ok(resolve::function(&all, self.name, args, self.names, &self.casts)?.function.0.cloned())
     }
 
-    /// Resolves a call of a scalar function. 42883, 42725.
+    /// Resolves a call of a scalar function. Fails with 42883 if nothing matches, and with 42725 if the call is
+    /// ambiguous.
     pub fn function(&self, args: &[DataType]) -> Result<Resolved<FunctionRef>> {
         resolve::function(&self.candidates(registry::functions(self.name)), self.name, args, self.names, &self.casts)
     }
 
-    /// Resolves an operator; `left` is `None` for a prefix operator. 42883, 42725.
+    /// Resolves an operator. `left` is `None` for a prefix operator. Fails with 42883 if nothing matches, and with
+    /// 42725 if the call is ambiguous.
     pub fn operator(&self, left: Option<DataType>, right: DataType) -> Result<Resolved<FunctionRef>> {
         resolve::operator(
             &self.candidates(registry::operators(self.name)),
@@ -104,12 +108,13 @@ impl<'a> Overloads<'a> {
         )
     }
 
-    /// Resolves a call of an aggregate. 42883, 42725.
+    /// Resolves a call of an aggregate. Fails with 42883 if nothing matches, and with 42725 if the call is ambiguous.
     pub fn aggregate(&self, args: &[DataType]) -> Result<Resolved<AggregateRef>> {
         resolve::function(&self.candidates(registry::aggregates(self.name)), self.name, args, self.names, &self.casts)
     }
 
-    /// Resolves a call of a set-returning function; `None` if the call means a function of another kind. 42883.
+    /// Resolves a call of a set-returning function. Returns `None` if the call refers to another kind of function.
+    /// Fails with 42883 if nothing matches.
     pub fn table_function(&self, args: &[DataType]) -> Result<Option<Resolved<TableFunctionRef>>> {
         if !self.has(FunctionKind::Table) {
             return Ok(None);

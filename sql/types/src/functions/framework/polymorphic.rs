@@ -21,7 +21,7 @@ struct Family {
     refuses_arrays: bool,
 }
 
-/// The domain that all arguments of a family have, as themselves or as their elements.
+/// The domain that all arguments of a polymorphic family share, either as their type or as their element type.
 #[derive(Clone, Copy, Debug, Default)]
 enum Domain {
     #[default]
@@ -31,7 +31,8 @@ enum Domain {
 }
 
 impl Domain {
-    /// Adds an argument. An untyped one has not been checked against the domain, and functions of rows, enums and ranges make new values.
+    /// Updates the common domain for one more argument. An untyped argument rules out a common domain, because it has
+    /// not been checked against the domain. So do rows, enums and ranges, because their functions create new values.
     fn with(self, want: BaseType, given: DataType) -> Self {
         use BaseType::*;
         let offered = match want {
@@ -110,7 +111,8 @@ impl Polymorphic {
         self.simple.range.is_some()
     }
 
-    /// The type that a declared one stands for, with text for what no argument has decided. `given` is the argument's type.
+    /// Returns the actual type for the declared type `want`, using `text` where no argument has determined it. `given`
+    /// is the argument's type.
     pub(crate) fn fill(&self, want: DataType, given: DataType) -> DataType {
         use BaseType::*;
         let family = if want.base.is_compatible_family() { &self.compatible } else { &self.simple };
@@ -136,7 +138,7 @@ impl Polymorphic {
         }
     }
 
-    /// The type that a declared one stands for. 42804 if the arguments do not decide it.
+    /// Returns the actual type for a declared type. Fails with 42804 if the arguments do not determine it.
     pub fn resolve(&self, declared: DataType) -> Result<DataType> {
         if !declared.base.is_polymorphic() {
             return Ok(declared);
@@ -162,7 +164,8 @@ impl Polymorphic {
 }
 
 impl Family {
-    /// Notes the family's range type, if `given` is the `wanted` one of its types. Returns its subtype.
+    /// Records the family's range type, if `given` is the range or multirange type that `wanted` selects. Returns the
+    /// range's subtype.
     fn take_range(
         &mut self,
         given: DataType,

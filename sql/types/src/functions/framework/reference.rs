@@ -93,7 +93,7 @@ enum Target<F: 'static> {
         intrinsic: Option<Intrinsic>,
         quick: bool,
     },
-    /// Its body is of the kind of `F`.
+    /// A routine from the catalog, whose body is of the function kind of `F`.
     Routine(Arc<Routine>),
 }
 
@@ -125,7 +125,7 @@ impl<F: Builtin> FunctionRef<F> {
         Self(Target::Builtin { function, intrinsic, quick })
     }
 
-    /// The same without its [`Intrinsic`] tag, so that it is always called.
+    /// Returns the reference without its [`Intrinsic`] tag, so that the function is always actually called.
     #[must_use]
     pub fn untagged(mut self) -> Self {
         if let Target::Builtin { intrinsic, .. } = &mut self.0 {
@@ -161,7 +161,7 @@ impl<F: Builtin> FunctionRef<F> {
         self.signature().name
     }
 
-    /// Whether it is written as an operator.
+    /// Returns whether the function is written as an operator.
     pub fn is_operator(&self) -> bool {
         self.signature().operator
     }
@@ -182,7 +182,7 @@ impl<F: Builtin> FunctionRef<F> {
         self.signature().volatility
     }
 
-    /// The name of the extension that it belongs to, if it is built in.
+    /// Returns the name of the extension that a built-in function belongs to.
     pub fn extension(&self) -> Option<&'static str> {
         match self.0 {
             Target::Builtin { function, .. } => super::registry::extension_of(function),
@@ -190,12 +190,13 @@ impl<F: Builtin> FunctionRef<F> {
         }
     }
 
-    /// Whether it is compiled into the server. Only such functions may run on other threads and other computes.
+    /// Returns whether the function is compiled into the server. Only such functions may run on other threads and other
+    /// computes.
     pub fn is_builtin(&self) -> bool {
         matches!(self.0, Target::Builtin { .. })
     }
 
-    /// The call, unless the function is built in.
+    /// Returns the called routine, or `None` if the function is built in.
     pub fn as_routine(&self) -> Option<&Arc<Routine>> {
         match &self.0 {
             Target::Builtin { .. } => None,
@@ -203,12 +204,12 @@ impl<F: Builtin> FunctionRef<F> {
         }
     }
 
-    /// Whether it refers to this built-in function.
+    /// Returns whether this is a reference to the given built-in function.
     pub fn is(&self, builtin: &F) -> bool {
         matches!(self.0, Target::Builtin { function, .. } if std::ptr::eq(function, builtin))
     }
 
-    /// The tag of a built-in function that has one. A routine never has.
+    /// Returns the intrinsic tag of a built-in function, if it has one. A routine never has a tag.
     pub fn intrinsic(&self) -> Option<Intrinsic> {
         match self.0 {
             Target::Builtin { intrinsic, .. } => intrinsic,
@@ -216,7 +217,7 @@ impl<F: Builtin> FunctionRef<F> {
         }
     }
 
-    /// Whether it takes microseconds and never waits, so that it may run on a socket thread.
+    /// Returns whether the function takes microseconds and never waits, so that it may run on a socket thread.
     pub fn is_quick(&self) -> bool {
         match &self.0 {
             Target::Builtin { quick, .. } => *quick,
@@ -229,7 +230,8 @@ impl<F: Builtin> FunctionRef<F> {
         self.as_routine().map_or_else(|| builtin_cost(self.name()), |routine| routine.cost)
     }
 
-    /// Whether it reveals nothing about its arguments except by its result. Of the built-in functions, comparisons and sort keys do.
+    /// Returns whether the function reveals nothing about its arguments except through its result. Among the built-in
+    /// functions, comparisons and sort keys are leakproof.
     pub fn is_leakproof(&self) -> bool {
         match &self.0 {
             Target::Builtin { intrinsic, .. } => matches!(intrinsic, Some(Intrinsic::Compare(_) | Intrinsic::SortKey)),
@@ -270,23 +272,24 @@ impl FunctionRef {
         result
     }
 
-    /// Whether the types of its arguments are passed to it.
+    /// Returns whether the function receives the types of its arguments.
     pub fn is_typed(&self) -> bool {
         matches!(self.0, Target::Builtin { function: ScalarFunction { body: Body::Typed(_), .. }, .. })
     }
 
-    /// Whether the session answers it.
+    /// Returns whether the session implements the function.
     pub fn is_session(&self) -> bool {
         matches!(self.0, Target::Builtin { function: ScalarFunction { body: Body::Session(_), .. }, .. })
     }
 
-    /// Whether it is `set_config`.
+    /// Returns whether the function is `set_config`.
     pub fn changes_settings(&self) -> bool {
         let Target::Builtin { function, .. } = &self.0 else { return false };
         matches!(function.body, Body::Session(crate::functions::SessionFunction::SetConfig))
     }
 
-    /// The built-in comparison that it is. Those agree with the order of keys and with hashing.
+    /// Returns the comparison, if the function is a built-in comparison operator. Built-in comparisons are consistent
+    /// with key order and with hashing.
     pub fn comparison(&self) -> Option<Comparison> {
         match self.intrinsic()? {
             Intrinsic::Compare(comparison) => Some(comparison),
@@ -294,7 +297,7 @@ impl FunctionRef {
         }
     }
 
-    /// Whether it is a built-in `=`.
+    /// Returns whether the function is a built-in `=`.
     pub fn is_equality(&self) -> bool {
         self.intrinsic() == Some(Intrinsic::EQUAL)
     }
@@ -328,7 +331,7 @@ impl TableFunctionRef {
         }
     }
 
-    /// Starts it. Rows are produced on demand.
+    /// Starts the set-returning function. Rows are produced on demand.
     pub fn open(&self, context: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
         match &self.0 {
             // The text of a part of a document can be larger than the document.

@@ -69,7 +69,7 @@ static TOPICS: &[&[ScalarFunction]] = &[
     crate::functions::strings::string::FUNCTIONS,
 ];
 
-/// [`TOPICS`], then the functions of extensions and of extension types.
+/// All scalar functions: [`TOPICS`], followed by the functions of extensions and of extension types.
 static SCALARS: LazyLock<Vec<&[ScalarFunction]>> = LazyLock::new(|| {
     let of_types = crate::TYPES.iter().filter_map(|info| info.base.extension()).flat_map(|of| of.functions);
     TOPICS.iter().chain(EXTENSIONS.iter().flat_map(|of| of.functions)).chain(of_types).copied().collect()
@@ -123,7 +123,8 @@ fn by_name<T: Builtin>(groups: &'static [&'static [T]], name: impl Fn(&T) -> Opt
     names
 }
 
-/// The name that a function is called by. An operator has that of its function in `pg_proc`, unless a function has it itself.
+/// Returns the name by which a function can be called. An operator can be called by the name of its `pg_proc` function,
+/// unless another built-in function has that name.
 fn callable_name(function: &ScalarFunction) -> Option<&'static str> {
     static OWN: LazyLock<hashbrown::HashSet<&str>> = LazyLock::new(|| names().into_iter().flatten().collect());
     match function.operator {
@@ -176,7 +177,8 @@ pub(crate) fn callable() -> impl Iterator<Item = (&'static str, Option<&'static 
     scalars.chain(aggregates).chain(all_table_functions().map(|found| (found.name, extension_of(found))))
 }
 
-/// The name of the extension that lists a function, or else of the one that has a type of its signature.
+/// Returns the extension that lists a function or, failing that, the extension that provides a type in the function's
+/// signature.
 pub(super) fn extension_of<F: Builtin>(function: &'static F) -> Option<&'static str> {
     let signature = function.signature();
     let listing = EXTENSIONS.iter().find(|extension| extension.lists(function)).map(|extension| extension.name);

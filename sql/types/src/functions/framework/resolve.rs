@@ -40,7 +40,8 @@ impl<F: Builtin> Overload for FunctionRef<F> {
     }
 }
 
-/// Selects the function that a call means. 42883, 42725.
+/// Selects the function that a call refers to. Fails with 42883 if nothing matches, and with 42725 if the call is
+/// ambiguous.
 pub(crate) fn function<F: Overload>(
     candidates: &[F],
     name: &str,
@@ -59,7 +60,8 @@ pub(crate) fn function<F: Overload>(
     }
 }
 
-/// Selects an operator; `left` is none for a prefix operator. 42883, 42725.
+/// Selects an operator. `left` is `None` for a prefix operator. Fails with 42883 if nothing matches, and with 42725 if
+/// the call is ambiguous.
 pub(crate) fn operator(
     candidates: &[FunctionRef],
     symbol: &str,
@@ -121,7 +123,8 @@ pub(crate) fn operator(
     }
 }
 
-/// `text || anything` and `anything || text`: the other operand is cast to text, arrays excepted.
+/// Returns whether the call is `text || anything` or `anything || text`, where the other operand is cast to text.
+/// Arrays are excluded.
 fn is_text_concatenation(symbol: &str, given: &[DataType]) -> bool {
     symbol == "||"
         && given.iter().any(|data_type| data_type.category() == Category::String || data_type.is_unknown())
@@ -155,7 +158,8 @@ struct Candidate<'f, F> {
     result: DataType,
 }
 
-/// The candidate that is declared for the very domains of the arguments. All other steps take a domain for its base type.
+/// Returns the candidate that is declared for exactly the domains of the arguments. All other resolution steps treat a
+/// domain as its base type.
 fn of_domains<'f, F: Overload>(
     functions: &'f [F],
     given: &[DataType],
@@ -228,7 +232,7 @@ impl<F: Overload> Candidate<'_, F> {
         args.get(position).or(args.last()).is_some_and(|declared| declared.base.is_polymorphic())
     }
 
-    /// The category of the declared type: what it stands for here does not count.
+    /// Returns the category of the declared argument type, ignoring the type that it resolves to in this call.
     fn category(&self, position: usize) -> Category {
         if self.is_polymorphic(position) { Category::Pseudo } else { self.wants[position].category() }
     }
@@ -296,8 +300,9 @@ fn keep_best<F>(candidates: &mut Vec<Candidate<'_, F>>, score: impl Fn(&Candidat
     }
 }
 
-/// Untyped arguments: prefer the string category, else the one category that all candidates agree on; then
-/// the preferred type in it; last, the type that the typed arguments share.
+/// Narrows the candidates by the untyped arguments. It prefers the string category, or else the category that all
+/// candidates agree on. Next it prefers that category's preferred type. Finally it tries the type that the typed
+/// arguments share.
 fn decide_unknowns<F: Overload>(candidates: &mut Vec<Candidate<'_, F>>, given: &[DataType]) {
     let unknown: Vec<usize> = (0..given.len()).filter(|position| given[*position].is_unknown()).collect();
     if unknown.is_empty() {
@@ -343,8 +348,8 @@ fn decide_unknowns<F: Overload>(candidates: &mut Vec<Candidate<'_, F>>, given: &
     }
 }
 
-/// The type that the branches of `construct` (CASE, UNION, VALUES, IN, COALESCE …) are brought to: Postgres'
-/// `select_common_type`. All untyped is text. 42804 when they do not match.
+/// Returns the common type of the branches of `construct` (CASE, UNION, VALUES, IN, COALESCE …), like PostgreSQL's
+/// `select_common_type`. The result is text if all branches are untyped. Fails with 42804 if the types do not match.
 pub fn common_type(types: &[DataType], construct: &str, context: &EvalContext) -> Result<DataType> {
     unify(types).map_err(|(a, b)| {
         let message = format!("{construct} types {} and {} cannot be matched", a.name(context), b.name(context));

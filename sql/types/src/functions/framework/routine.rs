@@ -7,15 +7,15 @@ use alluvium_base::error::{Result, SqlError};
 use crate::functions::{AggregateState, EvalContext, FunctionKind, FunctionRef, Signature, Volatility};
 use crate::{DataType, Datum, Parts, RowType};
 
-/// A function of the catalog as one call uses it. The binder resolves its polymorphic types; before that it is a candidate with
-/// the declared ones. The body is looked up by OID when the call runs.
+/// A catalog function as used by one call. It has the declared types while it is a candidate, and the binder then
+/// resolves its polymorphic types. The body is looked up by OID when the call runs.
 #[derive(Clone)]
 pub struct Routine {
-    /// `pg_proc.oid`; of an operator, that of its function.
+    /// The function's `pg_proc.oid`. For an operator, this is the OID of its function.
     pub oid: u32,
     /// The name, or the operator's symbol.
     pub name: String,
-    /// `pg_operator.oid`, if it is called as an operator.
+    /// The `pg_operator.oid`, if the routine is called as an operator.
     pub operator: Option<u32>,
     /// The types of the input parameters. A VARIADIC one is an array.
     pub args: Vec<DataType>,
@@ -28,26 +28,27 @@ pub struct Routine {
     /// Returns NULL, or no rows, for a NULL argument.
     pub strict: bool,
     pub volatility: Volatility,
-    /// See [`crate::functions::FunctionRef::is_leakproof`].
+    /// Whether the routine reveals nothing about its arguments except through its result.
     pub leakproof: bool,
-    /// See [`crate::functions::FunctionRef::cost`].
+    /// The cost of a call as declared with COST, in units of one simple operator.
     pub cost: f32,
-    /// The collation of the arguments, where it is not the default one. The parameters have it.
+    /// The collation of the arguments, if it is not the default. The routine's parameters take this collation.
     pub collation: Option<u32>,
-    /// The way in which it is called.
+    /// How the routine is called.
     pub body: RoutineBody,
 }
 
 /// The way in which a [`Routine`] is called.
 #[derive(Clone)]
 pub enum RoutineBody {
-    /// The session runs it, for one value.
+    /// The session runs the routine to get one value.
     Scalar,
-    /// The session runs it, for rows. A function that returns no set gives one row.
+    /// The session runs the routine to get rows. A function that returns no set gives one row.
     Table {
         /// Whether the fields of each value are the columns. Otherwise the value is the only column.
         expands: bool,
-        /// Whether the call is in a select list, where the function need not run to its end, and not in FROM.
+        /// Whether the call is in a select list rather than in FROM. In a select list, the function need not run to
+        /// completion.
         in_select_list: bool,
     },
     /// An operator over a built-in function.
@@ -56,7 +57,8 @@ pub enum RoutineBody {
     EachElement(FunctionRef),
     /// An aggregate. A candidate has no steps yet.
     Aggregate(Option<Arc<AggregateSteps>>),
-    /// The procedure of a CALL. Its value is the row of its arguments: the session runs it when their query has ended.
+    /// The procedure of a CALL. The call evaluates to the row of its arguments, and the session runs the procedure
+    /// after the query that computes them has ended.
     Procedure {
         /// For each output parameter, the position of the argument that was written for it.
         outputs: Vec<Option<usize>>,
@@ -78,7 +80,7 @@ pub struct AggregateSteps {
 }
 
 impl Routine {
-    /// The kind of its body.
+    /// Returns the function kind of the routine's body.
     pub fn kind(&self) -> FunctionKind {
         match self.body {
             RoutineBody::Scalar
@@ -131,7 +133,8 @@ pub(crate) struct UserAggregate {
     state: Datum,
     /// Whether the initial state has been read.
     has_begun: bool,
-    /// Without an initial state, a strict transition function begins with the first row's value.
+    /// Whether the state is still waiting for its first value. A strict transition function without an initial state
+    /// starts from the first row's value.
     awaits_value: bool,
 }
 

@@ -17,7 +17,8 @@ pub fn variadic_function(name: &str) -> Option<&'static FunctionRef> {
     registry::functions(name).iter().find(|function| function.signature().variadic)
 }
 
-/// The function that calls it. Its arguments are the name, the fixed arguments, and the array.
+/// Returns the wrapper that passes the elements of a VARIADIC array to `called`. The wrapper's arguments are the
+/// function's name, the fixed arguments and the array.
 pub fn spread_function(called: &FunctionRef) -> FunctionRef {
     FunctionRef::builtin(if called.volatility() == Volatility::Immutable { &IMMUTABLE } else { &STABLE })
 }

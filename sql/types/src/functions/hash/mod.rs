@@ -72,7 +72,7 @@ macro_rules! functions {
     };
 }
 
-/// The signatures.
+/// The signatures of the hash functions.
 pub static FUNCTIONS: &[ScalarFunction] = functions! {
     "hashtext" "hashtextextended" TEXT;
     "hashint2" "hashint2extended" INT2;

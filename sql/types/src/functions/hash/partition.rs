@@ -13,7 +13,8 @@ use crate::{BaseType, DataType, Datum, Numeric, without_blanks};
 const SEED: u64 = 0x7A5B_2236_7996_DCFD;
 /// The flag of an empty range in PostgreSQL's stored form.
 const EMPTY_RANGE: i64 = 0x01;
-/// The flags of a `jsonb` array and object there, in both halves.
+/// The flag of a `jsonb` array in PostgreSQL's stored form, repeated in both 32-bit halves. The flag of an object
+/// follows.
 const JSON_ARRAY: u64 = 0x4000_0000_4000_0000;
 const JSON_OBJECT: u64 = 0x2000_0000_2000_0000;
 
@@ -151,7 +152,7 @@ fn add_json(so_far: u64, value: JsonRef<'_>, seed: u64) -> Result<u64> {
     Ok(rotate_halves(so_far) ^ scalar)
 }
 
-/// Integers of all widths hash alike.
+/// Hashes an integer. Equal integers of all widths have the same hash.
 fn of_integer(value: i64, seed: u64) -> u64 {
     let high = (value >> 32) as u32;
     hash(&(value as u32 ^ if value >= 0 { high } else { !high }).to_le_bytes(), seed)

@@ -7,7 +7,7 @@ use crate::functions::datetime::format_datetime::ordinal_ending;
 use crate::functions::framework::define::{float8, int8, numeric, scalar, string};
 use crate::{DataType as T, Datum, Numeric};
 
-/// The signatures.
+/// The signatures of `to_char` for numbers, and of `to_number`.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("to_char", &[T::INT4, T::TEXT], T::TEXT, |_, args| to_char(&Numeric::from(int8(&args[0])?), &args[1], None))
         .stable(),
@@ -30,7 +30,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
 
 #[derive(Clone, Debug, PartialEq)]
 enum Piece {
-    /// 9, or 0 when true.
+    /// A digit position. The flag is true for the pattern `0`, and false for `9`.
     Digit(bool),
     Point,
     /// A group separator.
@@ -41,7 +41,7 @@ enum Piece {
     SignAt,
     Bracket,
     Currency,
-    /// TH; true: upper case.
+    /// The ordinal suffix TH. The flag is true for upper case.
     Ordinal(bool),
     Literal(char),
 }
@@ -153,7 +153,8 @@ impl Template {
     }
 }
 
-/// `significant`: the digits that a float has; those behind them are left out, and so is a point without digits.
+/// Formats a number by a template. For a float, `significant` is its number of significant digits. Further digits are
+/// omitted, as is a decimal point without digits after it.
 fn to_char(value: &Numeric, format: &Datum, significant: Option<usize>) -> Result<Datum> {
     let template = Template::read(string(format)?)?;
     if let Some(upper) = template.roman {
@@ -183,11 +184,11 @@ fn to_char(value: &Numeric, format: &Datum, significant: Option<usize>) -> Resul
     Ok(Datum::text(print(&template, integer, fraction, places, negative && !rounded.is_zero(), overflow)))
 }
 
-/// The state of printing along the pieces.
+/// The state of formatting a number along the pieces of a template.
 struct Printer<'a> {
     out: String,
     negative: bool,
-    /// Whether a sign is still to be put before the first digit.
+    /// The sign that must still be printed before the first digit, if any.
     sign_pending: Option<&'a str>,
     started: bool,
 }
@@ -362,7 +363,7 @@ fn exponent(value: &Numeric, template: &Template) -> Result<Datum> {
     Ok(Datum::text(format!("{sign}{mantissa}e{power_sign}{:02}", power.abs())))
 }
 
-/// Reads the digits, sign and point of a text where the template has theirs.
+/// Parses a number, reading its digits, sign and decimal point at the positions that the template gives.
 fn to_number(text: &str, template: &Template) -> Result<Numeric> {
     let mut negative = false;
     let mut digits = String::new();

@@ -86,7 +86,7 @@ fn inverse_hyperbolic(x: f64, function: fn(f64) -> f64) -> f64 {
     if x.abs() > 1e9 { (x.abs().ln() + std::f64::consts::LN_2).copysign(x) } else { function(x) }
 }
 
-/// All others.
+/// The mathematical functions that are not in `FLOAT_FUNCTIONS`.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("abs", &[T::INT2], T::INT2, |_, args| match args[0] {
         Datum::Int2(value) => value.checked_abs().map(Datum::Int2).ok_or_else(|| integer_range("smallint")),
@@ -236,7 +236,8 @@ fn negative_root() -> SqlError {
     SqlError::new(SqlState::INVALID_ARGUMENT_FOR_POWER_FUNCTION, message)
 }
 
-/// 22003 when a finite input gave an infinity, or one not zero gave zero.
+/// Checks a result for overflow and underflow. Fails with 22003 if a finite input gave an infinity, or a nonzero input
+/// gave zero.
 fn in_range(result: f64, finite_input: bool, zero_allowed: bool) -> Result<f64> {
     let problem = match () {
         () if result.is_infinite() && finite_input => "overflow",
@@ -265,12 +266,12 @@ fn unit(x: f64) -> Result<f64> {
 
 const RADIANS_PER_DEGREE: f64 = 0.017_453_292_519_943_295;
 
-/// Scaled so that 30 gives exactly one half.
+/// Returns the sine of an angle in degrees, scaled so that 30 gives exactly one half.
 fn sine_to_30(x: f64) -> f64 {
     (x * RADIANS_PER_DEGREE).sin() / (30.0 * RADIANS_PER_DEGREE).sin() / 2.0
 }
 
-/// Scaled so that 60 gives exactly one half.
+/// Returns the cosine of an angle in degrees, scaled so that 60 gives exactly one half.
 fn cosine_to_60(x: f64) -> f64 {
     1.0 - (1.0 - (x * RADIANS_PER_DEGREE).cos()) / (1.0 - (60.0 * RADIANS_PER_DEGREE).cos()) / 2.0
 }

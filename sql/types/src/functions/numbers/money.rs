@@ -13,7 +13,7 @@ fn cents(value: &Datum) -> Result<i64> {
     }
 }
 
-/// 22003 for an amount that does not fit.
+/// Creates error 22003 for an amount that does not fit.
 pub(crate) fn out_of_range() -> SqlError {
     SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "money out of range")
 }
@@ -95,7 +95,7 @@ fn cash_words(amount: i64) -> String {
 
 macro_rules! by_numbers {
     (integers { $($integer:ident)* } floats { $($float:ident)* }) => {
-        /// The signatures.
+        /// The signatures of the operators and functions of `money`.
         pub static FUNCTIONS: &[ScalarFunction] = &[
             scalar("cash_words", &[T::MONEY], T::TEXT, |_, args| Ok(Datum::text(cash_words(cents(&args[0])?)))),
             scalar("+", &[T::MONEY, T::MONEY], T::MONEY, |_, args| money(cents(&args[0])?.checked_add(cents(&args[1])?)))

@@ -7,7 +7,7 @@ use crate::functions::framework::define::{float8, int8, numeric, scalar};
 use crate::functions::{EvalContext, ScalarFunction};
 use crate::{DataType as T, Datum, Numeric};
 
-/// The signatures.
+/// The signatures of the random number functions.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("random", &[], T::FLOAT8, |context, _| Ok(Datum::Float8(fraction(context)))).volatile(),
     scalar("random", &[T::INT4, T::INT4], T::INT4, |context, args| Ok(Datum::Int4(between(context, args)? as i32)))
@@ -58,12 +58,13 @@ fn bits(context: &EvalContext) -> u64 {
     context.session.generator().and_then(Generator::draw).unwrap_or_else(rand::random)
 }
 
-/// From 0 up to, but not including, 1.
+/// Returns a random number from 0 up to, but not including, 1.
 fn fraction(context: &EvalContext) -> f64 {
     (bits(context) >> 12) as f64 / (1u64 << 52) as f64
 }
 
-/// From 0 to `most`. At least half of the draws are accepted.
+/// Returns a random integer from 0 to `most`, inclusive, by rejection sampling. At least half of the draws are
+/// accepted.
 pub(crate) fn up_to(context: &EvalContext, most: u64) -> u64 {
     if most == 0 {
         return 0;

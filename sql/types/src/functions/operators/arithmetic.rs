@@ -110,7 +110,7 @@ integer_operators! {
     int8 i64, Int8, "bigint";
 }
 
-/// Of a module that has `operands`.
+/// Defines the arithmetic operators of a float type. The enclosing module must define `operands`.
 macro_rules! float_operators {
     ($type:ty, $variant:ident) => {
         fn check(value: $type, finite: bool, zero_is_fine: bool) -> Result<Datum> {

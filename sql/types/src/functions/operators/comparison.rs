@@ -23,7 +23,8 @@ evaluators! {
     greater_equal: is_ge;
 }
 
-/// Arrays. Their element type must have the comparison, unless their shapes decide an equality.
+/// Defines the comparisons of arrays. The element type must support the comparison, unless different dimensions already
+/// decide an equality test.
 macro_rules! array_evaluators {
     ($($name:ident: $plain:ident $is_equality:literal;)*) => {
         $(fn $name(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
@@ -46,7 +47,8 @@ array_evaluators! {
     array_greater_equal: greater_equal false;
 }
 
-/// Dates, timestamps and timestamptz against each other: brought to a common type first.
+/// Defines the comparisons among `date`, `timestamp` and `timestamptz`. The operands are first converted to a common
+/// type.
 macro_rules! mixed_evaluators {
     ($($name:ident: $test:ident;)*) => {
         $(fn $name(context: &EvalContext, args: &[Datum]) -> Result<Datum> {

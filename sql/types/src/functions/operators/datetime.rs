@@ -204,7 +204,8 @@ pub fn divide_interval(value: &Interval, divisor: f64) -> Result<Interval> {
     map_interval(value, |field| field / divisor)
 }
 
-/// 22008 for 0 and NaN, which stand for an undefined product or quotient.
+/// Returns the infinite interval with the sign of `number`. Fails with 22008 for 0 and NaN, which stand for an
+/// undefined product or quotient.
 fn infinity_with_sign_of(number: f64) -> Result<Interval> {
     if number == 0.0 || number.is_nan() { Err(interval_out_of_range()) } else { Ok(Interval::infinite(number > 0.0)) }
 }

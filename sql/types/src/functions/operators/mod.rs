@@ -23,7 +23,8 @@ pub(super) const fn operator(
     ScalarFunction { operator: true, ..scalar(name, args, result, eval) }
 }
 
-/// The arguments are not of the signature's types: the binder has coerced wrongly.
+/// Creates the error for arguments that do not have the signature's types. This means that the binder has coerced them
+/// wrongly.
 #[cold]
 pub(super) fn mistyped(name: &str, args: &[Datum]) -> SqlError {
     SqlError::internal(format!("{name} was called with {args:?}"))

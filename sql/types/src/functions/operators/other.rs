@@ -22,7 +22,7 @@ fn arrays<'a>(name: &str, args: &'a [Datum]) -> Result<(&'a Array, &'a Array)> {
     }
 }
 
-/// NULL elements equal nothing.
+/// Returns whether an array contains an element. NULL is not equal to anything.
 fn has(array: &Array, element: &Datum) -> Result<bool> {
     Ok(!element.is_null()
         && array.elements.iter().any_polled(|own| Ok(!own.is_null() && own.compare(element).is_eq()))?)
@@ -43,7 +43,8 @@ fn overlaps(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     Ok(Datum::Bool(left.elements.iter().any_polled(|element| has(right, element))?))
 }
 
-/// Array with array: of equal dimensions, or one being an element of the other's shape.
+/// Concatenates two arrays. They must have the same number of dimensions, or one must have the shape of an element of
+/// the other.
 pub fn concatenate_arrays(left: &Arc<Array>, right: &Arc<Array>) -> Result<Datum> {
     if left.elements.is_empty() {
         return Ok(Datum::Array(right.clone()));

@@ -33,11 +33,13 @@ fn ends_with_escape() -> SqlError {
     SqlError::new(SqlState::INVALID_ESCAPE_SEQUENCE, "LIKE pattern must not end with escape character")
 }
 
-/// The interrupt is polled when more than this much of a pattern has matched in vain. Other attempts take linear time together.
+/// The length of a failed partial match above which LIKE polls for interrupts. All shorter attempts together take
+/// linear time.
 const POLLED_PREFIX_BYTES: usize = 2;
 
-/// LIKE: `%` any text, `_` any character, backslash makes the next character literal. Byte-wise and greedy
-/// over the last `%`, so that the time is at most the product of both lengths and no memory is needed.
+/// Matches a text against a LIKE pattern. `%` matches any text, `_` matches any character, and a backslash makes the
+/// next character literal. Matching is bytewise and backtracks only to the last `%`, so it needs no memory, and its
+/// time is at most the product of both lengths.
 pub fn like(text: &str, pattern: &str) -> Result<bool> {
     like_bytes(text.as_bytes(), pattern.as_bytes(), character_bytes)
 }
@@ -46,7 +48,8 @@ fn bytea_like(args: &[Datum]) -> Result<bool> {
     like_bytes(bytea(&args[0])?, bytea(&args[1])?, |_| 1)
 }
 
-/// [`like`] in an encoding where `character_bytes` gives a character's length from its first byte.
+/// Matches bytes against a pattern as [`like`] does. `character_bytes` returns a character's length, given its first
+/// byte.
 fn like_bytes(text: &[u8], pattern: &[u8], character_bytes: impl Fn(u8) -> usize) -> Result<bool> {
     let mut at = 0;
     let mut wanted = 0;

@@ -25,13 +25,13 @@ pub fn widening(from: DataType, to: DataType) -> Option<FunctionRef> {
 }
 
 impl FunctionRef {
-    /// Whether it is a result of [`widening`].
+    /// Returns whether this function is one of the conversions that [`widening`] returns.
     pub fn is_widening(&self) -> bool {
         WIDENINGS.iter().any(|function| self.is(function))
     }
 }
 
-/// Two of date, timestamp and timestamptz brought to one type.
+/// Converts two `date`, `timestamp` or `timestamptz` values to a common type.
 pub(super) fn common(left: &Datum, right: &Datum, context: &EvalContext) -> Result<(Datum, Datum)> {
     let is_zoned = matches!(left, Datum::Timestamptz(_)) || matches!(right, Datum::Timestamptz(_));
     let convert = if is_zoned { as_timestamptz } else { as_timestamp };

@@ -9,7 +9,7 @@ use crate::functions::framework::define::{bytea, int4, int8, scalar, string};
 use crate::text::encoding::Encoding;
 use crate::{DataType as T, Datum};
 
-/// The signatures.
+/// The signatures of the `bytea` and hash functions, such as `encode` and `md5`.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("md5", &[T::TEXT], T::TEXT, |_, args| Ok(Datum::text(hex(&md5::Md5::digest(string(&args[0])?))))),
     scalar("md5", &[T::BYTEA], T::TEXT, |_, args| Ok(Datum::text(hex(&md5::Md5::digest(bytea(&args[0])?))))),

@@ -36,7 +36,7 @@ fn shift(value: &BitString, by: i64) -> Result<Datum> {
     datum(BitString::collect((0..length).map(bit))?)
 }
 
-/// `start` counts from 1; what lies outside is left out.
+/// Returns a substring of a bit string. The start position counts from 1, and positions outside the string are ignored.
 fn part(args: &[Datum]) -> Result<Datum> {
     let value = bits(&args[0])?;
     let start = i64::from(int4(&args[1])?);
@@ -86,7 +86,7 @@ fn position(value: &BitString, wanted: &BitString) -> Result<i32> {
     Ok(0)
 }
 
-/// The signatures.
+/// The signatures of the functions and operators of bit strings.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("&", &[T::BIT, T::BIT], T::BIT, |_, args| combine(args, "AND", |a, b| a & b)).infix(),
     scalar("|", &[T::BIT, T::BIT], T::BIT, |_, args| combine(args, "OR", |a, b| a | b)).infix(),

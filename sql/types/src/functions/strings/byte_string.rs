@@ -10,7 +10,7 @@ const B: T = T::BYTEA;
 
 macro_rules! signatures {
     (comparisons { $($symbol:literal $holds:ident)* } $($others:expr,)*) => {
-        /// The signatures.
+        /// The signatures of the byte string functions.
         pub static FUNCTIONS: &[ScalarFunction] = &[
             $(
                 scalar($symbol, &[T::TEXT; 2], T::BOOL, |_, args| Ok(Datum::Bool(args[0].compare(&args[1]).$holds()))).infix(),

@@ -21,11 +21,12 @@ pub static SORT_KEY: ScalarFunction = scalar("sort key", &[ANY, T::BYTEA], T::BY
 /// The value that a [`SORT_KEY`] was made of.
 pub static KEY_VALUE: ScalarFunction = scalar("key value", &[T::BYTEA], ANY, |_, args| Ok(plain(&args[0])));
 
-/// 42P22 for an operand without a collation. The second argument names the operation.
+/// The function that raises 42P22 for an operand without a collation. The second argument names the operation.
 pub static INDETERMINATE: ScalarFunction =
     scalar("indeterminate collation", &[ANY, T::TEXT], ANY, |_, args| Err(indeterminate(string(&args[1])?)));
 
-/// 0A000 for an operand with a nondeterministic collation. The second argument names the operation.
+/// The function that raises 0A000 for an operand with a nondeterministic collation. The second argument names the
+/// operation.
 pub static NONDETERMINISTIC: ScalarFunction = scalar("nondeterministic collation", &[ANY, T::TEXT], ANY, |_, args| {
     let message = format!("nondeterministic collations are not supported for {}", string(&args[1])?);
     Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
@@ -49,7 +50,7 @@ fn marked(pattern: &Datum) -> Datum {
     }
 }
 
-/// The inverse of [`ASCII_PATTERN`]. Other values stay as they are.
+/// Removes the mark that [`ASCII_PATTERN`] adds to a pattern. Other values stay as they are.
 pub fn unmarked(pattern: &Datum) -> Datum {
     match pattern {
         Datum::Array(patterns) => map_elements(patterns, unmarked),
@@ -69,7 +70,8 @@ fn map_case(args: &[Datum], map: fn(&str, &str) -> String) -> Result<Datum> {
     Ok(Datum::text(map(string(&args[0])?, string(&args[1])?)))
 }
 
-/// The signatures. The binder answers `pg_collation_for` itself wherever the type does not decide it.
+/// The signatures of the collation functions. The binder answers `pg_collation_for` itself wherever the type does not
+/// decide it.
 pub static FUNCTIONS: &[ScalarFunction] = &[typed("pg_collation_for", &[ANY], T::TEXT, |context, _, types| {
     Ok(match types[0].base {
         BaseType::Unknown => Datum::Null,
@@ -86,13 +88,13 @@ pub fn is_collatable(data_type: T) -> bool {
     matches!(data_type.base, Text | Varchar | Bpchar | Citext | Name | PgNodeTree)
 }
 
-/// 42804 for COLLATE on another type.
+/// Creates error 42804 for COLLATE on a type that is not collatable.
 pub fn not_collatable(data_type: T, context: &EvalContext) -> SqlError {
     let message = format!("collations are not supported by type {}", data_type.name(context));
     SqlError::new(SqlState::DATATYPE_MISMATCH, message)
 }
 
-/// 42P22 for an operation whose operands have different implicit collations.
+/// Creates error 42P22 for an operation whose operands have different implicit collations.
 pub fn indeterminate(operation: &str) -> SqlError {
     let message = format!("could not determine which collation to use for {operation}");
     SqlError::new(SqlState::INDETERMINATE_COLLATION, message)
@@ -102,22 +104,24 @@ pub fn indeterminate(operation: &str) -> SqlError {
 /// The way in which a built-in function depends on the collation of its arguments.
 #[derive(Clone, Copy)]
 pub enum CollationUse {
-    /// It compares them by their order.
+    /// The function compares its arguments by their order.
     Order,
-    /// It compares them for equality.
+    /// The function compares its arguments for equality.
     Equality,
-    /// It maps case. The function is its variant for given rules.
+    /// The function maps case. The field is its variant that takes explicit case mapping rules.
     Case(&'static ScalarFunction),
-    /// It matches parts of texts, which a nondeterministic collation does not allow. The text is the noun for messages.
+    /// The function matches substrings, which a nondeterministic collation does not allow. The field names the
+    /// operation in error messages.
     Match(&'static str),
-    /// It matches the regular expression of its second argument, whose character classes and case follow the collation.
+    /// The function matches the regular expression in its second argument. The collation determines character classes
+    /// and case.
     Pattern,
-    /// It returns the name of the collation.
+    /// The function returns the name of the collation.
     Name,
 }
 
 impl<F: Builtin> FunctionRef<F> {
-    /// The use that it makes of a collation, if its arguments have one.
+    /// Returns how the function uses the collation of its arguments, if they have one.
     pub fn collation_use(&self) -> Option<CollationUse> {
         use Intrinsic as I;
         let is_array = || self.args().first().is_some_and(|arg| arg.array || arg.base == BaseType::AnyArray);
@@ -151,7 +155,7 @@ impl<F: Builtin> FunctionRef<F> {
 }
 
 impl FunctionRef {
-    /// Whether it maps case by the rules that its second argument names.
+    /// Returns whether the function maps case by the rules that its second argument names.
     pub fn is_case_mapping(&self) -> bool {
         [&LOWER, &UPPER, &CASEFOLD, &INITCAP].into_iter().any(|function| self.is(function))
     }
@@ -168,7 +172,7 @@ impl AggregateRef {
 /// An aggregate that is given sort keys.
 struct OverKeys {
     state: Box<dyn AggregateState>,
-    /// Whether it compares its input. Otherwise the keys have only served DISTINCT.
+    /// Whether the aggregate compares its input. Otherwise the sort keys were needed only for DISTINCT.
     compares: bool,
 }
 

@@ -13,7 +13,7 @@ const TEXTS: T = T::array_of(BaseType::Text);
 const S: T = T::TEXT;
 const I: T = T::INT4;
 
-/// The signatures.
+/// The signatures of the regular expression functions.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("substring", &[S, S], S, |_, args| {
         let text = string(&args[0])?;
@@ -62,7 +62,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("regexp_split_to_array", &[S, S, S], TEXTS, |_, args| split(args, "regexp_split_to_array").and_then(texts)),
 ];
 
-/// The set-returning ones.
+/// The set-returning regular expression functions.
 pub static TABLE_FUNCTIONS: &[TableFunction] = &[
     TableFunction { name: "regexp_matches", args: &[S, S], columns: &[("regexp_matches", TEXTS)], open: matches },
     TableFunction { name: "regexp_matches", args: &[S, S, S], columns: &[("regexp_matches", TEXTS)], open: matches },
@@ -93,7 +93,7 @@ fn escape(value: &Datum) -> Result<Option<char>> {
     }
 }
 
-/// A pattern of LIKE that escapes with another character than the backslash, or with none, as one that escapes with it.
+/// Rewrites a LIKE pattern that has another escape character, or none, so that it uses the backslash.
 fn like_escape(pattern: &str, escape: Option<char>) -> String {
     if escape == Some('\\') {
         return pattern.to_owned();
@@ -115,17 +115,18 @@ fn like_escape(pattern: &str, escape: Option<char>) -> String {
     out
 }
 
-/// Where a pattern stands in a bracket expression.
+/// The scan position within a bracket expression of a pattern.
 #[derive(Default)]
 struct Brackets {
-    /// 0 outside, 2 within `[:` … `:]`.
+    /// The bracket nesting depth: 0 outside a bracket expression, and 2 within `[:` … `:]`.
     depth: u32,
-    /// 1 behind the opening bracket, 2 behind a caret there, then [`Brackets::INSIDE`].
+    /// The position in the bracket expression: 1 after the opening bracket, 2 after a leading caret, and then
+    /// [`Brackets::INSIDE`].
     place: u32,
 }
 
 impl Brackets {
-    /// From here on a closing bracket closes.
+    /// The position from which a closing bracket ends the bracket expression.
     const INSIDE: u32 = 3;
 
     fn take(&mut self, next: char) {
@@ -196,7 +197,7 @@ pub(crate) fn texts(parts: Vec<Datum>) -> Result<Datum> {
     Ok(Parts::of(parts)?.into_list(T::TEXT))
 }
 
-/// Reads flags; whether `g` was among them stands beside the options.
+/// Parses regular expression flags. Returns the options, and whether `g` was given.
 fn options(flags: &str) -> Result<(Options, bool)> {
     let mut options = Options::default();
     let mut all = false;
@@ -211,7 +212,7 @@ fn options(flags: &str) -> Result<(Options, bool)> {
     Ok((options, all))
 }
 
-/// A pattern for a function that knows no `g`.
+/// Compiles a pattern for a function that does not support the flag `g`.
 fn compile(function: &str, pattern: &Datum, flags: &str) -> Result<Arc<Pattern>> {
     let (options, all) = options(flags)?;
     if all {
@@ -233,7 +234,8 @@ fn groups(text: &str, found: &Found) -> Result<Datum> {
     Ok(Parts::collect(numbers.map(|at| Ok(group(text, found, at))))?.into_list(T::TEXT))
 }
 
-/// Byte position of a start that counts characters from 1. One beyond the end of the text stays beyond it.
+/// Converts a 1-based character position to a byte offset. A position beyond the end of the text gives an offset beyond
+/// the end.
 fn start_at(text: &str, start: i32) -> Result<usize> {
     match start {
         ..1 => Err(out_of_range("start", start)),
@@ -249,7 +251,8 @@ pub(crate) fn single_match(args: &[Datum], flags: &str) -> Result<Datum> {
     found.map_or(Ok(Datum::Null), |found| groups(text, &found))
 }
 
-/// An integer where flags stand is most likely meant as a start.
+/// Returns the flags argument. Fails with a hint if it begins with a digit, because it was probably meant as a start
+/// position.
 fn flags_not_number(flags: &Datum) -> Result<&str> {
     let flags = string(flags)?;
     if flags.starts_with(|c: char| c.is_ascii_digit()) {
@@ -260,7 +263,8 @@ fn flags_not_number(flags: &Datum) -> Result<&str> {
     Ok(flags)
 }
 
-/// Replaces the `wanted`th match from `start` on; 0 is all of them, and so is `g` where no number is given.
+/// Replaces the `wanted`th match from `start` on. Replaces all matches if `wanted` is 0, or if it is absent and the
+/// flags include `g`.
 pub(crate) fn replace(args: &[Datum], flags: &str, start: i32, wanted: Option<i32>) -> Result<Datum> {
     let (options, all) = options(flags)?;
     let wanted = match wanted {
@@ -289,7 +293,8 @@ pub(crate) fn replace(args: &[Datum], flags: &str, start: i32, wanted: Option<i3
     Ok(Datum::text(out))
 }
 
-/// `\1` to `\9` are groups, `\&` the whole match, `\\` a backslash.
+/// Appends the replacement text for a match. `\1` to `\9` stand for groups, `\&` for the whole match, and `\\` for a
+/// backslash.
 fn fill(text: &str, found: &Found, replacement: &str, out: &mut String) -> Result<()> {
     let put = |group: usize, out: &mut String| {
         let (from, to) = found.get(group).copied().flatten().unwrap_or((0, 0));
@@ -353,7 +358,8 @@ fn substr(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     Ok(chosen("regexp_substr", args, 4)?.map_or(Datum::Null, |(from, to)| Datum::text(&text[from..to])))
 }
 
-/// Empty matches at the ends, or right after another match, do not split.
+/// Splits a text at the matches of a pattern. Empty matches at either end, or directly after another match, are
+/// ignored.
 pub(crate) fn split(args: &[Datum], function: &str) -> Result<Vec<Datum>> {
     let text = string(&args[0])?;
     let pattern = compile(function, &args[1], args.get(2).map_or(Ok(""), string)?)?;

@@ -13,7 +13,7 @@ use crate::{BaseType, DataType as T, Datum, text};
 const ANY: T = T::new(BaseType::Any);
 const ELEMENT: T = T::new(BaseType::AnyElement);
 
-/// The signatures.
+/// The signatures of the string functions.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("length", &[T::TEXT], T::INT4, |_, args| Ok(count(string(&args[0])?))),
     scalar("length", &[T::BPCHAR], T::INT4, |_, args| Ok(count(string(&args[0])?.trim_end_matches(' ')))),
@@ -150,7 +150,7 @@ fn count(text: &str) -> Datum {
     Datum::Int4(if text.is_ascii() { text.len() } else { text.chars().count() } as i32)
 }
 
-/// Lower case, one character for each.
+/// Converts a text to lower case, mapping each character to exactly one character.
 pub(crate) fn lower(text: &str) -> String {
     if text.is_ascii() { text.to_ascii_lowercase() } else { text.chars().map(lower_character).collect() }
 }
@@ -160,12 +160,13 @@ pub(crate) fn lower_character(character: char) -> char {
     character.to_lowercase().next().unwrap_or(character)
 }
 
-/// Upper case, one character for each.
+/// Converts a text to upper case, mapping each character to exactly one character.
 pub(crate) fn upper(text: &str) -> String {
     if text.is_ascii() { text.to_ascii_uppercase() } else { text.chars().map(|c| one(c, c.to_uppercase())).collect() }
 }
 
-/// The mapping of a character when it is a single one; the C library knows no others.
+/// Applies a character's case mapping only if the result is a single character. The C library supports no other
+/// mappings.
 fn one(character: char, mut mapped: impl Iterator<Item = char>) -> char {
     match (mapped.next(), mapped.next()) {
         (Some(single), None) => single,
@@ -173,7 +174,7 @@ fn one(character: char, mut mapped: impl Iterator<Item = char>) -> char {
     }
 }
 
-/// Capitals at the beginning of words.
+/// Capitalises the first letter of each word.
 pub(crate) fn initcap(text: &str) -> String {
     let mut inside = false;
     let change = |c: char| {
@@ -192,7 +193,8 @@ fn character_at(text: &str, index: usize) -> usize {
     text.char_indices().nth(index).map_or(text.len(), |(at, _)| at)
 }
 
-/// Byte position after the first n characters, or before the last -n.
+/// Returns the byte offset after the first `count` characters or, if `count` is negative, before the last `-count`
+/// characters.
 fn place(text: &str, count: i32) -> usize {
     match count {
         0.. => character_at(text, count as usize),
@@ -200,7 +202,8 @@ fn place(text: &str, count: i32) -> usize {
     }
 }
 
-/// First and last position (from 0, exclusive) of `start` and `length` counted from 1; 22011 for a negative length.
+/// Converts a 1-based start and a length to a 0-based start and an exclusive end. Fails with 22011 for a negative
+/// length.
 fn range(args: &[Datum]) -> Result<(usize, Option<usize>)> {
     let start = i64::from(int4(&args[1])?);
     let Some(length) = args.get(2) else { return Ok(((start - 1).max(0) as usize, None)) };

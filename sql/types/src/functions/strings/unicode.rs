@@ -8,7 +8,7 @@ use crate::functions::framework::define::{scalar, string};
 use crate::functions::{EvalContext, ScalarFunction};
 use crate::{DataType as T, Datum};
 
-/// The signatures.
+/// The signatures of the Unicode functions.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("normalize", &[T::TEXT], T::TEXT, |_, args| normalized(args).map(Datum::text)),
     scalar("normalize", &[T::TEXT, T::TEXT], T::TEXT, |_, args| normalized(args).map(Datum::text)),
@@ -19,7 +19,8 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("casefold", &[T::TEXT], T::TEXT, |_, args| Ok(Datum::text(super::string::lower(string(&args[0])?)))),
 ];
 
-/// The characters of the normal form, which can be 18 times as many. They end early at an interrupt, so the caller polls after them.
+/// Returns the characters of the normal form, which can be 18 times as long as the input. The iterator ends early on an
+/// interrupt, so the caller must poll afterwards.
 fn normal_form(args: &[Datum]) -> Result<Box<dyn Iterator<Item = char> + '_>> {
     let text = string(&args[0])?.chars().take_while(|_| supervision::poll().is_ok());
     let form = args.get(1).map_or(Ok("NFC"), string)?;

@@ -5,7 +5,7 @@ use num_bigint::BigInt;
 
 use crate::Numeric;
 
-/// A row of `pg_hba_file_rules`. A line with an error has only its number besides.
+/// A row of `pg_hba_file_rules`. For an invalid line, only the line number and the error are set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub struct RuleEntry {
@@ -27,7 +27,7 @@ pub struct Encryption {
     pub version: &'static str,
     /// The name of the cipher suite.
     pub cipher: String,
-    /// The length of its key.
+    /// The cipher's key length, in bits.
     pub bits: i32,
     /// The client's certificate, which has been verified.
     pub certificate: Option<ClientCertificate>,
@@ -42,7 +42,7 @@ pub struct ClientCertificate {
     pub common_name: Option<String>,
     /// The issuer, in the form of the subject.
     pub issuer: String,
-    /// Big-endian, in two's complement.
+    /// The serial number, big-endian and in two's complement.
     pub serial: Vec<u8>,
 }
 

@@ -9,7 +9,8 @@ use crate::{BaseType, DataType as T, Datum, Numeric, Row};
 
 const TEXTS: T = T::array_of(BaseType::Text);
 
-/// `name[0]`: a name is an array of characters, as pg_dump knows. No function's name stands for it.
+/// The function for `name[0]`, which pg_dump uses to subscript a name like an array of characters. It cannot be called
+/// by name.
 pub static NAME_CHARACTER: ScalarFunction =
     scalar("name_character", &[T::NAME, T::INT4], T::INTERNAL_CHAR, |_, args| {
         let position = usize::try_from(int4(&args[1])?).ok();
@@ -17,7 +18,7 @@ pub static NAME_CHARACTER: ScalarFunction =
         Ok(found.map_or(Datum::Null, |byte| Datum::text(char::from(byte).to_string())))
     });
 
-/// The signatures.
+/// The signatures of the functions that pg_dump and administration tools call.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     session(F::Acldefault, &[T::INTERNAL_CHAR, T::OID], TEXTS),
     session(F::PgDescribeObject, &[T::OID, T::OID, T::INT4], T::TEXT),
@@ -66,7 +67,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("pg_size_bytes", &[T::TEXT], T::INT8, |_, args| size_bytes(string(&args[0])?).map(Datum::Int8)),
 ];
 
-/// A position so many bytes further. `of_nan` names the operation in the error for NaN.
+/// Adds a number of bytes to an LSN. `of_nan` names the operation in the error for NaN.
 fn lsn_moved(lsn: &Datum, bytes: &Numeric, of_nan: &str) -> Result<Datum> {
     let Datum::PgLsn(lsn) = lsn else { return Err(unexpected(lsn)) };
     if bytes.is_nan() {
@@ -82,7 +83,7 @@ fn lsn_difference(args: &[Datum]) -> Result<Datum> {
     Ok(Datum::Numeric(Numeric::new(i128::from(*left) - i128::from(*right), 0)))
 }
 
-/// The set-returning ones.
+/// The set-returning functions that pg_dump and administration tools call.
 pub static TABLE_FUNCTIONS: &[TableFunction] = &[
     TableFunction {
         name: "pg_identify_object",
@@ -205,7 +206,7 @@ fn rows(rows: Result<Vec<Row>>) -> Result<FunctionRows> {
     Ok(Box::new(rows?.into_iter().map(Ok)))
 }
 
-/// The elements of an array of texts; of NULL none.
+/// Returns the elements of a text array. A NULL array has none.
 fn texts(array: &Datum) -> impl Iterator<Item = &str> {
     let elements = match array {
         Datum::Array(array) => array.elements.as_slice(),
@@ -214,7 +215,8 @@ fn texts(array: &Datum) -> impl Iterator<Item = &str> {
     elements.iter().filter_map(|element| string(element).ok())
 }
 
-/// `grantee=letters/grantor`, each letter a privilege, with `*` where it may be passed on.
+/// Expands ACL items of the form `grantee=letters/grantor` into rows. Each letter is a privilege, and `*` marks a grant
+/// option.
 fn explode(context: &EvalContext, list: &Datum) -> Result<Vec<Row>> {
     let mut exploded = Vec::new();
     for item in texts(list) {

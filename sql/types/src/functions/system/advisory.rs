@@ -13,7 +13,7 @@ macro_rules! by_one_key_or_two {
     };
 }
 
-/// The signatures.
+/// The signatures of the advisory lock functions.
 pub static FUNCTIONS: &[ScalarFunction] = by_one_key_or_two![
     PgAdvisoryLock -> T::VOID,
     PgAdvisoryLockShared -> T::VOID,
@@ -27,5 +27,5 @@ pub static FUNCTIONS: &[ScalarFunction] = by_one_key_or_two![
     PgAdvisoryUnlockShared -> T::BOOL,
 ];
 
-/// Gives back all of the session's.
+/// The signature of `pg_advisory_unlock_all`, which releases all session-level advisory locks.
 pub static UNLOCK_ALL: &[ScalarFunction] = &[session(F::PgAdvisoryUnlockAll, &[], T::VOID).volatile()];

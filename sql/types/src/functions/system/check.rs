@@ -16,10 +16,11 @@ const ROUTINE_COLUMNS: &[(&str, T)] = &[
     ("message", T::TEXT),
 ];
 const RECALL_COLUMNS: &[(&str, T)] = &[("samples", T::INT8), ("recall", T::FLOAT8)];
-/// The most samples, and the most neighbours of each. Every sample reads the whole table.
+/// The maximum number of samples in a recall measurement, and of neighbours per sample. Every sample reads the whole
+/// table.
 const MAX_RECALL_ROWS: i32 = 1000;
 
-/// The signatures.
+/// The signatures of the set-returning check functions.
 pub static TABLE_FUNCTIONS: &[TableFunction] = &[
     TableFunction { name: "alluvium_check", args: &[], columns: COLUMNS, open: |context, _| check(context, None) },
     TableFunction {
@@ -56,7 +57,8 @@ pub fn is_refused(name: &str) -> bool {
     ["lo_export", "lo_import", "pg_create_physical_replication_slot"].contains(&name) || crate::xml::is_mapping(name)
 }
 
-/// Takes the index, and optionally the number of samples and of their neighbours.
+/// Measures the recall of a vector index. The arguments are the index and, optionally, the number of samples and the
+/// number of neighbours per sample.
 fn recall(context: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
     let (index, samples, neighbours) = match args {
         [Datum::Oid(index)] => (*index, 20, 10),

@@ -10,27 +10,30 @@ use crate::functions::framework::define::{boolean, bytea, oid, scalar, session, 
 use crate::functions::{EvalContext, ScalarFunction, SessionFunction as F, TableFunction, partition_hash};
 use crate::{BaseType, DataType as T, Datum, PartitionEntry};
 
-/// The flag of a locator whose last byte tells of long values, and that of a key which is one integer.
+/// The flag for a row locator in which a byte after the key says whether the row has long values. `INTEGER` is the flag
+/// for a key that is a single integer.
 const MARKED: u8 = 1;
 const INTEGER: u8 = 2;
 
-/// Makes a member locator: from the arguments of [`crate::functions::ROW_POSITION`] and the table's OID.
+/// The function that builds a member locator, which identifies a row within a table hierarchy. It takes the arguments
+/// of [`crate::functions::ROW_POSITION`] and the table's OID.
 pub static MEMBER_LOCATOR: ScalarFunction =
     scalar("ctid", &[T::BYTEA, T::BOOL, T::BOOL, T::OID], T::BYTEA, |_, args| {
         member_locator(oid(&args[3])?, &args[0], boolean(&args[1])?, boolean(&args[2])?)
     });
 
-/// The member locator of a row with a locator in its table. `marked` and `is_integer` are as for [`crate::functions::ROW_POSITION`].
+/// Builds the locator of a row within a table hierarchy, from the row's locator in its own table. `marked` and
+/// `is_integer` are as for [`crate::functions::ROW_POSITION`].
 pub fn member_locator(table: u32, locator: &Datum, marked: bool, is_integer: bool) -> Result<Datum> {
     let flags = u8::from(marked) * MARKED + u8::from(is_integer) * INTEGER;
     Ok(Datum::Bytea([&table.to_be_bytes()[..], &[flags], &bytea(locator)?[..]].concat().into()))
 }
 
-/// `tableoid` of a member locator.
+/// The function that returns the `tableoid` of a member locator.
 pub static MEMBER_TABLE: ScalarFunction =
     scalar("tableoid", &[T::BYTEA], T::OID, |_, args| Ok(Datum::Oid(split_member_locator(&args[0])?.0)));
 
-/// `ctid` of a member locator.
+/// The function that returns the `ctid` of a member locator.
 pub static MEMBER_POSITION: ScalarFunction = scalar("ctid", &[T::BYTEA], T::TID, |_, args| {
     let [_, _, _, _, flags, locator @ ..] = &bytea(&args[0])?[..] else {
         return Err(SqlError::unsupported("ctid of a row that is being written"));
@@ -55,7 +58,7 @@ fn ancestors(context: &EvalContext, relation: &Datum) -> Result<Vec<u32>> {
     Ok(catalog.partition_ancestors(oid(relation)?))
 }
 
-/// The signatures.
+/// The signatures of the functions on partitions and inheritance.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     session(F::PgGetPartitionConstraintdef, &[T::OID], T::TEXT),
     scalar("pg_partition_root", &[T::REGCLASS], T::REGCLASS, |context, args| {
@@ -72,7 +75,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     .nullable(),
 ];
 
-/// The set-returning ones.
+/// The set-returning functions on partitions, such as `pg_partition_tree`.
 pub static TABLE_FUNCTIONS: &[TableFunction] = &[
     TableFunction {
         name: "pg_partition_ancestors",

@@ -131,7 +131,7 @@ fn rows(call: AdviceCall, eval: &EvalContext, args: &[Datum]) -> Result<Function
     Ok(Box::new(eval.ask_service(call, args)?.into_iter().map(Ok)))
 }
 
-/// The only value of the answer; NULL without one.
+/// Runs an index advice call and returns its single value, or NULL if there is none.
 fn value(call: AdviceCall, eval: &EvalContext, args: &[Datum]) -> Result<Datum> {
     Ok(eval.ask_service(call, args)?.into_iter().flatten().next().unwrap_or(Datum::Null))
 }

@@ -126,11 +126,11 @@ pub trait SystemInformation: Send + Sync {
     fn publication_tables(&self, name: &str, eval: &crate::functions::EvalContext) -> Result<Vec<crate::Row>> {
         Err(SqlError::unsupported("reading a publication without a session"))
     }
-    /// Whether that role may read a column of a table, or with `None` the whole table.
+    /// Returns whether the current role may read a column of a table, or the whole table if `column` is `None`.
     fn may_read(&self, table: Oid, column: Option<usize>) -> bool {
         true
     }
-    /// 42501 if a relation's name is qualified by a schema that the role may not use.
+    /// Fails with 42501 if a relation's name is qualified by a schema that the role may not use.
     fn require_usage(&self, relation_name: &str) -> Result<()> {
         Ok(())
     }
@@ -150,11 +150,11 @@ pub trait SystemInformation: Send + Sync {
     fn tree_pages(&self, tree: TreeId) -> Option<f64> {
         None
     }
-    /// Where a sequence stands, for the reader of the sequence as a relation.
+    /// Returns the state of a sequence, for a query that reads the sequence as a relation.
     fn read_sequence(&self, sequence: Oid) -> Result<SequencePosition> {
         Err(SqlError::unsupported("reading a sequence without a session"))
     }
-    /// Where a sequence stands.
+    /// Returns the current state of a sequence.
     fn sequence_position(&self, sequence: Oid) -> Option<SequencePosition> {
         None
     }
@@ -164,13 +164,13 @@ pub trait SystemInformation: Send + Sync {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TransitionTable {
     pub trigger: Oid,
-    /// The table whose columns it has.
+    /// The table that defines the transition table's columns.
     pub table: Oid,
-    /// Whether it has the new rows rather than the old ones.
+    /// Whether the transition table holds the new rows rather than the old rows.
     pub new: bool,
 }
 
-/// Answers nothing: for contexts without a session.
+/// An implementation that provides no information, for contexts without a session.
 pub struct NoSystemInformation;
 
 impl SystemInformation for NoSystemInformation {}
@@ -182,7 +182,7 @@ pub struct StatementTotals {
     pub role: Oid,
     pub database: Oid,
     pub id: i64,
-    /// Whether routines, triggers or referential actions have run it, and not a client.
+    /// Whether the statement was run by routines, triggers or referential actions rather than by a client.
     pub is_nested: bool,
     pub text: std::sync::Arc<str>,
     pub calls: i64,
@@ -191,7 +191,7 @@ pub struct StatementTotals {
     pub least_ms: f64,
     pub most_ms: f64,
     pub mean_ms: f64,
-    /// Sum of the squares of what executions differed from the mean.
+    /// The sum of the squared deviations of the execution times from their mean.
     pub squares: f64,
     pub reads: alluvium_base::page_reads::PageReads,
 }
@@ -221,9 +221,9 @@ pub struct Activity {
     /// `active`, `idle`, `idle in transaction`, `idle in transaction (aborted)`.
     pub state: String,
     pub wait_event: Option<(String, String)>,
-    /// Set for a replication connection.
+    /// The sender's progress, if this is a replication connection.
     pub sender: Option<super::replication::SenderProgress>,
-    /// The `backend_type` of a session of the server's own.
+    /// The `backend_type`, if this is one of the server's internal sessions.
     pub worker: Option<&'static str>,
     pub query: String,
 }
@@ -252,7 +252,7 @@ pub struct CopyEntry {
     pub process: u32,
     pub database: Oid,
     pub role: Oid,
-    /// 0 for a query.
+    /// The OID of the table, or 0 if a query is copied.
     pub table: Oid,
     pub command: &'static str,
     /// `FILE` or `PIPE`.
@@ -329,36 +329,37 @@ pub struct CursorEntry {
 /// The state of a sequence, as `SELECT last_value, is_called FROM sequence` shows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SequencePosition {
-    /// The last value given out, or the first to be.
+    /// The last value that the sequence has returned, or the first value that it will return.
     pub last_value: i64,
     /// Whether `last_value` has been given out.
     pub is_called: bool,
 }
 
-/// A table of which an engine has a copy, or was to have one.
+/// A table that has a columnar copy, or for which a copy was requested.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EngineTable {
     /// `pg_class.oid`
     pub oid: u32,
-    /// Its name when a query last read it.
+    /// The table's name at the time when a query last read it.
     pub name: String,
     /// Columns that queries have asked for: their positions in the table, and their sizes in bytes.
     pub columns: Vec<(usize, usize)>,
-    /// The copy's segments in the order of the rows, then its patches: live rows and bytes of each.
+    /// The live rows and the bytes of each part of the columnar copy. The segments come first, in row order, followed
+    /// by the patches.
     pub segments: Vec<(usize, usize)>,
     /// Rows of the copy.
     pub rows: usize,
     /// Size of the copy.
     pub bytes: usize,
-    /// How much of that is in memory; the rest is on local disk.
+    /// The number of bytes of the columnar copy that are in memory. The rest is on local disk.
     pub memory_bytes: usize,
-    /// The state that the copy shows; none while there is no copy.
+    /// The LSN that the columnar copy reflects, or `None` while there is no copy.
     pub lsn: Option<Lsn>,
-    /// Rows that have changed since, as far as a query has asked.
+    /// The number of rows that have changed since `lsn`, as far as a query has determined.
     pub changed_rows: usize,
-    /// As of when the copy is in the object store; none: it is not there.
+    /// The LSN of the copy in the object store, or `None` if it is not stored there.
     pub stored_lsn: Option<Lsn>,
-    /// Bytes that came from there when the copy was asked for first; 0: it was made of rows.
+    /// The bytes loaded from the object store when the copy was first requested. 0 if the copy was built from rows.
     pub loaded_bytes: usize,
     /// Why there is no copy.
     pub refusal: Option<String>,
@@ -367,19 +368,19 @@ pub struct EngineTable {
 /// The runs of ANALYZE on a table since the server started.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TableAnalyses {
-    /// Rows inserted, updated or deleted since the last one.
+    /// The number of rows inserted, updated or deleted since the last ANALYZE.
     pub changed_rows: u64,
-    /// Those of the statement.
+    /// The runs started by an ANALYZE statement.
     pub manual: AnalyzeRuns,
-    /// Those in the background.
+    /// The runs of automatic ANALYZE in the background.
     pub automatic: AnalyzeRuns,
 }
 
-/// The runs of one kind.
+/// The statistics of either the manual or the automatic ANALYZE runs on a table.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct AnalyzeRuns {
-    /// Their number.
+    /// The number of runs.
     pub count: i64,
-    /// The end of the last one, microseconds since 2000-01-01 UTC.
+    /// The end of the last run, in microseconds since 2000-01-01 UTC.
     pub last_us: Option<i64>,
 }

@@ -9,19 +9,19 @@ use crate::{BaseType, DataType as T, Datum};
 pub struct StoreEntry {
     /// The name in `store://NAME/…`.
     pub name: String,
-    /// Tells it from earlier stores of the same name.
+    /// An identifier that distinguishes the store from earlier stores of the same name.
     pub id: u64,
     /// The bucket and the prefix.
     pub url: String,
 }
 
-/// The signatures.
+/// The signatures of the scalar functions for the ledger of `COPY … (NEW_FILES)`.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     session(F::AlluviumForgetFile, &[T::REGCLASS, T::TEXT], T::BOOL).volatile(),
     session(F::AlluviumSkipFiles, &[T::REGCLASS, T::array_of(BaseType::Text)], T::INT8).volatile(),
 ];
 
-/// The signatures of those that return sets.
+/// The signatures of the set-returning functions for the ledger of `COPY … (NEW_FILES)`.
 pub static TABLE_FUNCTIONS: &[TableFunction] = &[TableFunction {
     name: "alluvium_loaded_files",
     args: &[T::REGCLASS],

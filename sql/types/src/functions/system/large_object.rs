@@ -30,7 +30,7 @@ pub(crate) static FUNCTIONS: &[ScalarFunction] = &[
     session(F::HasLargeobjectPrivilege, &[T::OID, T::OID, T::TEXT], T::BOOL),
 ];
 
-/// Whether a function is one of these.
+/// Returns whether a function is one of the large object functions.
 pub fn is_large_object_function(function: F) -> bool {
     FUNCTIONS.iter().any(|own| matches!(own.body, Body::Session(tag) if tag == function))
 }

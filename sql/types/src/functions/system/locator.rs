@@ -17,7 +17,7 @@ pub static ROW_POSITION: ScalarFunction = scalar("ctid", &[T::BYTEA, T::BOOL, T:
     position(bytea(&args[0])?, boolean(&args[1])?, boolean(&args[2])?)
 });
 
-/// `xmin` of a locator or a member locator.
+/// The function that returns the `xmin` of a locator or a member locator.
 pub static ROW_WRITER: ScalarFunction =
     scalar("xmin", &[T::BYTEA], T::XID, |_, args| Ok(Datum::Oid(split_locator(bytea(&args[0])?)?.1.writer)));
 
@@ -27,7 +27,8 @@ pub fn split_locator(locator: &[u8]) -> Result<(&[u8], RowVersion)> {
     RowVersion::split(locator).map_err(|_| SqlError::internal("a row locator has no version"))
 }
 
-/// See [`ROW_POSITION`].
+/// Computes a row's `ctid` from its locator, for [`ROW_POSITION`]. `is_marked` says that a flag byte follows the key,
+/// and `is_integer` that the primary key is a single integer.
 pub(super) fn position(locator: &[u8], is_marked: bool, is_integer: bool) -> Result<Datum> {
     let (key, version) = split_locator(locator)?;
     let key = &key[..key.len().saturating_sub(usize::from(is_marked))];

@@ -17,7 +17,7 @@ macro_rules! on_object {
     };
 }
 
-/// The signatures.
+/// The signatures of `has_table_privilege` and similar functions.
 pub static FUNCTIONS: &[ScalarFunction] = on_object![
     HasTablePrivilege,
     HasAnyColumnPrivilege,
@@ -32,7 +32,7 @@ pub static FUNCTIONS: &[ScalarFunction] = on_object![
     HasLanguagePrivilege,
 ];
 
-/// Membership in roles.
+/// The signatures of the functions that test role membership.
 pub static MEMBERSHIP: &[ScalarFunction] = &[
     session(F::PgHasRole, &[T::NAME, T::TEXT], T::BOOL),
     session(F::PgHasRole, &[T::OID, T::TEXT], T::BOOL),

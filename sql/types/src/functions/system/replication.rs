@@ -54,9 +54,10 @@ impl ServiceRequest for ListOrigins {
 
 const CREATED: &[(&str, T)] = &[("slot_name", T::NAME), ("lsn", T::PG_LSN)];
 const ADVANCED: &[(&str, T)] = &[("slot_name", T::NAME), ("end_lsn", T::PG_LSN)];
-/// The last one is variadic.
+/// The argument types of `pg_logical_slot_get_changes` and its variants. The last argument is variadic.
 const READING: &[T] = &[T::NAME, T::PG_LSN, T::INT4, T::TEXT];
-/// The same for a call with `VARIADIC array`. `pg_proc` shows this form.
+/// The argument types of `pg_logical_slot_get_changes` and its variants in a call with `VARIADIC array`. `pg_proc`
+/// shows this form.
 const PACKED: &[T] = &[T::NAME, T::PG_LSN, T::INT4, T::array_of(BaseType::Text)];
 const TEXTUAL: &[(&str, T)] = &[("lsn", T::PG_LSN), ("xid", T::XID), ("data", T::TEXT)];
 const BINARY: &[(&str, T)] = &[("lsn", T::PG_LSN), ("xid", T::XID), ("data", T::BYTEA)];
@@ -105,7 +106,7 @@ const fn physical(args: &'static [T]) -> TableFunction {
     TableFunction { name, args, columns: CREATED, open: |_, _| Err(SqlError::unsupported("physical replication")) }
 }
 
-/// The signatures. Unlike other set-returning functions, these are volatile.
+/// The signatures of the replication functions. Unlike other set-returning functions, these are volatile.
 pub(crate) static TABLE_FUNCTIONS: &[TableFunction] = &[
     answered!("pg_create_logical_replication_slot", &[T::NAME, T::NAME], CREATED, F::CreateSlot),
     answered!("pg_create_logical_replication_slot", &[T::NAME, T::NAME, T::BOOL], CREATED, F::CreateSlot),
@@ -131,7 +132,8 @@ pub fn returns_one_row(name: &str) -> bool {
     TABLE_FUNCTIONS.iter().any(|function| function.name == name) && !takes_variadic_array(name, PACKED.len())
 }
 
-/// Whether a set-returning function of this name has so many arguments, of which the last is a VARIADIC array.
+/// Returns whether a set-returning function of this name takes `arguments` arguments, of which the last is a VARIADIC
+/// array.
 pub fn takes_variadic_array(name: &str, arguments: usize) -> bool {
     arguments == PACKED.len() && TABLE_FUNCTIONS.iter().any(|function| function.name == name && function.args == PACKED)
 }
@@ -159,7 +161,7 @@ pub struct SlotEntry {
     pub database: u32,
     pub is_temporary: bool,
     pub is_lost: bool,
-    /// The session that uses it, possibly on another compute.
+    /// The session that is using the slot, possibly on another compute.
     pub process: Option<u32>,
     pub restart_lsn: u64,
     pub confirmed_lsn: u64,
@@ -177,7 +179,7 @@ pub struct OriginEntry {
     pub name: String,
     /// The position in the log of the other server up to which changes have been applied.
     pub remote_lsn: u64,
-    /// The end of the local log just before the commit that has stored that position.
+    /// The end of the local log just before the commit that stored `remote_lsn`.
     pub local_lsn: u64,
 }
 
@@ -189,7 +191,7 @@ pub struct SenderProgress {
     pub sent_lsn: u64,
     /// The positions that the consumer has written, flushed and applied.
     pub reported_lsns: [u64; 3],
-    /// For each of them, the time from sending a recent commit until it was reported.
+    /// The write, flush and apply lag: the time from sending a recent commit until the consumer reported each stage.
     pub lags_us: [Option<i64>; 3],
     /// The time of the last report.
     pub reply_us: Option<i64>,
@@ -203,6 +205,6 @@ pub enum SenderState {
     Startup,
     /// The stream has not reached the end of the feed yet.
     Catchup,
-    /// It has done so once.
+    /// The stream has reached the end of the change feed at least once.
     Streaming,
 }

@@ -11,7 +11,7 @@ const NAMES: T = T::array_of(BaseType::Name);
 /// calls it, and the table's rights are enough for it.
 pub static IDENTITY_NEXT: ScalarFunction = session(F::IdentityNextval, &[T::REGCLASS], T::INT8).volatile();
 
-/// The signatures.
+/// The signatures of the session functions.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     session(F::Nextval, &[T::REGCLASS], T::INT8).volatile(),
     session(F::Currval, &[T::REGCLASS], T::INT8).volatile(),
@@ -185,7 +185,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     .stable(),
 ];
 
-/// The set-returning ones.
+/// The set-returning session functions.
 pub static TABLE_FUNCTIONS: &[TableFunction] = &[TableFunction {
     name: "pg_listening_channels",
     args: &[],
@@ -196,10 +196,10 @@ pub static TABLE_FUNCTIONS: &[TableFunction] = &[TableFunction {
     },
 }];
 
-/// Sizes below it are shown in bytes.
+/// The threshold below which sizes are shown in bytes.
 const PLAIN_BYTES: i128 = 10 * 1024;
 
-/// Bytes in the largest unit that keeps at least 10 of it, rounded, as `pg_size_pretty` prints.
+/// Formats a size as `pg_size_pretty` does: rounded, in the largest unit in which it is at least 10.
 fn size_pretty(bytes: i128) -> String {
     const UNITS: [(&str, i128, bool); 6] = [
         ("bytes", PLAIN_BYTES, false),

@@ -11,7 +11,7 @@ macro_rules! session_functions {
         }
 
         impl SessionFunction {
-            /// Its name in SQL.
+            /// Returns the function's name in SQL.
             pub const fn name(self) -> &'static str {
                 match self {
                     $(Self::$tag => $name,)*

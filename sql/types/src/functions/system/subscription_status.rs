@@ -25,7 +25,7 @@ pub struct SubscriptionStatus {
 pub enum SubscriptionState {
     /// Disabled by a statement, or by `disable_on_error`.
     Disabled,
-    /// It belongs to another branch, or to the database before a restore.
+    /// The subscription belongs to another branch, or to the database as it was before a restore.
     Detached,
     /// Enabled, and seen from a replica.
     Standby,
@@ -55,7 +55,7 @@ impl SubscriptionState {
     }
 }
 
-/// The figures that only the memory of the primary has.
+/// The statistics of a subscription worker, which exist only in the primary's memory.
 #[derive(Clone, Debug, Default)]
 pub struct WorkerStatistics {
     /// The session that applies changes.
@@ -68,7 +68,8 @@ pub struct WorkerStatistics {
     pub transactions: u64,
     /// Updates and deletions that found no row.
     pub missing_rows: u64,
-    /// Errors outside the initial copy. A transient one counts only if it has ended the same transaction before.
+    /// The number of errors outside the initial copy. A transient error counts only if it has already aborted the same
+    /// transaction once.
     pub apply_errors: u64,
     /// Errors of the initial copy, without transient ones.
     pub copy_errors: u64,
@@ -80,7 +81,7 @@ pub struct WorkerStatistics {
 #[derive(Clone, Copy, Debug)]
 pub struct Receipt {
     pub lsn: Lsn,
-    /// By the source's clock.
+    /// The time at which the message was sent, by the source's clock.
     pub sent_us: i64,
     pub received_us: i64,
 }
@@ -122,7 +123,7 @@ pub struct SubscribedTable {
     pub state: TableState,
     /// Rows of the initial copy so far.
     pub copied_rows: u64,
-    /// Their size in the text format of COPY.
+    /// The size of the rows copied so far, in the text format of COPY.
     pub copied_bytes: u64,
 }
 
@@ -130,7 +131,7 @@ pub struct SubscribedTable {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TableState {
     Waiting,
-    /// With the session that copies it.
+    /// The table is being copied by this session.
     Copying(u32),
     /// The copy holds the commits below this position, which is zero for a table that was not to be copied.
     Ready(Lsn),

@@ -4,7 +4,7 @@ use crate::DataType as T;
 use crate::functions::framework::define::session;
 use crate::functions::{ScalarFunction, SessionFunction as F};
 
-/// The signatures.
+/// The signatures of the functions that read and reset statistics counters.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     session(F::PgStatClearSnapshot, &[], T::VOID).volatile(),
     session(F::PgStatForceNextFlush, &[], T::VOID).volatile(),

@@ -20,7 +20,8 @@ type Test = fn(&[u8], &[u8]) -> Result<bool>;
 const ANCESTOR: Test = |path, other| Ok(other.starts_with(path));
 const DESCENDANT: Test = |path, other| Ok(path.starts_with(other));
 
-/// Each operator with its commutator, and both again with a `^` before them, which PostgreSQL keeps away from indexes.
+/// Defines each operator and its commutator. Also defines their variants with a leading `^`, for which PostgreSQL uses
+/// no index.
 macro_rules! predicates {
     ($($symbol:literal $commutator:literal [$left:expr, $right:expr] $test:expr;)*) => {
         &[$(
@@ -45,7 +46,7 @@ pub(crate) const PREDICATES: &[ScalarFunction] = predicates! {
     "@" "@" [LS, W] word_query::matches;
 };
 
-/// The other operators, and the functions.
+/// The functions of `ltree`, and the operators that are not in `PREDICATES`.
 pub(crate) const FUNCTIONS: &[ScalarFunction] = &[
     scalar("?@>", &[LS, L], L, |_, args| first(ANCESTOR, &args[0], &args[1])).infix(),
     scalar("?<@", &[LS, L], L, |_, args| first(DESCENDANT, &args[0], &args[1])).infix(),
@@ -118,7 +119,7 @@ fn part(whole: &[u8], start: i64, end: i64) -> Result<Datum> {
     Ok(LTREE.datum(path(labels(whole).take(end as usize).skip(start as usize))))
 }
 
-/// A negative offset or length counts from the end.
+/// Implements `subpath`. A negative offset or length counts from the end.
 fn subpath(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let whole = bytes(&args[0])?;
     let count = labels(whole).count() as i64;

@@ -89,7 +89,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Items that are separated by dots, up to the end of the text. `what` names them.
+    /// Parses items that are separated by dots, up to the end of the text. `what` names them.
     fn levels<T>(mut self, what: &str, item: fn(&mut Self) -> Result<T>) -> Result<Vec<T>> {
         let count = self.text.split('.').count();
         if count > MAX_LEVELS {

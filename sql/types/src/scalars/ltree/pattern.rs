@@ -21,7 +21,8 @@ impl<'a> Word<'a> {
         Ok(Self { text: scanner.label()?, marks: scanner.take_while(|next| matches!(next, '%' | '@' | '*')) })
     }
 
-    /// `@` ignores case, `*` matches a prefix, and `%` compares the words between underscores in any order.
+    /// Returns whether a label matches the word. The modifier `@` ignores case, `*` matches a prefix, and `%` compares
+    /// the underscore-separated words in any order.
     pub fn matches(self, label: &str) -> Result<bool> {
         let same =
             |own: &str, other: &str| if self.marks.contains('*') { other.starts_with(own) } else { other == own };
@@ -72,7 +73,7 @@ impl<'a> Item<'a> {
     }
 }
 
-/// `n}`, `n,}`, `,m}`, `n,m}` or `,}`.
+/// Parses a quantifier after its opening brace: `n}`, `n,}`, `,m}`, `n,m}` or `,}`.
 fn repeats(scanner: &mut Scanner<'_>) -> Result<(usize, usize)> {
     let limit = |scanner: &mut Scanner<'_>, which: &str, least: usize| {
         let before = Scanner { ..*scanner };
@@ -144,7 +145,7 @@ pub(super) fn matches(path: &[u8], pattern: &[u8]) -> Result<bool> {
     Ok(matched[labels.len()])
 }
 
-/// The stored path that all paths begin with that match a stored pattern.
+/// Returns the prefix, in stored form, that a path must have to match a stored pattern.
 pub fn literal_prefix(pattern: &[u8]) -> Vec<u8> {
     let text = String::from_utf8_lossy(pattern);
     path(text.split('.').take_while(|item| item.chars().all(super::is_label_character)))

@@ -24,7 +24,7 @@ const MAX_BYTES: usize = 16 << 20;
 /// The memory of an alias beside the bytes of its tid.
 const ENTRY_BYTES: usize = 128;
 
-/// The aliases of one session.
+/// A session's 6-byte aliases for tids that are too wide for PostgreSQL's binary format.
 pub struct TidAliases(Mutex<State>);
 
 #[derive(Default)]
@@ -45,7 +45,7 @@ pub(super) fn number_of(tid: &[u8]) -> Option<u64> {
 }
 
 impl TidAliases {
-    /// No aliases yet. `random` selects the first number.
+    /// Creates an empty set of aliases. `random` selects the number of the first alias.
     pub fn new(random: u64) -> Self {
         Self(Mutex::new(State { first: random % NUMBERS, ..State::default() }))
     }
@@ -73,7 +73,8 @@ impl TidAliases {
         alias
     }
 
-    /// The tid that an alias stands for. 0A000 for one that is forgotten, or of another session.
+    /// Returns the tid that an alias stands for. Fails with 0A000 if the alias has been evicted or belongs to another
+    /// session.
     pub(super) fn tid_of(&self, number: u64) -> Result<Bytes> {
         let state = self.0.lock();
         let known = state.tids.get(((number + NUMBERS - state.first) % NUMBERS) as usize);

@@ -36,7 +36,7 @@ pub const INVALID_TID: [u8; NARROW_BYTES] = [0xFF, 0xFF, 0xFF, 0xFF, 0, 0];
 const NARROW_BYTES: usize = 6;
 const KEYED_OFFSETS: Range<u16> = 0x4000..0x6000;
 const KEYED_PREFIX: [u8; NARROW_BYTES] = [0, 0, 0, 0, 0x40, 0];
-/// The greatest key whose tid is not keyed. The tid of key 0 is the next one.
+/// The greatest key whose tid is simply `(0,key)`. The next tid belongs to key 0.
 const LAST_PLAIN_KEY: u64 = KEYED_OFFSETS.start as u64 - 1;
 /// The bits of a key that the offset holds.
 const OFFSET_BITS: u32 = 13;
@@ -78,8 +78,9 @@ pub fn row_key_of_tid(tid: &[u8], number_bytes: usize, is_integer: bool) -> Opti
     (key.len() <= alluvium_storage::page::MAX_KEY_BYTES && tid_of_row(&key, is_integer, 0)[..] == *tid).then_some(key)
 }
 
-/// Ascending ranges of stored keys that hold at least the rows from one tid through another. The other arguments are as for
-/// [`row_key_of_tid`]. Keys that are not one number give all rows or none: their tids sort by length first, unlike the keys.
+/// Returns ascending ranges of stored keys that cover at least the rows from tid `lower` through tid `upper`. The other
+/// arguments are as for [`row_key_of_tid`]. If the key is not a single number, the result covers all rows or none,
+/// because such tids sort by length first and the keys do not.
 pub fn row_keys_between_tids(
     lower: Option<&[u8]>,
     upper: Option<&[u8]>,
@@ -122,7 +123,7 @@ fn key_number(tid: &[u8]) -> Option<BigUint> {
     Some((BigUint::from_bytes_be(block) << OFFSET_BITS) + u32::from(low_bits))
 }
 
-/// The stored key for such a number; `None` if the number is too large.
+/// Converts the key number of a tid to a stored key. Returns `None` if the number is too large.
 fn row_key(number: &BigUint, number_bytes: usize, is_integer: bool) -> Option<Vec<u8>> {
     let mut key = number.to_bytes_be();
     if number_bytes > 0 {
@@ -150,12 +151,12 @@ fn stored(block: &[u8], offset: u16) -> Option<Bytes> {
     Some([&[0; size_of::<u32>()][..padding], block, &offset.to_be_bytes()].concat().into())
 }
 
-/// `block * 65536 + offset`, big endian.
+/// Returns the displayed value of a tid as the big-endian number `block * 65536 + offset`.
 fn shown(tid: &[u8]) -> Cow<'_, [u8]> {
     revision::shown(tid).map_or(Cow::Borrowed(number(tid)), Cow::Owned)
 }
 
-/// [`shown`] for a tid without a revision.
+/// Returns the number `block * 65536 + offset` like [`shown`], for a tid without a revision.
 fn number(tid: &[u8]) -> &[u8] {
     tid.get(NARROW_BYTES + size_of::<u16>()..).unwrap_or(tid)
 }

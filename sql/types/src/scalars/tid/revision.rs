@@ -41,7 +41,8 @@ fn digits(revision: u32) -> u32 {
     (u32::BITS - revision.leading_zeros()).div_ceil(DIGIT_BITS)
 }
 
-/// `block * 65536 + offset`, big endian; `None` for a tid without a revision.
+/// Returns the displayed tid of an updated row as the big-endian number `block * 65536 + offset`. Returns `None` for a
+/// tid without a revision.
 pub(super) fn shown(tid: &[u8]) -> Option<Vec<u8>> {
     let (of_key, revision) = Some(split(tid)).filter(|(_, revision)| *revision > 0)?;
     let count = digits(revision);
@@ -50,7 +51,8 @@ pub(super) fn shown(tid: &[u8]) -> Option<Vec<u8>> {
     Some([&(number >> OFFSET_BITS).to_bytes_be()[..], &offset.to_be_bytes()].concat())
 }
 
-/// The inverse of [`shown`]; `None` if no updated row is shown so.
+/// Converts a block and an offset to the stored tid of an updated row, reversing [`shown`]. Returns `None` if no
+/// updated row is displayed with these numbers.
 pub(super) fn stored(block: &[u8], offset: u16) -> Option<Bytes> {
     let count = u32::from(offset) % (1 << DIGIT_BITS);
     if !OFFSETS.contains(&offset) || !(1..=digits(u32::MAX)).contains(&count) {

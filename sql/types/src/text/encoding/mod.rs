@@ -27,7 +27,7 @@ enum Mapping {
     /// The characters of the bytes from 128 on, and the reverse.
     SingleByte(Vec<Option<char>>, HashMap<char, u8>),
     Multibyte(&'static Multibyte),
-    /// An encoding without a table here. Any other character is refused with 0A000.
+    /// An encoding without a conversion table. Non-ASCII characters are rejected with 0A000.
     Ascii,
 }
 
@@ -57,7 +57,8 @@ static TABLES: LazyLock<Vec<Table>> = LazyLock::new(|| {
 const POLL_BYTES: usize = 1 << 16;
 
 impl Table {
-    /// The first character of `bytes`, which are not empty, and its length. `None` if they end within it.
+    /// Decodes the first character of `bytes`, which must not be empty, and returns it with its length. Returns `None`
+    /// if the character is incomplete.
     fn first_character(&self, bytes: &[u8]) -> Result<Option<(char, usize)>> {
         let (character, length) = match (bytes[0], &self.mapping) {
             (0, _) => return Err(invalid_bytes(&[0], self.name)),
@@ -86,7 +87,7 @@ impl Table {
     }
 }
 
-/// Names are compared by their letters and digits only.
+/// Normalizes an encoding name. Names are compared by their letters and digits only.
 fn plain(name: &str) -> String {
     name.chars().filter(char::is_ascii_alphanumeric).collect::<String>().to_ascii_lowercase()
 }
@@ -162,8 +163,9 @@ impl Encoding {
         }
     }
 
-    /// Appends the whole characters at the beginning of `bytes`, and returns their length. After an error `text` has those before it.
-    /// Panics unless the encoding [is foreign](Encoding::is_foreign).
+    /// Decodes the complete characters at the start of `bytes` into `text`, and returns the number of bytes consumed.
+    /// After an error, `text` has the characters before the error. Panics unless the encoding [is
+    /// foreign](Encoding::is_foreign).
     pub fn decode_part(self, bytes: &[u8], text: &mut String) -> Result<usize> {
         let table = self.0.expect("UTF-8 is not converted");
         let mut at = 0;
@@ -188,7 +190,8 @@ impl Encoding {
         }
     }
 
-    /// The same for messages that cannot fail, such as errors. A question mark stands for a character without an equivalent.
+    /// Converts text for a client, in messages that must not fail, such as errors. A question mark stands for a
+    /// character without an equivalent.
     pub fn encode_lossy(self, text: &str) -> Cow<'_, [u8]> {
         let Some(table) = self.0.filter(|_| !text.is_ascii()) else { return Cow::Borrowed(text.as_bytes()) };
         let mut out = Vec::with_capacity(text.len());

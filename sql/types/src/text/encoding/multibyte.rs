@@ -54,9 +54,10 @@ pub(super) static ALL: [Multibyte; 8] = [
 
 /// The first character beyond the Basic Multilingual Plane. From here on GB18030 numbers the characters in order.
 const FIRST_SUPPLEMENTARY: u32 = 0x1_0000;
-/// The position of its code among those of four bytes.
+/// The position of the first supplementary character among the four-byte codes of GB18030.
 const FIRST_SUPPLEMENTARY_POSITION: u32 = 189_000;
-/// The positions below this hold the rest of the Basic Multilingual Plane.
+/// The number of four-byte GB18030 codes that hold the rest of the Basic Multilingual Plane. They have the lowest
+/// positions.
 const BASIC_POSITIONS: u32 = 39_420;
 
 /// The code of four bytes at a position.
@@ -74,7 +75,8 @@ impl Multibyte {
         Self { name, form, base, maps: OnceLock::new() }
     }
 
-    /// The length of the character that begins `bytes`, whose first is not ASCII. It may exceed them.
+    /// Returns the length of the first character of `bytes`, which must not be ASCII. The result may exceed the length
+    /// of `bytes`.
     pub fn length(&self, bytes: &[u8]) -> usize {
         match (self.form, bytes) {
             (Form::EucJp, [0x8F, ..]) => 3,
@@ -151,7 +153,7 @@ impl Multibyte {
         Maps { characters, codes }
     }
 
-    /// Its words in `multibyte.txt`.
+    /// Returns the entries for this encoding in `multibyte.txt`.
     fn differences(&self) -> impl Iterator<Item = &'static str> {
         let words = include_str!("multibyte.txt").split_ascii_whitespace().skip_while(|word| *word != self.name);
         words.skip(1).take_while(|word| !word.starts_with(|first: char| first.is_ascii_uppercase()))

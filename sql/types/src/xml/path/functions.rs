@@ -95,7 +95,7 @@ impl Context<'_> {
     }
 }
 
-/// The nearest integer, and of two the greater one. A negative number never becomes a positive zero.
+/// Rounds to the nearest integer, with ties rounded up. A negative number never becomes a positive zero.
 fn round(number: f64) -> f64 {
     // Adding a half first would round the sum: 0.49999999999999994 would become 1.
     let below = number.floor();
@@ -116,7 +116,7 @@ fn pieces(mut text: &str) -> impl Iterator<Item = Result<&str>> {
     })
 }
 
-/// The text that `convert` writes for the characters of another one.
+/// Builds a text by calling `convert` for each character of `text`.
 fn map_characters(text: &str, mut convert: impl FnMut(char, &mut String)) -> Result<String> {
     let mut out = String::new();
     let mut converted = String::new();

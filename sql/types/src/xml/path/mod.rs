@@ -23,8 +23,8 @@ use super::tree::Tree;
 pub(super) const MAX_BYTES: usize = 1 << 20;
 /// The deepest nesting of parentheses and brackets in an expression.
 pub(super) const MAX_NESTING: usize = 100;
-/// The most characters of an expression that are outside of literals and neither letters nor digits. Each operator has one,
-/// and adds a level to the library's recursion.
+/// The maximum number of non-alphanumeric characters outside literals in an expression. Each operator contains such a
+/// character, and adds a level of recursion in the XPath parser.
 pub(super) const MAX_SEPARATORS: usize = 5000;
 
 const INVALID_EXPRESSION: SqlState = SqlState::new("10608");

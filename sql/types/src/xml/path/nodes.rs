@@ -12,7 +12,7 @@ use super::super::tree::Tree;
 /// A node. Nodes compare in document order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::xml) struct Node {
-    /// Its position in the tree. A namespace node has that of its element.
+    /// The node's position in the tree. A namespace node has the position of its element.
     place: usize,
     /// The declaration of a namespace node, which may be that of an ancestor of its element. It is 0 for any other node.
     declaration: usize,
@@ -26,7 +26,7 @@ impl Node {
         Self { place, declaration: 0 }
     }
 
-    /// The position of the entry that has its kind, name and text.
+    /// Returns the position of the tree entry that holds the node's kind, name and text.
     pub fn entry(self) -> usize {
         if self.declaration > 0 { self.declaration } else { self.place }
     }
@@ -100,7 +100,7 @@ pub(super) fn push(nodes: &mut Vec<Node>, node: Node) -> Result<()> {
 pub(super) struct NodeSet {
     /// The nodes that have come in document order.
     ascending: Vec<Node>,
-    /// The others. Each of them is before the last one of `ascending`.
+    /// The nodes that arrived out of document order. Each precedes the last node of `ascending`.
     late: BTreeSet<Node>,
 }
 

@@ -10,7 +10,7 @@ use super::nodes::Node;
 
 /// The value of an expression.
 pub(in crate::xml) enum Value {
-    /// In document order, and without duplicates.
+    /// A node-set, in document order and without duplicates.
     NodeSet(Vec<Node>),
     Boolean(bool),
     Number(f64),

@@ -10,10 +10,11 @@ use alluvium_base::supervision;
 use super::beyond_limit;
 use super::expansion::Expansion;
 
-/// The most memory of a piece of several rows. A single row may take as much as one value.
+/// The memory limit for a piece of several rows. A single row may take up to the maximum size of a value.
 pub(super) const MAX_PIECE_BYTES: usize = 16 << 20;
 
-/// See the module. All column chunks of a row group share it.
+/// The memory that the Parquet library may use to decode one piece of a row group. All column chunks of the row group
+/// share it.
 pub(super) struct Budget {
     piece_rows: usize,
     chunks: Vec<OpenPage>,
@@ -27,20 +28,20 @@ pub(super) struct Budget {
 /// The page of a column chunk that the library is decoding.
 #[derive(Clone, Copy, Default)]
 struct OpenPage {
-    /// The charge for each piece that has rows in it.
+    /// The memory that is charged for each piece that has rows in this page.
     piece_bytes: usize,
-    /// The rows of the group that begin in it or before it.
+    /// The number of the row group's rows that begin in this page or before it.
     end_row: u64,
 }
 
 impl Budget {
-    /// `piece_rows` is a power of two.
+    /// Creates a budget for pieces of `piece_rows` rows, which must be a power of two.
     pub(super) fn new(piece_rows: usize) -> Budget {
         assert!(piece_rows.is_power_of_two(), "pieces of {piece_rows} rows");
         Budget { piece_rows, chunks: Vec::new(), spent_bytes: 0, reserved: None, failure: None }
     }
 
-    /// Returns the number of the new chunk.
+    /// Registers a column chunk, and returns its number.
     pub(super) fn add_chunk(&mut self) -> usize {
         self.chunks.push(OpenPage::default());
         self.chunks.len() - 1
@@ -78,8 +79,8 @@ impl Budget {
         Ok(())
     }
 
-    /// The rows of a piece with which the group can be read again, if the current piece has failed for having too many. It is a power
-    /// of two too, so the rows that have been read end at the boundary of a smaller piece.
+    /// Returns a smaller number of rows per piece for rereading the row group, if the current piece has failed for
+    /// having too many rows. The number is again a power of two, so the rows already read end at a piece boundary.
     pub(super) fn fewer_rows(&self) -> Option<usize> {
         let is_too_large = self.piece_rows > 1 && self.spent_bytes > MAX_PIECE_BYTES;
         is_too_large.then(|| 1 << (self.piece_rows * (MAX_PIECE_BYTES / 4) / self.spent_bytes).max(1).ilog2())

@@ -21,7 +21,7 @@ pub(super) enum Codec {
 }
 
 impl Codec {
-    /// The codec with a number of the format. 0A000 for one that is not built in.
+    /// Returns the codec with this number in the Parquet format. Fails with 0A000 for a codec that is not built in.
     pub(super) fn of(number: i32) -> Result<Codec> {
         match number {
             0 => Ok(Codec::None),
@@ -36,7 +36,7 @@ impl Codec {
         }
     }
 
-    /// Fills `out`. 22P04 unless `input` has exactly that many bytes.
+    /// Decompresses `input` into `out`. Fails with 22P04 unless the data fills `out` exactly.
     pub(super) fn decompress(self, input: &[u8], out: &mut [u8]) -> Result<()> {
         let bytes = match self {
             Codec::None => stream(input, out),
@@ -58,7 +58,7 @@ fn wrong_size() -> SqlError {
     invalid("A page does not have the size that its header declares.")
 }
 
-/// Reads a stream that must end with `out`.
+/// Reads a stream into `out`. The stream must end when `out` is full.
 fn stream(mut decoder: impl Read, out: &mut [u8]) -> Result<usize> {
     for piece in out.chunks_mut(LARGE_BYTES) {
         supervision::poll()?;
@@ -71,7 +71,7 @@ fn lz4_block(input: &[u8], out: &mut [u8]) -> Result<usize> {
     guarded(|| lz4_flex::block::decompress_into(input, out))
 }
 
-/// Blocks that begin with their two sizes, after and before decompression.
+/// Decompresses Hadoop's LZ4 blocks. Each block begins with its uncompressed size and its compressed size.
 fn lz4_hadoop(mut input: &[u8], out: &mut [u8]) -> Result<usize> {
     let mut written = 0;
     while let Some(([a, b, c, d, e, f, g, h], rest)) = input.split_first_chunk() {

@@ -66,8 +66,8 @@ pub(super) fn runs(mut encoded: &[u8], bits: u32, most: usize, mut visit: impl F
     Ok(found)
 }
 
-/// Takes lengths in the encoding DELTA_BINARY_PACKED, of which there may be `most`. The library keeps all lengths of a page in memory,
-/// however few bytes they have taken.
+/// Reads at most `most` lengths in the encoding DELTA_BINARY_PACKED. The Parquet library keeps all lengths of a page in
+/// memory, however few bytes their encoding takes.
 pub(super) fn delta_lengths(encoded: &mut &[u8], most: usize) -> Result<Vec<u32>> {
     let block_values = take_varint(encoded)?;
     let parts = take_varint(encoded)?;

@@ -10,12 +10,12 @@ use parquet::schema::types::{ColumnDescPtr, ColumnDescriptor};
 use super::encodings::{delta_lengths, ends_early, runs};
 use super::invalid;
 
-/// Below this size of all its strings, the indexes of a page need not be read to measure it.
+/// The total string size below which a page is measured without reading its dictionary indexes.
 const SMALL_PAGE_BYTES: usize = 256 << 10;
 
-/// The bounds of one data page. A *level* is a value, a null or an empty list.
+/// Upper bounds on the decoded size of one data page. A *level* is a value, a null or an empty list.
 pub(super) struct Expansion {
-    /// The rows that begin in it.
+    /// The number of rows that begin in the page.
     pub(super) rows: usize,
     levels: usize,
     longest_row_levels: usize,
@@ -38,7 +38,7 @@ impl Strings {
 }
 
 impl Expansion {
-    /// The most memory that the parts of so many rows in this page decode to.
+    /// Returns the maximum memory that this page's part of `rows` rows can decode to.
     pub(super) fn bytes_of(&self, rows: usize) -> usize {
         let levels = self.levels.min(rows.saturating_mul(self.longest_row_levels));
         let string_bytes = self.strings.total_bytes.min(levels.saturating_mul(self.strings.longest_bytes));
@@ -183,7 +183,7 @@ fn measure_rows(repetitions: &[u8], max_level: i16, levels: usize) -> Result<(us
     if found < levels { Err(ends_early()) } else { Ok((rows, longest)) }
 }
 
-/// Calls `visit` with the length of each string that follows its length, for `most` strings at most.
+/// Calls `visit` with the length of each length-prefixed string, for at most `most` strings.
 fn plain_strings(mut encoded: &[u8], most: usize, mut visit: impl FnMut(u32)) -> Result<()> {
     for _ in 0..most {
         // Some writers pad a page with a few bytes. If a string is missing, the library refuses the page.

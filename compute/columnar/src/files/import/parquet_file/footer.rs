@@ -16,7 +16,7 @@ use super::{beyond_limit, invalid, schema};
 const TAIL_BYTES: u64 = 256 << 10;
 /// Longest footer.
 pub(super) const MAX_FOOTER_BYTES: u64 = 64 << 20;
-/// The length of the footer and the signature, which follow it.
+/// The size of the trailer after the footer, which holds the footer's length and the file signature.
 const TRAILER_BYTES: u64 = 8;
 
 /// The parts of a footer that COPY needs.
@@ -37,7 +37,7 @@ pub(super) struct RowGroup {
 /// The pages of one primitive column in one row group. The counts are declared by the file, so they serve only as estimates.
 pub(super) struct Chunk {
     pub(super) codec: i32,
-    /// It may lie outside the file.
+    /// The declared byte range of the chunk. It may lie outside the file.
     pub(super) range: Range<u64>,
     pub(super) is_in_other_file: bool,
     pub(super) values: u64,
@@ -98,7 +98,8 @@ fn read_key_value(reader: &mut Reader<'_>, kind: Kind, arrow_schema: &mut Option
 }
 
 impl RowGroup {
-    /// `held_bytes` is the memory of all groups so far. Their decoded form is larger than their encoding, so it has a limit of its own.
+    /// Reads the metadata of a row group. `held_bytes` is the memory of all groups so far. It has its own limit,
+    /// because the decoded metadata is larger than its encoding.
     fn read(reader: &mut Reader<'_>, kind: Kind, held_bytes: &mut usize) -> Result<RowGroup> {
         let mut hold = |bytes| {
             *held_bytes += bytes;

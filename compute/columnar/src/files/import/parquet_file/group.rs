@@ -22,10 +22,10 @@ use super::footer::{Chunk, RowGroup};
 use super::pages::{ChunkInput, Pages};
 use super::{DecodedRows, File, Source, guarded, invalid};
 
-/// The windows of all columns of a row group together. A smaller row group is read with one request.
+/// The total size of the download windows for all columns of a row group. A smaller row group is read with one request.
 const GROUP_WINDOW_BYTES: u64 = 4 << 20;
 const LEAST_WINDOW_BYTES: u64 = 32 << 10;
-/// Most rows of a piece, and most values.
+/// The maximum number of rows in a piece. `PIECE_VALUES` limits the number of values.
 const PIECE_ROWS: usize = 2048;
 const PIECE_VALUES: usize = 32 << 10;
 
@@ -36,7 +36,7 @@ pub(super) struct Group<'a> {
     metadata: &'a RowGroup,
     /// For each column of the COPY, the chunks of its primitive columns.
     inputs: Vec<Vec<ChunkInput>>,
-    /// A power of two.
+    /// The number of rows in a piece, which is a power of two.
     piece_rows: usize,
     /// The rows that have been queued.
     queued_rows: u64,
@@ -60,7 +60,8 @@ impl<'a> Group<'a> {
         }
     }
 
-    /// Each column has a reader of its own, so that an error names it.
+    /// Reads and queues the rows of the group within a memory budget. Each column has its own reader, so that an error
+    /// can name the column.
     fn read_within(&mut self, budget: &Arc<Mutex<Budget>>, queue: &Queue) -> Result<(), BadRow> {
         let file = self.file;
         let failed = |error, position| file.in_column(budget.lock().failure.take().unwrap_or(error), position);

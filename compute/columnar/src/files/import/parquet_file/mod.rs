@@ -59,11 +59,12 @@ fn guarded<T, E: Display>(call: impl FnOnce() -> Result<T, E>) -> Result<T> {
 
 /// The column of the file that a column of the COPY reads.
 struct Source {
-    /// Its position among the top-level fields of the schema.
+    /// The column's position among the top-level fields of the schema.
     root: usize,
-    /// Its primitive columns.
+    /// The primitive columns that make up this column.
     leaves: Range<usize>,
-    /// A schema that has only this column, with the same in the two forms that the library's reader asks for.
+    /// A schema that has only this column. `levels` and `metadata` hold it in the two forms that the Parquet library's
+    /// reader requires.
     schema: SchemaDescPtr,
     levels: FieldLevels,
     metadata: ParquetMetaData,
@@ -74,7 +75,7 @@ struct Source {
 /// A file whose columns have been matched with those of the COPY.
 struct File {
     rows: u64,
-    /// One for each column of the parser.
+    /// The source in the file for each column of the parser.
     sources: Vec<Source>,
     parser: Arc<LineParser>,
 }
@@ -176,11 +177,12 @@ impl File {
 /// Consecutive rows of a file.
 pub(super) struct DecodedRows {
     file: Arc<File>,
-    /// One for each column of the COPY.
+    /// One array for each column of the COPY.
     arrays: Vec<ArrayRef>,
     rows: usize,
-    /// Row after row, without the columns that need the session. They end before the first bad value, which the session's thread
-    /// converts again and reports, or at [`AHEAD_BYTES`].
+    /// The values that were converted in advance, row by row, without the columns that need the session. They end at
+    /// [`AHEAD_BYTES`] or before the first bad value. The session's thread converts that value again and reports the
+    /// error.
     values: Vec<Datum>,
 }
 
@@ -208,7 +210,7 @@ impl DecodedRows {
         value(&sources[position].shape, self.arrays[position].as_ref(), row, to, parser.eval())
     }
 
-    /// Runs on the session's thread.
+    /// Passes the rows to the COPY. This runs on the session's thread.
     pub(super) fn insert_into(mut self, copy: &mut CopyIn) -> Result<()> {
         let mut converted = std::mem::take(&mut self.values).into_iter();
         for row in 0..self.rows {

@@ -26,7 +26,7 @@ const DATA_PAGE_V2: i32 = 3;
 /// The place of a column chunk whose download has begun.
 #[derive(Clone)]
 pub(super) struct ChunkInput {
-    /// The chunks of a small row group share one.
+    /// The download of the chunk. The chunks of a small row group share one download.
     pub(super) download: Arc<Mutex<Download>>,
     /// The position of the next header.
     pub(super) at: u64,
@@ -34,7 +34,8 @@ pub(super) struct ChunkInput {
     pub(super) codec: Codec,
 }
 
-/// See the module.
+/// The pages of a column chunk, as the Parquet library's decoders receive them. Each page is decompressed, measured,
+/// and charged to the memory budget.
 pub(super) struct Pages {
     input: ChunkInput,
     /// The header of the next page, if it has been read already.
@@ -54,7 +55,7 @@ struct Header {
     stored_bytes: usize,
     decoded_bytes: usize,
     checksum: Option<i32>,
-    /// The entries of a dictionary, or else the values with the nulls.
+    /// The number of entries in a dictionary page, or else the number of values including nulls.
     values: u32,
     encoding: Option<Encoding>,
     definition_encoding: Option<Encoding>,
@@ -130,7 +131,8 @@ impl Pages {
         Ok(decoded.into())
     }
 
-    /// The library passes on only the text of an error, so the budget keeps the error itself.
+    /// Converts an error for the Parquet library. The library passes on only the text, so the error itself is saved in
+    /// the budget.
     fn failed(&self, error: SqlError) -> ParquetError {
         ParquetError::General(self.budget.lock().failure.get_or_insert(error).to_string())
     }
@@ -219,7 +221,8 @@ impl PageReader for Pages {
         self.read().map_err(|error| self.failed(error))
     }
 
-    /// The answer has no number of rows, so the library takes only the end of the chunk for the end of a row.
+    /// Returns the metadata of the next page without a row count, so that the library assumes a row boundary only at
+    /// the end of the chunk.
     fn peek_next_page(&mut self) -> Result<Option<PageMetadata>, ParquetError> {
         let kind = self.peek().map(|header| header.map(|header| header.kind)).map_err(|error| self.failed(error))?;
         Ok(kind.map(|kind| PageMetadata { num_rows: None, num_levels: None, is_dict: kind == Some(DICTIONARY_PAGE) }))

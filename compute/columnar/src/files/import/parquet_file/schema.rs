@@ -20,9 +20,10 @@ use super::{beyond_limit, guarded, invalid};
 
 /// Deepest nesting of the groups of a schema.
 pub(super) const MAX_DEPTH: usize = 64;
-/// Most groups and primitive columns of a schema.
+/// The maximum number of groups and primitive columns in a schema.
 pub(super) const MAX_ELEMENTS: usize = 100_000;
-/// Most memory of the paths of all elements together, and of Arrow's schema with each shared part written out.
+/// The memory limit for the paths of all schema elements together. It also limits Arrow's schema with each shared part
+/// expanded.
 const MAX_EXPANDED_BYTES: usize = 16 << 20;
 
 /// A group or a primitive column. The footer lists them in depth-first order.
@@ -206,7 +207,8 @@ pub(super) fn declared_types(schema: &SchemaDescriptor, arrow_schema: Option<Str
     Ok(declared)
 }
 
-/// Arrow's schema is a FlatBuffer, whose parts can be shared. The library copies a part for each reference, up to 2 GB.
+/// Fails if the embedded Arrow schema would expand too far. It is a FlatBuffer, whose parts can be shared, and the
+/// library copies a part for each reference, up to 2 GB.
 fn check_arrow_schema(encoded: &str) -> Result<()> {
     /// A marker and a length, which older writers leave out.
     const PREFIX_BYTES: usize = 8;

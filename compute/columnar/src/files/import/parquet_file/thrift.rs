@@ -10,7 +10,7 @@ use bytes::{Buf, Bytes};
 use super::super::download::Download;
 use super::invalid;
 
-/// The bytes between two polls.
+/// The number of bytes that are read between two polls for interrupts.
 const POLL_BYTES: usize = 64 << 10;
 /// The deepest nesting of a value that is skipped.
 pub(super) const MAX_SKIPPED_DEPTH: usize = 32;
@@ -37,7 +37,7 @@ impl Kind {
     pub(super) const MESSAGE: Kind = Kind(STRUCT);
 }
 
-/// A position in a download. Each method fails with 22P04 at its end.
+/// A Thrift reader at a position in a download. Each method fails with 22P04 at the end of the input.
 pub(super) struct Reader<'a> {
     download: &'a mut Download,
     at: u64,
@@ -50,7 +50,7 @@ pub(super) fn required<T>(value: Option<T>, name: &str) -> Result<T> {
     value.ok_or_else(|| invalid(format!("The field \"{name}\" is missing.")))
 }
 
-/// The variant of an enumeration of the format that has a number.
+/// Returns the variant of a Parquet enumeration that has this number.
 pub(super) fn variant<T: Copy>(variants: &[T], number_of: fn(T) -> i32, number: i32) -> Result<T> {
     let found = variants.iter().copied().find(|variant| number_of(*variant) == number);
     found.ok_or_else(|| invalid(format!("An enumeration has no value {number}.")))
@@ -98,7 +98,8 @@ impl<'a> Reader<'a> {
         Ok(byte)
     }
 
-    /// A position beyond the end is noticed by the next read, because a struct ends with a byte of its own.
+    /// Skips bytes. A position beyond the end is detected by the next read, which always follows, because a struct ends
+    /// with a stop byte.
     fn advance(&mut self, bytes: usize) {
         self.buffer.advance(bytes.min(self.buffer.len()));
         self.at += bytes as u64;
@@ -158,7 +159,8 @@ impl<'a> Reader<'a> {
         (0..count).try_for_each(|_| self.item(header & 0xf, &mut read))
     }
 
-    /// Reads an item of a collection. It has at least one byte, so the declared count cannot outlast the input.
+    /// Reads an item of a collection. Each item takes at least one byte, so the input bounds the work whatever count is
+    /// declared.
     fn item(&mut self, kind: u8, read: &mut dyn FnMut(&mut Self, Kind) -> Result<()>) -> Result<()> {
         supervision::poll()?;
         match kind {

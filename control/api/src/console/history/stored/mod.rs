@@ -19,13 +19,13 @@ use crate::console::Plan;
 /// How long charts reach back.
 pub(in crate::console) const STORED_SECONDS: u64 = 30 * 24 * HOUR_SECONDS;
 const HOUR_SECONDS: u64 = 3600;
-/// Objects that are kept: those of 31 days without a pause.
+/// The maximum number of hourly objects that are kept. It covers 31 days of continuous activity.
 const MAX_OBJECTS: usize = 31 * 24;
 /// Memory for the summaries. Beyond it the oldest ones are dropped from memory.
 const MAX_BYTES: usize = 64 << 20;
-/// Plans in memory. The text of each has up to 8 KiB.
+/// The maximum number of plans in memory. The text of each takes up to 8 KiB.
 const MAX_PLANS: usize = 2000;
-/// Plans in the object of one hour.
+/// The maximum number of plans in the object for one hour.
 const MAX_PLANS_OF_HOUR: usize = 200;
 /// Objects that are read at a time.
 const READS_AT_ONCE: usize = 16;
@@ -37,7 +37,7 @@ pub(in crate::console) struct BranchPlan {
     pub plan: Plan,
 }
 
-/// The content of one object.
+/// The content of the stored object for one hour.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Hour {
@@ -47,7 +47,7 @@ struct Hour {
 
 struct State {
     summaries: History,
-    /// The most recently used come last.
+    /// The known plans, with the most recently used last.
     plans: Vec<BranchPlan>,
     /// The end of the newest interval that has been summarized.
     summarized_until: u64,
@@ -57,9 +57,9 @@ struct State {
     written_hour: Option<u64>,
 }
 
-/// See the module.
+/// The summaries and the plans of the last 30 days, which survive a restart of any process.
 pub(in crate::console) struct StoredHistory {
-    /// Without it, the history lasts as long as this process.
+    /// The persistent store. Without it, the history lasts only as long as this process.
     store: Option<HistoryStore>,
     state: Mutex<State>,
     loaded: tokio::sync::OnceCell<()>,
@@ -92,7 +92,7 @@ fn merge_plans(known: &mut Vec<BranchPlan>, more: Vec<BranchPlan>, most: usize) 
 }
 
 impl StoredHistory {
-    /// Asks the store nothing yet.
+    /// Creates an empty history without accessing the store.
     pub fn new(store: Option<HistoryStore>) -> StoredHistory {
         let state = State {
             summaries: History::new(u64::MAX, MAX_BYTES),

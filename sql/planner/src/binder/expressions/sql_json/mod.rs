@@ -64,7 +64,7 @@ impl Binder<'_> {
         self.coerce(document, to, Context::Explicit)
     }
 
-    /// JSON_OBJECT or JSON_ARRAY as a json, and whether a value is a jsonb.
+    /// Binds JSON_OBJECT or JSON_ARRAY as a `json` expression. Also returns whether any input value is `jsonb`.
     fn json_constructor(&mut self, call: &JsonCall, pos: Pos, scope: &Scope<'_>) -> Result<(Scalar, bool)> {
         if let Some(query) = &call.query {
             let mut elements = self.array_subquery(query, pos, scope)?;
@@ -91,7 +91,8 @@ impl Binder<'_> {
         Ok((self.json_form(form, args, DataType::JSON), has_jsonb))
     }
 
-    /// JSON_OBJECTAGG or JSON_ARRAYAGG as the json aggregate with the same clauses, and whether the value is a jsonb.
+    /// Binds JSON_OBJECTAGG or JSON_ARRAYAGG as the `json` aggregate with the same clauses. Also returns whether the
+    /// input value is `jsonb`.
     fn json_aggregate(&mut self, call: &JsonCall, pos: Pos, scope: &Scope<'_>) -> Result<(Scalar, bool)> {
         let stem = if call.function == JsonFunction::ObjectAgg { "json_object_agg" } else { "json_agg" };
         let name =
@@ -162,7 +163,7 @@ impl Binder<'_> {
         super::row::settled_row(self, bound)
     }
 
-    /// Text, UTF-8 bytes or a document as a json or jsonb.
+    /// Converts text, UTF-8 bytes or a JSON document to `json` or `jsonb`.
     fn json_document(&mut self, mut value: Scalar, to: DataType) -> Result<Scalar> {
         if value.data_type().same_type(DataType::BYTEA) {
             value = self.named("convert_from", vec![value, text_constant("UTF8")])?;

@@ -28,7 +28,7 @@ impl Value {
     }
 }
 
-/// How a date is told.
+/// The calendar convention in which a date is specified.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Convention {
     Gregorian,
@@ -47,7 +47,7 @@ pub(super) struct Fields {
     pub month: Value,
     pub day: Value,
     pub day_of_year: Value,
-    /// 1 is Sunday.
+    /// The day of the week, where 1 is Sunday.
     pub day_of_week: Value,
     pub week: Value,
     pub week_of_month: Value,
@@ -63,7 +63,7 @@ pub(super) struct Fields {
     pub seconds_of_day: Value,
     /// Digits of a second that FF1 to FF6 ask for.
     pub precision: Option<i32>,
-    /// 0 without an offset.
+    /// The sign of the zone offset, or 0 if there is no offset.
     pub offset_sign: i32,
     pub offset_hours: Value,
     pub offset_minutes: Value,
@@ -95,7 +95,7 @@ impl Fields {
         Ok((self.offset_sign != 0).then_some(self.offset_sign * (hours * 3_600 + minutes * 60)))
     }
 
-    /// The year, 0 being 1 BC; 0 too where none is given.
+    /// Returns the astronomical year, in which 0 is 1 BC. Also returns 0 if no year is given.
     fn astronomical_year(&self) -> i64 {
         let century = self.century.get().map(|century| if self.before_christ { -century } else { century });
         match (self.year.get(), century) {

@@ -11,7 +11,7 @@ use crate::functions::framework::define::{scalar, string};
 use crate::functions::{EvalContext, ScalarFunction};
 use crate::{DataType as T, Datum};
 
-/// The signatures.
+/// The signatures of `to_date` and `to_timestamp`.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("to_date", &[T::TEXT, T::TEXT], T::DATE, |_, args| {
         let text = string(&args[0])?;
@@ -42,7 +42,7 @@ fn invalid(message: String) -> SqlError {
     SqlError::new(SqlState::INVALID_DATETIME_FORMAT, message)
 }
 
-/// A place in the text, and how it came there.
+/// A position in the input text, with the number of extra blanks that were skipped.
 struct Reader<'a> {
     text: &'a str,
     at: usize,
@@ -86,9 +86,9 @@ fn read(text: &str, template: &str) -> Result<Fields> {
 pub(crate) struct Standard {
     /// Days since 2000-01-01, if the template has a field of a date.
     pub days: Option<i64>,
-    /// Microseconds of the day, if it has one of a time.
+    /// Microseconds since midnight, if the template has a time field.
     pub time_us: Option<i64>,
-    /// Seconds east of UTC, if it has one of a zone.
+    /// Seconds east of UTC, if the template has a time zone field.
     pub east: Option<i32>,
 }
 
@@ -175,7 +175,7 @@ fn digits_follow(next: Option<&Piece>) -> bool {
 /// A pattern of the template.
 struct Field<'a> {
     name: &'static str,
-    /// As the template has it, for messages.
+    /// The pattern as it is written in the template, for error messages.
     written: &'a str,
     /// Whether a number may have more or fewer digits than the pattern.
     open: bool,
@@ -197,8 +197,9 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// One character of the template that is no pattern. A blank or separator takes one of the text's, if it has one;
-    /// anything else takes any character, unless blanks were skipped for it.
+    /// Matches one template character that is not part of a pattern. A blank or separator consumes a blank or separator
+    /// of the input, if there is one. Any other character consumes one arbitrary character, unless blanks were skipped
+    /// in its place.
     fn literal(&mut self, character: char, quoted: bool) {
         if self.rest().is_empty() {
             return;
@@ -216,7 +217,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reads a number of `width` characters, or an open one. Answers how many characters it had.
+    /// Reads a number of `width` characters, or of any length if the field is open. Returns the number and its length
+    /// in characters.
     fn number(&mut self, field: &Field<'_>, width: usize) -> Result<(i32, usize)> {
         let written = field.written;
         let rest = self.rest().trim_start();
@@ -251,7 +253,7 @@ impl<'a> Reader<'a> {
         Ok((value, taken))
     }
 
-    /// The position of the name that stands here, in any case. `letters`: how many of them count.
+    /// Reads one of `names`, ignoring case, and returns its index. Only the first `letters` letters are compared.
     fn name(&mut self, field: &Field<'_>, names: &[&str], letters: usize) -> Result<usize> {
         let rest = self.rest();
         for (index, name) in names.iter().enumerate() {
@@ -267,7 +269,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// A year of fewer than four digits means one near 2020.
+/// Expands a year of fewer than four digits to a year near 2020.
 fn near_2020(year: i32) -> i32 {
     match year {
         ..0 => year,
@@ -392,7 +394,7 @@ impl Fields {
         }
     }
 
-    /// Reads a number of the pattern's width that belongs to a convention.
+    /// Reads a date field of the pattern's width, and records that the date uses `convention`.
     fn dated(
         &mut self,
         convention: Convention,

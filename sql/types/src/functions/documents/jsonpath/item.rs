@@ -51,12 +51,12 @@ impl<'a> Item<'a> {
         Self::Number(value.to_string().into())
     }
 
-    /// The characters, if it is a string.
+    /// Returns the item's text, if the item is a string.
     pub fn as_str(&self) -> Option<&str> {
         if let Self::String(text) = self { Some(&**text) } else { None }
     }
 
-    /// The item as JSON. A moment becomes its text in ISO 8601.
+    /// Converts the item to JSON. A date or time becomes a string in ISO 8601 format.
     pub fn draft(&self) -> Result<Draft<'a>> {
         descend()?;
         Ok(match self {

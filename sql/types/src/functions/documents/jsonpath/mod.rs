@@ -22,7 +22,7 @@ const J: T = T::JSONB;
 const P: T = T::JSONPATH;
 const B: T = T::BOOL;
 
-/// Those that are called after timestamptz depend on the TimeZone setting.
+/// Marks a function as stable if its name ends in `_tz`, because those variants depend on the TimeZone setting.
 const fn in_zone(function: ScalarFunction) -> ScalarFunction {
     match function.name.as_bytes() {
         [.., b'_', b't', b'z'] => function.stable(),
@@ -32,7 +32,7 @@ const fn in_zone(function: ScalarFunction) -> ScalarFunction {
 
 macro_rules! functions {
     ($($name:literal $result:ident $eval:expr;)*) => {
-        /// The signatures.
+        /// The signatures of the SQL/JSON path functions.
         pub static FUNCTIONS: &[ScalarFunction] = &[
             $(
                 in_zone(scalar($name, &[J, P], T::$result, $eval)),
@@ -58,7 +58,7 @@ functions! {
 
 macro_rules! queries {
     ($($name:literal $args:expr, $has_zone:literal;)*) => {
-        /// The set-returning ones.
+        /// The set-returning SQL/JSON path functions.
         pub static TABLE_FUNCTIONS: &[TableFunction] =
             &[$(TableFunction { name: $name, args: $args, columns: &[($name, T::JSONB)], open: |context, args| query(args, $has_zone.then_some(context)) },)*];
     };
@@ -77,10 +77,11 @@ fn silent(args: &[Datum]) -> Result<bool> {
     args.get(3).map_or(Ok(false), boolean)
 }
 
-/// A path from its text; those used lately are kept.
+/// Parses a path from its text. Recently used paths are cached.
 fn compiled(text: &str) -> Result<Arc<JsonPath>> {
     const KEPT: usize = 256;
-    /// The cache outlives sessions, so the memory limit cannot take its memory back.
+    /// The length of the longest path that is cached. The cache outlives sessions, so the memory limit cannot reclaim
+    /// its memory.
     const LONGEST_KEPT_BYTES: usize = 4 << 10;
     static COMPILED: Mutex<Option<HashMap<String, Arc<JsonPath>>>> = Mutex::new(None);
     if let Some(found) = COMPILED.lock().as_ref().and_then(|compiled| compiled.get(text)) {
@@ -111,7 +112,8 @@ pub fn path_pattern(pattern: &str, flags: &str) -> Result<Arc<Pattern>> {
     Pattern::new(pattern, options)
 }
 
-/// The items that a path leads to; with `silent`, those before the first error. `zone` allows the use of its time zone.
+/// Returns the items that a path selects. With `silent`, returns the items found before the first error. If `zone` is
+/// given, its time zone may be used.
 pub(crate) fn found(args: &[Datum], silent: bool, zone: Option<&EvalContext>) -> Result<Vec<Jsonb>> {
     let mut items = Vec::new();
     evaluate(args, silent, |path, root, variables| run::run(path, root, variables, zone, &mut items))?;
@@ -137,7 +139,7 @@ fn evaluate<R>(
     }
 }
 
-/// Errors of the data, not of the path, may be kept silent.
+/// Returns whether an error may be suppressed. Errors caused by the data may be, but errors in the path may not.
 fn is_suppressible(error: &SqlError) -> bool {
     let state = error.code();
     state.starts_with("22") && error.state() != SqlState::INVALID_PARAMETER_VALUE

@@ -24,13 +24,13 @@ pub(super) struct Moment {
 const TYPES: [T; 5] = [T::DATE, T::TIME, T::TIMETZ, T::TIMESTAMP, T::TIMESTAMPTZ];
 
 impl Moment {
-    /// With at most this many fractional digits of a second.
+    /// Rounds the value to at most `digits` fractional digits of a second.
     pub fn rounded(&self, digits: i32) -> Result<Self> {
         let data_type = self.data_type().with_modifier(digits.min(6));
         Ok(Self { value: crate::cast::apply_modifier(self.value.clone(), data_type, true)?, east: self.east })
     }
 
-    /// The position of its type in `TYPES`, and its number.
+    /// Returns the index of the value's type in `TYPES`, and the value in days or microseconds.
     fn parts(&self) -> (usize, i64) {
         match self.value {
             Datum::Date(days) => (0, days.into()),
@@ -106,7 +106,7 @@ impl Moment {
         }
     }
 
-    /// The same moment in another type. A cast that depends on the time zone needs `zone`.
+    /// Casts the value to another date or time type. A cast that depends on the time zone needs `zone`.
     fn converted(&self, to: T, zone: Option<&EvalContext>) -> Result<Self> {
         let from = self.data_type();
         let detached = EvalContext::detached();

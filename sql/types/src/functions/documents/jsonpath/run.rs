@@ -22,22 +22,23 @@ struct Run<'a> {
     root: Item<'a>,
     variables: JsonObject<'a>,
     strict: bool,
-    /// Present if comparisons may use the session's time zone.
+    /// The context with the session's time zone, if comparisons may use that zone.
     zone: Option<&'a EvalContext>,
     /// The number of objects that `.keyvalue()` has taken apart, which is the `id` of the next.
     objects: Cell<i64>,
 }
 
-/// Where an expression stands: the item that `@` means, and the length of the array whose subscript is evaluated.
+/// The context of a path expression: the item that `@` refers to, and the length of the array whose subscript is being
+/// evaluated.
 #[derive(Clone, Copy)]
 struct Place<'v, 'a> {
     current: &'v Item<'a>,
     length: Option<usize>,
-    /// `.**` has led here: what its steps do not find is no error in strict mode either.
+    /// Whether the item was reached through `.**`. A step that finds nothing is then not an error, even in strict mode.
     lenient: bool,
 }
 
-/// Appends the items that a path leads to. Those before an error stay.
+/// Appends the items that a path selects. Items that were appended before an error are kept.
 pub(super) fn run(
     path: &JsonPath,
     root: JsonRef<'_>,
@@ -95,7 +96,8 @@ impl<'a> Run<'a> {
         Ok(found)
     }
 
-    /// In lax mode the first item decides: later errors of the data do not count, and a sign skips items that are not numbers.
+    /// Returns whether an expression yields any item. In lax mode the first item decides the result, so later data
+    /// errors are ignored, and a unary sign skips items that are not numbers.
     fn exists(&self, expr: &'a PathExpr, place: Place<'_, 'a>) -> Result<bool> {
         if let (PathExpr::Sign(_, inner), false) = (expr, self.strict) {
             return Ok(self.opened(inner, place)?.iter().any(|item| matches!(item, Item::Number(_))));
@@ -167,7 +169,7 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// Items, with arrays opened in lax mode.
+    /// Evaluates an expression to its items, unwrapping arrays in lax mode.
     fn opened(&self, expr: &'a PathExpr, place: Place<'_, 'a>) -> Result<Vec<Item<'a>>> {
         let items = self.items(expr, place)?;
         if self.strict || !items.iter().any(|item| matches!(item, Item::Array(_))) {
@@ -199,7 +201,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Goes on from an item along the steps.
+    /// Applies the path steps to an item.
     fn steps(
         &self,
         item: &Item<'a>,
@@ -299,7 +301,8 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Goes on from the elements at the subscripts. An item that is no array counts as an array of one.
+    /// Applies the remaining steps to the elements at the subscripts. An item that is not an array is treated as a
+    /// one-element array.
     fn elements(
         &self,
         item: &Item<'a>,
@@ -466,7 +469,8 @@ impl<'a> Run<'a> {
         })
     }
 
-    /// Whether a test holds for any pair. In strict mode an unknown one decides.
+    /// Returns whether a test holds for any pair of items. In strict mode, one unknown result makes the whole result
+    /// unknown.
     fn any_pair(
         &self,
         left: &[Item<'a>],
@@ -490,7 +494,7 @@ impl<'a> Run<'a> {
     }
 }
 
-/// An error of the data makes a condition unknown.
+/// Converts a data error to `None`, which makes a condition unknown.
 fn hidden<T>(items: Result<T>) -> Result<Option<T>> {
     match items {
         Ok(items) => Ok(Some(items)),

@@ -14,27 +14,27 @@ use crate::functions::framework::define::{array, boolean, string, typed};
 use crate::functions::{EvalContext, FunctionRef, ScalarFunction, Volatility};
 use crate::{BaseType, DataType, Datum, json};
 
-/// A function, by its arguments.
+/// An internal function behind the SQL/JSON syntax. Each variant documents its arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Form {
-    /// ABSENT ON NULL, WITH UNIQUE KEYS, then keys and values.
+    /// Builds an object. The arguments are the flags ABSENT ON NULL and WITH UNIQUE KEYS, followed by keys and values.
     Object,
-    /// The same two flags, then values.
+    /// Builds an array. The arguments are the flags ABSENT ON NULL and WITH UNIQUE KEYS, followed by the values.
     Array,
-    /// An array, whose elements that are not null become those of the result.
+    /// Takes an array, whose non-null elements become the elements of the result.
     Elements,
-    /// A value.
+    /// JSON_SCALAR, which takes one value.
     Scalar,
-    /// A json, which is returned if its keys are unique.
+    /// Takes a `json` value, and returns it if its keys are unique.
     Unique,
     /// IS JSON: a value, the characters that it may begin with, and WITH UNIQUE KEYS.
     Test,
-    /// The document, the path, the variables, [`QueryFlags`], the name of a column of JSON_TABLE, a null of the result's type, and
-    /// the results ON EMPTY and ON ERROR.
+    /// JSON_EXISTS. Its arguments are the document, the path, the variables, [`QueryFlags`], the name of a column of
+    /// JSON_TABLE, a null of the result's type, and the results ON EMPTY and ON ERROR.
     Exists,
-    /// As for [`Form::Exists`].
+    /// JSON_VALUE, which takes the same arguments as [`Form::Exists`].
     Value,
-    /// As for [`Form::Exists`].
+    /// JSON_QUERY, which takes the same arguments as [`Form::Exists`].
     Query,
 }
 
@@ -42,13 +42,13 @@ const ANY: DataType = DataType::new(BaseType::Any);
 
 type Body = fn(&EvalContext, &[Datum], &[DataType]) -> Result<Datum>;
 
-/// A function as an immutable and as a stable one.
+/// Returns an immutable and a stable variant of a function.
 const fn both(name: &'static str, strict: bool, body: Body) -> [ScalarFunction; 2] {
     let stable = ScalarFunction { strict, ..typed(name, &[ANY], ANY, body).variadic() };
     [ScalarFunction { volatility: Volatility::Immutable, ..stable }, stable]
 }
 
-/// In the order of [`Form`].
+/// The immutable and the stable variant of each function, in the order of [`Form`].
 static FUNCTIONS: [[ScalarFunction; 2]; 9] = [
     both("JSON_OBJECT", false, object),
     both("JSON_ARRAY", false, |context, args, types| {
@@ -76,13 +76,13 @@ static FUNCTIONS: [[ScalarFunction; 2]; 9] = [
 const DUPLICATE_KEY: SqlState = SqlState::new("22030");
 
 impl Form {
-    /// The function, as a stable or an immutable one.
+    /// Returns the stable or the immutable variant of the function.
     pub fn function(self, is_stable: bool) -> FunctionRef {
         FunctionRef::builtin(&FUNCTIONS[self as usize][usize::from(is_stable)])
     }
 }
 
-/// Adds a key to those of an object WITH UNIQUE KEYS; 22030 if it is among them.
+/// Records a key of an object WITH UNIQUE KEYS. Fails with 22030 if the key is a duplicate.
 pub(crate) fn note_key(keys: &mut HashSet<String>, key: &str) -> Result<()> {
     if keys.insert(key.to_owned()) {
         return Ok(());

@@ -9,12 +9,12 @@ use crate::functions::framework::define::int4;
 use crate::json::{Draft, Json, Jsonb};
 use crate::{BaseType, DataType, Datum, json, text};
 
-/// The clauses of a call that are no values.
+/// The clauses of an SQL/JSON query function that are flags rather than values.
 #[derive(Clone, Copy, Debug)]
 pub struct QueryFlags {
     /// Whether a single item is put into an array.
     pub wraps_one: bool,
-    /// Whether several are.
+    /// Whether multiple items are wrapped in an array.
     pub wraps_several: bool,
     /// OMIT QUOTES.
     pub omits_quotes: bool,

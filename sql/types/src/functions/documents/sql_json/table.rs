@@ -19,8 +19,9 @@ static ROWS: TableFunction = TableFunction {
     open,
 };
 
-/// The function with the arguments document, variables, paths, position of each path's parent, and ERROR ON ERROR. A row has an
-/// item and an ordinal for each path, both null where the path has no part in it, and the variables.
+/// Returns the function behind JSON_TABLE. Its arguments are the document, the variables, the paths, the position of
+/// each path's parent, and ERROR ON ERROR. Each result row has an item and an ordinal for each path, and the variables.
+/// The item and the ordinal are null if the path does not contribute to the row.
 pub fn table_rows() -> TableFunctionRef {
     TableFunctionRef::builtin(&ROWS)
 }

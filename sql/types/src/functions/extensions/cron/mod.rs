@@ -25,7 +25,8 @@ pub static EXTENSION: AvailableExtension = AvailableExtension {
 };
 
 const MAX_SCHEDULE_BYTES: usize = 1024;
-/// The longest time until February 29 falls on a given day of the week.
+/// The number of days to search for the next run. This is the longest time until February 29 falls on a given day of
+/// the week.
 const SEARCHED_DAYS: i64 = 40 * 366;
 const MONTHS: &[&str] = &["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 const WEEKDAYS: &[&str] = &["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
@@ -40,7 +41,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     }),
 ];
 
-/// The first time of a schedule after another, if there is one. 22023 for an invalid schedule.
+/// Returns the first scheduled time after `after_us`, if any. Fails with 22023 for an invalid schedule.
 fn next_run(schedule: &str, after_us: i64) -> Result<Option<i64>> {
     if schedule.len() > MAX_SCHEDULE_BYTES {
         return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "schedule is too long"));
@@ -79,11 +80,12 @@ fn next_run(schedule: &str, after_us: i64) -> Result<Option<i64>> {
 struct Calendar {
     minutes: u64,
     hours: u64,
-    /// `None` for `$`, the last day of the month.
+    /// The days of the month. `None` stands for `$`, the last day of the month.
     days: Option<u64>,
     months: u64,
     weekdays: u64,
-    /// As in cron: unless one of the two fields for days begins with `*`, a day need match only one of them.
+    /// Whether a day must match both the day of the month and the day of the week. As in cron, one match is enough
+    /// unless either field begins with `*`.
     needs_both_days: bool,
 }
 
@@ -109,7 +111,8 @@ impl Calendar {
         has(self.months, date.month) && if self.needs_both_days { in_month && in_week } else { in_month || in_week }
     }
 
-    /// The next day that is worth a look. Months without a match are skipped, or a schedule for February 30 would be slow to refute.
+    /// Returns the next candidate day. Months that do not match are skipped, so that an impossible schedule such as
+    /// February 30 is ruled out quickly.
     fn day_after(&self, days: i64) -> i64 {
         let date = civil_from_days(days);
         let length = days_in_month(date.year, date.month);

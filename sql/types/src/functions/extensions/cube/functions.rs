@@ -61,7 +61,7 @@ impl<T: Argument> Argument for List<T> {
 }
 
 impl<T> List<T> {
-    /// 54000 with a message if it has more elements than a cube has dimensions.
+    /// Returns the elements. Fails with 54000 and `message` if their number exceeds the maximum dimensions of a cube.
     fn within_limit(self, message: &str) -> Result<Vec<T>> {
         if self.0.len() <= MAX_DIMENSIONS {
             return Ok(self.0);
@@ -75,7 +75,7 @@ fn bad_element(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message)
 }
 
-/// A position that counts from 1, as an index.
+/// Converts a 1-based position to a 0-based index.
 fn from_zero(number: i32) -> Option<usize> {
     usize::try_from(number).ok()?.checked_sub(1)
 }
@@ -100,7 +100,8 @@ fn subset(cube: &Cube, numbers: List<i32>) -> Result<Cube> {
     Ok(if cube.is_point { Cube { axes, is_point: true } } else { Cube::between(axes) })
 }
 
-/// A positive radius adds axes up to a number. A negative one shrinks each axis at most to its middle.
+/// Enlarges a cube by `radius`. A positive radius also adds axes, up to `dimensions`. A negative radius shrinks each
+/// axis, at most to its midpoint.
 fn enlarged(cube: &Cube, radius: f64, dimensions: i32) -> Cube {
     let wanted = if radius > 0.0 { dimensions.clamp(0, MAX_DIMENSIONS as i32) as usize } else { 0 };
     Cube::between((0..cube.axes.len().max(wanted)).map(|axis| {
@@ -111,7 +112,7 @@ fn enlarged(cube: &Cube, radius: f64, dimensions: i32) -> Cube {
     }))
 }
 
-/// The cube whose bounds are chosen from those of two others.
+/// Builds a cube whose bounds `low` and `high` choose from the bounds of `a` and `b`.
 fn combined(a: &Cube, b: &Cube, low: fn(f64, f64) -> f64, high: fn(f64, f64) -> f64) -> Cube {
     // The order of the operands decides whether NaN is chosen.
     let (longer, shorter) = if a.axes.len() < b.axes.len() { (b, a) } else { (a, b) };
@@ -136,7 +137,7 @@ fn bound(cube: &Cube, number: i32) -> Result<f64> {
     Ok(if number < 0 { -bound } else { bound })
 }
 
-/// Axes that only the outer cube has do not count.
+/// Returns whether `outer` contains `part`. Axes that only `outer` has are ignored.
 fn contains(outer: &Cube, part: &Cube) -> bool {
     !outer.paired(part).take(part.axes.len()).any(|[outer, part]| outer[0] > part[0] || outer[1] < part[1])
 }

@@ -83,7 +83,7 @@ pub(crate) static CUBE: ExtensionType = ExtensionType {
     functions: &[],
 };
 
-/// The sort key of a stored cube. One that is malformed sorts as a cube without dimensions.
+/// Returns the sort key of a stored cube. A malformed cube sorts like a cube without dimensions.
 fn key(bytes: &[u8]) -> Vec<u8> {
     Cube::decode(bytes).unwrap_or_else(|| Cube::point([])).key()
 }

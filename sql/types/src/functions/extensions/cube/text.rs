@@ -63,7 +63,7 @@ impl<'a> Tokens<'a> {
     }
 }
 
-/// 22P02 for malformed text, 22003 for a number that is out of range.
+/// Parses a cube. Fails with 22P02 for malformed text, and with 22003 for a number that is out of range.
 pub(super) fn parse(text: &str) -> Result<Cube> {
     let mut tokens = Tokens(text);
     let values = |numbers: &[&str]| numbers.iter().map(|number| parse_float8(number)).collect::<Result<Vec<_>>>();

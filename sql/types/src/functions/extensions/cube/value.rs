@@ -20,7 +20,8 @@ pub(super) const MAX_DIMENSIONS: usize = 100;
 
 const POINT_FLAG: u32 = 1 << 31;
 
-/// In a key, the mark before each coordinate: the sign of the next one that is not zero, or that there is none.
+/// One of the markers that precede each coordinate in a key. A marker gives the sign of the next nonzero coordinate, or
+/// says that there is none.
 const NEGATIVE_AHEAD: u8 = 0;
 const ZEROS_AHEAD: u8 = 1;
 const POSITIVE_AHEAD: u8 = 2;
@@ -51,7 +52,7 @@ impl Cube {
         header.to_be_bytes().into_iter().chain(corners.flat_map(f64::to_be_bytes)).collect()
     }
 
-    /// `None` for malformed bytes.
+    /// Decodes a stored cube. Returns `None` if the bytes are malformed.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let (header, rest) = bytes.split_first_chunk()?;
         let header = u32::from_be_bytes(*header);
@@ -80,7 +81,7 @@ impl Cube {
         (0..self.axes.len().max(other.axes.len())).map(|axis| [self.bounds(axis), other.bounds(axis)])
     }
 
-    /// Its bounds on the first axes, for an index.
+    /// Returns the cube's bounds on its first axes, for an index.
     pub(crate) fn extent(&self) -> Option<Extent> {
         let ordered = |[first, second]: &[f64; 2]| if first < second { (*first, *second) } else { (*second, *first) };
         Extent::new(self.axes.iter().map(ordered), 0.0)
@@ -108,7 +109,7 @@ impl Cube {
         key
     }
 
-    /// A cube that equals the one of a key.
+    /// Reads a key, and returns a cube equal to the cube that the key was made from.
     pub(super) fn of_key(reader: &mut KeyReader<'_>) -> Result<Self, MalformedKey> {
         let mut corners = [Vec::new(), Vec::new()];
         for corner in &mut corners {
@@ -137,7 +138,7 @@ pub(super) fn least(a: f64, b: f64) -> f64 {
     if a < b { a } else { b }
 }
 
-/// The greater number, likewise.
+/// Returns the greater number, or the second if either is NaN.
 pub(super) fn greatest(a: f64, b: f64) -> f64 {
     if a > b { a } else { b }
 }

@@ -34,7 +34,7 @@ pub(super) fn double_metaphone(text: &str) -> [String; 2] {
     codes
 }
 
-/// 2 if one of some letters follows, and else 1.
+/// Returns 2 if the next letter is one of `letters`, and 1 otherwise.
 fn with(word: &Word, letters: &str) -> usize {
     1 + usize::from(word.is(1, letters))
 }

@@ -23,7 +23,7 @@ pub(super) fn metaphone(text: &str, length: usize) -> String {
     code
 }
 
-/// The sound that the first letters have only at the beginning of a word, and their number.
+/// Returns the special sound that the first letters have at the beginning of a word, and the number of those letters.
 fn first_sound(word: &Word) -> (Option<u8>, usize) {
     match word.get(0) {
         _ if word.has(0, "AE|GN|KN|PN|WH|WR") => (Some(word.get(1)), 2),

@@ -106,7 +106,7 @@ fn distance(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     as_integer(edit_cost(args)?)
 }
 
-/// The distance, or one more than the last argument if it is greater. A negative bound is none.
+/// Returns the edit distance, capped at one more than the bound in the last argument. A negative bound means no limit.
 fn bounded_distance(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let (others, bound) = args.split_at(args.len() - 1);
     let cost = edit_cost(others)?;

@@ -21,12 +21,13 @@ impl Word {
         self.at.checked_add_signed(offset).and_then(|at| self.bytes.get(at)).copied().unwrap_or(0)
     }
 
-    /// Whether the byte at a distance is one of some letters.
+    /// Returns whether the byte at `offset` from the current position is one of `letters`.
     pub fn is(&self, offset: isize, letters: &str) -> bool {
         letters.as_bytes().contains(&self.get(offset))
     }
 
-    /// Whether one of some alternatives, separated by `|`, begins at a distance. Spaces follow the word.
+    /// Returns whether one of the `|`-separated alternatives begins at `offset` from the current position. The word is
+    /// treated as padded with spaces.
     pub fn has(&self, offset: isize, alternatives: &str) -> bool {
         let Some(start) = self.at.checked_add_signed(offset) else { return false };
         let rest = || self.bytes.iter().skip(start).copied().chain(std::iter::repeat(b' '));

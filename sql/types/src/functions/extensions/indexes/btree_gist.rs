@@ -30,7 +30,7 @@ macro_rules! distances {
     };
 }
 
-/// The signatures.
+/// The signatures of the distance operators of `btree_gist`.
 static OPERATORS: &[ScalarFunction] = distances! {
     INT2 INT2, INT4 INT4, INT8 INT8, FLOAT4 FLOAT4, FLOAT8 FLOAT8, MONEY MONEY, DATE INT4, TIME INTERVAL,
     TIMESTAMP INTERVAL, TIMESTAMPTZ INTERVAL, INTERVAL INTERVAL,

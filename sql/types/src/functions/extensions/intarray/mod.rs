@@ -130,7 +130,7 @@ fn joined(args: &[Datum]) -> Result<Vec<i32>> {
     Ok(values)
 }
 
-/// The set of the elements of one array that are in another, or that are not.
+/// Returns the set of elements of `of` that are also in `other` or, if `are_shared` is false, that are not.
 fn members(of: &Datum, other: &Datum, are_shared: bool) -> Result<Vec<i32>> {
     let mut values = set(integers(of)?);
     let other = sorted(other)?;
@@ -147,7 +147,8 @@ fn sort(value: &Datum, is_descending: bool) -> Result<Datum> {
     Ok(Parts::of(elements)?.into_array(I, array(value)?.dimensions.clone()))
 }
 
-/// The elements from a position, which counts from the end if negative. A `length` that is not positive leaves out so many at the end.
+/// Returns `length` elements from position `start`, which counts from the end if negative. If `length` is not positive,
+/// returns all remaining elements except the last `-length`.
 fn subarray(value: &Datum, start: i32, length: i32) -> Result<Datum> {
     let values = integers(value)?;
     let start = i64::from(start);

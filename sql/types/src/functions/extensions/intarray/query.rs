@@ -13,10 +13,10 @@ pub const TYPE: DataType = DataType::new(BaseType::QueryInt);
 
 const ITEM_BYTES: usize = 5;
 const INTEGER: u8 = 0;
-/// The most integers and operators of a value.
+/// The maximum number of integers and operators in a value.
 const MAX_ITEMS: usize = 32_767;
 
-/// `query_int`. PostgreSQL has no binary format for it; here that is the text.
+/// The type `query_int`. PostgreSQL has no binary format for it, so the text is used as its binary format.
 pub static QUERY_INT: ExtensionType = ExtensionType {
     info: TypeInfo::variable(BaseType::QueryInt, "query_int", 15_131),
     input: |text, _| parse(text),
@@ -56,7 +56,7 @@ pub fn fold<T>(
     pop(&mut operands)
 }
 
-/// The shunting-yard algorithm.
+/// Parses a `query_int` with the shunting-yard algorithm.
 fn parse(text: &str) -> Result<Vec<u8>> {
     let malformed = || SqlError::new(SqlState::SYNTAX_ERROR, "syntax error");
     let mut out = Vec::new();

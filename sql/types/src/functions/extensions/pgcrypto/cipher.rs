@@ -119,7 +119,8 @@ fn in_pieces(data: &mut [u8], transform: &mut dyn FnMut(&mut [u8])) -> Result<()
     data.chunks_mut(PIECE_BYTES).try_for_each(|piece| supervision::poll().map(|()| transform(piece)))
 }
 
-/// Reads `algorithm[-mode][/pad:padding]`. The flag tells whether data is padded as in PKCS #7. An error is its reason.
+/// Parses `algorithm[-mode][/pad:padding]`. The returned flag says whether data is padded as in PKCS #7. On failure,
+/// returns the reason.
 fn parse_type(text: &str) -> Result<(Algorithm, Mode, bool), &'static str> {
     const UNKNOWN: &str = "No such cipher algorithm";
     let (name, options) = text.split_once('/').unwrap_or((text, ""));
@@ -149,7 +150,8 @@ fn parse_type(text: &str) -> Result<(Algorithm, Mode, bool), &'static str> {
     }
 }
 
-/// A raw function. The arguments are the data, the key, perhaps the initialization vector, and the type.
+/// Implements the raw encryption and decryption functions. The arguments are the data, the key, an optional
+/// initialization vector, and the type.
 fn raw(direction: Direction, args: &[Datum]) -> Result<Datum> {
     let name = string(&args[args.len() - 1])?.to_ascii_lowercase();
     let (algorithm, mode, is_padded) = parse_type(&name).map_err(|reason| {

@@ -9,7 +9,7 @@ use crate::functions::framework::define::{int4, scalar, string};
 use crate::functions::{EvalContext, ScalarFunction};
 use crate::{DataType as T, Datum};
 
-/// The signatures.
+/// The signatures of `crypt` and `gen_salt`.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("crypt", &[T::TEXT, T::TEXT], T::TEXT, |_, args| {
         crypt(string(&args[0])?, string(&args[1])?).map(Datum::text)
@@ -46,7 +46,7 @@ fn new_salt(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     }))
 }
 
-/// `setting` is a salt, or a hash, which begins with its salt.
+/// Hashes a password. `setting` is a salt, or an existing hash, which begins with its salt.
 fn crypt(password: &str, setting: &str) -> Result<String> {
     match setting.as_bytes() {
         [b'$', b'2', b'a' | b'b' | b'y', b'$', ..] => blowfish(password, setting),

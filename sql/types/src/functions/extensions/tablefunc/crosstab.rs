@@ -17,7 +17,8 @@ fn syntax_error(message: &str) -> SqlError {
     SqlError::new(SqlState::SYNTAX_ERROR, message)
 }
 
-/// The values of a run fill the columns from the left.
+/// Implements `crosstab` without a category query. The values of each run of source rows fill the columns from the
+/// left.
 pub(super) fn by_position(context: &EvalContext, args: &[Datum], columns: &[DataType]) -> Result<Vec<Texts>> {
     let (types, rows) = query(context, string(&args[0])?)?;
     if rows.is_empty() {
@@ -39,7 +40,8 @@ pub(super) fn by_position(context: &EvalContext, args: &[Datum], columns: &[Data
     rows.chunk_by(|a, b| a[0] == b[0]).map_polled(pivot).collect()
 }
 
-/// A second query lists the category of each column. A source row ends with its category and its value.
+/// Implements `crosstab` with a second query, which lists the category of each column. A source row ends with its
+/// category and its value.
 pub(super) fn by_category(context: &EvalContext, args: &[Datum], columns: &[DataType]) -> Result<Vec<Texts>> {
     const ONE_COLUMN: &str = "provided \"categories\" SQL must return 1 column of at least one row";
     if columns.len() < 2 {

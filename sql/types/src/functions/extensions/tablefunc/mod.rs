@@ -72,7 +72,8 @@ static FUNCTIONS: &[TableFunction] = &[
 /// The values of a row as text.
 type Texts = Vec<Option<String>>;
 
-/// A function from its arguments, none of them NULL, and the types of its columns to its rows.
+/// The implementation of a function. It takes the arguments, none of which is NULL, and the column types, and returns
+/// the rows.
 type Body = fn(&EvalContext, &[Datum], &[T]) -> Result<Vec<Texts>>;
 
 fn records(context: &EvalContext, args: &[Datum], body: Body) -> Result<FunctionRows> {

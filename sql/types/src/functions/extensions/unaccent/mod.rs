@@ -28,7 +28,7 @@ pub static EXTENSION: AvailableExtension = AvailableExtension {
     ..AvailableExtension::new("unaccent", "1.1", "text search dictionary that removes accents")
 };
 
-/// The signatures.
+/// The signatures of `unaccent`.
 static FUNCTIONS: &[ScalarFunction] = &[
     scalar("unaccent", &[T::TEXT], T::TEXT, |_, args| Ok(Datum::text(unaccent(string(&args[0])?)))).stable(),
     scalar("unaccent", &[T::new(BaseType::Regdictionary), T::TEXT], T::TEXT, by_dictionary).stable(),

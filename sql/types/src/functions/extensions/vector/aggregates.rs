@@ -51,7 +51,7 @@ impl AggregateState for Sum {
 pub(super) struct Mean {
     precision: Precision,
     count: f64,
-    /// Empty before the first value.
+    /// The sum for each dimension. Empty before the first value.
     sums: Vec<f64>,
 }
 
@@ -60,7 +60,8 @@ impl Mean {
         Self { precision, count: 0.0, sums: Vec::new() }
     }
 
-    /// The state in an array. 22000 for any other array; `caller` is the function's name.
+    /// Reads the state from its array form. Fails with 22000 for any other array. `caller` is the name of the calling
+    /// SQL function.
     pub fn of_array(precision: Precision, state: &Datum, caller: &str) -> Result<Self> {
         let state = array(state)?;
         match state.elements.split_first() {
@@ -76,13 +77,13 @@ impl Mean {
         Ok(Parts::collect(elements.map(Ok))?.into_list(DataType::FLOAT8))
     }
 
-    /// Adds a vector. 22000, 22003.
+    /// Adds a vector to the state. Can fail with 22000 or 22003.
     pub fn add(&mut self, value: &Datum) -> Result<()> {
         let value = Dense::of(value)?;
         self.add_sums(1.0, value.dimensions(), value.elements().map(f64::from))
     }
 
-    /// Adds the values of another state. 22000, 22003, 54000.
+    /// Adds the values of another state. Can fail with 22000, 22003 or 54000.
     pub fn merge(&mut self, other: Self) -> Result<()> {
         for dimensions in [self.sums.len(), other.sums.len()].into_iter().filter(|dimensions| *dimensions > 0) {
             self.precision.check_dimensions(dimensions as i64)?;
@@ -101,7 +102,7 @@ impl Mean {
         if self.sums.iter().any(|sum| sum.is_infinite()) { Err(result_out_of_range("overflow")) } else { Ok(()) }
     }
 
-    /// The mean; NULL of no values.
+    /// Returns the mean, or NULL if there are no values.
     pub fn result(&self) -> Result<Datum> {
         if self.count == 0.0 {
             return Ok(Datum::Null);

@@ -72,7 +72,7 @@ pub(super) fn to_reals(value: &Datum) -> Result<Datum> {
     Ok(Parts::of(elements)?.into_list(DataType::FLOAT4))
 }
 
-/// The elements of a dense vector or of an array of numbers. 22000, 22003, 22004.
+/// Returns the elements of a dense vector or of an array of numbers. Can fail with 22000, 22003 or 22004.
 fn elements(value: &Datum) -> Result<Vec<f32>> {
     let Datum::Array(array) = value else { return Ok(Dense::of(value)?.to_vec()) };
     if array.dimensions.len() > 1 {

@@ -33,7 +33,7 @@ pub(super) static CLASSES: &[ClassDefinition] = &[
     by_distance("hnsw", "sparsevec_l1_ops", SPARSE, Metric::L1),
 ];
 
-/// A class of a vector index that is no default.
+/// Defines a non-default operator class of a vector index.
 const fn by_distance(method: &'static str, name: &'static str, input: DataType, metric: Metric) -> ClassDefinition {
     ClassDefinition::new(method, name, input, ClassEntries::Vector(metric)).optional()
 }

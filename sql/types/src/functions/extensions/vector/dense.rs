@@ -64,12 +64,12 @@ pub(super) fn ordered(bits: u32) -> u32 {
     if bits > SIGN { !bits } else { bits | SIGN }
 }
 
-/// The inverse of [`ordered`].
+/// Converts a sortable number back to the bits of a float. This reverses [`ordered`].
 pub(super) fn unordered(key: u32) -> u32 {
     if key < SIGN { !key } else { key ^ SIGN }
 }
 
-/// The width of the elements, which tells the two types apart.
+/// The width of the elements, which distinguishes `vector` from `halfvec`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Precision {
     Single,
@@ -117,12 +117,12 @@ impl Precision {
         }
     }
 
-    /// The dimensions of a new value. 22000, 54000.
+    /// Checks the number of dimensions of a new value. Fails with 22000 or 54000 if it is out of range.
     pub fn check_dimensions(self, dimensions: i64) -> Result<usize> {
         errors::check_dimensions(self.name(), dimensions, MAX_ELEMENTS)
     }
 
-    /// The value with these elements, rounded. 22000, 22003, 54000.
+    /// Creates a value from these elements, rounded to this precision. Can fail with 22000, 22003 or 54000.
     pub fn datum(self, elements: &[f32]) -> Result<Datum> {
         let mut bytes = Vec::with_capacity(self.check_dimensions(elements.len() as i64)? * self.element_bytes());
         for &element in elements {
@@ -195,7 +195,7 @@ pub(super) struct Dense<'a> {
 }
 
 impl<'a> Dense<'a> {
-    /// The argument of a function. An internal error for a value of another type.
+    /// Reads a function argument as a dense vector. A value of another type causes an internal error.
     #[inline]
     pub fn of(value: &'a Datum) -> Result<Self> {
         match value {
@@ -225,7 +225,7 @@ impl<'a> Dense<'a> {
         })
     }
 
-    /// Appends [`Dense::elements`]. Those of a `vector` are copied as one block.
+    /// Appends the [`Dense::elements`] to `out`. The elements of a `vector` are copied as one block.
     pub fn append_to(self, out: &mut Vec<f32>) {
         match self.precision {
             Precision::Single => out.extend(self.bytes.as_chunks().0.iter().copied().map(f32::from_le_bytes)),

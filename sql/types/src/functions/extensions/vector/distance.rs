@@ -28,7 +28,7 @@ pub enum Metric {
 }
 
 impl Metric {
-    /// The symbol of its operator.
+    /// Returns the symbol of the metric's operator.
     pub const fn symbol(self) -> &'static str {
         match self {
             Self::L2 => "<->",
@@ -52,8 +52,8 @@ impl Metric {
         metrics.iter().copied().find(|metric| metric.symbol() == symbol)
     }
 
-    /// The result of its operator for two values of one type. 22000 if their dimensions differ, and an internal error if the
-    /// operator does not take the type.
+    /// Returns the distance between two values of one type. Fails with 22000 if their dimensions differ, and with an
+    /// internal error if the metric does not support the type.
     pub fn distance(self, a: &Datum, b: &Datum) -> Result<f64> {
         match self {
             Self::Hamming => count_bits(a, b, |a, b| a ^ b),
@@ -65,8 +65,9 @@ impl Metric {
         }
     }
 
-    /// [`Metric::distance`] between a value and the stored form of another, of type `of`, to the same bits and in either order. `None`
-    /// unless both are of type `vector`, or both of type `halfvec`, with the same dimensions.
+    /// Returns the distance between `value` and a stored value of type `of`. The result is bit-identical to
+    /// [`Metric::distance`] with the operands in either order. Returns `None` unless both are `vector` or both are
+    /// `halfvec`, with the same dimensions.
     #[inline]
     pub fn distance_to_stored(self, value: &Datum, of: DataType, stored: &[u8]) -> Option<f64> {
         let Datum::Extension(own) = value else { return None };
@@ -79,7 +80,7 @@ impl Metric {
         self.of_pair(Pair::Dense(precision.view(stored), precision.view(&own.bytes)))
     }
 
-    /// `None` for the metrics of bit strings.
+    /// Returns the distance between two vectors, or `None` if this is a metric for bit strings.
     fn of_pair(self, pair: Pair<'_>) -> Option<f64> {
         Some(match self {
             Self::L2 => pair.sums::<SquaredDifferences, 1>()[0].sqrt(),

@@ -39,7 +39,7 @@ macro_rules! cast {
     };
 }
 
-/// The functions that all three types have.
+/// Defines the functions that `vector`, `halfvec` and `sparsevec` all have.
 macro_rules! common {
     ($name:literal, $of:expr, $norm:literal, $convert:expr) => {
         &[
@@ -188,7 +188,7 @@ fn quantize(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     Ok(Datum::Bits(BitString::from_bits(Dense::of(&args[0])?.elements().map(|element| element > 0.0)).into()))
 }
 
-/// The elements that the value has among those from a position on. 22000 if there are none.
+/// Returns the vector's elements that lie within the requested range of positions. Fails with 22000 if there are none.
 fn subvector(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let whole = Dense::of(&args[0])?;
     let start = i64::from(int4(&args[1])?) - 1;

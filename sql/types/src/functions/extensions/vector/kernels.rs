@@ -13,7 +13,7 @@ use super::dense::{Dense, Precision};
 
 const LANES: usize = 32;
 
-/// One element, or 16 of them.
+/// A single element, or a SIMD vector of 16 elements.
 pub(super) trait Number: Copy + Add<Output = Self> + Sub<Output = Self> + Mul<Output = Self> {
     fn magnitude(self) -> Self;
 }

@@ -66,7 +66,7 @@ pub static EXTENSION: AvailableExtension = AvailableExtension {
     ..AvailableExtension::new("vector", "0.8.1", "vector data type and ivfflat and hnsw access methods")
 };
 
-/// The most dimensions of a `vector` or a `halfvec`, and the most nonzero elements of a `sparsevec`.
+/// The maximum number of dimensions of a `vector` or `halfvec`, and of nonzero elements in a `sparsevec`.
 pub const MAX_ELEMENTS: usize = 16_000;
 
 const SINGLE: DataType = DataType::new(BaseType::Vector);
@@ -84,7 +84,8 @@ pub fn floats(value: &Datum, out: &mut Vec<f32>) -> Result<()> {
     Ok(())
 }
 
-/// The dimensions of a value of one of the three types, or the length of a bit string. An internal error for any other value.
+/// Returns the dimensions of a `vector`, `halfvec` or `sparsevec`, or the length of a bit string. Any other value
+/// causes an internal error.
 pub fn dimensions(value: &Datum) -> Result<usize> {
     match value {
         Datum::Bits(bits) => Ok(bits.len() as usize),

@@ -26,12 +26,12 @@ impl<'a> Scanner<'a> {
         Err(scanner.malformed().with_detail(format!("Vector contents must start with \"{bracket}\".")))
     }
 
-    /// 22P02
+    /// Creates the error for malformed input, 22P02.
     pub fn malformed(&self) -> SqlError {
         invalid_input(self.type_name, self.text)
     }
 
-    /// Takes the bytes before the first one that `ends` accepts. That must be an ASCII character or the first of any character.
+    /// Consumes the bytes before the first byte that `ends` accepts. That byte must be at a character boundary.
     fn take_until(&mut self, ends: impl Fn(u8) -> bool) -> &'a str {
         let (taken, rest) = self.rest.split_at(self.rest.bytes().position(ends).unwrap_or(self.rest.len()));
         self.rest = rest;
@@ -53,13 +53,14 @@ impl<'a> Scanner<'a> {
         if self.eat(mark) { Ok(()) } else { Err(self.malformed()) }
     }
 
-    /// 22P02 with this detail unless the text has ended.
+    /// Fails with 22P02 and `detail` unless all text has been consumed.
     pub fn finish(mut self, detail: &str) -> Result<()> {
         self.skip_spaces();
         if self.rest.is_empty() { Ok(()) } else { Err(self.malformed().with_detail(detail)) }
     }
 
-    /// A finite number and its text. One that is too small becomes zero. 22P02, 22003, 22000.
+    /// Reads a finite number, and returns it with its text. A number that is too small becomes zero. Can fail with
+    /// 22P02, 22003 or 22000.
     pub fn element(&mut self) -> Result<(f32, &'a str)> {
         self.skip_spaces();
         let token = self.take_until(|byte| matches!(byte, b',' | b']' | b'}') || is_space(byte));
@@ -71,7 +72,7 @@ impl<'a> Scanner<'a> {
         Ok((element, token))
     }
 
-    /// An integer, which saturates. 22P02.
+    /// Reads an integer, saturating on overflow. Fails with 22P02 if it is malformed.
     pub fn integer(&mut self) -> Result<i64> {
         self.skip_spaces();
         let sign = if self.rest.starts_with('-') { -1 } else { 1 };

@@ -53,7 +53,7 @@ pub(crate) static SPARSEVEC: ExtensionType = ExtensionType {
 pub(super) struct Sparse<'a>(&'a [u8]);
 
 impl<'a> Sparse<'a> {
-    /// `None` for a value of another type.
+    /// Reads a value as a `sparsevec`. Returns `None` for a value of another type.
     #[inline]
     pub fn of(value: &'a Datum) -> Option<Self> {
         match value {
@@ -62,7 +62,8 @@ impl<'a> Sparse<'a> {
         }
     }
 
-    /// The value with those of the elements that are not zero. Their indexes count from 0 and ascend. 22000, 54000.
+    /// Creates a `sparsevec` from the nonzero items of `elements`. Their indexes must be 0-based and ascending. Can
+    /// fail with 22000 or 54000.
     pub fn datum(dimensions: usize, elements: impl Iterator<Item = (u32, f32)>) -> Result<Datum> {
         let dimensions = check_dimensions(dimensions as i64)?;
         let mut elements = elements.filter(|(_, element)| *element != 0.0).map(|(at, element)| (at.into(), element));

@@ -30,11 +30,11 @@ pub struct OperatorOids {
     pub oid: u32,
     /// `pg_operator.oprcode`
     pub function: u32,
-    /// The name of that function.
+    /// The name of the operator's function.
     pub function_name: &'static str,
 }
 
-/// By name and arguments, as they are written in the tables.
+/// A map keyed by name and argument types, as they are written in the OID tables.
 type Signatures<T> = HashMap<(&'static str, &'static str), T>;
 
 /// The entries of a table, each with the name before it.
@@ -98,7 +98,7 @@ pub fn function_oid(name: &str, args: &[DataType]) -> Option<u32> {
     FUNCTIONS.get(&(name, arguments(args).as_str())).copied()
 }
 
-/// The numbers of an operator; a prefix operator has one operand.
+/// Returns the OIDs of an operator. A prefix operator has one operand.
 pub fn operator_oids(symbol: &str, operands: &[DataType]) -> Option<OperatorOids> {
     OPERATORS.get(&(symbol, arguments(operands).as_str())).copied()
 }
@@ -107,14 +107,14 @@ pub fn operator_oids(symbol: &str, operands: &[DataType]) -> Option<OperatorOids
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub struct TypeFunctions {
-    /// `int4` of `int4in`, `date_` of `date_in`: the others' names begin so too.
+    /// The common prefix of the functions' names, such as `int4` for `int4in` or `date_` for `date_in`.
     pub stem: &'static str,
     pub input: u32,
     pub output: u32,
-    /// 0: there is no binary form.
+    /// The OID of the binary input function, or 0 if the type has no binary form.
     pub receive: u32,
     pub send: u32,
-    /// 0: the type takes no modifier.
+    /// The OID of the modifier input function, or 0 if the type takes no modifier.
     pub modifier_input: u32,
     pub modifier_output: u32,
 }
@@ -136,7 +136,8 @@ static TYPES: LazyLock<HashMap<&'static str, TypeFunctions>> = LazyLock::new(|| 
     tables().flat_map(|table| table.types.lines()).filter_map(entry).collect()
 });
 
-/// The functions of a type by its `pg_type.typname`; of arrays those of `anyarray`'s values.
+/// Returns the input and output functions of a type, given its `pg_type.typname`. All array types share the generic
+/// array functions.
 pub fn type_functions(name: &str) -> TypeFunctions {
     let array = TypeFunctions {
         stem: "array_",
@@ -160,7 +161,7 @@ pub fn all_type_functions() -> impl Iterator<Item = (&'static str, TypeFunctions
 mod tests {
     use super::*;
 
-    /// These are syntax in PostgreSQL.
+    /// The functions that are special syntax in PostgreSQL.
     const SYNTAX: &[&str] = &[
         "current_catalog",
         "current_date",

@@ -13,7 +13,7 @@ use super::classes::Set;
 use super::too_complex;
 use super::tree::{Anchor, Bounds, Direction, Kind, Node, Traits};
 
-/// The most edges, with counted repetitions written out: about 30 MiB.
+/// The maximum number of edges, after counted repetitions are expanded. This many take about 30 MiB.
 const MAX_EDGES: usize = 1 << 18;
 
 pub(super) type StateId = u32;
@@ -51,14 +51,14 @@ pub(super) struct Edge {
 /// A subexpression.
 pub(super) struct Part {
     pub fragment: Fragment,
-    /// Whether it takes its shortest match.
+    /// Whether the subexpression prefers its shortest match.
     pub is_lazy: bool,
     pub structure: Structure,
 }
 
 /// The way in which a match of a [`Part`] is divided.
 pub(super) enum Structure {
-    /// It has neither groups nor back references.
+    /// The part has neither groups nor back references.
     Plain,
     Capture(usize, Box<Part>),
     /// The exit of each part is the entry of the next.
@@ -75,7 +75,7 @@ pub(super) struct Automaton {
 }
 
 impl Automaton {
-    /// 2201B if it would be too large.
+    /// Builds the automaton for a syntax tree. Fails with 2201B if the automaton would be too large.
     pub fn new(tree: &Node) -> Result<Self> {
         let mut graph = Graph::default();
         let whole = graph.fragment();
@@ -200,7 +200,7 @@ impl Graph {
         self.empty(at, whole.exit)
     }
 
-    /// As [`Graph::connect`], and returns the structure of the expression.
+    /// Adds the edges of an expression like [`Graph::connect`], and returns the expression's structure.
     fn part(&mut self, node: &Node, fragment: Fragment) -> Result<Part> {
         descend()?;
         let is_lazy = node.traits.greedy == Some(false);
@@ -246,7 +246,8 @@ impl Graph {
         Ok(Part { fragment, is_lazy, structure })
     }
 
-    /// The parts of a branch. Neighbours without groups are one part as long as their preferences agree.
+    /// Builds the parts of a branch. Adjacent nodes without groups are merged into one part as long as they agree in
+    /// greediness.
     fn sequence(&mut self, nodes: &[Node], whole: Fragment) -> Result<Vec<Part>> {
         let mut pieces = Vec::new();
         let mut start = 0;

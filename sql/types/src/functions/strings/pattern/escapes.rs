@@ -36,7 +36,7 @@ impl Parser<'_> {
         Ok(Escape::Class(set, negated))
     }
 
-    /// The escape after a backslash.
+    /// Parses the escape after a backslash.
     pub fn escape(&mut self) -> Result<Escape> {
         let before = self.rest;
         let letter = self.next().ok_or_else(bad_escape)?;
@@ -79,7 +79,7 @@ impl Parser<'_> {
         code.and_then(char::from_u32).map(Escape::Char).ok_or_else(bad_escape)
     }
 
-    /// The rest of a bracket expression.
+    /// Parses the rest of a bracket expression.
     pub fn bracket(&mut self) -> Result<Kind> {
         let negated = self.eat("^");
         let mut ranges = Vec::from_iter((negated && self.options.dots_end_at_newline).then_some(('\n', '\n')));
@@ -112,7 +112,7 @@ impl Parser<'_> {
         self.set(classes, negated)
     }
 
-    /// Whether the minus of a range comes next. One before the closing bracket is a member.
+    /// Returns whether the `-` of a range comes next. A `-` before the closing bracket is an ordinary member.
     fn starts_range(&self) -> bool {
         self.rest.starts_with('-') && !self.rest.starts_with("-]")
     }

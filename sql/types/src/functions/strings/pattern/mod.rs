@@ -33,7 +33,7 @@ pub type Found = SmallVec<[Option<(usize, usize)>; 4]>;
 
 /// The longest pattern. Its syntax tree takes about a hundred bytes for each byte.
 const MAX_PATTERN_BYTES: usize = 256 << 10;
-/// The most patterns in the cache, and their most memory.
+/// The maximum number of patterns in the cache. `CACHED_BYTES` limits their memory.
 const CACHED_PATTERNS: usize = 256;
 const CACHED_BYTES: usize = 16 << 20;
 
@@ -105,7 +105,7 @@ impl Pattern {
         Ok(Pattern { automaton, prefilter, groups, options })
     }
 
-    /// Whether it matches anywhere.
+    /// Returns whether the pattern matches anywhere in the text.
     pub fn is_match(&self, text: &str) -> Result<bool> {
         let mut matches = self.matches(text, 0);
         if let Some(prefilter) = matches.prefilter

@@ -10,7 +10,7 @@ pub const ASCII_MARK: char = '\0';
 /// Options of the functions' flags and of `(?…)` at the beginning of a pattern.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Options {
-    /// `i`
+    /// Whether matching ignores case (`i`).
     pub ignore_case: bool,
     /// `.` and negated brackets do not match a newline (`n`, `p`).
     pub dots_end_at_newline: bool,
@@ -27,7 +27,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// Takes one letter; false when it is none.
+    /// Applies one option letter. Returns false if the letter is not an option.
     pub fn take(&mut self, letter: char) -> bool {
         match letter {
             'i' => self.ignore_case = true,
@@ -45,7 +45,8 @@ impl Options {
         true
     }
 
-    /// Takes the mark, the director and the embedded options of a pattern, and returns the rest of it.
+    /// Consumes the prefixes of a pattern: `ASCII_MARK`, a director and embedded options. Returns the rest of the
+    /// pattern.
     pub(super) fn take_prefixes<'p>(&mut self, mut pattern: &'p str) -> Result<&'p str> {
         if let Some(rest) = pattern.strip_prefix(ASCII_MARK) {
             pattern = rest;

@@ -23,14 +23,15 @@ use super::tree::{Anchor, Kind, Node};
 
 /// The product of text bytes and states that is searched without polling: about 100 ms at worst.
 const UNPOLLED_STEPS: usize = 1 << 23;
-/// Bounds that keep the library's compiler to milliseconds: nodes and ranges of characters in the tree, its depth, and the result.
+/// The maximum number of nodes and character ranges in the syntax tree. With the limits on its depth and on the
+/// compiled size, this keeps compilation by `regex-automata` to milliseconds.
 const MAX_TREE_SIZE: usize = 1 << 14;
 const MAX_TREE_DEPTH: usize = 64;
 const MAX_NFA_BYTES: usize = 1 << 20;
 
 /// The result of a search.
 pub(super) enum Outcome {
-    /// The library cannot tell without a long search.
+    /// `regex-automata` cannot decide without a long search.
     Unknown,
     NoMatch,
     StartsAt(usize),
@@ -41,7 +42,7 @@ pub(super) enum Outcome {
 /// The end of a pattern that takes all remaining text, such as `.*$` or `(.*)`.
 #[derive(Clone, Copy)]
 struct Tail {
-    /// The number of the group that captures it.
+    /// The number of the group that captures the tail.
     group: Option<usize>,
 }
 
@@ -50,12 +51,13 @@ pub(super) struct Prefilter {
     expression: Hir,
     tail: Option<Tail>,
     regex: meta::Regex,
-    /// Whether the library finds the same end and groups as PostgreSQL.
+    /// Whether `regex-automata` finds the same match end and groups as PostgreSQL.
     is_exact: bool,
-    /// The library is told that only ASCII characters form words.
+    /// Whether the pattern has word boundary anchors. `regex-automata` is configured to treat only ASCII characters as
+    /// word characters.
     pub has_word_anchors: bool,
     unpolled_bytes: usize,
-    /// Built for the first long text.
+    /// The DFA, which is built when the first long text is searched.
     dfa: OnceLock<Option<Box<DFA>>>,
     /// The states that the last search of the DFA has computed.
     cache: Mutex<Option<Box<Cache>>>,
@@ -64,7 +66,8 @@ pub(super) struct Prefilter {
 #[derive(Default)]
 struct Translation {
     size: usize,
-    /// Alternatives and repeated groups, which the library may divide otherwise than PostgreSQL.
+    /// The number of alternations and repeated groups, for which `regex-automata` may divide a match differently from
+    /// PostgreSQL.
     ambiguities: usize,
 }
 
@@ -110,9 +113,10 @@ impl Translation {
     }
 }
 
-/// Whether a pattern repeats a group of fixed length just before its first capture, as `^https?://(?:www\.)?(.*)$` does, in a way
-/// that both rules agree on. The repetition can begin at one place only and the match must end with the text, so both take the most
-/// repetitions that let the rest match.
+/// Returns whether a pattern repeats a fixed-length group just before its first capture, in a way that PostgreSQL and
+/// `regex-automata` match identically. An example is `^https?://(?:www\.)?(.*)$`. The repetition can begin at only one
+/// position, and the match must reach the end of the text. Both engines therefore take the most repetitions that let
+/// the rest match.
 fn skips_prefix(tree: &Node) -> bool {
     let Kind::Sequence(nodes) = &tree.kind else { return false };
     let Some(capture) = nodes.iter().position(|node| node.traits.captures) else { return false };
@@ -139,7 +143,8 @@ fn has_fixed_length(node: &Node) -> bool {
     }
 }
 
-/// The part of an expression before its tail, and the tail. The tail never fails, so the library divides that part alike without it.
+/// Splits off a tail that matches all remaining text, and returns both parts. The tail never fails, so `regex-automata`
+/// matches the first part in the same way without it.
 fn split_tail(expression: &Hir) -> Option<(Hir, Tail)> {
     let HirKind::Concat(parts) = expression.kind() else { return None };
     let is_anchored = matches!(parts.last()?.kind(), HirKind::Look(Look::End));
@@ -155,7 +160,8 @@ fn split_tail(expression: &Hir) -> Option<(Hir, Tail)> {
 }
 
 impl Prefilter {
-    /// `None` for a pattern that the library cannot match, or that is large. `states` are those of its automaton.
+    /// Creates a prefilter. Returns `None` if the pattern is large or `regex-automata` cannot match it. `states` is the
+    /// number of states in the pattern's automaton.
     pub fn new(tree: &Node, states: usize) -> Option<Self> {
         let mut translation = Translation::default();
         let expression = translation.node(tree, 0)?;
@@ -224,7 +230,8 @@ impl Prefilter {
         Ok(Outcome::Complete)
     }
 
-    /// The end of the library's first match, or with `earliest` of any. `None` if the DFA gives up.
+    /// Returns the end of the first match that `regex-automata` finds or, with `earliest`, the end of any match. `None`
+    /// if the DFA gives up.
     fn polled_end(&self, text: &str, from: usize, earliest: bool) -> Result<Option<Option<usize>>> {
         let build = || {
             let config = thompson::Config::new().which_captures(WhichCaptures::None);

@@ -11,7 +11,7 @@ use super::{Options, invalid, too_complex};
 
 /// The deepest nesting of parentheses. A cached pattern may be dropped on a thread with a small stack.
 const MAX_DEPTH: usize = 250;
-/// The most ranges in all sets of characters that a pattern computes: 8 MiB.
+/// The maximum total number of ranges in the character sets that a pattern computes. This many take 8 MiB.
 const MAX_RANGES: usize = 1 << 20;
 /// The largest bound of a quantifier.
 const MAX_REPETITIONS: u32 = 255;
@@ -110,7 +110,7 @@ impl Parser<'_> {
         }
     }
 
-    /// The quantifier that comes next, and whether it is greedy. `{m}` has no preference of its own.
+    /// Parses the quantifier that comes next, and whether it is greedy. `{m}` has no preference of its own.
     fn quantifier(&mut self) -> Result<Option<(Bounds, Option<bool>)>> {
         let before = self.rest;
         let (least, most, has_preference) = match self.next() {
@@ -185,7 +185,7 @@ impl Parser<'_> {
         if self.ranges > MAX_RANGES { Err(too_complex()) } else { Ok(Kind::Set(Set::new(class))) }
     }
 
-    /// The rest of a parenthesized expression.
+    /// Parses the rest of a parenthesized expression.
     fn group(&mut self) -> Result<Kind> {
         use Direction::{Backward, Forward};
         let kinds = [("?=", Forward, false), ("?!", Forward, true), ("?<=", Backward, false), ("?<!", Backward, true)];

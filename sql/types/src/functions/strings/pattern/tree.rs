@@ -70,9 +70,9 @@ pub(super) enum Kind {
 /// Properties of a subexpression and all that it contains.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Traits {
-    /// `None` if all its matches at a position have one length.
+    /// Whether the subexpression is greedy. `None` if all its matches at a position have the same length.
     pub greedy: Option<bool>,
-    /// It has both greedy and lazy parts.
+    /// Whether the subexpression has both greedy and lazy parts.
     pub mixed: bool,
     pub captures: bool,
     pub back_references: bool,
@@ -83,7 +83,7 @@ impl Traits {
         Self { greedy, ..Self::default() }
     }
 
-    /// The traits of both, with the preference of `self` if it has one.
+    /// Combines the traits of two subexpressions. The result has the greediness of `self`, if `self` has any.
     pub fn then(self, next: Self) -> Self {
         Self {
             greedy: self.greedy.or(next.greedy),

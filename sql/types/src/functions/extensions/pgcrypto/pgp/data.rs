@@ -141,7 +141,8 @@ fn protected<'a>(body: &'a mut [u8], key: &SessionKey) -> Result<&'a [u8]> {
     covered.strip_suffix(&MDC_HEADER).filter(|_| difference == 0).ok_or_else(corrupt)
 }
 
-/// The literal packet that is all of `bytes`, or all of a compressed packet that is. Compression does not nest.
+/// Returns the literal packet in `bytes`, which must hold exactly one packet: the literal packet itself, or a
+/// compressed packet that contains only it. Compression does not nest.
 fn inner_packet(bytes: &[u8], found: &mut Options) -> Result<Packet<'static>> {
     let mut reader = Reader(bytes);
     let Packet { tag, body } = reader.packet()?.filter(|_| reader.0.is_empty()).ok_or_else(corrupt)?;

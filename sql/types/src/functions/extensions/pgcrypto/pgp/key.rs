@@ -23,7 +23,7 @@ const DSA: u8 = 17;
 const SESSION_KEY_VERSION: u8 = 3;
 /// The key ID of a message that hides its recipient.
 const ANY_KEY: [u8; 8] = [0; 8];
-/// The longest integer of a key. A power cannot be interrupted, and its time is cubic in this.
+/// The maximum size of an integer in a key. Exponentiation cannot be interrupted, and its time is cubic in this size.
 pub(super) const MAX_KEY_BITS: usize = 8192;
 /// The fewest random bytes in a block of PKCS #1 v1.5.
 const MIN_PADDING_BYTES: usize = 8;
@@ -46,7 +46,8 @@ pub(super) struct Key {
 }
 
 impl Key {
-    /// The key of a block: a public one, or with a `password`, which may be empty, a secret one.
+    /// Finds the key in a key block. Reads a secret key if `password` is given, even an empty one, and otherwise a
+    /// public key.
     pub fn find(block: &[u8], password: Option<&[u8]>) -> Result<Self> {
         let (mut key, rest) = subkey(block, |tag| match (tag, password) {
             (tag::PUBLIC_SUBKEY, Some(_)) => Err(failure("Cannot decrypt with public key")),
@@ -134,7 +135,8 @@ impl Key {
         packet::write(tag::PUBLIC_SESSION_KEY, &body, out).map(|()| session)
     }
 
-    /// The session key in the body of such a packet; `None` if it is for another key.
+    /// Decrypts the session key in the body of a public-key session key packet. Returns `None` if the packet is for
+    /// another key.
     pub fn read_session_key(&self, body: &[u8]) -> Result<Option<SessionKey>> {
         let mut reader = Reader(body);
         let recipient = recipient(&mut reader)?;
@@ -220,7 +222,7 @@ fn checksum(bytes: &[u8]) -> [u8; 2] {
     bytes.iter().fold(0u16, |sum, byte| sum.wrapping_add((*byte).into())).to_be_bytes()
 }
 
-/// The bytes before a checksum, if it is theirs.
+/// Verifies the checksum at the end of `bytes`, and returns the bytes before it.
 fn checked(bytes: &[u8]) -> Option<&[u8]> {
     bytes.split_last_chunk().filter(|(data, sum)| checksum(data) == **sum).map(|(data, _)| data)
 }

@@ -108,7 +108,7 @@ impl SessionKey {
     }
 }
 
-/// The arguments are text or bytes, a password or a public key, and perhaps options.
+/// Encrypts a PGP message. The arguments are text or bytes, a password or a public key, and optionally the options.
 fn encrypt(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let options = Options::parse(args.get(2).map_or(Ok(""), string)?)?;
     let mut message = Vec::new();
@@ -128,7 +128,8 @@ fn encrypt(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
     Ok(Datum::Bytea(message.into()))
 }
 
-/// The arguments are a message, then a password and perhaps options, or a secret key and perhaps its password and options.
+/// Decrypts a PGP message. The arguments are the message, then either a password or a secret key with an optional
+/// password, and optionally the options.
 fn decrypt<const IS_TEXT: bool>(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let text = |at: usize| args.get(at).map_or(Ok(""), string);
     let (options, key) = match &args[1] {

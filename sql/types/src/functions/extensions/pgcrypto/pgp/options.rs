@@ -17,7 +17,7 @@ pub(super) struct Options {
     /// The bytes to hash; `None` for a random number.
     pub s2k_count: Option<usize>,
     pub s2k_digest: u8,
-    /// The cipher of a separate session key; `None` for that of the data.
+    /// The cipher that encrypts a separate session key. `None` selects the cipher of the data.
     pub s2k_cipher: Option<u8>,
     /// The values of the options `expect-…`, in the order of [`EXPECTED`].
     expected: [Option<i64>; EXPECTED.len()],

@@ -67,7 +67,7 @@ impl<'a> Specifier<'a> {
     }
 }
 
-/// The digest of so many zeros, followed by `count` bytes of the endless repetition of `text`.
+/// Returns the digest of `zeros` zero bytes, followed by `text` repeated to a length of `count` bytes.
 fn hash<D: Digest>(zeros: usize, text: &[u8], mut count: usize) -> Result<Vec<u8>> {
     let mut digest = D::new_with_prefix(vec![0; zeros]);
     // A long password is hashed in pieces too.
@@ -105,7 +105,8 @@ pub(super) fn write_session_key(password: &[u8], options: &Options, out: &mut Ve
     packet::write(tag::PASSWORD_SESSION_KEY, &body, out).map(|()| key)
 }
 
-/// The key of the data from the body of such a packet. Its parameters are noted in `found`.
+/// Returns the key of the data, given the body of a password-based session key packet. The packet's parameters are
+/// recorded in `found`.
 pub(super) fn read_session_key(body: &[u8], password: &[u8], found: &mut Options) -> Result<SessionKey> {
     let mut reader = Reader(body);
     if reader.byte()? != VERSION {
