@@ -603,3 +603,30 @@ async fn append_piece(
     shipper.log_is_full.store(false, Ordering::Relaxed);
     Ok(())
 }
+
+/// A guard that ends this compute's writing if a panic begins while the guard lives.
+///
+/// A panic usually closes only one connection. On the commit path it can leave a batch in the buffer that its client believes to be
+/// rolled back, and the next commit would send that batch to the log.
+pub(crate) struct StopOnPanic<'a> {
+    shipper: &'a Shipper,
+    /// Whether the thread was unwinding already, as it is during the rollback after an unrelated panic.
+    was_panicking: bool,
+}
+
+impl<'a> StopOnPanic<'a> {
+    #[inline]
+    pub(crate) fn new(shipper: &'a Shipper) -> Self {
+        Self { shipper, was_panicking: std::thread::panicking() }
+    }
+}
+
+impl Drop for StopOnPanic<'_> {
+    #[inline]
+    fn drop(&mut self) {
+        if std::thread::panicking() && !self.was_panicking {
+            tracing::error!("an invariant of the commit path is broken; this compute node stops writing");
+            self.shipper.fail(SqlError::new(SqlState::ADMIN_SHUTDOWN, CANNOT_WRITE));
+        }
+    }
+}

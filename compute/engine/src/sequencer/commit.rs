@@ -19,6 +19,7 @@ use super::{Inner, Sequencer, SequencerError};
 use crate::blocking::{INTERRUPT_POLL, blocking};
 use crate::cache::{CacheError, CopiedPage, GuardedReader, PinnedPage, SnapshotReader, reclamation};
 use crate::feed::Captured;
+use crate::log::shipper::StopOnPanic;
 use crate::serializable::MemberId;
 use crate::threads;
 use crate::writes::{TreeWrites, Writes};
@@ -367,6 +368,7 @@ impl Sequencer {
         copies: &mut [CopiedPage],
         change: impl FnOnce(&mut BatchWriter<'_>) -> Result<(), SequencerError>,
     ) -> Result<Lsn, SequencerError> {
+        let _stop_on_panic = StopOnPanic::new(&self.shipper);
         assert!(!inner.applying, "a batch begins although the previous one is half applied");
         assert!(inner.changes.is_empty(), "{} pages of the previous batch have no LSN", inner.changes.len());
         assert_eq!(inner.encoder.end_lsn(), self.positions.applied(), "a batch begins where the applied log ends");
@@ -410,7 +412,7 @@ impl Sequencer {
             return Err(SequencerError::Refused(self.stop(&error.into_sql())));
         }
         if inner.encoder.is_empty_batch() {
-            // The batch has only deleted keys that do not exist, such as a row that its own transaction had inserted.
+            // The batch has changed nothing, for example because it only deleted keys that do not exist.
             assert!(inner.changes.is_empty(), "{} pages have changed without a redo record", inner.changes.len());
             inner.encoder.abandon();
             inner.applying = false;
@@ -449,5 +451,30 @@ pub(super) fn refused(error: SequencerError) -> SequencerError {
     match error {
         SequencerError::Broken(error) => SequencerError::Refused(crate::cache::tree_error(error)),
         other => other,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::panic::{AssertUnwindSafe, catch_unwind};
+
+    use alluvium_storage::BranchId;
+
+    use super::*;
+    use crate::testing::{MemoryLog, ReplayPages};
+    use crate::{Compute, ComputeConfig};
+
+    #[test]
+    fn a_panic_in_a_batch_stops_all_writing() {
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+        let log = Arc::new(MemoryLog::default());
+        let pages = Arc::new(ReplayPages::new(log.clone()));
+        let compute = runtime.block_on(Compute::start(ComputeConfig::new(BranchId(1), 16 << 20), log, pages)).unwrap();
+        let sequencer = &*compute.engine().sequencer;
+        sequencer.create_tree().unwrap();
+
+        let broken = || sequencer.batch(&mut sequencer.enter().unwrap(), None, &mut [], |_| panic!("an invariant"));
+        assert!(catch_unwind(AssertUnwindSafe(broken)).is_err());
+        assert_eq!(sequencer.create_tree().unwrap_err().state(), SqlState::ADMIN_SHUTDOWN);
     }
 }

@@ -51,7 +51,7 @@ use self::catalog_history::CatalogHistory;
 use self::changed_keys::{ChangedKeys, Watcher};
 use self::recent_writes::RecentWrites;
 use crate::cache::{CacheError, Change, PageCache, ReplacedVersion};
-use crate::log::shipper::{CANNOT_WRITE, Group, GroupSource, Shipper};
+use crate::log::shipper::{CANNOT_WRITE, Group, GroupSource, Shipper, StopOnPanic};
 use crate::positions::Positions;
 use crate::serializable::Tracker;
 
@@ -297,6 +297,7 @@ impl Sequencer {
     /// Releases the sequencer after a commit, and ships the applied batches if due. Depending on `mode`, the commit's
     /// thread may write the group itself.
     fn leave_as(&self, mut inner: MutexGuard<'_, Inner>, mode: CommitMode) {
+        let _stop_on_panic = StopOnPanic::new(&self.shipper);
         let mut replaced = std::mem::take(&mut inner.replaced);
         match self.close_group(&mut inner) {
             // Nothing was applied, or the log is busy. The shipper calls `ship_more` when it can take another group.

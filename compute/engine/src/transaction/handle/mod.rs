@@ -734,7 +734,7 @@ impl Transaction for EngineTransaction {
             && retired.is_empty()
             && changes.is_none()
         {
-            // The transaction has only read or locked rows, so it writes nothing to the log.
+            // The transaction has only read, locked or used temporary tables, so it writes nothing to the log.
             self.commit_reads(&mut state)?;
             self.finish(&mut state, None);
             // The commits that it has seen must last, too.
