@@ -120,6 +120,13 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("compute/frontend", &["clap"]),
     ("control/admin", &["clap"]),
     ("control/process", &["clap", "session", "compute"]),
+    ("services", &["raft", "datafusion", "arrow"]),
+    ("compute/node", &["raft", "datafusion", "arrow"]),
+    ("compute/frontend", &["raft", "datafusion", "arrow"]),
+    ("control/process", &["raft", "datafusion", "arrow"]),
+    ("control/options", &["raft", "datafusion", "arrow"]),
+    ("control/admin", &["raft", "datafusion", "arrow"]),
+    ("control/ctl", &["raft", "datafusion", "arrow"]),
     ("alluvium", &["raft", "datafusion", "arrow"]),
 ];
 
@@ -130,6 +137,10 @@ const FORBIDDEN_TEXT: &[(&str, &[&str], &str)] = &[
     ("sql", &["thread_local!"], "a statement's context is passed, since its thread may change"),
     ("services", &["thread_local!"], "a statement's context is passed, since its thread may change"),
     ("sql", &["tokio::", "std::net", "TcpStream"], "sql opens no socket and starts no task"),
+    ("services/advisor", &["tokio::net", "std::net", "TcpStream"], "only the replication service opens sockets"),
+    ("services/inspection", &["tokio::net", "std::net", "TcpStream"], "only the replication service opens sockets"),
+    ("services/jobs", &["tokio::net", "std::net", "TcpStream"], "only the replication service opens sockets"),
+    ("services/maintenance", &["tokio::net", "std::net", "TcpStream"], "only the replication service opens sockets"),
     (
         "logstore/src",
         &["storage::page", "storage::btree", "storage::record", "storage::row", "storage::key", "storage::layer"],

@@ -44,7 +44,7 @@ impl Forms {
 /// A checksum of the code that runs SQL. Unlike the hash of the commit, it stays the same when a tested change is committed or reworded.
 fn checksum_of_sources() -> u32 {
     let mut checksum = crc32fast::Hasher::new();
-    for folder in ["sql", "compute"] {
+    for folder in ["sql", "services", "compute"] {
         for path in find(&repository().join(folder), "rs") {
             checksum.update(&std::fs::read(path).expect("a readable source file"));
         }

@@ -392,6 +392,7 @@ fn a_bulk_load_is_visible_inside_first_then_to_all_and_survives_a_restart() {
     transaction.end_statement(StatementOutcome::Keep);
     assert_eq!(rows(&transaction, tree).len(), 4999);
     world.commit(&transaction).expect("commit");
+    assert!(world.begin().bulk_load(tree).is_err(), "only a new tree can be loaded");
     for _ in 0..2 {
         let reader = world.begin();
         let seen = rows(&reader, tree);
