@@ -116,8 +116,7 @@ impl Computes {
 
     /// The directory of branches and page servers.
     pub async fn directory(&self) -> Result<BranchDirectory, Refusal> {
-        let directory = self.directory.load().await;
-        directory.map_err(|error| Refusal::new(RefusalKind::Unavailable, error.to_string()))
+        Ok(self.directory.load().await?)
     }
 
     /// The number of a branch.
