@@ -19,7 +19,7 @@ const INSIDE: u64 = CHANGING - 1;
 /// Set while a change waits or is published. Only then do statements take the mutex.
 const CHANGING: u64 = 1 << 31;
 /// The increment of the generation in the state word. The generation rises when a change stops waiting for the
-/// statements inside the gate.
+/// statements inside the latch.
 const GENERATION: u64 = 1 << 32;
 
 /// See the module.
@@ -36,7 +36,7 @@ pub(crate) struct CatalogLatch {
 pub(crate) struct LatchHold(u64);
 
 impl CatalogLatch {
-    /// Enters the gate. Called before a statement's last check of the catalog.
+    /// Enters the latch. Called before a statement's last check of the catalog.
     pub(crate) fn enter(&self) -> LatchHold {
         let enter = |state: u64| (state & CHANGING == 0).then_some(state + 1);
         let before = self.state.fetch_update(Ordering::AcqRel, Ordering::Acquire, enter).unwrap_or_else(|_| {
@@ -46,7 +46,7 @@ impl CatalogLatch {
         LatchHold(before / GENERATION)
     }
 
-    /// Leaves the gate when the statement has its snapshot, or ends without one. Returns false if the catalog has
+    /// Leaves the latch when the statement has its snapshot, or ends without one. Returns false if the catalog has
     /// changed meanwhile.
     pub(crate) fn leave(&self, hold: LatchHold) -> bool {
         let leave = |state: u64| (state / GENERATION == hold.0).then(|| state - 1);
