@@ -47,7 +47,7 @@ pub struct PageServerConfig {
     /// The amount of log after which a buffer is flushed, even if most of that log belongs to other shards. The log
     /// cannot be trimmed before the flush, and too much of it slows writers.
     pub buffer_log_bytes: u64,
-    /// The amount of log per shard from which a buffer is flushed as soon as it stops growing.
+    /// The amount of log per shard, plus freed pages, from which a buffer is flushed as soon as it stops growing.
     pub burst_bytes: u64,
     /// Commit times that the manifest holds itself; more become a time layer.
     pub recent_commits: usize,

@@ -55,7 +55,7 @@ use crate::log::shipper::{CANNOT_WRITE, Group, GroupSource, Shipper, StopOnPanic
 use crate::positions::Positions;
 use crate::serializable::Tracker;
 
-/// The maximum distance between two points at which an append may be split. The log accepts twice as much in one
+/// The maximum distance between two points at which a group may be split. The log accepts twice as much in one
 /// append.
 pub(crate) const PART_LIMIT_BYTES: usize = alluvium_storage::batch::DEFAULT_PART_BYTES;
 

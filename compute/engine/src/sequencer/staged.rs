@@ -44,7 +44,7 @@ struct StagedLeaf {
 }
 
 impl<'c> Staged<'c> {
-    /// Stages a commit on the leaf copies that can take all of their writes. Returns `None` if there is no such copy.
+    /// Stages a commit on those `copies` that can take all their writes, and removes them. `None` if nothing is staged.
     #[inline]
     pub(super) fn new(sequencer: &Sequencer, commit: &'c Commit, copies: &mut Copies) -> Option<Self> {
         let count: usize = commit.trees.iter().filter_map(|tree| tree.writes.in_memory()).map(|all| all.len()).sum();

@@ -679,7 +679,7 @@ pub struct View {
 }
 
 impl View {
-    /// Returns whether a boolean option is set.
+    /// Returns whether a boolean option is set to true.
     pub fn has_option(&self, name: &str) -> bool {
         let value = self.options.iter().find_map(|option| option.strip_prefix(name)?.strip_prefix('='));
         value.is_some_and(|value| matches!(alluvium_types::text::parse_bool(value), Ok(true)))

@@ -70,7 +70,7 @@ impl Factory for LookAheadCode {
 }
 
 impl Lookup {
-    /// Returns whether the lookup has run often enough since `mark`, and then advances the mark.
+    /// Returns whether the lookup has run often enough since `mark`. The mark advances if so, or after `MEASURED_ROWS`.
     fn is_frequent(&self, mark: &mut Mark, rows: usize, cx: &Context) -> bool {
         let Some(slot) = self.subquery else { return true };
         let runs = cx.subquery(slot).borrow().runs;
