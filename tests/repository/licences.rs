@@ -29,7 +29,6 @@ fn satisfied(expression: &str, allowed: &BTreeSet<String>) -> bool {
     let expression = expression.replace('/', " OR ").replace('(', " ( ").replace(')', " ) ");
     let words: Vec<&str> = expression.split_whitespace().collect();
     let mut words = words.as_slice();
-    let allowed = allowed;
     let result = any(&mut words, allowed);
     assert!(words.is_empty(), "licence {expression:?} cannot be read from {words:?}");
     result

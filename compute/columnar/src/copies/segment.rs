@@ -139,7 +139,7 @@ fn gallop(keys: &BinaryArray, mut low: usize, skipped: impl Fn(&[u8]) -> bool) -
     while high < keys.len() && skipped(keys.value(high)) {
         low = high + 1;
         high = keys.len().min(high + step);
-        step = 2 * step;
+        step *= 2;
     }
     while low < high {
         let middle = low.midpoint(high);

@@ -134,7 +134,7 @@ fn changes_of_slot(
     }
     let (work_mem_bytes, space) = context.work_space();
     let rows = Spool::new(work_mem_bytes, &space);
-    let mut result = ChangeRows { context: context, is_binary, rows, count: 0, totals: Totals::default() };
+    let mut result = ChangeRows { context, is_binary, rows, count: 0, totals: Totals::default() };
     loop {
         let step = decoder.step(eval, &mut result)?;
         result.totals.transactions += u64::from(step == Step::Committed);
