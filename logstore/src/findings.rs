@@ -17,7 +17,7 @@ use crate::client::{LogError, MetadataClient, SwapOutcome};
 const PREFIX: &str = "log/damage/";
 /// The maximum number of damage reports in the metadata map. Further findings only go to the server log.
 pub const MAX_REPORTS: usize = 64;
-/// Longest fault and longest remedy, in characters.
+/// The maximum length of a corruption report's fault description and of its remedy, in characters.
 const MAX_TEXT: usize = 240;
 /// The longest wait in [`report`].
 const REPORT_WITHIN: Duration = Duration::from_secs(2);
@@ -75,7 +75,7 @@ pub async fn reports(metadata: &dyn MetadataClient) -> Result<Vec<Report>, LogEr
     Ok(reports.collect())
 }
 
-/// The reports of lasting damage.
+/// Returns the reports of corruption that has not been repaired.
 pub async fn lasting(metadata: &dyn MetadataClient) -> Result<Vec<Report>, LogError> {
     Ok(reports(metadata).await?.into_iter().filter(|report| report.finding.outcome == Outcome::Lasting).collect())
 }

@@ -75,8 +75,8 @@ pub struct LogStoreConfig {
     /// Members of the cluster when it is begun, this node included; none for a node that begins or joins a cluster
     /// together with others (see [`crate::cluster`]). Ignored once the log exists.
     pub peers: Vec<u64>,
-    /// The incarnation that a node gets whose directory is empty: drawn at random by the caller. Zero where the members
-    /// are named in `peers`.
+    /// The random number that makes this node's Raft ID unique if it starts with an empty directory. The caller
+    /// generates it. It is zero if the members are listed in `peers`.
     pub incarnation: u64,
     /// The seed of election timeouts and of the ids of terms ([`crate::history`]): drawn at random for each start of each node.
     pub election_seed: u64,
@@ -92,7 +92,7 @@ pub struct LogStoreConfig {
     pub recent_bytes: usize,
     /// Never trim, so that a test can read everything again.
     pub retain_all: bool,
-    /// Trimming leaves at least this much.
+    /// The minimum amount of log that trimming keeps.
     pub retention_bytes: u64,
     /// Appends are refused while the segments are larger than this: the log's part of the disk.
     pub budget_bytes: u64,
@@ -107,7 +107,7 @@ pub struct LogStoreConfig {
 }
 
 impl LogStoreConfig {
-    /// A cluster of one in `data_dir`.
+    /// Returns the configuration of a single-node cluster in `data_dir`.
     pub fn new(data_dir: impl Into<PathBuf>) -> Self {
         LogStoreConfig {
             data_dir: data_dir.into(),
@@ -190,13 +190,13 @@ impl LogStoreConfig {
 /// Why the log did not open.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// Change the settings.
+    /// The settings are invalid and must be changed.
     #[error("invalid log node settings: {reason}")]
     Config {
         /// The rule that is broken.
         reason: String,
     },
-    /// Stop the other process, or choose another directory.
+    /// Another process is using the directory. Stop that process, or choose another directory.
     #[error("WAL directory {directory} is in use by another process")]
     InUse { directory: PathBuf },
     /// The directory cannot be used.
@@ -221,7 +221,7 @@ pub(crate) enum Request {
     /// A sync has ended, after so many microseconds.
     Synced(SyncRequest, std::io::Result<()>, u64),
     Bootstrap(Members, Option<Box<LogState>>, oneshot::Sender<bool>),
-    /// Answered with whether a transfer of leadership has begun.
+    /// Requests a leadership transfer. The reply says whether the transfer has begun.
     HandOver(oneshot::Sender<bool>),
     /// A follower asks the leader for the leadership.
     TakeOver,
@@ -514,7 +514,7 @@ impl LogStore {
         }
     }
 
-    /// The transport could not reach `peer`.
+    /// Reports that the transport could not reach `peer`.
     pub fn report_unreachable(&self, peer: u64) {
         self.inbox.push(Request::Unreachable(peer));
     }

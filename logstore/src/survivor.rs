@@ -17,7 +17,8 @@ use crate::state_machine::StateMachine;
 use crate::state_machine::command::Command;
 use crate::store::OpenError;
 
-/// A node's files. Opening them cuts a torn tail, as a start of the node would, and changes nothing else of the log.
+/// The log files of one stopped node, opened for a restore. Opening them truncates a torn tail, as node startup would,
+/// and changes nothing else in the log.
 pub struct Survivor {
     recovered: Recovered,
     /// Where the streams begin in the files.

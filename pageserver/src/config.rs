@@ -49,7 +49,8 @@ pub struct PageServerConfig {
     pub buffer_log_bytes: u64,
     /// The amount of log per shard, plus freed pages, from which a buffer is flushed as soon as it stops growing.
     pub burst_bytes: u64,
-    /// Commit times that the manifest holds itself; more become a time layer.
+    /// The maximum number of commit timestamps stored in the manifest itself. Beyond it they are written to a layer
+    /// file.
     pub recent_commits: usize,
     /// Limit of the cache of materialised pages.
     pub page_cache_bytes: u64,
@@ -81,7 +82,8 @@ pub struct PageServerConfig {
     pub retry_pause: Duration,
     /// The source of other branches' dependencies on this one. `None`: there are no other branches.
     pub descendants: Option<Arc<dyn Descendants>>,
-    /// Where rewrites are offered to compactors. `None`: the server does them all itself.
+    /// The queue through which compaction jobs are offered to compactor processes. With `None`, the server runs all
+    /// jobs itself.
     pub offers: Option<Arc<JobQueue>>,
     /// Wait between searches for orphaned objects.
     pub sweep_pause: Duration,
@@ -150,8 +152,8 @@ impl WallClock {
         WallTime::from_unix_us((self.now)())
     }
 
-    /// The time including a jump that [`WallClock::steady`] holds back. The start of a grace period is stamped with it: otherwise
-    /// accepting the jump would end that period at once.
+    /// Returns the wall clock time, including any forward jump that [`WallClock::steady`] has not accepted yet. Grace
+    /// periods start from this time, because accepting the jump would otherwise end them immediately.
     pub fn raw(&self) -> WallTime {
         WallTime::from_unix_us((self.raw)())
     }

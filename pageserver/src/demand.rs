@@ -13,7 +13,8 @@ use crate::cluster::plan::ShardKey;
 
 /// The longest wait of a request for dormant shards.
 pub(crate) const WAKES_WITHIN: Duration = Duration::from_secs(10);
-/// The number of branches that are noted between two rounds of the agent. A request can name any number.
+/// The maximum number of requested branches recorded between two passes of the agent. The limit is needed because a
+/// request can name any branch ID.
 const MAX_NOTED: usize = alluvium_logstore::state_machine::MAX_BRANCHES;
 
 /// A record of the branches that requests use on a page server. The agent uses it to detach the shards of unused

@@ -159,7 +159,7 @@ impl PageHost {
         &self.config
     }
 
-    /// The requests for branches, for the agent.
+    /// Returns the record of requested branches, which the cluster agent reads.
     pub(crate) fn demand(&self) -> &Arc<Demand> {
         &self.demand
     }
@@ -189,7 +189,8 @@ impl PageHost {
         self.served(branch, shard).map(|served| served.server).filter(|server| !server.is_lost())
     }
 
-    /// The copies that answer reads of a branch. A secondary does until a shard that was taken over here has caught up with it.
+    /// Returns the shard copies that serve reads of a branch. After a takeover, the read-only secondary keeps serving
+    /// until the newly attached shard has caught up with it.
     fn readable(&self, branch: BranchId) -> BTreeMap<ShardId, (ShardLayout, Arc<dyn PageClient>)> {
         let mut copies = BTreeMap::new();
         for Served { server, client } in self.of_branch(branch) {
@@ -364,7 +365,8 @@ impl PageHost {
         self.shards.read().values().flat_map(|served| served.server.problems()).collect()
     }
 
-    /// The servers of a branch's shards. A stand-in takes the place of one that is not attached, or has not caught up with it.
+    /// Returns the servers of a branch's shards. A read-only copy from local disk substitutes for a shard that is not
+    /// attached, or has not caught up with that copy.
     fn of_branch(&self, branch: BranchId) -> Vec<Served> {
         let range = (branch, ShardId(0))..=(branch, ShardId(u64::MAX));
         let mut all: Vec<Served> = self.shards.read().range(range).map(|(_, served)| served.clone()).collect();

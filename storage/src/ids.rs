@@ -108,7 +108,7 @@ impl Generation {
     }
 }
 
-/// A committed command of the log service, and with it all earlier ones.
+/// The position of a committed command in the log service. It also identifies all earlier commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogPosition {
     /// The random id of the term in which it was proposed.

@@ -112,7 +112,8 @@ mod tests {
         assert_eq!(ShardLayout::SINGLE.shard_of(PageNo(u64::MAX)), ShardId(0));
     }
 
-    /// Where pages are must never change: these were computed when the function was written.
+    /// The mapping of pages to shards must never change. The expected values were computed when the function was
+    /// written.
     #[test]
     fn the_function_stays_the_same() {
         let layout = ShardLayout::new(8, 64).expect("within the limits");

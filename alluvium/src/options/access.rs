@@ -53,9 +53,9 @@ pub struct AccessArguments {
 /// The values of `--audit-failure`.
 #[derive(Clone, Copy, ValueEnum)]
 enum AuditFailure {
-    /// They fail with SQLSTATE 58030.
+    /// Logins and DDL fail with SQLSTATE 58030.
     Refuse,
-    /// They succeed without a record.
+    /// Logins and DDL succeed without an audit record.
     Continue,
 }
 

@@ -110,8 +110,9 @@ pub struct Columnar {
 }
 
 impl Columnar {
-    /// Starts the engine's threads. With `objects`, copies are kept there, too, below [`alluvium_storage::stored_columns::prefix`], for the next
-    /// start and for other computes of the branch. `peers` may run a fragment of queries that ask for it.
+    /// Starts the engine's threads. If `objects` is given, columnar copies are also saved there under
+    /// [`alluvium_storage::stored_columns::prefix`], for restarts and for the branch's other compute nodes. `peers` can
+    /// run fragments of queries that request distributed execution.
     pub fn new(
         limits: Limits,
         objects: Option<(ObjectStore, String)>,

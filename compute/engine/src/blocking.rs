@@ -51,8 +51,8 @@ pub fn blocking<R>(wait: impl FnOnce() -> R) -> R {
     }
 }
 
-/// Waits for a future from synchronous code, until the statement of this thread is interrupted: the future is
-/// dropped then. The engine is never run on a current-thread runtime's own thread, where this would wait for itself.
+/// Waits for a future from synchronous code. The future is dropped if this thread's statement is interrupted. The call
+/// would deadlock on the thread of a current-thread runtime, where the engine never runs.
 pub fn block_on<F: Future<Output: Send> + Send>(runtime: &Handle, future: F) -> Result<F::Output> {
     if has_low_priority() { wait_for_task(runtime, future) } else { wait_here(runtime, future) }
 }

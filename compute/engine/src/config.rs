@@ -29,8 +29,8 @@ pub struct ComputeConfig {
     pub spill_bound: SpillBound,
     /// How far consumers of the log may fall behind before writers are slowed.
     pub backpressure: BackpressureConfig,
-    /// A primary that has not heard from the log for longer answers no reads until it has. `None`: the log runs in the same
-    /// process, and cannot go on without it.
+    /// The time without a response from the log after which a primary holds back reads until the next response. `None`
+    /// if the log runs in the same process, and so cannot continue without the primary.
     pub silence_limit: Option<Duration>,
     /// A shorter limit on the time without contact with the log, for a primary that standbys replace quickly.
     /// Statements wait once it is exceeded, but only exceeding `silence_limit` puts the primary's role in doubt.

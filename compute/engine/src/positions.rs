@@ -40,7 +40,7 @@ impl Positions {
         Lsn(self.sealed.load(Ordering::Acquire))
     }
 
-    /// End of the newest group that takes no more batches.
+    /// Returns the end LSN of the newest commit group that has been closed for sending to the log.
     pub(crate) fn shipped(&self) -> Lsn {
         Lsn(self.shipped.load(Ordering::Acquire))
     }
@@ -70,7 +70,8 @@ impl Positions {
         self.sealed.store(lsn.0, Ordering::Release);
     }
 
-    /// Ends a group with the last applied batch, which seals it.
+    /// Records that a commit group ends with the last applied batch. This also seals the batch, so that its page
+    /// versions no longer change.
     pub(crate) fn set_shipped(&self, lsn: Lsn) {
         self.set_sealed(lsn);
         self.shipped.store(lsn.0, Ordering::Release);

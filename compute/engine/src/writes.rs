@@ -194,7 +194,7 @@ impl Writes {
     }
 }
 
-/// A position in runs, within a range.
+/// A cursor over a key range of the writes that were spilled to sorted runs.
 struct RunsCursor {
     merge: Merge,
     /// The far end of the range.

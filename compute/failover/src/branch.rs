@@ -11,7 +11,7 @@ use alluvium_storage::BranchId;
 
 use crate::{Clients, NodeError};
 
-/// A branch of the directory.
+/// A database branch, as found in the cluster directory.
 pub struct Branch {
     /// The branch's number.
     pub id: BranchId,

@@ -112,7 +112,8 @@ pub struct BranchComputes<H: BranchHost> {
 }
 
 impl<H: BranchHost> BranchComputes<H> {
-    /// Begins without any compute. The caller runs the returned task, which ends once the computes have been stopped.
+    /// Creates an empty set of branch computes. The caller must run the returned task, which ends once the computes
+    /// have been stopped.
     pub fn new(
         host: H,
         clients: Clients,

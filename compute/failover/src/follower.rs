@@ -15,17 +15,17 @@ pub(crate) const PERIOD_POLLS: u32 = 10;
 #[derive(Default)]
 pub(crate) struct Follower {
     newest: PageList,
-    /// The newest list has not been fetched whole.
+    /// Whether some pages of the primary's newest page list have not been fetched yet.
     is_pending: bool,
     /// The pages that have appeared in every list of this period.
     steady: PageList,
-    /// A list has arrived in this period.
+    /// Whether a page list has arrived from the primary in the current period.
     has_changed: bool,
     polls: u32,
 }
 
 impl Follower {
-    /// Takes a new list of the primary.
+    /// Accepts a new list of the pages that the primary has cached.
     pub(crate) fn receive(&mut self, list: PageList) {
         let is_listed =
             |page: &PageNo| list.memory.binary_search(page).is_ok() || list.disk.binary_search(page).is_ok();
@@ -52,7 +52,7 @@ impl Follower {
         Some(if is_full { steady } else { self.newest.clone() })
     }
 
-    /// The pages of the last poll could not be fetched.
+    /// Records that the pages returned by the last poll could not be fetched.
     pub(crate) fn failed(&mut self) {
         self.is_pending = true;
     }

@@ -22,7 +22,7 @@ const LAG_WARNING_BYTES: u64 = 256 << 20;
 /// The maximum lag at which a standby counts as ready. With more lag, a takeover would be slow.
 pub(crate) const MAX_READY_LAG_BYTES: u64 = 64 << 20;
 
-/// The subjects of the problems that concern a whole tier.
+/// The subject name used for problems that concern the whole compute tier.
 const COMPUTE: &str = "compute";
 const PAGES: &str = "pages";
 
@@ -160,7 +160,7 @@ impl Assessment {
         }
     }
 
-    /// Adds the reasons that another process gives as warnings, except for those that are known here.
+    /// Adds the problems reported by another process as warnings, skipping those already known.
     pub fn add_reported(&mut self, reasons: Vec<Problem>) {
         for reason in reasons {
             if !self.problems.iter().chain(&self.warnings).any(|known| known.is_same(&reason)) {

@@ -53,7 +53,8 @@ impl Policy {
         }
     }
 
-    /// The last change failed. A lease is requested again; one that was not released expires.
+    /// Records that the last lease change failed. A failed request is retried, and a lease that could not be released
+    /// is left to expire.
     pub(crate) fn failed(&mut self) {
         self.leased = None;
     }

@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::{Branch, Clients, ComputeNode, Host, NodeError};
 
-/// The instance of the pool.
+/// The instance name of the local pool of read replicas.
 const READ_POOL: &str = "read-pool";
 /// How long the start waits for the replicas.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);

@@ -35,7 +35,8 @@ pub struct Clients {
 pub enum RoleSource {
     /// A single role for the node's lifetime. The node exits if it cannot continue in that role.
     Fixed(Role),
-    /// The slots that the node's agent claims. The node outlives every failure of a role.
+    /// Roles follow from the instance slots that the node's cluster agent claims. The node keeps running if a role
+    /// fails.
     Pool {
         /// The types of the instances whose slots the node may claim.
         takes: Vec<InstanceType>,

@@ -37,7 +37,7 @@ pub struct Served<S> {
 }
 
 impl<S> Served<S> {
-    /// A branch without a compute.
+    /// Creates the state for a branch that no compute serves yet.
     pub fn new(branch: BranchId, log: Arc<dyn LogClient>) -> Served<S> {
         Served {
             branch,

@@ -20,7 +20,8 @@ pub async fn current(metadata: &dyn MetadataClient) -> Lineage {
     }
 }
 
-/// Resolves when the log at the same addresses is that of another timeline or was rolled back, with the reason to stop.
+/// Resolves with a reason to stop when the log service at the same addresses has changed its timeline or was rolled
+/// back.
 pub async fn left(metadata: &dyn MetadataClient, own: &Lineage) -> String {
     // A restored log has another value, and a log that was rolled back ends the watch.
     let mut changes = ChangeSignal::new(LINEAGE_KEY);

@@ -22,13 +22,13 @@ use crate::follower::Follower;
 const LISTS: &str = "volatile/pages-in-use/";
 /// The total size limit of the published lists of cached pages. It is a quarter of the metadata map.
 const ALL_LISTS_BYTES: usize = 1 << 20;
-/// A list that would have less room than this is not published.
+/// The minimum space that must be available for a list of cached pages to be published.
 const LEAST_LIST_BYTES: usize = 64;
 /// The minimum interval at which a list of cached pages is published or read.
 const INTERVAL: Duration = Duration::from_secs(2);
-/// Longer lists are published and read less often, so that they take at most this rate.
+/// The maximum bandwidth for lists of cached pages. Longer lists are published and read less often.
 const BYTES_PER_SECOND: u32 = 32 << 10;
-/// A list is published again when this part (1/n) of its pages is new.
+/// The fraction (1/n) of cached pages that must be new before the page list is published again.
 const WORTH_TELLING: usize = 16;
 /// Pause after the log service has failed.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
@@ -145,7 +145,8 @@ fn differs(list: &PageList, published: &PageList) -> bool {
         || list.disk.len().abs_diff(published.disk.len()) > list.disk.len() / WORTH_TELLING
 }
 
-/// Stores a list, and removes those of deleted branches. Returns its size, unless it was not stored.
+/// Stores a list of cached pages, and removes the lists of deleted branches. Returns the list's size, or `None` if it
+/// was not stored.
 async fn publish(metadata: &Arc<dyn MetadataClient>, own: &str, list: &PageList) -> Result<Option<usize>, LogError> {
     let (mine, others): (Vec<_>, Vec<_>) = metadata.list(LISTS).await?.into_iter().partition(|(key, _)| key == own);
     let directory = if others.is_empty() { None } else { Directory::new(metadata.clone()).load().await.ok() };

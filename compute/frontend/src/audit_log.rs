@@ -23,9 +23,9 @@ const KEPT_FILES: u32 = 9;
 /// The treatment of logins and DDL while the audit log cannot be written.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum OnFailure {
-    /// They fail with SQLSTATE 58030.
+    /// Logins and DDL fail with SQLSTATE 58030.
     Refuse,
-    /// They succeed without a record.
+    /// Logins and DDL succeed without an audit record.
     Continue,
 }
 
@@ -37,7 +37,7 @@ pub struct AuditFiles {
     writing: Mutex<()>,
 }
 
-/// The audit log as the server of one branch has it.
+/// A handle to the audit log for the SQL server of one branch.
 struct OfBranch(Arc<AuditFiles>, String);
 
 impl AuditFiles {

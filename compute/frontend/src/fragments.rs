@@ -57,7 +57,7 @@ struct Fragments {
     served: watch::Receiver<Served>,
 }
 
-/// A message from the thread of a fragment.
+/// A message from the thread that runs a fragment of a distributed query.
 enum Said {
     Batch(Result<Bytes, SqlError>),
     End,

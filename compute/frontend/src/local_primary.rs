@@ -50,7 +50,7 @@ impl Primary {
         })
     }
 
-    /// Leaves a branch that a restore in place has renamed, and opens its successor.
+    /// Stops serving a branch that an in-place restore has renamed, and opens the branch that replaced it.
     pub async fn reopen(&self, serving: Serving) -> Result<Serving, CommandError> {
         tracing::info!("branch {MAIN_NAME} was restored; terminating its sessions");
         self.served.send_modify(|served| (served.compute, served.server) = (None, None));

@@ -30,7 +30,8 @@ pub struct FrontSettings {
     pub initial_password_file: Option<PathBuf>,
     /// The maximum number of other branches that the primary of `main` serves at once.
     pub branch_computes: usize,
-    /// The memory of each such branch. The default is a sixteenth of the process's memory.
+    /// The memory for each additional branch that this process serves. The default is a sixteenth of the process's
+    /// memory.
     pub branch_memory_bytes: Option<u64>,
     /// The limits of the columnar engine of a node's own compute.
     pub columnar: ColumnarLimits,

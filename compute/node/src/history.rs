@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 
 use crate::{Environment, Node, since_1970};
 
-/// `snapshot_too_old`
+/// PostgreSQL's SQLSTATE `snapshot_too_old`.
 const SNAPSHOT_TOO_OLD: SqlState = SqlState::new("72000");
 
 /// The history of a compute's branch, for `alluvium.as_of` and `pg_create_restore_point`.
@@ -26,7 +26,7 @@ pub struct BranchHistory {
 }
 
 impl BranchHistory {
-    /// To be called within a tokio runtime.
+    /// Creates a handle to the history of `branch`. Must be called within a tokio runtime.
     pub fn new(node: &Node, branch: BranchId) -> BranchHistory {
         BranchHistory {
             storage: Arc::new(node.storage()),

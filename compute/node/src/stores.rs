@@ -28,7 +28,7 @@ pub struct ClusterStores {
 }
 
 impl ClusterStores {
-    /// To be called within a tokio runtime.
+    /// Creates a handle to the cluster's named object stores. Must be called within a tokio runtime.
     pub fn new(node: &Node) -> Self {
         Self {
             storage: node.storage(),

@@ -26,7 +26,7 @@ pub struct BranchSubscriptions {
 }
 
 impl BranchSubscriptions {
-    /// To be called within a tokio runtime.
+    /// Creates the services that the subscriptions of `branch` need. Must be called within a tokio runtime.
     pub fn new(node: &Node, branch: BranchId) -> Self {
         let directory = Directory::new(node.clients.metadata.clone());
         Self {

@@ -37,7 +37,8 @@ impl JoinedTimeline {
         &self.lineage
     }
 
-    /// The origin that this timeline has taken over by a switchover. Slots, subscriptions and jobs know the database by it.
+    /// Returns the database identity that this timeline inherited in a switchover, if any. Replication slots,
+    /// subscriptions and jobs identify the database by it.
     pub(crate) fn inherited_origin(&self) -> Option<&Origin> {
         self.inherited_origin.as_ref()
     }

@@ -35,7 +35,8 @@ pub struct CacheAgent {
 }
 
 impl CacheAgent {
-    /// Works until it is dropped. The node serves reads whether the log answers or not.
+    /// Runs the agent until the future is dropped. The cache node serves reads even while the log service is
+    /// unavailable.
     pub async fn run(self) {
         let directory = self.directory.clone();
         let name = self.name.clone();

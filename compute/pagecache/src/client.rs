@@ -62,6 +62,6 @@ pub trait CacheClient: Send + Sync {
     async fn put(&self, space: Keyspace, pages: Vec<CachedPage>) -> Result<(), CacheUnavailable>;
     /// Extends the validity of the entries of unchanged pages.
     async fn renew(&self, space: Keyspace, renewal: Renewal) -> Result<(), CacheUnavailable>;
-    /// The end of the last renewal; `None` before the first.
+    /// Returns the LSN up to which the validity of cached pages was last extended, or `None` if it never was.
     async fn renewed_through(&self, space: Keyspace) -> Result<Option<Lsn>, CacheUnavailable>;
 }

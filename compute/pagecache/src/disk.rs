@@ -97,7 +97,7 @@ impl DiskCache {
         Ok(DiskCache { pages, queue: Mutex::default(), configured_bytes, queue_pages })
     }
 
-    /// The entry that answers a request; `None` is a miss. Counts a use.
+    /// Returns the cache entry that satisfies `request` and marks it as used. Returns `None` on a miss.
     pub fn find(&self, request: &GetPage) -> Option<Found> {
         let queued = self.queue.lock().unwritten.get(&request.page).cloned();
         let written = self.pages.find(&request.page.0, true).map(|(at, validity)| (validity, Content::Written(at)));
@@ -123,7 +123,7 @@ impl DiskCache {
         is_useful.then(|| self.pages.read_ahead(entries.iter().filter_map(written))).is_some()
     }
 
-    /// Whether the index has an entry that answers a request. Counts no use.
+    /// Returns whether a cache entry satisfies `request`, without marking it as used.
     pub fn holds(&self, request: &GetPage) -> bool {
         self.newest(&mut self.queue.lock(), request.page, |known| known.answers(request)) == Some(true)
     }

@@ -21,7 +21,7 @@ pub struct EncryptedClient {
     keys: DataKeys,
 }
 
-/// The name under which a version of a page is sealed.
+/// Returns the name under which a page version is encrypted.
 fn name(space: Keyspace, page: PageNo, page_lsn: Lsn) -> [[u8; 8]; 3] {
     [space.0, page.0, page_lsn.0].map(u64::to_le_bytes)
 }

@@ -50,7 +50,7 @@ struct Member {
     is_near: bool,
 }
 
-/// The members at one moment.
+/// A snapshot of the cache nodes in the pool.
 #[derive(Default)]
 pub(crate) struct Members(Vec<Member>);
 

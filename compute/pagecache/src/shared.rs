@@ -138,7 +138,7 @@ impl SharedCache {
         found.into_iter().map(answer).collect()
     }
 
-    /// A node's answer as one hit or miss for each request.
+    /// Converts a cache node's response to one hit or miss per request.
     fn check(
         &self,
         link: &Link,
@@ -170,7 +170,7 @@ impl SharedCache {
         }
     }
 
-    /// Offers a version, without waiting.
+    /// Offers a page version to the cache nodes without waiting.
     pub fn offer(&self, page: CachedPage) {
         let mut queue = self.queue.lock();
         if queue.len() < QUEUE_PAGES {
@@ -212,7 +212,8 @@ impl SharedCache {
         }
     }
 
-    /// The oldest end of a node's last renewal; `None` if no node has had one.
+    /// Returns the lowest LSN to which a cache node last extended the validity of its pages, or `None` if no node has
+    /// done so.
     pub async fn renewed_through(&self) -> Option<Lsn> {
         let members = self.pool.members();
         let asked = members.links().map(|link| call(link, CALL_TIMEOUT, link.client.renewed_through(self.space)));

@@ -42,33 +42,33 @@ macro_rules! empty_messages {
 }
 
 empty_messages! {
-    /// ParseComplete
+    /// Appends a ParseComplete message.
     parse_complete = b'1',
-    /// BindComplete
+    /// Appends a BindComplete message.
     bind_complete = b'2',
-    /// CloseComplete
+    /// Appends a CloseComplete message.
     close_complete = b'3',
-    /// NoData
+    /// Appends a NoData message.
     no_data = b'n',
-    /// PortalSuspended
+    /// Appends a PortalSuspended message.
     portal_suspended = b's',
-    /// EmptyQueryResponse
+    /// Appends an EmptyQueryResponse message.
     empty_query = b'I',
-    /// CopyDone
+    /// Appends a CopyDone message.
     copy_done = b'c',
 }
 
-/// AuthenticationOk
+/// Appends an AuthenticationOk message.
 pub fn authentication_ok(out: &mut Vec<u8>) {
     message(out, b'R', |out| out.put_u32(0));
 }
 
-/// AuthenticationCleartextPassword
+/// Appends an AuthenticationCleartextPassword message.
 pub fn authentication_cleartext(out: &mut Vec<u8>) {
     message(out, b'R', |out| out.put_u32(3));
 }
 
-/// AuthenticationMD5Password
+/// Appends an AuthenticationMD5Password message.
 pub fn authentication_md5(out: &mut Vec<u8>, salt: [u8; 4]) {
     message(out, b'R', |out| {
         out.put_u32(5);
@@ -88,7 +88,7 @@ pub fn authentication_sasl(out: &mut Vec<u8>, binds: bool) {
     });
 }
 
-/// AuthenticationSASLContinue
+/// Appends an AuthenticationSASLContinue message.
 pub fn authentication_sasl_continue(out: &mut Vec<u8>, data: &str) {
     message(out, b'R', |out| {
         out.put_u32(11);
@@ -96,7 +96,7 @@ pub fn authentication_sasl_continue(out: &mut Vec<u8>, data: &str) {
     });
 }
 
-/// AuthenticationSASLFinal
+/// Appends an AuthenticationSASLFinal message.
 pub fn authentication_sasl_final(out: &mut Vec<u8>, data: &str) {
     message(out, b'R', |out| {
         out.put_u32(12);
@@ -104,7 +104,7 @@ pub fn authentication_sasl_final(out: &mut Vec<u8>, data: &str) {
     });
 }
 
-/// ParameterStatus
+/// Appends a ParameterStatus message.
 pub fn parameter_status(out: &mut Vec<u8>, name: &str, value: &str, encoding: Encoding) {
     message(out, b'S', |out| {
         text(out, name);
@@ -112,7 +112,7 @@ pub fn parameter_status(out: &mut Vec<u8>, name: &str, value: &str, encoding: En
     });
 }
 
-/// BackendKeyData
+/// Appends a BackendKeyData message.
 pub fn backend_key_data(out: &mut Vec<u8>, process: u32, secret: u32) {
     message(out, b'K', |out| {
         out.put_u32(process);
@@ -129,17 +129,17 @@ pub fn negotiate_protocol_version(out: &mut Vec<u8>, unknown_options: &[String])
     });
 }
 
-/// ReadyForQuery
+/// Appends a ReadyForQuery message.
 pub fn ready_for_query(out: &mut Vec<u8>, status: TransactionStatus) {
     out.put_slice(&[b'Z', 0, 0, 0, 5, status as u8]);
 }
 
-/// CommandComplete
+/// Appends a CommandComplete message.
 pub fn command_complete(out: &mut Vec<u8>, tag: &str) {
     message(out, b'C', |out| text(out, tag));
 }
 
-/// ParameterDescription
+/// Appends a ParameterDescription message.
 pub fn parameter_description(out: &mut Vec<u8>, types: &[DataType]) {
     message(out, b't', |out| {
         out.put_u16(u16::try_from(types.len()).expect("statements have at most 65535 parameters"));
@@ -192,17 +192,17 @@ pub fn copy_response(out: &mut Vec<u8>, message_type: u8, columns: usize, binary
     });
 }
 
-/// ErrorResponse
+/// Appends an ErrorResponse message.
 pub fn error(out: &mut Vec<u8>, severity: Severity, error: &SqlError, encoding: Encoding) {
     message(out, b'E', |out| fields(out, severity, error.fields(), encoding));
 }
 
-/// NoticeResponse
+/// Appends a NoticeResponse message.
 pub fn notice(out: &mut Vec<u8>, severity: Severity, notice: &ErrorFields, encoding: Encoding) {
     message(out, b'N', |out| fields(out, severity, notice, encoding));
 }
 
-/// NotificationResponse
+/// Appends a NotificationResponse message.
 pub fn notification(out: &mut Vec<u8>, notification: &Notification, encoding: Encoding) {
     message(out, b'A', |out| {
         out.put_u32(notification.process);

@@ -28,7 +28,7 @@ pub(super) fn pause(usual: Duration, sessions: usize) -> Duration {
     (Duration::from_micros(200) * sessions as u32).clamp(usual, Duration::from_millis(700))
 }
 
-/// One session, as the watching task sees it.
+/// The state of a session that is monitored for client disconnects.
 pub(super) struct Watched {
     pub(super) socket: Arc<Socket>,
     pub(super) interrupt: Arc<Interrupt>,

@@ -109,7 +109,7 @@ impl<S: AsyncWrite + Unpin> State<S> {
         true
     }
 
-    /// Passes on the outcome of one of the connection's own writes.
+    /// Forwards the result of a write that the connection itself has polled.
     fn polled<T>(&mut self, outcome: Poll<T>, task: &Context<'_>) -> Poll<T> {
         if outcome.is_pending() {
             self.waker.clone_from(task.waker());

@@ -159,7 +159,7 @@ struct Front {
 /// The outcome of a start-up.
 #[expect(clippy::large_enum_variant, reason = "it is returned once and taken apart")]
 enum Admitted<'a> {
-    /// An authenticated session, with the messages that the client gets first.
+    /// An authenticated session, with the first messages to send to its client.
     Session(Vec<u8>, alluvium_session::Session, (Slot<'a>, Option<Arc<Hosted>>)),
     /// A connection for another compute.
     Relay(Relay, Slot<'a>),

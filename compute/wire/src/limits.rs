@@ -15,7 +15,7 @@ pub const LARGE_MESSAGE_BYTES: usize = 640 * 1024 * 1024;
 /// While more than this many bytes of a Bind message are still missing, its values are checked by their declared
 /// lengths.
 pub const LARGE_VALUE_BYTES: usize = 16 * 1024 * 1024;
-/// Time to authenticate.
+/// The maximum time that a client may take to authenticate.
 pub const AUTHENTICATION_TIMEOUT: Duration = Duration::from_secs(60);
 /// Output buffered before it is written to the socket.
 pub const OUTPUT_FLUSH_BYTES: usize = 64 * 1024;

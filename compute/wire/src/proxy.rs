@@ -37,7 +37,7 @@ pub struct Origin {
     pub may_be_trusted: bool,
 }
 
-/// The treatment of one peer.
+/// The rules for the PROXY header of one peer: whether it is trusted, and whether it is required.
 #[derive(Clone, Copy)]
 pub struct Policy {
     /// Whether the client address in the peer's PROXY header is trusted.

@@ -19,7 +19,7 @@ use super::client_gone::{Watchers, pause};
 const PERIOD: Duration = Duration::from_millis(100);
 /// The interval between rounds of the watchdog with thousands of sessions, or with none.
 const LONGEST_PERIOD: Duration = Duration::from_millis(400);
-/// Rounds between two reports of a shortage of memory.
+/// The number of watchdog iterations between two reports of a memory shortage.
 const SHORTAGE_ROUNDS: u64 = 5;
 
 /// Starts the thread, which ends with the last reference to the sessions.

@@ -31,11 +31,11 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// PostgreSQL's GSSENCRequest: a server declines it with one byte, and begins no session.
 const GSS_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xD2, 0x16, 0x30];
 
-/// The place of the other tiers.
+/// The location of the cluster's other tiers relative to this process.
 pub enum Reach {
     /// The tiers are other processes. `log_id` is the value of `--cluster-id`.
     Remote { cluster: Cluster, log_id: Option<String> },
-    /// They run in this process, with this log node and these computes.
+    /// The other tiers run in this process, with this log node and these computes.
     Local { log: Weak<LogStore>, observatory: Arc<Observatory> },
 }
 

@@ -28,7 +28,7 @@ const HEALTH_CHECKS: [&str; 5] = ["/healthz", "/readyz", "/primary", "/replica",
 /// oldest, so that silent callers cannot delay health checks.
 const MAX_HANDSHAKES: usize = 256;
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
-/// After an accept that failed: descriptors may have run out.
+/// The pause after a failed `accept`, which may mean that file descriptors have run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// A certificate, and each one that replaces it.

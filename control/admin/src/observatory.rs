@@ -20,7 +20,8 @@ pub struct Observatory {
     computes: Mutex<Vec<Arc<Observed>>>,
     /// The recent activity of all computes, former ones included.
     pub(crate) history: Mutex<History>,
-    /// One request reads the flows at a time, so that requests do not pile up while pages are unavailable.
+    /// Lets only one request at a time read the subscriptions, slots, jobs and imports, so that requests do not pile up
+    /// while pages are unavailable.
     pub(crate) reading_flows: Mutex<()>,
     /// The key that encrypts workloads if the cluster has no token.
     pub(crate) workload_key: [u8; 32],
@@ -29,7 +30,7 @@ pub struct Observatory {
 }
 
 impl Observatory {
-    /// Creates an observatory without computes.
+    /// Creates an empty registry of this process's computes.
     #[expect(clippy::disallowed_methods, reason = "a key must not be guessed")]
     pub fn new() -> Arc<Observatory> {
         Arc::new(Observatory {

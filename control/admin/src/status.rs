@@ -24,7 +24,7 @@ use tokio::time::timeout;
 
 use crate::activity;
 
-/// A tier that has not answered by then is left out.
+/// The timeout for a tier's status. A tier that does not respond in time is omitted.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 
 /// The time that the working set of the status covers.

@@ -26,8 +26,8 @@ use crate::image::{Image, write_manifest};
 use crate::log_source::LogSource;
 use crate::memory_metadata::MemoryMetadata;
 
-/// Epochs, entries of Raft's log and branch numbers that are skipped for each timeline. The old cluster used far fewer between its
-/// last recovery point and its end.
+/// The number by which epochs, Raft log indexes and branch numbers are advanced for each new timeline. The old cluster
+/// used far fewer after its last recovery point.
 const SKIPPED_EPOCHS: u64 = 1_000_000;
 const SKIPPED_ENTRIES: u64 = 1 << 36;
 const SKIPPED_BRANCHES: u64 = 1_000;
@@ -116,7 +116,7 @@ async fn copy_tail(
     Ok(range)
 }
 
-/// The state that the new log begins with; `point` has its lineage and its ranges.
+/// Builds the initial state of the restored log. `point` supplies its lineage and its archived ranges.
 async fn renewed_state(image: &Image, point: &RecoveryPoint, renewal: Renewal) -> Result<LogState, BackupError> {
     let before = &image.point.state;
     let timelines = u64::from(point.lineage.timeline.saturating_sub(image.point.lineage.timeline).max(1));

@@ -11,7 +11,8 @@ use crate::error::BackupError;
 use crate::image::Image;
 use crate::log_source::range_with;
 
-/// The most log that a backup holds in place of layers that are still being copied. A restore and a regional standby must replay it.
+/// The maximum amount of log that a backup includes in place of layer files that are still being copied. A restore or a
+/// regional standby must replay this log.
 pub(crate) const MAX_DEFERRED_BYTES: u64 = 64 << 20;
 
 /// The result of copying each layer, and whether the copy was newly written.
@@ -67,7 +68,7 @@ pub(crate) struct BackgroundCopy {
 }
 
 impl BackgroundCopy {
-    /// Starts [`copy`] from the first store to the second.
+    /// Starts a background task that runs [`copy`] to copy layer files from `source` to `target`.
     pub(crate) fn start(
         image: Image,
         layers: Vec<(LayerDescriptor, bool)>,
@@ -95,7 +96,7 @@ impl Drop for BackgroundCopy {
     }
 }
 
-/// The first damage of a store's copy of a layer.
+/// Checks a store's copy of a layer file, and describes the first corruption found.
 async fn find_fault(store: &ObjectStore, layer: &LayerDescriptor) -> Result<Option<String>, BackupError> {
     match LayerReader::new(store.clone(), LayerCache::new(0, 0)).inspect(layer).await {
         Ok(inspection) => Ok(inspection.fault),

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 pub(crate) struct MemoryMetadata(Mutex<LogState>);
 
 impl MemoryMetadata {
-    /// The map of `state`, and the directory in it.
+    /// Returns an in-memory metadata map for `state`, and a cluster directory backed by that map.
     pub(crate) fn of(state: LogState) -> (Arc<MemoryMetadata>, Directory) {
         let metadata = Arc::new(MemoryMetadata(Mutex::new(state)));
         (metadata.clone(), Directory::new(metadata))

@@ -88,9 +88,9 @@ pub struct Summary {
 
 /// The steps that a plan has found to be needed.
 enum Steps {
-    /// The image is read again, once the old cluster is fenced.
+    /// The restore uses the target's own data, which is read again after the old cluster is fenced.
     InPlace(Option<Arc<Survivor>>),
-    /// The image comes from elsewhere.
+    /// The restore imports the database's state from another source.
     Import(Box<Import>),
     Nothing,
 }
@@ -338,7 +338,7 @@ async fn identity_of(point: &RecoveryPoint) -> Result<Option<String>, BackupErro
     Ok(MemoryMetadata::of(point.state.clone()).1.load().await?.store)
 }
 
-/// Whether a prepared point came from this image.
+/// Returns whether the recovery point that a restore prepared was derived from `image`.
 fn is_made_of(prepared: &RecoveryPoint, image: &Image) -> bool {
     let same_end = |branch: BranchId| prepared.state.end(branch) == image.point.state.end(branch);
     prepared.time == image.point.time && image.manifests.iter().all(|manifest| same_end(manifest.branch))

@@ -40,8 +40,8 @@ pub async fn verify_for_restore(backups: &BackupStore, id: u64, progress: &Progr
     refuse_damage(&record, &find_damage(backups, &descriptor, |_| true, progress).await?.1)
 }
 
-/// Replaces the pieces of a log's archive that differ from their sound copies in the newest backup, or are missing. A piece never
-/// changes, and its key names its archive. Returns their keys.
+/// Replaces missing or differing objects of the log archive with their intact copies from the newest backup, and
+/// returns their keys. Archive objects are immutable, and each key identifies its archive.
 pub async fn repair_archive(archive: &ObjectStore, backups: &BackupStore) -> Result<Vec<String>, BackupError> {
     let Some((found, _)) = RecoveryObject::read(archive).await? else { return Ok(Vec::new()) };
     let lease = backups.lease(None).await?;

@@ -52,7 +52,8 @@ const ROUND_PAUSE: Duration = Duration::from_millis(200);
 /// finds it unneeded. A reader without a lease, such as a regional standby, therefore has at least this long to read a
 /// backup that has just been replaced.
 pub(crate) const COLLECT_EVERY: Duration = Duration::from_secs(600);
-/// The most log that a backup copies for a regional standby alone. Beyond it the standby starts again from the layers.
+/// The maximum amount of log that a backup copies solely for a regional standby. Beyond it, the standby restarts from
+/// the layer files.
 pub(crate) const MAX_BRIDGE_BYTES: u64 = 128 << 20;
 
 /// The objects that the store of backups is known to have.
@@ -566,7 +567,8 @@ impl Copier<'_> {
         Ok(copied)
     }
 
-    /// The layers of an image that are not in the inventory, each with whether the store may have it nevertheless.
+    /// Returns the layer files of `image` that the backup store is not known to have. Each comes with a flag for
+    /// whether the store may have it anyway.
     fn missing(&self, image: &Image) -> Vec<(LayerDescriptor, bool)> {
         let missing = image.layers().into_iter().filter(|layer| !self.inventory.known.contains_key(&layer.key()));
         missing.map(|layer| (layer.clone(), self.inventory.others.contains(&layer.key()))).collect()

@@ -70,7 +70,8 @@ pub trait KeyHost: Send + Sync {
     /// Reads the key text, and returns the fingerprints of its keys.
     async fn masters(&self) -> Result<Vec<String>, Refusal>;
 
-    /// The value of [`HostKeys::rings`]. The rings are read from their stores if `must_read`, and are otherwise as they were last seen.
+    /// Returns the state of this process's key rings, for [`HostKeys::rings`]. They are read from their stores if
+    /// `must_read` is set, and otherwise the last seen state is used.
     async fn rings(&self, must_read: bool) -> Result<BTreeMap<String, String>, Refusal>;
 }
 
@@ -91,7 +92,8 @@ pub async fn load(metadata: &dyn MetadataClient, running: &[Process]) -> Result<
     Ok(hosts)
 }
 
-/// Asks all processes to read their key texts and their rings. Returns a number that [`HostKeys::question`] then reaches.
+/// Asks all processes to reread their master keys and key rings. Returns a request number, which [`HostKeys::question`]
+/// reaches once a process has done so.
 pub async fn ask(metadata: &dyn MetadataClient) -> Result<u64, Refusal> {
     change(metadata, QUESTION, |last: Option<u64>| Some(last.unwrap_or(0) + 1)).await?;
     metadata.get(QUESTION).await?.map_or(Ok(0), |found| decode(QUESTION, &found))

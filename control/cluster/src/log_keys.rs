@@ -25,7 +25,7 @@ use crate::metadata::{change, decode};
 const PREFIX: &str = "volatile/log-keys/";
 const ROTATION: &str = "volatile/log-keys/rotation";
 const NODES: &str = "volatile/log-keys/nodes/";
-/// Interval at which a log node repeats a round that the log has not answered.
+/// The interval at which a log node retries after the log service has not responded.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// The retry interval until the log node has published a record. It is short because the computes of a new cluster wait
 /// for such a record.

@@ -15,7 +15,8 @@ use crate::metadata::{change, decode};
 
 const KEY: &str = "branches/origin";
 
-/// The store and the timeline that a database had after its last restore that was not a switchover.
+/// The identity by which replication slots, subscriptions and jobs recognize their database. It consists of the store
+/// and timeline after the last restore that was not a switchover.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Origin {
     /// The identity of the store.
@@ -39,13 +40,15 @@ pub fn restore_of(lineage: &Lineage) -> (u32, u64) {
 }
 
 impl Origin {
-    /// The origin that the log of `lineage` has taken over by a switchover. `None` if it is its own origin.
+    /// Returns the database identity that the log of `lineage` inherited in a switchover, or `None` if it inherited
+    /// none.
     pub async fn inherited(metadata: &dyn MetadataClient, lineage: &Lineage) -> Result<Option<Origin>, Refusal> {
         let record = metadata.get(KEY).await?.map(|found| decode::<Record>(KEY, &found)).transpose()?;
         Ok(record.filter(|record| record.valid_in == restore_of(lineage)).map(|record| record.origin))
     }
 
-    /// Lets the timeline `next` continue the origin of `last`. The metadata is the last state of `last`, which `next` will begin with.
+    /// Makes timeline `next` inherit the database identity of timeline `last`. `metadata` holds the final state of
+    /// `last`, from which `next` starts.
     pub async fn pass_on(
         metadata: &dyn MetadataClient,
         directory: &Directory,

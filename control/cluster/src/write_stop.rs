@@ -18,7 +18,7 @@ const FINAL: &[u8] = b"final ";
 /// The pause before the log is asked again.
 const ASK_AGAIN: Duration = Duration::from_millis(250);
 
-/// A stop of writes, as it was read.
+/// The metadata record that stops all writes for a switchover to another region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WriteStop {
     version: u64,

@@ -13,7 +13,8 @@ use crate::server::Server;
 use crate::stream::Stream;
 use crate::{dump, fence};
 
-/// The state of a table on both sides, apart from its rows.
+/// A fingerprint of a table in the source and the target, which changes when rows may have changed outside replication.
+/// A comparison of the table is valid only while the fingerprint stays the same.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Stamp {
     /// A hash of the versions of the table's columns and their types.
@@ -24,7 +25,7 @@ pub(crate) struct Stamp {
     incidents: String,
 }
 
-/// The stamps of the streamed tables, by their quoted names.
+/// The fingerprints of the replicated tables, by quoted name. A changed fingerprint invalidates an earlier comparison.
 pub(crate) type Stamps = BTreeMap<String, Stamp>;
 
 /// A reason to doubt that a table has the same rows on both sides.
@@ -37,7 +38,7 @@ pub(crate) enum Doubt {
     Differs,
     /// DDL has changed the table on one of the sides.
     Altered,
-    /// The stream may have lost a change, or a session has written past the fence.
+    /// Replication may have lost a change, or a session has bypassed the block on writes.
     Disturbed,
     /// Only the table's data file is new, as after TRUNCATE or VACUUM FULL. Applications do that routinely, so a
     /// cutover or rollback compares such a table itself.
@@ -56,7 +57,7 @@ impl std::fmt::Display for Doubt {
     }
 }
 
-/// The doubts about tables, by their quoted names.
+/// For each table by quoted name, the reason why its rows may differ between source and target.
 pub(crate) type Doubts = BTreeMap<String, Doubt>;
 
 #[derive(Serialize, Deserialize)]
@@ -71,7 +72,7 @@ struct Record {
 pub(crate) struct Evidence(BTreeMap<String, Record>);
 
 impl Evidence {
-    /// Evidence that says the same about each table.
+    /// Creates a record with the same verification result for every table.
     pub fn uniform(stamps: Stamps, doubt: Option<Doubt>) -> Self {
         Self(stamps.into_iter().map(|(table, stamp)| (table, Record { stamp, doubt })).collect())
     }
@@ -84,14 +85,15 @@ impl Evidence {
         self.0.insert(table.to_owned(), Record { stamp: stamp.clone(), doubt });
     }
 
-    /// Withdraws every finding that rows are equal.
+    /// Invalidates every earlier result that found a table's rows equal.
     pub fn expire(&mut self) {
         for record in self.0.values_mut() {
             record.doubt.get_or_insert(Doubt::Unverified);
         }
     }
 
-    /// The tables that are not known to be equal under their present stamps.
+    /// Returns the tables whose rows are not known to be equal in both databases, given the tables' current
+    /// fingerprints.
     pub fn doubts(&self, stamps: &Stamps) -> Doubts {
         stamps.iter().filter_map(|(table, stamp)| Some((table.clone(), self.doubt(table, stamp)?))).collect()
     }
@@ -106,7 +108,7 @@ impl Evidence {
     }
 }
 
-/// Reads the present stamps of the tables that a stream carries.
+/// Reads the current fingerprints of the replicated tables, which show whether earlier comparisons are still valid.
 pub(crate) fn stamps(stream: &mut Stream<'_>) -> Result<Stamps> {
     let incidents = incidents(stream)?;
     let published = versions(stream.from, &stream.name)?;
@@ -121,7 +123,7 @@ pub(crate) fn stamps(stream: &mut Stream<'_>) -> Result<Stamps> {
     Ok(stream.tables()?.into_iter().map(stamp).collect())
 }
 
-/// The part of a stamp that comes from one side.
+/// The definition and the data file of a table in one of the two databases.
 #[derive(Clone, Default)]
 struct Version {
     definition: String,

@@ -47,7 +47,7 @@ pub(crate) fn create(server: &mut Server, name: &str) -> Result<()> {
     ))
 }
 
-/// A text that changes whenever a session of the user writes past the closed fence.
+/// Returns a value that changes whenever a user session bypasses the block on writes.
 pub(crate) fn bypasses(server: &mut Server) -> Result<String> {
     let count = server.value("SELECT last_value + is_called::int FROM alluvium_import.bypasses")?;
     let is_open = server.exists(
@@ -65,7 +65,7 @@ pub(crate) fn exists(server: &mut Server, name: &str) -> Result<bool> {
     ))
 }
 
-/// The tables whose trigger is missing or disabled.
+/// Returns the tables whose write-blocking trigger is missing or disabled.
 pub(crate) fn gaps(server: &mut Server) -> Result<BTreeSet<String>> {
     server.names(&with_relations(&format!(
         "SELECT name FROM relations
@@ -93,14 +93,14 @@ pub(crate) fn drop_triggers(server: &mut Server) -> Result<()> {
     Ok(())
 }
 
-/// Opens the fence, and drops it with its schema.
+/// Allows writes again, and drops the write-blocking objects and their schema.
 pub(crate) fn remove(server: &mut Server) -> Result<()> {
     reopen(server)?;
     drop_triggers(server)?;
     server.run("DROP SCHEMA alluvium_import CASCADE")
 }
 
-/// The token with which the fence was closed; `None` if it is open or gone.
+/// Returns the token with which writes were blocked, or `None` if they are not blocked.
 pub(crate) fn closed_by(server: &mut Server) -> Result<Option<String>> {
     let row = server.row(&format!("SELECT obj_description(to_regprocedure('{FUNCTION}'), 'pg_proc')"))?;
     Ok(row.optional(0)?.map(str::to_owned))
@@ -120,7 +120,7 @@ pub(crate) fn open(server: &mut Server) -> Result<()> {
     server.run(&format!("{function}; ALTER DATABASE {database} RESET default_transaction_read_only"))
 }
 
-/// Opens the fence for all sessions, if it is closed.
+/// Allows writes again in all sessions, if they are blocked.
 pub(crate) fn reopen(server: &mut Server) -> Result<()> {
     if closed_by(server)?.is_some() {
         open(server)?;
@@ -144,7 +144,8 @@ pub(crate) fn end_sessions(server: &mut Server) -> Result<()> {
     )
 }
 
-/// Waits for the end of every transaction that passed the fence before it was closed. Each holds a lock on its table.
+/// Waits for every transaction that started writing before writes were blocked. Each such transaction holds a lock on
+/// its table.
 pub(crate) fn wait_for_writers(server: &mut Server) -> Result<()> {
     let holders = with_relations(
         "SELECT virtualtransaction FROM pg_locks

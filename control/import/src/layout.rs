@@ -9,7 +9,7 @@ use postgres_protocol::escape::escape_identifier;
 use crate::failure;
 use crate::server::Server;
 
-/// A query that can read `relations`, the tables and sequences of the application.
+/// Extends `query` with the relation `relations`, which lists the application's tables and sequences.
 pub(crate) fn with_relations(query: &str) -> String {
     format!("WITH relations AS ({}) {query}", include_str!("sql/relations.sql"))
 }

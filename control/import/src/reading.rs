@@ -150,8 +150,9 @@ fn refusal(message: &str) -> SqlError {
     SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message.to_owned())
 }
 
-/// A query for PostgreSQL that fails unless its names stand for these tables or for sequences. The parser has locked the relations
-/// by the time of planning, and a materialized WITH query is planned before any of them is looked at.
+/// Wraps a PostgreSQL query so that it fails unless its names resolve to `tables` or to sequences. This works because
+/// the parser locks the relations before planning, and a materialized WITH query is planned before any of them is
+/// examined.
 fn with_only(query: &str, tables: &[&Table]) -> String {
     let oids = Vec::from_iter(tables.iter().map(|table| table.oid.to_string())).join(",");
     format!(
@@ -159,8 +160,8 @@ fn with_only(query: &str, tables: &[&Table]) -> String {
     )
 }
 
-/// A query for Alluvium that fails if one of its names stands for a view. A statement has one catalog, and LIMIT is computed first.
-/// The cast raises the error, and a null sets no limit.
+/// Wraps an Alluvium query so that it fails if one of `names` is a view. The check is in LIMIT, which is evaluated
+/// first and under the statement's own catalog. A cast raises the error, and otherwise NULL sets no limit.
 fn without_views(query: &str, names: &[&str]) -> String {
     let oids = Vec::from_iter(names.iter().map(|name| format!("{}::regclass", escape_literal(name)))).join(", ");
     format!(
@@ -169,7 +170,8 @@ fn without_views(query: &str, names: &[&str]) -> String {
     )
 }
 
-/// The call of an owner's function. The values leave it as text, so the importing role handles no type of that owner.
+/// Returns the SQL that runs `query` through a table owner's function. Values are returned as text, so the importing
+/// role never handles that owner's types.
 fn call(function: &str, query: &str, width: usize) -> String {
     let list = |entry: fn(usize) -> String| Vec::from_iter((0..width).map(entry)).join(", ");
     let texts = list(|at| format!("CASE num_nulls(c{at}) WHEN 0 THEN concat(c{at}) END"));

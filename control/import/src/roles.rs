@@ -276,7 +276,8 @@ pub(crate) fn carry_back(context: &Context, state: &mut State, source: &mut Serv
     apply(context, source, &changed, &old, &definitions)
 }
 
-/// The ordinary roles that only the target has, and that use the database or are linked by memberships to those or to `imported` ones.
+/// Returns the ordinary roles that exist only at the target and are needed. A role is needed if it uses the database,
+/// or if memberships link it to such a role or to an `imported` role.
 fn missing_roles(source: &mut Server, target: &mut Server, imported: &BTreeSet<String>) -> Result<BTreeSet<String>> {
     let ordinary = "SELECT rolname FROM pg_roles WHERE NOT rolsuper AND rolname !~ '^(pg|alluvium_import)_'";
     let candidates = &target.names(ordinary)? - &source.names("SELECT rolname FROM pg_roles")?;

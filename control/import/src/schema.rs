@@ -11,7 +11,8 @@ use crate::server::Server;
 use crate::state::Plan;
 use crate::{Context, Finding, Level};
 
-/// Whether an error says nothing about its statement. It must not become a finding, or make the import leave an object out.
+/// Returns whether an error is transient rather than caused by its statement. Such an error must not be reported as a
+/// finding or cause an object to be skipped.
 pub(crate) fn is_transient(error: &SqlError) -> bool {
     ["40", "53", "57", "58"].iter().any(|class| error.code().starts_with(class))
 }

@@ -49,7 +49,7 @@ impl std::fmt::Display for Side {
 }
 
 impl Side {
-    /// An error whose message has the side and all details.
+    /// Returns `error` with a message that names the source or target and includes all details.
     fn explain(self, error: &SqlError) -> SqlError {
         let fields = error.fields();
         let parts = [Some(error.message()), fields.detail.as_deref(), fields.hint.as_deref()];

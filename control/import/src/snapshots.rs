@@ -15,7 +15,7 @@ const BEGIN_READING: &str = "BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ";
 /// The longest time for which the writers of a table wait for the subscriber.
 const MAX_WAIT: Duration = Duration::from_secs(10);
 
-/// A further session on each side of a stream. Both print a value in the same way.
+/// An extra pair of sessions on the publisher and the subscriber. Both format values identically.
 pub(crate) struct Snapshots {
     pub from: Server,
     pub to: Server,
@@ -24,13 +24,13 @@ pub(crate) struct Snapshots {
 }
 
 impl Snapshots {
-    /// Sessions for a stream whose publisher accepts writes.
+    /// Opens sessions on the publisher and the subscriber while the publisher accepts writes.
     pub fn under_writes(stream: &Stream<'_>) -> Result<Self> {
         let from = if stream.to.is_alluvium { stream.from.replication_sibling()? } else { stream.from.sibling()? };
         Self::connect(stream, from, false)
     }
 
-    /// Sessions for a drained stream whose publisher is fenced.
+    /// Opens sessions on the publisher and the subscriber while writes are blocked and the subscriber has caught up.
     pub fn during_pause(stream: &Stream<'_>) -> Result<Self> {
         Self::connect(stream, stream.from.sibling()?, true)
     }

@@ -226,7 +226,7 @@ impl Registry {
 }
 
 impl Plan {
-    /// The evidence for the stream of the changes of a side.
+    /// Returns the verification results for the tables that are replicated from `publisher`.
     pub fn evidence(&self, publisher: Side) -> &Evidence {
         if publisher == Side::Source { &self.evidence } else { &self.way_back_evidence }
     }
@@ -296,7 +296,7 @@ impl State {
         self.update("verified_at = NULL")
     }
 
-    /// The side that the other one follows, before or after the cutover.
+    /// Returns the database that currently publishes its changes to the other, before or after the cutover.
     pub fn publisher(&self) -> Result<Side> {
         match self.step {
             Step::CutOver if self.plan.has_way_back => Ok(Side::Target),

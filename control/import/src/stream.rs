@@ -13,7 +13,7 @@ use crate::progress::{self, Meter};
 use crate::server::{PATIENCE, POLL_INTERVAL, Server};
 use crate::{Address, Context, failure, now};
 
-/// The error of a row of `alluvium_subscriptions`, or NULL.
+/// The SQL expression that formats the error in a row of `alluvium_subscriptions`. It yields NULL if there is no error.
 pub(crate) const ERROR_TEXT: &str = "nullif(concat_ws('; ', error_message, error_detail, 'table ' || error_table,
     'key ' || error_key, 'position ' || error_lsn), '')";
 
@@ -31,7 +31,7 @@ pub(crate) struct Stream<'a> {
     pub to: &'a mut Server,
 }
 
-/// The observations of one wait for a subscription.
+/// The state tracked during one wait for a subscription.
 struct Watch {
     /// The count of errors at the beginning. The user may have resolved those.
     errors: Option<u64>,

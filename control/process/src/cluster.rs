@@ -112,7 +112,7 @@ impl Cluster {
     }
 }
 
-/// The one address of these at which this machine can listen.
+/// Returns the single address among `addresses` on which this machine can listen.
 fn on_this_machine(addresses: &[String]) -> Option<String> {
     let is_local = |address: &&String| {
         // A socket that sends nothing: only the address counts, not the port.

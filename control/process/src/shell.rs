@@ -216,7 +216,7 @@ impl Signals {
     }
 }
 
-/// The wall clock and fresh random values.
+/// Returns the current time and fresh random values for one restore attempt.
 #[expect(clippy::disallowed_methods, reason = "the shell is where randomness comes from")]
 pub fn renewal() -> Renewal {
     Renewal { identity: Uuid::new_v4(), archive: rand::random(), now: now() }

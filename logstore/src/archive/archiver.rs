@@ -422,7 +422,8 @@ impl Work {
         }
     }
 
-    /// Moves the end of a range, whose beginning the deletion of old pieces may have moved meanwhile.
+    /// Advances the end of a branch's archived range to `end`. The deletion of old archive objects may have moved the
+    /// range's start meanwhile.
     async fn extend(&self, branch: BranchId, mut known: Known, end: Lsn) -> Result<Known, ArchiveRoundError> {
         loop {
             let range = ArchivedRange { end, ..known.range };

@@ -10,7 +10,8 @@ use super::{ArchiveConfig, ArchiveId, branch_folder, range_key};
 use crate::client::MetadataClient;
 use crate::client::local::LocalClient;
 
-/// Pieces that one call deletes, all at the same time. The archiver's next round waits for them.
+/// The number of archive objects that one call deletes concurrently. The archiver's next pass waits for these
+/// deletions.
 const PIECES_AT_ONCE: usize = 64;
 
 /// Deletes some archive pieces of a dropped branch. After the last piece, it also deletes the branch's range record,

@@ -79,10 +79,11 @@ pub struct ArchiveConfig {
     /// The id that the archive gets if this node creates it. The caller chooses it at random, because no two logs may
     /// share an id.
     pub new_id: u64,
-    /// Retention: pieces further behind the end than this are deleted once no consumer needs them. `None` keeps
+    /// The amount of archived log to keep. Older archive objects are deleted once no consumer needs them. `None` keeps
     /// everything.
     pub retention_bytes: Option<u64>,
-    /// A piece stays for at least this long after its last consumer has passed it, so that a backup can still copy it.
+    /// The minimum time for which an archive object is kept after its last consumer has passed it, so that a backup can
+    /// still copy it.
     pub retention_delay: Duration,
     /// How far the recovery point may be behind the log.
     pub max_lag: Duration,
@@ -97,7 +98,7 @@ pub struct ArchiveConfig {
     pub pause: Duration,
     /// Longest pause while the object store does not answer.
     pub longest_pause: Duration,
-    /// A piece is closed once it holds this much.
+    /// The size at which an archive object is closed.
     pub piece_bytes: usize,
 }
 
@@ -120,7 +121,7 @@ impl ArchiveConfig {
     }
 }
 
-/// Metadata key of a branch's range.
+/// Returns the metadata key that holds a branch's archived LSN range.
 pub fn range_key(branch: BranchId) -> String {
     format!("{RANGE_PREFIX}{:016x}", branch.0)
 }
@@ -138,7 +139,7 @@ fn stretch_folder(archive: ArchiveId, branch: BranchId, stretch: u64) -> String 
     format!("log/{archive}/{branch}/{stretch:09x}")
 }
 
-/// Key of the piece that starts at `start_lsn`.
+/// Returns the key of the archive object that starts at `start_lsn`.
 pub fn piece_key(archive: ArchiveId, branch: BranchId, start_lsn: Lsn) -> String {
     format!("{}/{:016x}", stretch_folder(archive, branch, start_lsn.0 >> STRETCH_BITS), start_lsn.0)
 }

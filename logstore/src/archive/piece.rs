@@ -43,7 +43,8 @@ pub enum PieceError {
     /// Written by a newer version of this program.
     #[error("unknown WAL archive file version {0}")]
     Version(u8),
-    /// The checksum does not match: damaged, or another piece, or another archive's.
+    /// The checksum does not match. The object is corrupt, is not the expected part of the log, or belongs to another
+    /// archive.
     #[error("checksum mismatch in a WAL archive file")]
     Checksum,
 }

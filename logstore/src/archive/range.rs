@@ -56,9 +56,9 @@ fn begin(bytes: &mut Bytes) -> Result<ArchiveId, Malformed> {
 pub struct ArchivedRange {
     /// The archive that holds the range.
     pub archive: ArchiveId,
-    /// A piece starts here, unless the range is empty.
+    /// The first archived LSN. An archive object starts here, unless the range is empty.
     pub begin: Lsn,
-    /// The last piece ends here.
+    /// The LSN at which the last archive object ends.
     pub end: Lsn,
 }
 

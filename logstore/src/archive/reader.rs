@@ -103,7 +103,7 @@ pub enum ReadError {
     /// The object store does not respond, or denies access.
     #[error(transparent)]
     Object(ObjectError),
-    /// The object is not the piece that it should be.
+    /// The archive object does not contain the expected part of the log.
     #[error("{0}")]
     Damaged(String),
 }
@@ -139,7 +139,8 @@ pub(super) async fn read_piece(
         .map_err(|error| ReadError::Damaged(format!("object {key:?} of the WAL archive: {error}")))
 }
 
-/// Reads the piece that holds `position`, which lies in `range`. `hint`: a piece starts here.
+/// Reads the archive object that contains `position`, which must lie in `range`. `hint` is an LSN at which an archive
+/// object is known to start.
 pub async fn find_piece(
     store: &ObjectStore,
     branch: BranchId,
@@ -197,7 +198,7 @@ async fn listed_before(
     Ok(None)
 }
 
-/// The first piece of `range` that is listed as starting after `start`.
+/// Lists the archive to find the first object of `range` that starts after `start`.
 pub(super) async fn listed_after(
     store: &ObjectStore,
     branch: BranchId,

@@ -96,7 +96,8 @@ impl Recorder {
         Recorder { stored: None, written_at: None, is_noted: false, progress: Arc::default() }
     }
 
-    /// Forgets the object, so that it is read again. Another node writes it while this one does not lead.
+    /// Discards the cached recovery point object, so that it is read again. Another node writes that object while this
+    /// node is not the leader.
     pub(super) fn step_down(&mut self) {
         self.stored = None;
         self.written_at = None;
@@ -117,7 +118,8 @@ impl Recorder {
             && sample.is_covered_by(self.progress.lock().archived.as_ref())
     }
 
-    /// Checks that the store is still this log's, and writes a point of `due`, whose streams must be archived to their ends.
+    /// Checks that the object store still belongs to this log, and writes a recovery point for the state `due`. All
+    /// streams of that state must be fully archived.
     pub(super) async fn record(
         &mut self,
         log: &LocalClient,

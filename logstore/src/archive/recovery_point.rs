@@ -114,9 +114,9 @@ pub enum Stage {
     Restoring(u64),
     /// A restore from a backup has begun: objects may be missing.
     Importing(u64),
-    /// A restore is complete. The next blank log begins with the point.
+    /// A restore has completed. The next empty log to start is initialized from the recovery point.
     Prepared,
-    /// The log node with this Raft id begins the log.
+    /// The log node with this Raft ID has claimed the right to initialize the restored log.
     Claimed(u64),
     /// The store holds backups of the recovery point's log. The point itself has no state.
     Backup,
@@ -147,7 +147,8 @@ pub enum RecoveryError {
     Version(#[from] Malformed),
 }
 
-/// Key of the object that exists once a restore as this timeline may have fenced the log of the one before.
+/// Returns the key of the marker object which shows that a restore to `timeline` may have fenced the previous
+/// timeline's log.
 pub(super) fn fence_key(timeline: u32) -> String {
     format!("log/fences/{timeline}")
 }

@@ -27,7 +27,8 @@ pub(super) async fn reaches_store(config: &ArchiveConfig) -> bool {
     matches!(read, Ok(Ok(_) | Err(ObjectError::NotFound { .. })))
 }
 
-/// The term of a leader that says it cannot reach the store, and this follower's rank among the other members.
+/// If the leader reports that it cannot reach the object store, returns its term and this follower's rank among the
+/// other members.
 async fn leader_in_need(log: &LocalClient) -> Option<(u64, u32)> {
     let (_, noted) =
         log.read(|reply| Read::Snapshot(LATE_KEY.to_owned(), reply)).await.ok()?.values.into_iter().next()?;

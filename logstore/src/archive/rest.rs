@@ -15,7 +15,8 @@ pub(super) struct Rest {
 }
 
 impl Rest {
-    /// Begins a round of the leader of `term`. Returns true if the round can be skipped.
+    /// Returns whether the leader of `term` can skip this archiving pass because nothing has changed. It is called at
+    /// the start of each pass.
     pub(super) fn continues(&mut self, log: &LocalClient, config: &ArchiveConfig, term: u64) -> bool {
         let journal = log.committed_tail.journal();
         let (seen_term, index) = std::mem::replace(&mut self.seen, (term, journal.newest()));

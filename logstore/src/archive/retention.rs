@@ -47,7 +47,7 @@ struct Retention {
     retention_bytes: u64,
     branches: BTreeMap<BranchId, Passed>,
     rest: Rest,
-    /// This round has found pieces that are kept only for [`ArchiveConfig::retention_delay`].
+    /// Whether this pass found archive objects that are kept only because of [`ArchiveConfig::retention_delay`].
     is_waiting: bool,
 }
 
@@ -57,7 +57,7 @@ struct Passed {
     seen: (Lsn, Instant),
     /// A position that all consumers passed longer ago than the retention delay.
     settled: Lsn,
-    /// The pieces before this have been looked for. An idle branch is not listed again.
+    /// The LSN up to which archive objects have already been listed. It avoids listing an idle branch again.
     listed: Lsn,
 }
 

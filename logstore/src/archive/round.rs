@@ -13,7 +13,7 @@ use crate::client::{LogChunk, LogError};
 /// The overhead charged for each group in addition to its bytes, so that a piece cannot hold millions of tiny groups.
 const GROUP_OVERHEAD_BYTES: usize = 64;
 
-/// Why a round ended early.
+/// The reason why an archiving pass ended early.
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveRoundError {
     /// The log does not respond, or this node is no longer the leader. The next round checks again.

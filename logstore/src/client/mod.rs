@@ -17,7 +17,7 @@ use futures::stream::{BoxStream, StreamExt};
 use self::filter::{Pieces, StreamFilter, unfiltered};
 use crate::liveness::attachments::{Losses, Primary};
 
-/// The right to write, and where to begin.
+/// The right to write to a branch's log, with the LSN at which writing starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochGrant {
     /// The granted epoch. It is valid until another writer acquires a higher epoch.
@@ -118,7 +118,7 @@ pub enum LogError {
     /// Read from `first_lsn`, or rebuild from pages: what was asked for is no longer in the log.
     #[error("WAL of branch {branch} before {first_lsn} has been trimmed (removed); {asked} was requested")]
     Trimmed { branch: BranchId, asked: Lsn, first_lsn: Lsn },
-    /// Send smaller pieces.
+    /// The append exceeds the size limit. The caller must split it.
     #[error("WAL write of {bytes} bytes to branch {branch} exceeds the limit of {limit_bytes} bytes")]
     TooLarge { branch: BranchId, bytes: usize, limit_bytes: usize },
     /// This node is not the leader, and did nothing. Retry at the leader. Only direct clients of a node see this error,
@@ -282,7 +282,8 @@ pub trait LogClient: Send + Sync {
         futures::stream::pending().boxed()
     }
 
-    /// For a log that is read from backups: the time since the end that [`LogClient::status`] reports was the end of the real log.
+    /// For a log that is read from backups, returns how long ago the real log ended where [`LogClient::status`] says
+    /// that it ends.
     fn backup_age(&self, _branch: BranchId) -> Option<Duration> {
         None
     }
@@ -298,7 +299,8 @@ pub trait LogClient: Send + Sync {
     /// Removes a deleted branch's stream, with its consumers and its archive. The number cannot be used again. May be repeated.
     async fn drop_branch(&self, branch: BranchId) -> Result<(), LogError>;
 
-    /// A position that covers all answers so far. `None` for a client that detects no rollback, such as one within the log's process.
+    /// Returns a log position at least as new as every response received so far. Returns `None` if this client does not
+    /// detect rollbacks of the log, as with an in-process client.
     fn position(&self) -> Option<LogPosition> {
         None
     }

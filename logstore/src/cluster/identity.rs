@@ -9,7 +9,8 @@ const NODE_BITS: u32 = 16;
 /// Incarnations have this many bits, so that Raft's id stays well below its reserved values.
 const INCARNATION_BITS: u32 = 46;
 
-/// The node's ID in Raft. Incarnation zero is that of a cluster whose members were named when it was begun.
+/// Combines a node's number and its incarnation, which changes when it loses its disk, into its Raft ID. Incarnation
+/// zero is used in clusters whose members were listed at creation.
 pub fn raft_id(node_id: u64, incarnation: u64) -> u64 {
     assert!(node_id > 0 && node_id <= MAX_NODE_ID, "log node ID must be 1 to {MAX_NODE_ID}, not {node_id}");
     (incarnation & ((1 << INCARNATION_BITS) - 1)) << NODE_BITS | node_id

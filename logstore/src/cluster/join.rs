@@ -22,7 +22,7 @@ pub struct PeerAnswer {
 pub enum JoinAction {
     /// Another node has a log: ask the leader to join.
     Present,
-    /// All nodes are blank, and this is the lowest one: begin the cluster.
+    /// All nodes have empty logs and this node has the lowest number, so it bootstraps the cluster.
     Begin(Members),
     /// Ask again later.
     Wait(String),

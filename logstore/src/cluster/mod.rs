@@ -282,7 +282,7 @@ impl Joining {
         }
     }
 
-    /// Shows this incarnation and address to the leader.
+    /// Announces this node's identity and address to the leader.
     async fn present(&self, view: &ClusterView) -> Result<(), LogError> {
         let known = view.members.cluster();
         if !known.is_empty() && known != self.credentials.cluster {

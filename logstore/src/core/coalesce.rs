@@ -35,7 +35,7 @@ fn bytes(message: &Message) -> u64 {
     message.entries.iter().map(|entry| (entry.data.len() + entry.context.len()) as u64).sum()
 }
 
-/// The second append begins where the first one ends.
+/// Returns whether the second append message begins where the first ends.
 pub(super) fn continues(first: &Message, second: &Message, limit_bytes: u64) -> bool {
     let (index, term) = first.entries.last().map_or((first.index, first.log_term), |entry| (entry.index, entry.term));
     first.get_msg_type() == MessageType::MsgAppend

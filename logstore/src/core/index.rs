@@ -117,7 +117,7 @@ impl LogIndex {
         }
     }
 
-    /// Entries up to `index` have been applied and may leave memory.
+    /// Records that the entries up to `index` have been applied, so that they may be dropped from memory.
     pub(super) fn set_applied(&mut self, index: u64) {
         self.applied_index = index;
         while self.tail_bytes > self.tail_limit_bytes
@@ -128,7 +128,7 @@ impl LogIndex {
         }
     }
 
-    /// The log now begins after `snapshot`.
+    /// Records that the log now begins after `snapshot`.
     pub(super) fn compact(&mut self, snapshot: Snapshot) {
         let index = snapshot.get_metadata().index;
         self.terms.compact_to(index);
@@ -139,7 +139,7 @@ impl LogIndex {
         self.snapshot = snapshot;
     }
 
-    /// Everything is replaced by `snapshot`, which a leader sent.
+    /// Replaces the whole log with `snapshot`, which the leader sent.
     pub(super) fn restore(&mut self, snapshot: Snapshot) {
         let metadata = snapshot.get_metadata();
         self.terms = TermRuns::starting_at(metadata.index, metadata.term);

@@ -99,7 +99,7 @@ pub struct Work {
 pub struct Core {
     node: RawNode<LogIndex>,
     outstanding: Option<Outstanding>,
-    /// Messages that wait until the work of this number is durable.
+    /// The messages that must not be sent until the batch of work with the given number is durable.
     promises: VecDeque<(u64, Vec<Message>)>,
     election_ticks: usize,
     election_choice: u64,
@@ -308,7 +308,7 @@ impl Core {
         Some(work)
     }
 
-    /// The last work is written, and can be read, though it may not be durable yet.
+    /// Records that the last batch of work has been written and is readable. It may not be durable yet.
     pub fn written(&mut self) {
         let Outstanding { ready, entries, hard_state, snapshot } =
             self.outstanding.take().expect("written follows ready");
@@ -366,7 +366,7 @@ impl Core {
         std::mem::take(&mut self.released)
     }
 
-    /// Entries up to `index` are in the state machine.
+    /// Records that the entries up to `index` have been applied to the state machine.
     pub fn applied(&mut self, index: u64) {
         self.node.advance_apply_to(index);
         self.node.mut_store().set_applied(index);
@@ -393,7 +393,7 @@ impl Core {
         Ok(())
     }
 
-    /// Proposes a step of the membership; false when it must wait.
+    /// Proposes one membership change. Returns false if the change must wait.
     pub fn propose_step(&mut self, step: Step) -> bool {
         let raft = &self.node.raft;
         if raft.state != StateRole::Leader || raft.has_pending_conf() || raft.lead_transferee.is_some() {
@@ -430,7 +430,7 @@ impl Core {
         peers
     }
 
-    /// The log was trimmed: it begins after `snapshot` now.
+    /// Records that the log was trimmed and now begins after `snapshot`.
     pub fn compact(&mut self, snapshot: Snapshot) {
         self.node.mut_store().compact(snapshot);
     }
@@ -440,7 +440,7 @@ impl Core {
         self.node.store().take_fetches()
     }
 
-    /// Answers a fetch.
+    /// Supplies the entries that were read from the segment files for `request`.
     pub fn fetched(&mut self, request: FetchRequest, entries: Vec<Entry>) {
         self.node.mut_store().set_fetched(entries);
         self.node.on_entries_fetched(request.context);
@@ -462,7 +462,7 @@ impl Core {
         self.node.report_unreachable(peer);
     }
 
-    /// A snapshot to `peer` was delivered or lost.
+    /// Reports whether a snapshot sent to `peer` was delivered or lost.
     pub fn report_snapshot(&mut self, peer: u64, delivered: bool) {
         let status = if delivered { raft::SnapshotStatus::Finish } else { raft::SnapshotStatus::Failure };
         self.node.report_snapshot(peer, status);

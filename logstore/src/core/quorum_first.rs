@@ -85,7 +85,7 @@ impl QuorumFirst {
         passed
     }
 
-    /// A follower has acknowledged everything up to `index`.
+    /// Records that a follower has acknowledged all entries up to `index`.
     pub(super) fn acknowledged(&mut self, follower: u64, index: u64) {
         let Some(race) = self.race.as_mut().filter(|race| race.index <= index) else { return };
         if !race.first.contains(&follower) {

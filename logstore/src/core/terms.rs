@@ -16,7 +16,7 @@ pub struct TermRuns {
 }
 
 impl TermRuns {
-    /// Knows only the term of `index`.
+    /// Creates a term map that contains only the term of `index`.
     pub fn starting_at(index: u64, term: u64) -> Self {
         TermRuns { runs: vec![(index, term)], last_index: index }
     }

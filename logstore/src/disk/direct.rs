@@ -28,7 +28,7 @@ pub(super) struct DirectWriter {
 }
 
 impl DirectWriter {
-    /// Fails where the file system or the platform has no direct writes.
+    /// Opens `file` for direct I/O. Fails if the file system or platform does not support it.
     #[cfg(target_os = "linux")]
     pub(super) fn open(file: &File) -> io::Result<DirectWriter> {
         use std::os::fd::AsRawFd;

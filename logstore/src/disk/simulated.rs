@@ -123,12 +123,12 @@ impl SimulatedDisk {
         self.state.lock().crashed
     }
 
-    /// The next sync fails, once.
+    /// Makes the next sync fail, once.
     pub fn fail_next_sync(&self) {
         self.state.lock().fail_next_sync = true;
     }
 
-    /// Creating files beyond this many bytes in total fails with ENOSPC.
+    /// Sets the total size beyond which creating a file fails with ENOSPC.
     pub fn set_capacity_bytes(&self, capacity_bytes: Option<u64>) {
         self.state.lock().capacity_bytes = capacity_bytes;
     }

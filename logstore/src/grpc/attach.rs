@@ -19,7 +19,7 @@ const FIRST_PAUSE: Duration = Duration::from_millis(5);
 /// The maximum delay before reconnecting. It is reached for a node that is down, or too old to support these calls.
 const LAST_PAUSE: Duration = Duration::from_secs(1);
 
-/// Exponential backoff, which begins anew after a call that has lasted.
+/// Exponential backoff that resets after a long-lived call.
 struct Backoff {
     pause: Duration,
     called: Instant,

@@ -22,7 +22,8 @@ const ROUND_TIMEOUT: Duration = Duration::from_millis(500);
 /// under different addresses.
 const LAST_CHANCE: Duration = Duration::from_millis(25);
 
-/// The last node that was found replaced, and when. The lock lets one search run at a time.
+/// The search for a new leader when a node stops responding. It holds the last node found to be replaced, and the time.
+/// The mutex allows one search at a time.
 #[derive(Default)]
 pub(super) struct LeaderSearch(Mutex<Option<(String, Instant)>>);
 

@@ -143,7 +143,8 @@ impl RemoteLog {
         .await
     }
 
-    /// Waits until a witness has accepted the log that gave the answers so far: see [`RemoteConfig::witness_key`].
+    /// Waits until a page server has verified, against the object store, the log that sent the responses so far. See
+    /// [`RemoteConfig::witness_key`].
     async fn wait_for_witness(&self) -> Result<(), LogError> {
         let seen = &self.shared.endpoints.seen;
         let Some((key, _)) = self.shared.witness_key.zip(seen.unwitnessed()) else { return Ok(()) };

@@ -32,12 +32,13 @@ impl Seen {
         self.0.as_ref()?.lock().newest
     }
 
-    /// A position of the run that a witness must accept: see [`super::RemoteConfig::witness_key`].
+    /// Returns a position in the restarted log that a page server must still verify against the object store, if any.
+    /// See [`super::RemoteConfig::witness_key`].
     pub(crate) fn unwitnessed(&self) -> Option<LogPosition> {
         self.0.as_ref()?.lock().unwitnessed
     }
 
-    /// Records that a witness has accepted the run of `position`.
+    /// Records that a page server has verified the restarted log that contains `position`.
     pub(crate) fn witnessed(&self, position: LogPosition) {
         if let Some(positions) = &self.0 {
             positions.lock().unwitnessed.take_if(|open| *open == position);

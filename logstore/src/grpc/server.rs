@@ -44,7 +44,8 @@ impl LogServer {
         checking(LogServiceServer::new(server).max_decoding_message_size(MAX_MESSAGE_BYTES))
     }
 
-    /// Does `work` unless the log lacks what the client has seen. Returns its result with a position that covers it.
+    /// Runs `work`, unless the log lacks the position that the client has already `seen`. Returns the result with a log
+    /// position that includes its effects.
     async fn checked<T>(
         &self,
         seen: Option<wire::Position>,

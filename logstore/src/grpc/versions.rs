@@ -17,7 +17,7 @@ static TOLD: LazyLock<MetadataValue<Ascii>> =
 
 type Interceptor = fn(Request<()>) -> Result<Request<()>, Status>;
 
-/// A client or a service whose calls pass [`tell`] or [`check`].
+/// A gRPC client or service with an interceptor that sends ([`tell`]) or verifies ([`check`]) the protocol versions.
 pub type Versioned<T> = InterceptedService<T, Interceptor>;
 
 /// Wraps a client's channel so that each call sends the supported protocol versions.

@@ -64,7 +64,8 @@ impl Attachments {
         Attachment { attachments: self.clone(), branch, epoch }
     }
 
-    /// The losses of a branch at this node. The stream ends when the node and all its attachments are gone.
+    /// Returns a stream that reports when this node loses its connection to the branch's primary. The stream ends when
+    /// the node and all connections from primaries are gone.
     pub fn losses(&self, branch: BranchId) -> Losses {
         let mut states = self.0.subscribe();
         states.mark_changed();
@@ -96,7 +97,7 @@ impl Drop for Attachment {
     }
 }
 
-/// The losses that more than half of the nodes report, from one stream for each node.
+/// Combines one stream of lost primary connections per log node into a stream of the losses that a majority reports.
 pub fn of_majority(nodes: Vec<Losses>) -> Losses {
     let mut reported = vec![None; nodes.len()];
     let numbered = nodes.into_iter().enumerate().map(|(node, losses)| losses.map(move |lost| (node, lost)));

@@ -17,7 +17,7 @@ const UNOBSERVED_AFTER: Duration = Duration::from_millis(500);
 const GONE_AFTER: Duration = Duration::from_secs(10);
 /// The maximum number of replicas that are tracked for a branch.
 const MAX_REPLICAS: usize = 1000;
-/// The silence reported of a primary that has shut down.
+/// The time since the last heartbeat that is reported for a primary that has shut down.
 pub const HAS_LEFT: Duration = Duration::from_secs(3600);
 /// Longest name of a replica.
 const MAX_NAME_BYTES: usize = 256;

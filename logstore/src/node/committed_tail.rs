@@ -30,7 +30,7 @@ struct Chunks {
 }
 
 impl BranchTail {
-    /// Follows the durable end.
+    /// Returns a receiver of the branch's durable end LSN.
     pub(crate) fn watch(&self) -> watch::Receiver<Lsn> {
         self.durable.subscribe()
     }
@@ -139,7 +139,7 @@ impl CommittedTail {
         self.branches.write().remove(&branch);
     }
 
-    /// The log of a branch now begins at `first_lsn`.
+    /// Records that a branch's log now begins at `first_lsn`.
     pub(crate) fn set_first_lsn(&self, branch: BranchId, first_lsn: Lsn) {
         self.branch(branch).chunks.lock().first_lsn = first_lsn;
     }
@@ -177,7 +177,7 @@ impl CommittedTail {
         self.history.lock()
     }
 
-    /// Whether a leader is known, and where it listens.
+    /// Publishes whether a leader is known, and its address.
     pub(crate) fn set_leader(&self, known: bool, address: Option<String>) {
         *self.leader.lock() = (known, address);
     }

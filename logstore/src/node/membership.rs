@@ -83,7 +83,7 @@ impl Node {
         }
     }
 
-    /// Nothing was ever written here, and no vote given.
+    /// Returns whether this node has never written an entry or cast a vote.
     fn is_blank(&self) -> bool {
         let index = self.core.index();
         index.terms().last_index() == 0 && self.core.term() == 0 && index.conf_state().get_voters().is_empty()
@@ -165,7 +165,7 @@ impl Node {
         }
     }
 
-    /// One step towards the wanted membership, if it can be taken without losing the majority.
+    /// Takes one step towards the desired Raft membership, if that is possible without losing the quorum.
     pub(super) fn reconcile_members(&mut self) {
         if !self.core.has_committed_in_term() || self.machine.members().nodes().is_empty() {
             return;

@@ -35,7 +35,7 @@ impl NodeMetrics {
         Instant::now()
     }
 
-    /// A group was written.
+    /// Counts the write of a group of entries.
     pub(crate) fn written(&self, entries: usize) {
         self.group_entries.record(entries as f64);
     }
@@ -50,7 +50,7 @@ impl NodeMetrics {
         self.sync_seconds.record(us as f64 / 1e6);
     }
 
-    /// A branch's durable end moved.
+    /// Updates the metric of a branch's durable end LSN.
     pub(crate) fn durable(&mut self, branch: BranchId, end_lsn: Lsn) {
         let position = match self.durable.binary_search_by_key(&branch, |(id, _)| *id) {
             Ok(position) => position,
@@ -71,7 +71,7 @@ impl NodeMetrics {
         }
     }
 
-    /// Whether the disk is full.
+    /// Sets the metric that shows whether the disk is full.
     pub(crate) fn disk_full(&self, is_full: bool) {
         self.disk_full.set(f64::from(u8::from(is_full)));
     }

@@ -47,12 +47,12 @@ use crate::state_machine::command::{
 };
 use crate::state_machine::{Outcome, StateMachine};
 
-/// Everything a node needs to know.
+/// The configuration of a log node.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
     /// Raft's bounds and timing.
     pub core: CoreConfig,
-    /// Members of a cluster that is begun; ignored once the log exists.
+    /// The initial members of a new cluster. Ignored once the log exists.
     pub voters: Vec<u64>,
     /// Size of a segment file.
     pub segment_bytes: u64,
@@ -64,7 +64,7 @@ pub struct NodeConfig {
     pub recent_bytes: usize,
     /// Whether trimming of the log is disabled.
     pub retain_all: bool,
-    /// Trimming leaves at least this much.
+    /// The minimum amount of log that trimming keeps.
     pub retention_bytes: u64,
     /// Appends are refused while the segments are larger than this.
     pub budget_bytes: u64,
@@ -290,7 +290,7 @@ impl Node {
         }
     }
 
-    /// A peer could not be reached.
+    /// Reports that a peer could not be reached.
     pub fn report_unreachable(&mut self, peer: u64) {
         self.core.report_unreachable(peer);
         self.core.report_snapshot(peer, false);
@@ -343,7 +343,7 @@ impl Node {
         LogError::NotLeader { leader: self.committed_tail.leader().1 }
     }
 
-    /// Refuses what cannot succeed before it costs a write.
+    /// Rejects a command that cannot succeed, before it is written to disk.
     fn check(&self, command: &Command) -> Result<(), LogError> {
         let invalid = |reason: &str| Err(LogError::Invalid { reason: reason.to_owned() });
         match command {
@@ -559,7 +559,8 @@ impl Node {
         Ok(())
     }
 
-    /// The reader's answer. Entries that were trimmed meanwhile are no error: the follower gets a snapshot.
+    /// Accepts old entries that were read from disk for a follower. If they were trimmed meanwhile, the follower gets a
+    /// snapshot and no error is raised.
     pub fn fetched(
         &mut self,
         request: FetchRequest,

@@ -32,7 +32,7 @@ pub enum Read {
 }
 
 impl Read {
-    /// The caller has stopped waiting.
+    /// Returns whether the caller has stopped waiting.
     fn is_abandoned(&self) -> bool {
         match self {
             Read::Status(_, reply) => reply.is_closed(),
@@ -164,7 +164,7 @@ impl Node {
         }
     }
 
-    /// A majority has confirmed that this node led when it asked.
+    /// Handles the linearizable reads for which a quorum has confirmed that this node was the leader.
     pub(super) fn reads_confirmed(&mut self, confirmed: Vec<(Vec<u8>, u64)>) {
         let ids = confirmed.into_iter().filter_map(|(context, index)| Some((index, read_of(&context)?)));
         self.reads.confirmed.extend(ids);

@@ -18,7 +18,7 @@ use crate::state_machine::command::Command;
 #[derive(Default)]
 pub(crate) struct SharedNode(pub(crate) Mutex<Option<Box<Running>>>);
 
-/// A node and what it runs with.
+/// A log node together with the resources that it needs to run.
 pub(crate) struct Running {
     pub(crate) node: Node,
     pub(crate) transport: Box<dyn Transport>,

@@ -24,7 +24,7 @@ const QUICK_SYNC_US: u64 = 1_000;
 const SYNCS_IN_A_ROW: u32 = 16;
 /// The size from which a write is always synced off the node's thread, so that heartbeats do not wait for a bulk load.
 const LARGE_WRITE_BYTES: u64 = 256 << 10;
-/// The end mark gets a sync of its own when nothing was written for so many ticks.
+/// The number of ticks without a write after which the marker of the log's durable end is synced by itself.
 const END_MARK_TICKS: u32 = 20;
 /// A leader does not run ahead of its own disk by more than this.
 const MAX_AHEAD_BYTES: u64 = 32 << 20;
@@ -44,7 +44,7 @@ struct Waiting {
     until: u64,
     /// The last entry, if this node led when it wrote it.
     led_index: Option<u64>,
-    /// The leader's entries are held by a majority of others.
+    /// Whether a majority holds these entries without counting the leader's own copy.
     is_settled: bool,
 }
 
@@ -84,7 +84,7 @@ impl Node {
         self.syncs.completed
     }
 
-    /// The last sync took this long: decides which thread does the next one.
+    /// Records the duration of the last sync, which determines the thread that performs the next sync.
     pub(super) fn took(&mut self, us: u64) {
         let syncs = &mut self.syncs;
         syncs.not_quick = if us < QUICK_SYNC_US { 0 } else { syncs.not_quick.saturating_add(1) };
@@ -173,7 +173,7 @@ impl Node {
         self.syncs.is_under_way = syncer.try_send(request).is_ok();
     }
 
-    /// A sync has ended, after `us` microseconds. To be followed by [`Node::run`].
+    /// Handles the completion of a sync that took `us` microseconds. The caller must then call [`Node::run`].
     pub fn synced(
         &mut self,
         request: &SyncRequest,
@@ -194,10 +194,10 @@ impl Node {
         Ok(())
     }
 
-    /// A majority of others has a leader's entries on disk: then they are committed, and the leader's own copy is not what
-    /// makes them so. Counting them as held here before they are lets it apply and answer them, so that its own disk, while it
-    /// is slow, delays no commit. If it stops now and forgets them, it comes back as one of the minority that lacks them: it
-    /// has never acknowledged them.
+    /// Lets the leader apply and answer entries that are already on disk on a majority of nodes, before its own sync
+    /// completes. A slow leader disk then delays no commit. This is safe because the entries are committed without the
+    /// leader's copy. If the leader crashes and loses them, it rejoins as part of the minority that never reported
+    /// having them.
     pub(super) fn settle_what_followers_hold(&mut self, transport: &mut dyn Transport) {
         if !self.core.is_leader() || self.log.unsynced_bytes() > MAX_AHEAD_BYTES {
             // A follower must not acknowledge before its sync. A leader whose disk is far behind waits for the disk.

@@ -59,7 +59,7 @@ impl Checkpoint {
         snapshot
     }
 
-    /// A snapshot that a leader sent.
+    /// Converts a Raft snapshot sent by the leader to a checkpoint.
     pub fn from_snapshot(snapshot: &Snapshot) -> Checkpoint {
         let metadata = snapshot.get_metadata();
         Checkpoint {

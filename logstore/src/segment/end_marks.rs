@@ -25,22 +25,22 @@ const PLACES: u64 = 2;
 /// The maximum gap reserved between a segment's records and its end marks. It exceeds the size of a single disk write.
 const MAX_DISTANCE_BYTES: u64 = 1 << 20;
 
-/// Where the marks of a segment of this length begin.
+/// Returns the offset of the durable-end markers in a segment file of this length.
 pub(super) fn begin(length_bytes: u64) -> u64 {
     length_bytes.saturating_sub(PLACES * SECTOR_BYTES)
 }
 
-/// Where a segment's `number`th mark is written.
+/// Returns the offset at which a segment's `number`th durable-end marker is written.
 pub(super) fn place(length_bytes: u64, number: u64) -> u64 {
     begin(length_bytes) + number % PLACES * SECTOR_BYTES
 }
 
-/// The space for other records in a segment of this length.
+/// Returns the space available for records in a segment of this length, excluding the durable-end markers.
 pub(super) fn room(length_bytes: u64) -> u64 {
     begin(length_bytes).saturating_sub(MAX_DISTANCE_BYTES.min(length_bytes / 16))
 }
 
-/// The shortest segment with this much room.
+/// Returns the minimum segment length that has `bytes` of space for records.
 pub(super) fn length_with_room(bytes: u64) -> u64 {
     let bytes = bytes + PLACES * SECTOR_BYTES;
     bytes + MAX_DISTANCE_BYTES.min(bytes.div_ceil(15))

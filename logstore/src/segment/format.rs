@@ -28,7 +28,7 @@ pub const MAX_PAYLOAD_BYTES: usize = 64 << 20;
 
 const MAGIC: u16 = 0xA175;
 const VERSION: u8 = 1;
-/// Flag of a kind: the payload is encrypted.
+/// The bit in a record's kind that marks its payload as encrypted.
 const ENCRYPTED: u8 = 0x80;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,7 +89,7 @@ pub struct RecordHeader {
     is_encrypted: bool,
 }
 
-/// Why bytes are not a record.
+/// The reason why bytes could not be decoded as a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Damage {
     /// Nothing was written here.

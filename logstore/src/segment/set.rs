@@ -40,7 +40,7 @@ pub struct Head {
 }
 
 impl Head {
-    /// Short form of a checkpoint.
+    /// Creates the in-memory summary of a segment's initial checkpoint.
     pub(super) fn new(first_index: u64, applied_index: u64, machine: &StateMachine) -> Head {
         let branches = machine.branches().map(|(id, state)| (id, (state.epoch, state.end_lsn))).collect();
         Head { first_index, applied_index, branches }
@@ -188,7 +188,7 @@ impl SegmentSet {
         }
     }
 
-    /// A segment's head, read from the file on first use.
+    /// Returns the summary of a segment's initial state, reading it from the file on first use.
     pub fn head(&self, segment: &Segment) -> Result<Arc<Head>, StoreError> {
         if let Some(head) = &*segment.head.lock() {
             return Ok(head.clone());

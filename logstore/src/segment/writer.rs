@@ -44,7 +44,7 @@ pub(super) struct Before {
     unsynced_bytes: u64,
 }
 
-/// Sizes, and the log's owner.
+/// The size settings of the segment files, and the node that owns them.
 #[derive(Clone, Copy, Debug)]
 pub struct SegmentConfig {
     /// The size of new segment files, unless a write needs more. Existing files keep their size.
@@ -77,11 +77,11 @@ pub struct SegmentLog {
     pub(super) head_bytes: u64,
     pub(super) locations: VecDeque<Location>,
     pub(super) marks: BTreeMap<BranchId, (u64, Lsn)>,
-    /// The end mark says that this much of the active segment was durable.
+    /// The durable length of the active segment, as recorded by the last durable-end marker.
     pub(super) marked_bytes: u64,
     /// The durable length of the active segment, according to the last end mark that is itself durable.
     pub(super) end_marked_bytes: u64,
-    /// Marks written so far.
+    /// The number of durable-end markers written so far.
     pub(super) marks_written: u64,
 }
 
@@ -252,7 +252,7 @@ impl SegmentLog {
         Ok(true)
     }
 
-    /// The end mark is not durable itself.
+    /// Returns whether the marker of the log's durable end has not itself been synced yet.
     pub fn has_unsynced_mark(&self) -> bool {
         self.end_marked_bytes < self.marked_bytes
     }
@@ -327,7 +327,7 @@ impl SegmentLog {
         Ok(())
     }
 
-    /// Entries up to `index` are applied; returns the place of the last one.
+    /// Records that the entries up to `index` are applied, and returns the file location of the last of them.
     pub fn take_location(&mut self, index: u64) -> Option<Location> {
         while self.locations.front().is_some_and(|location| location.index < index) {
             self.locations.pop_front();
@@ -339,7 +339,7 @@ impl SegmentLog {
         front
     }
 
-    /// An append was accepted: remember its place if the last remembered one is far away.
+    /// Records the file location of an accepted append, if the previously recorded location is far enough away.
     pub fn note_append(&mut self, location: Location, branch: BranchId, epoch: Epoch, start_lsn: Lsn) {
         let near = self.marks.get(&branch).is_some_and(|&(sequence, marked)| {
             sequence == location.sequence && start_lsn.since(marked) < MARK_EVERY_BYTES
@@ -355,7 +355,7 @@ impl SegmentLog {
         }
     }
 
-    /// A branch's stream was dropped.
+    /// Discards the state kept for a branch whose log stream was dropped.
     pub fn forget_branch(&mut self, branch: BranchId) {
         self.marks.remove(&branch);
     }

@@ -33,9 +33,9 @@ pub(crate) fn split_term_id(context: &[u8]) -> Option<(u64, &[u8])> {
 /// A change of the log's state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
-    /// A group of a branch's stream.
+    /// Appends a commit group to a branch's log stream.
     Append { branch: BranchId, epoch: Epoch, start_lsn: Lsn, bytes: Bytes },
-    /// The next epoch for a branch.
+    /// Grants the next writer epoch of a branch.
     AcquireEpoch { branch: BranchId },
     /// A consumer holds everything below `durable_lsn`; [`Lsn::MAX`] forgets the consumer.
     ReportConsumer { branch: BranchId, consumer: String, durable_lsn: Lsn },

@@ -70,7 +70,7 @@ pub(crate) struct AppendStream {
     _task: Arc<Task>,
 }
 
-/// The task ends with the last handle.
+/// A handle to the connection's task, which is aborted when the last handle is dropped.
 struct Task(AbortHandle);
 
 impl Drop for Task {

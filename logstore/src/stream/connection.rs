@@ -26,7 +26,7 @@ use crate::grpc::{from_position, to_failure, to_position};
 /// Appends of one connection that wait for their answer; more wait in the network.
 const MAX_APPENDS_IN_FLIGHT: usize = 1024;
 
-/// A connection whose first byte says that frames will come.
+/// An incoming connection whose first byte selects the framed protocol rather than gRPC.
 pub(crate) struct Connection {
     pub(super) stream: Detached,
     pub(super) admission: Admission,

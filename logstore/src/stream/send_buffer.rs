@@ -28,12 +28,12 @@ impl SendBuffer {
         self.frames.len() - self.written_bytes
     }
 
-    /// Frames go to `connection` from now on, beginning with those that wait.
+    /// Starts sending frames to `connection`, beginning with those already buffered.
     pub(super) fn attach(&mut self, connection: Arc<WriteHalf>) {
         self.connection = Some(connection);
     }
 
-    /// The connection has ended, and what was not written is lost.
+    /// Detaches a closed connection and discards the unwritten data.
     pub(super) fn detach(&mut self) {
         self.connection = None;
         self.clear();

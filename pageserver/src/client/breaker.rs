@@ -32,7 +32,7 @@ impl CircuitBreaker {
         *self.0.lock() = State::default();
     }
 
-    /// Notes that another server has answered first.
+    /// Records that a hedged read was answered first by another server.
     pub fn was_late(&self) {
         let mut state = self.0.lock();
         state.late_reads = state.late_reads.saturating_add(1);

@@ -85,10 +85,10 @@ pub enum PageError {
     /// XX001. Stored bytes fail their checksum or cannot be replayed.
     #[error("page {page} is damaged: {reason}")]
     Damaged { page: PageNo, reason: String },
-    /// Look up the shard's server, and ask there.
+    /// This server does not serve the shard. The caller must look up the shard's server and retry there.
     #[error("storage shard {shard} of branch {branch} is not served by this page server")]
     NotServed { branch: BranchId, shard: ShardId },
-    /// Retry, here or elsewhere.
+    /// The server is temporarily unavailable. The caller should retry, here or at another server.
     #[error("page server unavailable: {reason}")]
     Unavailable { reason: String },
     /// The server has more requests than it admits. Retry at the same server after a pause, because the shard is served
@@ -115,7 +115,7 @@ impl PageError {
 pub struct PageServerStatus {
     /// Log received and applied to memory.
     pub ingested_lsn: Lsn,
-    /// Everything below is in layers named by the manifest.
+    /// The LSN below which all log is stored in layer files that the manifest lists.
     pub durable_lsn: Lsn,
     /// Oldest LSN that can be read.
     pub horizon_lsn: Lsn,

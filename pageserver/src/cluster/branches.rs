@@ -22,7 +22,7 @@ use crate::compaction::Retention;
 const COMMIT_TIME_WITHIN: Duration = Duration::from_secs(1);
 /// The time for which a request waits for a shard that is between two page servers.
 const SHARD_MOVES_WITHIN: Duration = Duration::from_secs(3);
-/// The pause between two requests to such a shard.
+/// The pause between requests to a shard that is moving between page servers.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// Longest lease: a day. It can be renewed.
 const MAX_LEASE: Duration = Duration::from_secs(24 * 60 * 60);

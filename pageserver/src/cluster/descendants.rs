@@ -76,7 +76,7 @@ impl Kept {
     }
 }
 
-/// Descendants according to the directory.
+/// Looks up the descendants of a branch in the cluster directory.
 pub struct RegisteredDescendants {
     directory: Directory,
     store: ObjectStore,

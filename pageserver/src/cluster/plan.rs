@@ -13,11 +13,11 @@ pub type ShardKey = (BranchId, ShardId);
 /// A shard placement action that a server has decided to perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Attach a shard that no live server has, and then become its owner.
+    /// Attach a shard that has no live owner, and then become its owner.
     Claim(ShardKey),
-    /// Begin to serve a shard that is ours, or is to be.
+    /// Start serving a shard that this server owns or is about to own.
     Attach(ShardKey),
-    /// Stop serving a shard that is another's.
+    /// Stop serving a shard that another server owns.
     Detach(ShardKey),
     /// Become the owner of a shard that is ready here.
     Finish(ShardKey),

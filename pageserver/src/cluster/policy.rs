@@ -38,7 +38,7 @@ pub struct HistoryPolicy {
 /// The source of a policy. The numbers are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PolicyOrigin {
-    /// No page server has had an option that could be accepted.
+    /// The built-in default, used because no page server has supplied acceptable options.
     Default = 0,
     /// The options of a page server.
     Option = 1,
@@ -76,7 +76,8 @@ impl RetentionOptions {
         Retention { bytes: self.bytes.unwrap_or(retention.bytes), time_us: self.time_us.unwrap_or(retention.time_us) }
     }
 
-    /// The policy after a server with these options has started. `has_history`: the database has a commit.
+    /// Returns the retention policy that results when a page server starts with these options. `has_history` says
+    /// whether the database has any commit.
     pub(super) fn proposed_to(&self, stored: Option<HistoryPolicy>, has_history: bool) -> HistoryPolicy {
         let policy = stored.unwrap_or(HistoryPolicy::DEFAULT);
         let retention = self.applied_to(policy.retention);

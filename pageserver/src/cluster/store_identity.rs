@@ -37,7 +37,8 @@ use crate::shard::owner::check_log_position;
 
 /// The object that holds the identity which the store's log has recorded.
 pub const CURRENT: &str = "identity/current";
-/// Unused branch numbers that are looked up in the store. More than one, as deleted branches leave gaps.
+/// The number of supposedly unused branch IDs that are looked up in the object store. Several are checked, because
+/// deleted branches leave gaps.
 const UNUSED_NUMBERS: u64 = 8;
 /// Branches whose manifests are read concurrently.
 const BRANCHES_AT_ONCE: usize = 16;
@@ -204,8 +205,8 @@ impl Directory {
         Ok(identity)
     }
 
-    /// Checks a new run of the log against the store, and then lets computes commit in it. This server's own position is not enough:
-    /// it may have been paused since before a copy of the log was made.
+    /// Checks a restarted log against the object store, and then allows computes to commit to it. This server's own log
+    /// position is not enough, because the server may have been paused since before the log was copied.
     pub(super) async fn accept_run(&self, store: &ObjectStore, log: &Arc<dyn LogClient>) -> Result<(), DirectoryError> {
         // In this order: the swap then replaces no later run, and the store is read after the run has begun.
         let (version, accepted) =

@@ -24,8 +24,8 @@ pub struct Located {
     pub commit_us: Option<u64>,
 }
 
-/// The commits around a moment, from a shard that has read the log up to `end`. A commit that a shard has not read yet may lie
-/// before the moment too, or show that a clock was wrong.
+/// Returns the commits just before and after `moment`, from a shard that has read the log up to `end`. An unread commit
+/// could also precede `moment`, or reveal that a clock was wrong.
 pub async fn find_commit(
     pages: &dyn PageClient,
     branch: BranchId,

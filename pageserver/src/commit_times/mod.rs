@@ -36,7 +36,7 @@ use crate::shard::version::ShardVersion;
 /// by less.
 pub const CLOCKS_DIFFER_US: u64 = 60 * 1_000_000;
 
-/// Commit times outside the buffers, in the order of the log.
+/// The commit timestamps that are no longer in the in-memory buffers, in log order.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StoredTimes {
     pub layers: Vec<LayerDescriptor>,

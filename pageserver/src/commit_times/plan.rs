@@ -8,7 +8,8 @@ use alluvium_storage::manifest::Manifest;
 
 /// The number of time layers of one level that are merged into one layer of the next level.
 const MERGED_TOGETHER: usize = 8;
-/// No merge makes a larger time layer. This bounds its work, and the search for an LSN in its result.
+/// The maximum size of a merged layer of commit timestamps. It bounds the work of a merge, and of searching the result
+/// for an LSN.
 const MAX_MERGED_BYTES: u64 = 16 << 20;
 
 /// Drops the commit times below both the horizon and the expiry's `cutoff`, and returns the time layers that are to be taken off the
@@ -28,7 +29,7 @@ pub(crate) fn expire(manifest: &mut Manifest, cutoff: Lsn, now_us: u64) -> HashS
     gone.iter().map(LayerDescriptor::id).collect()
 }
 
-/// Neighbouring time layers that are to become one; none of them is `unreadable`. Inherited layers are not copied.
+/// Chooses adjacent layers of commit timestamps to merge. Layers that are `unreadable` or inherited are excluded.
 pub(crate) fn plan_merge<'a>(
     layers: &'a [LayerDescriptor],
     is_own: impl Fn(&LayerDescriptor) -> bool,

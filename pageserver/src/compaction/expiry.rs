@@ -24,12 +24,13 @@ use super::{CompactionSettings, Retention};
 /// The number of expiry passes per retention window. History outlasts the window by at most one step. A page range that
 /// is written constantly is rewritten once per step.
 pub(crate) const STEPS: u64 = 8;
-/// The shortest step, and the least age of a cutoff, in microseconds. Older snapshots have leases.
+/// The minimum step by which the history expiry cutoff advances, and the cutoff's minimum age, in microseconds. Older
+/// snapshots are protected by leases.
 const MIN_STEP_US: u64 = 5_000_000;
 /// The maximum number of tiles (page ranges with one image) in a job. Each tile may add runs of layers, and each run
 /// takes memory.
 const MAX_JOB_TILES: usize = 64;
-/// A tile is small if its image has less than this part (1/n) of a layer's target size.
+/// The fraction (1/n) of the target layer size below which the image layer of a page range counts as small.
 const SMALL_TILE: u64 = 8;
 
 impl Retention {
@@ -38,7 +39,8 @@ impl Retention {
         (self.time_us / STEPS).max(MIN_STEP_US)
     }
 
-    /// The age of the cutoff in microseconds. `phase` moves the steps, so that shards do not begin their passes together.
+    /// Returns the age beyond which history is removed, in microseconds. This cutoff advances in steps, which `phase`
+    /// offsets so that shards do not all start expiry at once.
     pub fn cutoff_age_us(&self, now_us: u64, phase: u64) -> u64 {
         let window_us = self.time_us.max(MIN_STEP_US);
         let step_us = self.step_us();
@@ -57,8 +59,8 @@ pub fn expired_layers(manifest: &Manifest, cutoff: Lsn) -> impl Iterator<Item = 
     manifest.layers.iter().filter(move |layer| layer.kind == LayerKind::Delta && layer.start_lsn < cutoff)
 }
 
-/// Whether a tile's image is older than `cutoff` and holds more than the tile's own pages: older versions of other tiles' pages, or
-/// pages of another shard.
+/// Returns whether the image layer of a page range is older than `cutoff` and also holds other pages. These are
+/// outdated versions from other ranges, or pages of another shard.
 fn holds_too_much(tile: &Tile, cutoff: Lsn) -> bool {
     tile.image.as_ref().is_some_and(|image| {
         let is_partly_covered = (image.first_page, image.last_page) != (tile.first_page, tile.last_page);
@@ -66,15 +68,15 @@ fn holds_too_much(tile: &Tile, cutoff: Lsn) -> bool {
     })
 }
 
-/// Whether a pass up to `cutoff` has anything to do.
+/// Returns whether there is any history up to `cutoff` to remove.
 pub fn has_expired_history(manifest: &Manifest, cutoff: Lsn) -> bool {
     manifest.horizon < cutoff
         || expired_layers(manifest, cutoff).next().is_some()
         || Tiling::new(&manifest.layers, manifest.horizon).tiles().iter().any(|tile| holds_too_much(tile, cutoff))
 }
 
-/// The page ranges that need an image at `cutoff`, which is at or below the horizon, in ascending order. Reads the expired layers,
-/// as far as their tiles are not known to need one.
+/// Returns, in ascending order, the page ranges that need an image layer at `cutoff`. `cutoff` must not exceed the
+/// oldest readable LSN. Expired layers are read unless their ranges are already known to need an image.
 pub async fn stale_ranges(
     reader: &LayerReader,
     manifest: &Manifest,

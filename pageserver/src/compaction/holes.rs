@@ -5,7 +5,8 @@ use alluvium_storage::{Lsn, PageNo};
 
 use super::Job;
 
-/// The parts of holes in a job's records that still matter: those above the floors, with a page of the shard.
+/// Returns the parts of `holes` (history lost to corruption) that affect a compaction job's output. These parts include
+/// a page of the shard and lie above the LSNs below which the job omits records.
 pub(super) fn needed(job: &Job, holes: Vec<Hole>) -> Vec<Hole> {
     let mut parts = Vec::new();
     for hole in holes {
@@ -28,7 +29,7 @@ fn has_own_page(job: &Job, hole: &Hole) -> bool {
     (hole.first_page.0 / stripe..=hole.last_page.0 / stripe).any(|number| job.holds(PageNo(number * stripe)))
 }
 
-/// The holes of an image that is being made, page after page.
+/// Tracks, page by page, the ranges lost to corruption in an image layer that is being built.
 #[derive(Debug, Default)]
 pub(super) struct ImageHoles {
     /// The holes whose pages have either not been reached yet, or have all been lost so far.
@@ -61,7 +62,7 @@ impl ImageHoles {
         self.closed.append(&mut self.open);
     }
 
-    /// The holes that are final.
+    /// Removes and returns the lost page ranges that can no longer change.
     pub fn take(&mut self, job: &Job) -> Vec<Hole> {
         self.closed.retain(|hole| has_own_page(job, hole));
         std::mem::take(&mut self.closed)

@@ -381,7 +381,8 @@ impl<'a> ReconstructedPages<'a> {
         }
     }
 
-    /// The holes before the last page that was given, and all of them after the end.
+    /// Takes the ranges lost to corruption that precede the last returned page. After the last page, takes all
+    /// remaining ranges.
     fn take_holes(&mut self) -> Vec<Hole> {
         self.holes.take(self.job)
     }

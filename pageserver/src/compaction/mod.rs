@@ -62,7 +62,7 @@ pub struct CompactionSettings {
     pub image_ratio: u64,
     /// The size up to which adjacent tiles are combined in one image job. Other tiles wait while the job runs.
     pub image_job_bytes: u64,
-    /// Flushes wait while a read may touch this many runs of records.
+    /// The read amplification, in runs of delta layers, at which flushes wait.
     pub max_depth: usize,
     /// Pages with this many records in one buffer get an image along with them.
     pub hot_page_records: usize,

@@ -46,14 +46,14 @@ pub struct Job {
     pub runs: Vec<Vec<LayerDescriptor>>,
     /// For [`JobKind::Image`]: the pages with their images before the records, sorted by page.
     pub base: Vec<Tile>,
-    /// The floors below which records are omitted, sorted by page.
+    /// The LSNs below which records are omitted, for page ranges in ascending order.
     pub floors: Vec<Floor>,
     /// The shard and its layout. Pages of other shards, which layers from before a split contain, are omitted from the
     /// output.
     pub holds: (ShardId, ShardLayout),
-    /// The records lie above this.
+    /// The exclusive lower bound of the records' LSNs.
     pub start_lsn: Lsn,
-    /// The records lie at or below this.
+    /// The inclusive upper bound of the records' LSNs.
     pub end_lsn: Lsn,
     /// The level of the output layers.
     pub level: u8,
@@ -89,7 +89,7 @@ pub struct Garbage {
     pub layers: HashSet<LayerId>,
 }
 
-/// The cost of reading a tile.
+/// The cost of reading a range of pages that share their newest image layer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TileLoad {
     /// The pages and their image.
@@ -262,8 +262,9 @@ pub fn keep_from(manifest: &Manifest, bytes: u64, by_time: Lsn, leases: &[(Lsn, 
     held.map(|(lsn, _)| *lsn).chain([by_bytes, by_time]).min().expect("at least two")
 }
 
-/// History that cannot be read once no LSN below `keep_from` can be asked for. The horizon advances to the newest image at or
-/// below that, or to `cutoff` if that is later and not above `keep_from`.
+/// Returns the history that can be dropped once no LSN below `keep_from` can be requested. The oldest readable LSN
+/// advances to the newest image at or below `keep_from`, or to `cutoff` if that is later and does not exceed
+/// `keep_from`.
 pub fn plan_garbage(manifest: &Manifest, keep_from: Lsn, cutoff: Lsn) -> Option<Garbage> {
     let tiling = Tiling::new(&manifest.layers, keep_from);
     let gone = |layer: &&LayerDescriptor| match layer.kind {

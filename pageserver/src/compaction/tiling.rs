@@ -33,7 +33,7 @@ impl Tile {
     }
 }
 
-/// The page space, cut where the newest image changes: every page lies in one tile.
+/// A partition of all page numbers into tiles, which are ranges of pages with the same newest image layer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tiling {
     /// The tiles in page order, without gaps.

@@ -97,7 +97,7 @@ impl std::fmt::Debug for JobQueue {
     }
 }
 
-/// Takes an offer back when its result is no longer awaited.
+/// A guard that removes a compaction job from the queue when its result is no longer awaited.
 struct Withdrawal<'a> {
     offers: &'a JobQueue,
     lease: LeaseId,

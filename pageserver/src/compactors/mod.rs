@@ -99,7 +99,7 @@ pub struct CompactorInfo {
     pub silent_ms: u64,
 }
 
-/// A job on offer or under way.
+/// The status of a queued or running compaction job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueuedJobStatus {
     /// The lease that identifies the job.

@@ -20,7 +20,8 @@ use crate::metrics as names;
 
 /// Layers that wait for an inspection. Further ones are reported again by their next read.
 const MAX_SUSPECTS: usize = 1024;
-/// Lasting findings in the shard's record. Further ones follow when these have ended.
+/// The maximum number of unrepaired corruption reports in a shard's directory record. Further reports are published
+/// once these are resolved.
 const MAX_PUBLISHED: usize = 16;
 /// Repairs in the record, and the time for which they stay there, so that a monitor can record their events.
 const MAX_REPAIRS: usize = 8;
@@ -36,11 +37,11 @@ pub(crate) struct Findings {
     copies: Vec<Arc<dyn LayerCopies>>,
     state: Mutex<State>,
     suspicions: AtomicU64,
-    /// The repair task has work.
+    /// Notified when the repair task has work.
     pub due: Notify,
     /// Held during a round of repairs.
     pub repairing: tokio::sync::Mutex<()>,
-    /// The scrubber has got its position from the directory.
+    /// Notified when the scrubber has loaded its position from the directory.
     pub resumed: Notify,
 }
 
@@ -112,7 +113,7 @@ impl Findings {
         state.suspects.is_empty() && state.lasting.is_empty() && state.repaired.is_empty()
     }
 
-    /// All lasting damage.
+    /// Returns all corruption that has not been repaired.
     pub fn lasting(&self) -> Vec<Damage> {
         self.state.lock().lasting.values().flatten().cloned().collect()
     }
@@ -129,7 +130,8 @@ impl Findings {
         self.state.lock().lasting.values().flatten().any(|damage| damage.object == object)
     }
 
-    /// Replaces the findings of a layer. The earlier ones that are not among them were repaired by `remedy`, at `now_us`.
+    /// Replaces the corruption reports of a layer with `found`. Earlier reports that are not in `found` are recorded as
+    /// repaired by `remedy` at `now_us`.
     pub fn set(&self, layer: &str, mut found: Vec<Damage>, remedy: &str, now_us: u64) {
         let mut state = self.state.lock();
         for damage in &mut found {

@@ -56,7 +56,8 @@ pub struct ShardCheck {
 }
 
 impl Damage {
-    /// The findings of an inspection: one for the object itself, and one for each source of its holes.
+    /// Converts the inspection of a layer to corruption reports: one for the object itself, and one for each damaged
+    /// object from which it inherited gaps.
     pub(crate) fn of(layer: &LayerDescriptor, inspection: &Inspection, found_us: u64) -> Vec<Damage> {
         let mut objects: BTreeMap<String, (&str, Vec<RangeInclusive<PageNo>>)> = BTreeMap::new();
         if let (Some(fault), LayerKind::Times) = (&inspection.fault, layer.kind) {

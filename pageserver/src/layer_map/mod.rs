@@ -39,7 +39,7 @@ struct Settled {
     /// A layer set that contains these images and old delta layers, among others.
     layers: LayerSet,
     tiling: Tiling,
-    /// The image of each tile.
+    /// The newest image layer of each page range in `tiling`.
     images: Vec<Option<Arc<LayerDescriptor>>>,
     history: OnceLock<History>,
 }
@@ -178,7 +178,7 @@ impl LayerMap {
         &self.layers
     }
 
-    /// The time layers, in the order of the log.
+    /// Returns the layers of commit timestamps, in log order.
     pub fn times(&self) -> &[LayerDescriptor] {
         &self.times
     }
@@ -193,12 +193,12 @@ impl LayerMap {
         &self.live
     }
 
-    /// The live runs that merges deal with: all but those of appended pages.
+    /// Returns the live runs of delta layers that may be merged. Runs of newly appended pages are excluded.
     pub fn mergeable_runs(&self) -> Vec<&Run> {
         self.live.iter().map(|run| &**run).filter(|run| run.level != APPENDED_LEVEL).collect()
     }
 
-    /// A page above those of all live runs and of all images but the last one.
+    /// Returns a page number above all pages in live delta layers, and in all image layers except the last.
     pub fn frontier(&self) -> PageNo {
         let ends =
             self.live.iter().filter_map(|run| run.layers.last()).map(|layer| layer.last_page.0.saturating_add(1));

@@ -52,7 +52,7 @@ struct Making {
     records: Vec<(Lsn, Bytes)>,
     /// The records from layers.
     older: Vec<(Lsn, Bytes)>,
-    /// Records of layers at or below this are in the base already.
+    /// The LSN up to which records are already included in the base page.
     from: Option<Lsn>,
     /// The ranges of lost records that the page may need.
     holes: Vec<Hole>,

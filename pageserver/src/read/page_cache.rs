@@ -21,7 +21,7 @@ pub struct PageCache {
     pages: Cache<(BranchId, PageNo), CachedPage>,
 }
 
-/// Bookkeeping that a page is charged with.
+/// The bookkeeping overhead counted for each cached page, in bytes.
 const ENTRY_OVERHEAD_BYTES: usize = 160;
 
 impl PageCache {

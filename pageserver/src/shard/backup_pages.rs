@@ -181,7 +181,7 @@ impl PageClient for BackupPages {
         scatter(requests, |request| served.layout.shard_of(request.page), ask).await
     }
 
-    /// A branch is not served until its shards have read the log that it inherits.
+    /// Returns the status of a branch. A branch is not served until its shards have read the log that it inherits.
     async fn status(&self, branch: BranchId) -> Result<PageServerStatus, PageError> {
         let served = self.served(branch)?;
         let mut all = None::<PageServerStatus>;

@@ -62,7 +62,7 @@ pub(crate) struct Shard {
     spill_is_full: AtomicBool,
     /// The number of the manifest's layers that had no copy on local disk at the last check.
     layers_not_local: AtomicUsize,
-    /// The last flush found merges unfinished.
+    /// Whether layer merges were still unfinished at the last flush.
     merges_lag: AtomicBool,
     throttle_budget: ThrottleBudget,
     pub admission: Admission,
@@ -73,7 +73,7 @@ pub(crate) struct Shard {
     /// Whether this shard and its siblings are registered as consumers of the log, and the ancestors' logs have been
     /// released.
     pub registered: AtomicBool,
-    /// A request needs log that may not have been read: a silent stream is to be checked soon.
+    /// Set when a request needs log that may not have been read yet, so that an idle log subscription is checked soon.
     pub log_wanted: AtomicBool,
     /// Whether the log no longer has the records that follow the layers.
     stranded: AtomicBool,
@@ -81,7 +81,7 @@ pub(crate) struct Shard {
     /// The manifest that readers see.
     shown: Mutex<Manifest>,
     pub local_manifests: Option<Arc<local_manifests::LocalManifests>>,
-    /// A layer or a stretch of log was missing: a secondary must read the manifest again.
+    /// Notified when a layer or a range of the log was missing, so that a secondary rereads the manifest.
     pub manifest_due: Notify,
     /// The current buffers and layers. The lock is held only to clone or replace the `Arc`.
     view: RwLock<Arc<ShardVersion>>,
@@ -91,7 +91,7 @@ pub(crate) struct Shard {
     /// The sequence number of the next layer that this owner writes.
     next_sequence: AtomicU64,
     generation: Generation,
-    /// A buffer was frozen.
+    /// Notified when a record buffer is frozen.
     pub frozen: Notify,
     /// Counts changes of the layers, and merges that ended.
     changes: watch::Sender<u64>,
@@ -102,7 +102,7 @@ pub(crate) struct Shard {
     stop: watch::Sender<bool>,
     /// Whether this owner has published the horizon in the directory.
     horizon_told: AtomicBool,
-    /// The LSN to which the expiry wants the horizon to advance.
+    /// The LSN to which history expiry asks to advance the oldest readable LSN.
     cutoff: AtomicU64,
     /// The cutoff LSN of this owner's last complete expiry pass.
     expired_until: AtomicU64,
@@ -137,7 +137,7 @@ impl Shard {
         Ok(Shard::new(config, caches, store, &manifest, Role::Owner(Box::new(owner))))
     }
 
-    /// A secondary of a shard that has this manifest.
+    /// Creates a read-only secondary copy of the shard that `manifest` describes.
     pub fn follow(config: PageServerConfig, caches: &Caches, store: ObjectStore, manifest: Manifest) -> Shard {
         Shard::new(config, caches, store, &manifest, Role::Secondary)
     }
@@ -278,7 +278,7 @@ impl Shard {
         self.horizon_told.store(true, Ordering::Relaxed);
     }
 
-    /// The LSN to which the expiry wants the horizon to advance.
+    /// Returns the LSN to which history expiry asks to advance the oldest readable LSN.
     pub fn cutoff(&self) -> Lsn {
         Lsn(self.cutoff.load(Ordering::Relaxed))
     }
@@ -407,7 +407,8 @@ impl Shard {
         }
     }
 
-    /// Handles an unreadable spilled buffer. Only the log has it now: the shard is given up, to be taken over anew.
+    /// Handles a spilled buffer that cannot be read. Its records now exist only in the log, so the shard is released
+    /// and must be attached again.
     pub fn lose_spill(&self, error: &(dyn std::fmt::Display + Sync)) {
         let branch = self.config.branch;
         let shard = self.config.shard;
@@ -440,7 +441,7 @@ impl Shard {
         Ok(())
     }
 
-    /// Makes a finding of damage that the manifest's owner has repaired.
+    /// Reports any corruption of the manifest that its owner has repaired.
     pub fn note_manifest_repair(&self) {
         let Role::Owner(owner) = &self.role else { return };
         for finding in owner.take_repaired() {
@@ -555,7 +556,7 @@ impl Shard {
         self.in_use.lock().merging.contains(&layer)
     }
 
-    /// Whether another owner was seen.
+    /// Returns whether another page server is known to have taken over the shard.
     pub fn is_lost(&self) -> bool {
         self.lost.load(Ordering::Acquire)
     }
@@ -772,7 +773,7 @@ impl InUse {
     }
 }
 
-/// A job's layers, marked for as long as this lives.
+/// A guard that marks a compaction job's layers as in use until it is dropped.
 #[derive(Debug)]
 pub(crate) struct LayersInUse {
     in_use: Arc<Mutex<InUse>>,

@@ -173,7 +173,7 @@ impl ManifestOwner {
         repaired.truncate(MAX_UNREPORTED);
     }
 
-    /// The finding of a damaged head that is written again.
+    /// Returns the corruption report for a damaged manifest head object that is being rewritten.
     fn rewritten(&self, damage: Option<ManifestError>) -> Option<Finding> {
         damage.map(|damage| Finding::repaired(self.key(), &damage.to_string(), REWRITTEN))
     }
@@ -279,7 +279,8 @@ impl ManifestOwner {
         Ok(next)
     }
 
-    /// Stores new parts, the head and its kept version. After a failure of the store, another call goes on where this one stopped.
+    /// Stores a manifest's new parts, its head object and the backup version of the head. After an object store
+    /// failure, the next call resumes where this call stopped.
     async fn write(
         &self,
         current: &mut Current,

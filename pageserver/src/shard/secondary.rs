@@ -33,7 +33,7 @@ const POLL_DISTANCE: Duration = Duration::from_millis(200);
 /// After so long without a change, and with all log in layers, the manifest is read only on demand.
 const IDLE_AFTER: Duration = Duration::from_secs(30);
 
-/// One secondary. Dropping it stops it.
+/// A read-only copy of a shard that another server owns. It stops when dropped.
 pub(crate) struct Secondary {
     shard: Arc<Shard>,
     _tasks: JoinSet<()>,
@@ -150,7 +150,7 @@ async fn follow_manifest(shard: &Shard, log: &dyn LogClient) -> Option<Manifest>
     }
 }
 
-/// The secondaries of one process.
+/// This process's read-only copies of shards that other servers own.
 #[derive(Default)]
 pub(crate) struct Secondaries(RwLock<BTreeMap<ShardKey, Arc<Secondary>>>);
 

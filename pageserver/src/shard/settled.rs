@@ -70,8 +70,8 @@ impl Shard {
         named.is_none_or(|named| manifest.garbage.iter().any(|name| !named.contains(name)))
     }
 
-    /// The time until a pass of the expiry has something to remove. `begin` is the LSN at which the branch leaves its parent.
-    /// A wrong clock makes the shard wake early or late. The pass itself decides by two clocks.
+    /// Returns the time until some history expires. `begin` is the LSN at which the branch forks from its parent. A
+    /// wrong clock only wakes the shard early or late, because the removal itself checks two clocks.
     async fn until_expiry(&self, manifest: &Manifest, begin: Lsn, kept: &Kept) -> Option<Duration> {
         if self.expired_until() == manifest.durable_lsn || !has_expired_history(manifest, manifest.durable_lsn) {
             return Some(Duration::MAX);
@@ -89,7 +89,7 @@ impl Shard {
         Some(left_us.map_or(step, Duration::from_micros))
     }
 
-    /// The cutoff of this owner's last complete pass of the expiry. Nothing is left at or below it.
+    /// Returns the cutoff LSN of this owner's last complete history expiry. No history remains at or below it.
     pub fn expired_until(&self) -> Lsn {
         Lsn(self.expired_until.load(Ordering::Relaxed))
     }

@@ -27,7 +27,8 @@ const FIRST_SEQUENCE: u64 = 1 << 62;
 /// The number of layer sequence numbers reserved for each stand-in of a process.
 const SEQUENCES: u64 = 1 << 32;
 
-/// One stand-in. Dropping it stops it.
+/// A read-only copy that serves a shard from local disk and the log while the shard cannot be attached. It stops when
+/// dropped.
 pub(crate) struct StandIn {
     pub server: Arc<PageServer>,
     /// Whether the manifest's layers were on local disk when the stand-in started, according to [`is_on_disk`].
@@ -70,7 +71,7 @@ impl StandIn {
     }
 }
 
-/// The stand-ins of one process.
+/// This process's read-only copies that serve shards from local disk while they cannot be attached.
 #[derive(Default)]
 pub(crate) struct StandIns {
     running: RwLock<BTreeMap<ShardKey, Arc<StandIn>>>,

@@ -9,7 +9,8 @@ use tokio::time::Instant;
 
 /// The least time over which growth is measured.
 const WINDOW: Duration = Duration::from_secs(1);
-/// A buffer that grows by less than this part (1/n) has stopped. Under a steady load that takes longer than the default buffer age.
+/// The growth, as a fraction (1/n) of a buffer's size, below which a burst of writes counts as ended. Under a steady
+/// load, a buffer reaches its default maximum age first.
 const STOPPED_BELOW: u64 = 64;
 
 /// The growth of a shard's open buffer.

@@ -93,7 +93,8 @@ async fn plan(shard: &Shard, compactor: Compactor) -> Result<Option<(Job, Layers
     Ok(shard.use_for_merge(|merging| plan_merge(shard.view().layers(), settings, merging)))
 }
 
-/// Runs a job and puts its result into the manifest, unless it has a hole that `accepts` refuses. Returns the bytes that it wrote.
+/// Runs a compaction job, adds its output to the manifest, and returns the bytes written. The output is not added if it
+/// has a gap from corruption that `accepts` rejects.
 pub(super) async fn compact_once(
     shard: &Arc<Shard>,
     job: &Job,

@@ -94,7 +94,8 @@ pub(crate) async fn expire(shard: Arc<Shard>) {
     }
 }
 
-/// The cutoff, which is the end of a commit or the LSN of a lease, and the length of a step. `None` while they are not known.
+/// Returns the LSN below which history is to be removed, and the interval at which it advances. The LSN is the end of a
+/// commit or the LSN of a lease. Returns `None` while these are unknown.
 async fn cutoff(shard: &Shard, manifest: &Manifest, kept: Option<Kept>) -> Option<(Lsn, Duration)> {
     let config = &shard.config;
     let kept = kept?;

@@ -39,7 +39,8 @@ struct Stalls {
 }
 
 impl Stalls {
-    /// The wait for log that is known to exist: [`SILENCE`] for the first two streams, then doubled up to 32 s.
+    /// Returns how long to wait for log that is known to exist. It is [`SILENCE`] for the first two subscriptions, and
+    /// then doubles up to 32 s.
     fn patience(&self) -> Duration {
         SILENCE * (1 << self.count.saturating_sub(1).min(4))
     }

@@ -14,7 +14,7 @@ use crate::compaction::{JobError, apart};
 use crate::metrics as names;
 use crate::shard::{Shard, layer_bytes};
 
-/// Merges time layers whenever enough of one level lie side by side.
+/// Merges layers of commit timestamps whenever enough adjacent layers have the same level.
 pub(crate) async fn merge_times(shard: Arc<Shard>) {
     let mut changes = shard.watch_changes();
     // Layers of merges that met damage. They stay as they are until they expire; the scrubber reports the damage.

@@ -133,7 +133,8 @@ fn note(shard: &Shard, layer: &LayerDescriptor, found: &Inspection, remedy: &str
     );
 }
 
-/// Fills the holes of the first source that has a sound copy.
+/// Restores history that a layer lost to corruption, using the first damaged source object of which an intact copy
+/// exists.
 async fn fill(shard: &Arc<Shard>, layer: &LayerDescriptor, holes: &[Hole]) -> Result<bool, JobError> {
     let sources: BTreeSet<LayerId> = holes.iter().map(|hole| hole.source.id()).collect();
     for source in sources {
@@ -173,7 +174,8 @@ async fn remake(shard: &Arc<Shard>, image: &LayerDescriptor) -> Result<bool, Job
     replace(shard, image, apart(work).await?, |_| false, "its pages were rebuilt from their history").await
 }
 
-/// Puts layers in the place of a damaged one, if all their holes are accepted. Otherwise they are garbage.
+/// Replaces a damaged layer with the layers in `made`, if `accepts` allows all their gaps. Otherwise the new layers
+/// become garbage.
 async fn replace(
     shard: &Shard,
     layer: &LayerDescriptor,
@@ -215,7 +217,8 @@ pub(super) async fn holes_of(
     Ok(found)
 }
 
-/// Records the holes of layers that the manifest has just taken. Their sources are kept from now on.
+/// Records the gaps from corruption in layers just added to the manifest. The objects that caused the gaps are retained
+/// from now on.
 pub(super) fn note_holes(shard: &Shard, layers: Vec<(LayerDescriptor, Vec<Hole>)>) {
     for (layer, holes) in layers {
         note(shard, &layer, &Inspection { holes, ..Inspection::default() }, "");

@@ -11,7 +11,7 @@ use crate::ingest::buffer::{BufferScan, RecordBuffer};
 use crate::read::replay::{CatchUp, image_record, initializes_page};
 use crate::shard::Shard;
 
-/// Pages beyond the layers' frontier get a layer of their own if they take this part (1/n) of a full buffer.
+/// The fraction (1/n) of a full buffer that newly appended pages must occupy to be written as a separate layer.
 const APPENDED_PART: usize = 4;
 
 /// Writes a frozen buffer as one layer of level 0; none if it holds no record. With `frontier`, many pages at or above it become a

@@ -58,7 +58,7 @@ impl fmt::Debug for Secret {
 }
 
 impl Secret {
-    /// A secret of these characters.
+    /// Creates a secret from `text`.
     pub fn new(text: &str) -> Secret {
         let secret = Secret::default();
         secret.replace(&[text]);

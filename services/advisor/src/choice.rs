@@ -45,7 +45,7 @@ pub struct Advice {
 /// An index that is worth creating. Times are those of the whole recorded workload.
 #[derive(Clone, Debug)]
 pub struct MissingIndex {
-    /// The OID of its table.
+    /// The OID of the table to index.
     pub table: Oid,
     /// The schema of the table.
     pub schema: String,
@@ -70,9 +70,9 @@ pub struct MissingIndex {
 /// A statement whose plan would use an index.
 #[derive(Clone, Debug)]
 pub struct HelpedStatement {
-    /// `pg_stat_statements.queryid`
+    /// The statement's `pg_stat_statements.queryid`.
     pub id: i64,
-    /// Its text, as `pg_stat_statements` has it.
+    /// The statement's text, as in `pg_stat_statements`.
     pub text: StatementText,
     /// The number of executions.
     pub calls: i64,
@@ -87,7 +87,7 @@ struct Search<'a> {
     analysis: &'a Analysis<'a>,
     /// For each query, the shortlisted indexes that begin like one of the query's own candidates.
     relevant: Vec<Indexes>,
-    /// The size of each shortlisted proposal, and the time that it adds to writes.
+    /// The size of each shortlisted candidate index, and the time that it adds to writes.
     prices: BTreeMap<usize, (IndexSize, f64)>,
     /// The cached planning outcomes, by query and relevant indexes. `None` means that planning failed.
     known: HashMap<(usize, Vec<usize>), Option<Outcome>>,
@@ -187,7 +187,7 @@ impl<'a> Search<'a> {
         Ok(gain_ms / new.len().max(1) as f64)
     }
 
-    /// The gain that an index must exceed beside the chosen ones.
+    /// Returns the time that another index must save to be worth adding to the `chosen` indexes.
     fn threshold_ms(&mut self, chosen: &Indexes) -> Result<f64> {
         let mut remaining_ms = 0.0;
         for (at, query) in self.analysis.queries.iter().enumerate() {

@@ -36,7 +36,7 @@ const MAX_PROPOSALS: usize = 4096;
 /// shutdowns, I/O errors and corruption.
 const ENVIRONMENT_ERRORS: [&str; 5] = ["08", "53", "57", "58", "XX001"];
 
-/// A sample that can be planned.
+/// A sampled execution of a statement, ready to be planned.
 pub(crate) struct BoundSample {
     pub bound: Bound,
     /// The parameter values. With `None`, the generic plan is used.
@@ -44,7 +44,7 @@ pub(crate) struct BoundSample {
     settings: Vec<(String, String)>,
 }
 
-/// A statement, or a search that a foreign key makes for it.
+/// A statement of the workload, or a foreign key lookup that the statement triggers.
 pub(crate) struct Query {
     /// The position in the workload.
     pub statement: usize,
@@ -57,12 +57,12 @@ pub(crate) struct Query {
     pub proposals: Vec<usize>,
 }
 
-/// A candidate as a hypothetical index.
+/// A candidate index, represented as a hypothetical index for planning.
 pub(crate) struct Proposal {
     pub candidate: Candidate,
     /// CREATE INDEX, with qualified names.
     pub definition: String,
-    /// The index, and then its parts in partitions.
+    /// The index, followed by its child indexes on partitions.
     pub parts: Vec<TableIndex>,
 }
 
@@ -91,7 +91,7 @@ pub(crate) struct Analysis<'a> {
     positions: HashMap<Candidate, Option<usize>>,
 }
 
-/// The query or data change of a sample.
+/// Parses the text of a sampled statement, and returns its query or data-modifying statement.
 pub(crate) fn parse_sample(text: &str) -> Result<ParsedStatement> {
     let parsed = alluvium_syntax::parse(text)?.pop().ok_or_else(|| SqlError::internal("a sample is empty"))?;
     Ok(match &parsed.ast {
@@ -100,7 +100,7 @@ pub(crate) fn parse_sample(text: &str) -> Result<ParsedStatement> {
     })
 }
 
-/// The values of a sample, of the types of its statement.
+/// Parses the parameter values of a sampled execution as the statement's parameter types.
 pub(crate) fn parse_values(
     values: &[Option<String>],
     types: &[DataType],
@@ -285,7 +285,7 @@ impl<'a> Analysis<'a> {
         })
     }
 
-    /// The position of a candidate among the proposals.
+    /// Returns the position of a candidate index in the list of hypothetical indexes.
     fn propose(&mut self, candidate: Candidate) -> Result<Option<usize>> {
         if let Some(known) = self.positions.get(&candidate) {
             return Ok(*known);

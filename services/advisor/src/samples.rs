@@ -17,7 +17,7 @@ use crate::service::AdvisorService;
 pub(crate) const MAX_SAMPLES: usize = EARLY_EXECUTIONS;
 /// The maximum size of one sample. A larger sample loses its values, and is discarded if it is still too large.
 const MAX_SAMPLE_BYTES: usize = 16 << 10;
-/// Parts with locks of their own.
+/// The number of separately locked partitions of the statement samples.
 const SHARDS: usize = 16;
 /// The size limit of a shard. Beyond it, half of the contents is evicted, starting with the fastest statements of the
 /// roles that hold the most.
@@ -28,7 +28,7 @@ const REPLACED_AFTER_US: i64 = 60_000_000;
 /// Role and database by OID, and the statement's number.
 pub(crate) type Key = (u32, u32, i64);
 
-/// One execution.
+/// One recorded execution of a statement.
 pub(crate) struct Sample {
     /// The statement with its literals, or the PREPARE that has made it.
     pub text: StatementText,
@@ -89,7 +89,7 @@ impl Samples {
         self.shard(key).lock().statements.get(&key).cloned().unwrap_or_default()
     }
 
-    /// Forgets those of a role, of a database, and of one statement; 0 means all.
+    /// Discards the samples that match a role, a database and a statement. A value of 0 matches all.
     pub(crate) fn reset(&self, wanted: [i64; 3]) {
         let is_meant = |key: &Key| {
             let own = [key.0.into(), key.1.into(), key.2];

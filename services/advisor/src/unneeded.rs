@@ -16,13 +16,13 @@ use crate::workload::Workload;
 /// An index that could be dropped. An index of a partitioned table also stands for the indexes of the partitions.
 #[derive(Clone, Debug)]
 pub struct UnneededIndex {
-    /// Its OID.
+    /// The OID of the index.
     pub oid: Oid,
     /// The schema of the table.
     pub schema: String,
     /// The name of the table.
     pub table_name: String,
-    /// Its name.
+    /// The name of the index.
     pub name: String,
     /// The name of an index that answers the same searches; `None` if it is listed because it is unused.
     pub covered_by: Option<String>,
@@ -32,7 +32,7 @@ pub struct UnneededIndex {
     pub bytes: u64,
 }
 
-/// The unneeded indexes by the scans of a workload, the largest first.
+/// Returns the indexes that are not needed according to a workload's index scans, largest first.
 pub(crate) fn unneeded_indexes(runner: &Runner, workload: &Workload) -> Result<Vec<UnneededIndex>> {
     let catalog = runner.context.catalog()?;
     let mut found = Vec::new();

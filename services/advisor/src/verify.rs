@@ -60,9 +60,9 @@ pub struct Measurement {
 /// A statement that the indexes are expected to help.
 #[derive(Clone, Debug)]
 pub struct VerifiedStatement {
-    /// `pg_stat_statements.queryid`
+    /// The statement's `pg_stat_statements.queryid`.
     pub id: i64,
-    /// Its text, as `pg_stat_statements` has it.
+    /// The statement's text, as in `pg_stat_statements`.
     pub text: StatementText,
     /// The number of recorded executions.
     pub calls: i64,

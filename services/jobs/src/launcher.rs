@@ -12,7 +12,7 @@ use crate::{JobRun, Scheduler, job_statuses};
 
 /// The time between two ticks of the scheduler.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The same time after [`IDLE_ROUNDS`] ticks without a job and without a change of the schema.
+/// The time between scheduler ticks after [`IDLE_ROUNDS`] ticks without a job or a schema change.
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 const IDLE_ROUNDS: u64 = 100;
 

@@ -26,12 +26,12 @@ pub(crate) enum Progress {
 pub(crate) struct Receipt {
     tree: TreeId,
     key: Vec<u8>,
-    /// The value that the next commit writes.
+    /// The job run's progress, which the next commit records.
     pub(crate) progress: Progress,
 }
 
 impl Receipt {
-    /// The receipt of a run of the extension in `catalog`.
+    /// Creates the progress record of job run `run`, for the `pg_cron` extension in `catalog`.
     pub(crate) fn new(catalog: &Catalog, run: i64) -> Self {
         let extension = catalog.extension_named(PG_CRON).map_or(0, |extension| extension.oid);
         let mut key = b"job".to_vec();
@@ -41,7 +41,7 @@ impl Receipt {
         Self { tree: catalog.counters(), key, progress: Progress::Partial }
     }
 
-    /// The committed value.
+    /// Returns the committed progress of the job run.
     pub(crate) fn read(&self, store: &dyn Store) -> Result<Option<Progress>> {
         match store.get_newest(self.tree, &self.key)?.as_deref() {
             None => Ok(None),
@@ -76,7 +76,7 @@ impl Receipt {
     }
 }
 
-/// The receipt that each commit of a job's session writes.
+/// The progress record that each commit of a job's session writes together with its work.
 #[derive(Default)]
 pub(crate) struct PendingReceipt(pub Mutex<Option<Receipt>>);
 

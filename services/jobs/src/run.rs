@@ -168,7 +168,8 @@ impl JobRun {
         Ok(session)
     }
 
-    /// The second part: records the outcome. Its commit follows those of the command in the log, so it is durable only if they are.
+    /// Records the outcome of a job run. This commit follows the job's own commits in the log, so it is durable only if
+    /// they are.
     pub fn finish(&self, EndedRun { number, receipt, outcome }: &EndedRun) -> Result<()> {
         let (Ok(message) | Err(message)) = outcome;
         let message = literal(&message[..message.floor_char_boundary(MAX_MESSAGE_BYTES)]);

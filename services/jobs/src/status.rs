@@ -99,7 +99,7 @@ pub fn job_statuses(server: &Server) -> Arc<Vec<JobStatus>> {
     JobService::of(server).jobs.lock().clone()
 }
 
-/// The source of [`job_statuses`].
+/// The state for reading the jobs of all databases, which [`job_statuses`] returns.
 #[derive(Default)]
 pub(crate) struct Survey {
     /// The version of the schema at which the databases were listed.

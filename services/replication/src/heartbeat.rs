@@ -25,7 +25,7 @@ const MAX_INTERVAL: Duration = Duration::from_secs(2);
 /// The connection of a replication stream, shared with a thread that sends status updates. Dropping it ends both.
 pub(crate) struct Heartbeat {
     link: Arc<Mutex<Link>>,
-    /// The thread ends when it finds the link gone, at most one interval later.
+    /// The heartbeat thread. It exits within one interval after the connection is dropped.
     _thread: Thread,
 }
 

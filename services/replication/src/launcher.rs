@@ -18,13 +18,14 @@ use crate::worker::{Worker, no_thread, sql_thread};
 
 /// The time between two looks at the catalog's version.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The same while there is no subscription, and the schema has not changed for [`IDLE_ROUNDS`] rounds.
+/// The interval between checks of the catalog version while there is no subscription and the schema has not changed for
+/// [`IDLE_ROUNDS`] checks.
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 const IDLE_ROUNDS: u64 = 100;
 /// The pause after a failure.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Runs until it is dropped, which interrupts the workers.
+/// Keeps a worker running for each enabled subscription. Dropping it interrupts the workers.
 pub struct SubscriptionLauncher {
     interrupt: Arc<Interrupt>,
     has_workers: Arc<AtomicBool>,
@@ -32,7 +33,7 @@ pub struct SubscriptionLauncher {
 }
 
 impl SubscriptionLauncher {
-    /// Starts it for a primary. To be called within the runtime that drives the server's store.
+    /// Starts the subscription launcher of a primary. Must be called within the runtime that drives the server's store.
     pub fn start(server: &Arc<Server>) -> Result<Self> {
         // There may be subscriptions until the catalog has been read.
         let interrupt = Arc::<Interrupt>::default();

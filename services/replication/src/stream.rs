@@ -59,7 +59,8 @@ impl Silence {
     }
 }
 
-/// See the module.
+/// Feeds a replication stream to an applier, decides when local transactions commit, and reports progress to the
+/// source.
 pub(crate) struct Stream<'a> {
     heartbeat: Heartbeat,
     applier: &'a mut Applier,

@@ -39,7 +39,7 @@ struct Retry {
     /// The commit up to which each source transaction gets its own local transaction, so that an error can be
     /// attributed to exactly one.
     singly_through: Lsn,
-    /// The origin at the last transient error that has rolled back source transactions.
+    /// The subscription's position at the last transient error that rolled back source transactions.
     interrupted_at: Option<Lsn>,
 }
 

@@ -9,7 +9,7 @@ use alluvium_storage::spill::SpillError;
 pub struct SqlState([u8; 5]);
 
 impl SqlState {
-    /// The state of a code of five ASCII characters. Panics for other text; see [`SqlState::is_code`].
+    /// Creates an SQLSTATE from a code of five ASCII characters. Panics for other text; see [`SqlState::is_code`].
     pub const fn new(code: &str) -> Self {
         match code.as_bytes() {
             &[a, b, c, d, e] if code.is_ascii() => Self([a, b, c, d, e]),
@@ -17,7 +17,7 @@ impl SqlState {
         }
     }
 
-    /// The five characters.
+    /// Returns the five characters of the SQLSTATE.
     pub fn as_str(&self) -> &str {
         std::str::from_utf8(&self.0).expect("the characters are ASCII")
     }

@@ -77,9 +77,9 @@ pub struct Interrupt {
     /// Wakes the session while it waits for its client.
     idle_waker: OnceLock<Box<dyn Fn() + Send + Sync>>,
     observer: OnceLock<Box<dyn Fn(Announcement) + Send + Sync>>,
-    /// Whether the next poll is to announce long work.
+    /// Whether the next interrupt check must report to the connection that the statement is long-running.
     is_overdue: AtomicBool,
-    /// Whether long work has been announced since [`Interrupt::begin_work`].
+    /// Whether the statement has been reported as long-running since [`Interrupt::begin_work`].
     has_run_long: AtomicBool,
     /// The commits on which the session's snapshots and answers depend.
     pub dependencies: SessionDependencies,
@@ -113,7 +113,7 @@ impl Default for Interrupt {
     }
 }
 
-/// Ends a wait event when it is dropped.
+/// A guard that ends the session's wait event when it is dropped.
 pub struct Waiting<'a>(&'a Interrupt);
 
 impl Drop for Waiting<'_> {
@@ -134,12 +134,14 @@ impl Interrupt {
         self.process
     }
 
-    /// The session's login. It is `None` before the first serializable transaction, and for work of no session.
+    /// Returns the session's database and login role. Returns `None` before the first serializable transaction, and for
+    /// work that belongs to no session.
     pub fn login(&self) -> Option<Login> {
         *self.login.lock()
     }
 
-    /// Sets the login, before a serializable transaction takes its snapshot.
+    /// Records the session's database and login role. This is called before a serializable transaction takes its
+    /// snapshot.
     pub fn set_login(&self, login: Login) {
         *self.login.lock() = Some(login);
     }
@@ -170,13 +172,15 @@ impl Interrupt {
         }
     }
 
-    /// Announces [`Announcement::Output`].
+    /// Asks the connection to send finished results and notices to the client now, by reporting
+    /// [`Announcement::Output`].
     pub fn announce_output(&self) {
         self.announce(Announcement::Output);
     }
 
-    /// Announces [`Announcement::LongWork`], unless that has been done since [`Interrupt::begin_work`]. The statement then continues
-    /// on the same thread, for which other connections no longer wait.
+    /// Reports to the connection that the statement is long-running ([`Announcement::LongWork`]), at most once after
+    /// each [`Interrupt::begin_work`]. The statement continues on the same thread, but other connections no longer wait
+    /// for that thread.
     #[inline]
     pub fn announce_long_work(&self) {
         if !self.has_run_long() {
@@ -196,13 +200,14 @@ impl Interrupt {
         self.has_run_long.store(false, Ordering::Relaxed);
     }
 
-    /// Whether long work has been announced since [`Interrupt::begin_work`].
+    /// Returns whether the statement has been reported as long-running since [`Interrupt::begin_work`].
     #[inline]
     pub fn has_run_long(&self) -> bool {
         self.has_run_long.load(Ordering::Relaxed)
     }
 
-    /// Makes the statement announce long work at its next poll. Any thread may call it. It neither allocates nor locks.
+    /// Makes the statement report itself as long-running at its next interrupt check. Any thread may call this method,
+    /// which neither allocates nor locks.
     pub fn note_overdue(&self) {
         self.is_overdue.store(true, Ordering::Relaxed);
         self.replace_state(0, EXAMINE);
@@ -213,7 +218,7 @@ impl Interrupt {
         self.account.held_bytes().saturating_sub(if is_running { self.account.statement_bytes() } else { 0 })
     }
 
-    /// Shows a wait event until the result is dropped.
+    /// Reports `wait` as the session's wait event until the returned guard is dropped.
     #[inline]
     #[must_use]
     pub fn waiting(&self, wait: Wait) -> Waiting<'_> {

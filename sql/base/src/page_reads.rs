@@ -52,7 +52,7 @@ impl PageReads {
         self.pages[1..].iter().sum()
     }
 
-    /// Round trips and reads of the disk cache. Read-ahead begins when this number grows.
+    /// Returns the number of network round trips and reads of the disk cache. Read-ahead begins when this number grows.
     pub fn waits(&self) -> u64 {
         self.round_trips + self.of(Tier::Disk)
     }

@@ -3,17 +3,18 @@
 /// The ways in which a plan may read a table. All are enabled by default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ScanMethods {
-    /// `enable_seqscan`. A table without a usable index is scanned even if this is off.
+    /// The setting `enable_seqscan`. A table without a usable index is scanned even if this is off.
     pub sequential: bool,
-    /// `enable_indexscan`: ranges and orders of indexes, the primary key included, and scans by `ctid`.
+    /// The setting `enable_indexscan`. It covers ranges and orders of indexes, the primary key included, and scans by
+    /// `ctid`.
     pub index: bool,
-    /// `enable_indexonlyscan`.
+    /// The setting `enable_indexonlyscan`.
     pub index_only: bool,
-    /// `enable_bitmapscan`: inverted indexes, and unions and intersections of searches.
+    /// The setting `enable_bitmapscan`. It covers inverted indexes, and unions and intersections of searches.
     pub bitmap: bool,
-    /// `enable_tidscan`.
+    /// The setting `enable_tidscan`.
     pub tid: bool,
-    /// `enable_partition_pruning`.
+    /// The setting `enable_partition_pruning`.
     pub pruning: bool,
 }
 
@@ -32,21 +33,21 @@ impl Default for ScanMethods {
 /// The operators that a plan may use above its scans. All are enabled by default. A disabled one is still used where no other will do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OperatorMethods {
-    /// `enable_hashagg`.
+    /// The setting `enable_hashagg`.
     pub hash_aggregate: bool,
-    /// `enable_hashjoin`.
+    /// The setting `enable_hashjoin`.
     pub hash_join: bool,
-    /// `enable_incremental_sort`.
+    /// The setting `enable_incremental_sort`.
     pub incremental_sort: bool,
-    /// `enable_material`.
+    /// The setting `enable_material`.
     pub material: bool,
-    /// `enable_memoize`.
+    /// The setting `enable_memoize`.
     pub memoize: bool,
-    /// `enable_mergejoin`.
+    /// The setting `enable_mergejoin`.
     pub merge_join: bool,
-    /// `enable_nestloop`.
+    /// The setting `enable_nestloop`.
     pub nested_loop: bool,
-    /// `enable_sort`.
+    /// The setting `enable_sort`.
     pub sort: bool,
 }
 
@@ -65,7 +66,7 @@ impl Default for OperatorMethods {
     }
 }
 
-/// Which statements another engine may run.
+/// Which statements an alternative execution engine, such as the columnar engine, may run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EngineUse {
     /// The other engine runs no statements.

@@ -2,14 +2,14 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// No map below this size is pruned.
+/// The minimum number of entries at which a map is pruned of dead entries.
 const MIN_ENTRIES: usize = 256;
 
 /// A schedule that prunes a map whenever its size has doubled. The map then holds at most twice its live entries, at a
 /// constant amortized cost per insertion.
 #[derive(Debug, Default)]
 pub struct Pruning {
-    /// Entries after the last pruning.
+    /// The number of entries that the map had after it was last pruned.
     kept: AtomicUsize,
 }
 
@@ -21,7 +21,7 @@ impl Pruning {
         self.kept.fetch_update(Ordering::Relaxed, Ordering::Relaxed, claim).is_ok()
     }
 
-    /// Notes the entries that a pruning has left.
+    /// Records the number of entries that remain in the map after pruning.
     pub fn done(&self, entries: usize) {
         self.kept.store(entries, Ordering::Relaxed);
     }

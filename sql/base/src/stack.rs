@@ -16,7 +16,7 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::interrupt::Interrupt;
 use crate::supervision::{self, DEPTH};
 
-/// Code without optimisation takes about this many times as much stack.
+/// The approximate factor by which this build uses more stack than an optimised build.
 const FRAME_FACTOR: usize = if cfg!(debug_assertions) { 4 } else { 1 };
 
 /// The stack that guarded recursion may use.
@@ -31,16 +31,17 @@ const RESERVE_BYTES: usize = 256 << 10;
 /// The maximum stack space that any tree walk uses for one level.
 const LEVEL_BYTES: usize = FRAME_FACTOR << 10;
 
-/// Stack is charged in steps of this size, as optimised code would use it.
+/// The granularity with which stack usage is charged to a statement's memory, measured as optimised code would use the
+/// stack.
 const STEP_BYTES: usize = 1 << 20;
 
 /// The stack thresholds of one thread, expressed in bytes of remaining stack.
 pub(crate) struct Depth {
     /// The minimum stack space that must remain, or 0 until the first check.
     floor: Cell<usize>,
-    /// A check takes its slow path below this mark.
+    /// The threshold below which a stack depth check takes its slow path.
     mark: Cell<usize>,
-    /// The bytes charged to the running statement.
+    /// The bytes of stack that are charged to the running statement.
     charged_bytes: Cell<usize>,
 }
 

@@ -5,7 +5,7 @@ use parking_lot::{Mutex, MutexGuard};
 /// The number of stripes. Sessions whose process numbers differ by a multiple of this number share a stripe.
 const STRIPES: usize = 128;
 
-/// A value on cache lines of its own.
+/// One stripe of a lock-striped value, aligned so that it shares no cache line with other stripes.
 #[repr(align(128))]
 struct Stripe<T>(Mutex<T>);
 

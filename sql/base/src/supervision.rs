@@ -73,12 +73,13 @@ pub fn poll() -> Result<()> {
     }
 }
 
-/// Calls [`Interrupt::announce_long_work`] for this thread's statement, if there is one.
+/// Reports that this thread's statement, if there is one, is long-running. It calls [`Interrupt::announce_long_work`].
 pub fn announce_long_work() {
     with_current(Interrupt::announce_long_work);
 }
 
-/// Begins a level of a recursion that may also take long: [`stack::check`] and [`poll`].
+/// Checks the stack depth ([`stack::check`]) and the interrupt ([`poll`]). It is called at each level of a recursion
+/// that may take long.
 #[inline]
 pub fn descend() -> Result<()> {
     stack::check()?;
@@ -105,19 +106,20 @@ pub fn shielded() -> Scope {
     Scope(WAITS.with(|current| current.borrow_mut().take()))
 }
 
-/// The error that ends a wait, if the interrupt of [`interruptible`] has been raised.
+/// Returns an error if the interrupt that [`interruptible`] has installed for this thread has been raised. The error
+/// ends a wait.
 pub fn check_interrupt() -> Result<()> {
     // The check may call the session's observer, so the borrow ends before it.
     let raised = WAITS.with_borrow(|current| current.as_ref().filter(|interrupt| interrupt.is_raised()).cloned());
     raised.map_or(Ok(()), |interrupt| interrupt.check())
 }
 
-/// The interrupt of [`interruptible`], if this thread has one.
+/// Returns the interrupt that ends this thread's waits, if [`interruptible`] has installed one.
 pub fn wait_interrupt() -> Option<Arc<Interrupt>> {
     WAITS.with(|current| current.borrow().clone())
 }
 
-/// Iterator methods that [`poll`] before each item.
+/// Iterator methods that check for an interrupt with [`poll`] before each item.
 pub trait Polled: Iterator + Sized {
     /// Maps the items like [`Iterator::map`], polling for interrupts before each item.
     fn map_polled<T>(self, mut map: impl FnMut(Self::Item) -> T) -> impl Iterator<Item = Result<T>> {

@@ -4,17 +4,17 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Wait {
-    /// A lock of another session.
+    /// The statement waits for a lock of another session.
     Lock = 1,
-    /// A page that is not in memory.
+    /// The statement waits for a page that is not in memory.
     PageRead,
-    /// The log's confirmation of a commit or of the primary.
+    /// The statement waits for the log's confirmation of a commit or of the primary.
     Log,
-    /// Consumers of the log that are behind.
+    /// The statement waits for consumers of the log that are behind.
     Backpressure,
-    /// A client that reads rows slowly.
+    /// The statement waits for a client that reads rows slowly.
     Client,
-    /// `pg_sleep`.
+    /// The statement sleeps in `pg_sleep`.
     Sleep,
 }
 

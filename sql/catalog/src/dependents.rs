@@ -15,33 +15,33 @@ use crate::snapshot::shared_map::SharedMap;
 pub enum Dependent {
     /// The query of a view or materialized view.
     Query(Oid),
-    /// The type of a column, by table and position.
+    /// The type of a column; the fields identify the table and position.
     Column(Oid, usize),
     /// The default of a column.
     Default(Oid, usize),
     /// The expression of a generated column.
     Generated(Oid, usize),
-    /// A CHECK constraint, by table and constraint.
+    /// A CHECK constraint; the fields identify the table and constraint.
     Check(Oid, Oid),
-    /// An index, by table and index.
+    /// An index; the fields identify the table and index.
     Index(Oid, Oid),
-    /// A policy, by table and policy.
+    /// A policy; the fields identify the table and policy.
     Policy(Oid, Oid),
-    /// The expressions of a statistics object, by table and object.
+    /// The expressions of a statistics object; the fields identify the table and object.
     Statistics(Oid, Oid),
     /// The signature, the defaults or the bound body of a routine.
     Function(Oid),
     Operator(Oid),
     Cast(Oid),
-    /// A trigger, by table or view and trigger.
+    /// A trigger; the fields identify the table or view and trigger.
     Trigger(Oid, Oid),
-    /// A table as a whole, by its type or its partition key.
+    /// A whole table, which depends on an object through its type or its partition key.
     Typed(Oid),
-    /// The type of an attribute, by composite type and position.
+    /// The type of an attribute; the fields identify the composite type and position.
     Attribute(Oid, usize),
     /// The base type or the default of a domain, or the definition of a range type.
     Domain(Oid),
-    /// A CHECK constraint, by domain and constraint.
+    /// A CHECK constraint; the fields identify the domain and constraint.
     DomainCheck(Oid, Oid),
 }
 
@@ -58,13 +58,15 @@ impl Dependent {
     }
 }
 
-/// An edge of the graph.
+/// An edge of the dependency graph.
 pub type Edge = (Dependent, Dependency);
 
-/// The key of all extensions in the index. They are referred to by name, because they need not have been created.
+/// The key that all extensions share in the index of dependencies. They are referred to by name, because they need not
+/// have been created.
 const EXTENSIONS_KEY: Oid = 0;
 
-/// Pairs of a referenced object and the OID of a row with an edge to it.
+/// The reverse index of dependencies. Each pair has the OID of a referenced object and the OID of a catalog row that
+/// depends on it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Dependents(SharedMap<(Oid, Oid), ()>);
 
@@ -86,7 +88,7 @@ fn key(dependency: &Dependency) -> Option<Oid> {
     if matches!(dependency, Dependency::Extension(_)) { Some(EXTENSIONS_KEY) } else { dependency.object() }
 }
 
-/// The keys under which a row with these edges is indexed.
+/// Returns the keys under which the index of dependencies lists a catalog row with these dependency edges.
 pub(super) fn referenced(edges: Vec<Edge>) -> impl Iterator<Item = Oid> {
     edges.into_iter().filter_map(|(_, dependency)| key(&dependency))
 }
@@ -225,7 +227,7 @@ impl Catalog {
         self.dependents_where(object, |on| on.object() == Some(object) && !matches!(on, Dependency::Values(_)))
     }
 
-    /// The dependents that have exactly this dependency.
+    /// Returns the objects that have exactly this dependency.
     pub fn dependents_on(&self, wanted: &Dependency) -> Vec<Dependent> {
         key(wanted).map_or_else(Vec::new, |key| self.dependents_where(key, |dependency| dependency == wanted))
     }
@@ -246,7 +248,7 @@ impl Catalog {
         found
     }
 
-    /// The outgoing edges of a table, view, routine or type.
+    /// Returns the outgoing dependency edges of a table, view, routine or type.
     pub(crate) fn edges_of(&self, row: Oid) -> Vec<Edge> {
         let edges = self.table(row).map(|table| table.edges()).or_else(|| self.view(row).map(|view| view.edges()));
         let edges = edges.or_else(|| self.edges_of_routine(row));

@@ -16,7 +16,7 @@ use super::{Catalog, Extension, Grant, Oid, PG_CATALOG_OID};
 pub struct ExtensionMember {
     pub kind: Securable,
     pub oid: Oid,
-    /// The privileges at the end of the script. Dumps have only later changes.
+    /// The privileges at the end of the extension's installation script. Dumps have only later changes.
     pub initial_privileges: Vec<Grant>,
     /// Whether dumps include the member's rows or its sequence position.
     pub is_dumped: bool,
@@ -50,7 +50,7 @@ impl Catalog {
         self.extensions().any(|extension| extension.has_member(oid))
     }
 
-    /// The extension of a name, if it has been created.
+    /// Looks up an extension by name. Returns `None` if it has not been created.
     pub fn extension_named(&self, name: &str) -> Option<&Arc<Extension>> {
         self.extensions().find(|extension| extension.name == name)
     }

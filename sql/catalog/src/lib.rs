@@ -117,64 +117,64 @@ pub use types::row_type::{Attribute, Composite};
 pub mod class {
     use super::Oid;
 
-    /// `pg_type`
+    /// The OID of the system catalog `pg_type`.
     pub const TYPE: Oid = 1247;
-    /// `pg_proc`
+    /// The OID of the system catalog `pg_proc`.
     pub const FUNCTION: Oid = 1255;
-    /// `pg_operator`
+    /// The OID of the system catalog `pg_operator`.
     pub const OPERATOR: Oid = 2617;
-    /// `pg_cast`
+    /// The OID of the system catalog `pg_cast`.
     pub const CAST: Oid = 2605;
-    /// `pg_collation`
+    /// The OID of the system catalog `pg_collation`.
     pub const COLLATION: Oid = 3456;
-    /// `pg_class`
+    /// The OID of the system catalog `pg_class`.
     pub const RELATION: Oid = 1259;
-    /// `pg_rewrite`
+    /// The OID of the system catalog `pg_rewrite`.
     pub const REWRITE: Oid = 2618;
-    /// `pg_attrdef`
+    /// The OID of the system catalog `pg_attrdef`.
     pub const DEFAULT: Oid = 2604;
-    /// `pg_authid`
+    /// The OID of the system catalog `pg_authid`.
     pub const ROLE: Oid = 1260;
-    /// `pg_policy`
+    /// The OID of the system catalog `pg_policy`.
     pub const POLICY: Oid = 3256;
-    /// `pg_statistic_ext`
+    /// The OID of the system catalog `pg_statistic_ext`.
     pub const STATISTICS: Oid = 3381;
-    /// `pg_trigger`
+    /// The OID of the system catalog `pg_trigger`.
     pub const TRIGGER: Oid = 2620;
-    /// `pg_event_trigger`
+    /// The OID of the system catalog `pg_event_trigger`.
     pub const EVENT_TRIGGER: Oid = 3466;
-    /// `pg_publication`
+    /// The OID of the system catalog `pg_publication`.
     pub const PUBLICATION: Oid = 6104;
-    /// `pg_publication_rel`
+    /// The OID of the system catalog `pg_publication_rel`.
     pub const PUBLICATION_TABLE: Oid = 6106;
-    /// `pg_publication_namespace`
+    /// The OID of the system catalog `pg_publication_namespace`.
     pub const PUBLICATION_SCHEMA: Oid = 6237;
-    /// `pg_subscription`
+    /// The OID of the system catalog `pg_subscription`.
     pub const SUBSCRIPTION: Oid = 6100;
-    /// `pg_database`
+    /// The OID of the system catalog `pg_database`.
     pub const DATABASE: Oid = 1262;
-    /// `pg_am`
+    /// The OID of the system catalog `pg_am`.
     pub const ACCESS_METHOD: Oid = 2601;
-    /// `pg_opclass`
+    /// The OID of the system catalog `pg_opclass`.
     pub const OPERATOR_CLASS: Oid = 2616;
-    /// `pg_opfamily`
+    /// The OID of the system catalog `pg_opfamily`.
     pub const OPERATOR_FAMILY: Oid = 2753;
-    /// `pg_ts_dict`
+    /// The OID of the system catalog `pg_ts_dict`.
     pub const TEXT_SEARCH_DICTIONARY: Oid = 3600;
-    /// `pg_ts_parser`
+    /// The OID of the system catalog `pg_ts_parser`.
     pub const TEXT_SEARCH_PARSER: Oid = 3601;
-    /// `pg_ts_config`
+    /// The OID of the system catalog `pg_ts_config`.
     pub const TEXT_SEARCH_CONFIGURATION: Oid = 3602;
-    /// `pg_ts_template`
+    /// The OID of the system catalog `pg_ts_template`.
     pub const TEXT_SEARCH_TEMPLATE: Oid = 3764;
-    /// `pg_extension`
+    /// The OID of the system catalog `pg_extension`.
     pub const EXTENSION: Oid = 3079;
-    /// `pg_constraint`
+    /// The OID of the system catalog `pg_constraint`.
     pub const CONSTRAINT: Oid = 2606;
-    /// `pg_largeobject`
+    /// The OID of the system catalog `pg_largeobject`.
     pub const LARGE_OBJECT: Oid = 2613;
-    /// `pg_language`
+    /// The OID of the system catalog `pg_language`.
     pub const LANGUAGE: Oid = 2612;
-    /// `pg_namespace`
+    /// The OID of the system catalog `pg_namespace`.
     pub const SCHEMA: Oid = 2615;
 }

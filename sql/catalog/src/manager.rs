@@ -43,7 +43,7 @@ pub const POSTGRES_DATABASE_OID: Oid = 5;
 /// `pg_database.oid` of `template1`.
 pub const TEMPLATE_DATABASE_OID: Oid = 1;
 
-/// Catalogs of different databases that can be read at the same time.
+/// The number of databases whose catalogs can be read at the same time.
 const READING_STRIPES: usize = 16;
 
 /// Catalog state shared by the sessions of one store. One for each [`Store`].
@@ -51,7 +51,7 @@ pub struct CatalogManager {
     store: Arc<dyn Store>,
     /// Database → newest committed catalog.
     cached: ReadMostly<HashMap<Oid, Arc<Catalog>>>,
-    /// Held by the session of a replica that reads new statistics.
+    /// The mutex that a session on a replica holds while it reads new statistics.
     reading_statistics: Mutex<()>,
     /// The mutexes that are held while a catalog is brought up to date. The database's OID selects the mutex.
     reading: [Mutex<()>; READING_STRIPES],
@@ -132,7 +132,8 @@ impl CatalogChanges {
         self.past = Some(catalog);
     }
 
-    /// Whether [`CatalogChanges::pin`] or [`CatalogChanges::pin_past`] has been called.
+    /// Returns whether the transaction is pinned to a fixed catalog, by [`CatalogChanges::pin`] or
+    /// [`CatalogChanges::pin_past`].
     pub fn is_pinned(&self) -> bool {
         self.pinned.is_some() || self.past.is_some()
     }
@@ -147,7 +148,7 @@ impl CatalogChanges {
         self.rows.is_empty()
     }
 
-    /// Notes a row that was written, with the result of [`Catalog::admit`].
+    /// Records a catalog row that was written, with its memory charge from [`Catalog::admit`].
     pub fn put(&mut self, key: Bytes, value: Bytes, charge: &Arc<Charge>) {
         let (_, largest) = self.charges.entry(key.clone()).or_insert_with(|| (self.rows.len(), charge.clone()));
         if largest.bytes < charge.bytes {
@@ -156,13 +157,13 @@ impl CatalogChanges {
         self.rows.push((key, Some(value)));
     }
 
-    /// Notes a row that was deleted.
+    /// Records a catalog row that was deleted.
     pub fn delete(&mut self, key: Bytes) {
         self.rows.push((key, None));
     }
 }
 
-/// Whether the catalog has a row. 0A000 if it is of an older format.
+/// Returns whether the catalog has a row. Fails with 0A000 if it is of an older format.
 fn has_objects(statement: &Statement, store: &dyn CatalogVersions) -> Result<bool> {
     let mut cursor = statement.scan(store.catalog_tree(), KeyRange::ALL, Direction::Forward)?;
     if !cursor.advance()? {
@@ -221,7 +222,7 @@ impl CatalogManager {
         &self.index_builds
     }
 
-    /// The runs of ANALYZE.
+    /// Returns the record of the ANALYZE runs on each table.
     pub fn analyses(&self) -> &Analyses {
         &self.analyses
     }
@@ -238,7 +239,7 @@ impl CatalogManager {
         &self.sequences
     }
 
-    /// Numbers for transactions that ask for one.
+    /// Returns the allocator of transaction IDs, for the transactions that request one.
     pub fn transactions(&self) -> &TransactionNumbers {
         &self.transactions
     }
@@ -295,7 +296,8 @@ impl CatalogManager {
         applied.min(self.store.durable_lsn().0).max(self.store.schema_version())
     }
 
-    /// Ends the changes of a transaction that has committed. Large ones are loaded at once, so that they stay charged.
+    /// Takes over the catalog changes of a committed transaction. Large changes are loaded into the cached catalog at
+    /// once, so that their memory stays accounted for.
     pub fn take_over(&self, database: Oid, mut changes: CatalogChanges) {
         let charges = std::mem::take(&mut changes.charges);
         drop(changes);
@@ -358,7 +360,7 @@ impl CatalogManager {
         Ok(catalog)
     }
 
-    /// An OID for a new object of a transaction. 54000 if none is left for the role.
+    /// Allocates an OID for a new object of a transaction. Fails with 54000 if none is left for the role.
     pub fn take_oid(&self, catalog: &Catalog, changes: &mut CatalogChanges, role: Oid, usage: OidUse) -> Result<Oid> {
         let mark = changes.mark();
         self.oids.take(&self.request(catalog.counters(), usage, catalog.is_superuser(role)), &mut changes.oids, mark)
@@ -390,7 +392,7 @@ impl CatalogManager {
         self.oids.remaining_unique()
     }
 
-    /// A unique OID, outside any transaction.
+    /// Allocates a unique OID, outside any transaction.
     pub fn allocate_oid(&self) -> Result<Oid> {
         let counters = self.cached.read(|cached| cached.values().next().map(|catalog| catalog.counters()));
         let counters = match counters {
@@ -408,7 +410,8 @@ impl CatalogManager {
         self.large_object_oids.allocate(&*self.store, catalog.counters())
     }
 
-    /// A new [`super::Sequence::state`]. Test suites restart sequences so often that an OID for each would use them up.
+    /// Allocates a new [`super::Sequence::state`], the ID under which a sequence's position is stored. Test suites
+    /// restart sequences so often that an OID for each would use them up.
     pub fn allocate_sequence_state(&self) -> Result<u64> {
         if let Some(state) = self.sequence_states.lock().next() {
             return Ok(state);
@@ -418,13 +421,15 @@ impl CatalogManager {
         Ok(first)
     }
 
-    /// Notes that a transaction is about to give a permanent sequence a new state. If that is rolled back, the state's row is deleted later.
+    /// Notes that a transaction is about to give a permanent sequence a new state (a stored position). If that is
+    /// rolled back, the state's row is deleted later.
     pub fn note_sequence_state(&self, changes: &mut CatalogChanges, state: u64) {
         let mark = changes.mark();
         changes.sequence_states.add(state, mark, &self.abandoned_states);
     }
 
-    /// Deletes some rows of states that have been rolled back. It must be called once for each new state, and may wait.
+    /// Deletes some stored positions of sequences whose creation or restart was rolled back. It must be called once for
+    /// each new sequence state, and may wait.
     pub fn delete_abandoned_states(&self, catalog: &Catalog, interrupt: &Arc<Interrupt>) -> Result<()> {
         self.abandoned_states.delete_batch(&*self.store, catalog.counters(), interrupt)
     }
@@ -434,7 +439,8 @@ impl CatalogManager {
         &self.temporary
     }
 
-    /// Brings `known` up to date, or reads everything. `version` must be durable.
+    /// Reads a database's catalog from the store. If an earlier catalog is given in `known`, only brings that one up to
+    /// date. The catalog version `version` must be durable.
     fn read(&self, database: Oid, known: Option<Arc<Catalog>>, version: u64) -> Result<Arc<Catalog>> {
         let transaction = self.store.begin(TransactionOptions::default(), Arc::new(Interrupt::default()))?;
         let statement = transaction.begin_query()?;

@@ -8,7 +8,7 @@ use alluvium_types::text_search::objects::{self, TextSearchKind, TextSearchObjec
 
 use super::{Catalog, Oid, PG_CATALOG_OID, TEMPORARY_SCHEMA_PREFIX, class};
 
-/// The system catalog of a kind.
+/// Returns the OID of the system catalog that lists text search objects of this kind.
 pub fn text_search_class(kind: TextSearchKind) -> Oid {
     match kind {
         TextSearchKind::Configuration => class::TEXT_SEARCH_CONFIGURATION,
@@ -29,24 +29,25 @@ impl Catalog {
         schema.into_iter().chain(path).filter_map(|name| self.schema_oid(name))
     }
 
-    /// The built-in objects, then the others.
+    /// Returns all text search configurations and dictionaries, the built-in ones first.
     pub fn all_text_search_objects(&self) -> impl Iterator<Item = &TextSearchObject> {
         let built_in: &[TextSearchObject] = objects::built_in();
         built_in.iter().chain(self.text_search_objects().map(|object| &**object))
     }
 
-    /// The object of an OID, which may be built in.
+    /// Looks up a built-in or user-defined text search configuration or dictionary by OID.
     pub fn any_text_search_object(&self, oid: Oid) -> Option<&TextSearchObject> {
         self.text_search_object(oid).map(|object| &**object).or_else(|| objects::built_in_by_oid(oid))
     }
 
-    /// The object of a name in a schema.
+    /// Looks up a text search configuration or dictionary by name in a schema.
     pub fn text_search_object_in(&self, kind: TextSearchKind, schema: Oid, name: &str) -> Option<&TextSearchObject> {
         self.all_text_search_objects()
             .find(|object| object.schema == schema && object.name == name && object.kind() == kind)
     }
 
-    /// The object of a name: in `schema`, or else along the path.
+    /// Looks up a text search configuration or dictionary by name, in `schema` if it is given and otherwise along the
+    /// search path.
     pub fn text_search_object_named(
         &self,
         kind: TextSearchKind,
@@ -57,7 +58,7 @@ impl Catalog {
         self.searched_schemas(schema, search_path).find_map(|schema| self.text_search_object_in(kind, schema, name))
     }
 
-    /// Whether the path finds an object by its name alone.
+    /// Returns whether the search path finds a text search object by its unqualified name.
     pub fn is_text_search_object_visible(&self, object: &TextSearchObject, search_path: &[String]) -> bool {
         let found = self.text_search_object_named(object.kind(), None, &object.name, search_path);
         found.is_some_and(|found| found.oid == object.oid)
@@ -78,13 +79,13 @@ impl Catalog {
         Some(self.is_text_search_object_visible(object, search_path))
     }
 
-    /// An object's name with its schema, quoted where needed.
+    /// Returns a text search object's name with its schema, quoted where needed.
     pub fn qualified_text_search_name(&self, object: &TextSearchObject) -> String {
         let schema = self.schema_name(object.schema).unwrap_or_default();
         format!("{}.{}", quote_identifier(schema), quote_identifier(&object.name))
     }
 
-    /// An object's name, qualified if the path does not find it.
+    /// Returns a text search object's name, qualified if the search path does not find it.
     pub fn text_search_name(&self, object: &TextSearchObject, search_path: &[String]) -> String {
         match self.is_text_search_object_visible(object, search_path) {
             true => quote_identifier(&object.name),
@@ -92,7 +93,8 @@ impl Catalog {
         }
     }
 
-    /// The value to store for `default_text_search_config`: the qualified name. 22023 if there is no such configuration.
+    /// Returns the value to store for `default_text_search_config`: the qualified name. Fails with 22023 if there is no
+    /// such configuration.
     pub fn configuration_setting(&self, value: &str, search_path: &[String]) -> Result<String> {
         let mut parts = alluvium_types::text::split_qualified_name(value).unwrap_or_default();
         let name = parts.pop().filter(|_| parts.len() < 2);
@@ -105,7 +107,7 @@ impl Catalog {
         })
     }
 
-    /// The schema of a template; `None` if its extension has not been created.
+    /// Returns the schema of a text search template. Returns `None` if its extension has not been created.
     pub fn template_schema(&self, template: Template) -> Option<Oid> {
         match template {
             Template::Simple | Template::Snowball => Some(PG_CATALOG_OID),

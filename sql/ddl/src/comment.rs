@@ -136,7 +136,8 @@ pub(super) fn comment(work: &mut DdlTransaction<'_>, Comment { kind, object, tex
     }
 }
 
-/// The address of `type.attribute`, with the type locked; `None` if the name is not that of a composite type.
+/// Resolves `type.attribute` to its catalog address and locks the type. Returns `None` if the name does not refer to a
+/// composite type.
 fn attribute(
     work: &mut DdlTransaction<'_>,
     name: &alluvium_syntax::ast::QualifiedName,

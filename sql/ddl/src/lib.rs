@@ -97,7 +97,7 @@ pub struct DdlContext<'a> {
     pub changes: &'a Mutex<CatalogChanges>,
     /// The session's database.
     pub database: Oid,
-    /// The role whose rights count.
+    /// The role against which privileges are checked.
     pub role: Oid,
     /// The role that owns new objects, and that the session runs functions as (`current_user`). It differs from `role` only while a
     /// superuser restores the definitions of another role.
@@ -117,7 +117,7 @@ pub struct DdlContext<'a> {
     pub operator_memory: &'a Arc<OperatorMemory>,
     /// The temporary files of the session, and their bound.
     pub spill_space: Arc<SpillSpace>,
-    /// Row ids of the store.
+    /// The allocator of row ids for tables without a primary key.
     pub row_ids: &'a Arc<RowIds>,
     /// The collected notices, which are sent before the command tag.
     pub notices: &'a Mutex<Vec<Notice>>,

@@ -27,7 +27,8 @@ pub(super) struct SequenceSpec {
 }
 
 impl SequenceSpec {
-    /// The options of a new identity column, which decides the type and the owner itself.
+    /// Parses the sequence options of a new identity column. The column itself determines the sequence's type and
+    /// owner.
     pub fn of_identity(work: &DdlTransaction<'_>, options: &[SequenceOption]) -> Result<Self> {
         let clauses = Clauses::new(options)?;
         if clauses.spec.data_type.is_some() || clauses.owned_by.is_some() {

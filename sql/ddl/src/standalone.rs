@@ -64,7 +64,8 @@ standalone!(Publication, "publication", PUBLICATION, publication, publication_by
 standalone!(Subscription, "subscription", SUBSCRIPTION, subscription, subscription_by_name);
 
 impl DdlTransaction<'_> {
-    /// The current role's object of a name, locked. A missing one is 42704 or, with `if_exists`, a notice.
+    /// Looks up and locks an object that belongs to no schema. The current role must own it. A missing object raises
+    /// 42704, or only a notice if `if_exists` is set.
     pub(crate) fn find_standalone<T: Standalone>(&mut self, name: &str, if_exists: bool) -> Result<Option<T>> {
         let mut locked = None;
         while let Some(found) = T::by_name(&self.catalog, name).cloned() {
@@ -92,7 +93,7 @@ impl DdlTransaction<'_> {
         Ok(())
     }
 
-    /// RENAME TO and OWNER TO.
+    /// Executes RENAME TO or OWNER TO for an object that belongs to no schema.
     pub(crate) fn alter_standalone<T: Standalone>(&mut self, name: &str, action: &ObjectAction) -> Result<()> {
         let found: T = self.lock_standalone(name)?;
         match action {
@@ -105,7 +106,7 @@ impl DdlTransaction<'_> {
         }
     }
 
-    /// REASSIGN OWNED.
+    /// Executes REASSIGN OWNED for the objects that belong to no schema.
     pub(crate) fn reassign_standalone(&mut self, from: Oid, to: Oid) -> Result<()> {
         let catalog = self.catalog.clone();
         catalog.event_triggers().try_for_each(|found| self.reassign_one(&**found, from, to))?;

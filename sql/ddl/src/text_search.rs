@@ -128,7 +128,7 @@ fn find_template(work: &DdlTransaction<'_>, name: &QualifiedName) -> Result<Temp
     found.ok_or_else(|| undefined(format!("text search template \"{name}\" does not exist")))
 }
 
-/// Changes of mappings and options.
+/// Executes ALTER TEXT SEARCH to change a configuration's mappings or a dictionary's options.
 pub(super) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterTextSearch) -> Result<()> {
     let mut object = work.lock_own_text_search(statement.kind, &statement.name)?;
     match (&mut object.definition, &statement.action) {
@@ -261,7 +261,7 @@ impl DdlTransaction<'_> {
         self.catalog.text_search_object_named(kind, name.schema.as_deref(), &name.name, self.context.search_path)
     }
 
-    /// The object of a name, locked.
+    /// Looks up and locks a text search configuration or dictionary.
     fn lock_text_search(
         &mut self,
         kind: TextSearchKind,
@@ -280,7 +280,7 @@ impl DdlTransaction<'_> {
         }
     }
 
-    /// An object of the current role, locked to be changed.
+    /// Looks up a text search configuration or dictionary owned by the current role, and locks it for modification.
     pub fn lock_own_text_search(&mut self, kind: ObjectKind, name: &ast::QualifiedName) -> Result<TextSearchObject> {
         let kind = kind_of(kind);
         let name = qualified(name, self)?;

@@ -34,7 +34,7 @@ pub(super) struct DdlTransaction<'a> {
     pub source: &'a str,
     /// The record of the statement's effects, if event triggers may read them.
     pub journal: Option<&'a RefCell<Journal>>,
-    /// The kinds of objects that the statement has worked on so far.
+    /// Whether the statement has so far worked only on temporary objects or on permanent ones.
     pub reach: Cell<Reach>,
     pub outcome: Outcome,
     /// The search path of a query that runs as another role than the statement.
@@ -43,7 +43,8 @@ pub(super) struct DdlTransaction<'a> {
     pub deferred_rechecks: Option<super::tables::retyped::Rechecks>,
 }
 
-/// The store's statement for the current step of a DDL statement. `None` once the next one has failed to begin.
+/// The currently open storage-level statement. A DDL statement runs as a series of these steps. It is `None` if
+/// starting the next step has failed.
 pub(super) type Step = RefCell<Option<OpenStatement>>;
 
 /// A name of an object, with the schema it was given with.
@@ -106,19 +107,19 @@ impl<'a> DdlTransaction<'a> {
         Ok(())
     }
 
-    /// The statement that rows are read and written in, until the next step.
+    /// Returns the storage-level statement through which rows are read and written, until the next one is started.
     pub fn statement(&self) -> Statement {
         self.step.borrow().as_ref().expect("DDL stops when a step fails to begin").handle()
     }
 
-    /// Begins a step that sees every commit and everything written so far.
+    /// Starts a new storage-level statement that sees all commits and all of this transaction's writes so far.
     pub fn next_step_at_newest(&self) -> Result<()> {
         // Every snapshot has the newest rows of temporary tables, so they need no wait for the commits of others.
         let is_local = self.reach.get() == Reach::Temporary;
         self.next_step(if is_local { StatementMode::Write } else { StatementMode::WriteAtNewest })
     }
 
-    /// Begins a step that sees everything written so far.
+    /// Starts a new storage-level statement that sees all of this transaction's writes so far.
     pub fn next_step(&self, mode: StatementMode) -> Result<()> {
         if let Some(ended) = self.step.take() {
             ended.finish();
@@ -300,7 +301,8 @@ impl<'a> DdlTransaction<'a> {
         self.refresh()
     }
 
-    /// Finds a relation, locks it and reads the catalog again until the name still means the locked one.
+    /// Looks up and locks a relation. It then rereads the catalog, and retries if the name now refers to another
+    /// relation.
     pub fn lock_relation(&mut self, name: &QualifiedName, mode: TableLockMode) -> Result<Option<Relation>> {
         self.lock_relation_if(name, mode, |_, _| Ok(()))
     }

@@ -19,7 +19,7 @@ pub struct Record<'a> {
     pub lsn: Lsn,
     /// The id of the message's transaction.
     pub xid: u32,
-    /// False if another record with this position follows. A stream then shows no position.
+    /// Whether this is the last message at its LSN. A replication stream reports no position for the earlier messages.
     pub is_last: bool,
     /// The message.
     pub data: &'a [u8],
@@ -50,9 +50,9 @@ pub struct Decoder {
     reader: ChangeReader,
     plugin: Box<dyn Plugin>,
     database: u32,
-    /// The positions of the commits that are yet to be completed.
+    /// The LSN range of the commits that have not been fully decoded yet.
     remaining: Range<Lsn>,
-    /// The commit that has been begun.
+    /// The commit that is currently being decoded.
     open: Option<FeedCommit>,
 }
 

@@ -43,7 +43,7 @@ pub(super) struct Shape {
     pub(super) has_hidden_routines: bool,
     /// Whether the plan casts to a domain. Domain checks need the session.
     pub(super) checks_domains: bool,
-    /// RETURNING reads the locators of written rows.
+    /// Whether RETURNING reads the locators (key and version) of the written rows.
     pub(super) returns_locators: bool,
     /// Whether the plan locks the rows of a query, or calls a function that takes an advisory lock.
     pub(super) takes_locks: bool,
@@ -69,7 +69,7 @@ impl Shape {
     }
 }
 
-/// The table and the locator of a row.
+/// The table of a written row, and the row's locator (its key and version).
 pub(super) type WrittenRow = (Arc<TableAccess>, Datum);
 
 /// State of one execution. Operators share it by reference; what changes sits in cells.
@@ -79,12 +79,12 @@ pub(crate) struct Context {
     exec: Option<ExecContext>,
     /// Rows of enclosing queries, innermost last.
     outer: RefCell<Vec<Row>>,
-    /// Values of shared operands, by slot.
+    /// The values of operands that are evaluated once and used several times in an expression, by slot.
     operands: RefCell<Row>,
     subqueries: Box<[RefCell<SubqueryState>]>,
     ctes: Box<[RefCell<CteState>]>,
     lists: Box<[OnceCell<Option<ConstantList>>]>,
-    /// Results of routines, by slot.
+    /// The cached results of routine calls that are the same for all rows, by slot.
     constants: RefCell<Vec<Option<Datum>>>,
     /// Caches of lateral joins, by slot.
     memoized: RefCell<Vec<MemoizeCache>>,
@@ -95,7 +95,8 @@ pub(crate) struct Context {
     measured: Option<RefCell<HashMap<usize, NodeActuals>>>,
     pub(super) counters: Counters,
     pub(super) tally: Tally,
-    /// The bound of the innermost sort that is reading from vector scans.
+    /// The row count and distance bound of the innermost top-N sort. The vector scans below that sort use it to stop
+    /// early.
     pub(super) sort_bound: Cell<SortBound>,
     pub(super) references: References,
     pub(super) postponed: Cell<Option<Box<PostponedRows>>>,
@@ -338,12 +339,12 @@ impl Context {
         RefMut::map(caches, |caches| &mut caches[slot])
     }
 
-    /// The memory of one hash table.
+    /// Creates a memory reservation for one hash table.
     pub(crate) fn hash_table_memory(&self) -> Reservation {
         Reservation::for_hash_table(&self.exec().operator_memory, self.exec().work_mem_bytes)
     }
 
-    /// The memory of one sort or buffer.
+    /// Creates a memory reservation for one sort or buffer.
     pub(crate) fn work_memory(&self) -> Reservation {
         Reservation::new(&self.exec().operator_memory, self.exec().work_mem_bytes)
     }

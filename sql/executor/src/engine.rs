@@ -17,13 +17,13 @@ use bytes::Bytes;
 use crate::ExecContext;
 use crate::copy::CopyIn;
 
-/// An engine that reads whole columns. Its answers are exact at the snapshot of the transaction that asks.
+/// A columnar execution engine. Its results are exact at the snapshot of the calling transaction.
 pub trait Engine: PartPlanner {
     /// Returns the tables that the engine knows, for the views `alluvium_columnar_tables`, `_columns` and `_segments`.
     fn tables(&self) -> Vec<EngineTable>;
 
-    /// Runs a fragment of a query that runs on another compute of the branch, whose engine has written `request`. `open` begins to read a
-    /// database, by its OID, as of an LSN.
+    /// Runs one fragment of a distributed query for another compute node of the branch, whose engine has encoded
+    /// `request`. `open` opens a database, given its OID, for reading at an LSN.
     fn run_fragment(&self, request: &[u8], open: &dyn Fn(u32, Lsn) -> Result<ExecContext>) -> Result<FragmentBatches>;
 
     /// Begins an object for COPY TO.
@@ -39,7 +39,7 @@ pub trait Engine: PartPlanner {
     fn parquet(&self, columns: &[OutputColumn], lsn: Lsn) -> Result<Box<dyn ParquetFile>>;
 }
 
-/// A name or a pattern in a store.
+/// An object name or name pattern in an object store.
 #[derive(Clone, Copy)]
 pub struct StorePath<'a> {
     /// A named store; `None` for `exports/` in the server's own.
@@ -81,12 +81,12 @@ pub trait ParquetFile: Send {
 
 /// A part of a plan that an engine has taken over.
 pub trait Part: PlannedPart {
-    /// Computes the whole result. After any error but an interrupt the row engine takes over, as no row has been delivered.
-    /// Errors that a client sees are therefore the row engine's.
+    /// Computes the subplan's whole result before returning any row. After any error other than an interrupt, the row
+    /// engine runs the subplan instead. Clients therefore see only the row engine's errors.
     fn run(&self, context: &ExecContext, options: PartOptions) -> Result<Box<dyn Rows>>;
 }
 
-/// Wraps a part for a plan: the answer of [`PartPlanner::accept`].
+/// Wraps an executable subplan in the type that [`PartPlanner::accept`] returns to the planner.
 pub fn planned(part: impl Part) -> Arc<dyn PlannedPart> {
     Arc::new(Runnable(Arc::new(part)))
 }
@@ -119,7 +119,7 @@ impl PlannedPart for Runnable {
     }
 }
 
-/// The result of a part.
+/// The result rows of a subplan that the columnar engine has run.
 pub trait Rows: Send {
     /// Replaces `row` by the next one; false at the end.
     fn next(&mut self, row: &mut Row) -> Result<bool>;

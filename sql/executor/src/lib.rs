@@ -122,7 +122,7 @@ pub struct ExecContext {
     /// Values of the statement's parameters.
     pub params: Arc<[Datum]>,
     pub eval: Arc<EvalContext>,
-    /// Row ids of the store.
+    /// The allocator of row ids for tables without a primary key.
     pub row_ids: Arc<RowIds>,
     /// Memory of one sort or materialised result before it goes to a temporary file, bytes.
     pub work_mem_bytes: usize,
@@ -267,7 +267,8 @@ impl Execution {
         self.context.run_after_statement()
     }
 
-    /// Lets a referential action add to the events that its cause has queued. [`Execution::into_events`] returns them.
+    /// Makes this execution, a referential action, append to the event queue of the statement that caused it.
+    /// [`Execution::into_events`] returns the queue.
     pub fn continue_events(&self, queued: Box<StatementEvents>) {
         self.context.continue_events(queued);
     }

@@ -15,7 +15,7 @@ use alluvium_types::{Datum, Row};
 
 /// The minimum memory that a reservation gets, regardless of what other reservations use.
 const LEAST_BYTES: usize = 256 << 10;
-/// The number of guaranteed shares that would fill the limit.
+/// The ratio of the server's operator memory limit to the amount that one operator is guaranteed.
 const SHARES: usize = 32;
 /// The minimum amount by which a reservation grows, so that the shared counter is rarely updated.
 const STEP_BYTES: usize = 16 << 10;
@@ -34,7 +34,7 @@ pub(crate) fn hashed_bytes(row: &[Datum]) -> usize {
     bytes + bytes / 8 + size_of::<Row>()
 }
 
-/// A limit, and the bytes that all statements have taken of it.
+/// The server-wide memory limit for hash tables, sorts and buffers, and the bytes that all statements have reserved.
 #[derive(Debug)]
 pub struct OperatorMemory {
     limit_bytes: AtomicUsize,
@@ -68,7 +68,7 @@ impl OperatorMemory {
         self.taken_bytes.load(Ordering::Relaxed)
     }
 
-    /// The limit for memory beyond the guaranteed shares.
+    /// Returns the total memory use above which an operator cannot grow beyond its guaranteed share.
     pub fn spill_threshold_bytes(&self) -> usize {
         self.limit() / 4 * 3
     }
@@ -173,12 +173,12 @@ impl Reservation {
         self.taken_bytes = self.taken_bytes.max(self.used_bytes);
     }
 
-    /// Counts bytes as free, and keeps them for later rows.
+    /// Marks `bytes` as unused, but keeps them reserved for later rows.
     pub(crate) fn shrink(&mut self, bytes: usize) {
         self.used_bytes = self.used_bytes.saturating_sub(bytes);
     }
 
-    /// Counts all bytes as free, and keeps them for later rows.
+    /// Marks all bytes as unused, but keeps them reserved for later rows.
     pub(crate) fn reuse(&mut self) {
         self.used_bytes = 0;
     }

@@ -16,7 +16,7 @@ use crate::table::{Entry, IndexAccess, TableAccess};
 
 /// The initial read-ahead window, in rows, of an operator that is read to its end.
 const FIRST_ROWS: u32 = 128;
-/// The first window below LIMIT or EXISTS, where later rows may never be asked for.
+/// The initial number of rows to read ahead below LIMIT or EXISTS, where later rows may never be needed.
 pub(crate) const FIRST_ROWS_IF_LIMITED: u32 = 4;
 const GROWTH: u32 = 8;
 
@@ -26,7 +26,7 @@ pub struct Window {
     /// one read-ahead window is missed or loaded needlessly.
     waits: u64,
     next_rows: u32,
-    /// Rows until the next check.
+    /// The number of rows until the next check of whether to read ahead.
     covered: u32,
 }
 
@@ -43,7 +43,7 @@ impl Window {
         if self.is_due() { self.check(store) } else { None }
     }
 
-    /// Counts a row, and returns whether it lies beyond those that are covered.
+    /// Counts a row, and returns whether the next read-ahead check is due.
     #[inline]
     pub(crate) fn is_due(&mut self) -> bool {
         let is_due = self.covered == 0;
@@ -130,8 +130,8 @@ impl LookAheadBuffer {
     }
 }
 
-/// Loads the places of some rows in the plain unique keys of a table, and the stored rows that are there. A key with a NULL, or one
-/// that cannot be encoded, is left out.
+/// Prefetches the pages where `rows` belong in the table's plain unique keys, and the existing rows with those keys.
+/// Keys that contain NULL or cannot be encoded are skipped.
 pub fn load_by_unique_keys(
     statement: &Statement,
     access: &TableAccess,
@@ -164,7 +164,8 @@ pub(crate) struct RowLoader<'a> {
     pub(crate) statement: &'a Statement,
     pub(crate) access: &'a TableAccess,
     pub(crate) long_columns: &'a [usize],
-    /// See [`CacheStatus::batch_pages`].
+    /// The maximum number of leaf pages to prefetch at once, so that they stay cached until used (see
+    /// [`CacheStatus::batch_pages`]).
     pub(crate) batch_pages: usize,
 }
 

@@ -43,7 +43,7 @@ pub trait StatementRunner: Send + Sync {
 }
 
 impl Context {
-    /// Hands the work that an execution leaves for its end to the runner.
+    /// Passes the execution's end-of-statement work, such as AFTER triggers, to the `StatementRunner`.
     #[inline]
     pub(crate) fn run_after_statement(&self) -> Result<()> {
         let Some(events) = self.take_events() else { return Ok(()) };

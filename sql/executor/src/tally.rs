@@ -11,7 +11,8 @@ use hashbrown::HashMap;
 /// The maximum number of additional access paths that are found by linear search.
 const MAX_LISTED: usize = 8;
 
-/// The path to a table through a secondary index, or else through its primary key.
+/// Returns the access path under which statistics are counted for a secondary index, or for the primary key if `index`
+/// is `None`.
 #[inline]
 pub(crate) fn index_path(table: &Table, index: Option<&Index>) -> AccessPath {
     let primary = || table.primary_key.as_ref().map_or(0, |key| key.oid);

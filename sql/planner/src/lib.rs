@@ -105,7 +105,7 @@ pub(crate) struct Planner<'c> {
     outer: Vec<Vec<ColumnId>>,
     /// Estimated rows of CTEs by id.
     cte_rows: Vec<f64>,
-    /// The conditions that CTEs have taken from their readers, by id.
+    /// The conditions pushed down into each CTE from the queries that read it, by CTE id.
     cte_filters: std::collections::BTreeMap<usize, Vec<logical::scalar::Scalar>>,
     /// The ids of the CTEs that lock rows when they are read.
     locking_ctes: std::collections::BTreeSet<usize>,
@@ -131,7 +131,8 @@ pub(crate) struct Planner<'c> {
     has_barriers: bool,
     /// The left side's columns, while the right side of a parameterized join is lowered.
     lookup_columns: ColumnSet,
-    /// The subtree is planned for a top-N sort by a distance: see [`paths::nearest`].
+    /// Whether the subtree is below a top-N sort by vector distance, and so may use an approximate search (see
+    /// [`paths::nearest`]).
     is_approximate: bool,
     /// The state of what-if planning. It is present if the plan is only shown or costed.
     what_if: Option<&'c what_if::WhatIf<'c>>,
@@ -190,7 +191,8 @@ pub fn plan_for_values(bound: &Bound, values: &[Datum], context: &PlanContext<'_
     plan_assuming(bound, values, None, context)
 }
 
-/// Plans a bound statement for all values of a class, with the estimates of `values`, which belong to it.
+/// Plans a bound statement for a class of parameter values that share one plan. Estimates use `values`, which belong to
+/// that class.
 pub fn plan_for_class(
     bound: &Bound,
     classifier: &ValueClassifier,
@@ -268,7 +270,7 @@ fn plan_assuming(
     Ok(planned)
 }
 
-/// Lowers a scalar without subqueries over a row of columns.
+/// Converts a bound expression without subqueries to a plan expression. `layout` lists the columns of the input row.
 pub(crate) fn lower_over(scalar: &Scalar, layout: &[ColumnId], context: &PlanContext<'_>) -> Result<Expr> {
     Planner::new(context, Columns::default(), Vec::new()).lower(scalar, layout)
 }

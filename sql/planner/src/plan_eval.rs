@@ -44,12 +44,14 @@ impl WrittenStrings {
         self.0.insert(text.as_ptr().addr(), Arc::clone(text));
     }
 
-    /// Reads a string as a value of a type. 0A000 if that would check a domain, and the string is not one of the statement's.
+    /// Parses a string as a value of `data_type`. Fails with 0A000 if that requires a domain check and the string was
+    /// not written in the statement.
     pub fn read(&self, text: &str, data_type: DataType, eval: &PlanEval) -> Result<Datum> {
         text::parse(text, data_type, self.context_of(text, data_type, eval))
     }
 
-    /// Checks the value of a string against a domain. 0A000 if the string is not one of the statement's.
+    /// Checks the value parsed from `text` against a domain. Fails with 0A000 if the string was not written in the
+    /// statement.
     pub fn check(&self, text: &str, value: &Datum, data_type: DataType, eval: &PlanEval) -> Result<()> {
         self.context_of(text, data_type, eval).check_domain(value, data_type)
     }

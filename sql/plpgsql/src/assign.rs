@@ -127,7 +127,7 @@ impl Interpreter<'_> {
         Ok(())
     }
 
-    /// The variable, if the targets are one whole row.
+    /// Returns the target variable if `targets` consists of a single row variable.
     fn row_target(&self, targets: &[PlTarget]) -> Option<PlVariableId> {
         let [PlTarget { variable, field: None }] = targets else { return None };
         self.instance.slots[*variable].data_type.is_record().then_some(*variable)
@@ -180,7 +180,7 @@ impl Interpreter<'_> {
     }
 }
 
-/// Sets or appends an element of a list without copying it. Gives the value back where that is not possible.
+/// Sets or appends an array element without copying the array. Returns `value` if that is not possible.
 fn set_in_place(array: &mut Datum, index: &Datum, value: Datum) -> Option<Datum> {
     let (Datum::Array(array), Datum::Int4(index)) = (array, index) else { return Some(value) };
     let [(length, lower)] = array.dimensions[..] else { return Some(value) };

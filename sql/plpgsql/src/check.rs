@@ -16,7 +16,8 @@ use crate::expression::only_expression;
 use crate::interpreter::Interpreter;
 use crate::{Call, Host, Instance};
 
-/// A statement that would fail, or that cannot be judged without a call.
+/// A finding of the static check of a routine's body: a statement that would fail, or that cannot be checked without
+/// running the routine.
 pub struct Problem {
     /// The statement's line in the body, if known.
     pub line: Option<u32>,
@@ -26,7 +27,8 @@ pub struct Problem {
     pub error: SqlError,
 }
 
-/// The error for a statement that cannot be judged without a call. It has the code of a record that is not assigned yet.
+/// Returns the error for a statement that cannot be checked without running the routine. It uses the SQLSTATE of
+/// "record is not assigned yet".
 pub fn undecided(reason: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, reason)
 }
@@ -62,7 +64,7 @@ struct Checker<'a, 'i> {
 }
 
 impl Checker<'_, '_> {
-    /// Binds all SQL up to a piece, and returns the columns of that piece.
+    /// Binds the body's SQL statements and expressions up to `last`, and returns the result columns of `last`.
     fn bind_through(&mut self, last: PlQueryId) -> Result<Columns> {
         for id in self.results.len()..=last {
             self.interpreter.interrupt.check()?;

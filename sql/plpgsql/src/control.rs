@@ -14,7 +14,7 @@ use crate::convert::NULL;
 use crate::frame::Phase;
 use crate::interpreter::{Flow, Interpreter};
 
-/// The body of a loop, and the loop's place.
+/// The statements of a loop, and the loop's position in the routine.
 type Body<'a> = (&'a [PlStatement], PlPlace);
 
 impl Interpreter<'_> {
@@ -34,7 +34,7 @@ impl Interpreter<'_> {
         Ok(if flow == Flow::Exit(place) { Flow::Next } else { flow })
     }
 
-    /// Runs the body of a block with handlers in a subtransaction, and then the handler of its error.
+    /// Runs a block with an EXCEPTION clause in a subtransaction. If it fails, runs the matching handler.
     fn guarded(&mut self, block: &PlBlock, place: PlPlace) -> Result<Flow> {
         self.frame.enter_phase(Some(place), Some(Phase::BlockEntry));
         self.host.begin_subtransaction();

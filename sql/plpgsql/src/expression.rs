@@ -52,7 +52,7 @@ impl Interpreter<'_> {
         }
     }
 
-    /// The error for a record whose shape is needed before it has one.
+    /// Returns the error for using the fields of a `record` variable that has not been assigned yet.
     pub(crate) fn unassigned(&self, variable: PlVariableId) -> SqlError {
         let message = format!("record \"{}\" is not assigned yet", self.tree.variables[variable].name);
         SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
@@ -76,7 +76,7 @@ impl Interpreter<'_> {
         Ok(())
     }
 
-    /// A statement, bound to the variables as they are now.
+    /// Returns the SQL statement `id`, bound to the variables in their current state.
     pub(crate) fn planned(&mut self, id: PlQueryId) -> Result<Arc<Planned>> {
         self.make_ready(id, false)?;
         Ok(self.ready[id].clone().expect("it was made ready"))
@@ -165,7 +165,7 @@ impl Interpreter<'_> {
         }
     }
 
-    /// Replaces the parameters of an expression by the slots that they come from.
+    /// Replaces each parameter in an expression by a direct reference to the variable or field that supplies it.
     fn read_slots(&self, expr: &mut Expr, sources: &[Source]) {
         let Expr::Parameter { index, data_type } = *expr else {
             return expr.for_each_child_mut(&mut |child| self.read_slots(child, sources));
@@ -191,7 +191,7 @@ impl Interpreter<'_> {
         planned.sources.iter().map(value).collect()
     }
 
-    /// The value of SQL that reads no table; `None` for any other.
+    /// Evaluates the SQL `id` if it is a simple expression that reads no table. Returns `None` otherwise.
     #[inline]
     pub(crate) fn evaluate_simple(&mut self, id: PlQueryId) -> Result<Option<Result<Typed>>> {
         self.make_ready(id, true)?;
@@ -358,7 +358,7 @@ pub(crate) fn only_expression(statement: &PlannedStatement) -> Option<&Expr> {
     exprs.first().filter(|_| exprs.len() == 1 && statement.tables.is_empty() && !statement.writes)
 }
 
-/// Names a piece of the body in an error that it has raised.
+/// Adds the SQL statement or expression that raised an error to that error.
 #[cold]
 pub(crate) fn in_query(error: SqlError, query: &PlQuery) -> SqlError {
     // The errors of `Interpreter::field` are about the variable, and not about a place in the text.

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 use crate::Instance;
 
-/// The work of a call that belongs to no statement.
+/// A phase of a routine call outside any statement, as named in the context of an error.
 #[derive(Clone, Copy)]
 pub(crate) enum Phase {
     Initialization,
@@ -27,7 +27,7 @@ const PHASES: [&str; 4] = [
 
 const NONE: usize = usize::MAX;
 
-/// The position of one call. Only the session's own thread uses it.
+/// The current execution position of one PL/pgSQL call. Only the session's own thread uses it.
 pub(crate) struct Frame {
     pub instance: Arc<Instance>,
     place: AtomicUsize,
@@ -87,7 +87,7 @@ impl CallStack {
         self.0.lock().pop();
     }
 
-    /// The lines of all calls but the `skipped` innermost ones, innermost first.
+    /// Returns the error context lines of the running calls, innermost first, omitting the `skipped` innermost calls.
     pub(crate) fn lines(&self, skipped: usize) -> Vec<String> {
         let mut lines = Vec::new();
         for frame in self.0.lock().iter().rev().skip(skipped) {

@@ -60,7 +60,7 @@ pub trait Host {
     fn is_current(&mut self, plan: &Handle) -> Result<bool>;
     /// Starts a statement. A CALL or DO may end the transaction only if `may_commit`.
     fn run(&mut self, statement: &Handle, values: Arc<[Datum]>, may_commit: bool) -> Result<Box<dyn Rows>>;
-    /// Starts the query of a loop, whose rows outlive the end of the transaction if the loop `may_commit`.
+    /// Starts the query of a FOR loop. If `may_commit` is set, its rows remain available after the transaction ends.
     fn run_for_loop(&mut self, statement: &Handle, values: Arc<[Datum]>, may_commit: bool) -> Result<Box<dyn Rows>>;
     /// For each output parameter of a CALL, its quoted name or its number, and the position of the argument that is written for it.
     fn call_outputs(&mut self, statement: &Handle) -> Result<Vec<(String, Option<usize>)>>;

@@ -20,7 +20,7 @@ use crate::{Host, Program};
 /// The maximum number of record row types that an instance caches.
 const MAX_SHAPES: usize = 64;
 
-/// The types that a call gives to a routine.
+/// The actual parameter types, result type and collation of a routine call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Types {
     /// The types of all parameters.
@@ -36,7 +36,8 @@ pub struct Types {
 #[derive(Clone, PartialEq)]
 pub(crate) struct Slot {
     pub data_type: DataType,
-    /// The fields of a named row type. A variable of type `record` has those of its value.
+    /// The fields of the variable's type, if it is a named row type. A `record` variable takes its fields from its
+    /// current value.
     pub row_type: Option<Arc<RowType>>,
     /// The variable's collation, if it differs from that of its type.
     pub collation: Option<Oid>,
@@ -59,7 +60,7 @@ pub struct Instance {
     pub(crate) options: Mutex<Option<(u64, Options)>>,
     /// The interned row types of records. Equal row types share one allocation, so that comparing them is cheap.
     shapes: Mutex<Vec<Arc<RowType>>>,
-    /// The last catalog that gave the variables these types.
+    /// The latest catalog version against which the variables' types were confirmed.
     checked: Mutex<Weak<Catalog>>,
 }
 
@@ -127,7 +128,7 @@ impl Instance {
         Ok(())
     }
 
-    /// The shape of a record with these columns.
+    /// Returns the row type of a record with these columns.
     pub(crate) fn shape_of(&self, columns: &[OutputColumn]) -> Arc<RowType> {
         let fields = || columns.iter().map(|column| (column.name.as_str(), column.data_type));
         let collations = match columns.iter().any(|column| column.collation.is_some()) {

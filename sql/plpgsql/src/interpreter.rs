@@ -13,7 +13,7 @@ use crate::frame::Frame;
 use crate::planned::Planned;
 use crate::{Host, Instance};
 
-/// The receiver of the values of a set.
+/// A callback that receives each value of a set-returning routine.
 pub type Emit<'a> = &'a mut dyn FnMut(Datum) -> Result<()>;
 
 /// The inputs of one call.
@@ -79,7 +79,7 @@ pub(crate) struct Interpreter<'a> {
     pub interrupt: Arc<Interrupt>,
     /// The value of each variable.
     pub values: Vec<Datum>,
-    /// The plans that have been validated in this generation of the host.
+    /// The plans that have been validated since the host's generation counter last changed.
     pub ready: Vec<Option<Arc<Planned>>>,
     generation: u64,
     pub evaluator: Evaluator,
@@ -105,7 +105,7 @@ impl Instance {
         })
     }
 
-    /// Calls `run` with the state in which a call begins.
+    /// Sets up the interpreter for a new call of the routine, and passes it to `run`.
     #[inline]
     pub(crate) fn interpret<T>(
         self: &Arc<Self>,

@@ -25,7 +25,7 @@ pub(crate) struct Planned {
     pub simple: Option<Simple>,
 }
 
-/// An expression without tables, compiled over the slots.
+/// An expression that reads no table, compiled to read the routine's variables directly.
 pub(crate) struct Simple {
     pub expr: SimpleExpr,
     pub data_type: DataType,

@@ -29,7 +29,7 @@ pub struct Parameter {
     pub is_output: bool,
 }
 
-/// The head of a routine, as far as parsing depends on it.
+/// The parts of a routine's signature that parsing its body depends on.
 #[derive(Clone, Debug)]
 pub struct Declaration {
     pub name: String,
@@ -106,7 +106,7 @@ impl Program {
         Ok(program)
     }
 
-    /// The slot of FOUND.
+    /// Returns the id of the variable FOUND.
     pub(crate) fn found(&self) -> PlVariableId {
         self.declaration.parameters.len()
     }

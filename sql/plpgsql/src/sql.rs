@@ -50,7 +50,7 @@ impl Dynamic {
 }
 
 impl Interpreter<'_> {
-    /// Runs work of a statement, and names the statement in its error.
+    /// Runs `work` for an SQL statement, and names that statement in any error.
     #[inline]
     pub(crate) fn guard<T>(&mut self, origin: &Origin, work: impl FnOnce(&mut dyn Host) -> Result<T>) -> Result<T> {
         if let Origin::Static(id) = origin {

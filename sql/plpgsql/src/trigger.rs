@@ -29,7 +29,8 @@ pub(crate) fn system_slots() -> impl Iterator<Item = (bool, (SystemColumn, &'sta
 }
 
 impl Program {
-    /// The slot of a system column of NEW or OLD. The column of a view may have the same name, and then hides it.
+    /// Returns the variable that holds a system column of NEW or OLD. A view's column of the same name hides the system
+    /// column.
     pub(crate) fn system_slot(&self, target: &PlTarget) -> Option<PlVariableId> {
         let new = self.found() + 1;
         let is_meant = |of_new: bool, name: &str| {
@@ -41,7 +42,7 @@ impl Program {
 }
 
 impl Instance {
-    /// Fills the slots from NEW on. Variables that the body does not read stay NULL.
+    /// Initializes NEW, OLD and the other trigger variables. Variables that the body does not read stay NULL.
     pub(crate) fn set_trigger_variables(
         &self,
         call: &TriggerCall<'_>,

@@ -41,8 +41,8 @@ pub(super) fn require_changeable(definition: &Definition) -> Result<()> {
     Err(SqlError::new(SqlState::CANT_CHANGE_RUNTIME_PARAM, message))
 }
 
-/// The setting that ALTER SYSTEM names. 42704 if it is unknown, 55P02 if it describes the server or belongs to one session, and 0A000
-/// if it would have no effect or belongs to an application.
+/// Returns the setting that ALTER SYSTEM names. Fails with 42704 if it is unknown, 55P02 if it describes the server or
+/// belongs to one session, and 0A000 if it would have no effect or belongs to an application.
 pub fn system_definition(name: &str) -> Result<&'static Definition> {
     let Some(definition) = Definition::find(name) else {
         check_custom_name(name)?;
@@ -65,7 +65,7 @@ pub fn system_definition(name: &str) -> Result<&'static Definition> {
     Ok(definition)
 }
 
-/// Checks the name of an application's setting. A misspelt setting of the server must not pass for one.
+/// Checks the name of a custom (application-defined) setting. A misspelt setting of the server must not pass for one.
 pub(super) fn check_custom_name(name: &str) -> Result<()> {
     match name.split_once('.') {
         None => Err(unrecognized(name)),

@@ -60,10 +60,11 @@ pub(super) fn changes_plans(name: &str) -> bool {
     in_extension(name).map_or_else(|| !UNREAD_BY_PLANNING.contains(&name), |setting| setting.changes_plans)
 }
 
-/// The name of the setting by which a session reads the past.
+/// The name of the setting by which a session reads the database as of an earlier time.
 pub const AS_OF: &str = "alluvium.as_of";
 
-/// The name of the setting by which a superuser writes rows that another database has accepted.
+/// The name of the setting with which a superuser turns off CHECK constraints, in order to write rows that another
+/// database has accepted.
 pub const CHECK_CONSTRAINTS: &str = "alluvium.check_constraints";
 
 /// The name of the setting by which a superuser restores the definitions of another role.

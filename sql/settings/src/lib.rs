@@ -48,7 +48,8 @@ pub use values::isolation;
 #[derive(Clone, Debug)]
 pub struct Settings {
     current: Values,
-    /// Values to restore after the transaction where SET LOCAL differs, by position.
+    /// The values to restore at the end of the transaction for settings that SET LOCAL has overridden. The key is the
+    /// setting's index in the table of definitions.
     after_transaction: HashMap<usize, Arc<str>>,
     /// The values to restore after the transaction, for extension and application settings that SET LOCAL has changed.
     custom_after_transaction: HashMap<String, Arc<str>>,
@@ -66,7 +67,7 @@ pub struct Settings {
     roles: HashMap<Arc<str>, SettingRole>,
 }
 
-/// A role as a setting names it.
+/// The role that the setting `role` or `session_authorization` refers to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SettingRole {
     /// The role's OID.
@@ -123,11 +124,11 @@ pub struct Typed {
     pub plan_cache_mode: PlanCacheMode,
     /// Whether `session_replication_role` is `replica`.
     pub is_replica_session: bool,
-    /// `alluvium.check_constraints`
+    /// The setting `alluvium.check_constraints`.
     pub checks_constraints: bool,
     pub scans: ScanMethods,
     pub operators: OperatorMethods,
-    /// Which queries may run on columns in memory.
+    /// Which queries may run in the in-memory columnar engine.
     pub columnar: EngineUse,
     /// Whether other computes may run fragments of columnar queries.
     pub distributed: EngineUse,
@@ -224,7 +225,7 @@ impl Settings {
         &self.current.typed
     }
 
-    /// Sets `name` to `value`. 42704 for an unknown setting, 22023 for a bad value, 55P02 for one that
+    /// Sets `name` to `value`. Fails with 42704 for an unknown setting, 22023 for a bad value, 55P02 for one that
     /// cannot be changed, 0A000 for a value that is not implemented. The caller checks privileges.
     pub fn set(&mut self, name: &str, value: &str, scope: Scope) -> Result<()> {
         let Some(position) = definitions::position(name) else {
@@ -353,12 +354,13 @@ impl Settings {
         Ok(())
     }
 
-    /// Raises [`Settings::changes`], for a change of something that is derived together with the settings.
+    /// Increments the counter [`Settings::changes`], to signal a change in state that is derived together with the
+    /// settings.
     pub fn note_change(&mut self) {
         self.changes += 1;
     }
 
-    /// RESET ALL.
+    /// Executes RESET ALL.
     pub fn reset_all(&mut self) {
         self.remember();
         self.after_transaction.clear();
@@ -517,7 +519,7 @@ impl Settings {
         !self.changed_reports.is_empty()
     }
 
-    /// Every reported setting, for the beginning of a session.
+    /// Returns all settings that are reported to the client by ParameterStatus at the start of a session.
     pub fn reports(&self) -> impl Iterator<Item = (&'static str, &str)> + '_ {
         DEFINITIONS
             .iter()

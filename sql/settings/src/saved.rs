@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{Settings, definitions};
 
-/// A setting before a SET LOCAL that is to be undone.
+/// The saved state of a setting, which is used to undo a SET LOCAL.
 pub struct SavedSetting {
     /// The position of the setting's definition, or the setting's name if it has no definition.
     key: Result<usize, String>,
@@ -14,7 +14,7 @@ pub struct SavedSetting {
 }
 
 impl Settings {
-    /// Notes a setting that is about to be changed with [`super::Scope::Local`].
+    /// Saves the state of a setting that is about to be changed with [`super::Scope::Local`].
     pub fn save(&self, name: &str) -> SavedSetting {
         let key = definitions::position(name).ok_or_else(|| name.to_ascii_lowercase());
         let (text, was_local) = match &key {
@@ -27,7 +27,7 @@ impl Settings {
         SavedSetting { key, text, was_local }
     }
 
-    /// Undoes the change. A SET without LOCAL that has followed it stays in effect.
+    /// Restores a setting to its saved state. A SET without LOCAL that ran in the meantime stays in effect.
     pub fn restore_saved(&mut self, SavedSetting { key, text, was_local }: SavedSetting) {
         match key {
             Ok(at) if self.after_transaction.contains_key(&at) => {

@@ -90,7 +90,7 @@ pub enum Effect {
     None,
 }
 
-/// One setting.
+/// The definition of one setting (GUC).
 #[derive(Clone, Copy, Debug)]
 pub struct Definition {
     /// Name, as `SHOW` prints it.
@@ -108,7 +108,7 @@ pub struct Definition {
 }
 
 impl Definition {
-    /// A setting that any session may change, and that is not reported.
+    /// Defines a setting that any session may change, and that is not reported to the client.
     pub(super) const fn new(
         name: &'static str,
         kind: Kind,

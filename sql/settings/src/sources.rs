@@ -11,19 +11,19 @@ use super::{DEFINITIONS, Scope, Settings, assignment, definitions, values};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Source {
     Default,
-    /// An option of the server's process.
+    /// The value comes from an option of the server's process.
     Server,
-    /// ALTER SYSTEM.
+    /// The value comes from ALTER SYSTEM.
     System,
-    /// ALTER DATABASE.
+    /// The value comes from ALTER DATABASE.
     Database,
-    /// ALTER ROLE.
+    /// The value comes from ALTER ROLE.
     Role,
-    /// The start-up packet.
+    /// The value comes from the start-up packet.
     Client,
-    /// The state of the server, the database or the transaction.
+    /// The value comes from the state of the server, the database or the transaction.
     Override,
-    /// SET.
+    /// The value comes from SET.
     Session,
 }
 
@@ -43,7 +43,7 @@ impl Source {
     }
 }
 
-/// The origins of the values for RESET, by position.
+/// The sources of the values that RESET restores, keyed by each setting's index in the table of definitions.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Origins {
     /// The source of each setting's RESET value. A missing entry means [`Source::Default`].
@@ -77,7 +77,7 @@ impl Settings {
         }
     }
 
-    /// Whether no change awaits the end of a transaction or of a group of statements.
+    /// Returns whether no change of a setting awaits the end of a transaction or of a group of statements.
     pub fn is_settled(&self) -> bool {
         self.at_begin.is_none()
     }

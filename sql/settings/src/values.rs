@@ -69,7 +69,8 @@ pub fn defaults() -> Typed {
     }
 }
 
-/// The normalised text of `value`, and what to change in [`Typed`] when the engine reads this setting.
+/// Validates `value` for a setting, and returns its normalised text. If the engine reads the setting, also returns a
+/// function that updates [`Typed`].
 pub fn check(definition: &Definition, value: &str) -> Result<(String, Option<Apply>)> {
     let text = match definition.kind {
         Kind::Bool => match parse_bool(value) {

@@ -2,7 +2,7 @@
 //!
 //! The categories are those of PostgreSQL 15. Keywords of later versions are unreserved here, so that they stay valid names.
 
-/// The names that a keyword may stand for without quotes.
+/// The category of a keyword, which determines where it may be used as a name without quotes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Category {
     /// The keyword may be used as any name.
@@ -148,7 +148,7 @@ keywords! {
 /// Slots of the hash table: a power of two, several times the number of keywords.
 const SLOTS: usize = 2048;
 
-/// Hash table with linear probing.
+/// The hash table of keywords, with linear probing.
 static TABLE: [Option<Kw>; SLOTS] = {
     let mut table = [None; SLOTS];
     let mut index = 0;
@@ -163,7 +163,7 @@ static TABLE: [Option<Kw>; SLOTS] = {
     table
 };
 
-/// A hash that ignores the case of letters.
+/// Returns the first slot to probe for a word in the keyword table. The hash ignores case.
 const fn first_slot(word: &[u8]) -> usize {
     let mut hash = 0usize;
     let mut index = 0;

@@ -44,7 +44,7 @@ pub(crate) fn tokenize_with(mut lexer: Lexer<'_>) -> (Vec<Token>, Option<SqlErro
 /// The outcome of scanning a token. The error is the beginning of a message.
 type Scanned<T = Tk> = Result<T, &'static str>;
 
-/// The rules between a pair of quotes.
+/// The escaping rules inside a quoted string or identifier.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Quoting {
     /// Two quotes stand for one.
@@ -63,7 +63,7 @@ pub(crate) struct Lexer<'s> {
     at: usize,
     /// End of a run of signs that were split from an operator. Each is a token, so the run is not scanned again.
     signs_end: usize,
-    /// The rules of a string without a prefix.
+    /// The escaping rules of a string literal without a prefix.
     plain: Quoting,
 }
 
@@ -176,7 +176,7 @@ impl<'s> Lexer<'s> {
         self.unterminated("unterminated /* comment")
     }
 
-    /// Takes the quotes that open here, and returns the text between them.
+    /// Consumes the quoted text that starts at the current position, and returns the text between the quotes.
     pub fn quoted(&mut self, quoting: Quoting) -> Option<&'s str> {
         let quote = self.byte(0);
         let start = self.at + 1;
@@ -234,7 +234,7 @@ impl<'s> Lexer<'s> {
         }
     }
 
-    /// `U&'…'` or `U&"…"`. Its UESCAPE clause is part of the token.
+    /// Scans `U&'…'` or `U&"…"`. Its UESCAPE clause is part of the token.
     fn unicode(&mut self) -> Scanned {
         self.at += 2;
         let kind = match self.byte(0) {
@@ -244,7 +244,7 @@ impl<'s> Lexer<'s> {
         self.unicode_escape().map(|_| kind)
     }
 
-    /// Takes `UESCAPE 'c'` if it comes next, and returns the escape character.
+    /// Consumes `UESCAPE 'c'` if it comes next, and returns the escape character.
     pub fn unicode_escape(&mut self) -> Scanned<char> {
         let mut ahead = Lexer::new(self.source, self.at);
         ahead.skip_blanks().ok();
@@ -271,7 +271,7 @@ impl<'s> Lexer<'s> {
         Err(problem)
     }
 
-    /// `$tag$…$tag$`.
+    /// Scans `$tag$…$tag$`.
     fn dollar_string(&mut self) -> Scanned {
         self.at += 1;
         self.skip_while(|byte| byte != b'$' && continues_word(byte));
@@ -287,7 +287,7 @@ impl<'s> Lexer<'s> {
         }
     }
 
-    /// Takes digits with single underscores before them, and returns whether there were any.
+    /// Consumes digits with single underscores before them, and returns whether there were any.
     fn digits(&mut self, radix: u32) -> bool {
         let start = self.at;
         loop {

@@ -54,7 +54,7 @@ impl<A: Pattern, B: Pattern> Pattern for (A, B) {
     }
 }
 
-/// A position in the tokens of one query string.
+/// The SQL parser: a cursor over the tokens of one query string.
 pub(crate) struct Parser<'s> {
     source: &'s str,
     /// The tokens of the query string, of which there is at least one. The last token is [`Tk::End`] or [`Tk::Error`],
@@ -79,7 +79,7 @@ struct Group {
 }
 
 impl<'s> Parser<'s> {
-    /// A cursor before the first token.
+    /// Creates a parser that is positioned before the first token.
     pub fn new(source: &'s str) -> Result<Self> {
         if source.len() > MAX_STATEMENT_BYTES {
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "query string is too long")
@@ -149,14 +149,14 @@ impl<'s> Parser<'s> {
         start.offset().and_then(|start| self.source.get(start..end)).unwrap_or_default()
     }
 
-    /// Takes the next token.
+    /// Consumes the next token.
     pub fn advance(&mut self) -> Token {
         let token = self.tokens[self.next];
         self.skip(1);
         token
     }
 
-    /// Takes `count` tokens.
+    /// Consumes `count` tokens.
     pub fn skip(&mut self, count: usize) {
         self.next = (self.next + count).min(self.tokens.len() - 1);
     }
@@ -176,7 +176,7 @@ impl<'s> Parser<'s> {
         matches!(self.peek(), Tk::Semicolon | Tk::End)
     }
 
-    /// Takes the whole pattern, or nothing.
+    /// Consumes the tokens of `pattern` if all of them come next, and returns whether they did.
     pub fn eat<P: Pattern>(&mut self, pattern: P) -> bool {
         let found = self.at(pattern);
         if found {
@@ -185,12 +185,12 @@ impl<'s> Parser<'s> {
         found
     }
 
-    /// Takes the pattern, or fails at the first token that differs.
+    /// Consumes the tokens of `pattern`, or fails at the first token that differs.
     pub fn expect<P: Pattern>(&mut self, pattern: P) -> Result<()> {
         (0..P::LENGTH).try_for_each(|index| if self.eat(pattern.kind(index)) { Ok(()) } else { self.unexpected() })
     }
 
-    /// Takes one of the keywords, and returns the value beside it.
+    /// Consumes the next token if it is one of the keywords in `choices`, and returns the value paired with it.
     pub fn eat_one_of<T: Copy>(&mut self, choices: &[(Kw, T)]) -> Option<T> {
         let keyword = self.keyword()?;
         let &(_, value) = choices.iter().find(|(choice, _)| *choice == keyword)?;
@@ -208,7 +208,7 @@ impl<'s> Parser<'s> {
         matches!(self.peek(), Tk::Word | Tk::Keyword(_)) && self.text().eq_ignore_ascii_case(word)
     }
 
-    /// Takes this word if it comes next.
+    /// Consumes this word if it comes next.
     pub fn eat_word(&mut self, word: &str) -> bool {
         let found = self.at_word(word);
         self.skip(usize::from(found));
@@ -220,7 +220,7 @@ impl<'s> Parser<'s> {
         if self.eat(pattern) { item(self).map(Some) } else { Ok(None) }
     }
 
-    /// `item, …`: one or more.
+    /// Parses a comma-separated list of one or more items.
     pub fn list<T>(&mut self, mut item: impl FnMut(&mut Self) -> Result<T>) -> Result<Vec<T>> {
         let mut items = vec![item(self)?];
         while self.eat(Tk::Comma) {
@@ -229,7 +229,7 @@ impl<'s> Parser<'s> {
         Ok(items)
     }
 
-    /// `(item)`.
+    /// Parses an item in parentheses.
     pub fn parenthesized<T>(&mut self, item: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         self.expect(Tk::LParen)?;
         let item = item(self)?;
@@ -237,7 +237,7 @@ impl<'s> Parser<'s> {
         Ok(item)
     }
 
-    /// `(item, …)`: one or more.
+    /// Parses a comma-separated list of one or more items in parentheses.
     pub fn parenthesized_list<T>(&mut self, item: impl FnMut(&mut Self) -> Result<T>) -> Result<Vec<T>> {
         self.parenthesized(|parser| parser.list(item))
     }
@@ -266,7 +266,7 @@ impl<'s> Parser<'s> {
         self.groups.get_or_init(|| groups(&self.tokens)).get(self.next + places)
     }
 
-    /// Reads a production that may contain itself; 54001 if the stack is nearly used up.
+    /// Reads a production that may contain itself. Fails with 54001 if the stack is nearly used up.
     pub fn nested<T>(&mut self, production: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         alluvium_base::supervision::descend()?;
         let siblings = std::mem::take(&mut self.height);
@@ -275,7 +275,8 @@ impl<'s> Parser<'s> {
         node
     }
 
-    /// Counts a level that a loop has put on top of a tree; 54001 if the stack has no room to walk or drop the result.
+    /// Counts one more level of a syntax tree that a loop is building. Fails with 54001 if the stack is too small to
+    /// walk or drop that tree.
     pub fn add_level(&mut self) -> Result<()> {
         self.height += 1;
         stack::room_for(self.height)

@@ -27,7 +27,7 @@ pub(crate) enum Level {
 }
 
 impl Level {
-    /// The level of an infix operator.
+    /// Returns the precedence level of an infix operator.
     pub fn of(OperatorName(name): &OperatorName) -> Self {
         match name.name.as_str() {
             _ if !name.qualifiers.is_empty() => Self::Other,

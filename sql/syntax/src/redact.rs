@@ -26,7 +26,7 @@ const MAX_WHOLE_BYTES: usize = 16 << 10;
 /// The number of bytes that `without_literals` keeps of a text longer than `MAX_WHOLE_BYTES`.
 const PREFIX_BYTES: usize = 1 << 10;
 
-/// The part of a [`StatementText`] that a reader gets.
+/// The level of redaction with which a [`StatementText`] is shown to a reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Disclosure {
     /// The text as it was sent.
@@ -39,8 +39,8 @@ pub enum Disclosure {
 }
 
 impl Disclosure {
-    /// The disclosure to a role that may see that a statement has run. Even the statement's own role gets no values, because
-    /// sessions that share a role may keep secrets from each other.
+    /// Returns the redaction level for a role that may see that a statement has run. Even the statement's own role gets
+    /// no values, because sessions that share a role may keep secrets from each other.
     pub fn to_role(is_superuser: bool) -> Self {
         if is_superuser { Self::Whole } else { Self::WithoutValues }
     }
@@ -55,12 +55,13 @@ pub struct StatementText {
 }
 
 impl StatementText {
-    /// A text in which a backslash is an ordinary character of `'…'`.
+    /// Wraps a statement text in which a backslash is an ordinary character of `'…'`.
     pub fn new(text: impl Into<Arc<str>>) -> Self {
         Self { text: text.into(), is_nonconforming: false }
     }
 
-    /// A text of a session with `standard_conforming_strings = off`. The standard rules would end a string at `\'`, and show its rest.
+    /// Wraps a statement text from a session with `standard_conforming_strings = off`. The standard rules would end a
+    /// string at `\'`, and show its rest.
     pub fn nonconforming(text: impl Into<Arc<str>>) -> Self {
         Self { text: text.into(), is_nonconforming: true }
     }
@@ -82,7 +83,7 @@ impl StatementText {
         has("password") || (has("subscription") && has("connection"))
     }
 
-    /// The text for a reader. It is never shortened for its length.
+    /// Returns the statement text, redacted as `disclosure` requires. A long text is not truncated.
     pub fn show(&self, disclosure: Disclosure) -> Cow<'_, str> {
         match disclosure {
             Disclosure::Whole => Cow::Borrowed(&self.text),

@@ -27,7 +27,7 @@ pub enum ShapeValue {
     Text(String),
 }
 
-/// A statement without its literals.
+/// An auto-parameterised statement, in which parameters have replaced the literals.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Shape {
     /// The statement text with `$1` … in place of the literals.

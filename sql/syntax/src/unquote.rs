@@ -157,7 +157,7 @@ fn unicode_escapes(mut rest: &str, escape: char) -> Result<String> {
     Ok(value + rest)
 }
 
-/// Takes up to `most` digits, and returns their value and their number.
+/// Consumes up to `most` digits, and returns their value and their number.
 fn take_digits(rest: &mut &str, radix: u32, most: usize) -> (u32, usize) {
     let digits = rest.chars().take(most).map_while(|digit| digit.to_digit(radix));
     let (value, count) = digits.fold((0, 0), |(value, count), digit| (value * radix + digit, count + 1));

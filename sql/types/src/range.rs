@@ -132,7 +132,8 @@ fn successor(value: &Datum) -> Result<Option<Datum>> {
 }
 
 impl Span {
-    /// The span between two bounds; `None` if it is empty. 22000 if they are in the wrong order.
+    /// Returns the span between two bounds. Returns `None` if it is empty. Fails with 22000 if they are in the wrong
+    /// order.
     pub fn continuous(lower: Bound<Datum>, upper: Bound<Datum>) -> Result<Option<Self>> {
         if value(&lower).zip(value(&upper)).is_some_and(|(low, high)| low.compare(high).is_gt()) {
             let message = "range lower bound must be less than or equal to range upper bound";
@@ -218,58 +219,58 @@ impl Ranges {
         &rest[..rest.partition_point(|own| meet(&span.upper, &own.lower) == Meeting::Overlapping)]
     }
 
-    /// `@>`
+    /// Implements the range operator `@>`.
     pub fn contains(&self, other: &Self) -> bool {
         other.spans.iter().all(|inner| self.overlapping(inner).iter().any(|outer| outer.contains(inner)))
     }
 
-    /// `@>` of one value.
+    /// Implements the range operator `@>` for a single element.
     pub fn contains_value(&self, value: &Datum) -> bool {
         let point = Span { lower: Bound::Included(value.clone()), upper: Bound::Included(value.clone()) };
         self.spans.iter().any(|span| span.intersection(&point).is_some())
     }
 
-    /// `&&`
+    /// Implements the range operator `&&`.
     pub fn overlaps(&self, other: &Self) -> bool {
         self.spans.iter().any(|a| other.overlapping(a).iter().any(|b| a.intersection(b).is_some()))
     }
 
-    /// `<<`
+    /// Implements the range operator `<<`.
     pub fn is_before(&self, other: &Self) -> bool {
         self.ends(other).is_some_and(|[(_, upper), (lower, _)]| meet(upper, lower) != Meeting::Overlapping)
     }
 
-    /// `&<`
+    /// Implements the range operator `&<`.
     pub fn ends_no_later(&self, other: &Self) -> bool {
         self.ends(other).is_some_and(|[(_, a), (_, b)]| compare_upper(a, b).is_le())
     }
 
-    /// `&>`
+    /// Implements the range operator `&>`.
     pub fn begins_no_earlier(&self, other: &Self) -> bool {
         self.ends(other).is_some_and(|[(a, _), (b, _)]| compare_lower(a, b).is_ge())
     }
 
-    /// `-|-`
+    /// Implements the range operator `-|-`.
     pub fn is_adjacent(&self, other: &Self) -> bool {
         self.ends(other).is_some_and(|[(lower, upper), (other_lower, other_upper)]| {
             meet(upper, other_lower) == Meeting::Adjacent || meet(other_upper, lower) == Meeting::Adjacent
         })
     }
 
-    /// `+`
+    /// Implements the range operator `+`.
     #[must_use]
     pub fn union(&self, other: &Self) -> Self {
         Self::new(self.subtype, self.spans.iter().chain(&other.spans).cloned().collect())
     }
 
-    /// `*`
+    /// Implements the range operator `*`.
     #[must_use]
     pub fn intersection(&self, other: &Self) -> Self {
         let pairs = self.spans.iter().flat_map(|a| other.overlapping(a).iter().filter_map(|b| a.intersection(b)));
         Self::new(self.subtype, pairs.collect())
     }
 
-    /// `-`
+    /// Implements the range operator `-`.
     #[must_use]
     pub fn difference(&self, other: &Self) -> Self {
         let mut rest = Vec::new();
@@ -295,7 +296,7 @@ impl Ranges {
         difference.unwrap_or_else(|| self.spans.len().cmp(&other.spans.len()))
     }
 
-    /// Rough bytes held.
+    /// Returns the approximate heap memory of the value, in bytes.
     pub fn heap_bytes(&self) -> usize {
         let bounds = self.spans.iter().flat_map(|span| [value(&span.lower), value(&span.upper)]);
         64 + self.spans.len() * size_of::<Span>() + bounds.flatten().map(Datum::heap_bytes).sum::<usize>()

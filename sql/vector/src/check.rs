@@ -41,13 +41,13 @@ struct Checker<'a> {
     index: &'a VectorIndex,
     statement: &'a Statement,
     found: &'a mut dyn FnMut(String) -> Result<()>,
-    /// The numbers of the pending entries of each row.
+    /// For each row key, the numbers of the row's pending entries (changes that await placement in the index).
     pending: BTreeMap<Vec<u8>, Vec<u64>>,
     /// The cached cells of the most recently used prefix.
     cache: Cache,
 }
 
-/// A row's key in a message.
+/// Formats a row's key for a message.
 fn shown(key: &[u8]) -> String {
     key.iter().take(32).fold("\\x".to_owned(), |text, byte| format!("{text}{byte:02x}"))
 }
@@ -224,7 +224,8 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// Whether one of a row's pending entries has this value.
+    /// Returns whether one of a row's pending entries (changes that await placement in the index) has this prefix and
+    /// vector.
     fn is_pending(&self, key: &[u8], prefix: &Prefix, point: &Point) -> Result<bool> {
         let prefix = prefix.as_bytes();
         for number in self.pending.get(key).into_iter().flatten().rev() {
@@ -244,7 +245,7 @@ impl Checker<'_> {
         Ok(false)
     }
 
-    /// Whether a row's place and postings are those of this value.
+    /// Returns whether a row's recorded location and its index entries match this prefix and vector.
     fn is_placed(&mut self, key: &[u8], prefix: &Prefix, point: &Point) -> Result<bool> {
         match (self.place(key)?.filter(|place| place.prefix == *prefix).map(|place| place.spot), point) {
             (Some(Spot::Loose(placed)), Point::Loose(loose)) => Ok(placed == *loose),

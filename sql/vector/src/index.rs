@@ -13,7 +13,7 @@ use crate::math::{Centre, Rotation, WORD_BITS};
 /// The maximum number of dimensions of an index.
 pub const MAX_DIMENSIONS: usize = 64_000;
 
-/// The greatest length of a vector that gets a code. Sums of squares of longer ones could overflow.
+/// The greatest norm of a vector that is quantized. Sums of squares of longer ones could overflow.
 const MAX_NORM: f64 = 1e14;
 
 /// The distance that an index orders by.
@@ -29,7 +29,8 @@ pub enum Metric {
     Hamming = 3,
 }
 
-/// The sizes of cells. They are no part of the format: an index stays valid when they change.
+/// The size limits of cells (clusters of vectors). They are no part of the format: an index stays valid when they
+/// change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sizes {
     /// The number of rows for each new leaf. A row has two postings, so a leaf begins with about twice as many
@@ -60,7 +61,7 @@ impl Sizes {
     }
 }
 
-/// One index. It holds no state of the tree, so all sessions may share it.
+/// The description of one vector index. It holds no state of the tree, so all sessions may share it.
 #[derive(Clone, Debug)]
 pub struct VectorIndex {
     name: Arc<str>,
@@ -109,7 +110,7 @@ impl VectorIndex {
         point
     }
 
-    /// The point of a vector that has the index's dimensions.
+    /// Converts a vector to the form that the index uses. The vector must have the index's dimensions.
     pub(crate) fn point(&self, vector: &[f32]) -> Point {
         let norm = crate::math::norm(vector);
         match self.metric {
@@ -120,7 +121,8 @@ impl VectorIndex {
         }
     }
 
-    /// The prefix and point of a row. 22000 if its vector has other dimensions.
+    /// Returns a row's encoded leading columns and its vector, in the form that the index uses. Fails with 22000 if its
+    /// vector has other dimensions.
     pub(crate) fn locate(&self, value: &Value) -> Result<(Prefix, Point)> {
         let point = match &value.vector {
             None => Point::Loose(Loose::Last),
@@ -141,14 +143,14 @@ impl VectorIndex {
         }
     }
 
-    /// The place of a row, if it has been placed.
+    /// Reads the recorded location of a row's index entries. Returns `None` if the row has not been placed yet.
     pub(crate) fn place(&self, statement: &Statement, row: &[u8]) -> Result<Option<Place>> {
         let key = keys::place(row);
         let Some(stored) = statement.get(self.tree, &key)? else { return Ok(None) };
         Ok(Some(Place::decode(&key, &stored).ok_or_else(|| self.damaged("place of a row"))?.0))
     }
 
-    /// The centre that the codes of pending entries refer to. Number 0 is the origin.
+    /// Returns the centre that the vectors of pending entries are quantized against. Number 0 is the origin.
     pub(crate) fn anchor(&self, statement: &Statement, number: u32) -> Result<Vec<f32>> {
         if number == 0 {
             return Ok(vec![0.0; self.width()]);

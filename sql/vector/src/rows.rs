@@ -12,7 +12,7 @@ pub struct Value {
     pub vector: Option<Vec<f32>>,
 }
 
-/// The row at a key.
+/// The result of reading the table row at a key.
 #[derive(Clone, Debug)]
 pub enum Row {
     /// The row does not exist, or the index's predicate excludes it.
@@ -23,9 +23,10 @@ pub enum Row {
     Failed(SqlError),
 }
 
-/// The source of the rows' values.
+/// The interface through which a vector index reads the indexed values of table rows.
 pub trait Rows {
-    /// The row at a stored key of the table, as the statement sees it. An error ends the step or the check.
+    /// Returns the row at a stored key of the table, as the statement sees it. An error ends the index's maintenance
+    /// step or check.
     fn read(&mut self, statement: &Statement, key: &[u8]) -> Result<Row>;
 
     /// Reads ahead for rows that are needed next. The keys ascend.

@@ -26,7 +26,8 @@ impl VectorIndex {
         statement.put(self.tree, &keys::pending(number), entry.into())
     }
 
-    /// The number and centre of the newest anchor in the snapshot. Anchors are never deleted, so later snapshots have it too.
+    /// Returns the number and centre of the newest anchor in the snapshot. An anchor is the centre against which
+    /// pending entries are quantized. Anchors are never deleted, so later snapshots have it too.
     fn newest_anchor(&self, statement: &Statement) -> Result<(u32, Vec<f32>)> {
         let mut anchors = statement.scan(self.tree, keys::Kind::Anchor.range(), Direction::Backward)?;
         if !anchors.advance()? {

@@ -19,7 +19,7 @@ use crate::layout::{MAX_SHARDS, ShardLayout};
 use crate::record::Record;
 use crate::varint::Input;
 
-/// The only version so far.
+/// The version of the page filter format. It is the only version so far.
 pub const FILTER_VERSION: u8 = 1;
 /// The maximum size of an encoded filter.
 pub const MAX_FILTER_BYTES: usize = FILTER_HEADER_BYTES + MAX_SHARDS as usize / 8;
@@ -43,7 +43,7 @@ pub enum FilterError {
     /// The filter was encoded by a newer release.
     #[error("the request to stream WAL has unknown filter version {0}")]
     Version(u8),
-    /// Not a filter.
+    /// The bytes are not a valid page filter.
     #[error("the request to stream WAL has a malformed filter: {0}")]
     Malformed(&'static str),
 }

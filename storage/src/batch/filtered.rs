@@ -23,7 +23,7 @@ use super::{BatchError, HEADER_BYTES, KNOWN_FLAGS, MAX_BATCH_BYTES};
 use crate::ids::{Epoch, Lsn};
 use crate::varint::{DecodeError, Input, put_varint};
 
-/// The only version so far.
+/// The version of the filtered log format. It is the only version so far.
 pub const FILTERED_VERSION: u8 = 1;
 
 const CRC: usize = 1;

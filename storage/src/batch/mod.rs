@@ -57,7 +57,7 @@ const FLAG_CATALOG: u8 = 8;
 const FLAG_STATISTICS_ONLY: u8 = 16;
 /// The flag of a part whose header is followed by [`CatalogKeys`]. Only the first part of a batch can have it.
 const FLAG_CATALOG_KEYS: u8 = 32;
-/// The part has no records, and readers drop its bytes.
+/// The flag of a batch part that is only padding. It has no records, and readers discard its bytes.
 const FLAG_PADDING: u8 = 64;
 const KNOWN_FLAGS: u8 =
     FLAG_CONTINUES | FLAG_MORE | FLAG_CATALOG | FLAG_STATISTICS_ONLY | FLAG_CATALOG_KEYS | FLAG_PADDING;
@@ -91,7 +91,8 @@ pub struct BatchEncoder {
     /// LSN of the buffer's first byte.
     base_lsn: Lsn,
     part_limit_bytes: usize,
-    /// Start of each finished part since the last take, for cutting a group between appends.
+    /// The start offset of each batch part finished since the buffer was last taken. A commit group may be split into
+    /// several appends at these offsets.
     part_starts: Vec<usize>,
     /// The start offset and record count of each part of the batch being encoded. The last part is still open.
     open: Vec<(usize, u32)>,

@@ -15,7 +15,8 @@ pub enum TreeError {
     /// A change is inconsistent with the tree's pages, which indicates a bug (SQLSTATE XX000).
     #[error("internal error: B-tree change is inconsistent: {0}")]
     Inconsistent(&'static str),
-    /// Fetch the page and try again. Never raised after the first record of a prepared change.
+    /// The page is not in memory, so the caller must fetch it and retry. This is never returned after a prepared change
+    /// has logged its first record.
     #[error("page {page} is not in memory")]
     NotResident { page: PageNo },
     /// The key exceeds the size limit (SQLSTATE 54000).
@@ -42,7 +43,7 @@ pub trait PageReader {
     fn page(&self, page: PageNo) -> Result<Self::Ref<'_>, Self::Error>;
     /// Returns a page reference that the caller can keep.
     fn page_owned(&self, page: PageNo) -> Result<Self::Owned, Self::Error>;
-    /// These pages will be asked for soon.
+    /// Hints that these pages will be read soon.
     fn prefetch(&self, _pages: &mut dyn Iterator<Item = PageNo>) {}
     /// Loads the pages together and waits for all of them. An unreadable page causes an error only when it is requested
     /// later.

@@ -28,9 +28,9 @@ pub struct TreeSummary {
 
 /// The callbacks of [`visit_tree`]. An error returned by a callback ends the traversal.
 pub trait TreeVisitor<E> {
-    /// A page of the tree was reached; false when it had been reached before.
+    /// Called for each page of the tree. Returns false if the page was already visited.
     fn reach(&mut self, page: PageNo) -> bool;
-    /// Something is wrong with a page.
+    /// Reports a problem with a page.
     fn problem(&mut self, page: PageNo, reason: &'static str) -> Result<(), E>;
     /// Handles a page that cannot be read. The visitor records a problem if the page is corrupt, or returns an error to
     /// end the traversal.
@@ -194,7 +194,7 @@ impl<'r, R: PageReader> Visit<'r, R> {
     }
 }
 
-/// A page of a value out of line.
+/// One overflow page of a value that is stored out of line.
 struct Piece {
     bytes: u64,
     /// The pages that this overflow page lists, at most [`HEAD_FANOUT`].

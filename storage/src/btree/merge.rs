@@ -37,7 +37,8 @@ pub(super) fn settle_leaf<W: PageWriter>(writer: &mut W, tree: TreeId, located: 
     Ok(intact)
 }
 
-/// A root without children becomes an empty leaf; one with a single child takes over its content.
+/// Reduces the tree's height. A root without children becomes an empty leaf, and a root with one child takes over that
+/// child's content.
 pub(super) fn lower_root<W: PageWriter>(writer: &mut W, tree: TreeId) -> Result<(), W::Error> {
     loop {
         let root = writer.latest(tree.0)?;
@@ -152,7 +153,8 @@ fn join<W: PageWriter>(writer: &mut W, parent: PageNo, pair: &Pair) -> Result<()
     writer.free(&[from])
 }
 
-/// All entries of a page for a page with a prefix of that length; the first child gets `first_key`.
+/// Encodes all entries of `page` for a destination page whose key prefix has `prefix_len` bytes. The first child gets
+/// the key `first_key`.
 fn encode_entries(page: &Page, first_key: &[u8], prefix_len: usize) -> Result<Vec<u8>, TreeError> {
     let mut run = Vec::with_capacity(BODY_BYTES);
     let mut key = Vec::new();

@@ -130,9 +130,9 @@ pub(super) fn find_leaf<'r, R: PageReader>(reader: &'r R, tree: TreeId, key: &[u
 /// Pages that a writer will touch: few, for most commits.
 pub type LocatedPages = SmallVec<[PageNo; 8]>;
 
-/// The pages that the sorted `keys` will touch: paths, leaves and the heads of values out of line, each
-/// once, in the order met. Reading them brings them to memory, so a writer calls this before it enters
-/// the sequencer.
+/// Returns the pages that writes to the sorted `keys` will touch: inner pages, leaves and overflow head pages. Each
+/// appears once, in the order visited. Reading them loads them into memory, so a writer calls this before the
+/// serialized part of its commit.
 pub fn locate<'k, R: PageReader>(
     reader: &R,
     tree: TreeId,

@@ -274,7 +274,7 @@ impl SplitPlan {
     }
 }
 
-/// Length of the shortest beginning of `right` that is above `left`, which lies below `right`.
+/// Returns the length of the shortest prefix of `right` that is greater than `left`. `left` must be less than `right`.
 pub(crate) fn separator_len(left: &[u8], right: &[u8]) -> usize {
     (common_prefix_len(left, right) + 1).min(right.len())
 }

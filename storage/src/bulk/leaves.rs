@@ -18,7 +18,7 @@ pub struct NewLeaf {
     pub is_reusable: bool,
 }
 
-/// A [reusable](NewLeaf::is_reusable) leaf of a replacement that was given up.
+/// A [reusable](NewLeaf::is_reusable) leaf page, left over from an abandoned attempt to rebuild a leaf.
 #[derive(Clone, Debug)]
 pub struct SpareLeaf {
     pub leaf: NewLeaf,

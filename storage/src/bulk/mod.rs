@@ -25,7 +25,7 @@ pub trait BulkSink {
     type Error: From<TreeError>;
     /// Allocates a page number that belongs to the bulk load.
     fn allocate(&mut self) -> Result<PageNo, Self::Error>;
-    /// A page is finished: `op` initializes it.
+    /// Writes a finished page, which `op` initializes.
     fn write(&mut self, page: PageNo, op: &RedoOp<'_>) -> Result<(), Self::Error>;
 }
 

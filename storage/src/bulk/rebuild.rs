@@ -132,7 +132,7 @@ impl<P: Deref<Target = Page>> LeafRebuilder<P> {
         slot < self.page.slot_count() && self.page.compare_key(slot, end).is_lt()
     }
 
-    /// Carries the old leaf's next row over.
+    /// Copies the old leaf's next row to the new leaves.
     fn keep_row<S: BulkSink>(&mut self, sink: &mut S) -> Result<(), S::Error> {
         let mut key = std::mem::take(&mut self.scratch);
         self.page.read_key(self.next_slot, &mut key);

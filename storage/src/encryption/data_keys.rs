@@ -64,7 +64,7 @@ impl DataKeys {
         salt
     }
 
-    /// The key number, the salt and the cipher of a new write. There must be a key.
+    /// Returns the key number, salt and cipher for encrypting a new write. At least one data key must be loaded.
     pub(crate) fn begin(&self, purpose: Purpose, name: &[u8]) -> (u32, [u8; SALT_BYTES], Cipher) {
         let number = self.count();
         let salt = self.salt();
@@ -76,7 +76,8 @@ impl DataKeys {
         Some(self.keys.read().get(number.checked_sub(1)? as usize)?.cipher(purpose, salt, name))
     }
 
-    /// The sealed form of the concatenation of `parts`. It opens only with the same `purpose` and `name`. There must be a key.
+    /// Encrypts and authenticates the concatenation of `parts`. Decryption requires the same `purpose` and `name`. At
+    /// least one data key must be loaded.
     pub fn seal(&self, purpose: Purpose, name: &[u8], parts: &[&[u8]]) -> Vec<u8> {
         let (number, salt, cipher) = self.begin(purpose, name);
         let mut sealed = Vec::with_capacity(SEAL_BYTES + parts.iter().map(|part| part.len()).sum::<usize>());

@@ -17,7 +17,7 @@ const HEAD_BYTES: usize = 17;
 /// The maximum number of data keys in a key ring. It allows a daily rotation for 44 years.
 pub(crate) const MAX_DATA_KEYS: usize = 16_384;
 
-/// A ring that passes its checksum.
+/// An encrypted key ring whose checksum has been verified.
 #[derive(Clone, Debug)]
 pub(crate) struct SealedRing {
     pub bytes: Bytes,

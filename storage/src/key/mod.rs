@@ -56,12 +56,12 @@ impl<'a> KeyWriter<'a> {
         Self { buffer }
     }
 
-    /// A NULL column.
+    /// Appends a NULL column.
     pub fn null(&mut self, order: KeyOrder) {
         self.buffer.push(if order.nulls_first { NULL_FIRST } else { NULL_LAST });
     }
 
-    /// A column with a value, which `write` appends in ascending form.
+    /// Appends a non-NULL column. `write` must append the value in its ascending encoding.
     pub fn value(&mut self, order: KeyOrder, write: impl FnOnce(&mut Vec<u8>)) {
         self.buffer.push(PRESENT);
         let start = self.buffer.len();

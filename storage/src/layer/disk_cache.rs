@@ -27,11 +27,11 @@ use crate::object::{ObjectError, ObjectStore};
 /// The size of a piece, the unit in which layers are cached. A piece holds only a few blocks, so that fetching it does
 /// not delay a read of one block.
 const PIECE_BYTES: u64 = 256 << 10;
-/// Pieces that are fetched together when an object is wanted whole.
+/// The number of cache chunks that are fetched together when a whole object is needed.
 const PIECES_TOGETHER: u64 = 32;
 /// The number of groups of `PIECES_TOGETHER` pieces that are fetched concurrently.
 const GROUPS_AT_ONCE: usize = 4;
-/// Pieces that readers fetch from the object store at a time: 32 MiB.
+/// The maximum number of cache chunks that readers fetch from the object store concurrently, 32 MiB in total.
 const PIECES_AT_ONCE: usize = 128;
 const SUFFIX: &str = "piece";
 const INDEX_SUFFIX: &str = "index";
@@ -45,7 +45,7 @@ type Files = Arc<LocalCache<Arc<str>>>;
 pub struct DiskCache {
     pieces: Files,
     indexes: Files,
-    /// The highest number of any piece, so that those of an object are found without a scan.
+    /// The highest chunk number of any cached object, so that an object's chunks can be found without a scan.
     last_piece: Arc<AtomicU64>,
     /// The number of times that corrupt data was found and repaired.
     repairs: Arc<AtomicU64>,
@@ -68,7 +68,7 @@ fn piece_numbers(range: &Range<u64>) -> Range<u64> {
     range.start / PIECE_BYTES..range.end.div_ceil(PIECE_BYTES)
 }
 
-/// A range of an object, from the pieces that hold it.
+/// Assembles a byte range of an object from the cached chunks that contain it.
 fn joined(pieces: &[Bytes], range: &Range<u64>) -> Option<Bytes> {
     let all = if let [one] = pieces { one.clone() } else { pieces.concat().into() };
     let start = (range.start % PIECE_BYTES) as usize;

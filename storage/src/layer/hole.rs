@@ -10,7 +10,7 @@ use bytes::Buf;
 use super::{LayerDescriptor, LayerKind, LayerName};
 use crate::{BranchId, Generation, Lsn, PageNo, ShardId};
 
-/// Bytes of a stored hole: fifteen numbers.
+/// The encoded size of a `Hole`, which describes lost page history in fifteen numbers.
 pub const HOLE_BYTES: usize = 15 * 8;
 
 /// A range of pages whose records with `start_lsn < LSN ≤ end_lsn` may have been lost. For an image layer, `start_lsn`
@@ -20,16 +20,16 @@ pub struct Hole {
     pub first_page: PageNo,
     /// Last of the pages, inclusive.
     pub last_page: PageNo,
-    /// The missing records lie above this.
+    /// The exclusive lower bound of the missing records' LSNs.
     pub start_lsn: Lsn,
-    /// The missing records lie at or below this.
+    /// The inclusive upper bound of the missing records' LSNs.
     pub end_lsn: Lsn,
     /// The layer in which the corruption was found. An intact copy of that layer contains the missing data.
     pub source: LayerDescriptor,
 }
 
 impl Hole {
-    /// The hole that the loss of some pages of a layer leaves.
+    /// Describes the history that is missing after `pages` of a layer are lost.
     pub fn of(layer: &LayerDescriptor, pages: RangeInclusive<PageNo>) -> Hole {
         Hole {
             first_page: *pages.start(),

@@ -230,7 +230,8 @@ impl LayerReader {
         raw.map_err(|reason| self.damaged(layer, &reason))
     }
 
-    /// The blocks of these numbers (ascending), decoded; `None` for a hole. Those that are not in the cache are fetched at the same time.
+    /// Returns the decoded blocks with the given ascending numbers, with `None` for a block lost to corruption.
+    /// Uncached blocks are fetched concurrently.
     pub(super) async fn blocks(
         &self,
         layer: &LayerDescriptor,

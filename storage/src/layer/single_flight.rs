@@ -13,7 +13,7 @@ pub(super) struct SingleFlight<K, V> {
     flights: Mutex<HashMap<K, Arc<OnceCell<V>>>>,
 }
 
-/// One caller's part in a computation. The last one to leave removes the entry.
+/// A guard for one caller that waits on a shared computation. Dropping the last guard removes the computation's entry.
 struct Passenger<'a, K: Eq + Hash, V> {
     flights: &'a Mutex<HashMap<K, Arc<OnceCell<V>>>>,
     key: K,

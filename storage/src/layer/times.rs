@@ -8,20 +8,20 @@ use super::{LayerDescriptor, LayerError, LayerReader};
 use crate::commit::{Commit, Moment, Neighbours};
 
 impl LayerDescriptor {
-    /// The first commit of a time layer.
+    /// Returns the first commit in a layer of commit timestamps.
     pub fn first_commit(&self) -> Commit {
         Commit { lsn: self.start_lsn.advance(1), time_us: self.first_page.0 }
     }
 
-    /// The last commit of a time layer; `None` if a branch point hides it.
+    /// Returns the last commit in a layer of commit timestamps, or `None` if it lies beyond a branch point.
     pub fn last_commit(&self) -> Option<Commit> {
         (self.visible_lsn == self.end_lsn).then_some(Commit { lsn: self.end_lsn, time_us: self.last_page.0 })
     }
 }
 
 impl LayerReader {
-    /// The visible commits of a time layer on either side of a moment. A time takes one or two blocks; an LSN takes a binary search
-    /// over the blocks.
+    /// Returns the visible commits just before and after `moment` in a layer of commit timestamps. A lookup by time
+    /// reads one or two blocks, and a lookup by LSN does a binary search over the blocks.
     pub async fn find_commit(&self, layer: &LayerDescriptor, moment: Moment) -> Result<Neighbours, LayerError> {
         let index = self.index(layer).await?;
         let mut low = 0;

@@ -60,7 +60,7 @@ fn varint_bytes(word: u64) -> Option<usize> {
     (ends != 0).then(|| ends.trailing_zeros() as usize / 8 + 1)
 }
 
-/// The reference word to compare with, given that `known` bytes are decoded.
+/// Returns the word at offset `at` to XOR against, or zero if it extends beyond the `known` decoded bytes.
 #[inline(always)]
 fn reference(raw: &[u8], at: usize, known: usize) -> u64 {
     if at + WORD_BYTES <= known { word(raw, at) } else { 0 }

@@ -122,7 +122,7 @@ impl<K: Key, T: Copy> LocalCache<K, T> {
         if counts_use { *entries.read(key)? } else { *entries.peek(key)? }
     }
 
-    /// Reads or changes the tag of an entry. Counts no use.
+    /// Reads or changes the tag of an entry, without marking the entry as used.
     pub fn with_tag<R>(&self, key: &K, visit: impl FnOnce(&mut T) -> R) -> Option<R> {
         self.index.lock().entries.peek(key)?.as_mut().map(|(_, tag)| visit(tag))
     }

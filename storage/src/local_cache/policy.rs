@@ -44,7 +44,7 @@ impl<K: Clone + Eq + Hash, V> Replacement<K, V> {
         self.entries.len()
     }
 
-    /// A value, without counting a use.
+    /// Returns a value without marking its entry as used.
     pub fn peek(&mut self, key: &K) -> Option<&mut V> {
         self.entries.get_mut(key).map(|entry| &mut entry.value)
     }

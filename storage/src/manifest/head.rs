@@ -87,7 +87,7 @@ fn encode_part(key: &str, layers: &[LayerDescriptor]) -> Bytes {
     [&crc_of(key, &list).to_le_bytes()[..], &list].concat().into()
 }
 
-/// The list in a part's object; `None` if it fails its checksum.
+/// Returns the encoded layer list in the object of a manifest part, or `None` if its checksum fails.
 pub(super) fn checked_part<'a>(key: &str, mut object: &'a [u8]) -> Option<&'a [u8]> {
     (object.try_get_u32_le().ok()? == crc_of(key, object)).then_some(object)
 }

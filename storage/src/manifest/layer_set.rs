@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use crate::layer::{LayerDescriptor, LayerId, LayerName};
 
-/// Layers that a part holds at most.
+/// The maximum number of layers listed in one part of a manifest.
 pub(super) const PART_LAYERS: usize = 1024;
 /// The maximum number of inline layers after [`LayerSet::repack`]. If there are more, the older half moves to a part.
 const MAX_INLINE: usize = 128;
@@ -33,7 +33,8 @@ pub(super) struct Part {
     pub removed: Vec<u16>,
 }
 
-/// The names of the two objects that hold the part of this name. No layer or part has the second one.
+/// Returns the names of the two objects that store a manifest part. The second name is never that of a layer or another
+/// part.
 pub(super) fn object_names(name: LayerName) -> [LayerName; 2] {
     [name, LayerName { sequence: name.sequence | 1 << 62, ..name }]
 }

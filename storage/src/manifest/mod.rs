@@ -71,7 +71,7 @@ pub struct Manifest {
     pub layers: LayerSet,
     /// The layers of this branch that are no longer live, but may not have been deleted yet.
     pub garbage: Vec<LayerName>,
-    /// The commits after those of the time layers, in the order of the log: too few for a layer of their own.
+    /// The commit timestamps not yet stored in a layer, in log order. They are too few for a layer of their own.
     pub recent_commits: Vec<Commit>,
     /// The latest time of the commits that were dropped with their history, in microseconds since 1970 UTC. A commit that is kept
     /// and has an earlier time was made under a clock that went back.
@@ -187,7 +187,7 @@ impl Manifest {
         Manifest { layout, layers: self.layers.iter().map(mark).collect(), ..self.clone() }
     }
 
-    /// The time layers, in the order of the log.
+    /// Returns the layers of commit timestamps, in log order.
     pub fn time_layers(&self) -> Vec<LayerDescriptor> {
         let mut layers: Vec<_> = self.layers.iter().filter(|layer| layer.kind == LayerKind::Times).cloned().collect();
         layers.sort_by_key(|layer| layer.start_lsn);

@@ -16,7 +16,7 @@ use crate::{BranchId, ShardId};
 
 /// Versions of a manifest that are kept beside it, the current one included.
 pub const KEPT_VERSIONS: usize = 4;
-/// Parts that are read at a time.
+/// The number of manifest parts that are read concurrently.
 const PARTS_AT_ONCE: usize = 16;
 /// The maximum number of attempts to read a manifest while its owner keeps replacing its parts.
 const READ_ATTEMPTS: usize = 4;
@@ -49,7 +49,7 @@ pub struct Found {
 pub struct StoredManifest {
     store: ObjectStore,
     key: String,
-    /// The kept versions as this value last saw them.
+    /// The backup versions of the manifest, as last seen.
     versions: [Option<Versioned>; KEPT_VERSIONS],
     /// The fault of each retained version that was found corrupt and has not been replaced yet.
     faults: [Option<&'static str>; KEPT_VERSIONS],
@@ -161,8 +161,8 @@ impl StoredManifest {
         Ok(newest.cloned())
     }
 
-    /// Reads the kept versions, and returns whether one is damaged, or missing though this value has seen it. The next
-    /// [`KEPT_VERSIONS`] changes replace them all.
+    /// Reads the backup versions of the manifest, and returns whether one is corrupt or has disappeared since it was
+    /// last seen. The next [`KEPT_VERSIONS`] changes replace them all.
     pub async fn has_damaged_version(&mut self) -> Result<bool, ObjectError> {
         let objects = try_join_all((0..KEPT_VERSIONS).map(|slot| self.read_version(slot))).await?;
         objects.into_iter().enumerate().for_each(|(slot, object)| self.note_version(slot, object));

@@ -33,12 +33,12 @@ pub struct Finding {
 }
 
 impl Finding {
-    /// A finding with any outcome.
+    /// Creates the report of a damaged object with the given outcome.
     pub fn new(outcome: Outcome, object: &str, fault: &str, remedy: &str) -> Finding {
         Finding { object: object.to_owned(), fault: fault.to_owned(), outcome, remedy: remedy.to_owned() }
     }
 
-    /// A finding of [`Outcome::Repaired`].
+    /// Creates the report of a damaged object with the outcome [`Outcome::Repaired`].
     pub fn repaired(object: &str, fault: &str, remedy: &str) -> Finding {
         Finding::new(Outcome::Repaired, object, fault, remedy)
     }

@@ -119,7 +119,8 @@ impl ObjectStore {
         })
     }
 
-    /// A PUT whose condition does not hold. A correct store refuses it every time.
+    /// Sends a conditional PUT whose condition is false, and checks that the store rejects it. A correct store always
+    /// does.
     async fn must_refuse(&self, key: &str, mode: PutMode, otherwise: &str) -> Result<(), ProbeError> {
         use object_store::Error;
         let mut last = String::new();

@@ -58,7 +58,8 @@ impl Page {
         if self.size_with_prefix(shared) + new <= BODY_BYTES { Fit::AfterRebuild(shared) } else { Fit::No }
     }
 
-    /// The length of the common prefix of the compared keys of `slots`; that of the page if there are fewer than two.
+    /// Returns the length of the common prefix of the keys in `slots`, counting only keys that searches compare. With
+    /// fewer than two such keys, returns the page's own prefix length.
     pub fn shared_prefix_len(&self, slots: std::ops::Range<usize>) -> usize {
         let first = slots.start.max(self.first_key_slot());
         if first + 1 >= slots.end {

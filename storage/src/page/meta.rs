@@ -117,7 +117,7 @@ impl Page {
         TreeId(PageNo(self.u64_at(CATALOG)))
     }
 
-    /// Root of the tree of pending frees.
+    /// Returns the tree that lists the pages to free after a crash or a drop.
     pub fn pending_frees_tree(&self) -> TreeId {
         TreeId(PageNo(self.u64_at(PENDING_FREES)))
     }

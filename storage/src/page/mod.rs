@@ -291,7 +291,7 @@ impl Page {
         &mut self.bytes
     }
 
-    /// Where the zero bytes in the middle begin and end.
+    /// Returns the start and end offsets of the zeroed gap in the middle of the page.
     pub(crate) fn hole(&self) -> (usize, usize) {
         if self.is_slotted() {
             return (self.slots_end(), self.heap_start());

@@ -22,7 +22,7 @@ const LENGTH: usize = HEADER_BYTES + 8;
 const COUNT: usize = HEADER_BYTES + 10;
 const BODY: usize = HEADER_BYTES + 16;
 
-/// Bytes of a value in an overflow page that is not a head.
+/// The number of value bytes that fit into an overflow page other than a head page.
 pub const OVERFLOW_CAPACITY_BYTES: usize = PAGE_SIZE_BYTES - BODY;
 /// The maximum number of overflow pages that a head page lists.
 pub const HEAD_FANOUT: usize = 900;

@@ -19,7 +19,8 @@ use crate::varint::{DecodeError, Input};
 const RUN: u8 = 1;
 const DROPPED: u8 = 2;
 
-/// A row of the tree of pending frees.
+/// A record of pages that must still be freed, left by an unfinished bulk load or a dropped tree. It is stored as a row
+/// of a dedicated tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PendingFree {
     /// A range of page numbers that are reserved but not yet attached to a tree.

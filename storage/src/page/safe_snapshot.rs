@@ -6,10 +6,10 @@
 use crate::ids::Lsn;
 use crate::varint::DecodeError;
 
-/// The row's key, which follows those of all pending frees.
+/// The key of the row that publishes the safe snapshot to replicas. It sorts after the keys of all pending frees.
 pub const KEY: &[u8] = &[3];
 
-/// The row's value.
+/// Encodes a safe snapshot's LSN as a row value.
 pub fn encode(snapshot: Lsn) -> Vec<u8> {
     snapshot.0.to_le_bytes().to_vec()
 }

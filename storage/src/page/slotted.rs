@@ -24,7 +24,7 @@ use super::{DEAD, HEADER_BYTES, HEAP, OverflowRef, PREFIX, Page, PageKind, SLOTS
 use crate::ids::PageNo;
 
 pub(super) const SLOT_BYTES: usize = 8;
-/// Bytes of a suffix that are kept in its slot.
+/// The number of key bytes after the page's common prefix that are stored in the slot itself.
 pub(super) const HEAD_BYTES: usize = 4;
 /// The size of an entry's header, which precedes the tail of its key.
 pub(super) const ENTRY_HEADER_BYTES: usize = 2;
@@ -173,7 +173,7 @@ impl Page {
         found.map(|at| first + low + 1 + at).map_err(|at| first + low + 1 + at)
     }
 
-    /// Orders two suffixes whose heads are equal.
+    /// Compares two key suffixes whose leading bytes, which are stored in the slot, are equal.
     #[inline]
     fn compare_tail(&self, slot: [u8; SLOT_BYTES], suffix: &[u8]) -> Ordering {
         let slot = Slot::decode(slot);

@@ -390,7 +390,7 @@ pub struct PageRun<'a> {
 }
 
 impl<'a> PageRun<'a> {
-    /// `encoded` holds little-endian page numbers.
+    /// Wraps `encoded`, which holds little-endian page numbers.
     pub fn new(encoded: &'a [u8]) -> Self {
         Self { encoded }
     }

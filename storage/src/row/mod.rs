@@ -137,7 +137,7 @@ impl RowEncoder {
         column
     }
 
-    /// The next column is NULL.
+    /// Appends NULL as the next column.
     pub fn push_null(&mut self, layout: &RowLayout) {
         let column = self.next_column();
         self.nulls[column / 8] |= 1 << (column % 8);

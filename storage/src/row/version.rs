@@ -44,10 +44,11 @@ impl RowVersion {
     }
 }
 
-/// The size of the two counters.
+/// The size of the two 32-bit counters at the end of a row version.
 pub(crate) const COUNTER_BYTES: usize = 8;
 
-/// The last bytes of any value read as counters, and the bytes before them.
+/// Splits a value into its leading bytes and the two 32-bit counters in its last eight bytes. Returns `None` if the
+/// value is too short.
 #[inline]
 pub(crate) fn split_counters(value: &[u8]) -> Option<(&[u8], [u32; 2])> {
     let (rest, counters) = value.split_last_chunk::<COUNTER_BYTES>()?;

@@ -141,7 +141,7 @@ impl RunCursor {
     }
 }
 
-/// The first position of `count` for which `before` is false.
+/// Returns the first index below `count` for which `before` is false.
 fn partition_point(count: usize, before: impl Fn(usize) -> bool) -> usize {
     let mut low = 0;
     let mut high = count;

@@ -40,7 +40,7 @@ pub enum SpillError {
     /// The limit of the [`SpillSpace`] is reached.
     #[error("temporary files would exceed {limit_bytes} bytes")]
     Limit { limit_bytes: u64 },
-    /// The [`SpillSpace`] would hold more than stays free on its disk.
+    /// The [`SpillSpace`] would occupy more disk space than it leaves free.
     #[error("temporary files of {used_bytes} bytes would leave only {free_bytes} bytes free")]
     Share {
         /// The size of the space's files, including the rejected block.

@@ -17,7 +17,8 @@ struct Block {
     key_start: usize,
 }
 
-/// A sorted run. In memory are the first key of every block and, if asked for, a filter of a byte for each key.
+/// A sorted run on disk. The first key of each block is kept in memory, optionally with a Bloom filter of one byte per
+/// key.
 #[derive(Debug)]
 pub struct Run {
     file: Arc<BlockFile>,

@@ -35,7 +35,7 @@ pub(crate) fn are_of_nulls(bounds: &ArrayRef) -> bool {
     bounds.null_count() > 0
 }
 
-/// A condition on a segment's bounds that must hold for any row to pass a filter.
+/// A zone map test: a condition on a segment's minimum and maximum that must hold for any of its rows to pass a filter.
 pub(crate) struct Test {
     column: usize,
     bound: usize,
@@ -100,7 +100,8 @@ pub(crate) fn tests(filters: &[Arc<dyn PhysicalExpr>]) -> Vec<Test> {
     tests
 }
 
-/// Whether a row may pass all filters, by the bounds of the columns in `schema`.
+/// Returns whether a segment may contain a row that passes all filters, judging by the minimum and maximum of each
+/// column in `schema`.
 pub(crate) fn may_pass(tests: &[Test], schema: &SchemaRef, bounds: &[ArrayRef]) -> Result<bool> {
     for test in tests {
         let bounds = &bounds[test.column];

@@ -17,7 +17,8 @@ pub(crate) struct ColumnId {
     pub(crate) path: Option<DocumentPath>,
 }
 
-/// The meaning of a column's values. ALTER TABLE and ALTER TYPE can change it without changing a row.
+/// The type information needed to interpret a column's values. ALTER TABLE and ALTER TYPE can change it without
+/// changing any row.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ColumnType {
     pub(crate) data_type: DataType,

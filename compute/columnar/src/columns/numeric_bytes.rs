@@ -60,7 +60,8 @@ fn odd_number(bytes: &[u8]) -> Numeric {
     }
 }
 
-/// Reads the mantissa in a view, if decimals of this precision and scale hold its number.
+/// Returns a function that extracts the mantissa from the Arrow binary view of a `numeric`, if the number fits this
+/// precision and scale.
 fn mantissa_in(precision: u8, scale: i8) -> impl Fn(u128) -> Option<i128> {
     let limit = 10u128.pow(precision.into());
     move |view| {
@@ -76,7 +77,7 @@ pub(crate) fn are_decimals(numbers: &BinaryViewArray, precision: u8, scale: i8) 
     BooleanBuffer::collect_bool(views.len(), |row| mantissa(views[row]).is_some())
 }
 
-/// The numbers that [`are_decimals`], and zero in place of the others.
+/// Converts encoded numerics to an Arrow decimal array. Numbers that do not fit (see [`are_decimals`]) become zero.
 pub(crate) fn decimals_or_zeros(numbers: &BinaryViewArray, precision: u8, scale: i8) -> ArrayRef {
     let mantissa = mantissa_in(precision, scale);
     let mantissas: Vec<i128> = numbers.views().iter().map(|view| mantissa(*view).unwrap_or(0)).collect();

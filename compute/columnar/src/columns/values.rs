@@ -50,7 +50,8 @@ const MAX_US: u64 = MAX_DAYS as u64 * 86_400_000_000;
 /// is detected.
 pub(crate) const MAX_PRECISION: u8 = 18;
 
-/// The type of an array that usually holds values of a type; none for pseudo-types. [`BYTES`] holds them in any case.
+/// Returns the usual Arrow type for an SQL type, or `None` for a pseudo-type. [`BYTES`] can always hold the values as a
+/// fallback.
 pub(crate) fn arrow_type(of: alluvium_types::DataType) -> Option<DataType> {
     Some(match of.base {
         BaseType::Unknown | BaseType::Void | BaseType::Any => return None,
@@ -226,7 +227,8 @@ fn uuid(bytes: &[u8; 16]) -> i128 {
     i128::from_be_bytes(*bytes) ^ i128::MIN
 }
 
-/// Whether values of a type carry their type in [`BYTES`]. `bytea` is also the declared type of sort keys.
+/// Returns whether values of a type are encoded with a type tag in a [`BYTES`] array. Note that collation sort keys are
+/// also declared as `bytea`.
 fn is_tagged_type(of: alluvium_types::DataType) -> bool {
     use BaseType::{Bytea, Multirange, Range, Record, Tid};
     matches!(of.base, Bytea | Tid | Record | Range | Multirange) || of.base.info().category == Category::Range
@@ -284,7 +286,7 @@ pub(crate) fn copied(array: &ArrayRef) -> Result<ArrayRef, ArrowError> {
     take(array, &UInt64Array::from_iter_values(0..array.len() as u64), None).map(compacted)
 }
 
-/// An array that does not keep the unused bytes of other arrays alive, as views into them do.
+/// Compacts an array so that its views do not keep unused bytes of other arrays alive.
 pub(crate) fn compacted(array: ArrayRef) -> ArrayRef {
     match array.data_type() {
         DataType::Utf8View => Arc::new(array.as_string_view().gc()),
@@ -293,7 +295,8 @@ pub(crate) fn compacted(array: ArrayRef) -> ArrayRef {
     }
 }
 
-/// A constant in its narrowest form. None for NULL, which has no type, and for the rule of a collation.
+/// Converts a constant to the narrowest Arrow scalar that holds it. Returns `None` for NULL, which has no type, and for
+/// a collation rule.
 pub(crate) fn scalar(value: &Datum) -> Option<ScalarValue> {
     if value.is_null() || Rule::of(value).is_some() {
         return None;
@@ -401,7 +404,7 @@ pub(crate) fn datum(array: &dyn Array, row: usize, to: alluvium_types::DataType)
     }
 }
 
-/// Whether [`datum`] can make values of the type.
+/// Returns whether [`datum`] can convert Arrow values back to this SQL type.
 pub(crate) fn comes_back(to: alluvium_types::DataType) -> bool {
     // The length tells how many blanks were trimmed.
     arrow_type(to).is_some() && (to.base != BaseType::Bpchar || to.array || to.modifier > 4)

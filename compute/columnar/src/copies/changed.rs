@@ -14,7 +14,7 @@ use bytes::Bytes;
 use crate::copies::copy::TableCopy;
 use crate::copies::segment::{Range, VisibleTable};
 
-/// A copy, and the snapshot that it shows.
+/// A columnar copy of a table, and the snapshot that it reflects.
 #[derive(Clone)]
 pub(crate) struct Version {
     pub(crate) copy: Arc<TableCopy>,
@@ -24,7 +24,8 @@ pub(crate) struct Version {
 }
 
 impl Version {
-    /// The version at the snapshot of a statement. Changed rows are read as it sees them, with the transaction's earlier writes.
+    /// Returns this columnar copy brought to the snapshot of a statement. Changed rows are read through that statement,
+    /// so they include the transaction's earlier writes.
     pub(crate) fn moved(&self, source: VisibleTable<'_>, store: &dyn Store) -> Result<Version> {
         let VisibleTable { statement, table } = source;
         let at = statement.snapshot_lsn()?;

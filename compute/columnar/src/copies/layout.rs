@@ -8,7 +8,8 @@ use alluvium_catalog::Table;
 use crate::columns::id::{ColumnId, ColumnType};
 use crate::copies::cache::ColumnCache;
 
-/// Which columns a copy has, and where they are kept. Copies that derive from one reading of a table share it.
+/// The columns of a table's columnar copy, and where they are kept. All copies derived from one scan of the table share
+/// it.
 pub(crate) struct Layout {
     /// The columns in ascending order.
     pub(crate) columns: Vec<ColumnId>,

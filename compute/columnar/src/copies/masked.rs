@@ -93,7 +93,8 @@ pub(crate) fn merge(sources: &[Masked], layout: &Layout) -> Result<Vec<Arc<Segme
     Ok(merged)
 }
 
-/// A segment of the `count` least keys from `next_rows` on, which it advances. `sources` ascend by their first keys.
+/// Merges the next `count` rows in key order into a new segment. `next_rows` holds the position in each source, and is
+/// advanced. `sources` must be sorted by first key.
 fn merge_next(sources: &[&Masked], next_rows: &mut [usize], count: usize, layout: &Layout) -> Result<Arc<Segment>> {
     // The sources that may have such keys, and the chosen rows: a place in `open`, and a row counted from that source's next one.
     let mut open: Vec<(usize, BinaryArray)> = Vec::new();

@@ -21,7 +21,8 @@ use crate::copies::layout::{Layout, refused};
 /// The maximum number of rows in a segment. It is lower in tests, which would otherwise need large tables to get
 /// several segments.
 pub(crate) const SEGMENT_ROWS: usize = if cfg!(test) { 4_096 } else { 65_536 };
-/// A segment ends early when its keys and values of varying length reach this size, because it is built in memory.
+/// The size of keys and variable-length values at which a segment is closed early. The limit exists because segments
+/// are built in memory.
 pub(crate) const SEGMENT_BYTES: usize = 16 << 20;
 
 /// Ends of a range of keys.
@@ -60,7 +61,7 @@ impl Segment {
         Ok(Arc::new(Segment { rows, first_key, last_key, keys, columns, bounds, bytes }))
     }
 
-    /// Packs arrays, one at a time.
+    /// Builds a segment by compressing the column arrays one at a time.
     pub(crate) fn pack(
         cache: &Arc<ColumnCache>,
         keys: BinaryArray,

@@ -15,7 +15,7 @@ const LONGEST_TURN: Duration = Duration::from_secs(2);
 /// Admission control for columnar queries. A few run at a time, in order of arrival.
 pub(crate) struct Admission(Arc<Semaphore>);
 
-/// The right to run. Dropping it admits the next query.
+/// A permit to run one columnar query. Dropping it admits the next query.
 pub(crate) struct Turn {
     _ends: oneshot::Sender<()>,
 }
@@ -25,7 +25,7 @@ impl Admission {
         Admission(Arc::new(Semaphore::new(queries)))
     }
 
-    /// Waits for a turn. The queue has at most one entry for each connection.
+    /// Waits for a permit to run a columnar query. The queue has at most one entry for each connection.
     pub(crate) async fn turn(&self) -> Turn {
         if self.0.available_permits() == 0 {
             counter!("alluvium_columnar_admission_waits_total").increment(1);

@@ -53,7 +53,7 @@ pub(crate) struct Workers {
     /// thread.
     runtime: Option<Runtime>,
     pub(crate) pool: Pool,
-    /// The template of each part's environment, which has a memory pool and a disk manager of its own.
+    /// The template for each subplan's DataFusion environment. Each subplan gets its own memory pool and disk manager.
     environment: Arc<RuntimeEnv>,
     /// Bounds what the operators of all queries take together.
     memory: Arc<OperatorMemory>,
@@ -177,7 +177,8 @@ pub(crate) struct ColumnarPart {
     outcome: Outcome,
 }
 
-/// The ways in which a part is run, in the order in which they are tried. The row engine comes last.
+/// The strategies for running a columnar subplan, in the order in which they are tried. The row engine is the last
+/// resort.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Attempt {
     First,
@@ -207,7 +208,7 @@ impl ColumnarPart {
         Ok(ColumnarPart { plan, reads, cost_by_rows, engine, outcome: Arc::new(Mutex::new("not run yet".to_owned())) })
     }
 
-    /// Runs the part to its end.
+    /// Runs the columnar subplan to completion.
     fn compute(&self, context: &ExecContext, options: PartOptions, attempt: Attempt) -> Result<PartResult> {
         let PartOptions { waits, is_limited } = options;
         let Columnar { tables, workers, .. } = &self.engine;

@@ -21,7 +21,7 @@ use tokio::task::coop::unconstrained;
 pub(crate) const INTERRUPT_POLL: Duration = Duration::from_millis(20);
 
 tokio::task_local! {
-    /// The supervisor of the running task.
+    /// The running task's supervisor, through which its memory is counted and its work can be interrupted.
     static SUPERVISOR: Supervisor;
 }
 
@@ -92,7 +92,8 @@ fn supervised<F: Future>(supervisor: &Supervisor, task: F) -> impl Future<Output
     supervisor.task(SUPERVISOR.scope(supervisor.clone(), task))
 }
 
-/// Gives DataFusion's tasks the supervisor of the task that starts them.
+/// A hook that makes DataFusion's tasks inherit the supervisor (memory accounting and cancellation) of the task that
+/// spawns them.
 struct Inherit;
 
 type Outcome = Box<dyn Any + Send>;

@@ -22,10 +22,10 @@ use crate::copies::layout::refused;
 use crate::copies::stored::unshared;
 use crate::execution::spill::{Reader, SpillStream, Writer};
 
-/// Memory of one result.
+/// The memory that a columnar subplan's result may use before it spills to a temporary file.
 const MEMORY_BYTES: usize = 32 << 20;
 
-/// The room for one result.
+/// The space limits for the result of one columnar subplan.
 pub(crate) struct ResultLimits<'d> {
     space: &'d Arc<SpillSpace>,
     memory_bytes: usize,

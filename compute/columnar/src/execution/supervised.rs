@@ -15,14 +15,14 @@ use crate::columns::values::compacted;
 use crate::copies::segment::SEGMENT_BYTES;
 use crate::expressions::function::{Function, Physical};
 
-/// The views of a computed key are copied beyond this size.
+/// The size above which the data behind the Arrow views of a computed key is copied.
 const SMALL_KEY_BYTES: usize = 64 << 10;
 
 pub(crate) fn external(error: SqlError) -> DataFusionError {
     DataFusionError::External(Box::new(error))
 }
 
-/// Fails if the part has ended or is beyond the memory limit.
+/// Fails if the running columnar subplan has been stopped or exceeds its memory limit.
 #[inline]
 pub(crate) fn poll() -> Result<()> {
     supervision::poll().map_err(external)

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use crate::execution::supervised::{poll, reserve_copy};
 
 const SLICE: Duration = Duration::from_millis(5);
-/// Operators that do not copy the values that views point to.
+/// The DataFusion operators that forward Arrow view arrays without copying the underlying values.
 const PASS_VIEWS_ON: [&str; 7] = [
     "CoalescePartitionsExec",
     "FilterExec",
@@ -60,7 +60,8 @@ pub(crate) fn with_yields(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn Execut
     Ok(wrap(&plan.transform_up(wrap_inputs)?.data, false))
 }
 
-/// Hands on the batches of an operator, if there is memory for copying their values.
+/// An operator that adds a yield point above its input. It forwards a batch only if there is enough memory to copy the
+/// batch's values.
 #[derive(Debug)]
 struct YieldExec {
     input: Arc<dyn ExecutionPlan>,

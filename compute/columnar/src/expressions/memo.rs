@@ -25,7 +25,7 @@ struct Table {
     rows: usize,
 }
 
-/// The results of one expression, in a table for each thread that computes it at the same time.
+/// A cache of one expression's results. Each thread that evaluates the expression concurrently has its own hash table.
 #[derive(Default)]
 pub(crate) struct Memo {
     idle: Mutex<Vec<Table>>,

@@ -32,7 +32,7 @@ pub(crate) struct RowFunction {
     types: Arc<[alluvium_types::DataType]>,
     result: DataType,
     memo: Arc<Memo>,
-    /// Counts the runs of the program.
+    /// The number of times that the row engine has evaluated the expression.
     computed: Arc<AtomicUsize>,
 }
 

@@ -19,7 +19,7 @@ const MAX_VIEWED_BYTES: usize = 256 << 20;
 /// The longest key of a hash join, which hashes and compares the keys of a whole batch in one step. The row engine takes over beyond it.
 const MAX_KEY_BYTES: u32 = 8 << 10;
 
-/// The condition, with a poll before each evaluation.
+/// Wraps a condition so that each evaluation first checks whether the query has been stopped.
 pub(crate) fn stoppable(condition: Physical) -> Physical {
     Arc::new(Stoppable { inner: condition, is_key: false })
 }

@@ -48,7 +48,7 @@ pub(crate) struct Request {
     body: Vec<u8>,
 }
 
-/// A decoded fragment request.
+/// A decoded request to run one fragment of a distributed query.
 #[derive(Debug)]
 pub(crate) struct Asked {
     pub(crate) range: Range,
@@ -78,7 +78,7 @@ impl Request {
         Ok(Request { head: head.out, body: body.out })
     }
 
-    /// The request for the rows of a range.
+    /// Encodes the request that asks another compute node to process the rows in a key range.
     pub(crate) fn of(&self, range: &Range) -> Bytes {
         let (lower, upper) = range;
         let mut writer = Writer { out: self.head.clone(), constant: &|_| Ok(None) };
@@ -176,8 +176,8 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// A built-in function, as its position among the overloads that `lookup` gives for its name. Others are refused: a routine
-    /// that has a built-in's name is not among them.
+    /// Encodes a built-in function as its position among the overloads that `lookup` returns for its name. User-defined
+    /// routines are rejected, even if they have a built-in's name.
     fn builtin<F: Builtin>(&mut self, function: &FunctionRef<F>, lookup: Lookup<F>) -> Result<()> {
         let name = function.name();
         let at = lookup(name).iter().position(|known| known == function);

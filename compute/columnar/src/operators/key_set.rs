@@ -43,7 +43,8 @@ fn is_whole(of: &DataType) -> bool {
     matches!(of, DataType::Int16 | DataType::Int32 | DataType::Int64 | DataType::Date32 | DataType::Decimal128(..))
 }
 
-/// The key of a decimal's mantissa or a uuid. A number that fits in 64 bits is its own key, as it is in a packed column.
+/// Reduces a decimal mantissa or a UUID to a 64-bit join filter key. A number that fits in 64 bits is unchanged, as it
+/// is in a packed column.
 #[inline]
 pub(crate) fn folded(number: i128) -> i64 {
     let low = number as i64;
@@ -183,7 +184,7 @@ const JUDGED_ROWS: usize = 64 * 1024;
 /// A join key filter that has been pushed down to a scan. It is skipped if it lets most rows pass.
 pub(crate) struct ScanFilter {
     expr: KeyFilter,
-    /// The scan's column.
+    /// The position of the scan column that this join filter tests.
     pub(crate) column: usize,
     seen: AtomicUsize,
     passed: AtomicUsize,
@@ -211,7 +212,7 @@ impl ScanFilter {
     }
 }
 
-/// Hands on the rows of a join's first input, and fills the sets of its keys.
+/// An operator that forwards the rows of a join's build side, and collects their keys for filtering the probe side.
 pub(crate) struct KeysExec {
     input: Arc<dyn ExecutionPlan>,
     keys: Vec<(Arc<dyn PhysicalExpr>, Arc<KeySet>)>,

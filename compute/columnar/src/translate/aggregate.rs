@@ -72,7 +72,8 @@ impl Translator<'_> {
         if is_fragment { Ok(groups) } else { self.with_dependent_keys(groups, &reduced, wanted) }
     }
 
-    /// Whether the partial groups of an aggregate go to another compute.
+    /// Returns whether this aggregate's partial results are sent to another compute node, as part of a distributed
+    /// query.
     fn is_fragment(&mut self, plan: &Plan) -> bool {
         self.divided_at(plan).is_some_and(|divided| divided.others.is_none())
     }
@@ -248,7 +249,7 @@ fn is_whole_tables(plan: &Plan) -> bool {
     }
 }
 
-/// Whether there are so many groups that partial ones save little.
+/// Returns whether an aggregate has so many groups that partial aggregation saves little.
 fn has_small_groups(aggregate: &Plan, input_rows: f64) -> bool {
     aggregate.rows > FEW_ROWS && input_rows < aggregate.rows * SMALL_GROUP_ROWS
 }

@@ -62,7 +62,7 @@ impl Translator<'_> {
         Ok(Branches { ordinary: self.appended(ordinary, &usual, plan, wanted)?, odd, has_odd_times })
     }
 
-    /// The inputs that may have rows. The partitions of the others may not be locked.
+    /// Returns the Append inputs that remain after partition pruning. The pruned partitions might not be locked.
     fn chosen_inputs(&self, inputs: usize, pruning: Option<&Pruning>) -> Result<Vec<usize>> {
         let operands = pruning.iter().flat_map(|pruning| &pruning.operands).map(|operand| &operand.expr);
         if !operands.clone().all(has_one_value) {

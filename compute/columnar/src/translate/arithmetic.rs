@@ -74,7 +74,8 @@ fn of_decimals(operator: Intrinsic, left: &Operand, right: &Operand) -> Option<P
     Some(Arc::new(DecimalArithmetic::new(result)))
 }
 
-/// The type of numbers that are rounded to a scale. Numbers that are held as bytes stay so, as they may be NaN or of any size.
+/// Returns the Arrow type of numbers after rounding to `scale`. Byte-encoded numerics keep that encoding, because they
+/// may be NaN or arbitrarily large.
 fn rounded_form(form: &DataType, scale: i32) -> DataType {
     match digits(form) {
         Some((whole, _)) if scale <= MAX_SCALE && whole + scale <= 38 => decimal(whole + 1, scale.max(0)),

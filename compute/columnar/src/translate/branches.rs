@@ -35,7 +35,8 @@ use crate::operators::streaming::unordered;
 pub(super) struct Branches {
     pub(super) ordinary: Piece,
     pub(super) odd: Option<Piece>,
-    /// The odd branch may have infinite times. [`Translator::reads_odd_times`] is set for them only when the branches meet.
+    /// Whether the plan branch for rows with exceptional values may contain infinite dates or timestamps.
+    /// [`Translator::reads_odd_times`] is set only once the two branches are merged.
     pub(super) has_odd_times: bool,
 }
 
@@ -79,7 +80,8 @@ impl Translator<'_> {
         matches!(self.source, Source::Tables { .. }) && !self.is_frugal && self.divided.is_none()
     }
 
-    /// Translates something over rows that may have infinite times, if `has_odd_times`.
+    /// Runs `translate`, treating the input as possibly containing infinite dates or timestamps if `has_odd_times` is
+    /// set.
     pub(super) fn with_odd_times<T>(&mut self, has_odd_times: bool, translate: impl FnOnce(&mut Self) -> T) -> T {
         let before = self.reads_odd_times;
         self.reads_odd_times |= has_odd_times;
@@ -88,7 +90,8 @@ impl Translator<'_> {
         found
     }
 
-    /// Adds the same operators to each branch.
+    /// Applies `translate` to both plan branches: the one for ordinary rows, and the one for rows with exceptional
+    /// values such as NaN.
     pub(super) fn in_each(
         &mut self,
         Branches { ordinary, odd, has_odd_times }: Branches,

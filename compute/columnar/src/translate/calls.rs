@@ -24,7 +24,7 @@ use crate::expressions::function::{float, number};
 use crate::operators::aggregates::Primitive;
 use crate::operators::aggregates::finish::{self, Replay};
 
-/// A call of a primitive aggregate.
+/// A call of a primitive aggregate, one of the building blocks from which SQL aggregates are computed.
 #[derive(PartialEq)]
 pub(super) struct Call {
     pub(super) primitive: Primitive,
@@ -34,7 +34,7 @@ pub(super) struct Call {
     pub(super) filter: Option<Physical>,
 }
 
-/// The calls of an operator, each only once.
+/// The deduplicated primitive aggregate calls that one operator computes.
 pub(super) struct Calls {
     /// The schema of the columns that the calls read.
     input: SchemaRef,
@@ -85,7 +85,7 @@ impl Calls {
         Ok(Arc::new(Column::new(self.name(at), given + at)))
     }
 
-    /// The number of rows, or of values.
+    /// Adds an aggregate that counts rows, or non-NULL values if `value` is given, and returns its column.
     pub(super) fn count(&mut self, value: Option<&Physical>, filter: &Option<Physical>) -> Result<Physical> {
         // A column that is never NULL is counted as the rows are.
         let is_needed = |value: &&Physical| !value.children().is_empty() || value.nullable(&self.input).unwrap_or(true);

@@ -55,7 +55,8 @@ impl ReducedGrouping {
     }
 }
 
-/// The index of a key that is a column whose equal values are identical, unlike 1.0 and 1.00.
+/// Returns the column index if `key` is a plain column whose equal values are always identical. That excludes
+/// `numeric`, where 1.0 equals 1.00.
 fn exact_column(key: &Expr) -> Option<usize> {
     let is_exact = |of: DataType| {
         of.base != BaseType::Numeric && comes_back(of) && arrow_type(of).is_some_and(|form| is_own_key(&form))
@@ -74,7 +75,8 @@ fn renumber(expr: &mut Expr, places: &HashMap<usize, usize>) {
 }
 
 impl Translator<'_> {
-    /// The `wanted` columns of the original grouping. Dependent keys that are not wanted are computed too, because they may fail.
+    /// Produces the `wanted` columns of a GROUP BY by computing the keys that were omitted as functions of other keys.
+    /// Unwanted keys of that kind are computed too, because they may raise errors.
     pub(super) fn with_dependent_keys(
         &self,
         groups: Piece,

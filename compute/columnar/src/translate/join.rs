@@ -25,7 +25,8 @@ use crate::expressions::stoppable::{stoppable, stoppable_key};
 use crate::operators::scan::is_by_rows;
 use crate::operators::streaming::in_small_batches;
 
-/// The build side is read once for each branch of the probe side, if it costs at most this share of that side.
+/// The largest ratio of build cost to probe cost at which a hash join reads its build side twice: once for ordinary
+/// probe rows, and once for rows with exceptional values such as NaN.
 const MAX_REPEATED_SHARE: f64 = 0.25;
 
 /// The maximum number of join keys. DataFusion takes quadratic time to plan them, and does not poll for interrupts.
@@ -46,7 +47,7 @@ fn cost_of_scans(plan: &Plan) -> Option<f64> {
     }
 }
 
-/// Whether the hash table of a join is built from our left side.
+/// Returns whether a join's hash table is built from the input that is on the left in the planner's plan.
 fn builds_left(kind: JoinKind, left: &Plan, right: &Plan) -> bool {
     matches!(kind, JoinKind::Semi | JoinKind::Anti) && left.rows < right.rows
 }

@@ -86,20 +86,21 @@ pub(crate) struct Translator<'s> {
     pub(crate) cost_by_rows: f64,
     /// The aggregate whose input rows are divided among several computes.
     pub(crate) divided: Option<Divided>,
-    /// Operators that can spill are used in place of faster ones that cannot.
+    /// Whether operators that can spill to disk are used instead of faster ones that cannot.
     pub(crate) is_frugal: bool,
     /// Whether `is_frugal` would reduce the plan's memory: the plan has a faster operator that cannot spill, or a large
     /// sort.
     pub(crate) can_be_frugal: bool,
     /// Counts the values that the row engine computes for the operators.
     pub(crate) computed_by_rows: Arc<AtomicUsize>,
-    /// Counts the values that are converted to bytes because other rows have odd values.
+    /// The number of values converted to the general byte encoding because other rows have exceptional values, such as
+    /// NaN.
     pub(crate) widened: Arc<AtomicUsize>,
     /// The rows at hand may have an infinite date or timestamp, whose fields only the row engine can compute.
     reads_odd_times: bool,
     /// Whether the plan extracts fields from dates or timestamps. Otherwise infinite times need no special handling.
     has_time_fields: bool,
-    /// Only the least and the greatest value of each column are wanted of the scans at hand.
+    /// Whether the scans being translated need to supply only the minimum and maximum of each column.
     wants_extremes: bool,
     /// The CTEs in scope, by their ids.
     ctes: HashMap<usize, cte::Reference>,
@@ -109,7 +110,7 @@ pub(crate) struct Translator<'s> {
     /// Operators translated so far, and the depth of the current one.
     operators: usize,
     depth: usize,
-    /// The documents of which scans give only some paths.
+    /// The analysis of which `jsonb` columns scans can return as a few extracted paths instead of whole documents.
     documents: paths::Documents,
     /// Results of uncorrelated subqueries.
     answers: RefCell<HashMap<*const Plan, Result<Datum>>>,
@@ -147,7 +148,7 @@ impl Output {
     }
 }
 
-/// An operator, and where the columns of our plan are in its output.
+/// A DataFusion operator, with a map from the columns of the original plan node to its output columns.
 #[derive(Clone)]
 struct Piece {
     operator: Arc<dyn ExecutionPlan>,
@@ -163,7 +164,8 @@ impl Piece {
     }
 }
 
-/// Computes some of the `width` columns of a plan, each given with its index there.
+/// Builds a projection that computes some of a plan node's `width` columns. Each entry of `results` pairs a column's
+/// index with its expression.
 fn projected(input: Arc<dyn ExecutionPlan>, results: Vec<(usize, Physical)>, width: usize) -> Result<Piece> {
     let mut exprs = Vec::new();
     let mut outputs = vec![Output::Left; width];

@@ -21,7 +21,7 @@ use crate::operators::streaming::unordered;
 
 pub(super) type Functions = Vec<Arc<AggregateFunctionExpr>>;
 
-/// The translated input, keys and calls of an operator.
+/// The input, grouping keys and aggregate calls of a GROUP BY, translated for DataFusion.
 pub(super) struct Groups {
     pub(super) input: Arc<dyn ExecutionPlan>,
     /// The values that the operator groups by. `by` holds their comparison keys.
@@ -35,7 +35,8 @@ pub(super) struct Groups {
 }
 
 impl Groups {
-    /// The groups of each thread: the keys, then a state for each call.
+    /// Builds the per-thread partial aggregation. It outputs the grouping keys, followed by a state for each aggregate
+    /// call.
     pub(super) fn partial(&self) -> Result<Arc<dyn ExecutionPlan>> {
         let input = self.input.clone();
         let schema = self.input.schema();

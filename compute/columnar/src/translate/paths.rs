@@ -64,11 +64,11 @@ impl Uses {
     }
 }
 
-/// For the scans of a plan, the uses of their columns by the operators above them.
+/// For each scan in a plan, how the operators above it use its columns: whole, or only through `jsonb` paths.
 #[derive(Default)]
 pub(super) struct Documents {
     scans: HashMap<*const Plan, Uses>,
-    /// The uses by all references to each CTE.
+    /// For each CTE, how all its references together use its columns.
     ctes: HashMap<usize, Uses>,
 }
 
@@ -89,12 +89,13 @@ impl Documents {
         documents
     }
 
-    /// Adds a plan whose columns are all used whole.
+    /// Analyzes the use of `jsonb` paths in a plan whose output columns are all needed in full.
     pub(super) fn add(&mut self, plan: &Plan) {
         self.visit(plan, Uses::all_of(plan));
     }
 
-    /// Adds the query of a CTE, or a copy of it, after its references.
+    /// Analyzes the use of `jsonb` paths in a CTE's query, or in a copy of it. The CTE's references must have been
+    /// analyzed first.
     pub(super) fn add_cte(&mut self, id: usize, plan: &Plan) {
         self.visit(plan, self.ctes.get(&id).cloned().unwrap_or_default());
     }
@@ -156,7 +157,7 @@ impl Documents {
     }
 }
 
-/// The field of a path in a struct.
+/// Returns the Arrow struct field that holds the values of one `jsonb` path.
 pub(super) fn path_field(path: &DocumentPath, form: DataType) -> Field {
     Field::new(format!("{path:?}"), form, true)
 }
@@ -173,7 +174,7 @@ pub(super) fn path_column(expr: &Expr, outputs: &[Output], schema: &SchemaRef) -
     Ok(Some(Arc::new(Paths { fields: fields.clone(), taken: Some(field), operands: vec![column(schema, at)] })))
 }
 
-/// A struct of these columns.
+/// Builds a struct expression from the columns that hold the extracted paths of one `jsonb` document.
 pub(super) fn document(columns: std::ops::Range<usize>, schema: &SchemaRef) -> Physical {
     let operands = columns.clone().map(|at| column(schema, at)).collect();
     Arc::new(Paths { fields: schema.fields()[columns].into(), taken: None, operands })

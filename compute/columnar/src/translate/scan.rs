@@ -39,7 +39,8 @@ impl Columns<'_> {
         self.output.columns.get(index).copied().ok_or_else(|| refused("the scan must return row identifiers"))
     }
 
-    /// Numbers the columns and paths that a filter reads as `ids` does, and adds those that are missing there.
+    /// Rewrites the columns and `jsonb` paths in a filter as positions in `ids`, adding any that are missing from that
+    /// list.
     fn add_filter(&mut self, expr: &mut Expr) -> Result<()> {
         let (index, path) = match (path_of(expr), &*expr) {
             (Some((index, path)), _) => (index, Some(path)),

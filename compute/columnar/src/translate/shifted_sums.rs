@@ -22,14 +22,14 @@ use crate::operators::aggregates::Primitive;
 /// would share.
 const MIN_SUMS: usize = 4;
 
-/// The sum of `+`, `-` or `*` of a column and a constant.
+/// An aggregate such as `sum(x + n)`, `sum(x - n)` or `sum(x * n)`, where `x` is a column and `n` is a constant.
 pub(super) struct ShiftedSum<'p> {
     operator: Intrinsic,
     operands: &'p [Expr],
     /// The position of the column among the operands. `column` is its index in the input.
     side: usize,
     column: usize,
-    /// The types of the operator's result and of the sum.
+    /// The type of the arithmetic expression being summed. `result` is the type of the sum.
     term: DataType,
     result: DataType,
 }

@@ -24,7 +24,7 @@ const DAY_UNITS: [&str; 8] = ["day", "week", "month", "quarter", "year", "decade
 /// The fields besides `DAY_UNITS` that depend only on the day.
 const DAY_FIELDS: [&str; 4] = ["dow", "isodow", "doy", "isoyear"];
 
-/// The conversions of a time zone.
+/// The conversions between UTC and local time for one time zone.
 struct Zone {
     /// A name that distinguishes the zone from the other zones of a query.
     name: String,
@@ -211,7 +211,7 @@ impl Translator<'_> {
         }
     }
 
-    /// A field as a `numeric`.
+    /// Builds an expression that extracts the date or time field `unit` as a `numeric`.
     fn field(&self, function: &FunctionRef, unit: &str, value: Operand) -> Option<Physical> {
         let zone = self.zone_of(&value);
         let name = format!("field {unit} in {}", zone.name);

@@ -95,7 +95,7 @@ fn ranked_by(plan: &Plan, index: usize) -> Option<(&Plan, Rank)> {
 }
 
 impl Translator<'_> {
-    /// Notes that a filter over `input` passes only the first ranks of a window, if it does.
+    /// Records the bound if `predicate` keeps only the top ranks of a window function in `input`.
     pub(super) fn note_rank_limit(&mut self, input: &Plan, predicate: &Expr) {
         for term in conjuncts(predicate) {
             let Expr::Call { function, args, .. } = term else { continue };

@@ -25,7 +25,8 @@ use crate::standby::Standby;
 const RETRY: Duration = Duration::from_millis(100);
 /// The lag above which a standby stops applying the log to its disk cache, because more lag would delay a failover.
 const REDO_ON_DISK_WITHIN: Duration = Duration::from_millis(300);
-/// Batches applied before they are published together. More would save copies of pages, and delay readers.
+/// The number of log batches that a replica applies before it makes them visible together. A larger number would save
+/// page copies but delay readers.
 const BATCHES_AT_A_TIME: usize = 64;
 
 /// Replays the log from `from`, which must be the end of a batch, until this replica cannot continue. Returns the

@@ -44,7 +44,7 @@ impl Drop for Watch {
     }
 }
 
-/// One component with its name and what is wrong when it lags.
+/// A log consumer's lag state, together with its name and the reason to report when it lags.
 struct Named {
     name: &'static str,
     reason: &'static str,
@@ -70,7 +70,7 @@ struct Observer {
     /// The last status of the page servers; initially this compute's start position.
     reached: PageServerStatus,
     pages_answered: Instant,
-    /// Where the archiver is; `None`: there is none.
+    /// The LSN up to which the log is archived, or `None` if there is no archiver.
     archived: Option<Lsn>,
 }
 

@@ -24,7 +24,7 @@ pub(crate) struct Reclaimer {
 }
 
 impl Reclaimer {
-    /// Starts with what earlier primaries have left over.
+    /// Starts the reclaimer, which first frees the pages that earlier primaries left unfreed.
     pub(crate) fn start(engine: &Arc<Engine>) -> std::io::Result<Self> {
         let queue = engine.reclaim.clone();
         let for_thread = queue.clone();
@@ -76,7 +76,7 @@ fn until_done<T>(
     }
 }
 
-/// Rows of the tree of pending frees as the log was found at start.
+/// Returns the page frees that were still pending at `at`, the end of the log when this compute started.
 fn left_over(engine: &Arc<Engine>, at: alluvium_storage::Lsn) -> Result<Vec<PendingFree>> {
     let reader = SnapshotReader::new(engine.cache.clone(), at);
     let mut cursor = btree::Cursor::new(reader, engine.sequencer.pending_frees_tree);

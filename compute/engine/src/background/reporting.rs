@@ -12,7 +12,7 @@ use crate::engine::Engine;
 
 /// The interval between two reports to the log.
 pub(crate) const REPORT_EVERY: Duration = Duration::from_millis(100);
-/// How often a replica that is behind looks whether it still is.
+/// The interval at which a lagging replica checks whether it has caught up.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 /// The timeout of a report to the log.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);

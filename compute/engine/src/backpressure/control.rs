@@ -41,7 +41,7 @@ struct Sample {
     lag_bytes: u64,
 }
 
-/// A consumer of the log (or of what grows with it), as seen over the last seconds.
+/// The measurements of the last few seconds for one consumer of the log, or of a resource that grows with the log.
 #[derive(Debug)]
 pub(crate) struct Component {
     configured_bytes: u64,

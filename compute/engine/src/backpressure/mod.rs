@@ -44,11 +44,12 @@ const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
 /// a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BackpressureConfig {
-    /// Log that the slowest page server has not read.
+    /// The limit on log bytes that the slowest page server has not read yet.
     pub ingest_lag_bytes: u64,
-    /// Log that is not in layers on the object store.
+    /// The limit on log bytes that have not been written to layer files in the object store yet.
     pub flush_lag_bytes: u64,
-    /// Log that the archiver, if there is one, has not put on the object store.
+    /// The limit on log bytes that have not been archived to the object store yet. It applies only if there is an
+    /// archiver.
     pub archive_lag_bytes: u64,
 }
 

@@ -21,11 +21,13 @@ use crate::cache::reclamation;
 
 /// The maximum number of pages in one batched read (8 MiB).
 const MAX_BATCH_PAGES: usize = 1024;
-/// The part of the cache (1/n) that one load may replace.
+/// The fraction (1/n) of the cache that one batched read may replace.
 const BATCH_SHARE: usize = 8;
-/// Pages of one request. All requests of a load leave at once, so the page server builds some while others are checked here.
+/// The number of pages per request. A batched read sends all its requests at once, so that the page server builds some
+/// pages while the compute verifies others.
 const REQUEST_PAGES: usize = 64;
-/// The part of the cache (1/n) that all loads together may replace. Fetched pages are spared from eviction for about that long.
+/// The fraction (1/n) of the cache that all batched reads together may replace. A fetched page is exempt from eviction
+/// until about that much has been replaced.
 const LOADS_SHARE: usize = 4;
 /// The size below which a batched read does not count as concurrent with others. Concurrency never shrinks a batch
 /// below this size.
@@ -40,7 +42,7 @@ pub(super) struct Loads {
     recent: AtomicUsize,
 }
 
-/// A load that counts as running until this is dropped.
+/// A guard that counts a batched read as running until it is dropped.
 pub(super) struct RunningLoad<'a>(&'a Loads);
 
 impl Loads {
@@ -69,7 +71,8 @@ impl PageCache {
         (self.capacity_pages() as usize / BATCH_SHARE).clamp(1, MAX_BATCH_PAGES)
     }
 
-    /// Loads the pages that lead to the ascending keys of some trees at `at`, which the caller protects.
+    /// Loads the pages on the B-tree paths to the given sorted keys, as of `at`. The caller must keep that LSN
+    /// registered as a snapshot.
     pub(crate) fn load_paths(
         self: &Arc<Self>,
         trees: &[(TreeId, Vec<&[u8]>)],

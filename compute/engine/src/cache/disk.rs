@@ -35,8 +35,8 @@ impl PageCache {
         self.lower.disk.as_ref()?.find(&self.request_for(page, at, Priority::Foreground))
     }
 
-    /// Reads an entry into `frame` and publishes it. Returns the frame that now holds it, pinned; `None` is a miss. The frame is
-    /// used or given back.
+    /// Reads a disk cache entry into `frame` and makes it visible to readers. Returns the pinned frame that holds the
+    /// page, or `None` on a miss. `frame` is freed if it is not used.
     pub(super) fn restore(&self, found: &Found, at: Lsn, frame: Frame) -> Option<Frame> {
         // SAFETY: taken by the caller and not published yet.
         let content = unsafe { self.pool.page_mut(frame) };

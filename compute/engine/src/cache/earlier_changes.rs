@@ -55,7 +55,7 @@ impl EarlierChanges {
         (since, read.pages.iter().filter(|(_, lsn)| **lsn > since).map(|(page, lsn)| (*page, *lsn)).collect())
     }
 
-    /// Reads the log from `since` on, the end of a batch.
+    /// Reads the log from `since` onward to find the pages that have changed. `since` must be the end of a batch.
     pub(crate) async fn learn(&self, log: Arc<dyn LogClient>, branch: BranchId, since: Lsn) -> Result<()> {
         if since >= self.read.read().since {
             return Ok(());

@@ -8,7 +8,8 @@ use alluvium_storage::{Lsn, PageNo};
 /// The reason why a page or its contents could not be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CacheError {
-    /// Raised by guarded readers only: fetch the page, then start over.
+    /// The page is not in memory. The caller must fetch it and start over. Only readers that hold an epoch guard return
+    /// this error.
     #[error("page {page} as of LSN {at} is not in memory")]
     Missing { page: PageNo, at: Lsn },
     #[error(transparent)]

@@ -22,7 +22,8 @@ use crate::threads::{self, Thread};
 const PAUSE: Duration = Duration::from_millis(10);
 /// The interval at which the disk cache's writer runs when it is not woken.
 const WRITER_PAUSE: Duration = Duration::from_millis(100);
-/// The pause of either thread after [`IDLE_ROUNDS`] rounds without work. A shortage of frames and an eviction still wake them.
+/// The sleep time of the eviction thread and the disk cache writer after [`IDLE_ROUNDS`] idle iterations. A shortage of
+/// frames or an eviction still wakes them.
 const IDLE_PAUSE: Duration = Duration::from_millis(500);
 const IDLE_ROUNDS: u64 = 100;
 /// Old versions may take this part of the memory (1/n).
@@ -136,7 +137,8 @@ impl PageCache {
         (self.pool.limit() / 8).min(2048)
     }
 
-    /// Moves the limit towards the wanted size. It falls only by frames that are free, so that misses and commits always find room.
+    /// Moves the cache's frame limit towards the requested size. The limit is lowered only by the number of free
+    /// frames, so that cache misses and commits always find room.
     fn resize(&self) {
         let limit = self.pool.limit();
         let wanted = frames_of(self.scale.of(self.configured_bytes));
@@ -253,7 +255,8 @@ impl PageCache {
         }
     }
 
-    /// Unlinks versions that may be current, and returns the frames of those that were still there.
+    /// Removes the chosen page versions, which may be current ones, from their version chains. Returns the frames of
+    /// the versions that were still cached.
     fn unlink_chosen(&self, chosen: &[(PageNo, Frame, Lsn)]) -> Vec<Frame> {
         // Commits wait for this: it is kept to the unlinking.
         let _residency = self.residency.lock();

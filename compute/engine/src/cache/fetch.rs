@@ -336,8 +336,8 @@ impl PageCache {
         })
     }
 
-    /// A frame for a page that a commit needs: from the reserve, if there is no other. A commit that holds many
-    /// pages must not wait for room that only its own end can make.
+    /// Takes a frame for a page that a commit needs, using the reserve if necessary. A commit that holds many pages
+    /// must not wait for frames that only it can release.
     fn take_frame_for_commit(&self) -> Result<Frame, CacheError> {
         if let Some(frame) = self.pool.take() {
             return Ok(frame);

@@ -67,7 +67,8 @@ impl LowerTiers {
         requests.iter().zip(answers).map(with_tier).collect()
     }
 
-    /// The durable part of the interval for which an answer holds, if there is one.
+    /// Returns the LSN interval in which a fetched page is valid, limited to durable LSNs. Returns `None` if that
+    /// interval is empty.
     pub(super) fn validity_of(&self, request: &GetPage, image: &PageImage) -> Option<Validity> {
         let page_lsn = image.page_lsn;
         let valid_through = request.at.min(self.positions.durable());
@@ -79,7 +80,8 @@ impl LowerTiers {
         self.disk.is_some() || self.nodes().is_some()
     }
 
-    /// Offers a version that leaves memory, and that was the current one at the durable LSN `valid_through`.
+    /// Offers an evicted page version to the lower cache tiers. The version was current at the durable LSN
+    /// `valid_through`.
     pub(super) fn offer_evicted(&self, page: PageNo, content: &Page, valid_through: Lsn) {
         let validity = Validity { page_lsn: content.lsn(), valid_through };
         if let Some(disk) = &self.disk {

@@ -82,7 +82,7 @@ pub(crate) struct PageCache {
     runtime: Handle,
     flights: Flights,
     working_set: WorkingSet,
-    /// Versions that got a successor and have not been looked at by the collector.
+    /// The superseded page versions that garbage collection has not examined yet.
     replaced: Mutex<Vec<Replaced>>,
     /// The new pages of the change feed, oldest first. No other lock is taken under this one.
     feed_pages: Mutex<VecDeque<(TreeId, PageNo)>>,
@@ -113,7 +113,8 @@ pub(crate) struct Counters {
     /// Pages fetched by warm-up.
     pub(crate) warmed_pages: AtomicU64,
     pub(crate) versions_collected: AtomicU64,
-    /// Versions kept for snapshots or for the gap between durable and applied, now.
+    /// The current number of old page versions, which are kept for snapshots or because newer versions are not durable
+    /// yet.
     pub(crate) old_versions: AtomicU64,
     /// The total number of page versions that the sequencer has created. `versions_droppable` counts the durable ones
     /// among them, which may be dropped.
@@ -195,7 +196,7 @@ impl PageCache {
         self.opened_at
     }
 
-    /// No transaction reads below this LSN, and none will.
+    /// Returns an LSN below which no current or future transaction reads.
     pub(crate) fn oldest_snapshot(&self) -> Lsn {
         let durable = self.positions.durable();
         self.snapshots.active().first().copied().unwrap_or(durable).min(durable)
@@ -416,7 +417,8 @@ impl PageCache {
         Some(unsafe { self.pool.page(frame) })
     }
 
-    /// Whether the current version is in memory and above the sealed boundary, so that changing it takes no frame.
+    /// Returns whether the page can be changed without a new frame. This requires its current version to be in memory
+    /// and newer than the sealed LSN, so that no snapshot can read it.
     pub(crate) fn changes_in_place(&self, page: PageNo, guard: &Guard) -> bool {
         self.current(page, guard).is_some_and(|frame| self.pool.header(frame).lsn() > self.positions.sealed())
     }
@@ -507,7 +509,8 @@ impl PageCache {
         }
     }
 
-    /// Whether a replica keeps a new page of a tree: its root is in memory, and half of the frames kept free are left for misses.
+    /// Returns whether a replica should cache a new page of `tree`. The tree's root must be in memory, and half of the
+    /// frames that are kept free must remain available for cache misses.
     pub(crate) fn admits(&self, tree: TreeId, guard: &Guard) -> bool {
         tree.0.0 < MAX_PAGES && self.pool.available() > self.free_target() / 2 && self.current(tree.0, guard).is_some()
     }
@@ -575,7 +578,7 @@ pub(crate) struct Change {
     previous: Option<Frame>,
 }
 
-/// A version that lost its place to a newer one.
+/// A page version that a newer version has superseded.
 pub(crate) struct ReplacedVersion(Replaced);
 
 /// A copy of a page's current version, made outside the sequencer. Its frame is released if the copy is not used.

@@ -24,9 +24,9 @@ use crate::sync::{AtomicU32, AtomicU64, Mutex};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Frame(pub(super) u32);
 
-/// The LSN of a version whose batch is still being made.
+/// The placeholder LSN of a page version whose log batch is still being built.
 pub(super) const PENDING: u64 = u64::MAX;
-/// The end of a version that nothing has replaced.
+/// The placeholder end LSN of a page version that has not been superseded.
 pub(super) const CURRENT: u64 = u64::MAX;
 /// The flag in the pin count of an unlinked frame that the last unpin must free.
 const ORPHAN: u32 = 1 << 31;
@@ -45,7 +45,7 @@ pub(super) struct FrameHeader {
     pub(super) end: AtomicU64,
     /// The number of the page in the frame.
     pub(super) page: AtomicU64,
-    /// The cache's turnover up to which a fetched page is spared by eviction.
+    /// A fetched page is exempt from eviction until the cache's count of fetched and evicted pages reaches this value.
     pub(super) spared_until: AtomicU64,
     /// The next older version's frame, or zero.
     pub(super) older: AtomicU32,
@@ -97,14 +97,15 @@ impl FrameHeader {
 pub(crate) struct FramePool {
     pages: Region,
     headers: Region,
-    /// Frames that may be in use ordinarily.
+    /// The number of frames that may be in use, not counting the reserve.
     limit: AtomicU32,
     /// The highest limit that can be set.
     most: u32,
     /// Frames there is address space for: the highest limit and its reserve.
     capacity: u32,
     free: Mutex<FreeFrames>,
-    /// `free.frames.len()` plus what was never touched below the limit, for looking without the lock.
+    /// The number of available frames, readable without the lock. It is `free.frames.len()` plus the never-used frames
+    /// below the limit.
     available: AtomicU32,
 }
 
@@ -151,7 +152,7 @@ impl FramePool {
         Self { pages, headers, limit: AtomicU32::new(limit), most, capacity, free, available: AtomicU32::new(limit) }
     }
 
-    /// Frames that may be in use ordinarily.
+    /// Returns the number of frames that may be in use, not counting the reserve.
     pub(crate) fn limit(&self) -> u32 {
         self.limit.load(Ordering::Relaxed)
     }
@@ -195,7 +196,8 @@ impl FramePool {
         with_reserve(self.limit()).saturating_sub(self.free.lock().in_use)
     }
 
-    /// A frame for the caller alone, its page's bytes unspecified. `None` at the limit: evict first.
+    /// Takes a frame for the caller's exclusive use. Its contents are unspecified. Returns `None` if the pool is at its
+    /// limit, in which case the caller must evict pages first.
     pub(crate) fn take(&self) -> Option<Frame> {
         self.take_below(self.limit())
     }
@@ -265,7 +267,7 @@ impl FramePool {
         }
     }
 
-    /// Gives back a frame that no chain leads to and that was never pinned.
+    /// Frees a frame that is in no version chain and was never pinned.
     pub(crate) fn give_back(&self, frame: Frame) {
         self.release(&[frame]);
     }

@@ -11,14 +11,14 @@ use super::pool::{Frame, FramePool};
 use super::{CacheError, PageCache};
 use crate::cache::reclamation::{self, Guard};
 
-/// A version held by a pin: for cursors, and across waits.
+/// A page version that is pinned in memory, for use by a cursor or across a wait.
 pub(crate) struct PinnedPage {
     pool: Arc<FramePool>,
     frame: Frame,
 }
 
 impl PinnedPage {
-    /// Takes over one pin.
+    /// Wraps a frame that is already pinned, and takes ownership of that pin.
     pub(super) fn new(pool: Arc<FramePool>, frame: Frame) -> Self {
         Self { pool, frame }
     }
@@ -133,7 +133,8 @@ impl PageReader for GuardedReader<'_> {
     }
 }
 
-/// Reads pages as of one LSN, not above the sealed boundary: pins them, and fetches what is missing.
+/// A reader of pages as of one LSN, which pins pages and fetches missing ones. The LSN must not exceed the sealed LSN,
+/// above which page versions can still change.
 #[derive(Clone)]
 pub(crate) struct SnapshotReader {
     cache: Arc<PageCache>,

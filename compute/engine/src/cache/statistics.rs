@@ -19,7 +19,7 @@ fn add(counter: &Cell<u64>, count: u64) -> u64 {
     counter.get()
 }
 
-/// The reads of the calling thread, from an arbitrary start.
+/// Returns the page read counters of the calling thread. Only differences between two calls are meaningful.
 #[inline]
 pub(crate) fn thread_reads() -> PageReads {
     PAGE_READS.with(ThreadReads::get)

@@ -15,7 +15,7 @@ use super::{CacheError, PageCache, reclamation};
 pub(crate) struct UncachedReader<'c> {
     cache: &'c PageCache,
     at: Lsn,
-    /// The pages that a scan has announced. They are fetched together with the first of them that is needed.
+    /// The pages that a scan has asked to prefetch. All are fetched when the first of them is needed.
     announced: RefCell<VecDeque<PageNo>>,
     /// The pages of the last fetch.
     fetched: RefCell<Vec<(PageNo, PageImage)>>,

@@ -25,7 +25,7 @@ const MAX_FAILURES: u32 = 50;
 const QUEUE_PAUSE: Duration = Duration::from_millis(2);
 const MAX_QUEUE_PAUSES: u32 = 500;
 
-/// The destination of a listed page.
+/// The place into which cache warm-up loads a page.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Target {
     /// Free memory, else the disk cache.
@@ -111,7 +111,8 @@ impl PageCache {
         false
     }
 
-    /// The request for a listed page, unless it is cached here or has no room.
+    /// Returns the request that fetches a page for warm-up, or `None` if the page is already cached or there is no room
+    /// for it.
     fn warm_request(&self, page: PageNo, at: Lsn, target: Target) -> Option<GetPage> {
         {
             let guard = reclamation::pin();

@@ -83,7 +83,8 @@ const FAREWELL_WITHIN: Duration = Duration::from_millis(500);
 /// The time after which a starting replica serves queries at its current position, even if it has not caught up.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(10);
 
-/// The parts of a compute that opens at the end of `grant`, and the groups that its sequencer will send.
+/// Builds the components of a compute that starts at the end LSN of `grant`, and the channel on which its commit groups
+/// are sent.
 fn assemble(
     config: ComputeConfig,
     grant: EpochGrant,
@@ -183,7 +184,7 @@ impl Compute {
         Self::write(engine, groups, grant, log, pages).await
     }
 
-    /// Begins to write with an engine that stands at the end of the log.
+    /// Starts operating as the primary. `engine` must have applied the log up to its end.
     async fn write(
         engine: Arc<Engine>,
         groups: mpsc::Receiver<Group>,

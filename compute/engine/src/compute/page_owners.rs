@@ -11,7 +11,7 @@ use alluvium_storage::{Lsn, PageNo, TreeId};
 use super::Compute;
 use crate::cache::{CacheError, SnapshotReader};
 
-/// The relation of a tree to some pages.
+/// The result of checking whether a tree owns any of a set of pages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Ownership {
     /// The tree has none of the pages.

@@ -27,7 +27,7 @@ use crate::sequencer::{Commit, CommitTree};
 use crate::transaction::EngineTransaction;
 use crate::writes::{TreeWrites, Write, Writes};
 
-/// If a test provokes read-ahead, one of so many requests for the page reads reports another round trip.
+/// When a test forces read-ahead, every nth query of the page read counters reports one more network round trip.
 const QUERIES_PER_PROVOKED_MISS: u64 = 3;
 /// The size of a batch if a test provokes read-ahead. Even a small table then needs several batches.
 const PROVOKED_BATCH_PAGES: usize = 5;

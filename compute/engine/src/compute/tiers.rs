@@ -16,7 +16,8 @@ use crate::engine::Engine;
 
 /// The minimum interval between renewals of the cache nodes' entries.
 const RENEW_EVERY: Duration = Duration::from_secs(2);
-/// The pause after a renewal is at least this multiple of its duration, which grows with the database.
+/// The minimum pause after renewing the cache nodes' entries, as a multiple of the renewal's duration. That duration
+/// grows with the database.
 const RENEW_PAUSE_TIMES: u32 = 20;
 /// Time that reading the log from before this compute's start may take.
 const LEARN_WITHIN: Duration = Duration::from_secs(5);
@@ -72,8 +73,8 @@ impl Compute {
 /// The state of the periodic renewals, which extend the validity of unchanged pages on the cache nodes
 /// ([`alluvium_pagecache::client::Renewal`]).
 struct Renewals {
-    /// The durable LSNs of the last two rounds, the older first. A round begins at the older one, because a page that was offered
-    /// just before a round may arrive after it.
+    /// The durable LSNs of the last two renewals, older first. A renewal starts at the older LSN, because a page sent
+    /// to a cache node just before a renewal may arrive after it.
     ends: [Lsn; 2],
 }
 

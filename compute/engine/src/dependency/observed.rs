@@ -5,7 +5,7 @@ use alluvium_storage::Lsn;
 
 use crate::positions::Positions;
 
-/// The engine, as a reader without a transaction sees it.
+/// The engine's interface for readers that have no transaction.
 pub(crate) trait Visibility {
     /// Waits from synchronous code until new snapshots show the commit at `lsn`, on which the caller depends.
     ///
@@ -36,13 +36,14 @@ pub(crate) struct Observed<T> {
 }
 
 impl<T> Observed<T> {
-    /// A value from the newest state, which no commit after `lsn` has influenced. `lsn` must have been applied.
+    /// Wraps a value that was read from the newest state and depends on no commit after `lsn`. `lsn` must have been
+    /// applied.
     #[inline]
     pub(crate) fn read(value: T, lsn: Lsn) -> Self {
         Self { value, lsn, source: Source::Read }
     }
 
-    /// A value that a lock's next holder gets, if the commits up to `lsn` may have released that lock.
+    /// Wraps a value obtained by acquiring a lock, which any commit up to `lsn` may have released.
     #[inline]
     pub(crate) fn under_lock(value: T, lsn: Lsn) -> Self {
         Self { value, lsn, source: Source::Lock }
@@ -56,7 +57,7 @@ impl<T> Observed<T> {
         Ok(self.value)
     }
 
-    /// Returns the value if new snapshots show the commit already.
+    /// Returns the value if the commit that it depends on is already visible to new snapshots.
     pub(crate) fn if_visible(self, positions: &Positions) -> Option<T> {
         (self.lsn <= positions.visible()).then_some(self.value)
     }

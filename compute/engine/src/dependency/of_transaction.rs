@@ -14,7 +14,7 @@ use crate::positions::Positions;
 /// Invariant: `under_locks` ≤ `newest`, and the session requires every commit of the transaction that is after `under_locks`.
 pub(crate) struct Dependencies {
     session: Arc<Interrupt>,
-    /// The end of the newest of these commits.
+    /// The end LSN of the newest commit on which the transaction depends.
     newest: AtomicU64,
     /// The end of the newest commit that the transaction has learnt of as the next holder of a lock. Its rows and command tags need
     /// not wait for the commits up to here.
@@ -31,8 +31,8 @@ impl Handover {
         Self((lsn > positions.durable()).then_some(lsn))
     }
 
-    /// The handover of a lock that a session holds beside its transactions. It includes the session's own commits, because a session
-    /// can be terminated while it waits for one.
+    /// Returns the commit dependency to pass to the next holder of a session-level lock. It includes the session's own
+    /// commits, because a session can be terminated while it waits for a commit.
     pub(crate) fn of_session(session: &Interrupt, positions: &Positions) -> Self {
         Self::new(session.dependencies.snapshot_floor(), positions)
     }
@@ -88,7 +88,7 @@ impl Dependencies {
         self.session.dependencies.snapshot_floor()
     }
 
-    /// The handover for locks that the transaction releases now.
+    /// Returns the commit dependency to pass to the next holders of locks that the transaction releases now.
     #[inline]
     pub(crate) fn handover(&self, positions: &Positions) -> Handover {
         Handover::new(self.newest(), positions)
@@ -105,12 +105,14 @@ impl Dependencies {
         }
     }
 
-    /// Whether the transaction, or an answer that its session has not given yet, rests on a commit that is not visible.
+    /// Returns whether the transaction, or an unsent response of its session, depends on a commit that is not visible
+    /// yet.
     pub(crate) fn rests_on_invisible_commit(&self, positions: &Positions) -> bool {
         self.newest().max(self.session.dependencies.required()) > positions.visible()
     }
 
-    /// Ends the transaction, and returns the handover for all its locks. `committed` is the end of its commit, if it has written one.
+    /// Ends the transaction, and returns the commit dependency to pass to the next holders of its locks. `committed` is
+    /// the end LSN of its commit, if it wrote one.
     #[inline]
     pub(crate) fn finish(&self, committed: Option<Lsn>, positions: &Positions) -> Handover {
         if let Some(committed) = committed {

@@ -18,7 +18,7 @@ use crate::threads;
 /// The trees whose commits are paused.
 #[derive(Default)]
 pub(crate) struct CommitPauses {
-    /// Almost always false, which a commit finds out without the mutex.
+    /// Whether commits to any tree are paused. This is almost always false, and commits can check it without the mutex.
     has_paused: AtomicBool,
     paused: Mutex<Vec<TreeId>>,
     resumed: Condvar,
@@ -37,7 +37,8 @@ impl CommitPauses {
         if self.has_paused.load(Ordering::Relaxed) { self.wait(commit, |_| ()) } else { Ok(()) }
     }
 
-    /// [`CommitPauses::pass`], which then pauses other commits to some of the commit's trees.
+    /// Waits until none of the commit's trees is paused, as [`CommitPauses::pass`] does. Then pauses other commits to
+    /// `trees`, a subset of those trees.
     pub(crate) fn begin(&self, commit: &Commit, trees: Vec<TreeId>) -> Result<CommitPause<'_>> {
         self.wait(commit, |paused| {
             paused.extend(&trees);

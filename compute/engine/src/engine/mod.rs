@@ -68,7 +68,7 @@ pub(crate) struct Engine {
 }
 
 impl Engine {
-    /// Lock owner of the transaction that this interrupt stops.
+    /// Returns the lock owner ID of the transaction to which `interrupt` belongs.
     pub(crate) fn owner_of(&self, interrupt: &Interrupt) -> OwnerId {
         match interrupt.process() {
             0 => OwnerId::without_session(self.next_owner.fetch_add(1, Ordering::Relaxed)),
@@ -97,7 +97,8 @@ impl Engine {
         self.block_durable(lsn)
     }
 
-    /// Implements [`Durability::wait_visible`](alluvium_base::store::Durability::wait_visible).
+    /// Resolves when new snapshots include the commit that ends at `lsn`. Implements
+    /// [`Durability::wait_visible`](alluvium_base::store::Durability::wait_visible).
     pub(crate) fn wait_visible(&self, lsn: Lsn) -> impl Future<Output = Result<()>> + Send + use<> {
         let applied = self.positions.applied();
         assert!(lsn <= applied, "a session depends on {lsn} of another store; this one has applied {applied}");

@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use alluvium_base::store::OmittedIndex;
 use parking_lot::Mutex;
 
-/// The omitted indexes of a compute: at most one for each session.
+/// The indexes that commits do not write to, because an index build still owns their trees. There is at most one per
+/// session.
 #[derive(Default)]
 pub(crate) struct OmittedIndexes {
     /// Whether any index's writes are suspended. This is rare, and the flag lets commits skip the mutex.

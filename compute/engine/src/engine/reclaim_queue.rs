@@ -21,9 +21,10 @@ pub(crate) struct ReclaimQueue {
 
 struct State {
     rows: VecDeque<PendingFree>,
-    /// Rows that need a damaged page. They are tried again after [`IDLE`] without other work.
+    /// The pending frees that are blocked by a damaged page. They are retried after [`IDLE`] without other work.
     blocked: Vec<PendingFree>,
-    /// Rows of trees that are still in use, each with a test for the end of that use. They are tested at intervals of [`RETRY`].
+    /// The pending frees of trees that are still in use, each with a predicate that reports when the use has ended. The
+    /// predicates are polled every [`RETRY`].
     in_use: Vec<(PendingFree, Box<dyn Fn() -> bool + Send>)>,
     /// Whether the reclaimer thread is working. Initially true, because the work left by earlier primaries is not known
     /// yet.
@@ -48,7 +49,7 @@ impl ReclaimQueue {
         }
     }
 
-    /// Adds a row that must wait until `is_unused`.
+    /// Queues a pending free, to be processed once `is_unused` returns true.
     pub(crate) fn push_when(&self, row: PendingFree, is_unused: Box<dyn Fn() -> bool + Send>) {
         self.state.lock().in_use.push((row, is_unused));
         self.wake.notify_one();
@@ -60,7 +61,7 @@ impl ReclaimQueue {
         state.rows.is_empty() && !state.busy && !state.in_use.iter().any(|(_, is_unused)| is_unused())
     }
 
-    /// Waits for the next row. `None` means that the thread must stop.
+    /// Waits for the next pending free. Returns `None` if the reclaimer thread must stop.
     pub(crate) fn next(&self) -> Option<PendingFree> {
         let mut state = self.state.lock();
         loop {
@@ -91,7 +92,7 @@ impl ReclaimQueue {
         state.stop
     }
 
-    /// Sets a row aside that needs a damaged page.
+    /// Postpones a pending free that is blocked by a damaged page.
     pub(crate) fn postpone(&self, row: PendingFree) {
         self.state.lock().blocked.push(row);
     }

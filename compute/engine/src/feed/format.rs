@@ -26,7 +26,7 @@ pub(crate) const CHUNK: u8 = 2;
 pub(crate) const SEGMENT: u8 = 4;
 pub(crate) const FLOOR: u8 = 5;
 
-/// The longest chunk. Four fill a leaf.
+/// The maximum size of the chunks in which the change feed stores a commit. Four chunks fill a leaf page.
 pub(crate) const CHUNK_BYTES: usize = 2000;
 /// The maximum size of a commit's frames that are stored inline, instead of in a separate tree (its body).
 pub(crate) const INLINE_BYTES: usize = 256 << 10;
@@ -43,7 +43,8 @@ const STANDALONE: u8 = 1;
 const HAS_ORIGIN: u8 = 2;
 const HAS_GAP: u8 = 4;
 
-/// The key of any row but a commit's. It precedes the keys of the commit of that number.
+/// Builds the key of a change feed row other than a commit's chunk. The key sorts before the keys of the commit with
+/// the same number.
 pub(crate) fn key(tag: u8, number: u64) -> [u8; 9] {
     let mut key = [tag; 9];
     key[1..].copy_from_slice(&number.to_be_bytes());
@@ -68,20 +69,20 @@ pub(crate) fn is_directory_key(key: &[u8]) -> bool {
     matches!(key, [SEGMENT | FLOOR, ..])
 }
 
-/// The value of a row of the directory.
+/// Encodes numbers as the value of a row in the change feed's segment directory.
 pub(crate) fn encode_numbers(numbers: &[u64]) -> Vec<u8> {
     let mut out = Vec::new();
     numbers.iter().for_each(|number| put_varint(&mut out, *number));
     out
 }
 
-/// Appends a list of descriptions.
+/// Appends a list of description numbers as varints, preceded by their count.
 pub(crate) fn put_list(out: &mut Vec<u8>, numbers: &[u32]) {
     put_varint(out, numbers.len() as u64);
     numbers.iter().for_each(|number| put_varint(out, u64::from(*number)));
 }
 
-/// Inverse of [`put_list`].
+/// Reads a list of numbers that [`put_list`] wrote.
 pub(crate) fn take_list(input: &mut Input<'_>) -> Result<SmallVec<[u32; 8]>, DecodeError> {
     let count = input.varint()?;
     (0..count).map(|_| take_u32(input)).collect()

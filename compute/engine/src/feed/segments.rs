@@ -17,7 +17,7 @@ pub(crate) struct Segment {
     pub(crate) offset: u64,
 }
 
-/// A commit as its segment has it.
+/// A commit as it is stored in a segment of the change feed.
 pub(crate) struct StoredCommit {
     pub(crate) segment: TreeId,
     pub(crate) header: Header,

@@ -26,7 +26,8 @@ fn read_durable<T>(engine: &Engine, read: impl FnOnce(&SnapshotReader, Lsn) -> R
 }
 
 impl Feed {
-    /// Drops the first segment if all its commits are below a position, and returns the end of that batch.
+    /// Drops the change feed's first segment if all its commits precede `below`. Returns the end LSN of the log batch
+    /// that drops it.
     fn trim_first(&self, below: Lsn) -> Result<Option<Lsn>> {
         read_durable(&self.0, |reader, at| {
             let Some(segment) = Segment::around(reader, Lsn::ZERO)? else { return Ok(None) };

@@ -37,7 +37,7 @@ impl CommitLsns {
         &self.places[hash.wrapping_add(u64::from(strong)) as usize % PLACES]
     }
 
-    /// Notes a handover under a lock's name. This must precede the release of these modes.
+    /// Records the commit on which the next holder of a lock will depend. Must be called before `modes` are released.
     #[inline]
     pub(super) fn note_release(&self, name: LockName, modes: LockModes, handover: Handover) {
         let Some(lsn) = handover.lsn() else { return };

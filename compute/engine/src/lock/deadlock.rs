@@ -70,8 +70,9 @@ impl LockTable {
         )
     }
 
-    /// Whether a lock is reached from itself, by steps from a lock to one that a holder waits for. A session waits for one lock
-    /// only, so every cycle has this form. One shard is locked at a time: the edges of a cycle stay until it is broken.
+    /// Returns whether `goal` is reachable from itself by following edges from a lock to the locks that its holders
+    /// wait for. Every deadlock has this form, because a session waits for only one lock. Locking one shard at a time
+    /// is enough, because the edges of a cycle persist until it is broken.
     fn holders_lead_back_to(&self, goal: LockName) -> bool {
         let mut seen = HashSet::new();
         let mut pending = vec![goal];

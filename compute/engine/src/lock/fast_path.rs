@@ -13,7 +13,7 @@ use crate::sync::{AtomicU32, Mutex};
 /// Locks in one slot. Further ones go to the lock table.
 pub(super) const SLOT_LOCKS: usize = 64;
 
-/// Tables with their locks, on cache lines of their own.
+/// One slot of fast-path locks, as pairs of table and lock. Slots do not share cache lines.
 #[repr(align(128))]
 struct Slot<L>(Mutex<Vec<(u64, L)>>);
 
@@ -57,8 +57,9 @@ impl<L: Copy> FastPath<L> {
         self.slot(session).lock().retain(|(locked, lock)| *locked != table || !is_released(*lock));
     }
 
-    /// Takes out the locks of a table, and grants no more until [`FastPath::reopen`]. The caller holds the table's shard until it has
-    /// entered them there, so that a release finds a lock in one place or the other.
+    /// Removes and returns the fast-path locks of a table, and grants no more until [`FastPath::reopen`]. The caller
+    /// must hold the table's shard of the lock table until it has inserted the locks there, so that a release always
+    /// finds its lock.
     pub(super) fn close(&self, table: u64) -> Vec<L> {
         self.closures(table).fetch_add(1, Ordering::Relaxed);
         let mut taken = Vec::new();
@@ -68,7 +69,7 @@ impl<L: Copy> FastPath<L> {
         taken
     }
 
-    /// Ends one [`FastPath::close`].
+    /// Undoes one call of [`FastPath::close`], which disabled fast-path locking of the table.
     pub(super) fn reopen(&self, table: u64) {
         self.closures(table).fetch_sub(1, Ordering::Release);
     }

@@ -75,8 +75,8 @@ impl LockTable {
         Ok(Observed::read((), self.commit_lsns.released_at(name, modes)))
     }
 
-    /// Waits in the queue of a lock until it could be granted in one mode, and leaves it as it was. The result is false if the request
-    /// was skipped, or `recheck` has ended it. Errors are as for [`LockTable::lock`].
+    /// Waits in a lock's queue until `mode` could be granted, but does not take the lock. The result is false if the
+    /// request was skipped or `recheck` ended the wait. Errors are as for [`LockTable::lock`].
     pub(crate) fn wait_until_free(
         &self,
         owner: OwnerId,
@@ -122,7 +122,7 @@ impl LockTable {
         self.give_back(owner, name, modes);
     }
 
-    /// Turns the newest grant of a row's lock into one of weaker modes. The lock is not free in between.
+    /// Downgrades the most recent grant of a row lock to `weaker`, without releasing the lock in between.
     pub(crate) fn replace_grant(&self, owner: OwnerId, grant: &mut Grant, weaker: LockModes, handover: Handover) {
         assert!(grant.modes.covers_row(weaker), "{weaker:?} is not weaker than {:?}", grant.modes);
         self.commit_lsns.note_release(grant.name, grant.modes, handover);

@@ -23,13 +23,14 @@ const SHARDS: usize = 64;
 const MIN_SHARD_ROWS: usize = 128;
 /// The number of rows that a shard keeps at most when it is trimmed. It grows to twice as many in between.
 const MAX_KEPT_ROWS: usize = 1024;
-/// The number of slots for the forgotten commits of tables. Tables share them by hash.
+/// The number of slots that record, per table, the newest commit whose updated rows are no longer tracked. Tables are
+/// hashed to slots.
 const TABLE_SLOTS: usize = 4096;
 
 /// The rows that recent commits have updated under the strongest row lock.
 pub(crate) struct KeyUpdates {
     shards: Box<[Mutex<Shard>]>,
-    /// For each table, the newest commit of which rows are missing from the shards.
+    /// For each table, the LSN of the newest commit whose updated rows are not all tracked.
     forgotten: Box<[AtomicU64]>,
 }
 
@@ -53,7 +54,7 @@ impl KeyUpdates {
         &self.forgotten[FixedState::default().hash_one(row.space) as usize % TABLE_SLOTS]
     }
 
-    /// Notes that the shards lack a commit's update of a row.
+    /// Records that the update of `row` by `commit` is not tracked individually.
     fn forget(&self, row: LockName, commit: Lsn) {
         self.forgotten_of(row).fetch_max(commit.0, Ordering::AcqRel);
     }

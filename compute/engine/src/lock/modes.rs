@@ -23,7 +23,8 @@ impl LockModes {
     /// The mode that marks its holder as writing a row. It accompanies a row lock mode, never waits, and blocks claims
     /// of the key.
     pub(crate) const WRITE: LockModes = LockModes(1 << 8);
-    /// The claim of a unique key. It waits for writers and for other claims, and keeps out only claims.
+    /// The lock mode taken on a unique key before inserting it. It waits for writers and other claims, but blocks only
+    /// other claims.
     pub(crate) const CLAIM: LockModes = LockModes(1 << 9);
     /// The modes that are not table lock modes.
     pub(super) const OF_WRITERS: LockModes = Self::WRITE.union(Self::CLAIM);

@@ -10,22 +10,22 @@ pub(crate) struct OwnerId(pub(crate) u64);
 impl OwnerId {
     /// The flag of a placeholder for a holder whose lock is on disk.
     const STAND_IN: u64 = 1 << 61;
-    /// Marks the session itself.
+    /// The bit that marks a lock owner as a session rather than one of its transactions.
     const SESSION: u64 = 1 << 62;
     /// The flag of an owner number that belongs to no session.
     const WITHOUT_SESSION: u64 = 1 << 63;
 
-    /// The transactions of a session.
+    /// Returns the lock owner ID that the transactions of a session use.
     pub(crate) fn of_process(process: u32) -> Self {
         Self(process.into())
     }
 
-    /// A transaction without a session.
+    /// Returns the lock owner ID of a transaction that has no session.
     pub(crate) fn without_session(number: u64) -> Self {
         Self(number | Self::WITHOUT_SESSION)
     }
 
-    /// The session of a process, apart from its transactions.
+    /// Returns the owner ID for the session-level locks of a process.
     pub(crate) fn of_session(process: u32) -> Self {
         Self(u64::from(process) | Self::SESSION)
     }

@@ -13,7 +13,7 @@ use alluvium_storage::spill::{BlockFile, BlockPlace, SpillError, SpillSpace};
 use super::{LockModes, LockName};
 
 const ENTRY_BYTES: usize = 24;
-/// A block ends at the first new name beyond this size.
+/// The target size of a block in a file of spilled locks. A block ends at the first new lock name beyond this size.
 const BLOCK_BYTES: usize = 256 * ENTRY_BYTES;
 /// Locks for each word of the Bloom filter: about one lookup in two hundred then reads a block in vain.
 const LOCKS_PER_WORD: usize = 4;
@@ -91,7 +91,7 @@ impl LockRun {
     }
 }
 
-/// A scan of a run.
+/// A sequential reader of a sorted file of spilled row locks.
 pub(super) struct LockRunReader<'a> {
     file: &'a BlockFile,
     blocks: std::slice::Iter<'a, (LockName, BlockPlace)>,
@@ -112,7 +112,7 @@ impl LockRunReader<'_> {
     }
 }
 
-/// The writer of a run.
+/// A writer of a sorted file of spilled row locks.
 pub(super) struct LockRunWriter {
     run: LockRun,
     block: Vec<u8>,

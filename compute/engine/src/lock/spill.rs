@@ -30,7 +30,7 @@ pub(super) const MERGE_RUNS: usize = 16;
 /// Entries of a merge between two checks for an interrupt.
 const ENTRIES_PER_CHECK: u64 = 1 << 16;
 
-/// A run, and the part of it that no rollback has released.
+/// A sorted file of spilled row locks, with the part of it that no rollback has released.
 #[derive(Clone)]
 struct Part {
     run: Arc<LockRun>,
@@ -143,7 +143,8 @@ impl SpilledLocks {
         Ok(())
     }
 
-    /// Merges the newest runs while enough of them have one level. Levels never rise from old to new.
+    /// Merges the newest sorted runs as long as enough of them have the same merge level. A newer run never has a
+    /// higher level than an older run.
     fn merge(&mut self) -> Result<()> {
         while let Some(parts) = self.parts.last_chunk::<MERGE_RUNS>()
             && parts[0].level == parts[MERGE_RUNS - 1].level
@@ -194,7 +195,7 @@ impl SpilledLocks {
     }
 }
 
-/// One run of the locks that are still held in several.
+/// Merges several sorted runs into one, keeping only the locks that are still held.
 fn merged(parts: &[Part], space: &Arc<SpillSpace>) -> Result<LockRun> {
     let mut writer =
         LockRunWriter::new(space, parts.iter().map(|part| part.run.entries()).sum()).map_err(spill_failed)?;

@@ -38,7 +38,8 @@ const LONGEST_SLEEP: Duration = Duration::from_secs(3600);
 pub(super) enum Search {
     /// The waiter is in no cycle, and need not search again.
     NoCycle,
-    /// A cycle passed through a queue. It or another may remain.
+    /// The deadlock search must be repeated. It found a cycle through a wait queue, and that cycle or another may
+    /// remain.
     Again,
     /// The waiter is the victim.
     Deadlock(SqlError),
@@ -119,22 +120,23 @@ pub(crate) struct Recheck<'a> {
     pub(crate) is_wanted: &'a dyn Fn() -> Result<bool>,
 }
 
-/// The occasions for a [`Recheck`].
+/// The events after which a lock waiter runs its [`Recheck`] to decide whether to keep waiting.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RecheckAfter {
     /// The lock has passed to another waiter.
     Handover,
-    /// A holder has gone that may have put another row at the key. The updates of a hot row wake no such waiter.
+    /// A holder that may have stored a different row at the key has released the lock. Plain updates of a hot row do
+    /// not trigger this.
     Replacement,
 }
 
 /// The ways to wait for a lock.
 pub(super) enum WaitKind {
-    /// In the queue, until the lock is granted.
+    /// The request waits in the lock's queue until it is granted.
     Queued,
-    /// In the queue, for at most this long. Such a wait is no part of a deadlock.
+    /// The request waits in the lock's queue for at most this long. Such a wait never counts as part of a deadlock.
     Bounded(Duration),
-    /// Beside the queue, until these holders have gone. No lock is granted.
+    /// The request waits outside the queue until these holders have released the lock. No lock is granted.
     ForHolders(Mutex<Vec<OwnerId>>),
 }
 
@@ -156,7 +158,8 @@ impl Waiter {
         }
     }
 
-    /// A waiter in the queue. A recheck after a handover is due at once, because the lock may have changed hands just before the request.
+    /// Creates a waiter for a lock's queue. With `RecheckAfter::Handover` the first recheck is due immediately, because
+    /// the lock may have changed holders just before the request.
     fn queued(owner: OwnerId, modes: LockModes, recheck_after: Option<RecheckAfter>) -> Arc<Self> {
         let is_recheck_due = AtomicBool::new(recheck_after == Some(RecheckAfter::Handover));
         Arc::new(Self { recheck_after, is_recheck_due, ..Self::without_recheck(owner, modes, WaitKind::Queued) })
@@ -461,8 +464,8 @@ impl LockTable {
         }
     }
 
-    /// The lock for a request, with the holders of the fast path if they can conflict with it. A request that is neither granted nor
-    /// queued must call [`LockTable::change`].
+    /// Returns the lock table entry for a request, after moving in any fast-path holders that can conflict with it. If
+    /// the request is then neither granted nor queued, the caller must call [`LockTable::change`].
     #[inline]
     fn enter<'s>(&self, shard: &'s mut Shard, name: LockName, modes: LockModes) -> &'s mut Lock {
         let lock = shard.entry(name).or_default();

@@ -42,7 +42,8 @@ impl WriterPauses {
         work()
     }
 
-    /// Waits while a paused set has `table` and none of those that the transaction has `written`.
+    /// Waits while new writers of `table` are paused. A pause does not apply if it also covers a table that the
+    /// transaction has already `written`.
     #[cold]
     pub(crate) fn pass(&self, table: u64, written: &[u64]) -> Result<()> {
         let keeps_out = |set: &Arc<[u64]>| {

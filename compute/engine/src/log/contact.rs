@@ -28,7 +28,7 @@ use crate::positions::Positions;
 
 /// How long a statement waits for the log before it fails.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// How often a waiting statement looks whether this compute has ended.
+/// The interval at which a waiting statement checks whether this compute has stopped.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// The number of heartbeats sent within the silence limit, so that one or two may be lost.
 const QUESTIONS: u32 = 4;
@@ -55,7 +55,8 @@ pub struct Doubt {
 pub(crate) struct Contact {
     /// The maximum time without a confirmation. `None` if this compute cannot be partitioned from the log.
     limit: Option<Duration>,
-    /// The silence after which statements wait. It is set if `limit` is, and not longer.
+    /// The time without a confirmation from the log after which statements wait. It is set whenever `limit` is set, and
+    /// never exceeds it.
     lease: Option<Duration>,
     began: Instant,
     /// The send time of the last confirmed heartbeat, in microseconds after `began`.

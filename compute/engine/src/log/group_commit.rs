@@ -101,7 +101,7 @@ pub(crate) struct Writers {
     counts: [AtomicI32; PERIODS],
 }
 
-/// The period in which a transaction has written last.
+/// The group commit period in which a transaction last wrote.
 #[derive(Debug, Default)]
 pub(crate) struct LastWrite(Option<u32>);
 

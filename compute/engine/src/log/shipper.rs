@@ -72,7 +72,7 @@ pub(crate) const CANNOT_WRITE: &str = "this compute node cannot write any more a
 const FENCED: &str = "this compute is no longer the primary: another one has taken over";
 const EPOCH_ENDED: &str = "this compute node stops writing: its branch was deleted or restored, or has another primary";
 
-/// Sealed batches: a contiguous piece of the log.
+/// A contiguous piece of the log, made of finished commit batches that are sent together.
 #[derive(Debug)]
 pub(crate) struct Group {
     pub(crate) start_lsn: Lsn,
@@ -106,7 +106,7 @@ pub(crate) struct Shipper {
     log_is_full: AtomicBool,
     /// Commits up to here were answered with 08007 while the log could not be reached.
     given_up: AtomicU64,
-    /// The applied LSN of one to two [`LOOK_EVERY`] ago.
+    /// The applied LSN as sampled between one and two [`LOOK_EVERY`] intervals ago.
     overdue: AtomicU64,
     pub(crate) group_count: AtomicU64,
     pub(crate) group_bytes: AtomicU64,
@@ -222,7 +222,7 @@ impl Shipper {
         true
     }
 
-    /// Whether a claimed group is small, and the only one under way.
+    /// Returns whether a commit group that is about to be sent is small and no other group is in flight.
     pub(crate) fn is_alone(&self, group: &Group) -> bool {
         group.bytes.len() < FULL_GROUP_BYTES && self.under_way.load(Ordering::Acquire) == 1
     }
@@ -284,7 +284,7 @@ impl Shipper {
         }
     }
 
-    /// A replica has applied the log up to here.
+    /// Records that a replica has applied the log up to `end_lsn`.
     pub(crate) fn followed(&self, end_lsn: Lsn, cache: &PageCache) {
         self.positions.raise_durable(end_lsn);
         cache.versions_droppable(cache.versions_made().0);
@@ -314,7 +314,8 @@ impl Shipper {
         self.advanced.notify_waiters();
     }
 
-    /// Resolves when the durable LSN is above a position. Unlike a commit's wait, it may never end, and leaves nothing when dropped.
+    /// Resolves when the durable LSN exceeds `position`. Unlike a commit's wait, this wait may never end, and it leaves
+    /// no state behind when dropped.
     pub(crate) async fn passed(&self, position: Lsn) -> Result<()> {
         loop {
             // It receives `notify_waiters` from its creation on.
@@ -352,7 +353,8 @@ impl Shipper {
         error.with_detail(format!("Its commit record ends at {lsn}{}.", reason.unwrap_or_default()))
     }
 
-    /// The error in place of an answer that rests on the commit at `lsn`, after the wait for that commit has failed.
+    /// Returns the error that replaces a response which depends on the commit at `lsn`, after the wait for that commit
+    /// has failed.
     #[cold]
     pub(crate) fn unconfirmed_dependency(&self, lsn: Lsn) -> SqlError {
         // The reason why commits are refused says more than that one of them is unconfirmed.
@@ -394,7 +396,7 @@ impl Future for DurableWait {
     }
 }
 
-/// Where groups go.
+/// The log to which commit groups are appended.
 #[derive(Clone)]
 pub(crate) struct Destination {
     pub(crate) log: Arc<dyn LogClient>,
@@ -402,7 +404,8 @@ pub(crate) struct Destination {
     pub(crate) epoch: Epoch,
 }
 
-/// Ends this compute's writing when its driver ends, whatever the reason: no commit may wait for an answer that cannot come.
+/// A guard that stops this compute's writes when the log shipping task ends for any reason. Commits would otherwise
+/// wait forever for an acknowledgement.
 struct Driving<'a>(&'a Shipper);
 
 impl Drop for Driving<'_> {
@@ -412,7 +415,7 @@ impl Drop for Driving<'_> {
     }
 }
 
-/// The sequencer, as the shipper sees it.
+/// The interface through which the log shipper asks the commit sequencer for more commits to send.
 pub(crate) trait GroupSource {
     /// Makes a group of the commits that have gathered, if the log can take one. It is called when the log has room again.
     fn ship_more(&self);

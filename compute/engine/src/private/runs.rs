@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use crate::writes::{Write, spill_failed, spilled_key};
 
-/// A position in a transaction.
+/// A sequence number that orders the statements and savepoints of a transaction.
 pub(crate) type Sequence = u64;
 
 /// The number of runs of one size that are merged into one. A lookup then searches few runs, and a write is rewritten

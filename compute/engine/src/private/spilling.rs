@@ -16,7 +16,7 @@ const PIECE_BYTES: usize = 64 << 10;
 /// runs would be tiny.
 const SMALL_BYTES: usize = 256 << 10;
 
-/// The spaces of transactions on disk.
+/// The disk space to which transactions spill their uncommitted writes.
 enum Spaces {
     Common(Arc<SpillSpace>),
     Separate(PathBuf, FreeBytes),

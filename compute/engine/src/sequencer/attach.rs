@@ -13,7 +13,7 @@ use super::commit::{BATCH_LIMIT_BYTES, refused};
 use super::rebuilt::RebuiltLeaves;
 use super::{Commit, CommitTree, Sequencer, SequencerError};
 
-/// A commit whose leaves are built.
+/// A large commit whose new leaf pages have been built in advance.
 pub(crate) struct LargeBatch<'a> {
     /// The commit, which lists the trees to make visible and to drop. Its writes are in the other fields.
     pub(crate) commit: &'a Commit,

@@ -10,7 +10,8 @@ use bytes::Bytes;
 /// The maximum number of keys in the history. A cached catalog that is further behind is read again in full.
 const KEYS_LIMIT: usize = 16_384;
 
-/// The sequencer keeps the history under its mutex.
+/// The catalog rows written by recent commits, from which cached catalogs are updated. It is protected by the
+/// sequencer's mutex.
 pub(super) struct CatalogHistory {
     /// The LSN after which every catalog change is recorded in `commits`.
     complete_after: Lsn,

@@ -25,7 +25,7 @@ pub(crate) struct ChangedKeys {
     trees: Mutex<HashMap<TreeId, Changes>>,
 }
 
-/// The kinds of users of a tree's keys.
+/// The kind of consumer for which the keys written to a tree are tracked.
 #[derive(Clone, Copy)]
 pub(crate) enum Watcher {
     /// The columnar copy, of which there is one.

@@ -24,7 +24,7 @@ use crate::serializable::MemberId;
 use crate::threads;
 use crate::writes::{TreeWrites, Writes};
 
-/// The largest step back of the wall clock that commit times do not follow, in microseconds.
+/// The largest backward jump of the wall clock that commit timestamps ignore, in microseconds.
 const SMOOTHED_STEP_US: u64 = 1_000_000;
 
 /// The maximum number of leaves that a commit copies before it enters the sequencer. Larger commits copy the rest
@@ -302,7 +302,8 @@ impl Sequencer {
         commit.validation.map_or(Ok(()), |id| self.serializable.prepare(id).map_err(SequencerError::Refused))
     }
 
-    /// Applies the changes of a commit besides pages. It precedes the seal, after which snapshots may see the commit at any moment.
+    /// Applies the effects of a commit other than its page changes. Must run before the commit's batch is sealed,
+    /// because snapshots may see the commit from then on.
     fn committed(&self, inner: &mut Inner, commit: &Commit, lsn: Lsn) {
         assert_eq!(lsn, self.positions.applied(), "a commit is published before the next batch is applied");
         if let Some(cell) = &commit.lsn {

@@ -20,7 +20,8 @@ use crate::feed::Captured;
 use crate::feed::format::{BODY, CHUNK_BYTES, DESCRIPTION, FLOOR, Header, SEGMENT, commit_key, encode_numbers, key};
 use crate::feed::segments::{self, Segment};
 
-/// The size from which a segment takes no more commits, with its bodies and descriptions.
+/// The size at which a segment of the change feed stops accepting commits. It includes the segment's descriptions and
+/// separately stored commit bodies.
 const SEGMENT_BYTES: u64 = if cfg!(test) { 1 << 20 } else { 64 << 20 };
 /// The minimum size charged for a commit's separate tree. With `LEAST_DESCRIPTION_BYTES`, it bounds the number of such
 /// trees and of descriptions in a segment.
@@ -53,8 +54,8 @@ struct OpenSegment {
 }
 
 impl Sequencer {
-    /// Makes sure that a segment can take a commit. That takes a batch of its own, because a commit may write to the directory's
-    /// tree too.
+    /// Ensures that the change feed has a segment that can accept a commit. A new segment is created in a separate log
+    /// batch, because the commit may also write to the tree that lists the segments.
     pub(super) fn open_segment(&self, inner: &mut Inner) -> Result<(), SequencerError> {
         let mut tail = self.feed.lock();
         if tail.open.as_ref().is_some_and(|open| open.bytes < SEGMENT_BYTES) {

@@ -109,7 +109,7 @@ pub(crate) struct Inner {
     encoder: BatchEncoder,
     /// The encoder's next buffer.
     spare: Vec<u8>,
-    /// Batches that have not been shipped.
+    /// The number of commit batches that have not been sent to the log yet.
     gathered: usize,
     /// Pages of the open batch.
     changes: Vec<Change>,
@@ -241,12 +241,15 @@ impl Sequencer {
         self.catalog_version.load(Ordering::Acquire)
     }
 
-    /// See `CatalogVersions::schema_version`.
+    /// Returns the catalog version, which need not reflect commits that wrote only statistics. Implements
+    /// `CatalogVersions::schema_version`.
     pub(crate) fn schema_version(&self) -> u64 {
         self.schema_version.load(Ordering::Acquire)
     }
 
-    /// See `CatalogVersions::catalog_changes`. Whatever is durable was noted before its commit left the lock.
+    /// Returns the catalog rows written by commits after `after` and up to `until`, or `None` if they are unknown.
+    /// Every durable commit was recorded before it released the sequencer's lock. Implements
+    /// `CatalogVersions::catalog_changes`.
     pub(crate) fn catalog_changes(&self, after: Lsn, until: Lsn) -> Option<CatalogDelta> {
         self.lock_inner().catalog_history.between(after, until)
     }
@@ -289,7 +292,8 @@ impl Sequencer {
         cause.clone()
     }
 
-    /// Releases the sequencer, and ships what was applied if it is time. Waking the shipper may take a system call.
+    /// Releases the sequencer's lock, and sends the applied commits to the log if a flush is due. Waking the log
+    /// shipper may take a system call.
     fn leave(&self, inner: MutexGuard<'_, Inner>) {
         self.leave_as(inner, CommitMode::Synchronous);
     }
@@ -322,7 +326,8 @@ impl Sequencer {
         self.cache.collect_later(&mut replaced);
     }
 
-    /// Makes a group of what was applied, if the log can take one now and there is something.
+    /// Collects the applied commits into a group to send to the log. Returns `None` if there are none, or if the log
+    /// cannot accept a group now.
     fn close_group(&self, inner: &mut Inner) -> Option<Group> {
         if inner.applying {
             // The buffer ends with the records of a failed batch, which must never reach the log.

@@ -214,7 +214,7 @@ fn see(cache: &Arc<PageCache>, tree: TreeId, key: &[u8], at: Lsn) -> Result<Seen
     Ok(existing(cache, tree, at, outcome)?.unwrap_or(Seen { value: None, is_newest: false }))
 }
 
-/// When [`look`] reads the value, which may be long.
+/// The condition under which [`look`] reads a row's value, which may be large.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Value {
     Always,

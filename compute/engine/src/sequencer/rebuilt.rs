@@ -14,7 +14,7 @@ pub(crate) struct RebuiltLeaf {
     pub(crate) replacement: Replacement,
     /// The leaf was read as of this LSN.
     pub(crate) at: Lsn,
-    /// Page numbers that the replacement took, as positions in the order of taking.
+    /// The page numbers allocated for the replacement leaf, as a range of positions in allocation order.
     pub(crate) numbers: (u64, u64),
 }
 

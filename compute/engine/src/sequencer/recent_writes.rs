@@ -84,7 +84,7 @@ impl RecentWrites {
         Lsn(self.tree_slot(tree).load(Ordering::Acquire))
     }
 
-    /// Whether a key is known to be as it was at `sealed`, a sealed boundary.
+    /// Returns whether `key` is known to be unchanged since the sealed LSN `sealed`.
     pub(super) fn is_unchanged(&self, tree: TreeId, key: &[u8], sealed: Lsn) -> bool {
         self.last_write(tree, key) <= sealed && self.upkeep.load(Ordering::Acquire) <= sealed.0
     }

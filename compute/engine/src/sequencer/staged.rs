@@ -44,7 +44,8 @@ struct StagedLeaf {
 }
 
 impl<'c> Staged<'c> {
-    /// Stages a commit on those `copies` that can take all their writes, and removes them. `None` if nothing is staged.
+    /// Applies a commit's writes to the private leaf `copies` that can hold all their writes, and removes those from
+    /// `copies`. Returns `None` if no write could be staged this way.
     #[inline]
     pub(super) fn new(sequencer: &Sequencer, commit: &'c Commit, copies: &mut Copies) -> Option<Self> {
         let count: usize = commit.trees.iter().filter_map(|tree| tree.writes.in_memory()).map(|all| all.len()).sum();

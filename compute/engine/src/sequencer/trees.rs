@@ -21,7 +21,7 @@ const RECLAIM_PAGES: usize = 512;
 /// earlier get XX001, because the root is gone.
 const FREED_TREES_KEPT: usize = 4096;
 
-/// A run of page numbers, as the tree of pending frees has it.
+/// A range of consecutive page numbers, as recorded in the tree of pending frees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PageRun {
     pub(crate) first: PageNo,
@@ -87,7 +87,8 @@ impl Sequencer {
         Ok(self.upkeep_batch(|writer| meta::initialize(writer))?.1)
     }
 
-    /// Brings the row of the safe snapshot up to date, and returns an LSN that holds it.
+    /// Updates the row from which replicas read the newest safe snapshot for serializable reads. Returns an LSN at
+    /// which the updated row is visible.
     pub(crate) fn publish_safe_snapshot(&self) -> Result<Lsn> {
         let (_, lsn) = self.upkeep_batch(|writer| {
             self.serializable.publish::<SequencerError>(|snapshot| {
@@ -120,7 +121,7 @@ impl Sequencer {
         Ok(())
     }
 
-    /// Takes a run of page numbers for a load.
+    /// Allocates a range of consecutive page numbers for a bulk load.
     pub(crate) fn take_run(&self, pages: u64) -> Result<PageRun> {
         let (run, _) = self.upkeep_batch(|writer| {
             let run = PageRun { first: writer.latest(meta::META_PAGE)?.next_page(), pages };
@@ -149,7 +150,7 @@ impl Sequencer {
         Ok(lsn)
     }
 
-    /// Ends a load: writes the root's content, and gives back what the last run has left over.
+    /// Finishes a bulk load by writing the root page and freeing the unused page numbers of the last allocated range.
     pub(crate) fn attach_loaded(&self, tree: TreeId, loaded: &BulkTree, last: Option<(PageRun, u64)>) -> Result<Lsn> {
         let (_, lsn) = self.upkeep_batch(|writer| {
             let rows: Vec<_> = last

@@ -12,7 +12,7 @@ use crate::dependency::Observed;
 
 /// The part of the page cache (1/n) that undurable versions may take before only whole groups are sealed.
 const UNDURABLE_SHARE: u32 = 8;
-/// The most log that is acknowledged and not durable.
+/// The maximum amount of log that asynchronous commits may have acknowledged before it is durable.
 const ASYNCHRONOUS_TAIL_BYTES: u64 = 1 << 20;
 
 impl Sequencer {
@@ -30,8 +30,8 @@ impl Sequencer {
         Some(Observed::under_lock(sealed, sealed))
     }
 
-    /// Makes the commit that was just applied visible, if it is asynchronous and the tail is within its bounds. Otherwise it becomes
-    /// visible when it is durable.
+    /// Makes the commit that was just applied visible, if it is asynchronous and the non-durable part of the log is
+    /// within its limits. Otherwise the commit becomes visible once it is durable.
     pub(super) fn show_if_asynchronous(&self, inner: &mut Inner, commit: &Commit, lsn: Lsn) {
         if commit.mode != CommitMode::Asynchronous || self.catalog_change(commit).is_some() {
             // A change of the catalog is always synchronous, because the cached catalog holds only durable states.

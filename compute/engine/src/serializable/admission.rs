@@ -30,9 +30,11 @@ pub(super) const LONGEST_TURN: Duration = Duration::from_secs(600);
 /// The fraction (1/n) of the time that exclusive turns may take. When a turn begins, they may be ahead of that share by
 /// [`LONG_TURN`].
 pub(super) const TIME_SHARE: u32 = 4;
-/// The sessions whose failures are remembered. Beyond it, the one with the lowest process number is forgotten.
+/// The maximum number of sessions whose serialization failures are tracked. Beyond it, the session with the lowest
+/// process number is dropped.
 pub(super) const SESSION_LIMIT: usize = 16_384;
-/// The databases, or roles, that are remembered. Beyond it, those without a recent turn are forgotten.
+/// The maximum number of databases or roles that are tracked. Beyond it, those in which no transaction has recently run
+/// exclusively are dropped.
 pub(super) const SCOPE_LIMIT: usize = 1024;
 
 /// The [`Admission`] of each database, or of each role in a database.
@@ -49,7 +51,7 @@ impl<K: Ord> Scopes<K> {
     }
 }
 
-/// Failed attempts in a row.
+/// The consecutive serialization failures of a session.
 #[derive(Default)]
 pub(super) struct Failures {
     pub(super) count: u32,
@@ -74,11 +76,11 @@ impl Failures {
 pub(super) struct Admission {
     /// The consecutive failures of each session, by process number.
     failures: BTreeMap<u32, Failures>,
-    /// The holder of the turn, and its end.
+    /// The transaction that currently runs while other serializable writers wait, and the time at which this turn ends.
     turn: Option<(MemberId, Instant)>,
     turn_began_at: Option<Instant>,
     is_requested: bool,
-    /// The time at which the turns so far are within their share.
+    /// The time from which past turns (periods of exclusive execution) no longer exceed their allowed share of time.
     repaid_at: Option<Instant>,
 }
 
@@ -88,38 +90,41 @@ impl Admission {
         self.failures.contains_key(&process)
     }
 
-    /// Whether the session has earned a turn.
+    /// Returns whether the session has failed often enough to run its next serializable transaction exclusively.
     pub(super) fn is_starving(&self, process: u32) -> bool {
         self.failures.get(&process).is_some_and(|failures| failures.count >= FAILURES_BEFORE_TURN)
     }
 
-    /// Whether a turn is running.
+    /// Returns whether a transaction is running exclusively, so that other serializable writers must wait.
     pub(super) fn is_closed(&self, now: Instant) -> bool {
         self.turn.is_some_and(|(_, end)| now < end)
     }
 
-    /// Whether the session must wait, for the end of a turn or for its own.
+    /// Returns whether the session must wait, either for another transaction's turn (exclusive execution) to end or for
+    /// its own to begin.
     pub(super) fn must_wait(&self, process: u32, now: Instant) -> bool {
         self.is_closed(now) || self.is_exhausted(now) && self.is_starving(process)
     }
 
-    /// Whether a wait has lasted too long. A turn that began early in the wait is awaited to its end.
+    /// Returns whether the wait for admission has lasted too long. If another transaction's exclusive turn began early
+    /// in the wait, the wait lasts until that turn ends.
     pub(super) fn is_overdue(&self, asked_at: Instant, now: Instant) -> bool {
         let deadline = asked_at + LONG_TURN;
         now >= deadline && !(self.is_closed(now) && self.turn_began_at.is_some_and(|began| began < deadline))
     }
 
-    /// Whether turns have used up their share of the time.
+    /// Returns whether turns (periods of exclusive execution) have used up their allowed share of time.
     fn is_exhausted(&self, now: Instant) -> bool {
         self.repaid_at.is_some_and(|at| at > now + LONG_TURN)
     }
 
-    /// Gives the next writer a short turn, whose snapshot is a safe one.
+    /// Makes the next serializable writer run exclusively for a short time, so that its snapshot is a safe snapshot.
     pub(super) fn request_turn(&mut self) {
         self.is_requested = true;
     }
 
-    /// Begins a turn if one is due, and returns its length. `granted` is a turn that the session has earned in a wider scope.
+    /// Starts a turn (a period of exclusive execution) if one is due, and returns its length. `granted` is the length
+    /// of a turn that the session was given in a wider scope.
     pub(super) fn begin_turn(
         &mut self,
         id: MemberId,
@@ -140,7 +145,7 @@ impl Admission {
         Some(length)
     }
 
-    /// Ends the running turn at `limit` at the latest.
+    /// Makes the current period of exclusive execution end no later than `limit`.
     pub(super) fn shorten_turn(&mut self, limit: Instant) {
         if let Some((_, end)) = &mut self.turn {
             let unused = end.saturating_duration_since(limit);
@@ -149,7 +154,7 @@ impl Admission {
         }
     }
 
-    /// Notes the end of a transaction, with its duration if it failed. Returns whether it held the turn.
+    /// Records the end of a transaction, with its duration if it failed. Returns whether it was running exclusively.
     pub(super) fn end(&mut self, id: MemberId, process: u32, failed_after: Option<Duration>) -> bool {
         let turn = self.turn.take_if(|(holder, _)| *holder == id);
         if let Some((_, end)) = turn {

@@ -79,7 +79,7 @@ impl Member {
 #[derive(Default)]
 pub(super) struct Conflicts {
     members: BTreeMap<MemberId, Member>,
-    /// For uncommitted writers, the earliest commit that each has a conflict out to.
+    /// For each uncommitted writer, the LSN of the earliest commit to which it has an outgoing read-write conflict.
     conflicts_out: BTreeMap<MemberId, Lsn>,
     history: History,
     pub(super) safe: SafeSnapshots,
@@ -179,8 +179,9 @@ impl Conflicts {
         self.check_write(id, target, span)
     }
 
-    /// Handles a duplicate key that the member's snapshot lacks. Transactions that both looked before they inserted expect 40001,
-    /// not 23505. If only this one looked, it gets 23505 as in PostgreSQL, but has seen two states and must not commit.
+    /// Handles a duplicate key that is not in the transaction's snapshot. If both transactions read the key before
+    /// inserting it, the error is 40001 rather than 23505. If only this transaction read it, the error is 23505 as in
+    /// PostgreSQL, but the transaction has seen two states and must not commit.
     pub(super) fn collide(&mut self, id: MemberId, tree: TreeId, key: &[u8]) -> Result<()> {
         let target = Target::Rows(tree);
         let span = Span::Key(key);
@@ -193,7 +194,7 @@ impl Conflicts {
         Ok(())
     }
 
-    /// Commits a member that has written nothing.
+    /// Commits a serializable transaction that has written nothing.
     pub(super) fn commit_reads(&mut self, id: MemberId) -> Result<()> {
         let member = self.undoomed(id, "commit attempt")?;
         member.phase = Phase::Committed(member.snapshot);
@@ -207,13 +208,15 @@ impl Conflicts {
         Ok(())
     }
 
-    /// Allows a batch that begins at `start`. The sequencer's holder calls it before each attempt.
+    /// Checks that the transaction may commit with a log batch that begins at `start`. It is called under the
+    /// sequencer's lock before each attempt.
     pub(super) fn prepare(&mut self, id: MemberId, start: Lsn) -> Result<()> {
         self.undoomed(id, "commit attempt")?.phase = Phase::Prepared(start);
         Ok(())
     }
 
-    /// Commits a prepared writer, and dooms the members that this makes pivots.
+    /// Commits a prepared writer. Transactions that thereby become the pivot of a dangerous structure are marked as
+    /// doomed.
     pub(super) fn commit(&mut self, id: MemberId, end: Lsn) {
         let conflict_out = self.conflicts_out.remove(&id);
         let member = self.member(id);
@@ -250,7 +253,7 @@ impl Conflicts {
         self.history.widen_reads(Target::Rows(tree));
     }
 
-    /// Whether a member can no longer commit.
+    /// Returns whether a serializable transaction can no longer commit.
     pub(super) fn is_doomed(&self, id: MemberId) -> bool {
         self.members.get(&id).is_some_and(|member| member.is_doomed)
     }
@@ -272,7 +275,8 @@ impl Conflicts {
         member.is_doomed
     }
 
-    /// Notes a writer's conflict out to a commit, and returns whether that makes it a pivot.
+    /// Records a writer's outgoing read-write conflict to the commit at `first`. Returns whether the writer is now the
+    /// pivot of a dangerous structure.
     fn add_conflict_out(&mut self, id: MemberId, first: Lsn) -> bool {
         if self.conflicts_out.get(&id).is_some_and(|known| *known <= first) {
             // Every dangerous structure with this commit also exists with the earlier commit, which has been checked.
@@ -285,7 +289,7 @@ impl Conflicts {
                 || writes.spans().any(|(target, span)| self.history.has_reader(target, span, first)))
     }
 
-    /// Fails if a write to the span makes the member a pivot.
+    /// Fails if writing to `span` makes the transaction the pivot of a dangerous structure.
     fn check_write(&mut self, id: MemberId, target: Target, span: Span<'_>) -> Result<()> {
         let Some(&first) = self.conflicts_out.get(&id) else { return Ok(()) };
         let is_read = self.history.has_reader(target, span, first)

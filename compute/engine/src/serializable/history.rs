@@ -12,7 +12,7 @@ use super::key_map::{ENTRY_BYTES, KeyMap, Span};
 
 /// The memory beyond which records are dropped although they may be needed.
 pub(super) const LIMIT_BYTES: usize = 32 << 20;
-/// The memory below which no sweep is made.
+/// The memory usage below which old records are not garbage collected.
 const SWEEP_FROM_BYTES: usize = 256 << 10;
 /// The memory of a tree besides its entries.
 const TREE_BYTES: usize = 1024;
@@ -159,7 +159,8 @@ impl History {
         }
     }
 
-    /// Makes the readers of a dropped tree readers of everything. If it was an index, writers of its table would miss them.
+    /// Treats the readers of a dropped tree as having read everything. If the tree was an index, writers of its table
+    /// would otherwise miss conflicts with those readers.
     pub(super) fn widen_reads(&mut self, target: Target) {
         if let Some(tree) = self.trees.get(&target) {
             self.read_all = self.read_all.max(tree.summary.read);
@@ -216,7 +217,8 @@ impl History {
         }
     }
 
-    /// Drops the records up to the floors, and returns the bytes of those left by tree and by key.
+    /// Discards the records up to `trees_floor` and `keys_floor`. Returns the bytes used by the remaining per-tree
+    /// records and per-key records.
     fn forget(&mut self) -> (usize, usize) {
         let trees_floor = self.trees_floor;
         let keys_floor = self.keys_floor;

@@ -6,7 +6,7 @@ use std::ops::Bound::{self, Excluded, Included, Unbounded};
 /// The memory of an entry besides its key.
 pub(super) const ENTRY_BYTES: usize = 64;
 
-/// Some keys of a tree.
+/// A single key or a range of keys in a tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Span<'a> {
     Key(&'a [u8]),
@@ -31,7 +31,7 @@ impl<'a> Span<'a> {
 #[derive(Default)]
 pub(super) struct KeyMap<V> {
     points: BTreeMap<Box<[u8]>, V>,
-    /// Each value holds up to the next entry, whose value differs.
+    /// A step function over keys. Each value applies from its key up to the next entry, whose value is different.
     steps: BTreeMap<Box<[u8]>, V>,
     bytes: usize,
 }
@@ -41,7 +41,7 @@ impl<V: Copy + Default + Ord> KeyMap<V> {
         self.bytes
     }
 
-    /// Raises the keys of a span to at least `value`.
+    /// Raises the value of every key in `span` to at least `value`.
     pub(super) fn raise(&mut self, span: Span<'_>, value: V) {
         match span {
             Span::Key(_) if self.reaches(span, value) => {}

@@ -33,7 +33,8 @@ pub(crate) struct Participant {
 }
 
 impl Participant {
-    /// `process` is the number of the session, or 0.
+    /// Creates the conflict tracking handle of a serializable transaction. `process` is the session's process number,
+    /// or 0.
     pub(crate) fn new(tracker: Arc<Tracker>, process: u32) -> Arc<Self> {
         Arc::new(Self {
             id: tracker.next_id(),
@@ -58,8 +59,9 @@ impl Participant {
         self.login.get().map_or((0, 0), |login| (login.database, login.role))
     }
 
-    /// Joins before the snapshot is taken, after any wait for a turn. Returns whether the snapshot should hold all applied commits,
-    /// because it follows a failure or a wait that one of them may have caused.
+    /// Registers the transaction for conflict tracking before its snapshot is taken, waiting for admission if
+    /// necessary. Returns whether the snapshot should include all applied commits. It should after a failure or a wait,
+    /// which one of those commits may have caused.
     pub(crate) fn join(&self, role: Role, interrupt: &Interrupt) -> Result<bool> {
         if self.joined_at.get().is_some() {
             return Ok(false);
@@ -112,7 +114,8 @@ impl Participant {
         Ok(is_retry? || has_waited || drain_until.is_some())
     }
 
-    /// Joins at a snapshot that is known to be safe, or else at that of a running transaction.
+    /// Registers the transaction for conflict tracking at `snapshot`, which must be a safe snapshot or the snapshot of
+    /// a running transaction.
     pub(crate) fn join_at(&self, role: Role, snapshot: Lsn) -> Result<()> {
         let conflicts = &mut self.tracker.state.lock().conflicts;
         let role = if role == Role::SafeReader { Some(role) } else { conflicts.imported_role(role, snapshot) };

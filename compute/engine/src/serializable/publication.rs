@@ -15,15 +15,16 @@ use crate::threads;
 const INTERVAL: Duration = Duration::from_millis(50);
 /// The pause between a simulated thread's checks for work.
 const IDLE: Duration = Duration::from_secs(1);
-/// The updates without progress after which overlapping writers are interrupted by a turn.
+/// The number of updates in which the safe snapshot fails to advance before one writer is made to run exclusively. This
+/// breaks the chain of overlapping writers.
 pub(super) const STALLED_UPDATES: u32 = 20;
 
 /// The state of the row that publishes the safe snapshot to replicas.
 #[derive(Default)]
 pub(super) struct Publication {
-    /// The value that this primary has written.
+    /// The safe snapshot LSN that this primary has published.
     value: Option<Lsn>,
-    /// The row of an earlier primary may exist.
+    /// Whether a safe snapshot row written by an earlier primary may exist.
     is_inherited: bool,
     /// The last serializable commit and the writers' horizon at the last update.
     seen: (Lsn, Lsn),
@@ -32,7 +33,7 @@ pub(super) struct Publication {
 }
 
 impl Publication {
-    /// Whether this primary's row exists.
+    /// Returns whether this primary has a row that publishes the safe snapshot.
     pub(super) fn exists(&self) -> bool {
         self.value.is_some()
     }
@@ -45,7 +46,8 @@ impl Tracker {
         self.wake_publisher.notify_one();
     }
 
-    /// Calls `write` with the row's value if that has changed; `None` deletes it. Called by the sequencer's holder.
+    /// Calls `write` with the safe snapshot to publish to replicas, if it has changed. `None` deletes the published
+    /// row. The caller holds the sequencer's lock.
     pub(crate) fn publish<E>(&self, write: impl FnOnce(Option<Lsn>) -> Result<(), E>) -> Result<(), E> {
         let State { conflicts, admission, publication, .. } = &mut *self.state.lock();
         let last_commit = conflicts.safe.last_commit();

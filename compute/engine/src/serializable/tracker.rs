@@ -24,7 +24,7 @@ use crate::threads;
 pub(crate) struct Tracker {
     pub(super) state: Mutex<State>,
     pub(super) positions: Arc<Positions>,
-    /// Notified when a turn or the last writer ends.
+    /// Notified when a period of exclusive execution ends, or when the last writer finishes.
     pub(super) ended: Condvar,
     /// Notified when the publisher has work.
     pub(super) wake_publisher: Condvar,
@@ -34,11 +34,12 @@ pub(crate) struct Tracker {
 #[derive(Default)]
 pub(super) struct State {
     pub(super) conflicts: Conflicts,
-    /// The short turns that the publisher requests, which hold up all databases.
+    /// The short periods of exclusive execution that are requested to obtain a safe snapshot. They delay writers in all
+    /// databases.
     pub(super) admission: Admission,
     /// The exclusive turns that serialization failures earn, by database.
     pub(super) databases: Scopes<u32>,
-    /// The long turns of ordinary roles, by database and role.
+    /// The long periods of exclusive execution of ordinary roles, by database and role.
     pub(super) roles: Scopes<(u32, u32)>,
     pub(super) publication: Publication,
 }

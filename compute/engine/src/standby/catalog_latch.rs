@@ -22,11 +22,12 @@ const CHANGING: u64 = 1 << 31;
 /// statements inside the latch.
 const GENERATION: u64 = 1 << 32;
 
-/// See the module.
+/// A latch that delays a replica's replay of DDL between a statement's last catalog check and its snapshot, so that the
+/// plan matches the snapshot. On a primary, table locks serve this purpose.
 #[derive(Default)]
 pub(crate) struct CatalogLatch {
     state: AtomicU64,
-    /// Held by a change, except while it waits.
+    /// Held while the catalog is changed, except while the change waits for statements.
     changing: Mutex<()>,
     left: Condvar,
 }

@@ -25,7 +25,7 @@ pub(crate) struct Standby {
 }
 
 impl Standby {
-    /// See `ReplicationStatus::replay_status`.
+    /// Returns the replay progress of this read replica. Implements `ReplicationStatus::replay_status`.
     pub(crate) fn status(&self, applied_lsn: Lsn) -> ReplayStatus {
         let end = Lsn(applied_lsn.0 + self.lag.bytes(applied_lsn));
         let commit_us = self.last_commit_us.load(Ordering::Acquire);

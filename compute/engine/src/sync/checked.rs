@@ -59,7 +59,8 @@ impl<T: Word> Atomic<T> {
         Self(value.encode().into(), PhantomData)
     }
 
-    /// The shadow and the value before the race. A shadow begins at zero, so it holds values XOR that one.
+    /// Returns the loom atomic that mirrors this atomic, and the value from before the modelled race. The loom atomic
+    /// starts at zero, so it stores each value XORed with that initial value.
     fn shadow(&self) -> Option<(&'static loom::sync::atomic::AtomicU64, u64)> {
         Some(model::current()?.atomics.of(ptr::from_ref(self), self.0.load(Relaxed)))
     }
@@ -143,7 +144,8 @@ impl AtomicU64 {
     }
 }
 
-/// A mutex. Its shadow is taken first and released last, so that only loom blocks a thread of a race.
+/// A mutex that is mirrored by a loom mutex during model checking. The loom mutex is locked first and released last, so
+/// that only loom blocks the modelled threads.
 #[derive(Default)]
 pub(crate) struct Mutex<T>(parking_lot::Mutex<T>);
 

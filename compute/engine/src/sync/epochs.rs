@@ -4,7 +4,7 @@
 
 use super::model;
 
-/// The guards and the deferred work of a race.
+/// The epoch guards and the deferred work of one loom execution.
 #[derive(Default)]
 pub(super) struct Epochs {
     last: u64,
@@ -25,7 +25,7 @@ fn epochs() -> Option<loom::sync::MutexGuard<'static, Epochs>> {
     Some(model::current()?.epochs.lock().expect("a panic ends the model"))
 }
 
-/// A guard of the model during a race, and otherwise the one that `pin` gives.
+/// Returns a modelled epoch guard while running under loom, and otherwise the guard from `pin`.
 pub(crate) fn pin_with(pin: impl FnOnce() -> crossbeam_epoch::Guard) -> Guard {
     let Some(mut epochs) = epochs() else { return Guard::Real(pin()) };
     epochs.last += 1;

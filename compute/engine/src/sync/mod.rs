@@ -23,7 +23,7 @@ pub(crate) use self::{
     epochs::{Guard, pin_with},
 };
 
-/// The epoch guard that `pin` gives. A model has its own.
+/// Returns the epoch guard from `pin`. Loom models use their own version of this function.
 #[cfg(not(test))]
 #[inline(always)]
 pub(crate) fn pin_with(pin: impl FnOnce() -> Guard) -> Guard {

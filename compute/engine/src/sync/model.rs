@@ -19,7 +19,7 @@ thread_local! {
     static CURRENT: Cell<Option<&'static Model>> = const { Cell::new(None) };
 }
 
-/// The objects of loom in one race.
+/// The loom objects of one modelled race between two threads.
 pub(super) struct Model {
     pub(super) atomics: Shadows<AtomicU64>,
     pub(super) mutexes: Shadows<Mutex<()>>,
@@ -28,8 +28,8 @@ pub(super) struct Model {
     pub(super) epochs: Mutex<Epochs>,
 }
 
-/// Objects of loom, each of which stands for an address from its first use on. The original must stay there until the race ends. They
-/// are made beforehand, because loom counts that as a write.
+/// A pool of loom objects, each bound on first use to the address of the real object that it mirrors. The real object
+/// must not move until the race ends. The pool is created in advance, because loom counts creation as a write.
 pub(super) struct Shadows<T> {
     objects: Vec<T>,
     /// Addresses, each with its value at the first use.
@@ -41,7 +41,7 @@ impl<T> Shadows<T> {
         Self { objects: std::iter::repeat_with(make).take(count).collect(), bound: RefCell::default() }
     }
 
-    /// The shadow of an object, and the `value` that was given first for it.
+    /// Returns the loom object that mirrors `original`, and the `value` passed on its first use.
     pub(super) fn of<O>(&self, original: *const O, value: u64) -> (&T, u64) {
         let mut bound = self.bound.borrow_mut();
         let index = bound.iter().position(|(address, _)| *address == original.addr()).unwrap_or(bound.len());

@@ -23,9 +23,10 @@ use crate::writes::spill_failed;
 pub(super) const MAX_CHANGES: u64 = if cfg!(test) { 100_000 } else { 1 << 28 };
 /// The maximum size of the descriptions of one transaction's changes.
 pub(super) const MAX_DESCRIPTION_BYTES: usize = 128 << 20;
-/// The part of the page cache (1/n) that the frames of a commit without a body may have. Its descriptions may have twice as much.
+/// The maximum size of the encoded changes that a commit stores inline in the change feed, as a fraction (1/n) of the
+/// page cache. Their descriptions may take twice as much.
 const INLINE_SHARE: usize = 128;
-/// The first capacity for frames, which is enough for most transactions.
+/// The initial capacity of the buffer of encoded changes, which is enough for most transactions.
 const FIRST_BYTES: usize = 512;
 
 /// The changes that a transaction has captured, in order. The queue spills to local disk, and is rolled back together

@@ -108,7 +108,7 @@ impl PageReader for StoredReader {
     }
 }
 
-/// Passes a tree's problems on.
+/// An adapter that forwards the problems found in one tree.
 struct Report<'r, 'f> {
     tree: TreeId,
     space: &'r mut SpaceCheck,

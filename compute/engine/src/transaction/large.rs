@@ -53,9 +53,10 @@ const SAMPLED_WRITES: usize = 2048;
 /// their size.
 const DIRECT_WRITES: usize = 256;
 const DIRECT_BYTES: usize = 256 << 10;
-/// Changed leaves that are rebuilt so quickly that other commits can wait for it.
+/// The number of changed leaves that can be rebuilt quickly enough for other commits to wait meanwhile.
 const FEW_LEAVES: usize = 64;
-/// Rounds of one commit. Once other commits are paused, only those that were already under way cause another.
+/// The maximum number of attempts of one large commit. Once other commits are paused, only those already in progress
+/// can force a retry.
 const MAX_ATTEMPTS: u32 = 200;
 /// The number of consecutive reusable leaves from which skipping their writes costs less than rebuilding them.
 const MIN_REUSED_LEAVES: usize = 4;
@@ -384,7 +385,8 @@ impl<'a> Work<'a> {
         stale
     }
 
-    /// Commits, or returns the replacements whose leaves have changed.
+    /// Tries to commit by attaching the rebuilt leaves. Otherwise returns the rebuilt leaves whose originals have
+    /// changed meanwhile.
     fn try_attach(&self, commit: &Commit) -> Result<ControlFlow<Option<alluvium_storage::Lsn>, Vec<(usize, usize)>>> {
         let sequencer = &self.engine.sequencer;
         let mut pins = self.pin_inner_pages()?;
@@ -420,7 +422,8 @@ impl<'a> Work<'a> {
         }
     }
 
-    /// Builds some replacements again, which ascend. Neighbours are built together, because their leaves may have merged.
+    /// Rebuilds the `stale` replacement leaves, which are given in ascending order. Neighbours are rebuilt together,
+    /// because their original leaves may have merged.
     fn redo(&mut self, stale: &[(usize, usize)]) -> Result<()> {
         self.attempts += 1;
         if self.attempts > MAX_ATTEMPTS {

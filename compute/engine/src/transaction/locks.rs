@@ -11,7 +11,7 @@ use crate::lock::{Acquired, Grant, LockModes, LockName, LockTable, OwnerId, Spil
 use crate::private::overlay::reservations::Reservations;
 use crate::private::spilling::Spilling;
 
-/// Row locks of one transaction, a few megabytes of them, beyond which they move to disk.
+/// The number of row locks above which a transaction spills them to disk. This many locks take a few megabytes.
 pub(super) const ROW_LOCKS: usize = 1 << 16;
 /// The maximum number of a transaction's locks that cannot be spilled. These are advisory locks, and row locks on a
 /// compute without a spill directory.

@@ -84,7 +84,7 @@ impl OwnTree {
         Self { tree, load: None, loaded: None, loaded_at: 0, loaded_rows: 0, is_provisional: false, runs }
     }
 
-    /// Notes that a run has been freed, except for its first `used` pages.
+    /// Records that a range of page numbers has been freed, except for its first `used` pages.
     pub(super) fn shorten_run(&mut self, run: PageRun, used: u64) {
         self.runs.retain(|known| known.first != run.first || used > 0);
         self.runs.iter_mut().filter(|known| known.first == run.first).for_each(|known| known.pages = used);

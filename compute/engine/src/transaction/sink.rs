@@ -96,7 +96,7 @@ impl PageSink {
         &self.runs
     }
 
-    /// The last run, and how many of its numbers are in use.
+    /// Returns the last allocated range of page numbers, and how many of them are in use.
     pub(super) fn last_run(&self) -> Option<(PageRun, u64)> {
         self.runs.last().map(|run| (*run, self.used))
     }

@@ -44,7 +44,8 @@ pub(super) struct State {
     /// Keeps an earlier snapshot registered while statements read at later ones.
     pub(super) retained: Option<(Lsn, Snapshot)>,
     pub(super) last_write: LastWrite,
-    /// On a read replica, from the first table of a statement until its snapshot.
+    /// A read replica's hold on the catalog latch, which delays the replay of DDL. It lasts from a statement's first
+    /// table until its snapshot is taken.
     pub(super) latch_hold: Option<LatchHold>,
     pub(super) finished: bool,
 }

@@ -58,7 +58,7 @@ pub(crate) struct RoleMachine<'a, H: Host> {
     database: OnceLock<String>,
 }
 
-/// The step after a state has been left.
+/// The action that the node's state machine takes after leaving a state.
 enum Next {
     /// The node stops.
     Stop,

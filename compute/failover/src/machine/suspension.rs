@@ -11,7 +11,7 @@ use crate::{FrontEnd, Host, NodeError};
 
 /// Interval at which idle detection checks for client sessions.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// How long a node waits until its own change of the instance comes back as its role.
+/// The maximum time that a node waits for its own change to the instance record to be reflected in its role.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl<H: Host> RoleMachine<'_, H> {

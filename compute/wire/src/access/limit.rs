@@ -30,7 +30,8 @@ pub(super) const MAX_BUCKETS: usize = 65_536;
 /// The delay after a wrong password, which is divided by the length of the queue. A correct password therefore waits
 /// about this long behind a few guesses.
 pub(super) const PAUSE: Duration = Duration::from_secs(1);
-/// The least pause, which bounds the guesses of an address however many connections it has.
+/// The minimum delay of a throttled login. It bounds the rate of password guesses from one address, however many
+/// connections that address has.
 pub(super) const LEAST_PAUSE: Duration = Duration::from_millis(100);
 
 // The longest queue ends before its last client runs out of time.

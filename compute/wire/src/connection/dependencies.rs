@@ -127,7 +127,8 @@ fn start_of_answers(messages: &[&[u8]], finished: usize) -> usize {
     ends.nth(finished).map_or(0, |(position, _)| position + 1)
 }
 
-/// The output without its unfinished answer and the `finished` answers before that. The messages that introduce the first of these stay.
+/// Returns the output without the incomplete last response and the `finished` complete responses before it. The
+/// messages that introduce the first removed response are kept.
 fn without_answers(messages: &[&[u8]], finished: usize) -> Vec<u8> {
     let (earlier, withdrawn) = messages.split_at(start_of_answers(messages, finished));
     let first_answer = withdrawn.iter().take_while(|message| !is_end_of_answer(message));

@@ -8,7 +8,7 @@ use super::{Connection, End};
 use crate::frontend::Frontend;
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
-    /// The class of the reload that must precede a message, if one is due.
+    /// Returns the scheduling class for reloading the ALTER SYSTEM settings, if a reload is due before `message`.
     #[inline]
     pub(super) fn due_reload(&self, message: &Frontend<'_>) -> Option<SchedulingClass> {
         let may_begin = matches!(

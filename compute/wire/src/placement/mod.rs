@@ -34,10 +34,11 @@ const IDLE_LIMIT: Duration = Duration::from_millis(10);
 /// The number of consecutive units of point work after which a connection becomes a task again. A prepared statement
 /// takes two or three units.
 const POINT_WORK_LIMIT: u32 = 16;
-/// The longest wait until another thread has taken over a worker. If none has, the watchdog repeats the offer.
+/// The maximum wait for another thread to take over this runtime worker. If none does, the watchdog retries the
+/// handover.
 const HAND_OVER_LIMIT: Duration = Duration::from_millis(50);
 
-/// The places where a connection is polled.
+/// The kind of thread on which a connection's future is polled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 enum Place {
@@ -150,7 +151,7 @@ impl Placement {
         self.wanted.set(Place::OwnThread);
     }
 
-    /// Lets another thread take over the worker on which the running work has begun, if it has begun on one.
+    /// If the current work started on a runtime worker, lets another thread take over that worker.
     pub fn give_worker_away(&self) {
         self.keep_thread();
         // A connection in memory is polled outside any task, on a thread that is its own from the beginning.

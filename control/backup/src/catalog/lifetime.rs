@@ -58,7 +58,7 @@ pub struct DeletedBackup {
 }
 
 impl Catalog {
-    /// Lists a backup, and takes the continuous backups off the list that it replaces.
+    /// Adds a backup to the catalog, and removes the continuous backups that it supersedes.
     pub(crate) fn add(&mut self, record: BackupRecord) {
         let added = record.id;
         self.insert(record);

@@ -61,7 +61,7 @@ const SKIPPED_IDS: u64 = 1000;
 const SWAPS: usize = 16;
 /// The maximum number of keys in [`Catalog::suspects`]. A restore reads these objects, so they must be few.
 pub(crate) const MAX_SUSPECTS: usize = 20;
-/// Stands in [`Catalog::suspects`] for the keys that did not fit.
+/// The marker in [`Catalog::suspects`] that indicates more damaged objects than the list can hold.
 pub(crate) const MORE_SUSPECTS: &str = "*";
 /// The time during which a garbage collection may start deletions, counted from its entry in [`Catalog::deleters`]. The
 /// next collection does the rest.
@@ -396,7 +396,7 @@ impl BackupStore {
         Ok((descriptor, chunks.into_keys().collect()))
     }
 
-    /// A backup's descriptor and its chunks. Those in `known` are not downloaded.
+    /// Reads a backup's descriptor and the chunks in which it is stored. Chunks in `known` are not downloaded again.
     pub(crate) async fn descriptor_after(
         &self,
         catalog: &Catalog,

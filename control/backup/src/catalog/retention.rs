@@ -46,7 +46,7 @@ impl Retention {
         serde_json::to_vec(&self).expect("numbers are JSON").into()
     }
 
-    /// The value in the metadata map of a recovery point.
+    /// Reads the backup retention from the metadata map of a recovery point.
     pub(crate) fn of(state: &LogState) -> Result<Option<Retention>, BackupError> {
         state.metadata.get(RETENTION_KEY).map(Retention::decode).transpose()
     }
@@ -60,7 +60,7 @@ impl Retention {
         Ok(())
     }
 
-    /// The value in the metadata map of a running cluster.
+    /// Reads the backup retention from the metadata map of a running cluster.
     pub(crate) async fn read(metadata: &dyn MetadataClient) -> Result<Option<Retention>, BackupError> {
         metadata.get(RETENTION_KEY).await?.as_ref().map(Retention::decode).transpose()
     }

@@ -69,7 +69,8 @@ struct KnownBranch {
 }
 
 impl KnownBranch {
-    /// The first LSN that the layers of a shard lack. `None` if they have the whole branch.
+    /// Returns the first LSN that some shard has not stored in layer files, or `None` if the layers cover the whole
+    /// branch.
     fn unstored_from(&self) -> Option<Lsn> {
         self.manifests.iter().map(|manifest| manifest.durable_lsn).min().filter(|durable| *durable < self.state.end)
     }
@@ -79,7 +80,7 @@ impl KnownBranch {
 /// branches.
 #[derive(Default)]
 pub(crate) struct KnownBranches {
-    /// The parts of these manifests are not downloaded again.
+    /// The manifests as last read from the store. Their parts are not downloaded again.
     pub(super) stored: StoredManifests,
     branches: BTreeMap<BranchId, KnownBranch>,
     last_turn_at: Option<Instant>,
@@ -101,7 +102,8 @@ impl KnownBranches {
         }
     }
 
-    /// The manifests of a branch for an image of `point`, unless they must be read.
+    /// Returns a branch's cached manifests if they can be reused for a backup of `point`, or `None` if they must be
+    /// read again.
     pub(super) fn reusable(
         &self,
         point: &RecoveryPoint,

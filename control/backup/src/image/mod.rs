@@ -47,7 +47,7 @@ pub(crate) enum Reading {
     Backup,
     /// The plan of a restore.
     Plan,
-    /// A restore, which takes each manifest from its owner for this generation.
+    /// The manifests are read for a restore, which fences each manifest's owner with this generation.
     Fence(Generation),
 }
 

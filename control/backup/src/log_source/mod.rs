@@ -22,7 +22,7 @@ use crate::error::BackupError;
 use crate::image::begin_of;
 use crate::memory_metadata::MemoryMetadata;
 
-/// A state of the log, and where its bytes are.
+/// The log from which a restore continues: its state, and the location of its data.
 pub(crate) struct LogSource {
     pub(crate) point: RecoveryPoint,
     /// For streams whose end may not have been committed: the position up to which layers are known to hold this log's records.
@@ -109,7 +109,8 @@ pub(crate) async fn surviving_states(
     Ok((committed, kept))
 }
 
-/// The state `all`, changed so that it is safe whether or not the entries after `committed` were committed.
+/// Adjusts `all`, the state after every entry of a surviving log, so that it is safe to restore. The entries after the
+/// state `committed` may or may not have been committed, and the result is safe in both cases.
 async fn resolve_doubts(committed: &LogState, all: LogState) -> Result<LogState, BackupError> {
     let before = MemoryMetadata::of(committed.clone()).1.load().await?;
     let (metadata, directory) = MemoryMetadata::of(all.clone());

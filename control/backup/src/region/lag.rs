@@ -41,7 +41,7 @@ fn ends_of(state: &LogState) -> StreamLengths {
 /// The samples of a [`LagMeter`].
 #[derive(Default)]
 pub(super) struct Samples {
-    /// The ends of the newest backup.
+    /// The end of each log stream in the newest backup.
     backed_up: StreamLengths,
     /// The instant of the last sample that a backup has reached.
     reached_at: Option<Instant>,
@@ -63,7 +63,7 @@ impl Samples {
         self.pending.push((at, lengths));
     }
 
-    /// The latest instant before which a backup with these ends is known to have all commits.
+    /// Returns the latest instant up to which a backup whose log streams end at `ends` is known to contain all commits.
     pub(super) fn complete_until(&self, ends: &StreamLengths) -> Option<Instant> {
         self.pending.iter().rfind(|(_, lengths)| covers(ends, lengths)).map(|(at, _)| *at).or(self.reached_at)
     }
@@ -76,7 +76,7 @@ impl Samples {
     }
 }
 
-/// The first region's measurement: how far the backups are behind the log.
+/// Measures, in the primary region, how far the backups lag behind the log.
 pub struct LagMeter {
     log: Arc<dyn LogClient>,
     began_at: Instant,
@@ -89,7 +89,7 @@ impl LagMeter {
         Arc::new(LagMeter { log, began_at: Instant::now(), samples: Mutex::default() })
     }
 
-    /// Samples the ends of the log, without end.
+    /// Samples the end positions of the log's streams. Never returns.
     pub async fn run(&self) {
         loop {
             let asked_at = Instant::now();

@@ -85,7 +85,7 @@ impl Pieces {
         }
     }
 
-    /// Lets readers go on to the ends of a backup.
+    /// Makes the log readable up to the end of the given backup.
     pub(super) fn show(&self, descriptor: &Descriptor, freshness: Freshness) {
         let point = descriptor.image.point.clone();
         let pieces = descriptor.objects.iter().filter_map(|object| object.piece);
@@ -162,7 +162,7 @@ impl Pieces {
 #[derive(Clone)]
 pub(super) struct BackupLog {
     pub(super) pieces: Arc<Pieces>,
-    /// For the replica: the shards that it must not overtake.
+    /// The page shards whose replay a replica must not overtake. Set only for the replica's log client.
     pub(super) pages: Option<Arc<BackupPages>>,
 }
 
@@ -183,7 +183,7 @@ struct Subscription {
 }
 
 impl Subscription {
-    /// The group that holds the position, once it may be read.
+    /// Waits until the log at the reader's position is readable, and returns the commit group that contains it.
     async fn next(&mut self) -> Result<LogChunk, LogError> {
         let position = self.position;
         // The sender lives in `self.log`.

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 use crate::VOLATILE_PREFIXES;
 
-/// The error of every change.
+/// Returns the error for any attempt to change a regional standby's metadata.
 pub(super) fn read_only() -> LogError {
     LogError::Invalid { reason: "a regional standby is read-only".to_owned() }
 }
@@ -38,7 +38,7 @@ impl Map {
 pub(super) struct BackupMetadata(watch::Sender<Map>);
 
 impl BackupMetadata {
-    /// Replaces all but the volatile keys.
+    /// Replaces the metadata with that of `point`, but keeps the volatile keys of this process.
     pub(super) fn show(&self, point: &RecoveryPoint) {
         self.0.send_modify(|map| {
             map.changes += 1;

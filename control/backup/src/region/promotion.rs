@@ -19,7 +19,7 @@ use crate::writer::BackupWriter;
 /// The maximum number of attempts to fence a log that is still writing recovery points.
 const ATTEMPTS: usize = 8;
 
-/// The first region's side of a promotion.
+/// The steps of a promotion that act on the old primary region: fencing its store and backing it up.
 pub struct Fencing {
     old: Stores,
     backups: BackupStore,
@@ -87,7 +87,8 @@ impl Fencing {
         self.warm_up(now, progress).await
     }
 
-    /// Makes a backup in any case, so that the next one need not list the store or wait for layers.
+    /// Makes a backup unconditionally, so that the next backup need not list the store or wait for layer files to be
+    /// copied.
     pub async fn warm_up(&mut self, now: WallTime, progress: &Progress) -> Result<(), BackupError> {
         self.writer.run(BackupKind::Continuous, now, progress).await.map(drop)
     }

@@ -102,7 +102,8 @@ impl Switchover {
         ))
     }
 
-    /// Takes the epoch of a branch once its primary has stopped, or at `deadline`. Returns the end of its stream.
+    /// Fences a branch's primary by taking a new epoch, once the primary has stopped or at `deadline`. Returns the end
+    /// LSN of the branch's log.
     async fn fence(&self, branch: BranchId, deadline: Instant) -> Result<Lsn, BackupError> {
         while Instant::now() < deadline
             && self.log.status(branch).await?.writer_silence.is_some_and(|silence| silence < GONE_AFTER)

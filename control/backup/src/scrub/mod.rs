@@ -64,7 +64,7 @@ pub(crate) struct Scrubber {
     pub(crate) clock: Box<dyn Fn() -> WallTime + Send + Sync>,
 }
 
-/// A stream and the start of its next piece.
+/// The scrubber's position in the log archive: a branch, and the start LSN of its next archive object.
 type Position = (BranchId, Lsn);
 
 /// The position after all log pieces. A pass that begins there reads only the pieces with reported damage.
@@ -198,7 +198,8 @@ impl Pass<'_> {
         Ok(true)
     }
 
-    /// Returns the start of the next piece, and the outcome if this one was damaged; `None` at the end of the stream.
+    /// Checks one object of the log archive. Returns the start LSN of the next object, and the outcome if this object
+    /// was damaged. Returns `None` at the end of the branch's log.
     async fn check_piece(
         &mut self,
         branch: BranchId,

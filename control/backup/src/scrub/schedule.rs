@@ -33,7 +33,7 @@ struct Schedule {
     /// The time at which a pass begins or is resumed.
     #[serde(rename = "due_us")]
     due: WallTime,
-    /// The stream and the start of the next piece, in an unfinished pass.
+    /// The position of an unfinished pass in the log archive: a branch, and the start LSN of its next archive object.
     position: Option<(u64, u64)>,
 }
 

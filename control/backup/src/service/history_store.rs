@@ -24,7 +24,7 @@ impl HistoryStore {
         HistoryStore { objects }
     }
 
-    /// The stored hours, oldest first.
+    /// Returns the hours for which console history is stored, oldest first.
     pub async fn hours(&self) -> Result<Vec<u64>, ObjectError> {
         let keys = self.objects.list(PREFIX).await?;
         let mut hours: Vec<u64> = keys.iter().filter_map(|key| key.rsplit('/').next()?.parse().ok()).collect();

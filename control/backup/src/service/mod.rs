@@ -54,7 +54,7 @@ const STORE_ANSWERS_WITHIN: Duration = Duration::from_secs(3);
 const PROMOTED: &str = "the backup store has been promoted, so another cluster may accept writes to this database: keep clients away \
                         from this one, and fence it with `alluvium ctl promote --old-store`";
 
-/// The parts of a job that need the whole program.
+/// The operations that backup jobs need from the rest of the program, such as starting a database from a backup.
 #[async_trait]
 pub trait Inspector: Send + Sync {
     /// Starts a database from a backup without changing it, and checks its pages, tables and indexes.
@@ -70,7 +70,7 @@ pub trait Inspector: Send + Sync {
     /// Fails unless the log's nodes confirm that they have no leader.
     async fn confirm_no_leader(&self) -> Result<(), BackupError>;
 
-    /// The wall clock, and random values that were never given before.
+    /// Returns the current time and fresh random values for one restore attempt.
     fn renewal(&self) -> Renewal;
 }
 

@@ -25,8 +25,8 @@ use crate::branches::restore_points::{POINTS, RestorePoint};
 use crate::instances::operation::Refusal;
 use crate::metadata::decode;
 
-/// Changes the state after all entries of a surviving log so that it destroys nothing which `committed` keeps. `committed` is the
-/// directory after the entries that are known to be committed.
+/// Adjusts the metadata recovered from a surviving log, so that possibly uncommitted entries destroy no data that
+/// `committed` keeps. `committed` is the directory as of the entries known to be committed.
 pub async fn keep_data_in_doubt(
     metadata: &dyn MetadataClient,
     directory: &Directory,

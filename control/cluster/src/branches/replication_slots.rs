@@ -11,7 +11,7 @@ use crate::instances::presence::GONE_AFTER;
 use crate::metadata::{change, decode};
 use crate::{Refusal, Storage};
 
-/// The stream under which the holders of slots send heartbeats. No branch has this number.
+/// The pseudo-branch ID under which the holders of replication slots send heartbeats. No real branch has this ID.
 const HOLDERS: BranchId = BranchId(u64::MAX - 1);
 
 /// The key of a branch's slots.

@@ -72,7 +72,7 @@ pub(crate) fn check_name(name: &str) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Makes the restore points permanent whose expiry time `stays` does not accept.
+/// Removes the expiry time of each restore point for which `stays` returns false.
 pub(crate) async fn cancel_point_expiries(
     metadata: &dyn MetadataClient,
     stays: impl Fn(&WallTime) -> bool,

@@ -49,7 +49,8 @@ impl Storage {
         Ok((had_name && saved.branch != restored.branch).then_some(saved))
     }
 
-    /// Renames a saved branch, and leaves a copy under its name. Returns its new record.
+    /// Renames a branch that an in-place restore saved, and leaves a copy under its previous name. Returns the renamed
+    /// branch's record.
     pub(crate) async fn step_aside(&self, saved: &BranchRecord, name: &str) -> Result<BranchRecord, Refusal> {
         self.free_name(&self.directory.load().await?, name).await?;
         let expiry = self.expiries().await?.get(&saved.branch).copied();

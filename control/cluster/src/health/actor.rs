@@ -29,7 +29,7 @@ pub fn name_process(name: String) {
     PROCESS.get_or_init(|| name);
 }
 
-/// Makes work keep the present actor when it is moved to another task.
+/// Wraps `work` so that its events are attributed to the current actor even if it runs in another task.
 pub fn carry<Work: Future>(work: Work) -> impl Future<Output = Work::Output> {
     Actor::current().scope(work)
 }
@@ -45,7 +45,7 @@ impl Actor {
         Actor::new(PROCESS.get().map_or("alluvium", String::as_str))
     }
 
-    /// This process as it carries out a policy.
+    /// Returns the actor for events that this process causes while carrying out `policy`.
     pub fn policy(policy: &str) -> Actor {
         Actor::new(&format!("{} ({policy})", Actor::process()))
     }
@@ -55,7 +55,7 @@ impl Actor {
         CURRENT.try_with(Actor::clone).unwrap_or_else(|_| Actor::process())
     }
 
-    /// Runs work as this actor.
+    /// Runs `work` with its events attributed to this actor.
     pub fn scope<Work: Future>(self, work: Work) -> impl Future<Output = Work::Output> {
         CURRENT.scope(self, work)
     }

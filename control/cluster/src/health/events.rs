@@ -64,7 +64,7 @@ impl Event {
         Event { time_us: 0, severity, kind: kind.to_owned(), subject, message, actor: Actor::current() }
     }
 
-    /// This event with another cause.
+    /// Returns this event, attributed to `actor`.
     #[must_use]
     pub fn by(self, actor: Actor) -> Event {
         Event { actor, ..self }

@@ -181,7 +181,7 @@ impl Health {
         }
     }
 
-    /// The entries of the roster that the running processes account for.
+    /// Returns the running processes as entries of the roster, the list of expected processes.
     fn present(&self) -> Roster {
         let running = self.processes.iter().filter(|process| process.state != MISSING && process.tier != Tier::Log);
         let name = |process: &Process| match process.tier {

@@ -28,7 +28,7 @@ const STATE: &str = "volatile/monitor";
 const SETTLES_AFTER: Duration = Duration::from_secs(3);
 /// The longest wait for the log service in one step.
 const LOG_TIMEOUT: Duration = Duration::from_secs(3);
-/// Bounds on the stored state.
+/// The maximum number of expected processes in the monitor's stored state.
 const MAX_EXPECTED: usize = 1000;
 const MAX_OPEN_PROBLEMS: usize = 100;
 
@@ -116,8 +116,8 @@ impl Monitor {
         }
     }
 
-    /// Completes `health`, which holds the log nodes and the problems that the caller knows, with all other processes and those
-    /// that are missing. Changes nothing. A directory that cannot be read is a problem, too.
+    /// Adds all other processes, including missing ones, to `health`, which initially holds the log nodes and the
+    /// problems known to the caller. An unreadable directory is reported as a problem. No stored state is changed.
     pub async fn inspect(&self, mut health: Health) -> Health {
         let loaded = async {
             let computes = &self.computes;
@@ -230,7 +230,8 @@ impl Monitor {
         Ok(if matches!(swapped, SwapOutcome::Swapped { .. }) { changes } else { Vec::new() })
     }
 
-    /// The problems that have been in just one of the two lists for long enough.
+    /// Returns the problems that have begun or ended, meaning that they have been in only one of `open` and `observed`
+    /// for long enough.
     fn settled(&self, open: &[Problem], observed: &[Problem]) -> Vec<Problem> {
         let lacks = |list: &[Problem], problem: &Problem| !list.iter().any(|other| other.is_same(problem));
         let ended = open.iter().filter(|problem| lacks(observed, problem));

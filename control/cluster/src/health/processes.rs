@@ -21,7 +21,7 @@ use crate::storage::Storage;
 pub const REPORT_EVERY: Duration = Duration::from_secs(1);
 /// A process that has not reported for so long has ended.
 const GONE_AFTER: Duration = Duration::from_millis(2_500);
-/// The stream under which reports are kept: no branch has this number.
+/// The pseudo-branch ID under which process reports are kept. No real branch has this ID.
 const REPORTS: BranchId = BranchId(u64::MAX);
 /// A report has 256 bytes at most, so longer names are cut.
 const MAX_NAME_BYTES: usize = 100;
@@ -65,7 +65,7 @@ pub async fn reported(log: &dyn LogClient) -> Result<Vec<Process>, Refusal> {
     Ok(reports.filter_map(|found| serde_json::from_str(&found.report.name).ok()).collect())
 }
 
-/// Reports what `describe` returns, without end.
+/// Periodically publishes the process description that `describe` returns. Never returns.
 pub async fn report(log: &dyn LogClient, describe: impl Fn() -> Process) {
     let mut last: Option<String> = None;
     loop {

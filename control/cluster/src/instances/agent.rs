@@ -18,12 +18,13 @@ use crate::instances::record::{Instance, InstanceType, Node};
 use crate::instances::role::Role;
 use crate::metadata::{ALL, INSTANCES, NODES, SLOTS, change, decode, encode, read_all};
 
-/// The instance that a new cluster has.
+/// The name of the instance that is created with a new cluster.
 pub const PRIMARY: &str = "primary";
 /// The interval between attempts to reach the log service.
 const RETRY: Duration = Duration::from_millis(250);
 
-/// Joins a compute with the cluster.
+/// The task that makes a compute a cluster member. It sends heartbeats, claims a slot in an instance and publishes the
+/// resulting role.
 pub struct Agent {
     /// The log service, which receives the heartbeats.
     pub log: Arc<dyn LogClient>,

@@ -476,7 +476,7 @@ fn checked_request_id(id: &str) -> Result<&str, Refusal> {
     }
 }
 
-/// The nodes that get the order of a request.
+/// Returns the nodes that must carry out a request.
 fn targets(request: &Request, instance: &Instance, members: &[&str], found: &Snapshot) -> Result<Vec<String>, Refusal> {
     let id = &request.instance;
     let state = |name: &str| found.nodes.get(name).map(|node| node.state);

@@ -83,7 +83,7 @@ pub struct Order {
     pub nodes: Vec<String>,
 }
 
-/// The action that an order asks for.
+/// The action that an operation instructs a node to take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum OrderKind {

@@ -15,7 +15,8 @@ use crate::instances::presence;
 use crate::metadata::{change, decode};
 
 const LOANS: &str = "volatile/loans/";
-/// The loan of a compute that has been absent for so long is removed. A new leader of the log finds all absent for a moment.
+/// The time for which a compute must be absent before its request for cache node memory is removed. All computes
+/// briefly appear absent to a new log leader.
 const FORGET_AFTER: Duration = Duration::from_secs(30);
 
 /// The cache memory that one compute requests from cache nodes.
@@ -38,7 +39,7 @@ pub fn share(loans: &[Loan], nodes: &[&CacheRecord], own: &CacheRecord) -> u64 {
     loans.iter().map(of_loan).fold(0, u64::saturating_add)
 }
 
-/// The times since which the computes with loans have been absent, as one cache node has seen it.
+/// For each absent compute that has requested cache node memory, the time at which this cache node first saw it absent.
 #[derive(Default)]
 pub struct Absences(BTreeMap<String, Instant>);
 
@@ -48,7 +49,8 @@ impl MemoryDirectory {
         change(&*self.metadata, &format!("{LOANS}{name}"), |_| (loan.bytes > 0).then(|| loan.clone())).await
     }
 
-    /// All loans at the time `now`. Removes those of computes that are gone.
+    /// Returns the computes' requests for cache node memory as of `now`. Removes the requests of computes that are
+    /// gone.
     pub async fn loans(&self, absences: &mut Absences, now: Instant) -> Result<Vec<Loan>, Refusal> {
         let stored = self.metadata.list(LOANS).await?;
         let mut loans = Vec::new();

@@ -17,7 +17,8 @@ pub const WINDOW: Duration = Duration::from_secs(30);
 pub const READ_EVERY: Duration = Duration::from_secs(5);
 /// Time for which the memory must have been too large before it shrinks.
 const SHRINK_AFTER: Duration = Duration::from_secs(10);
-/// Ratios of the cache to the working set. The cache also holds old versions and free frames, and the estimate has an error.
+/// The minimum ratio of cache size to working set. The margin covers old page versions, free frames and the error of
+/// the estimate.
 const LEAST_RATIO: f64 = 1.25;
 const AIMED_RATIO: f64 = 1.5;
 const MOST_RATIO: f64 = 2.0;
@@ -69,7 +70,7 @@ impl Decision {
         if order(self.after) > order(self.before) { "grown" } else { "shrunk" }
     }
 
-    /// The event of the compute called `name`.
+    /// Returns the cluster event that reports this resizing of the compute `name`.
     pub fn event(&self, name: &str) -> Event {
         let describe = |Allotment { memory_bytes, borrowed_bytes }| match borrowed_bytes {
             0 => format!("{} MiB", memory_bytes >> 20),

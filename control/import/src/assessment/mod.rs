@@ -54,7 +54,8 @@ impl Sample {
     }
 }
 
-/// A query that can also read `untrusted`, the roles of the source whose code must not run as the importing role.
+/// Extends `query` with the relation `untrusted`, which lists the source's roles whose code must not run as the
+/// importing role.
 pub(crate) fn with_untrusted(query: &str, trusted: &[String]) -> String {
     let trusted = Vec::from_iter(trusted.iter().map(|role| escape_literal(role))).join(", ");
     with_relations(&format!(

@@ -10,7 +10,7 @@ use crate::schema::is_transient;
 use crate::server::Server;
 use crate::{Finding, Level, StartOptions};
 
-/// A finding for each foreign key between `readable` tables that a row of the sample breaks.
+/// Reports each foreign key between `readable` tables that a sampled row violates.
 pub(super) fn find(
     reader: &mut Server,
     queries: &Queries,

@@ -20,7 +20,7 @@ const ROUTINES: &str =
         AND p.oid NOT IN (SELECT objid FROM pg_depend WHERE classid = 'pg_proc'::regclass AND deptype = 'e')
     ORDER BY 2";
 
-/// The search path with which a session of each role begins.
+/// The query that returns the initial search path of each role's sessions.
 const SEARCH_PATHS: &str = "SELECT rolname, coalesce((
         SELECT substr(setting, length('search_path=') + 1) FROM pg_db_role_setting, unnest(setconfig) setting
         WHERE setting ~ '^search_path=' AND setrole IN (0, r.oid)
@@ -28,7 +28,7 @@ const SEARCH_PATHS: &str = "SELECT rolname, coalesce((
         ORDER BY setrole DESC, setdatabase DESC LIMIT 1), (SELECT reset_val FROM pg_settings WHERE name = 'search_path'))
     FROM pg_roles r";
 
-/// Binds all routines of the scratch database.
+/// Runs parse analysis on all routines in the scratch database, and returns the problems found.
 pub(crate) fn check(source: &mut Server, scratch: &mut Server) -> Result<Vec<Finding>> {
     let paths = source.rows(SEARCH_PATHS)?;
     let paths = paths.iter().map(|row| Ok((row.text(0)?, row.text(1)?))).collect::<Result<BTreeMap<_, _>>>()?;
@@ -48,7 +48,8 @@ pub(crate) fn check(source: &mut Server, scratch: &mut Server) -> Result<Vec<Fin
     Ok(findings)
 }
 
-/// A finding for each statement that would fail, and one for all that cannot be judged.
+/// Returns one finding for each statement of a routine that would fail, and a single finding for all statements that
+/// cannot be checked.
 fn findings_of(routine: &str, problems: &[Row]) -> Result<Vec<Finding>> {
     let mut findings = Vec::new();
     let mut undecided = Vec::new();

@@ -34,7 +34,7 @@ const SIZES: &str = "SELECT name, pg_table_size(oid), greatest(reltuples::int8, 
     FROM relations r JOIN pg_class USING (oid) WHERE r.relkind = 'r' AND pg_relation_size(oid) > 0 ORDER BY 2, 1";
 const COLUMNS: &str = "SELECT name, attname, format_type(atttypid, atttypmod), attgenerated <> ''
     FROM relations JOIN pg_attribute ON attrelid = oid WHERE attnum > 0 AND NOT attisdropped AND attgenerated <> 'v'";
-/// Whether the writing of a row can call a routine.
+/// The query that checks whether writing a row can call a routine.
 const CALLS_ROUTINES: &str = "SELECT 1 FROM pg_depend WHERE refclassid = 'pg_proc'::regclass AND refobjid >= 16384
     AND classid IN ('pg_constraint'::regclass, 'pg_class'::regclass, 'pg_attrdef'::regclass) LIMIT 1";
 
@@ -90,7 +90,8 @@ impl Table {
     }
 }
 
-/// Tries the rows of all tables. The scratch database must have no code that `schema::check_authors` refuses.
+/// Test-loads the rows of all tables into the scratch database. That database must contain no code that
+/// `schema::check_authors` rejects.
 pub(crate) fn check(
     context: &Context,
     source: &mut Server,
@@ -142,7 +143,7 @@ struct Trial<'a> {
     queries: Queries,
     trusted: &'a [String],
     scratch: &'a mut Server,
-    /// Whether a routine finds all rows of the source in the tables that it reads.
+    /// Whether the scratch tables that a routine reads contain all rows of the source.
     has_all_rows: bool,
     /// The first finding about each object.
     findings: BTreeMap<String, Finding>,
@@ -186,7 +187,8 @@ impl Trial<'_> {
         Ok(outcome)
     }
 
-    /// Loads the smallest tables for the rest of the trial. Their errors are found again when they are tried.
+    /// Loads the smallest tables and keeps their rows for the rest of the test load. Errors in these tables are
+    /// detected again when they are tested themselves.
     fn keep_small_tables(&mut self, tables: &[Table]) -> Result<()> {
         let mut total_bytes = 0;
         for table in tables {

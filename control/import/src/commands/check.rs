@@ -11,7 +11,8 @@ use crate::server::{Server, Side};
 use crate::state::{Plan, Registry};
 use crate::{Context, Direction, StartOptions, Unkeyed, assessment, ddl, dump, failure, jobs, roles, schema};
 
-/// The locale of the present database, as options of CREATE DATABASE. The columns differ between versions.
+/// The query that returns the current database's locale as options of CREATE DATABASE. The catalog columns differ
+/// between PostgreSQL versions.
 const LOCALE: &str = "SELECT CASE j ->> 'datlocprovider'
         WHEN 'b' THEN format('LC_COLLATE %1$L LC_CTYPE %1$L', j ->> 'datlocale')
         WHEN 'i' THEN format('LC_COLLATE %L LC_CTYPE %L LOCALE_PROVIDER icu ICU_LOCALE %L', datcollate, datctype,
@@ -19,7 +20,8 @@ const LOCALE: &str = "SELECT CASE j ->> 'datlocprovider'
         ELSE format('LC_COLLATE %L LC_CTYPE %L', datcollate, datctype) END
     FROM (SELECT datcollate, datctype, to_jsonb(d) AS j FROM pg_database d WHERE datname = current_database()) d";
 
-/// An entry of a GIN or GiST index has 2,500 bytes for a term and the primary key. Longer keys than this leave little for the term.
+/// The length above which a primary key counts as long. A GIN or GiST index entry has 2,500 bytes for a term and the
+/// primary key, so a longer key leaves little room for the term.
 const LONG_KEY_BYTES: usize = 2000;
 
 /// The severity of a finding, most severe first.
@@ -28,7 +30,7 @@ const LONG_KEY_BYTES: usize = 2000;
 pub enum Level {
     /// The import cannot begin.
     Error,
-    /// The import can begin only without the object, or with a routine of which a statement fails.
+    /// The import can proceed only by omitting the object, or by accepting a routine that contains a failing statement.
     Unsupported,
     /// Rows break a constraint, so the import can carry it over only as NOT VALID.
     Violation,
@@ -230,7 +232,8 @@ impl<'a> Check<'a> {
         Ok(())
     }
 
-    /// Tries the schema and the subscription. They are rolled back, because roles belong to all databases.
+    /// Creates the schema and the subscription as a test. The test is rolled back, because roles are shared by all
+    /// databases.
     fn schema(&mut self, database: &str) -> Result<()> {
         let context = self.context;
         let mut scratch = Server::connect(Side::Target, &context.target.with("dbname", database), &context.interrupt)?;

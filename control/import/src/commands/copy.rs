@@ -13,8 +13,8 @@ use crate::snapshots::Snapshots;
 use crate::state::Registry;
 use crate::{Context, Step, failure, transfer};
 
-/// Replaces the rows of tables on the side that follows, and returns their quoted names. A name without a schema is in `public`, and a
-/// partitioned table stands for its partitions.
+/// Copies tables again to the subscribing database, replacing their rows, and returns their quoted names. An
+/// unqualified name refers to `public`, and a partitioned table stands for its partitions.
 pub fn copy(context: &Context, names: &[String]) -> Result<BTreeSet<String>> {
     Registry::open(context)?.locked()?.load()?.run(&[Step::Following, Step::CutOver], |state| {
         let publisher = state.publisher()?;
@@ -30,7 +30,7 @@ pub fn copy(context: &Context, names: &[String]) -> Result<BTreeSet<String>> {
 }
 
 impl Import<'_> {
-    /// Copies the tables again that a migration has left with other rows, or in which a verification has found differences.
+    /// Recopies the tables whose rows differ after a migration, or in which a verification found differences.
     pub(super) fn repair_marked_tables(&mut self) -> Result<()> {
         let stamps = evidence::stamps(&mut self.stream(Side::Source))?;
         if self.state.plan.evidence.is_empty() {

@@ -42,7 +42,7 @@ impl<'a> Import<'a> {
         Ok(Self { context, state, source, target })
     }
 
-    /// The stream of the changes of a side.
+    /// Returns the logical replication stream that carries the changes of `publisher`.
     fn stream(&mut self, publisher: Side) -> Stream<'_> {
         let (from, to) = match publisher {
             Side::Source => (&mut self.source, &mut self.target),
@@ -57,7 +57,7 @@ impl<'a> Import<'a> {
         }
     }
 
-    /// The relations of a side, after a check that the other one has them too.
+    /// Returns the tables and sequences of one database, after checking that the other database has them too.
     fn shared_layout(&mut self, side: Side) -> Result<Layout> {
         let left_out = self.state.plan.left_out.clone();
         let stream = self.stream(side);

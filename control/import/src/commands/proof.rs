@@ -19,8 +19,8 @@ use crate::snapshots::Snapshots;
 const MAX_NAMED_TABLES: usize = 10;
 
 impl Import<'_> {
-    /// Fails if the verification of a streamed table has failed or is outdated, and compares the tables that have had none.
-    /// A rollback is urgent, so it repairs the doubtful tables itself.
+    /// Checks that both databases have the same rows before writes are paused. Unverified tables are compared now, and
+    /// a failed or outdated verification is an error. A rollback is urgent, so it repairs such tables instead.
     pub(super) fn prove_before_pause(&mut self, old: Side) -> Result<()> {
         // PostgreSQL 14 does not count the errors of a subscription, so no stamp shows a transaction that was skipped there.
         if old == Side::Target && self.source.version < 15 {

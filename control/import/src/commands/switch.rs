@@ -70,7 +70,7 @@ pub fn roll_back(context: &Context, options: &SwitchOptions) -> Result<Option<Du
     })
 }
 
-/// The steps before, during and after a switch away from a side.
+/// Returns the import's stages before, during and after moving writes away from the database `old`.
 fn steps(old: Side) -> [Step; 3] {
     match old {
         Side::Source => [Step::Following, Step::CuttingOver, Step::CutOver],
@@ -112,7 +112,7 @@ pub(super) fn untrusted_owners(source: &mut Server) -> Result<BTreeSet<String>> 
     )))
 }
 
-/// The relations of the old side before the pause.
+/// The tables and sequences of the currently writable database, as read before writes are paused.
 struct Prepared {
     layout: Layout,
     streamed: BTreeSet<String>,
@@ -158,7 +158,7 @@ impl Import<'_> {
         Ok(pause)
     }
 
-    /// Does all that is possible while the application is still writing.
+    /// Performs the steps of a cutover or rollback that can run while the application is still writing.
     fn prepare(&mut self, old: Side, way_back: Option<&str>, options: &SwitchOptions) -> Result<Prepared> {
         let context = self.context;
         let left_out = self.state.plan.left_out.clone();
@@ -222,7 +222,7 @@ impl Import<'_> {
         Ok(Prepared { layout, streamed })
     }
 
-    /// Fails if the old side has data that is not moved, or a writer that the fence does not stop.
+    /// Fails if the database `old` has data that would not be migrated, or a writer that cannot be blocked.
     fn require_no_other_data(&mut self, old: Side) -> Result<()> {
         if old == Side::Source && !self.state.plan.skips_large_objects && self.source.exists(LARGE_OBJECTS)? {
             return Err(failure("the source now has large objects, which would be lost"));
@@ -260,7 +260,7 @@ impl Import<'_> {
         )
     }
 
-    /// Stops the writes of the old side, and gives the new one all that it lacks.
+    /// Stops writes to the database `old`, and transfers all remaining changes to the other database.
     fn hand_over(&mut self, old: Side, prepared: &Prepared, token: &str, options: &SwitchOptions) -> Result<()> {
         let left_out = self.state.plan.left_out.clone();
         let mut stream = self.stream(old);

@@ -173,7 +173,7 @@ pub(super) fn compare_tables(
     Ok(outcomes)
 }
 
-/// A session on each side. Both see the same commits.
+/// A pair of sessions, one on the source and one on the target, that see the same commits.
 struct Comparison<'a> {
     source: &'a mut Server,
     target: &'a mut Server,

@@ -18,7 +18,8 @@ use crate::metrics as names;
 use crate::shard::Shard;
 use crate::shard::settled::SCRUB_PAUSES;
 
-/// The number of shards that become dormant in one round, and that one review wakes. The others follow later.
+/// The maximum number of unused shards that one pass detaches, and the maximum number that one check reattaches. The
+/// rest are handled later.
 pub(in crate::cluster) const SHARDS_AT_ONCE: usize = 64;
 
 /// The agent's observations of one attached shard.
@@ -101,7 +102,8 @@ impl Agent {
         });
     }
 
-    /// Writes the records of this server's shards that are unused and have no work left. The next round detaches them.
+    /// Marks this server's unused shards that have no pending work as dormant in the directory. The agent's next pass
+    /// detaches them.
     pub(super) async fn make_unused_dormant(&mut self, snapshot: &Snapshot) {
         let now = Instant::now();
         // The layers must not have changed for this long. A shard's tasks begin their work up to ten seconds after a change.

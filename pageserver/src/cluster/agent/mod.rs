@@ -128,7 +128,8 @@ async fn send_beat(
         .filter(|_| snapshot.servers.get(&identity.id) == Some(&record)))
 }
 
-/// The error of a round if it shows that the log is not the store's. Other errors are logged.
+/// Returns the error in `outcome` if it shows that the log and the object store do not belong together. Other errors
+/// are logged.
 fn mismatch_of(outcome: Result<(), DirectoryError>) -> Option<DirectoryError> {
     match outcome.err()? {
         mismatch @ DirectoryError::Mismatch(_) => Some(mismatch),

@@ -64,7 +64,8 @@ impl Agent {
         Ok(database)
     }
 
-    /// The task that serves shards from local disk whenever the rounds of an agent that has entered cannot attach them.
+    /// Returns the task that serves shards from local disk whenever the agent, after joining the cluster, cannot attach
+    /// them.
     pub(super) fn serve_through_outages(&self) -> BoxFuture<'static, Infallible> {
         let Some(mut service) = LocalService::of(self) else { return Box::pin(pending()) };
         let backlog = self.backlog.since.subscribe();
@@ -73,7 +74,7 @@ impl Agent {
     }
 }
 
-/// The stand-ins of one server.
+/// Serves read-only copies of a server's shards from local disk while the object store is unavailable.
 struct LocalService {
     /// A second agent of the server, which runs no rounds. It follows the heartbeats of the others while the first one is held up.
     agent: Agent,
@@ -83,7 +84,7 @@ struct LocalService {
     has_tried_ring: bool,
 }
 
-/// A local manifest that the log continues.
+/// A manifest from local disk from which a shard can be served, because the log continues where it ends.
 struct Reopening {
     manifest: Manifest,
     history: BranchHistory,
@@ -102,8 +103,8 @@ impl LocalService {
         Some(LocalService { agent, local, has_tried_ring: false })
     }
 
-    /// Serves until another process has the server's name. The server sends heartbeats only once it can serve all of its shards. Until
-    /// then they are orphans, which a server that reaches the store takes over.
+    /// Serves shards from local disk until another process takes this server's name. Heartbeats start only once all
+    /// shards can be served. Until then, a server that can reach the object store may take them over.
     async fn run_before_entry(&mut self) -> DirectoryError {
         let identity = self.agent.identity.clone();
         let directory = self.agent.directory.clone();
@@ -137,7 +138,8 @@ impl LocalService {
         }
     }
 
-    /// Serves while there is an old backlog, and afterwards until the last stand-in has been replaced.
+    /// Serves shards from local disk while the agent has been unable to attach them for some time. Continues until each
+    /// local read-only copy has been replaced.
     async fn run(&mut self, mut backlog: watch::Receiver<Option<Instant>>) -> Infallible {
         loop {
             let due = backlog.borrow_and_update().map(|since| since + PATIENCE);
@@ -160,7 +162,8 @@ impl LocalService {
         sleep(BEAT).await;
     }
 
-    /// Starts and stops stand-ins. Returns whether each of the server's own shards has one that is ready.
+    /// Starts and stops the read-only copies that serve shards from local disk. Returns whether each of this server's
+    /// shards has a copy that is ready.
     async fn round(&mut self, may_claim: bool) -> Result<bool, DirectoryError> {
         let snapshot = self.agent.directory.load_shared().await?;
         // The first agent cannot wake a branch while it waits for the store.

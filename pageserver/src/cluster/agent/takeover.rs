@@ -18,7 +18,8 @@ use crate::cluster::plan::{ShardKey, Step};
 use crate::cluster::record::{BranchRecord, Placement};
 use crate::shard::error::OwnerError;
 
-/// After this time every server tries to take an orphan: the chosen one may be the only server that cannot reach the store.
+/// The time after which every server tries to take over a shard whose owner is dead. The designated successor may be
+/// the only server that cannot reach the object store.
 const OVERDUE_AFTER: Duration = Duration::from_secs(10);
 
 /// The work that an agent's rounds have not completed.
@@ -52,7 +53,8 @@ fn placement_of(snapshot: &Snapshot, key: ShardKey) -> Option<&Placement> {
 }
 
 impl Agent {
-    /// Notes the start of a round's work, and adds the claims of overdue orphans to `taken`.
+    /// Records the start of an agent pass. Adds a step to `taken` for each shard whose owner has been dead for too
+    /// long.
     pub(super) fn begin_takeovers(&mut self, snapshot: &Snapshot, alive: &BTreeSet<String>, taken: &mut Vec<Step>) {
         let now = Instant::now();
         self.backlog.since.send_modify(|since| *since = since.or(Some(now)));

@@ -21,9 +21,10 @@ const GROWTH: f64 = 4.0;
 /// Up to this size, no plan depends on the details of a table's statistics.
 const SMALL_ROWS: f64 = 1000.0;
 
-/// The time for sampling the tables of one owner.
+/// The time budget for sampling the tables of one owner.
 pub(super) type OwnerBudget = Budget<{ 15 * SECOND_US }, 20>;
-/// The time for all work. One owner cannot exhaust it, even with a run that times out at the end of its burst.
+/// The time budget for all automatic ANALYZE work. One owner cannot exhaust it, even if a run times out at the end of
+/// that owner's burst.
 pub(super) type ServerBudget = Budget<{ 60 * SECOND_US }, 10>;
 
 /// A leaky bucket of working time: `BURST_US` at once, and over longer periods one part in `DUTY_CYCLE` of the time.
@@ -103,7 +104,7 @@ pub(super) struct Survey<'a> {
     pub server: &'a Server,
     pub catalog: &'a Catalog,
     pub interrupt: &'a Arc<Interrupt>,
-    /// No fingerprint is compared after this time.
+    /// The time after which table fingerprints are no longer compared to detect changes.
     pub deadline_us: i64,
 }
 

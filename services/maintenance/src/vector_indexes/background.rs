@@ -26,12 +26,12 @@ use crate::service::MaintenanceService;
 
 /// The time slice of one index in a round. No further maintenance step of the index starts after it.
 const SLICE_US: i64 = 200_000;
-/// The most steps of an index in one round, whatever the clock says.
+/// The maximum number of maintenance steps per vector index in one pass, regardless of elapsed time.
 const SLICE_STEPS: u64 = 1024;
 /// The first and the longest pause after a failure.
 const PAUSES_US: (i64, i64) = (1_000_000, 600_000_000);
 
-/// The time after which a step of the quick lane is cancelled.
+/// The timeout of a maintenance step for the vector indexes that are classified as fast.
 pub(super) const QUICK_TIMEOUT_US: i64 = 1_000_000;
 /// The time budget of one owner in a round. Once it is used up, no further index of that owner is started.
 const OWNER_US: i64 = 1_000_000;
@@ -49,9 +49,9 @@ pub enum Lane {
 /// A summary of one round of vector index maintenance.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StepRound {
-    /// Steps that have placed pending rows.
+    /// The number of maintenance steps that assigned pending rows to vector clusters.
     pub placed: u64,
-    /// Steps that have split or dissolved a cell.
+    /// The number of maintenance steps that split or dissolved a vector cluster.
     pub reshaped: u64,
     /// Errors, which have been logged.
     pub failed: u64,
@@ -88,7 +88,7 @@ impl IndexState {
     }
 }
 
-/// An index that a round has to serve.
+/// A vector index that is due for maintenance in this pass.
 struct Due {
     database: Oid,
     owner: Oid,
@@ -141,7 +141,8 @@ impl VectorStepper {
         round
     }
 
-    /// Cancels the steps that take too long or hold up a transaction, those of writers included. To be called often.
+    /// Cancels vector index maintenance steps that take too long or block a transaction, including steps run by
+    /// writers. Must be called frequently.
     pub fn supervise(&self) {
         MaintenanceService::of(&self.server).step_sessions.supervise(&self.server);
     }
@@ -224,7 +225,8 @@ impl VectorStepper {
         Err(error)
     }
 
-    /// Runs steps until one does no work or the time is up, and returns the last.
+    /// Runs maintenance steps on a vector index until a step finds no work or the deadline passes. Returns the result
+    /// of the last step.
     fn run_slice(&self, target: IndexAddress, lane: Lane, deadline_us: i64, round: &mut StepRound) -> Result<Step> {
         let timeout_us = if lane == Lane::Quick { QUICK_TIMEOUT_US } else { STEP_TIMEOUT_US };
         let Some(mut session) = StepSession::open(&self.server, target, &self.interrupt, timeout_us)? else {

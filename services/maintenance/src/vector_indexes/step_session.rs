@@ -46,7 +46,7 @@ pub(super) struct IndexAddress {
     pub(super) index: Oid,
 }
 
-/// The open sessions of a server, by process number.
+/// A server's open sessions for vector index maintenance, by process number.
 #[derive(Default)]
 pub(crate) struct StepSessions(Mutex<BTreeMap<u32, Watched>>);
 

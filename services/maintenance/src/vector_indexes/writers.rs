@@ -30,7 +30,7 @@ impl OwedSteps {
 }
 
 impl TransactionExtension for OwedSteps {
-    /// Runs the steps that are owed to temporary tables, because no other session can read these.
+    /// Runs the pending maintenance of vector indexes on temporary tables, which no other session can read.
     fn before_commit(&mut self, context: &Arc<SessionContext>) -> Result<()> {
         let owed: Vec<(Oid, Oid)> = self.0.keys().copied().collect();
         for (table, index) in owed {

@@ -60,7 +60,7 @@ pub struct Applier {
 }
 
 impl Applier {
-    /// Begins at the stored origin. All tables must have been copied.
+    /// Creates an applier that starts at the subscription's stored position. All tables must have been copied.
     pub fn new(mut worker: WorkerSession) -> Result<Self> {
         let is_copied = worker.tables_to_copy()?.is_empty();
         let early = || SqlError::internal("changes are applied before the initial copy");
@@ -198,7 +198,8 @@ impl Applier {
         self.worker.monitor.lock().pending_since_us = None;
     }
 
-    /// Commits the changes with the origin, and waits until they are durable. No source transaction may be open.
+    /// Commits the applied changes together with the position in the source's log, and waits until they are durable. No
+    /// source transaction may be open.
     pub fn commit(&mut self) -> Result<()> {
         assert!(!self.is_in_transaction(), "a local transaction holds whole source transactions");
         let origin = self.origin;

@@ -110,7 +110,7 @@ pub(super) struct Relations {
     /// The number of the current epoch, within which table locks and plans stay valid. An epoch ends with the local
     /// transaction, or at a change of the catalog.
     epoch: u64,
-    /// The catalog of the epoch.
+    /// The catalog under which the tables were last locked.
     catalog: Option<Arc<Catalog>>,
 }
 
@@ -175,7 +175,7 @@ impl Relations {
         self.subscribed.0.remove(&table);
     }
 
-    /// The tables whose initial copies hold a commit.
+    /// Returns the tables whose initial copy already includes the source commit at `commit`.
     pub fn copied_after(&self, commit: Lsn) -> impl Iterator<Item = Oid> {
         self.subscribed.0.keys().copied().filter(move |table| !self.subscribed.applies(*table, commit))
     }

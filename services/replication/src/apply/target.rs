@@ -79,8 +79,8 @@ impl Target {
         Ok(Self { table, name: name.clone(), positions, key, is_unique })
     }
 
-    /// The frame for everything that may run code of the table's owner: input functions, planning and execution. Deferred triggers
-    /// would fire after its end, so only the tables of superusers may have them.
+    /// Returns the execution frame for anything that may run the table owner's code: input functions, planning and
+    /// execution. Deferred triggers would fire after the frame ends, so only tables of superusers may have them.
     pub fn owner_frame(&self, catalog: &Catalog) -> FrameKind {
         let owner = FrameRole::of(self.table.owner, catalog);
         FrameKind::Restricted { is_confined: !owner.role.superuser, owner }

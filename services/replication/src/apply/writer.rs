@@ -88,7 +88,7 @@ impl TableWriter {
         Ok(written != Some(0) || matches!(change, RowChange::Insert { .. }))
     }
 
-    /// The locator of a row; `None` if a search has not found it.
+    /// Returns the values that locate the local row matching `old`, or `None` if a search found no such row.
     fn locate(&mut self, runner: &Runner, old: &[Value<'_>], eval: &Arc<EvalContext>) -> Result<Option<Row>> {
         let target = &self.target;
         let mut key = Row::new();

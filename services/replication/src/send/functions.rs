@@ -86,7 +86,7 @@ pub(crate) fn call_replication(
     Ok(Box::new(std::iter::once(Ok(row))))
 }
 
-/// `pg_drop_replication_slot`
+/// Implements `pg_drop_replication_slot`.
 pub(crate) fn drop_replication_slot(context: &SessionContext, name: &str) -> Result<Datum> {
     require_replication_role(context, context.role(), "use replication slots")?;
     drop_slot(context, name, false).map(|()| Datum::text(""))

@@ -43,7 +43,7 @@ impl SessionSlots {
         *self.export.lock() = Some(SlotExport { exports, exporter });
     }
 
-    /// Withdraws that snapshot.
+    /// Releases the snapshot that CREATE_REPLICATION_SLOT exported.
     pub(super) fn end_export(&self) {
         let export = self.export.lock().take();
         if let Some(SlotExport { exports, exporter }) = export {
@@ -59,7 +59,7 @@ impl SessionExtension for SessionSlots {
         self.temporary.lock().clear();
     }
 
-    /// The release of a temporary slot waits for the log service.
+    /// Returns whether closing the session may block. Releasing a temporary slot waits for the log service.
     fn close_may_wait(&self) -> bool {
         !self.temporary.lock().is_empty()
     }

@@ -71,7 +71,7 @@ impl Source {
         Ok((timeout_ms > 0).then(|| Duration::from_millis(timeout_ms)))
     }
 
-    /// Starts the stream at the origin.
+    /// Starts streaming from `slot` at the subscription's stored position.
     pub(crate) fn start_stream(mut self, slot: &str, origin: OriginProgress) -> Result<Client> {
         let names: Vec<String> = self.publications.iter().map(|name| escape_identifier(name)).collect();
         // Literals of replication commands have no backslash escapes.

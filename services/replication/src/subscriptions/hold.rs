@@ -27,7 +27,7 @@ pub(super) struct Hold {
     until: Lsn,
 }
 
-/// The mark of a session that may have holds.
+/// Marks a session that may have paused subscriptions with `alluvium_hold`. Closing the session releases them.
 #[derive(Default)]
 struct Holder;
 
@@ -38,12 +38,12 @@ impl SessionExtension for Holder {
 }
 
 impl Monitor {
-    /// The position of the hold, if there is one.
+    /// Returns the source LSN at which `alluvium_hold` pauses the subscription, if any.
     pub fn held_at(&self) -> Option<Lsn> {
         self.hold.as_ref().map(|hold| hold.until)
     }
 
-    /// Ends the hold of a session, and returns whether it had one.
+    /// Releases a session's `alluvium_hold` on this subscription, and returns whether it had one.
     pub(super) fn release(&mut self, process: u32) -> bool {
         self.hold.take_if(|hold| hold.process == process).is_some()
     }
@@ -53,7 +53,8 @@ fn wrong_state(name: &str, problem: &str) -> SqlError {
     SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("subscription \"{name}\" {problem}"))
 }
 
-/// `alluvium_hold`. Without a position it stops after the transaction that is being applied. An error ends the hold.
+/// Implements `alluvium_hold`, which pauses a subscription at the source LSN `until`. Without an LSN, it pauses after
+/// the transaction being applied. An error releases the hold.
 pub(crate) fn hold_subscription(context: &SessionContext, name: &str, until: Option<Lsn>) -> Result<Datum> {
     let oid = subscription_for(context, "alluvium_hold", 1 + usize::from(until.is_some()), name)?;
     // From now on the end of the session ends its holds.

@@ -33,7 +33,7 @@ pub(crate) struct Monitor {
     pub(super) hold: Option<Hold>,
 }
 
-/// The monitors of a server, by subscription.
+/// The shared state of each subscription of a server, by OID.
 #[derive(Default)]
 pub(crate) struct Monitors(Mutex<BTreeMap<Oid, Arc<Mutex<Monitor>>>>);
 
@@ -42,7 +42,7 @@ impl Monitors {
         self.0.lock().entry(subscription).or_default().clone()
     }
 
-    /// Ends the holds of a session.
+    /// Releases all subscriptions that a session has paused with `alluvium_hold`.
     pub fn end_holds(&self, process: u32) {
         for monitor in self.0.lock().values() {
             monitor.lock().release(process);

@@ -2,11 +2,11 @@
 
 use crate::error::SqlState;
 
-/// One line for each condition: its name and its code.
+/// The table of error conditions. Each line has a condition name and its SQLSTATE code.
 const CONDITIONS: &str = include_str!("conditions.txt");
 
 impl SqlState {
-    /// The states of a condition name such as `unique_violation`. A few names have two.
+    /// Returns the SQLSTATEs of a condition name such as `unique_violation`. A few names have two SQLSTATEs.
     pub fn of_condition(name: &str) -> impl Iterator<Item = SqlState> {
         let conditions = CONDITIONS.lines().filter_map(|line| line.split_once(' '));
         conditions.filter(move |(known, _)| *known == name).map(|(_, code)| SqlState::new(code))

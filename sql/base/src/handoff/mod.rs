@@ -26,7 +26,8 @@ use crate::stack::STACK_BYTES;
 use crate::supervision;
 use crate::thread::Thread;
 
-/// The work that a statement, or a request of another compute, has handed to other threads. That work is cancelled when this is dropped.
+/// A guard for the work that a statement, or a request of another compute, has handed to other threads. Dropping the
+/// guard cancels that work.
 pub struct Delegation(Supervisor);
 
 impl Delegation {
@@ -46,7 +47,7 @@ impl Delegation {
         Self(Supervisor::background())
     }
 
-    /// The supervisor with which the work is started.
+    /// Returns the supervisor, which provides the interrupt and the memory account for the delegated work.
     pub fn supervisor(&self) -> &Supervisor {
         &self.0
     }
@@ -63,7 +64,8 @@ impl Drop for Delegation {
 pub struct Supervisor(Arc<Interrupt>);
 
 impl Supervisor {
-    /// The supervisor of work that outlives the statement that has asked for it. Only the memory limit stops such work.
+    /// Creates a supervisor for background work, which outlives the statement that requested it. Only the memory limit
+    /// stops such work.
     pub fn background() -> Self {
         Self(Arc::default())
     }
@@ -73,7 +75,7 @@ impl Supervisor {
         &self.0
     }
 
-    /// Runs work on the thread that it was handed to. Calls must not nest.
+    /// Runs `work` on the current thread under this supervisor's interrupt and memory account. Calls must not nest.
     pub fn run<T>(&self, work: impl FnOnce() -> T) -> T {
         let _waits = supervision::interruptible(&self.0);
         supervision::supervise(&self.0, || match self.0.worker_cpu.get() {
@@ -99,7 +101,8 @@ impl Supervisor {
         })
     }
 
-    /// Wraps a task for a pool of threads, so that each of its polls is supervised.
+    /// Wraps a task for a pool of threads, so that each of its polls runs under this supervisor's interrupt and memory
+    /// account.
     pub fn task<F: Future>(&self, task: F) -> impl Future<Output = F::Output> + use<F> {
         let supervisor = self.clone();
         async move {

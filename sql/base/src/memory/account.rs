@@ -16,9 +16,10 @@ pub(super) const GRANULE_BITS: u32 = 16;
 const SLOT_BITS: u32 = 20;
 const GENERATIONS: u32 = 1 << (u32::BITS - SLOT_BITS);
 
-/// For each slot, its generation in the high half and its granules in the low half. Slot 0 is not used.
+/// The balances of all memory accounts. Each slot holds its generation in the high half, and the number of charged 64
+/// KiB granules in the low half. Slot 0 is not used.
 static SLOTS: [AtomicU64; 1 << SLOT_BITS] = [const { AtomicU64::new(0) }; 1 << SLOT_BITS];
-/// The number of slots that were ever used, and the keys of those that are free again.
+/// The number of memory account slots that were ever used, and the keys of the slots that are free again.
 static FREE: Mutex<(u32, Vec<Key>)> = Mutex::new((0, Vec::new()));
 /// The total number of granules in all open accounts. A charge updates this total first and a credit updates it last,
 /// so it is never below the sum of the accounts.
@@ -28,7 +29,8 @@ pub(super) fn total_bytes() -> usize {
     TOTAL.load(Relaxed) << GRANULE_BITS
 }
 
-/// The generation and the slot of an account; never 0.
+/// The identifier of a memory account: a slot in the table of accounts and the generation of that slot. A key is
+/// never 0.
 #[derive(Clone, Copy)]
 pub(super) struct Key(pub u32);
 
@@ -41,7 +43,7 @@ impl Key {
         self.0 >> SLOT_BITS
     }
 
-    /// Takes granules off the account, unless it has been closed.
+    /// Subtracts a number of 64 KiB granules from the memory account, unless the account has been closed.
     pub fn credit(self, granules: u32) {
         let less = |slot: u64| {
             ((slot >> 32) as u32 == self.generation() && slot as u32 >= granules).then(|| slot - u64::from(granules))
@@ -59,7 +61,7 @@ pub(crate) struct Account {
     key: AtomicU32,
     /// The bytes that were held when the running statement began.
     baseline_bytes: AtomicUsize,
-    /// The bytes allocated beyond the guarantee since the limit was last examined.
+    /// The bytes allocated beyond the guaranteed amount since the memory limit was last checked.
     unexamined_bytes: AtomicUsize,
     /// The largest allocation of the running statement.
     largest_bytes: AtomicUsize,
@@ -115,7 +117,7 @@ impl Account {
         self.largest_bytes.load(Relaxed)
     }
 
-    /// Adds whole granules to an open account. True if the limit should be examined.
+    /// Adds memory to an open account, in whole granules of 64 KiB. Returns true if the memory limit should be checked.
     pub fn charge(&self, bytes: usize) -> bool {
         TOTAL.fetch_add(bytes >> GRANULE_BITS, Relaxed);
         self.largest_bytes.fetch_max(bytes, Relaxed);
@@ -123,12 +125,12 @@ impl Account {
         super::is_beyond_guarantee() && self.unexamined_bytes.fetch_add(bytes, Relaxed) + bytes >= LARGE_BYTES
     }
 
-    /// Takes back an [`Account::charge`].
+    /// Subtracts memory that [`Account::charge`] has added to the account.
     pub fn credit(&self, bytes: usize) {
         self.key().credit((bytes >> GRANULE_BITS) as u32);
     }
 
-    /// Whether the statement has grown beyond the limit.
+    /// Returns whether the statement has grown beyond the memory limit.
     pub fn examine(&self) -> bool {
         // A buffer that has just doubled is half empty.
         let untouched_bytes = self.unexamined_bytes.swap(0, Relaxed).min(self.statement_bytes()) / 2;

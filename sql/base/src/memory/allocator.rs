@@ -16,8 +16,9 @@ use crate::supervision;
 
 const GRANULE_BYTES: usize = 1 << GRANULE_BITS;
 
-/// The key of the account that each granule is charged to, or 0. Granules a terabyte apart share an entry; the earlier one is
-/// then credited too soon. Only the parts that are written become resident: 4 bytes for a granule.
+/// The key of the account that each 64 KiB granule of the address space is charged to, or 0. Granules a terabyte apart
+/// share an entry; the earlier one is then credited too soon. Only the parts that are written become resident: 4 bytes
+/// for a granule.
 static OWNERS: [AtomicU32; 1 << 24] = [const { AtomicU32::new(0) }; 1 << 24];
 
 /// Wraps the global allocator of a program that runs statements.
@@ -28,7 +29,8 @@ fn is_sample(address: *mut u8, bytes: usize) -> bool {
     address.addr().wrapping_neg() % GRANULE_BYTES < bytes
 }
 
-/// Gives the granules that begin in an allocation to an account, or to none. Returns their number.
+/// Assigns the 64 KiB address granules that begin within an allocation to a memory account, or to no account. Returns
+/// the number of these granules.
 fn assign(address: *mut u8, bytes: usize, owner: u32) -> usize {
     let granules = address.addr().div_ceil(GRANULE_BYTES)..(address.addr() + bytes).div_ceil(GRANULE_BYTES);
     for granule in granules.clone() {
@@ -110,7 +112,8 @@ unsafe impl<A: GlobalAlloc> GlobalAlloc for Metered<A> {
 mod tests {
     use super::*;
 
-    /// jemalloc has four size classes for each doubling.
+    /// Checks that sampling misses no granule when the allocator pads sizes. jemalloc has four size classes for each
+    /// doubling of the size.
     #[test]
     fn every_granule_is_sampled_whatever_the_padding() {
         for (step, steps) in (4..=12).flat_map(|bits| (5..=8).map(move |steps| (1usize << bits, steps))) {

@@ -5,7 +5,8 @@ use super::{LARGE_BYTES, LARGEST_VALUE_BYTES, Reserved, reserve};
 use crate::error::{Result, SqlError, SqlState};
 use crate::supervision::poll;
 
-/// Added to each growth, so that delimiters and short messages behind a long value do not double the buffer.
+/// The extra capacity that is added whenever a buffer grows, so that delimiters and short messages behind a long value
+/// do not double the buffer.
 const SPARE_BYTES: usize = 128 << 10;
 
 /// A `String` or a `Vec<u8>`.

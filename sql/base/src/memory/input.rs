@@ -5,7 +5,8 @@ use std::io::{BufRead, Error, Read, Result};
 
 use crate::supervision::poll;
 
-/// The bytes between two polls. A block of DEFLATE can have ten bits, and each block costs the set-up of its tables.
+/// The number of bytes that are read between two interrupt checks. A block of DEFLATE can have ten bits, and each block
+/// costs the set-up of its tables.
 const PIECE_BYTES: usize = 4 << 10;
 
 /// Bytes that a library reads in small pieces. A read fails while the interrupt is raised. The library may replace that error by its

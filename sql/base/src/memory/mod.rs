@@ -29,19 +29,20 @@ pub use input::PolledInput;
 use crate::error::{Result, SqlError, SqlState};
 use crate::supervision;
 
-/// Allocations below this size need no [`reserve`], and growth is examined in steps of it.
+/// The size from which an allocation needs a call of [`reserve`]. Memory growth is also checked against the limit in
+/// steps of this size.
 pub const LARGE_BYTES: usize = 1 << 20;
 /// The largest value in PostgreSQL (`MaxAllocSize`).
 const LARGEST_VALUE_BYTES: usize = 0x3FFF_FFFF;
 /// The approximate maximum memory of a step that does not poll, as a multiple of the largest earlier allocation. The
 /// factor allows for a larger result and its copies.
 const STEP_FACTOR: usize = 4;
-/// The lowest limit. Below it, the fixed costs of the process would leave nothing for statements.
+/// The lowest allowed memory limit. Below it, the fixed costs of the process would leave nothing for statements.
 const LEAST_LIMIT_BYTES: usize = 256 << 20;
 
 static LIMIT_BYTES: AtomicUsize = AtomicUsize::new(usize::MAX / 2);
 static RESIDENT_BYTES: OnceLock<fn() -> Option<u64>> = OnceLock::new();
-/// The sum of all [`Reserved`].
+/// The total size of all current memory reservations ([`Reserved`]).
 static RESERVED_BYTES: AtomicUsize = AtomicUsize::new(0);
 static REFUSALS: AtomicU64 = AtomicU64::new(0);
 static SHORTAGES: AtomicU64 = AtomicU64::new(0);
@@ -162,7 +163,8 @@ fn is_beyond_guarantee() -> bool {
     account::total_bytes() + RESERVED_BYTES.load(Relaxed) > Limit(LIMIT_BYTES.load(Relaxed)).guaranteed_bytes()
 }
 
-/// Whether a statement must fail. `wanted_bytes` are reserved for it; `untouched_bytes` are allocated, but may not be resident yet.
+/// Returns whether a statement must fail for lack of memory. `wanted_bytes` are reserved for it; `untouched_bytes` are
+/// allocated, but may not be resident yet.
 pub(crate) fn is_refused(account: &Account, wanted_bytes: usize, untouched_bytes: usize) -> bool {
     if !is_beyond_guarantee() {
         return false;
@@ -194,12 +196,14 @@ fn is_short() -> bool {
     resident_bytes() > limit_bytes() + limit_bytes() / 20
 }
 
-/// Raises [`shortages`] if the process is beyond its limit. To be called about once a second.
+/// Increments the [`shortages`] counter if the process is beyond its memory limit. It should be called about once a
+/// second.
 pub fn note_shortage() {
     SHORTAGES.fetch_add(is_short().into(), Relaxed);
 }
 
-/// A number that rises while the process is beyond its limit. A shared cache without a bound of its own empties itself then.
+/// Returns a counter that rises while the process is beyond its memory limit. A shared cache without a bound of its own
+/// empties itself then.
 #[inline]
 pub fn shortages() -> u64 {
     SHORTAGES.load(Relaxed)

@@ -12,7 +12,8 @@ pub trait CatalogVersions {
     /// are keyed by it. A statement that holds a table lock, and whose catalog has this version, can rely on the
     /// table's definition.
     fn catalog_version(&self) -> u64;
-    /// As [`CatalogVersions::catalog_version`], but commits that wrote only statistics need not count.
+    /// Returns the catalog version like [`CatalogVersions::catalog_version`], except that commits that wrote only
+    /// statistics need not advance it.
     fn schema_version(&self) -> u64;
     /// Returns the catalog rows that commits after `after` and up to `until` have written. `until` must be durable.
     /// Returns `None` if the changes are unknown, in which case the caller must read the whole catalog tree.

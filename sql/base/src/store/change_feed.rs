@@ -11,10 +11,10 @@ use bytes::Bytes;
 
 use crate::error::Result;
 
-/// The longest name of an origin.
+/// The maximum length of the name of a replication origin.
 pub const MAX_ORIGIN_BYTES: usize = 512;
 
-/// The transaction of another server that a commit applies.
+/// The replication origin of a commit: the transaction of another server that the commit applies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Origin {
     /// The name of the replication origin, such as `pg_16400`.
@@ -23,7 +23,7 @@ pub struct Origin {
     pub lsn: Lsn,
 }
 
-/// Data that many changes share, and that is needed to read them.
+/// Metadata that many changes in the change feed share and that is needed to decode them, such as a table's definition.
 #[derive(Clone, Debug)]
 pub struct FeedDescription {
     /// A cryptographic hash of the bytes.
@@ -31,14 +31,15 @@ pub struct FeedDescription {
     pub bytes: Bytes,
 }
 
-/// The place of a stored description. It always means the same bytes, but equal bytes may be stored in several places.
+/// The location of a description (shared metadata of changes) in the change feed. An ID always refers to the same
+/// bytes, but equal bytes may be stored in several locations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct DescriptionId {
     pub tree: TreeId,
     pub number: u32,
 }
 
-/// A change for [`ChangeCapture::capture`].
+/// A change that [`ChangeCapture::capture`] is to add to the change feed.
 #[derive(Clone, Copy, Debug)]
 pub struct NewChange<'a> {
     /// The OID of the database. It is the same in all changes of a transaction, and so is `xid`.
@@ -47,11 +48,11 @@ pub struct NewChange<'a> {
     pub xid: u32,
     pub descriptions: &'a [&'a FeedDescription],
     pub bytes: &'a [u8],
-    /// The length that an output plugin's message for it is expected to have at most. See [`FeedCommit::gap_bytes`].
+    /// The expected maximum length of an output plugin's message for this change. See [`FeedCommit::gap_bytes`].
     pub message_bytes: usize,
 }
 
-/// A transaction in the feed.
+/// A committed transaction in the change feed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FeedCommit {
     /// The start of the transaction's batch in the log. The transaction's changes take the following positions.
@@ -92,7 +93,7 @@ impl FeedCommit {
     }
 }
 
-/// A change that has been read.
+/// A change that has been read from the change feed.
 #[derive(Clone, Debug)]
 pub struct FeedChange {
     /// The position of the change. A message outside a transaction has the position [`FeedCommit::end_lsn`], so
@@ -126,16 +127,18 @@ pub trait ChangeFeed: Send + Sync {
     /// Resolves when the durable LSN is above a position, so that there may be new commits. It fails when the compute stops, and can
     /// be dropped at any time.
     fn wait(&self, position: Lsn) -> Pin<Box<dyn Future<Output = Result<()>> + Send>>;
-    /// The end of the last durable commit; the floor if there is none.
+    /// Returns the end LSN of the last durable commit in the change feed. If there is no such commit, returns the
+    /// lowest readable LSN.
     fn end(&self) -> Result<Lsn>;
     /// The size of the durable commits at or above a position that have not been trimmed.
     fn bytes_after(&self, position: Lsn) -> Result<u64>;
     /// The lowest position that can be read from: the end of the last commit that has been trimmed, or 0.
     fn floor(&self) -> Result<Lsn>;
-    /// Drops whole segments of commits below a position, and returns the floor. It writes nothing if there is no such segment.
-    /// 25006 on a replica.
+    /// Drops the change feed's segments that lie entirely below `below`, and returns the lowest LSN that is still
+    /// readable. Nothing is written if there is no such segment. Fails with 25006 on a replica.
     fn trim(&self, below: Lsn) -> Result<Lsn>;
-    /// Commits one change outside any transaction, and returns its position. It may not be durable yet. 25006 on a replica.
+    /// Commits one change outside any transaction, and returns its position. It may not be durable yet. Fails with
+    /// 25006 on a replica.
     fn append(&self, change: NewChange<'_>) -> Result<Lsn>;
 }
 
@@ -143,6 +146,7 @@ pub trait ChangeFeed: Send + Sync {
 pub trait ChangeCapture {
     /// Adds a change to those that the commit appends to the [`ChangeFeed`]. It is undone like a write.
     fn capture(&self, change: NewChange<'_>) -> Result<()>;
-    /// Sets the origin that the commit has in the feed, at any time before it. Its name is cut to [`MAX_ORIGIN_BYTES`].
+    /// Sets the replication origin that the change feed records for this transaction. It may be called at any time
+    /// before the commit. The origin's name is truncated to [`MAX_ORIGIN_BYTES`].
     fn set_origin(&self, origin: Origin);
 }

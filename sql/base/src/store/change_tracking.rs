@@ -9,12 +9,13 @@ use crate::error::Result;
 
 /// The records of what commits have changed: pages, keys and captured rows.
 pub trait ChangeTracking {
-    /// Finds out which pages have changed after `since`, an LSN from before this compute began, so that [`Statement::leaves`](super::Statement::leaves) tells it. An
-    /// error when that cannot be known any more.
+    /// Finds out which pages have changed after `since`, an LSN from before this compute began, so that
+    /// [`Statement::leaves`](super::Statement::leaves) can report the changes. Fails if that information is no longer
+    /// available.
     fn learn_changes(&self, since: Lsn) -> Result<()>;
-    /// The keys that commits write; `None` on a replica, which applies changes of pages.
+    /// Returns the tracker of the keys that commits write. Returns `None` on a replica, which replays changes by page.
     fn changed_keys(&self) -> Option<&dyn ChangedKeys>;
-    /// The changes that transactions have captured.
+    /// Returns the change feed, which holds the changes that transactions have captured.
     fn change_feed(&self) -> Arc<dyn ChangeFeed>;
 }
 
@@ -27,7 +28,7 @@ pub trait ChangedKeys: Send + Sync {
     /// Tracks a tree like [`ChangedKeys::watch`] until the matching [`ChangedKeys::unfollow`], regardless of other
     /// calls that watch or unwatch the tree.
     fn follow(&self, tree: TreeId) -> Result<()>;
-    /// Ends one [`ChangedKeys::follow`].
+    /// Undoes one call of [`ChangedKeys::follow`], which tracks the changed keys of a tree.
     fn unfollow(&self, tree: TreeId);
     /// Calls `found` with each key that commits after `after` and up to `until` have written. A key may be reported
     /// several times. Returns false if the keys are no longer known, in which case the caller must read the rows again.

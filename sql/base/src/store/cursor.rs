@@ -14,7 +14,8 @@ pub trait Cursor: Send {
     fn key(&self) -> &[u8];
     /// Returns the current value. A large value is reassembled from its parts.
     fn value(&self) -> &[u8];
-    /// [`Statement::peek`](super::Statement::peek) at the rows after the current one. The cursor does not move.
+    /// Visits the rows after the current one for read-ahead, like [`Statement::peek`](super::Statement::peek). The
+    /// cursor does not move.
     fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<()>;
 }
 
@@ -42,7 +43,7 @@ impl KeyRange {
     /// Every key.
     pub const ALL: KeyRange = KeyRange { lower: Bound::Unbounded, upper: Bound::Unbounded };
 
-    /// One key.
+    /// Returns the range that contains only `key`.
     pub fn point(key: &[u8]) -> Self {
         let key = Bytes::copy_from_slice(key);
         Self { lower: Bound::Included(key.clone()), upper: Bound::Included(key) }

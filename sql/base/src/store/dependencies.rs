@@ -24,7 +24,7 @@ pub struct SessionDependencies {
     required: AtomicU64,
 }
 
-/// Raises a position. Most calls change nothing, and a load is cheaper than an atomic update.
+/// Advances `position` to at least `lsn`. Most calls change nothing, and a load is cheaper than an atomic update.
 #[inline]
 fn raise(position: &AtomicU64, lsn: Lsn) {
     if lsn.0 > position.load(Ordering::Relaxed) {
@@ -55,7 +55,8 @@ impl SessionDependencies {
         raise(&self.required, lsn);
     }
 
-    /// Makes the next answer wait for all commits that the session has seen. This precedes an error or a notice.
+    /// Makes the next response to the client wait for all commits that the session has seen. This precedes an error or
+    /// a notice.
     #[inline]
     pub fn require_all(&self) {
         raise(&self.required, self.seen());
@@ -76,13 +77,15 @@ impl SessionDependencies {
         Lsn(self.snapshot_floor.load(Ordering::Acquire))
     }
 
-    /// The LSN that [`SessionDependencies::require_all`] would require.
+    /// Returns the LSN up to which the session has seen commits. [`SessionDependencies::require_all`] would make the
+    /// next response wait for this LSN.
     #[inline]
     pub fn seen(&self) -> Lsn {
         Lsn(self.seen.load(Ordering::Acquire))
     }
 
-    /// The LSN that must be [visible](super::Durability::wait_visible) before the session's next answer leaves.
+    /// Returns the LSN that must be [visible](super::Durability::wait_visible) before the session's next response is
+    /// sent to the client.
     #[inline]
     pub fn required(&self) -> Lsn {
         Lsn(self.required.load(Ordering::Acquire))

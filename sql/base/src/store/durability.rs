@@ -14,7 +14,8 @@ pub trait Durability {
     fn visible_lsn(&self) -> Lsn;
     /// Resolves when `lsn` is durable. Fails with 08007 if the outcome can no longer be determined.
     fn wait_durable(&self, lsn: Lsn) -> Pin<Box<dyn Future<Output = Result<()>> + Send>>;
-    /// Waits on this thread until `lsn` is durable. A worker of a runtime first gives its other tasks away.
+    /// Waits on this thread until `lsn` is durable. A worker thread of an async runtime first hands its other tasks to
+    /// other threads.
     fn block_until_durable(&self, lsn: Lsn) -> Result<()>;
     /// Resolves when new snapshots show the commit that ends at `lsn`, for a session that depends on that commit.
     ///

@@ -6,7 +6,8 @@ use alluvium_storage::TreeId;
 
 use super::KeyRange;
 
-/// Keys of any trees, in any order, for [`Statement::load`](super::Statement::load).
+/// A batch of keys whose pages [`Statement::load`](super::Statement::load) reads together. The keys may belong to any
+/// trees and come in any order.
 #[derive(Debug, Default)]
 pub struct KeyBatch {
     bytes: Vec<u8>,

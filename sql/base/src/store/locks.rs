@@ -7,12 +7,13 @@ use crate::error::Result;
 
 /// The table locks and advisory locks of a transaction.
 pub trait ObjectLocks {
-    /// Takes an advisory lock until the transaction ends. False only with [`WaitPolicy::Skip`].
+    /// Takes an advisory lock until the transaction ends. Returns false only with [`WaitPolicy::Skip`].
     fn lock_advisory(&self, key: AdvisoryKey, exclusive: bool, wait: WaitPolicy) -> Result<bool>;
-    /// Locks a table (by any stable 64-bit name: its oid) until the transaction ends. False only with
+    /// Locks a table (by any stable 64-bit name: its oid) until the transaction ends. Returns false only with
     /// [`WaitPolicy::Skip`].
     fn lock_table(&self, table: u64, mode: TableLockMode, wait: WaitPolicy) -> Result<bool>;
-    /// [`ObjectLocks::lock_table`] that leaves the queue and returns false after `patience_ms`. It never causes a deadlock.
+    /// Locks a table like [`ObjectLocks::lock_table`], but leaves the lock queue and returns false after `patience_ms`.
+    /// It never causes a deadlock.
     fn lock_table_within(&self, table: u64, mode: TableLockMode, patience_ms: u64) -> Result<bool>;
     /// Waits until the transactions that hold a table's lock in conflict with `mode` now have released it. Takes no lock, and holds up no
     /// other request. Errors as for [`WaitPolicy::Block`].
@@ -21,8 +22,9 @@ pub trait ObjectLocks {
 
 /// The locks that a session holds beyond its transactions, and the list of all locks.
 pub trait SessionLocks {
-    /// Takes an advisory lock for a session, beside those of its transactions. False only with [`WaitPolicy::Skip`].
-    /// With any policy, it then waits until the commit of the lock's last holder is visible. After an error the lock is not held.
+    /// Takes an advisory lock for a session, beside those of its transactions. Returns false only with
+    /// [`WaitPolicy::Skip`]. With any policy, it then waits until the commit of the lock's last holder is visible.
+    /// After an error the lock is not held.
     fn lock_for_session(
         &self,
         session: &Interrupt,

@@ -81,7 +81,8 @@ pub use self::unique_keys::{KeyClaim, UniqueKeys};
 use crate::error::Result;
 pub use crate::interrupt::{Interrupt, InterruptReason};
 
-/// The engine of one compute. Code that needs only one of its parts takes that trait instead.
+/// The interface through which SQL reaches the storage and transaction engine of one compute. Code that needs only one
+/// of its parts takes that trait instead.
 pub trait Store:
     Durability
     + ImmediateRows

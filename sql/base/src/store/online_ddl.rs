@@ -10,13 +10,14 @@ pub trait OnlineDdl {
     fn omit_index_writes(&self, index: OmittedIndex);
     /// Makes commits keep their writes to the index again.
     fn keep_index_writes(&self, index: OmittedIndex);
-    /// Runs `lock`, which must end soon, while transactions wait that would begin to write or lock rows of some tables. Those that have
-    /// begun with any of them go on. `tables` are ascending lock keys. This only helps `lock` to succeed.
+    /// Runs `lock` while new writers of `tables` are paused, only to help `lock` succeed. Transactions that have
+    /// already written or locked rows of any of these tables continue; others wait before they do so. `lock` must
+    /// return soon. `tables` holds lock keys in ascending order.
     fn pausing_writers(&self, tables: &[u64], lock: &mut dyn FnMut() -> Result<bool>) -> Result<bool>;
 }
 
-/// An index that writers already maintain while its build still owns the tree. A commit that writes to both trees leaves out its
-/// writes to the index.
+/// An index whose writes are discarded at commit, because its concurrent build still owns the index's tree. Writers
+/// already maintain the index, but a commit that writes to both the table and the index leaves out the index writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OmittedIndex {
     pub table: TreeId,

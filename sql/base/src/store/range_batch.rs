@@ -48,7 +48,8 @@ impl RangeBatch {
         self.ends.is_empty()
     }
 
-    /// The first key of the range at a position, and its last unless it is a single key.
+    /// Returns the first and the last key of the range at index `at`. The last key is `None` if the range is a single
+    /// key.
     #[inline]
     pub fn get(&self, at: usize) -> (&[u8], Option<&[u8]>) {
         let start = at.checked_sub(1).map_or(0, |before| self.ends[before][1]);

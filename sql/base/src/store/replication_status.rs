@@ -43,9 +43,9 @@ pub struct LogLimit {
 pub struct ReplicaStatus {
     /// The address at which the replica serves clients.
     pub name: String,
-    /// End of what it has applied.
+    /// The LSN up to which the replica has applied the log.
     pub applied_lsn: Lsn,
-    /// How long it takes until what is durable is applied.
+    /// The delay between a commit becoming durable and the replica applying it.
     pub lag: Duration,
 }
 

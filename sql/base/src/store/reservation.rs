@@ -5,9 +5,10 @@ use alluvium_storage::TreeId;
 use super::KeyRange;
 use crate::error::Result;
 
-/// The request of [`UniqueKeys::reserve`](super::UniqueKeys::reserve).
+/// A request to lock a value against conflicting values, for [`UniqueKeys::reserve`](super::UniqueKeys::reserve).
 pub struct Reservation<'a> {
-    /// Only reservations for the same tree are compared. The tree itself is not read.
+    /// The tree that scopes the reservation. Only reservations for the same tree are compared. The tree itself is not
+    /// read.
     pub tree: TreeId,
     pub value: &'a [u8],
     /// The keys under which later requests find the value. No other value has any of them.

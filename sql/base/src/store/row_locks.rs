@@ -33,9 +33,11 @@ pub enum RowLockMode {
     NoKeyUpdate,
     /// `FOR UPDATE`. It admits no other lock.
     Exclusive,
-    /// [`RowLockMode::NoKeyUpdate`] for a row that is being written: an UPDATE that leaves the keys alone.
+    /// The mode that takes the place of [`RowLockMode::NoKeyUpdate`] for a row that is being written: an UPDATE that
+    /// leaves the keys alone.
     Update,
-    /// [`RowLockMode::Exclusive`] for a row that is being written: a DELETE, or an UPDATE of a key.
+    /// The mode that takes the place of [`RowLockMode::Exclusive`] for a row that is being written: a DELETE, or an
+    /// UPDATE of a key.
     Delete,
 }
 
@@ -55,10 +57,11 @@ impl RowLockMode {
     }
 }
 
-/// The locks that a [probe](super::RowLocks::keep_locks_if) may give back.
+/// The kind of locks that [`keep_locks_if`](super::RowLocks::keep_locks_if) gives up when its callback does not return
+/// true.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProbedLocks {
-    /// Row locks, claims and reservations. They are released.
+    /// Row locks, locks on unique keys (claims) and locks on values (reservations). They are released.
     Rows,
     /// Row locks in the mode [`RowLockMode::Delete`]. They become [`RowLockMode::NoKeyUpdate`], so no waiting writer gets the row in between.
     Deletions,
@@ -75,8 +78,8 @@ pub trait RowLocks {
     /// deleted. Returns `None` if another row has moved to that key. A row that other transactions could still move is
     /// locked in `mode`. Fails with 40001 or 54000 if the row cannot be followed.
     fn find_cursor_row(&self, tree: TreeId, key: &[u8], mark: CursorMark, mode: RowLockMode) -> Result<Option<Bytes>>;
-    /// Waits for the lock of a row that was reached through another key. False if `is_wanted` has ended the wait, as in
-    /// [`UniqueKeys::wait_for_writer_while`](super::UniqueKeys::wait_for_writer_while).
+    /// Waits for the lock of a row that was reached through another key. Returns false if `is_wanted` has ended the
+    /// wait, as in [`UniqueKeys::wait_for_writer_while`](super::UniqueKeys::wait_for_writer_while).
     fn lock_while(
         &self,
         tree: TreeId,
@@ -84,9 +87,10 @@ pub trait RowLocks {
         mode: RowLockMode,
         is_wanted: &dyn Fn() -> Result<bool>,
     ) -> Result<bool>;
-    /// Locks the newest version of a row as [`RowLockMode::KeyShare`]. Under READ COMMITTED the row may be gone once the lock is held.
-    /// Under REPEATABLE READ, 40001 if a commit since the snapshot has deleted it, put another row at its key, or
-    /// [updated its keys](super::Statement::has_key_update). False only with [`WaitPolicy::Skip`], if the row is locked.
+    /// Locks the newest version of a row as [`RowLockMode::KeyShare`]. Under READ COMMITTED the row may be gone once
+    /// the lock is held. Under REPEATABLE READ, 40001 if a commit since the snapshot has deleted it, put another row at
+    /// its key, or [updated its keys](super::Statement::has_key_update). Returns false only with [`WaitPolicy::Skip`],
+    /// if the row is locked.
     fn lock_referenced(&self, tree: TreeId, key: &[u8], wait: WaitPolicy) -> Result<bool>;
     /// Records for [`Statement::has_key_update`](super::Statement::has_key_update) that a locked row is updated.
     fn note_update(&self, tree: TreeId, key: &[u8]);

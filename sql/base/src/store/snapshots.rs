@@ -8,8 +8,8 @@ use crate::error::Result;
 pub trait SnapshotControl {
     /// The snapshot of a REPEATABLE READ transaction, once it has taken one.
     fn transaction_snapshot(&self) -> Result<Option<Lsn>>;
-    /// The snapshot of the newest open statement, which is final from now on and stays readable until the transaction ends.
-    /// Waits until it is durable.
+    /// Returns the snapshot of the newest open statement, after waiting until it is durable. The snapshot no longer
+    /// advances, and stays readable until the transaction ends.
     fn retain_snapshot(&self) -> Result<Lsn>;
     /// Makes a REPEATABLE READ transaction read at an older LSN. No statement may have begun yet. If the history at
     /// that LSN is no longer available, the first read reports it.
@@ -18,8 +18,9 @@ pub trait SnapshotControl {
     /// transactions, or if there is a snapshot already. Waits for a safe snapshot that includes all commits so far on a
     /// primary, or the commits up to `at_least` on a replica.
     fn take_safe_snapshot(&self, at_least: Lsn) -> Result<()>;
-    /// [`SnapshotControl::read_at`] for a transaction whose trees are those of that LSN. It is read-only.
+    /// Makes the transaction read the database as of `lsn`, like [`SnapshotControl::read_at`], using the trees that
+    /// existed at that LSN. The transaction is read-only.
     fn read_history(&self, lsn: Lsn) -> Result<()>;
-    /// Whether [`SnapshotControl::read_history`] has been called.
+    /// Returns whether the transaction reads a past state, because [`SnapshotControl::read_history`] has been called.
     fn reads_history(&self) -> bool;
 }

@@ -34,8 +34,9 @@ pub trait Transaction:
     fn commit_lsn(&self) -> Arc<OnceLock<Lsn>>;
     /// Lets the commit become visible before it is durable. If [`Durability::visible_lsn`](super::Durability::visible_lsn) then holds it, it may be acknowledged at once.
     fn allow_asynchronous_commit(&self);
-    /// Validates, applies and logs. `None`: nothing was written. The commit may be acknowledged once
-    /// [`Durability::wait_durable`](super::Durability::wait_durable) has answered for the LSN. The transaction is over, whatever comes back.
+    /// Validates, applies and logs the transaction's writes, and returns the commit LSN. Returns `None` if nothing was
+    /// written. The commit may be acknowledged once [`Durability::wait_durable`](super::Durability::wait_durable) has
+    /// returned for the LSN. The transaction is over, whatever the result.
     fn commit(&self) -> Result<Option<Lsn>>;
     /// Drops all writes and locks. Idempotent, and harmless after a commit.
     fn rollback(&self);

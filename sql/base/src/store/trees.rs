@@ -7,20 +7,23 @@ use crate::error::Result;
 
 /// The creation, loading and removal of trees by a transaction.
 pub trait TreeLifecycle {
-    /// A new empty tree, which exists for others once this transaction commits.
+    /// Creates an empty tree, which becomes visible to other transactions when this one commits.
     fn create_tree(&self) -> Result<TreeId>;
-    /// A new empty tree that only this session can use, also on a replica. Writes to it commit and roll back with the others, but are
-    /// not logged. It lasts until it is dropped, or until [`Store::drop_temporary_trees`](super::Store::drop_temporary_trees).
+    /// Creates an empty tree that only this session can use, also on a replica. Writes to it commit and roll back with
+    /// the others, but are not logged. It lasts until it is dropped, or until
+    /// [`Store::drop_temporary_trees`](super::Store::drop_temporary_trees).
     fn create_temporary_tree(&self) -> Result<TreeId>;
     /// Marks a tree that this transaction created as provisional. After the commit other transactions can write to it, but the next primary
     /// frees it unless a transaction that [adopts](TreeLifecycle::adopt_tree) it has committed.
     fn make_provisional(&self, tree: TreeId);
-    /// Makes an existing tree provisional at commit, for its remaining writers. A later transaction must drop or abandon it.
+    /// Marks an existing tree as provisional at commit: its remaining writers can still use it, but the next primary
+    /// would free it. A later transaction must drop or abandon the tree.
     fn retire_tree(&self, tree: TreeId);
-    /// Frees a committed provisional tree in the background, once the present holders of a table's lock have released it. A rollback
-    /// does not undo this.
+    /// Frees a committed provisional (not permanent) tree in the background, once the present holders of a table's lock
+    /// have released it. A rollback does not undo this.
     fn abandon_tree(&self, tree: TreeId, table: u64);
-    /// Takes over a committed provisional tree. It becomes an ordinary tree at commit, and is freed by a rollback.
+    /// Takes over a committed provisional (not yet permanent) tree. It becomes an ordinary tree at commit, and is freed
+    /// by a rollback.
     fn adopt_tree(&self, tree: TreeId) -> Result<()>;
     /// Drops a tree at commit; its pages are given back afterwards, in the background.
     fn drop_tree(&self, tree: TreeId) -> Result<()>;
@@ -61,7 +64,7 @@ pub trait BulkLoader: Send {
     fn finish(self: Box<Self>) -> Result<()>;
 }
 
-/// Answer to [`BulkLoader::push`].
+/// The result of [`BulkLoader::push`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum BulkPush {

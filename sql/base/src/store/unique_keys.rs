@@ -6,7 +6,8 @@ use bytes::Bytes;
 use super::{Reservation, RowLockMode, WaitPolicy};
 use crate::error::Result;
 
-/// The checks and claims by which a transaction keeps unique and exclusion constraints. They look beyond its snapshot.
+/// The checks and key locks (claims) by which a transaction keeps unique and exclusion constraints. They look beyond
+/// its snapshot.
 pub trait UniqueKeys {
     /// The newest value, committed by any transaction or written by any statement of this one. It stays the newest only while this
     /// transaction holds a lock that its writers need. The transaction's later snapshots include the commit that wrote it.
@@ -21,25 +22,28 @@ pub trait UniqueKeys {
     /// Locks a key against every other use, whether or not the key exists. The lock acts both as a claim of the key and
     /// as [`RowLockMode::Delete`].
     fn lock_key(&self, tree: TreeId, key: &[u8]) -> Result<()>;
-    /// Claims a unique key, unless something stands at it. The newest state decides ([`UniqueKeys::get_latest`]), so a commit of the
-    /// same key after the snapshot is a duplicate under REPEATABLE READ, too.
+    /// Locks a unique key for insertion, unless the key already exists. The newest state decides
+    /// ([`UniqueKeys::get_latest`]), so a commit of the same key after the snapshot is a duplicate under REPEATABLE
+    /// READ, too.
     fn claim_key(&self, tree: TreeId, key: &[u8], wait: WaitPolicy) -> Result<KeyClaim>;
-    /// Locks the row at a key in `mode` and returns its newest value, or claims the key if there is no row. Both are one request, so
-    /// the upserts of one row are served in the order in which they came.
+    /// Locks the row at a key in `mode` and returns its newest value, or locks the key for insertion if there is no
+    /// row. Both are one request, so the upserts of one row are served in the order in which they came.
     fn lock_or_claim(&self, tree: TreeId, key: &[u8], mode: RowLockMode) -> Result<Option<Bytes>>;
     /// Waits as a claim of the key would, but takes no lock. Returns false only with [`WaitPolicy::Skip`], if another
     /// transaction is writing the key.
     fn wait_for_writer(&self, tree: TreeId, key: &[u8], wait: WaitPolicy) -> Result<bool>;
-    /// [`UniqueKeys::wait_for_writer`] for a row that was reached through another key. Whenever a writer has gone that may have put
-    /// another row at `key`, `is_wanted` is asked. If it answers false, the wait ends and the result is false.
+    /// Waits like [`UniqueKeys::wait_for_writer`] for the writer of a row that was reached through another key.
+    /// `is_wanted` is called after each finished writer that may have put another row at `key`. If it returns false,
+    /// the wait ends and the result is false.
     fn wait_for_writer_while(&self, tree: TreeId, key: &[u8], is_wanted: &dyn Fn() -> Result<bool>) -> Result<bool>;
     /// Waits until no other transaction has locked a key, and leaves it unlocked. Errors as for [`WaitPolicy::Block`].
     fn wait_for_key(&self, tree: TreeId, key: &[u8]) -> Result<()>;
-    /// Waits until no other transaction has reserved a conflicting value, and reserves this one for as long as a lock would last.
-    /// False only with [`WaitPolicy::Skip`].
+    /// Waits until no other transaction has reserved a conflicting value, and reserves this one for as long as a lock
+    /// would last. Returns false only with [`WaitPolicy::Skip`].
     fn reserve(&self, request: &Reservation<'_>, wait: WaitPolicy) -> Result<bool>;
-    /// Claims many keys without waiting, and returns whether all of them are [free](KeyClaim::Free). `keys` ascend strictly. After
-    /// `false` any of them may be claimed, so the caller uses [`RowLocks::keep_locks_if`](super::RowLocks::keep_locks_if).
+    /// Locks many unique keys for insertion without waiting, and returns whether all of them are
+    /// [free](KeyClaim::Free). `keys` ascend strictly. After `false` any of them may be locked, so the caller uses
+    /// [`RowLocks::keep_locks_if`](super::RowLocks::keep_locks_if).
     fn claim_absent(&self, tree: TreeId, keys: &[&[u8]]) -> Result<bool>;
 }
 

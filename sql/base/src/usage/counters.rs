@@ -11,14 +11,14 @@ pub struct AccessPath {
 }
 
 impl AccessPath {
-    /// The path without an index.
+    /// Returns the access path that reads a table without an index.
     #[inline]
     pub fn of_table(table: u32) -> Self {
         Self { table, index: 0 }
     }
 }
 
-/// One of the [`Counters`].
+/// The kind of a cumulative statistics counter in [`Counters`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Counter {
     /// Sequential scans of a table, or searches of an index.
@@ -30,11 +30,11 @@ pub enum Counter {
     Inserted,
     Updated,
     Deleted,
-    /// Uses of the table's pages in memory.
+    /// The number of reads of the table's pages that were cache hits.
     TableHits,
     /// The table's pages that were not in memory.
     TableReads,
-    /// Uses of the index's pages in memory.
+    /// The number of reads of the index's pages that were cache hits.
     IndexHits,
     /// The index's pages that were not in memory.
     IndexReads,
@@ -52,7 +52,8 @@ impl Counters {
         counters
     }
 
-    /// The counters of a path, by the OIDs of the relations that they belong to.
+    /// Splits the counters of an access path between its table and its index, and returns each part with the relation's
+    /// OID.
     pub fn by_relation(mut self, path: AccessPath) -> impl Iterator<Item = (u32, Self)> {
         if path.index == 0 {
             return std::iter::once((path.table, self)).chain(None);
@@ -61,14 +62,14 @@ impl Counters {
         std::iter::once((path.table, Self::of(pages))).chain(Some((path.index, self)))
     }
 
-    /// Adds pages of the table.
+    /// Adds page hits and page reads to the table's counters.
     #[inline]
     pub fn add_table_pages(&mut self, pages: Pages) {
         self[Counter::TableHits] += pages.hits;
         self[Counter::TableReads] += pages.reads;
     }
 
-    /// Adds pages of the index.
+    /// Adds page hits and page reads to the index's counters.
     #[inline]
     pub fn add_index_pages(&mut self, pages: Pages) {
         self[Counter::IndexHits] += pages.hits;
@@ -149,7 +150,7 @@ pub struct DatabaseUsage {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct IoUsage {
     pub clients: SessionCounts,
-    /// The server's own sessions, such as those of automatic ANALYZE and of subscriptions.
+    /// The counters of the server's own sessions, such as those of automatic ANALYZE and of subscriptions.
     pub background: SessionCounts,
     /// The time of the last reset, in microseconds since 2000-01-01 UTC. `None` if there has been no reset.
     pub reset_us: Option<i64>,

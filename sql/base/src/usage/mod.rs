@@ -56,7 +56,8 @@ pub struct Usage {
     deadlocks: OwnCounter,
     /// The number of transactions that have ended.
     transaction: OwnCounter,
-    /// The paths that have been added since [`Usage::end_transaction`] last returned true.
+    /// The number of access paths (pairs of a table and an index) that have been added since [`Usage::end_transaction`]
+    /// last returned true.
     new_paths: OwnCounter,
     pending: Mutex<Pending>,
 }
@@ -93,7 +94,7 @@ impl Usage {
         Pages { hits: self.hits.get(), reads: self.reads.get() }
     }
 
-    /// The pages since an earlier result of [`Usage::pages`].
+    /// Returns the page hits and reads since an earlier result of [`Usage::pages`].
     #[inline]
     pub fn pages_since(&self, earlier: Pages) -> Pages {
         Pages { hits: self.hits.get().wrapping_sub(earlier.hits), reads: self.reads.get().wrapping_sub(earlier.reads) }
@@ -121,7 +122,8 @@ impl Usage {
         self.transaction.get()
     }
 
-    /// Releases the counts of the running transaction, whatever its outcome. True if the session must now [take](Usage::take) them.
+    /// Makes the statistics counters of the running transaction available for collection, whatever its outcome. Returns
+    /// true if the session must now [take](Usage::take) them.
     #[inline]
     pub fn end_transaction(&self) -> bool {
         self.transaction.add(1);
@@ -193,7 +195,7 @@ pub struct Meter {
 }
 
 impl Meter {
-    /// A meter in the session of `interrupt`.
+    /// Creates a meter that counts the use of a table and index (`path`) for the session of `interrupt`.
     pub fn new(interrupt: &Arc<Interrupt>, path: AccessPath) -> Self {
         Self { interrupt: Arc::clone(interrupt), path, counters: Counters::default() }
     }
@@ -203,7 +205,7 @@ impl Meter {
         Self { interrupt: Arc::clone(interrupt), path, counters: Counters::of([(Counter::Scans, 1)]) }
     }
 
-    /// Runs work that reads the path's index.
+    /// Runs `read`, and counts its page accesses for the index.
     #[inline]
     pub fn in_index<T>(&mut self, read: impl FnOnce() -> T) -> T {
         let before = self.interrupt.usage.pages();
@@ -212,7 +214,7 @@ impl Meter {
         result
     }
 
-    /// Runs work that reads the path's table.
+    /// Runs `read`, and counts its page accesses for the table.
     #[inline]
     pub fn in_table<T>(&mut self, read: impl FnOnce() -> T) -> T {
         let before = self.interrupt.usage.pages();

@@ -23,7 +23,7 @@ pub struct KeyColumn {
 }
 
 impl KeyColumn {
-    /// Appends a value, or its sort key.
+    /// Appends a value to an index key. If the column has a collator, appends the value's sort key.
     #[inline]
     pub fn encode(&self, value: &Datum, out: &mut Vec<u8>) -> Result<()> {
         match &self.collator {
@@ -44,7 +44,7 @@ impl KeyColumn {
         Collator::text_of_key(&key).map(Datum::text).ok_or_else(damaged)
     }
 
-    /// Steps over a value.
+    /// Skips this column's value in an index key.
     #[inline]
     pub fn skip(&self, reader: &mut KeyReader<'_>) -> Result<()> {
         skip_key(reader, if self.collator.is_some() { key_type(self.data_type) } else { self.data_type }, self.order)

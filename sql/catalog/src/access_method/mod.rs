@@ -53,7 +53,7 @@ pub trait AccessMethod: std::fmt::Debug + Send + Sync {
     /// is malformed.
     fn row_key<'e>(&self, keys: &[KeyColumn], entry: &'e [u8]) -> Result<&'e [u8]>;
 
-    /// The comparisons that select a range of entries.
+    /// Returns the kinds of comparison that this method can answer by scanning a range of index entries.
     fn ranges(&self) -> Ranges;
 
     /// Whether [`AccessMethod::search`] takes the condition `key operator value`.
@@ -126,11 +126,11 @@ pub struct SearchWork {
     pub entries: f64,
 }
 
-/// A condition or a distance: `column operator value`.
+/// An index search condition or a distance to order by: `column operator value`.
 #[derive(Clone, Debug)]
 #[allow(missing_docs)]
 pub struct IndexCondition<V> {
-    /// Position in the index.
+    /// The position of the column in the index.
     pub column: usize,
     pub operator: Intrinsic,
     pub value: V,
@@ -145,7 +145,7 @@ impl<V> IndexCondition<V> {
     }
 }
 
-/// An index as a statement reads it.
+/// The context in which a statement reads an index.
 #[derive(Clone, Copy)]
 #[allow(missing_docs)]
 pub struct IndexReader<'a> {
@@ -161,7 +161,7 @@ pub struct IndexReader<'a> {
     pub on_entry: &'a dyn Fn() -> Result<()>,
 }
 
-/// Candidates of a search for nearest neighbours. They may end before the table does.
+/// A stream of candidate rows for a nearest-neighbour search. It may end before it has returned all rows of the table.
 pub trait Neighbours: Send {
     /// The key of a row that has not been returned yet.
     fn next(&mut self, statement: &Statement) -> Result<Option<Vec<u8>>>;

@@ -11,7 +11,7 @@ use super::posting_lists::Entries;
 enum Source {
     Postings {
         entries: Entries,
-        /// The prefix, and the last target after it.
+        /// The index key that was last sought: the prefix followed by the last target.
         sought: Vec<u8>,
         prefix_len: usize,
     },
@@ -50,18 +50,18 @@ impl RowKeys {
         Self::new(Source::Postings { entries, sought, prefix_len })
     }
 
-    /// Keys that are sorted already. They may repeat.
+    /// Wraps row keys that are already sorted. They may repeat.
     pub fn sorted(keys: impl Iterator<Item = Result<Vec<u8>>> + Send + 'static) -> Self {
         Self::new(Source::Sorted(Box::new(keys)))
     }
 
-    /// The keys that all parts have.
+    /// Returns the intersection of the sets of row keys in `parts`.
     pub fn all(parts: Vec<Option<Self>>) -> Option<Self> {
         let mut parts: Vec<Self> = parts.into_iter().flatten().collect();
         if parts.len() > 1 { Some(Self::new(Source::All(parts))) } else { parts.pop() }
     }
 
-    /// The keys that at least `count` parts have.
+    /// Returns the row keys that occur in at least `count` of the sets in `parts`.
     pub fn at_least(count: usize, parts: Vec<Option<Self>>) -> Option<Self> {
         let count = count.saturating_sub(parts.iter().filter(|part| part.is_none()).count());
         (count > 0).then(|| Self::new(Source::AtLeast(count, parts.into_iter().flatten().collect())))
@@ -82,7 +82,7 @@ impl RowKeys {
         Ok(Some(&self.key))
     }
 
-    /// The current key, and the number of parts that have it.
+    /// Returns the current key, and the number of input sets that contain it.
     pub(super) fn counted(&self) -> (&[u8], usize) {
         let count = match &self.source {
             Source::All(parts) | Source::AtLeast(_, parts) => parts.iter().filter(|part| part.key == self.key).count(),
@@ -145,7 +145,8 @@ impl RowKeys {
     }
 }
 
-/// Raises `key` until `count` parts have it; false if there is no such key.
+/// Advances `key` to the next row key that `count` of the sets in `parts` contain. Returns false if there is no such
+/// key.
 fn seek_shared(parts: &mut Vec<RowKeys>, count: usize, key: &mut Vec<u8>, statement: &Statement) -> Result<bool> {
     loop {
         statement.interrupt().check()?;

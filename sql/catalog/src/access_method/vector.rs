@@ -82,7 +82,7 @@ impl Index {
         &self.columns[..self.columns.len().saturating_sub(usize::from(self.method.is_vector()))]
     }
 
-    /// The distance and the dimensions of a vector index that has cells.
+    /// Returns the distance metric and the number of dimensions of a vector index that stores clusters of vectors.
     pub fn cell_shape(&self, table: &Table) -> Option<(Metric, usize)> {
         let data_type = self.data_type(table, self.columns.last().filter(|_| self.method.is_vector())?);
         let metric = cell_metric(OperatorClass::of_column(self, table, self.columns.len() - 1)?, data_type)?;

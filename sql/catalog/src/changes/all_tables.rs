@@ -17,9 +17,10 @@ pub fn new_tables_lock(database: Oid) -> u64 {
 }
 
 impl CatalogManager {
-    /// Sets [`Database::captures_all`] in a transaction of its own, and waits for the other sessions' transactions that may have
-    /// written without it. It holds up no writer. Returns a durable position from which the feed has all changes of the database,
-    /// except those that the session of `interrupt` has made already. 25006 on a replica.
+    /// Sets [`Database::captures_all`] in a transaction of its own, and waits for the other sessions' transactions that
+    /// may have written without it. It holds up no writer. Returns a durable position from which the feed has all
+    /// changes of the database, except those that the session of `interrupt` has made already. Fails with 25006 on a
+    /// replica.
     pub fn start_capturing_all(&self, database: Oid, interrupt: &Arc<Interrupt>) -> Result<Lsn> {
         self.set_captures_all(database, interrupt, &mut || Ok(true))?;
         let transaction = self.store().begin(TransactionOptions::default(), Arc::clone(interrupt))?;

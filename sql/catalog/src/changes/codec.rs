@@ -26,7 +26,7 @@ const HALF: u8 = 16;
 
 const NULL: u8 = 0;
 const UNCHANGED: u8 = 1;
-/// The tag of a value of no bytes.
+/// The tag that marks a zero-length value in an encoded change.
 const EMPTY: u64 = 2;
 
 #[cold]
@@ -46,7 +46,7 @@ pub struct RowChangeEncoder<'a> {
 }
 
 impl RowChangeEncoder<'_> {
-    /// Appends the stored form.
+    /// Appends the row change in the form that the change feed stores.
     pub fn encode(&self, description: &Description, out: &mut Vec<u8>) {
         out.push(self.action as u8 + if self.old.is_some() { HAS_OLD } else { 0 });
         out.extend(self.filters.iter().map(|passes| pack(passes.old, passes.new)));
@@ -124,12 +124,12 @@ fn unpack(input: &mut Input<'_>) -> Result<(bool, bool)> {
     }
 }
 
-/// The stored form of [`Change::Truncate`].
+/// Returns the change feed's encoding of [`Change::Truncate`].
 pub fn encode_truncate(cascade: bool, restart_identity: bool) -> [u8; 2] {
     [TRUNCATE, pack(cascade, restart_identity)]
 }
 
-/// The stored form of [`Change::Message`].
+/// Returns the change feed's encoding of [`Change::Message`].
 pub fn encode_message(prefix: &str, content: &[u8]) -> Vec<u8> {
     let mut out = vec![MESSAGE];
     put_bytes(&mut out, prefix.as_bytes());
@@ -138,7 +138,7 @@ pub fn encode_message(prefix: &str, content: &[u8]) -> Vec<u8> {
 }
 
 impl Change {
-    /// Reads a change that names these descriptions. XX001 if it is malformed.
+    /// Decodes a change of the change feed, given the descriptions of its tables. Fails with XX001 if it is malformed.
     pub fn decode(bytes: &Bytes, mut descriptions: Vec<Arc<Description>>) -> Result<Self> {
         let mut input = Input::new(bytes);
         let change = match input.byte().map_err(damaged)? {

@@ -8,7 +8,7 @@ use alluvium_types::{DataType, Datum, Row};
 
 use crate::{Catalog, Oid, Table};
 
-/// A row of `alluvium.ddl`.
+/// A replicated DDL statement, represented as a row of `alluvium.ddl`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DdlRow {
     /// The `current_user` of the statement.
@@ -52,7 +52,7 @@ impl DdlRow {
         [&self.role, &settings, &self.statement].into_iter().map(Datum::text).collect()
     }
 
-    /// Reads the texts of the columns. 08P01 for malformed or unknown settings.
+    /// Reads the texts of the columns. Fails with 08P01 for malformed or unknown settings.
     pub fn decode([role, settings, statement]: [&str; 3]) -> Result<Self> {
         const MAX_SETTINGS_BYTES: usize = 1 << 20;
         /// The limit on a transaction time, which is about a thousand years in microseconds.
@@ -85,7 +85,8 @@ impl Catalog {
         self.publications().any(|publication| publication.ddl)
     }
 
-    /// Whether a table has the reserved name. Writes to it are never captured: subscribers would execute them.
+    /// Returns whether a table has the reserved name `alluvium.ddl`. Writes to it are never captured: subscribers would
+    /// execute them.
     pub fn is_ddl_table(&self, table: &Table) -> bool {
         table.name == DdlRow::TABLE && self.schema_name(table.schema) == Some(DdlRow::SCHEMA)
     }

@@ -16,11 +16,13 @@ use super::{ColumnDescription, Description, RowChangeEncoder};
 const VALUE_SHARE: usize = 4;
 /// The length of the longest escape of one byte in JSON.
 const ESCAPE_BYTES: usize = 6;
-/// A bound of the text of a value with a fixed size, and of the punctuation and the keys around any value.
+/// An upper bound on the length of the text of a value with a fixed size, and of the punctuation and the keys around
+/// any value.
 const SMALL_BYTES: usize = 256;
-/// A bound of the text of a `numeric`.
+/// An upper bound on the length of the text of a `numeric`.
 const NUMERIC_BYTES: usize = 150_000;
-/// A bound of the text for one byte of a type with a format of its own. A few bytes of a `jsonb` can hold the longest `numeric`.
+/// An upper bound on the length of the text for one byte of a type with a format of its own. A few bytes of a `jsonb`
+/// can hold the longest `numeric`.
 const MAX_EXPANSION: usize = NUMERIC_BYTES / 4;
 
 impl RowChangeEncoder<'_> {
@@ -67,7 +69,7 @@ impl RowChangeEncoder<'_> {
         Ok(())
     }
 
-    /// The values that a plugin may show. `pgoutput` shows an unchanged one if the old row has it.
+    /// Returns the values that an output plugin may show. `pgoutput` shows an unchanged one if the old row has it.
     fn values<'a>(&'a self, description: &'a Description) -> impl Iterator<Item = (&'a ColumnDescription, &'a Datum)> {
         description.table.columns.iter().flat_map(move |column| {
             let position = usize::from(column.number) - 1;
@@ -78,12 +80,12 @@ impl RowChangeEncoder<'_> {
     }
 }
 
-/// The texts that a plugin may show beside a value of a column.
+/// Returns the texts that an output plugin may show beside a value of a column.
 fn labels_of(column: &ColumnDescription) -> impl Iterator<Item = &str> {
     [column.name.as_str(), column.type_name.as_str()].into_iter().chain(column.default.as_deref())
 }
 
-/// A bound of the length of a text in JSON, and in the quotes of `test_decoding`.
+/// Returns an upper bound on the length of a text in JSON, and in the quotes of `test_decoding`.
 fn escaped_bytes(text: &str) -> usize {
     let width = |byte: u8| match byte {
         b'"' | b'\'' | b'\\' | b'\n' | b'\r' | b'\t' => 2,

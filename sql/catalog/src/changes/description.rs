@@ -35,7 +35,7 @@ pub struct TableDescription {
     pub columns: Vec<ColumnDescription>,
 }
 
-/// A partitioned table above the changed one.
+/// A partitioned table that is an ancestor of the changed table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AncestorDescription {
     pub table: TableDescription,
@@ -99,7 +99,7 @@ impl PartialEq for Enums {
 impl Eq for Enums {}
 
 impl Enums {
-    /// Calls `work` with a context that finds these labels.
+    /// Calls `work` with a context that finds the labels of these enum types.
     fn in_context<T>(&self, eval: &EvalContext, work: impl FnOnce(&EvalContext) -> T) -> T {
         if self.labels.is_empty() {
             return work(eval);
@@ -120,17 +120,17 @@ impl Enums {
 }
 
 impl ColumnDescription {
-    /// `atttypid`
+    /// Returns the value of `atttypid`.
     pub fn type_oid(&self) -> Oid {
         self.data_type.declared_oid()
     }
 
-    /// `atttypmod`
+    /// Returns the value of `atttypmod`.
     pub fn type_modifier(&self) -> i32 {
         if self.data_type.has_domain() { -1 } else { self.data_type.modifier }
     }
 
-    /// `format_type(atttypid, atttypmod)`
+    /// Returns the value of `format_type(atttypid, atttypmod)`.
     pub fn full_type_name(&self) -> String {
         if self.base_type.is_some() { self.type_name.clone() } else { self.data_type.builtin_full_name() }
     }
@@ -152,7 +152,7 @@ impl Description {
         level.checked_sub(1).map_or(&self.table, |above| &self.ancestors[above].table)
     }
 
-    /// The stored form.
+    /// Encodes the table description for storage in the change feed.
     pub fn encode(&self) -> Result<FeedDescription> {
         let bytes = serde_json::to_vec(self).map_err(|error| SqlError::internal(error.to_string()))?;
         let hash = Sha256::digest(&bytes).iter().take(16).fold(0u128, |hash, byte| (hash << 8) | u128::from(*byte));

@@ -20,7 +20,7 @@ const JSON_MESSAGE_BYTES: usize = 192;
 /// The keys and the punctuation that `wal2json` puts around a value.
 const JSON_VALUE_BYTES: usize = 48;
 
-/// The estimates for the changes of one table.
+/// The estimated sizes of the output plugin messages for the changes of one table.
 pub struct MessageSizes {
     /// The length of a message without values.
     empty_bytes: usize,
@@ -28,7 +28,7 @@ pub struct MessageSizes {
 }
 
 struct ColumnSize {
-    /// The length of all that surrounds a value.
+    /// The length of the text that surrounds the column's value in a message.
     label_bytes: usize,
     /// The part of a value's text that does not depend on its stored length.
     fixed_bytes: usize,
@@ -37,7 +37,7 @@ struct ColumnSize {
 }
 
 impl MessageSizes {
-    /// The estimates for `pgoutput`, or with `has_text_plugin` for all plugins.
+    /// Creates the message size estimates for `pgoutput`, or for all output plugins if `has_text_plugin` is true.
     pub fn new(description: &Description, has_text_plugin: bool) -> Self {
         let table = &description.table;
         let size = |column: &ColumnDescription| {
@@ -57,7 +57,8 @@ impl MessageSizes {
         Self { empty_bytes, columns: table.columns.iter().map(size).collect() }
     }
 
-    /// The estimate for a row change in its stored form. `description` is the one from which the estimates were made.
+    /// Estimates the size of the output plugin's message for a row change in its stored form. `description` is the one
+    /// from which the estimates were made.
     pub fn of_row(&self, change: &[u8], description: &Description) -> Result<usize> {
         let mut bytes = self.empty_bytes;
         for_each_length(change, description, |at, length| {
@@ -67,18 +68,19 @@ impl MessageSizes {
         Ok(bytes)
     }
 
-    /// The estimate for the table's part of a TRUNCATE.
+    /// Estimates the size of the output plugin's message for the table's part of a TRUNCATE.
     pub fn of_truncate(&self) -> usize {
         self.empty_bytes
     }
 
-    /// The estimate for a message of `pg_logical_emit_message` in its stored form.
+    /// Estimates the size of the output plugin's message for a message of `pg_logical_emit_message` in its stored form.
     pub fn of_message(change: &[u8]) -> usize {
         JSON_MESSAGE_BYTES + 2 * change.len()
     }
 }
 
-/// [`ColumnSize::fixed_bytes`] and [`ColumnSize::expansion`] of a type.
+/// Returns the estimated text size of a type's values, as a fixed part ([`ColumnSize::fixed_bytes`]) and a factor for
+/// each stored byte ([`ColumnSize::expansion`]).
 fn text_size(data_type: DataType) -> (usize, usize) {
     use BaseType as B;
     match data_type.base {

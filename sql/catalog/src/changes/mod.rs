@@ -27,7 +27,7 @@ pub use self::message_sizes::MessageSizes;
 pub use self::reader::ChangeReader;
 pub use self::route::Route;
 
-/// A decoded change.
+/// A decoded change from the change feed.
 #[derive(Clone, Debug)]
 pub enum Change {
     Row(RowChange),

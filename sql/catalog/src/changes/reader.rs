@@ -9,7 +9,8 @@ use hashbrown::HashMap;
 
 use super::{Change, Description};
 
-/// The stored size of the descriptions that one reader keeps. Beyond it, all are read again.
+/// The limit on the stored size of the table descriptions that one reader caches. Beyond it, all descriptions are read
+/// again.
 const CACHE_BYTES: usize = 8 << 20;
 
 /// A cursor over the change feed that decodes the changes. It waits and fails in the same cases as [`FeedCursor`].

@@ -9,7 +9,7 @@ use crate::PublishedActions;
 /// valid for the changes that share one description.
 #[derive(Clone, Debug)]
 pub struct Route {
-    /// The table in whose name the changes are sent: see [`Description::at_level`].
+    /// The partition hierarchy level of the table in whose name the changes are sent: see [`Description::at_level`].
     pub level: usize,
     /// The columns that are sent. Each entry has the column's position in the table at `level`, and its position in the
     /// rows of a change.
@@ -32,7 +32,8 @@ impl RowAction {
 }
 
 impl Route {
-    /// The route for the publications of these names; `None` if none of them covers the table. 0A000 if their column lists differ.
+    /// Determines how the named publications together publish a table's changes. Returns `None` if none of them covers
+    /// the table. Fails with 0A000 if their column lists differ.
     pub fn new(description: &Description, publications: &[String]) -> Result<Option<Self>> {
         let mut chosen = Vec::new();
         let mut results = 0usize;

@@ -141,7 +141,7 @@ impl Catalog {
         built_in.iter().chain(self.user_collations().map(|found| &**found))
     }
 
-    /// The collation of an OID.
+    /// Looks up a collation by OID.
     pub fn collation(&self, oid: Oid) -> Option<&Collation> {
         if oid >= FIRST_USER_OID {
             return self.user_collation(oid).map(|found| &**found);
@@ -150,19 +150,19 @@ impl Catalog {
         all.binary_search_by_key(&oid, |found| found.oid).ok().map(|at| &all[at])
     }
 
-    /// The collation of a name in a schema.
+    /// Looks up a collation by name in a schema.
     pub fn collation_in(&self, schema: Oid, name: &str) -> Option<&Collation> {
         let built_in = if schema == PG_CATALOG_OID { built_in::all() } else { &[] };
         let mut all = built_in.iter().chain(self.user_collations().map(|found| &**found));
         all.find(|found| found.schema == schema && found.name == name)
     }
 
-    /// The collation of a name: in `schema`, or else along the path.
+    /// Looks up a collation by name, in `schema` if it is given and otherwise along the search path.
     pub fn collation_named(&self, schema: Option<&str>, name: &str, search_path: &[String]) -> Option<&Collation> {
         self.searched_schemas(schema, search_path).find_map(|schema| self.collation_in(schema, name))
     }
 
-    /// The collation of a name in a statement, or of an identity in a stored definition.
+    /// Looks up the collation that a statement names, or that a stored definition refers to by OID.
     pub(crate) fn collation_of_syntax(&self, name: &QualifiedName, search_path: &[String]) -> Option<&Collation> {
         match name.oid() {
             Some(oid) => self.collation(oid),
@@ -170,17 +170,18 @@ impl Catalog {
         }
     }
 
-    /// The collation that a statement or a stored definition names; 42704 if there is none.
+    /// Returns the collation that a statement or a stored definition names. Fails with 42704 if there is none.
     pub fn require_collation(&self, name: &QualifiedName, search_path: &[String]) -> Result<&Collation> {
         self.collation_of_syntax(name, search_path).ok_or_else(|| undefined(&name.dotted()))
     }
 
-    /// Whether the path finds a collation by its name alone.
+    /// Returns whether the search path finds a collation by its name alone.
     pub fn is_collation_visible(&self, collation: &Collation, search_path: &[String]) -> bool {
         self.collation_named(None, &collation.name, search_path).is_some_and(|found| found.oid == collation.oid)
     }
 
-    /// The name of a collation as SQL must write it: quoted if needed, and qualified if the path does not find it.
+    /// Returns the name of a collation as SQL must write it: quoted if needed, and qualified if the search path does
+    /// not find it.
     pub fn collation_name(&self, oid: Oid, search_path: &[String]) -> Option<String> {
         let found = self.collation(oid)?;
         Some(match self.is_collation_visible(found, search_path) {

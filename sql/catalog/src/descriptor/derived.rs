@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 type Slot = Mutex<Option<Arc<dyn Any + Send + Sync>>>;
 
-/// The slots that hold a value, in all versions of all catalogs, and some that no longer exist.
+/// The descriptors' cache slots that hold a value, in all versions of all catalogs, and some that no longer exist.
 static FILLED: Mutex<Vec<Weak<Slot>>> = Mutex::new(Vec::new());
 /// The value of [`shortages`] when the cached values were last dropped.
 static EMPTIED_AT: AtomicU64 = AtomicU64::new(0);
@@ -23,7 +23,8 @@ static EMPTIED_AT: AtomicU64 = AtomicU64::new(0);
 pub struct Derived(OnceLock<Arc<Slot>>);
 
 impl Derived {
-    /// The value, computed if it is not there. Errors are not cached. All callers must ask for the same type.
+    /// Returns the cached value, and computes it first if it is missing. Errors are not cached. All callers must ask
+    /// for the same type.
     pub fn get_or_compute<T: Any + Send + Sync>(&self, compute: impl FnOnce() -> Result<T>) -> Result<Arc<T>> {
         let slot = self.0.get_or_init(Arc::default);
         let known = slot.lock().clone();
@@ -34,14 +35,15 @@ impl Derived {
         value.downcast().map_err(|_| SqlError::internal("a catalog entry caches a value of another type"))
     }
 
-    /// Drops the value.
+    /// Drops the cached value.
     pub fn clear(&self) {
         let value = self.0.get().and_then(|slot| slot.lock().take());
         drop(value);
     }
 }
 
-/// Returns the slot's value, which another session may have computed meanwhile.
+/// Stores `computed` in an empty cache slot, and returns the slot's value. Another session may have filled the slot
+/// meanwhile.
 #[cold]
 fn fill(slot: &Arc<Slot>, computed: Arc<dyn Any + Send + Sync>) -> Arc<dyn Any + Send + Sync> {
     let value = slot.lock().get_or_insert_with(|| computed.clone()).clone();

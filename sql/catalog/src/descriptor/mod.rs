@@ -43,7 +43,7 @@ pub struct Table {
     /// All columns by attribute number (index 0 is attnum 1), dropped ones included: their values
     /// stay in old rows and are skipped.
     pub columns: Vec<Column>,
-    /// The tree of the rows.
+    /// The B+tree that stores the table's rows.
     pub tree: TreeId,
     /// The tree of values that are too long to store in their rows (see `table/out_of_line.rs`). `None` if no column
     /// can have such values, or if the table has not been changed since out-of-line storage was introduced.
@@ -85,7 +85,8 @@ pub struct Table {
     pub truncations: u64,
     /// The number of times that DDL has rewritten the table's rows.
     pub rewrites: u64,
-    /// The catalog's descriptor, if this one is adapted to an older snapshot (`older_snapshot`). Never stored.
+    /// The original descriptor in the catalog, if this one is a copy that is adapted to a snapshot older than the
+    /// table's definition (`older_snapshot`). Never stored.
     pub adapted_from: Option<Arc<Table>>,
 }
 
@@ -106,7 +107,7 @@ impl Table {
             if integers.iter().any(|integer| self.columns[*only].data_type.same_type(*integer)))
     }
 
-    /// A table of these columns, owned by the bootstrap role, with nothing else.
+    /// Creates a table descriptor that has only these columns and is owned by the bootstrap role.
     pub fn new(oid: Oid, schema: Oid, name: impl Into<String>, columns: Vec<Column>, tree: TreeId) -> Self {
         Self {
             oid,
@@ -407,7 +408,7 @@ pub enum IndexMethod {
     Hnsw,
     /// `ivfflat`, which has the same structure as `hnsw` here, but different settings.
     Ivfflat,
-    /// Inverted, with each value as a term. It has no signatures.
+    /// The `bloom` method, implemented as an inverted index with each value as a term. It has no Bloom signatures.
     Bloom,
 }
 
@@ -521,7 +522,7 @@ impl Index {
         self.stage == BuildStage::Unchecked
     }
 
-    /// The tree of the entries.
+    /// Returns the B+tree that stores the index entries.
     pub fn tree(&self) -> TreeId {
         TreeId(alluvium_storage::PageNo(self.tree))
     }
@@ -541,7 +542,7 @@ pub struct IndexColumn {
 const FIRST_EXPRESSION: usize = 1 << 16;
 
 impl IndexColumn {
-    /// The expression of this number in [`Index::expressions`].
+    /// Creates an index column for the expression at position `number` in [`Index::expressions`].
     pub fn of_expression(number: usize, descending: bool, nulls_first: bool) -> Self {
         Self { column: FIRST_EXPRESSION + number, descending, nulls_first }
     }
@@ -574,7 +575,7 @@ impl Deferral {
         }
     }
 
-    /// `condeferrable`
+    /// Returns the value of `condeferrable`.
     pub fn is_deferrable(self) -> bool {
         self != Self::Never
     }

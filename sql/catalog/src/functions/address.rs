@@ -19,7 +19,7 @@ pub struct Address<'a> {
     pub column: i32,
 }
 
-/// An object that exists.
+/// The result of a successful lookup of an object's address.
 pub(super) struct Found {
     pub kind: &'static str,
     pub schema: Option<Oid>,
@@ -201,7 +201,7 @@ impl Address<'_> {
         })
     }
 
-    /// `pg_describe_object`.
+    /// Implements `pg_describe_object`.
     pub fn description(&self, path: &[String]) -> Result<Option<String>> {
         Ok(self.find(path)?.map(|found| {
             let kind = match self.class {

@@ -69,7 +69,7 @@ impl Catalog {
         self.parts_of(table, object).into_iter().map(of_part).collect()
     }
 
-    /// Constraints of a name, in a schema or in the first one of the path that has any.
+    /// Returns the constraints with this name, in a schema or in the first schema of the search path that has any.
     pub fn constraints_named(&self, schema: Option<&str>, name: &str, search_path: &[String]) -> Vec<(Oid, Deferral)> {
         let in_schema = |schema: &str| -> Vec<(Oid, Deferral)> {
             let owners = self.owners_of_name(name).filter_map(|oid| self.table(oid));
@@ -89,7 +89,7 @@ impl Catalog {
 }
 
 impl Deparser<'_> {
-    /// `CREATE INDEX …`
+    /// Returns the `CREATE INDEX` statement of an index.
     pub fn index_definition(&self, index: &TableIndex, pretty: bool) -> Result<String> {
         let table = &index.table;
         let column = |at: usize| {
@@ -128,7 +128,7 @@ impl Deparser<'_> {
         }
     }
 
-    /// A column of an index, counted from 0.
+    /// Returns the SQL text of the index column at the 0-based position `at`.
     fn index_column(&self, index: &TableIndex, at: usize, pretty: bool) -> Result<String> {
         let table = &index.table;
         let column = index.columns()[at];
@@ -138,7 +138,7 @@ impl Deparser<'_> {
         }
     }
 
-    /// One column of an index, from 1; empty when there is none.
+    /// Returns the SQL text of the index column at a 1-based position. The text is empty if there is no such column.
     pub fn index_column_definition(&self, index: &TableIndex, column: usize, pretty: bool) -> Result<String> {
         let Some(at) = column.checked_sub(1) else { return Ok(String::new()) };
         let columns = index.columns().len();
@@ -151,7 +151,8 @@ impl Deparser<'_> {
             .map_or(String::new(), |at| quote_identifier(&index.table.columns[*at].name)))
     }
 
-    /// `PRIMARY KEY (a)`, `UNIQUE (b)`, `CHECK ((c > 0))`, `FOREIGN KEY (d) REFERENCES t(a)`.
+    /// Returns the SQL definition of a constraint, such as `PRIMARY KEY (a)`, `UNIQUE (b)`, `CHECK ((c > 0))`,
+    /// `FOREIGN KEY (d) REFERENCES t(a)`.
     pub fn constraint_definition(&self, constraint: &Constraint<'_>, pretty: bool) -> Result<String> {
         Ok(match constraint {
             Constraint::PrimaryKey(table) => {
@@ -195,7 +196,7 @@ impl Deparser<'_> {
         })
     }
 
-    /// `EXCLUDE USING gist (a WITH =, b WITH &&)`.
+    /// Returns the SQL definition of an exclusion constraint, such as `EXCLUDE USING gist (a WITH =, b WITH &&)`.
     fn exclusion_definition(&self, definition: &crate::Index, pretty: bool) -> Result<String> {
         let missing = || alluvium_base::error::SqlError::internal("the index of a constraint is not in the catalog");
         let index = self.catalog.index_by_oid(definition.oid).ok_or_else(missing)?;
@@ -401,7 +402,7 @@ fn index_column_options(shown: &Deparser<'_>, index: &TableIndex, at: usize, cla
     text
 }
 
-/// ` WITH (…)` of an index.
+/// Returns the clause ` WITH (…)` of an index.
 fn storage_parameters(options: &[String]) -> String {
     let shown =
         |option: &String| option.split_once('=').map_or(option.clone(), |(name, value)| format!("{name}='{value}'"));
@@ -409,7 +410,7 @@ fn storage_parameters(options: &[String]) -> String {
     if options.is_empty() { String::new() } else { format!(" WITH ({})", options.join(", ")) }
 }
 
-/// ` INCLUDE (…)` of an index or a constraint.
+/// Returns the clause ` INCLUDE (…)` of an index or a constraint.
 fn included(table: &Table, columns: &[usize]) -> String {
     match columns {
         [] => String::new(),

@@ -42,9 +42,9 @@ pub struct ObjectIdentity {
     pub name: Option<String>,
     /// The identity as SQL writes it.
     pub text: String,
-    /// `address_names`
+    /// The column `address_names` of the object's address.
     pub names: Vec<String>,
-    /// `address_args`
+    /// The column `address_args` of the object's address.
     pub arguments: Vec<String>,
 }
 

@@ -339,7 +339,7 @@ impl Call<'_> {
         Ok(owned.map(|sequence| self.catalog.qualified_name(sequence.schema, &sequence.name)))
     }
 
-    /// A role given by name or OID; `public` is 0.
+    /// Resolves a role that is given by name or OID; `public` is 0.
     pub fn role(&self, role: &Datum) -> Result<Oid> {
         match role {
             Datum::Oid(oid) => Ok(*oid),

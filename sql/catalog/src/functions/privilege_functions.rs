@@ -141,7 +141,7 @@ impl Call<'_> {
         }))
     }
 
-    /// `has_parameter_privilege`. No privilege on a parameter can be granted, so only superusers have any.
+    /// Implements `has_parameter_privilege`. No privilege on a parameter can be granted, so only superusers have any.
     pub(crate) fn has_parameter_privilege(&self, role: Option<&Datum>, privileges: &str) -> Result<Datum> {
         if let Some((word, _)) =
             privileges.split(',').map(split_option).find(|(word, _)| word != "SET" && word != "ALTER SYSTEM")

@@ -106,7 +106,7 @@ pub(crate) fn live_rows(table: &Table, information: &dyn SystemInformation) -> i
     rows.round() as i64
 }
 
-/// The time of the last run since the counters were reset.
+/// Returns the time of the last ANALYZE since the counters were reset.
 pub(crate) fn last_run(runs: AnalyzeRuns) -> Datum {
     runs.last_us.filter(|_| runs.count > 0).map_or(Datum::Null, Datum::Timestamptz)
 }

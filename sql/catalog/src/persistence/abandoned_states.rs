@@ -56,7 +56,7 @@ impl TakenStates {
         self.states.len()
     }
 
-    /// Notes a new state.
+    /// Records a sequence state that the transaction has allocated.
     pub fn add(&mut self, state: u64, mark: usize, queue: &AbandonedStates) {
         self.queue.get_or_insert_with(|| queue.clone());
         self.states.push((mark, state));

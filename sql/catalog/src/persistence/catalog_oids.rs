@@ -33,7 +33,7 @@ use crate::temporary::{TEMPORARY_OIDS, TemporaryRegistry};
 
 /// The stored counter that holds the position in the current OID cycle.
 const COUNTER: Counter = Counter(b"oid");
-/// The position among the OIDs from [`CYCLE_END`] on.
+/// The stored counter for the OIDs from [`CYCLE_END`] on, which are never reused.
 const UNIQUE_COUNTER: Counter = Counter(b"unique oid");
 /// The end of the OIDs of permanent objects.
 const END: Oid = TEMPORARY_OIDS.start;
@@ -60,7 +60,7 @@ pub(crate) struct Request<'a> {
     pub is_superuser: bool,
 }
 
-/// The OIDs of one store that no transaction has.
+/// The allocator of OIDs for the permanent objects of one store. It holds the OIDs that no transaction has taken.
 #[derive(Default)]
 pub(crate) struct CatalogOids {
     /// The position in the OID cycle, or `None` until the stored state has been read. The mutex is held while that
@@ -70,19 +70,19 @@ pub(crate) struct CatalogOids {
     returned: Arc<Mutex<VecDeque<Oid>>>,
     /// The transactions that have allocated OIDs. These OIDs do not appear in any catalog yet.
     holders: Mutex<Vec<Weak<Holder>>>,
-    /// The last OID that this process has taken outside the cycles.
+    /// The last OID that this process has taken from the range that is never reused.
     last_unique: Mutex<Option<Oid>>,
 }
 
 struct Position {
     cycle: u64,
-    /// The OIDs of the cycle that have not been taken, ascending. No range is empty.
+    /// The OIDs of the counter's current pass that have not been taken, ascending. No range is empty.
     free: VecDeque<Range<Oid>>,
     /// The value of the stored counter.
     reserved_end: Oid,
 }
 
-/// The OIDs of one transaction.
+/// The OIDs that one transaction has taken.
 struct Holder {
     /// The OIDs, each with the transaction's rollback mark from before its allocation.
     oids: Mutex<Vec<(usize, Oid)>>,
@@ -103,13 +103,13 @@ pub(crate) struct TakenOids {
 }
 
 impl Position {
-    /// The rest of a cycle from the value of the stored counter on.
+    /// Creates the allocation state for the rest of a pass of the OID counter, starting at the stored counter value.
     fn new(cycle: OidCycle, stored: Oid) -> Self {
         let rest = cycle.ranges.into_iter().map(|range| range.start.max(stored)..range.end);
         Self { cycle: cycle.number, free: rest.filter(|range| !range.is_empty()).collect(), reserved_end: stored }
     }
 
-    /// The position in `known`, which is read if necessary.
+    /// Returns the OID allocation state that is cached in `known`, and reads it from the store if necessary.
     fn of<'a>(known: &'a mut Option<Self>, store: &dyn Store, counters: TreeId) -> Result<&'a mut Self> {
         match known {
             Some(position) => Ok(position),
@@ -129,7 +129,8 @@ impl Position {
 }
 
 impl CatalogOids {
-    /// Takes an OID for a transaction at its `mark`. 54000 if none is left for the role.
+    /// Allocates an OID for a transaction, and records it in `taken` at `mark`. Fails with 54000 if no OID is left for
+    /// the role.
     pub fn take(&self, request: &Request<'_>, taken: &mut TakenOids, mark: usize) -> Result<Oid> {
         let mut known = self.position.lock();
         loop {
@@ -166,7 +167,8 @@ impl CatalogOids {
         holder
     }
 
-    /// Commits a cycle that has at least one OID, in a transaction of its own. No OID is taken meanwhile.
+    /// Commits the start of a new pass of the OID counter, with at least one free OID, in a transaction of its own. No
+    /// OID is taken meanwhile.
     #[cold]
     fn begin_cycle(&self, number: u64, request: &Request<'_>) -> Result<()> {
         // The transactions are asked first: one that has ended by now has its objects in the snapshot below.
@@ -213,13 +215,14 @@ impl CatalogOids {
         Some((free + self.returned.lock().len()) as u64)
     }
 
-    /// The number of OIDs that are left outside the cycles. `None` before the first of them is taken.
+    /// Returns the number of OIDs that are left in the range that is never reused. Returns `None` before the first of
+    /// them is taken.
     pub fn remaining_unique(&self) -> Option<u64> {
         self.last_unique.lock().map(|last| u64::from(END - 1 - last))
     }
 }
 
-/// Takes an OID that is in no cycle, for good. The caller holds the mutex of the position.
+/// Allocates an OID from the range that is never reused. The caller must hold the mutex of the allocation state.
 fn take_unique(request: &Request<'_>) -> Result<Oid> {
     let oid = UNIQUE_COUNTER.read(request.store, request.counters)?.max(CYCLE_END);
     if oid < if request.is_superuser { END } else { END - FOR_SUPERUSERS } {

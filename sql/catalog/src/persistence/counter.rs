@@ -9,10 +9,11 @@ use parking_lot::Mutex;
 use crate::temporary::TEMPORARY_OIDS;
 use crate::{FIRST_USER_OID, Oid};
 
-/// OIDs reserved at once.
+/// The number of OIDs that are reserved at a time.
 pub(super) const BLOCK: Oid = 64;
 
-/// A row of the counters tree, by its key. It has the first OID that is not reserved.
+/// A stored OID counter, identified by its key in the tree of counters. Its value is the first OID that is not
+/// reserved.
 pub(super) struct Counter(pub &'static [u8]);
 
 impl Counter {
@@ -35,7 +36,8 @@ impl Counter {
 
 const LARGE_OBJECTS: Counter = Counter(b"large object");
 
-/// The OIDs of large objects, which may be created as often as rows and must not use up the catalog's OIDs.
+/// The allocator of OIDs for large objects, which may be created as often as rows and must not use up the catalog's
+/// OIDs.
 #[derive(Default)]
 pub(crate) struct LargeObjectOids {
     /// The OIDs that are reserved but not yet allocated.

@@ -23,14 +23,15 @@ impl Table {
         })
     }
 
-    /// Whether the table was restored from the dump of one that had a ledger.
+    /// Returns whether the table was restored from the dump of a table that had a ledger, the record of the files that
+    /// `COPY … (NEW_FILES)` has read.
     pub fn stores_ledger_mark(&self) -> bool {
         let is_mark = |option: &String| LEDGER_MARKS.contains(&option.as_str());
         self.live_columns().any(|(_, column)| column.tuning.options.iter().any(is_mark))
     }
 }
 
-/// The outcome for a file.
+/// The outcome of loading a file with `COPY … (NEW_FILES)`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FileState {
     /// The file's rows were inserted.
@@ -58,7 +59,7 @@ impl FileState {
     }
 }
 
-/// The record of the version of a file that was read.
+/// The record of the version of a file that `COPY … (NEW_FILES)` has read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LedgerEntry {
     pub state: FileState,
@@ -79,7 +80,7 @@ impl LedgerEntry {
         serde_json::to_vec(self).expect("an entry has only texts and numbers").into()
     }
 
-    /// Reads the stored form. XX001 if it is damaged.
+    /// Reads the stored form. Fails with XX001 if it is damaged.
     pub fn decode(bytes: &[u8]) -> Result<Self> {
         serde_json::from_slice(bytes)
             .map_err(|error| SqlError::new(SqlState::DATA_CORRUPTED, format!("ledger entry is damaged: {error}")))

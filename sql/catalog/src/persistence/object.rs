@@ -22,13 +22,13 @@ use crate::{
     Role, Schema, Sequence, Table, TableStatistics, View,
 };
 
-/// Version of the rows' format.
+/// The format version of catalog rows.
 const FORMAT_VERSION: u8 = 7;
 
-/// A body longer than this is refused, when written and when read.
+/// The maximum length of the body of a catalog row. A longer body is refused both when written and when read.
 const MAX_BODY_BYTES: usize = 64 << 20;
 
-/// Kinds of rows. The numbers are part of the format.
+/// The kinds of catalog rows. The numbers are part of the format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 #[allow(missing_docs)]
@@ -102,7 +102,7 @@ impl ObjectKind {
     }
 }
 
-/// The key of a row.
+/// The key of a catalog row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ObjectKey {
     pub kind: ObjectKind,
@@ -117,7 +117,7 @@ pub struct ObjectKey {
 }
 
 impl ObjectKey {
-    /// A key that is not long.
+    /// Creates a catalog key of the short form, which has only a kind, a database and an OID.
     pub fn new(kind: ObjectKind, database: Oid, oid: Oid) -> Self {
         Self { kind, database, oid, object: 0, sub: 0 }
     }
@@ -274,7 +274,7 @@ pub(super) fn body_of(bytes: &[u8]) -> &[u8] {
     bytes.get(5..).unwrap_or_default()
 }
 
-/// Reads a row.
+/// Decodes a catalog row.
 pub fn decode_row(key: ObjectKey, bytes: &[u8]) -> Result<Object> {
     let Some((&[version, a, b, c, d], body)) = bytes.split_first_chunk::<5>() else {
         return Err(corrupt(format!("{} bytes for {key:?}", bytes.len())));
@@ -329,7 +329,7 @@ fn corrupt(what: String) -> SqlError {
     SqlError::new(SqlState::DATA_CORRUPTED, format!("catalog row is damaged: {what}"))
 }
 
-/// [`Table`] as stored: statistics apart, values encoded.
+/// The stored form of a [`Table`]. Its values are encoded, and its statistics are stored separately.
 #[derive(Serialize, Deserialize)]
 struct StoredTable {
     oid: Oid,

@@ -39,7 +39,7 @@ impl OidCycle {
         ObjectKey::new(ObjectKind::OidCycle, 0, 0)
     }
 
-    /// The cycle of a store whose row has this value, or is missing.
+    /// Decodes the current pass of the OID counter from its stored row. `value` is `None` if the store has no such row.
     pub(crate) fn of_row(value: Option<&[u8]>) -> Result<Self> {
         match value.map(|value| decode_row(Self::key(), value)).transpose()? {
             Some(Object::OidCycle(cycle)) => Ok(cycle),

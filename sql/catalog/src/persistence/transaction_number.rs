@@ -18,15 +18,15 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::number_block::NumberBlock;
 
-/// Key of the next number not yet reserved.
+/// The key of the counter that holds the first transaction ID that is not reserved yet.
 const KEY: &[u8] = b"transaction";
 /// The first transaction number. As in PostgreSQL, lower numbers have special meanings.
 pub const FIRST: u64 = 3;
-/// Numbers reserved at once.
+/// The number of transaction IDs that are reserved at a time.
 const BLOCK: u64 = 4096;
 /// The number of recent commits whose LSNs are remembered, and the number of rollbacks that are remembered.
 const OUTCOMES: usize = 1 << 16;
-/// Outcomes that a stripe passes on at once.
+/// The number of transaction outcomes that a lock stripe passes to the shared state at a time.
 const BATCH: usize = 64;
 
 /// The transaction numbers of one primary.
@@ -41,7 +41,7 @@ pub struct TransactionNumbers {
     states: Mutex<States>,
 }
 
-/// The means to reserve numbers.
+/// The access to the store that is needed to reserve transaction IDs.
 #[derive(Clone, Copy)]
 pub struct NumberSource<'a> {
     /// The running transaction.
@@ -56,7 +56,7 @@ struct Stripe {
     /// The running transactions, each with a cell for its commit LSN. Snapshots may see the commit before the
     /// transaction has ended.
     running: Vec<(u64, Arc<OnceLock<Lsn>>)>,
-    /// Outcomes that [`States`] does not have yet, as [`TransactionNumbers::end`] got them.
+    /// The transaction outcomes that [`States`] does not have yet, as [`TransactionNumbers::end`] got them.
     ended: Vec<(u64, Option<Lsn>)>,
 }
 
@@ -69,7 +69,7 @@ struct Commit {
 
 #[derive(Default)]
 struct States {
-    /// The first number of the next block, and the LSN of its reservation.
+    /// The first transaction ID of the next reserved block, and the LSN of its reservation.
     spare: Option<(u64, Lsn)>,
     /// The latest commits, in the order in which they were recorded.
     commits: VecDeque<Commit>,
@@ -77,10 +77,11 @@ struct States {
     forgotten: u64,
     /// The greatest transaction number among the commits evicted from `commits`.
     forgotten_number: u64,
-    /// The old snapshots in use, each with its `xmax` and the lower numbers that it does not see.
+    /// The old snapshots in use, each with its `xmax` and the lower transaction IDs that it does not see.
     preserved: BTreeMap<Lsn, (u64, BTreeSet<u64>)>,
     aborted: BTreeSet<u64>,
-    /// From this number on, a transaction that has ended and is not among `aborted` has committed.
+    /// The transaction ID from which outcomes are known. From this ID on, a transaction that has ended and is not among
+    /// `aborted` has committed.
     known_from: u64,
 }
 
@@ -91,7 +92,7 @@ impl States {
         recent.filter(move |commit| commit.lsn > at).map(|commit| commit.number)
     }
 
-    /// Takes over the outcomes of a stripe.
+    /// Moves the transaction outcomes that a lock stripe has buffered into the shared state.
     fn record(&mut self, stripe: &mut Stripe) {
         for (number, commit) in stripe.ended.drain(..) {
             match commit {
@@ -119,7 +120,7 @@ impl States {
     }
 }
 
-/// All transactions at one moment.
+/// A consistent view of the states of all transactions at one moment.
 struct Census<'a> {
     next: u64,
     running: Vec<(u64, Arc<OnceLock<Lsn>>)>,
@@ -133,7 +134,8 @@ impl Census<'_> {
         running.map(|(number, _)| *number).chain(self.states.committed_after(at))
     }
 
-    /// The `xmax` of a snapshot, and the lower numbers that it does not see. 72000 if they are no longer known.
+    /// Returns the `xmax` of a snapshot, and the lower transaction IDs that it does not see. Fails with 72000 if they
+    /// are no longer known.
     fn translate(&self, at: Lsn) -> Result<(u64, BTreeSet<u64>)> {
         if self.states.forgotten > at.0 {
             let too_old = || SqlError::new(SqlState::new("72000"), "snapshot too old");
@@ -185,7 +187,8 @@ impl TransactionNumbers {
         Ok(())
     }
 
-    /// Reserves the next block, unless there is one. The lock of the counter's key admits one transaction at a time.
+    /// Reserves the next block of transaction IDs, unless it is already reserved. The lock of the counter's key admits
+    /// one transaction at a time.
     #[cold]
     fn reserve(&self, NumberSource { transaction, store, counters }: NumberSource<'_>) -> Result<()> {
         let counters = counters()?;
@@ -205,7 +208,8 @@ impl TransactionNumbers {
         transaction.keep_locks_if(ProbedLocks::Rows, &mut reserve).map(drop)
     }
 
-    /// Begins the next block if this one is used up. Another round is needed only if other transactions have used a whole block.
+    /// Switches to the next block of transaction IDs if the current block is used up. A retry is needed only if other
+    /// transactions have used a whole block meanwhile.
     fn fill(&self, source: NumberSource<'_>) -> Result<()> {
         let mut states = self.states.lock();
         while self.block.remaining().is_empty() {
@@ -234,8 +238,8 @@ impl TransactionNumbers {
         Ok(Census { next: self.block.remaining().start, running, states })
     }
 
-    /// The next number, for the transaction of a process. It counts as running until [`TransactionNumbers::end`], and is never
-    /// given out twice.
+    /// Allocates the next transaction ID, for the transaction of a process. It counts as running until
+    /// [`TransactionNumbers::end`], and is never given out twice.
     pub fn allocate(&self, process: u32, source: NumberSource<'_>) -> Result<u64> {
         let commit = source.transaction.commit_lsn();
         loop {
@@ -271,7 +275,7 @@ impl TransactionNumbers {
         Ok(bounds.into_iter().chain(unseen.into_iter().filter(|number| Some(*number) != own)).collect())
     }
 
-    /// The number that the next transaction will get.
+    /// Returns the transaction ID that the next transaction will get.
     pub fn next_number(&self, source: NumberSource<'_>) -> Result<u64> {
         self.fill(source).map(|()| self.block.remaining().start)
     }

@@ -8,12 +8,13 @@ use parking_lot::Mutex;
 
 use crate::{Catalog, Oid, Table};
 
-/// [`TreeStatus::written_rows`] for each tree that has rows of a table, with the table's truncations: a later tree may get the same root.
+/// The number of rows written ([`TreeStatus::written_rows`]) to each tree that holds rows of a table. The key includes
+/// the table's truncation count, because a later tree may get the same root page.
 #[derive(Debug, Default)]
 pub struct WrittenRows(HashMap<(TreeId, u64), u64>);
 
 impl WrittenRows {
-    /// The counts as they are now.
+    /// Reads the current counts of written rows for a table.
     pub fn of(table: &Table, catalog: &Catalog, store: &dyn TreeStatus) -> Self {
         let trees = catalog.sampled_tables(table).into_iter().map(|sampled| (sampled.tree, sampled.truncations));
         Self(trees.map(|key| (key, store.written_rows(key.0))).collect())
@@ -22,24 +23,24 @@ impl WrittenRows {
 
 #[derive(Default)]
 struct Entry {
-    /// The counts before the last sample was taken.
+    /// The counts of written rows before ANALYZE took its last sample.
     written: WrittenRows,
     manual: AnalyzeRuns,
     automatic: AnalyzeRuns,
     copy: Option<RowCopy>,
 }
 
-/// The last copy of a table's unchanged rows to another tree.
+/// A record of the last time that a table's rows were copied unchanged to another tree.
 struct RowCopy {
     from: TreeId,
     /// The count of written rows of the tree `from`.
     written: u64,
-    /// The new tree, and the table's truncations and rewrites. They never match if the copy is rolled back.
+    /// The new tree, and the table's counts of truncations and rewrites. They never match if the copy is rolled back.
     to: (TreeId, u64, u64),
     rows: u64,
 }
 
-/// The copy that has filled a table's present tree.
+/// Returns the record of the row copy that filled the table's current tree, if there is one.
 fn copy_into<'e>(table: &Table, tables: Option<&'e HashMap<Oid, Entry>>) -> Option<&'e RowCopy> {
     tables?.get(&table.oid)?.copy.as_ref().filter(|copy| copy.to == (table.tree, table.truncations, table.rewrites))
 }
@@ -49,7 +50,7 @@ fn copy_into<'e>(table: &Table, tables: Option<&'e HashMap<Oid, Entry>>) -> Opti
 pub struct Analyses(Mutex<HashMap<Oid, HashMap<Oid, Entry>>>);
 
 impl Analyses {
-    /// Records a run that has ended at `now_us`.
+    /// Records an ANALYZE run that has ended at `now_us`.
     pub fn record(&self, catalog: &Catalog, table: Oid, written: WrittenRows, is_automatic: bool, now_us: i64) {
         self.update(catalog, table, |entry| {
             entry.written = written;
@@ -65,7 +66,8 @@ impl Analyses {
         self.update(catalog, table.oid, |entry| entry.copy = Some(RowCopy { from: table.tree, written, to, rows }));
     }
 
-    /// Sets the numbers of runs to 0, for one table of a database or for all. The schedule of automatic ANALYZE stays as it is.
+    /// Sets the numbers of ANALYZE runs to 0, for one table of a database or for all. The schedule of automatic ANALYZE
+    /// stays as it is.
     pub fn reset_counts(&self, database: Oid, table: Option<Oid>) {
         let mut databases = self.0.lock();
         let Some(tables) = databases.get_mut(&database) else { return };

@@ -15,7 +15,7 @@ use crate::persistence::statistics::StoredColumnStatistics;
 use crate::stored::{Definition, Deparser};
 use crate::{Catalog, ColumnStatistics, Derived, Oid, Table};
 
-/// A set of the keys of an object, with one bit for each.
+/// A bit set of the keys (columns and expressions) of an extended statistics object.
 pub type KeySet = u8;
 
 /// The maximum number of keys in a statistics object, as in PostgreSQL.
@@ -79,22 +79,22 @@ pub struct StatisticsObject {
 }
 
 impl StatisticsObject {
-    /// Whether a key reads a column.
+    /// Returns whether any column or expression of the statistics object reads `column`.
     pub fn reads(&self, column: usize) -> bool {
         self.columns.contains(&column) || self.expressions.iter().any(|expression| expression.reads(column))
     }
 }
 
-/// The results of ANALYZE for an object.
+/// The results of ANALYZE for an extended statistics object.
 #[derive(Clone, Debug, Default)]
 pub struct ExtendedStatistics {
-    /// The OID of the object.
+    /// The OID of the statistics object.
     pub object: Oid,
     /// The types of the keys at the time of ANALYZE.
     pub types: Vec<DataType>,
     /// The number of distinct combinations for each set of two or more keys.
     pub distinct: Vec<(KeySet, f64)>,
-    /// The dependencies that hold for some rows.
+    /// The functional dependencies that hold for some rows.
     pub dependencies: Vec<FunctionalDependency>,
     /// The most common combinations, most common first.
     pub common: Vec<Combination>,
@@ -177,18 +177,18 @@ impl Catalog {
         self.tables().flat_map(|table| table.statistics_objects.iter().map(move |object| (table, object)))
     }
 
-    /// The statistics object of an OID.
+    /// Looks up a statistics object by OID.
     pub fn statistics_object(&self, oid: Oid) -> Option<TableStatisticsObject<'_>> {
         let mut tables = self.owners_of(oid).filter_map(|owner| self.table(owner));
         tables.find_map(|table| Some((table, table.statistics_objects.iter().find(|object| object.oid == oid)?)))
     }
 
-    /// The statistics object of a name in a schema.
+    /// Looks up a statistics object by name in a schema.
     pub fn statistics_object_in(&self, schema: Oid, name: &str) -> Option<TableStatisticsObject<'_>> {
         self.statistics_objects().find(|(_, object)| object.schema == schema && object.name == name)
     }
 
-    /// The statistics object of a name: in `schema`, or else along the path.
+    /// Looks up a statistics object by name, in `schema` if it is given and otherwise along the search path.
     pub fn statistics_object_named(
         &self,
         schema: Option<&str>,
@@ -198,12 +198,12 @@ impl Catalog {
         self.searched_schemas(schema, search_path).find_map(|schema| self.statistics_object_in(schema, name))
     }
 
-    /// Whether the path finds a statistics object by its name alone.
+    /// Returns whether the search path finds a statistics object by its name alone.
     pub fn is_statistics_object_visible(&self, object: &StatisticsObject, search_path: &[String]) -> bool {
         self.statistics_object_named(None, &object.name, search_path).is_some_and(|(_, found)| found.oid == object.oid)
     }
 
-    /// The name of a statistics object, qualified if the path does not find it.
+    /// Returns the name of a statistics object, qualified if the search path does not find it.
     pub fn statistics_object_name(&self, object: &StatisticsObject, search_path: &[String]) -> String {
         match self.is_statistics_object_visible(object, search_path) {
             true => quote_identifier(&object.name),
@@ -213,7 +213,7 @@ impl Catalog {
 }
 
 impl Deparser<'_> {
-    /// `pg_get_statisticsobjdef_columns`
+    /// Implements `pg_get_statisticsobjdef_columns`.
     pub(crate) fn statistics_keys(&self, statistics: TableStatisticsObject<'_>) -> Result<String> {
         let (table, object) = statistics;
         let columns = object.columns.iter().map(|at| Ok(quote_identifier(&table.columns[*at].name)));
@@ -221,13 +221,13 @@ impl Deparser<'_> {
         Ok(columns.chain(expressions).collect::<Result<Vec<_>>>()?.join(", "))
     }
 
-    /// `pg_get_statisticsobjdef_expressions`
+    /// Implements `pg_get_statisticsobjdef_expressions`.
     pub(crate) fn statistics_expressions(&self, statistics: TableStatisticsObject<'_>) -> Result<Vec<String>> {
         let (table, object) = statistics;
         object.expressions.iter().map(|expression| self.expression(expression, Some(table), false)).collect()
     }
 
-    /// `pg_get_statisticsobjdef`
+    /// Implements `pg_get_statisticsobjdef`.
     pub(crate) fn statistics_definition(&self, statistics: TableStatisticsObject<'_>) -> Result<String> {
         let (table, object) = statistics;
         let names: Vec<&str> = object.kinds.iter().map(|kind| kind.name()).collect();

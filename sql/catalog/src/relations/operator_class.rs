@@ -10,7 +10,7 @@ use alluvium_types::{BaseType, Category, DataType};
 use crate::terms::TermClass;
 use crate::{Index, IndexMethod, Oid, Table};
 
-/// The types that a class accepts.
+/// The types that an operator class accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Input {
     /// This type, and those that have its representation.
@@ -36,11 +36,11 @@ pub struct OperatorClass {
     pub extension: Option<&'static str>,
     /// How a value is split into index terms. A class with a metric has no terms, and ignores this field.
     pub terms: TermClass,
-    /// The distance of a class of `hnsw` or `ivfflat`.
+    /// The distance metric of an operator class of `hnsw` or `ivfflat`.
     pub metric: Option<Metric>,
 }
 
-/// The classes of extensions are numbered from here, each followed by its family.
+/// The first OID for the operator classes of extensions. The OID of each class is followed by that of its family.
 const FIRST_EXTENSION_OID: Oid = 10_700;
 
 static CLASSES: LazyLock<Vec<OperatorClass>> = LazyLock::new(|| {
@@ -107,24 +107,24 @@ static CLASSES: LazyLock<Vec<OperatorClass>> = LazyLock::new(|| {
 });
 
 impl OperatorClass {
-    /// All classes.
+    /// Returns all operator classes.
     pub fn all() -> &'static [Self] {
         &CLASSES
     }
 
-    /// The class of a name.
+    /// Looks up an operator class of an access method by name.
     pub fn named(method: IndexMethod, name: &str) -> Option<&'static Self> {
         CLASSES.iter().find(|class| class.method == method && class.name == name)
     }
 
-    /// The default class of a type.
+    /// Returns the default operator class of a type.
     pub fn default_for(method: IndexMethod, data_type: DataType) -> Option<&'static Self> {
         let fitting =
             CLASSES.iter().filter(|class| class.method == method && class.is_default && class.accepts(data_type));
         fitting.min_by_key(|class| class.input != Input::Base(data_type.base))
     }
 
-    /// The class of a column of an index; `None` unless the index is inverted.
+    /// Returns the operator class of a column of an index. Returns `None` unless the index is inverted.
     pub fn of_column(index: &Index, table: &Table, at: usize) -> Option<&'static Self> {
         match index.classes.iter().find(|(of, _)| *of == at) {
             _ if index.is_by_value() || index.is_prefix(at) => None,
@@ -152,7 +152,7 @@ impl OperatorClass {
         }
     }
 
-    /// `pg_opclass.opcintype`
+    /// Returns the value of `pg_opclass.opcintype`.
     pub fn input_oid(&self) -> Oid {
         match self.input {
             Input::Base(BaseType::Enum) => BaseType::AnyEnum as Oid,

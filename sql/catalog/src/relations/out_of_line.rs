@@ -2,12 +2,12 @@
 
 use alluvium_types::{BaseType, DataType};
 
-/// A value of more bytes is *long*: it is compressed, or stored apart from its row.
+/// The size above which a value is *long*, which means that it is compressed or stored outside its row.
 pub const LONG_BYTES: usize = 2000;
 /// Bytes of a character, at most.
 const CHARACTER_BYTES: i32 = 4;
 
-/// Whether values of a type can be long.
+/// Returns whether values of a type can be so long that they are compressed or stored outside their row.
 pub fn may_be_long(data_type: DataType) -> bool {
     use BaseType::*;
     match data_type.base {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use alluvium_types::functions::system::information::IndexBuildEntry;
 use parking_lot::Mutex;
 
-/// The phases of a build.
+/// The phases of an index build.
 #[derive(Clone, Copy, Debug)]
 #[allow(missing_docs)]
 pub enum Phase {
@@ -28,30 +28,30 @@ impl Phase {
     }
 }
 
-/// The builds of all sessions, by process number.
+/// The running index builds of all sessions, by process number.
 #[derive(Clone, Default)]
 pub struct IndexBuilds(Arc<Mutex<BTreeMap<u32, IndexBuildEntry>>>);
 
-/// The registration of a build, which ends when this is dropped.
+/// The registration of an index build, which ends when this is dropped.
 #[must_use = "dropping it ends the registration"]
 pub struct Registration(IndexBuilds, u32);
 
 impl IndexBuilds {
-    /// Shows a session's build.
+    /// Registers a session's index build for `pg_stat_progress_create_index`.
     pub fn register(&self, entry: IndexBuildEntry) -> Registration {
         let process = entry.process;
         self.0.lock().insert(process, entry);
         Registration(self.clone(), process)
     }
 
-    /// Changes the entry of a session, if it has one.
+    /// Changes the index build progress of a session, if it has one.
     pub fn update(&self, process: u32, change: impl FnOnce(&mut IndexBuildEntry)) {
         if let Some(entry) = self.0.lock().get_mut(&process) {
             change(entry);
         }
     }
 
-    /// All entries.
+    /// Returns the progress of all running index builds.
     pub fn list(&self) -> Vec<IndexBuildEntry> {
         self.0.lock().values().cloned().collect()
     }

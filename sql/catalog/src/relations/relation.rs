@@ -27,7 +27,7 @@ pub struct TableIndex {
 }
 
 impl TableIndex {
-    /// `pg_class.oid`
+    /// Returns the value of `pg_class.oid`.
     pub fn oid(&self) -> Oid {
         match &self.index {
             Some(index) => index.oid,
@@ -125,7 +125,7 @@ impl TableIndex {
 }
 
 impl Relation {
-    /// `pg_class.oid`
+    /// Returns the value of `pg_class.oid`.
     pub fn oid(&self) -> Oid {
         match self {
             Relation::Table(table) => table.oid,

@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 
 use crate::{Oid, Sequence};
 
-/// Values reserved at first, as Postgres' `SEQ_LOG_VALS`.
+/// The number of sequence values in the first reserved block, like Postgres' `SEQ_LOG_VALS`.
 const FIRST_BLOCK: u64 = 32;
 /// The maximum number of values that are reserved at once.
 const LAST_BLOCK: u64 = 4096;
@@ -33,15 +33,15 @@ const MAX_STATES: usize = if cfg!(test) { 1 << 8 } else { 1 << 16 };
 #[derive(Default)]
 struct State {
     position: Option<SequencePosition>,
-    /// Values after `position` that are reserved durably.
+    /// The number of values after `position` that are reserved durably.
     reserved: u64,
-    /// Size of the last block.
+    /// The number of values in the last reserved block.
     block: u64,
     /// Reserved values that sessions are taking. The other fields do not count them until [`State::close_run`].
     run: Option<Arc<Run>>,
 }
 
-/// Reserved values that follow each other without a wraparound.
+/// A range of consecutive reserved sequence values, without a wraparound.
 struct Run {
     definition: Definition,
     /// The value before the first one.
@@ -98,7 +98,7 @@ pub struct SequenceSession {
     last: Option<Oid>,
     /// Sequence → values taken for CACHE and not yet given out, with the state they belong to.
     cached: HashMap<Oid, (u64, Vec<i64>)>,
-    /// Sequence without a CACHE → the run that it last took a value from.
+    /// For each sequence without a CACHE, the range of reserved values from which the session last took a value.
     runs: HashMap<Oid, Arc<Run>>,
 }
 
@@ -171,7 +171,7 @@ impl Sequences {
         Ok(value)
     }
 
-    /// Writes the first position of a state that no session uses yet.
+    /// Writes the initial position of a sequence whose new state no session uses yet.
     pub fn prepare(
         &self,
         store: &dyn ImmediateRows,
@@ -208,7 +208,8 @@ impl Sequences {
         state
     }
 
-    /// Forgets the states without a stored position: those of dropped sequences, and those that have given out no value.
+    /// Evicts the in-memory sequence states without a stored position: those of dropped sequences, and those that have
+    /// given out no value.
     fn prune(&self, store: &dyn ImmediateRows, counters: TreeId) {
         let mut unstored: Vec<u64> = self.states.lock().keys().copied().collect();
         unstored.retain(|state| matches!(store.get_newest(counters, &key_of(*state)), Ok(None)));
@@ -229,7 +230,8 @@ impl Sequences {
 }
 
 impl Sequence {
-    /// The position on a read replica: the end of the primary's last block. It is never cached, since replay moves it.
+    /// Returns the sequence's position on a read replica: the end of the primary's last reserved block. It is never
+    /// cached, since replay moves it.
     pub fn logged_position(
         &self,
         store: &dyn ImmediateRows,
@@ -274,7 +276,7 @@ impl State {
         Ok((base, run))
     }
 
-    /// Takes back the values that are left of the run.
+    /// Takes back the unused values of the reserved range from which sessions are drawing.
     fn close_run(&mut self) {
         if let Some(run) = self.run.take() {
             let taken = run.taken.swap(run.values, Ordering::Relaxed).min(run.values);
@@ -379,7 +381,7 @@ fn check_bounds(sequence: &Sequence, value: i64) -> Result<()> {
     Ok(())
 }
 
-/// The value after a position.
+/// Returns the sequence value that follows `position`.
 fn step(sequence: &Sequence, position: SequencePosition) -> Result<i64> {
     let Sequence { increment, min, max, .. } = *sequence;
     if !position.is_called {
@@ -404,7 +406,7 @@ impl SequenceSession {
         self.last = Some(sequence);
     }
 
-    /// `currval`.
+    /// Implements `currval`.
     pub fn currval(&self, sequence: &Sequence) -> Result<i64> {
         self.current.get(&sequence.oid).copied().ok_or_else(|| {
             let message = format!("currval of sequence \"{}\" is not yet defined in this session", sequence.name);
@@ -412,7 +414,7 @@ impl SequenceSession {
         })
     }
 
-    /// `lastval`. `exists` tells whether a sequence is still there.
+    /// Implements `lastval`. `exists` tells whether a sequence is still there.
     pub fn lastval(&self, exists: impl Fn(Oid) -> bool) -> Result<i64> {
         self.last.filter(|oid| exists(*oid)).and_then(|oid| self.current.get(&oid).copied()).ok_or_else(|| {
             let message = "lastval is not yet defined in this session";
@@ -425,7 +427,7 @@ impl SequenceSession {
         self.last
     }
 
-    /// DISCARD SEQUENCES.
+    /// Executes DISCARD SEQUENCES.
     pub fn discard(&mut self) {
         *self = Self::default();
     }

@@ -25,8 +25,8 @@ pub struct TableStatistics {
     pub fingerprint: Fingerprint,
 }
 
-/// A trace of a table's contents. A new primary, which has no counts of earlier writes, estimates from it how much of the
-/// table has changed.
+/// A fingerprint of a table's contents. A new primary, which has no counts of earlier writes, estimates from it how
+/// much of the table has changed.
 #[derive(Clone, Debug, Default)]
 pub struct Fingerprint {
     /// The store's estimate of the rows. It is rough, but the same for an unchanged tree.
@@ -96,7 +96,7 @@ impl ColumnStatistics {
 pub struct ElementStatistics {
     /// The most common terms with their shares, ascending by term.
     pub common: Vec<(Term, f64)>,
-    /// The mean share of any other term.
+    /// The mean frequency of a term that is not among the most common ones.
     pub rare_share: f64,
     /// The share of the arrays that have a NULL element.
     pub null_share: f64,
@@ -113,7 +113,7 @@ impl ElementStatistics {
         }
     }
 
-    /// The share of the values that have a term.
+    /// Returns the fraction of the column's values that contain `term`.
     pub fn share(&self, term: &[u8]) -> f64 {
         let found = self.common.binary_search_by(|(common, _)| common.as_slice().cmp(term));
         found.map_or(self.rare_share, |at| self.common[at].1)

@@ -54,7 +54,7 @@ pub struct Trigger {
 pub struct TriggerConstraint {
     /// `pg_constraint.oid`
     pub oid: Oid,
-    /// The table of FROM, with which the trigger is dropped.
+    /// The table that the FROM clause names. Dropping it also drops the trigger.
     pub referenced: Option<Oid>,
     /// The time at which the trigger fires.
     pub deferral: Deferral,
@@ -105,10 +105,10 @@ impl TriggerEvent {
 /// The values of `session_replication_role` under which a trigger fires.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Firing {
-    /// `origin` and `local`.
+    /// The trigger fires if `session_replication_role` is `origin` or `local`.
     #[default]
     Origin,
-    /// `replica`.
+    /// The trigger fires if `session_replication_role` is `replica`.
     Replica,
     /// The trigger fires under every replication role.
     Always,
@@ -117,7 +117,7 @@ pub enum Firing {
 }
 
 impl Firing {
-    /// Whether a trigger fires in a session whose role is or is not `replica`.
+    /// Returns whether the trigger fires. `in_replica` is true if `session_replication_role` is `replica`.
     pub fn fires(self, in_replica: bool) -> bool {
         self == Self::Always || self == if in_replica { Self::Replica } else { Self::Origin }
     }
@@ -226,7 +226,7 @@ impl Catalog {
 }
 
 impl Deparser<'_> {
-    /// `CREATE TRIGGER …`, for a trigger by OID.
+    /// Returns the `CREATE TRIGGER` statement of the trigger with this OID.
     pub fn trigger_definition(&self, oid: Oid, pretty: bool) -> Result<Option<String>> {
         for relation in self.catalog.relations_owning(oid) {
             if let Some(trigger) = relation.triggers().iter().find(|trigger| trigger.oid == oid) {
@@ -282,7 +282,7 @@ impl Deparser<'_> {
         Ok(format!("{text} {}", self.trigger_action(trigger)))
     }
 
-    /// `EXECUTE FUNCTION name(arguments)`
+    /// Returns the trigger's clause `EXECUTE FUNCTION name(arguments)`.
     pub fn trigger_action(&self, trigger: &Trigger) -> String {
         let function = match BuiltinTrigger::of(trigger.function) {
             Some(builtin) => match builtin.extension().and_then(|extension| self.extension_schema(extension)) {

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Oid;
 
-/// The settings of ALTER COLUMN that change no value.
+/// The ALTER COLUMN options that do not affect the column's values, such as the statistics target.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ColumnTuning {
@@ -30,7 +30,8 @@ impl ColumnTuning {
     }
 }
 
-/// The indexes that a table has marked. A mark that names a dropped index means none.
+/// The marks that a table has on its indexes, such as REPLICA IDENTITY and CLUSTER ON. A mark that names a dropped
+/// index counts as unset.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TableMarks {
@@ -58,7 +59,7 @@ pub enum ReplicaIdentity {
 }
 
 impl ReplicaIdentity {
-    /// `relreplident`
+    /// Returns the value of `relreplident`.
     pub fn letter(self) -> &'static str {
         match self {
             Self::Default => "d",

@@ -17,7 +17,7 @@ pub enum Write {
     Merge([Option<TriggerEvent>; 3]),
 }
 
-/// A view that is written through.
+/// An automatically updatable view through which a write passes.
 pub struct Layer {
     pub view: Arc<View>,
     pub select: Box<ast::Select>,

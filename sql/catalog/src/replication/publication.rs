@@ -20,7 +20,7 @@ pub struct Publication {
     /// Whether the publication is FOR ALL TABLES. It then has no members.
     pub all_tables: bool,
     pub actions: PublishedActions,
-    /// `publish_via_partition_root`
+    /// The option `publish_via_partition_root`.
     pub via_root: bool,
     /// Whether DDL statements are published too. Only with `all_tables`.
     pub ddl: bool,
@@ -29,7 +29,7 @@ pub struct Publication {
     pub postgres_encoding: Option<String>,
 }
 
-/// The option `publish`.
+/// The operations that a publication's `publish` option selects.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PublishedActions {
     pub insert: bool,
@@ -39,7 +39,7 @@ pub struct PublishedActions {
 }
 
 impl PublishedActions {
-    /// The actions of a publication without the option.
+    /// All actions, which is the default for a publication without the `publish` option.
     pub const ALL: Self = Self { insert: true, update: true, delete: true, truncate: true };
 }
 
@@ -73,7 +73,8 @@ pub struct Published<'a> {
     pub root: &'a Table,
     /// The number of levels between the table and `root`. Of several publications, the highest decides.
     pub level: usize,
-    /// The member for `root`, unless the publication covers it as a part of something else.
+    /// The publication's entry for the table `root`. It is `None` if the publication covers that table only as a part
+    /// of something else.
     pub member: Option<&'a PublicationMember>,
 }
 

@@ -18,7 +18,7 @@ pub struct Subscription {
     pub connection: ConnectionString,
     /// The names of the publications at the source.
     pub publications: Vec<String>,
-    /// The slot at the source. An enabled subscription has one.
+    /// The replication slot on the publisher. An enabled subscription has one.
     pub slot_name: Option<String>,
     /// Whether the subscription is enabled. Even then it runs only on its home branch; see [`Subscription::runs_at`].
     pub enabled: bool,

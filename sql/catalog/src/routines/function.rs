@@ -40,7 +40,7 @@ pub struct Function {
     pub leakproof: bool,
     /// `pg_proc.proparallel`. Users' functions always run on the session's thread.
     pub parallel: char,
-    /// `COST`
+    /// The option `COST`.
     pub cost: f32,
     /// The `ROWS` estimate, or 0 if the function does not return a set.
     pub rows: f32,
@@ -56,7 +56,7 @@ pub struct Function {
     pub aggregate: Option<Aggregate>,
     /// Privileges granted.
     pub privileges: Vec<Grant>,
-    /// The body as its language has compiled it.
+    /// The cached compiled form of the body.
     #[serde(skip)]
     pub compiled: Derived,
 }
@@ -92,7 +92,7 @@ pub enum Language {
 }
 
 impl Language {
-    /// `pg_language.lanname`
+    /// Returns the value of `pg_language.lanname`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Sql => "sql",
@@ -161,7 +161,7 @@ impl SqlBody {
 /// A row of `pg_aggregate`. Its functions are built in or user-defined.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Aggregate {
-    /// The functions that are run.
+    /// The transition and final functions that the aggregate runs.
     pub steps: AggregateMode,
     /// The moving-aggregate mode, which would give the same results faster. It is kept for dumps.
     pub moving: Option<AggregateMode>,
@@ -176,19 +176,19 @@ pub struct Aggregate {
 /// The state and the functions of an aggregate.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct AggregateMode {
-    /// `STYPE`
+    /// The option `STYPE`.
     pub state_type: DataType,
-    /// `SSPACE`
+    /// The option `SSPACE`.
     pub state_bytes: i32,
-    /// `SFUNC`
+    /// The option `SFUNC`.
     pub transition: Oid,
-    /// `FINALFUNC`
+    /// The option `FINALFUNC`.
     pub finish: Option<Oid>,
-    /// `FINALFUNC_EXTRA`
+    /// The option `FINALFUNC_EXTRA`.
     pub final_extra: bool,
     /// `pg_aggregate.aggfinalmodify`
     pub final_modify: char,
-    /// `INITCOND`
+    /// The option `INITCOND`.
     pub initial: Option<String>,
 }
 

@@ -42,9 +42,9 @@ pub struct OperatorHints {
     pub restrict: Oid,
     /// `JOIN`: a built-in estimator, or 0.
     pub join: Oid,
-    /// `HASHES`
+    /// The option `HASHES`.
     pub hashes: bool,
-    /// `MERGES`
+    /// The option `MERGES`.
     pub merges: bool,
 }
 

@@ -36,7 +36,7 @@ pub struct VisibleFunctions<'a> {
     pub builtins_at: Option<usize>,
 }
 
-/// Changes.
+/// Methods that add and remove functions, operators and casts.
 impl Catalog {
     pub(crate) fn insert_function(&mut self, function: Function) {
         let builtin = Overloads::builtin(&function.name);
@@ -60,7 +60,7 @@ impl Catalog {
         self.routines.cast_count += usize::from(self.routines.casts.insert(cast.oid, Arc::new(cast)).is_none());
     }
 
-    /// Removes the function, operator or cast of an OID.
+    /// Removes the function, operator or cast with this OID.
     pub(crate) fn remove_routine(&mut self, oid: Oid) {
         let Some(edges) = self.edges_of_routine(oid) else { return };
         self.dependents.remove(oid, referenced(edges));
@@ -76,7 +76,7 @@ impl Catalog {
 
 /// Lookups by OID.
 impl Catalog {
-    /// A user-defined function, procedure or aggregate.
+    /// Looks up a user-defined function, procedure or aggregate by OID.
     pub fn function(&self, oid: Oid) -> Option<&Arc<Function>> {
         self.routines.functions.get(&oid)
     }
@@ -91,7 +91,7 @@ impl Catalog {
         self.routines.functions.len()
     }
 
-    /// A user-defined operator.
+    /// Looks up a user-defined operator by OID.
     pub fn operator(&self, oid: Oid) -> Option<&Arc<Operator>> {
         self.routines.operators.get(&oid)
     }
@@ -101,7 +101,7 @@ impl Catalog {
         self.routines.operators.values()
     }
 
-    /// A user-defined cast.
+    /// Looks up a user-defined cast by OID.
     pub fn cast(&self, oid: Oid) -> Option<&Arc<Cast>> {
         self.routines.casts.get(&oid)
     }
@@ -122,7 +122,7 @@ impl Catalog {
         self.casts().find(|cast| cast.source == source.bare() && cast.target == target.bare())
     }
 
-    /// The dependencies of the function, operator or cast of an OID.
+    /// Returns the dependencies of the function, operator or cast with this OID.
     pub(crate) fn edges_of_routine(&self, oid: Oid) -> Option<Vec<Edge>> {
         let edges = self.function(oid).map(|function| function.edges());
         edges.or_else(|| self.operator(oid).map(|found| found.edges())).or_else(|| Some(self.cast(oid)?.edges()))
@@ -151,18 +151,18 @@ impl Catalog {
         self.routines.names.find_all(move |(known, _)| (**known).cmp(name)).map(|((_, oid), ())| *oid)
     }
 
-    /// The user-defined functions of a name in a schema.
+    /// Returns the user-defined functions with this name in a schema.
     pub fn functions_in(&self, schema: Oid, name: &str) -> Vec<&Arc<Function>> {
         self.oids_named(name).filter_map(|oid| self.function(oid)).filter(|found| found.schema == schema).collect()
     }
 
-    /// The user-defined operators of a symbol in a schema.
+    /// Returns the user-defined operators with this symbol in a schema.
     pub fn operators_in(&self, schema: Oid, symbol: &str) -> Vec<&Arc<Operator>> {
         self.oids_named(symbol).filter_map(|oid| self.operator(oid)).filter(|found| found.schema == schema).collect()
     }
 
-    /// The schemas in which functions and operators are looked up, in order. `pg_catalog` is first unless the path has it, and
-    /// the temporary schema is searched only if it is named.
+    /// Returns the schemas in which functions and operators are looked up, in order. `pg_catalog` is first unless the
+    /// search path has it, and the temporary schema is searched only if it is named.
     fn routine_schemas<'a>(schema: Option<&'a str>, search_path: &'a [String]) -> Vec<&'a str> {
         let path = search_path.iter().map(String::as_str);
         match schema {
@@ -175,7 +175,8 @@ impl Catalog {
         }
     }
 
-    /// The user-defined functions that the name in a call can mean. An identity in a stored definition means only one.
+    /// Returns the user-defined functions that the name in a call can mean. A name that a stored definition has
+    /// resolved to an OID means only one function.
     pub fn functions_of_call(&self, name: &QualifiedName, search_path: &[String]) -> VisibleFunctions<'_> {
         match name.oid() {
             Some(oid) => VisibleFunctions { functions: self.function(oid).into_iter().collect(), builtins_at: None },

@@ -30,7 +30,8 @@ impl Catalog {
         found.is_some_and(|found| found.oid == function.oid)
     }
 
-    /// Whether the path finds a user-defined function before a built-in one with the same name and arguments.
+    /// Returns whether the search path finds a user-defined function before a built-in one with the same name and
+    /// arguments.
     pub(crate) fn hides_builtin(&self, name: &str, search_path: &[String]) -> bool {
         let visible = self.visible_functions(None, name, search_path);
         let mut earlier = visible.functions.iter().take(visible.builtins_at.unwrap_or(0));
@@ -47,7 +48,7 @@ impl Catalog {
             && alluvium_types::functions::framework::oids::operator_oids(&operator.name, &operands).is_none()
     }
 
-    /// The name of a user-defined function, qualified if the path does not find it.
+    /// Returns the name of a user-defined function, qualified if the search path does not find it.
     pub fn function_name(&self, oid: Oid, search_path: &[String]) -> Option<String> {
         let function = self.function(oid)?;
         Some(match self.is_function_visible(function, search_path) {

@@ -93,7 +93,7 @@ pub enum Securable {
     Function,
     /// Types and domains.
     Type,
-    /// Named stores.
+    /// Named stores, which are object store locations for COPY.
     Store,
     LargeObject,
     Language,
@@ -253,7 +253,7 @@ impl Acl {
         self.entries.iter().map(shown).filter(|entry| !entry.held.is_empty())
     }
 
-    /// The entries that have MAINTAIN.
+    /// Returns the ACL entries that grant the MAINTAIN privilege.
     pub fn maintainers(&self) -> impl Iterator<Item = &AclEntry> {
         self.entries.iter().filter(|entry| entry.held.contains(Privileges::MAINTAIN))
     }

@@ -74,7 +74,7 @@ pub(crate) struct BuiltInAcls {
 }
 
 impl BuiltInAcls {
-    /// Adds a list. The object must have none.
+    /// Adds the access control list of a built-in object, which must not have one yet.
     pub fn insert(&mut self, acl: BuiltInAcl) {
         if acl.restricts_function() {
             self.restricted_count += 1;
@@ -202,8 +202,9 @@ impl Catalog {
         self.built_in_acls.lists.get(&(class::FUNCTION, function)).is_some_and(|acl| acl.restricts_function())
     }
 
-    /// The restricted functions that a call needs. A signature that `pg_proc` lacks stands for all of its name, because PostgreSQL
-    /// would reach one of them by a cast or a default.
+    /// Returns the built-in functions that a call needs and whose stored ACL does not let PUBLIC execute them. A
+    /// signature that `pg_proc` lacks stands for all functions of its name, because PostgreSQL would reach one of them
+    /// by a cast or a default.
     pub fn restricted_for_call<F: Builtin>(&self, function: &FunctionRef<F>) -> Vec<Oid> {
         match function.oid() {
             Some(oid) => Vec::from_iter(self.is_restricted(oid).then_some(oid)),
@@ -211,12 +212,12 @@ impl Catalog {
         }
     }
 
-    /// The restricted functions of a name.
+    /// Returns the built-in functions with this name whose stored ACL does not let PUBLIC execute them.
     pub fn restricted_of_name(&self, name: &str) -> Vec<Oid> {
         system::signatures_of(name).map(|(oid, _)| oid).filter(|oid| self.is_restricted(*oid)).collect()
     }
 
-    /// The function of a built-in cast, if it is restricted.
+    /// Returns the function of a built-in cast, if its stored ACL does not let PUBLIC execute it.
     pub fn restricted_for_cast(&self, from: DataType, to: DataType) -> Option<Oid> {
         system::cast_function(from, to).filter(|oid| self.is_restricted(*oid))
     }
@@ -227,7 +228,7 @@ impl Catalog {
         found.filter(move |(_, extension)| self.schema_of_builtin(*extension) == Some(schema)).map(|(oid, _)| oid)
     }
 
-    /// The changed lists of an extension's functions and types.
+    /// Returns the changed access control lists of an extension's functions and types.
     pub fn built_in_acls_of(&self, extension: &str) -> Vec<Arc<BuiltInAcl>> {
         let functions: hashbrown::HashSet<Oid> =
             system::functions_with_extensions().filter(|(_, of)| *of == Some(extension)).map(|(oid, _)| oid).collect();

@@ -8,19 +8,19 @@ use crate::{Extension, Membership, Oid, PG_CATALOG_OID, Role};
 
 /// `pg_database_owner`: its one member is the owner of the database, without a grant.
 pub const DATABASE_OWNER_OID: Oid = 6171;
-/// `pg_read_all_data`
+/// The OID of the predefined role `pg_read_all_data`.
 pub const READ_ALL_DATA_OID: Oid = 6181;
-/// `pg_write_all_data`
+/// The OID of the predefined role `pg_write_all_data`.
 pub const WRITE_ALL_DATA_OID: Oid = 6182;
-/// `pg_signal_backend`
+/// The OID of the predefined role `pg_signal_backend`.
 pub const SIGNAL_BACKEND_OID: Oid = 4200;
-/// `pg_read_all_stats`
+/// The OID of the predefined role `pg_read_all_stats`.
 pub const READ_ALL_STATS_OID: Oid = 3375;
-/// `pg_write_server_files`
+/// The OID of the predefined role `pg_write_server_files`.
 pub const WRITE_SERVER_FILES_OID: Oid = 4570;
 /// `pg_read_server_files`: may COPY from the object store.
 pub const READ_SERVER_FILES_OID: Oid = 4569;
-/// `pg_checkpoint`
+/// The OID of the predefined role `pg_checkpoint`.
 pub const CHECKPOINT_OID: Oid = 4544;
 /// `pg_maintain`: has MAINTAIN on all tables.
 pub const MAINTAIN_OID: Oid = 6337;

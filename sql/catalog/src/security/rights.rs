@@ -37,7 +37,7 @@ pub enum Access {
     },
 }
 
-/// The memberships that a walk from role to role follows.
+/// The kinds of role membership that a traversal of the role graph follows.
 #[derive(Clone, Copy)]
 enum Follow {
     All,
@@ -45,7 +45,7 @@ enum Follow {
     Settable,
 }
 
-/// Membership.
+/// Checks of role membership.
 impl Catalog {
     /// Whether `member` is `role`, or a member of it directly or through others.
     pub fn is_member(&self, member: Oid, role: Oid) -> bool {
@@ -127,7 +127,7 @@ impl Catalog {
 
 /// Privilege checks.
 impl Catalog {
-    /// Whether a list gives a privilege to a role.
+    /// Returns whether an access control list gives a privilege to a role.
     pub(crate) fn allows(
         &self,
         role: Oid,

@@ -45,7 +45,7 @@ pub struct DefaultPrivileges {
     pub privileges: Vec<Grant>,
 }
 
-/// GRANT role TO role.
+/// A role membership, as `GRANT role TO role` creates it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(missing_docs)]
 pub struct Membership {

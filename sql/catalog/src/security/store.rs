@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::acl::Securable;
 use crate::{Catalog, Grant, Oid, Privilege};
 
-/// The access control list of a store, for all databases. The bootstrap role counts as the owner.
+/// The access control list of a named store (an object store location for COPY), for all databases. The bootstrap role
+/// counts as the owner.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct StoreAcl {
     pub oid: Oid,
@@ -19,13 +20,13 @@ pub struct StoreAcl {
 }
 
 impl Catalog {
-    /// The privileges that have been granted on a store.
+    /// Returns the privileges that have been granted on a named store (an object store location for COPY).
     pub fn store_privileges(&self, store: &StoreEntry) -> &[Grant] {
         let found = self.store_acls().find(|acl| acl.name == store.name && acl.id == store.id);
         found.map(|acl| acl.privileges.as_slice()).unwrap_or_default()
     }
 
-    /// Whether a role has USAGE on a store.
+    /// Returns whether a role has USAGE on a named store (an object store location for COPY).
     pub fn may_use_store(&self, role: Oid, store: &StoreEntry) -> bool {
         self.allows(role, Securable::Store, BOOTSTRAP_ROLE_OID, self.store_privileges(store), Privilege::Usage)
     }

@@ -16,7 +16,8 @@ use crate::{Catalog, Oid, TableStatistics};
 
 /// The memory of an object's entries in the maps of a catalog.
 const ENTRY_BYTES: usize = 512;
-/// Growth of an object that is not refused at the first threshold, because DROP COLUMN and REVOKE need it.
+/// The amount by which a catalog object may still grow at the first threshold of the catalogs' memory limit, because
+/// DROP COLUMN and REVOKE need it.
 const SLIGHT_GROWTH_BYTES: usize = 512;
 /// The placeholder owner that is charged for casts, extensions and comments on less common objects.
 const NO_OWNER: Oid = 0;
@@ -59,7 +60,7 @@ pub fn catalog_bytes() -> usize {
     LEDGER.lock().total_bytes
 }
 
-/// The estimated memory of one row.
+/// The estimated memory of one catalog row.
 #[derive(Debug)]
 pub struct Charge {
     pub(crate) owner: Oid,
@@ -78,8 +79,8 @@ impl Drop for Charge {
     }
 }
 
-/// The memory of a row, which is stored as JSON. An element or a field takes more than its text, and a structure has fields that are
-/// not stored.
+/// Estimates the memory of a catalog row, which is stored as JSON. An element or a field takes more than its text, and
+/// a structure has fields that are not stored.
 fn estimate(object: &Object, row: &[u8]) -> usize {
     let mut structure_bytes = 0;
     let mut in_string = false;
@@ -161,7 +162,7 @@ impl Catalog {
         self.insert(object);
     }
 
-    /// Lets a row use the charge that its transaction holds, so that it counts once.
+    /// Makes a catalog row share the memory charge that its transaction holds, so that the memory is counted once.
     pub(crate) fn share_charge(&mut self, key: ObjectKey, charge: &Arc<Charge>) {
         if self.charges.get(&key).is_some() {
             self.charges.insert(key, charge.clone());
@@ -174,8 +175,8 @@ impl Catalog {
         self.charges.remove(&key);
     }
 
-    /// Charges an object that is about to be stored as `row`. 53200 if the catalogs would take too much memory, unless the role is a
-    /// superuser.
+    /// Accounts for the memory of a catalog object that is about to be stored as `row`. Fails with 53200 if the
+    /// catalogs would take too much memory, unless the role is a superuser.
     pub fn admit(&self, role: Oid, key: ObjectKey, object: &Object, row: &[u8]) -> Result<Arc<Charge>> {
         let owner = self.owner_to_charge(object);
         let bytes = estimate(object, row);

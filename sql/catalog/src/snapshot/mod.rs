@@ -70,7 +70,7 @@ pub struct Catalog {
     index_tables: SharedMap<Oid, Oid>,
     /// Constraint OID → its table.
     constraint_tables: SharedMap<Oid, Oid>,
-    /// Pairs of an OID or the hash of a name, and its owner: see [`owners`].
+    /// An index that maps the OID of a sub-object, or the hash of a name, to the object that has it. See [`owners`].
     owners: SharedMap<(u32, Oid), ()>,
     /// The counts of objects that share a name, for each [`namesakes::NameClass`].
     name_counts: [namesakes::Namesakes; 4],
@@ -86,7 +86,7 @@ pub struct Catalog {
     schema_names: SharedMap<Arc<str>, Oid>,
     /// The versions of the catalog rows that plans depend on.
     versions: SharedMap<(ObjectKind, Oid), RowVersion>,
-    /// The memory of each row.
+    /// The memory of each catalog row.
     pub(super) charges: SharedMap<ObjectKey, Arc<super::snapshot::footprint::Charge>>,
     /// The committed catalog below a transaction's own changes; none if this one is committed.
     pub committed: Option<Arc<Catalog>>,
@@ -139,7 +139,8 @@ impl Catalog {
         changed.iter().try_for_each(|(key, value)| self.apply_row(&key.encode(), Some(value.as_slice())))
     }
 
-    /// The catalog tree's LSN that it is known to hold; see [`CatalogVersions::catalog_version`].
+    /// Returns the LSN up to which this catalog is known to reflect the stored catalog; see
+    /// [`CatalogVersions::catalog_version`].
     pub fn version(&self) -> u64 {
         self.version
     }
@@ -170,7 +171,7 @@ impl Catalog {
         self.collated.find(|_| std::cmp::Ordering::Equal).is_some()
     }
 
-    /// Whether the changes of any table may be captured.
+    /// Returns whether the changes of any table may be captured for logical decoding.
     #[inline]
     pub fn captures_changes(&self) -> bool {
         self.captures_changes
@@ -497,8 +498,8 @@ impl Catalog {
 
 /// Lookups by name.
 impl Catalog {
-    /// A relation by name: in `schema`, or else in the first schema of the path that has it. `pg_catalog`
-    /// is searched first unless the path names it.
+    /// Returns a relation by name: in `schema`, or else in the first schema of the search path that has it.
+    /// `pg_catalog` is searched first unless the path names it.
     pub fn relation(&self, schema: Option<&str>, name: &str, search_path: &[String]) -> Option<Relation> {
         // The session's temporary schema comes before everything else; it is also called pg_temp.
         let temporary = search_path.iter().find(|schema| schema.starts_with(TEMPORARY_SCHEMA_PREFIX));
@@ -604,7 +605,7 @@ impl Catalog {
         self.databases.values().find(|database| database.name == name)
     }
 
-    /// Whether the unqualified name finds this relation along the path.
+    /// Returns whether the unqualified name finds this relation along the search path.
     pub fn is_visible(&self, oid: Oid, search_path: &[String]) -> bool {
         match self.relation_by_oid(oid) {
             Some(relation) => self.relation(None, relation.name(), search_path).is_some_and(|found| found.oid() == oid),

@@ -2,7 +2,7 @@
 
 use super::shared_map::SharedMap;
 
-/// The names that are counted together.
+/// The classes of objects within which equal names are counted.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum NameClass {
     /// Tables, views, sequences and types.
@@ -13,7 +13,7 @@ pub(crate) enum NameClass {
     Function,
 }
 
-/// The counts for one [`NameClass`].
+/// The numbers of objects that share each name, for one [`NameClass`].
 #[derive(Clone, Debug, Default)]
 pub(super) struct Namesakes {
     /// The number of objects for each name hash. No stored count is 0.
@@ -23,7 +23,7 @@ pub(super) struct Namesakes {
 }
 
 impl Namesakes {
-    /// Counts one object more, or one less.
+    /// Increments the count for a name if `is_present`, and otherwise decrements it.
     pub fn update(&mut self, key: u32, is_present: bool) {
         let old = self.count(key);
         let new = if is_present { old + 1 } else { old.saturating_sub(1) };
@@ -43,7 +43,7 @@ impl Namesakes {
         self.counts.get(&key).copied().unwrap_or(0)
     }
 
-    /// The mean count for the name of a random object.
+    /// Returns the expected number of objects that have the same name as a randomly chosen object.
     pub fn mean(&self) -> f64 {
         self.sum_of_squares as f64 / self.sum.max(1) as f64
     }

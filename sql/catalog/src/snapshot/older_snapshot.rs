@@ -29,10 +29,10 @@ use crate::persistence::object::{Object, ObjectKey, ObjectKind, decode_row};
 use crate::persistence::oid_cycle::OidCycle;
 use crate::{Catalog, CatalogChanges, CatalogManager, Index, Oid, Table};
 
-/// The descriptors that a transaction has compared with its snapshot, with the results.
+/// The table descriptors that a transaction has compared with its snapshot, with the results.
 pub(crate) type SnapshotTables = HashMap<Oid, (Arc<Table>, Visibility)>;
 
-/// The way in which a snapshot reads a table.
+/// The way in which a table can be read at a snapshot that may be older than its definition.
 #[derive(Clone)]
 pub(crate) enum Visibility {
     /// The table is read with the catalog's current descriptor.
@@ -202,7 +202,7 @@ impl Comparison<'_> {
         Ok(Visibility::OldTrees(Arc::new(over_old_trees(now, &then))))
     }
 
-    /// Whether the OID counter has begun another cycle since the snapshot.
+    /// Returns whether the OID counter has wrapped around since the snapshot.
     fn has_counter_wrapped(&self, past: &store::Statement) -> Result<bool> {
         let row = past.get(self.store.catalog_tree(), &OidCycle::key().encode())?;
         Ok(OidCycle::of_row(row.as_deref())?.number < self.committed.oid_cycle)
@@ -249,7 +249,7 @@ fn relax_not_null(table: &mut Table, then: &Table) -> bool {
     relaxed
 }
 
-/// The present columns over the trees of the snapshot.
+/// Returns a table descriptor that has the current columns, but reads the trees that the table had at the snapshot.
 fn over_old_trees(now: &Arc<Table>, then: &Table) -> Table {
     let old_index = |index: &Arc<Index>| {
         let old = then.index(index.oid).filter(|old| old.valid)?;

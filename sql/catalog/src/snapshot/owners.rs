@@ -56,7 +56,7 @@ fn type_keys(custom: &CustomType) -> Vec<u32> {
 }
 
 impl Catalog {
-    /// The objects that may have a part of this OID.
+    /// Returns the objects that may have a sub-object, such as a constraint or a trigger, with this OID.
     pub(crate) fn owners_of(&self, part: Oid) -> impl Iterator<Item = Oid> + '_ {
         self.owners.find_all(move |(key, _)| key.cmp(&part)).map(|((_, owner), ())| *owner)
     }
@@ -87,7 +87,7 @@ impl Catalog {
         name.map_or_else(|| counts.mean(), |name| f64::from(counts.count(name_key(name)))).max(1.0)
     }
 
-    /// The names of an object and of its parts that count as namesakes.
+    /// Returns the names of an object and of its sub-objects that enter the counts of objects with equal names.
     fn counted_names(&self, kind: ObjectKind, oid: Oid) -> Option<Vec<(NameClass, u32)>> {
         use NameClass::{Constraint, Function, Relation, Trigger};
         Some(match kind {
@@ -108,7 +108,8 @@ impl Catalog {
         })
     }
 
-    /// Adds the entries of an object that has been inserted, or takes away those of one that is about to be removed.
+    /// Updates the index that finds objects by name and by sub-object. It adds the entries of an inserted object, or
+    /// removes those of an object that is about to be removed.
     pub(super) fn index_owner(&mut self, ObjectKey { kind, oid, .. }: ObjectKey, is_present: bool) {
         for (class, key) in self.counted_names(kind, oid).unwrap_or_default() {
             self.name_counts[class as usize].update(key, is_present);

@@ -23,7 +23,7 @@ use crate::{Catalog, Function, Grant, Oid, Privilege, Sequence, Table, View};
 /// the current privileges.
 pub struct PastCatalog {
     then: Arc<Catalog>,
-    /// The last result, and the version of the catalog whose rights it has.
+    /// The cached historical catalog, and the version of the current catalog from which it took its privileges.
     known: Mutex<Option<(u64, Arc<Catalog>)>>,
 }
 
@@ -33,8 +33,8 @@ impl PastCatalog {
         Self { then, known: Mutex::default() }
     }
 
-    /// The catalog, with the rights of `today`. The same `Arc` comes back as long as nothing has changed.
-    /// 72000 if the OID counter has wrapped since.
+    /// Returns the historical catalog with the privileges of the current catalog `today`. The same `Arc` comes back as
+    /// long as nothing has changed. Fails with 72000 if the OID counter has wrapped since.
     pub fn with_rights_of(&self, today: &Catalog) -> Result<Arc<Catalog>> {
         self.then.require_cycle_of(today)?;
         let mut known = self.known.lock();
@@ -108,7 +108,8 @@ fn update_routines(catalog: &mut Catalog, then: &Catalog, today: &Catalog) {
     }
 }
 
-/// Gives the tables today's policies. Returns those whose policies cannot be evaluated.
+/// Applies the current row security policies to the tables of a historical catalog. Returns the tables whose policies
+/// cannot be evaluated there.
 fn update_policies(catalog: &mut Catalog, then: &Catalog, today: &Catalog) -> Vec<Oid> {
     let mut refused = Vec::new();
     for (old, new) in then.tables().filter_map(|old| Some((old, today.table(old.oid)?))) {
@@ -129,7 +130,8 @@ fn update_policies(catalog: &mut Catalog, then: &Catalog, today: &Catalog) -> Ve
     refused
 }
 
-/// Whether an object that a policy of `table` uses had the same meaning then.
+/// Returns whether an object that a policy of `table` uses had the same meaning in the historical catalog `then` as in
+/// `today`.
 fn is_unchanged(dependency: &Dependency, table: Oid, then: &Catalog, today: &Catalog) -> bool {
     let has_same_column = |table: Oid, position: usize| {
         let data_type = |catalog: &Catalog| Some(catalog.table(table)?.columns.get(position)?.data_type);

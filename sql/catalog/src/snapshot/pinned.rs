@@ -23,8 +23,8 @@ impl PinnedCatalog {
         Self { rights_version: catalog.version(), catalog }
     }
 
-    /// The catalog, with the rights of `newest`. The same `Arc` comes back as long as nothing has changed.
-    /// 72000 if the OID counter has wrapped since.
+    /// Returns the pinned catalog with the privileges of `newest`. The same `Arc` comes back as long as nothing has
+    /// changed. Fails with 72000 if the OID counter has wrapped since.
     pub(crate) fn with_rights_of(&mut self, newest: &Catalog) -> Result<Arc<Catalog>> {
         self.catalog.require_cycle_of(newest)?;
         if self.rights_version < newest.version() {

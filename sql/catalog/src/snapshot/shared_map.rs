@@ -6,7 +6,7 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-/// Entries that a chunk has at most.
+/// The maximum number of entries in a chunk of the map.
 const CHUNK: usize = 64;
 
 /// A list of entries, ascending by key.

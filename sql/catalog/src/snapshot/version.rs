@@ -23,7 +23,8 @@ pub struct RelationVersion {
     hierarchy: Option<u64>,
 }
 
-/// The version of a row; `None` for kinds that no plan holds.
+/// Returns the version of a catalog row, for plan invalidation. Returns `None` for the kinds of rows that no plan
+/// holds.
 pub(crate) fn of_row(key: ObjectKey, value: &[u8]) -> Option<RowVersion> {
     let planned =
         matches!(

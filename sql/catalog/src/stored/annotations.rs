@@ -14,7 +14,7 @@ pub fn take(expr: &mut Expr) -> Expr {
     std::mem::replace(expr, Literal::Null.into())
 }
 
-/// An operand with the cast that the binder applies to it.
+/// Wraps an operand in an annotation for the implicit cast that the binder applies to it.
 pub fn implicit_cast(operand: Expr, to: DataType) -> Expr {
     operand.annotated(Annotation::ImplicitCast(identity::type_name(to)))
 }

@@ -15,7 +15,8 @@ use alluvium_types::functions::extensions::CaselessType;
 use super::annotations::{self, is_extension_operand as is_marked};
 use super::identity;
 
-/// Replaces the marked operands that [`Equivalents`](super::equivalents::Equivalents) has left.
+/// A visitor that rewrites comparisons of case-insensitive types such as `citext` for display. It replaces the marked
+/// operands that [`Equivalents`](super::equivalents::Equivalents) has left.
 pub(super) struct Comparisons {
     pub of: CaselessType,
     /// Whether the search path finds the operators.
@@ -48,7 +49,7 @@ fn null_if(value: Expr, other: Expr) -> ExprKind {
     ExprKind::Indirection { base: Box::new(rest.into()), steps: vec![Step::Index(Literal::Integer(1).into())] }
 }
 
-/// Puts the outputs of a query in lower case where the fields of `row` are marked.
+/// Puts the outputs of a query in lower case where the fields of `row` are marked as case-insensitive.
 fn lower_outputs(query: &mut Query, row: &Expr) {
     let ExprKind::Row { fields, .. } = &row.kind else { return };
     let columns: Vec<Ident> = (1..=fields.len()).map(|at| Ident::new(format!("column{at}"))).collect();

@@ -38,7 +38,7 @@ impl Definition {
     }
 }
 
-/// Lists the casts of a loaded expression at its root.
+/// Annotates the root of an expression that was loaded from the catalog with the user-defined casts that it applies.
 pub(super) fn with_casts(expr: Expr, casts: Vec<Oid>) -> Expr {
     if casts.is_empty() { expr } else { Expr { pos: Pos::STORED, ..expr.annotated(Annotation::Casts(casts)) } }
 }

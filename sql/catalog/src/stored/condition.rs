@@ -25,7 +25,7 @@ pub fn condition_query(condition: &Expr, relation: &QualifiedName, aliases: &[&s
     Query::new(QueryBody::Select(Box::new(select)), Pos::NONE)
 }
 
-/// A stored condition, with current names.
+/// The stored condition of a policy or trigger, with the current names of the objects that it uses.
 pub struct Condition {
     /// The expression.
     pub expr: Expr,

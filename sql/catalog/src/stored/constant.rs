@@ -30,7 +30,8 @@ pub fn load(stored: &TypedValue, catalog: &Catalog) -> Result<(Datum, DataType)>
     Ok((decode_shaped(data_type, catalog.shape(data_type)?.as_ref(), &stored.bytes)?, data_type))
 }
 
-/// The objects that a constant names, and the types whose attributes it has. 0A000 for a role, which is not an object of one database.
+/// Returns the objects that a constant names, and the types whose attributes it has. Fails with 0A000 for a role, which
+/// is not an object of one database.
 pub(super) fn dependencies(stored: &TypedValue, catalog: &Catalog) -> Result<Vec<Dependency>> {
     let (value, data_type) = load(stored, catalog)?;
     if data_type.base == BaseType::Regrole && !data_type.array {

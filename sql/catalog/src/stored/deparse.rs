@@ -23,7 +23,7 @@ use crate::{Catalog, Function, Oid, Table};
 /// Converts stored definitions to SQL text for one session.
 #[derive(Clone, Copy)]
 pub struct Deparser<'a> {
-    /// The source of the names.
+    /// The catalog in which object names are looked up.
     pub catalog: &'a Catalog,
     /// The search path. Objects that it finds are shown without their schemas.
     pub search_path: &'a [String],
@@ -131,7 +131,7 @@ impl Deparser<'_> {
         self.catalog.extension_qualifier(name, self.search_path)
     }
 
-    /// A constant in the session's settings.
+    /// Formats a stored constant according to the session's settings.
     fn constant(&self, stored: &TypedValue) -> Result<String> {
         let (value, data_type) = constant::load(stored, self.catalog)?;
         if let (Datum::Oid(oid), true) = (&value, data_type == DataType::REGCLASS) {
@@ -228,7 +228,8 @@ fn field_by_position(row: Expr, position: usize) -> ExprKind {
     ExprKind::Subquery(select(field, vec![FromItem::Subquery { lateral: false, query, alias, pos: Pos::NONE }]))
 }
 
-/// Replaces the remaining identities and annotations.
+/// A visitor that prepares a stored definition for display, by replacing its remaining resolved references and
+/// annotations.
 struct Shown<'a> {
     deparser: Deparser<'a>,
 }

@@ -12,7 +12,8 @@ use alluvium_types::{DataType, text};
 
 use super::{annotations, identity};
 
-/// Replaces the forms in a bound definition whose annotations have been removed and whose constants are text.
+/// A visitor that rewrites expressions into the equivalent forms that PostgreSQL displays. It expects a bound
+/// definition whose annotations have been removed and whose constants are text.
 pub(super) struct Equivalents;
 
 fn operator(symbol: &str) -> OperatorName {
@@ -104,7 +105,7 @@ fn evident_type(expr: &Expr) -> Option<String> {
     Some(identity::type_name(data_type).to_sql())
 }
 
-/// The evident type of a list, if all its items have the same.
+/// Returns the type name of a list of constants or casts, if all items have the same type.
 fn uniform_type(list: &[Expr]) -> Option<String> {
     let first = evident_type(list.first()?)?;
     list.iter().all(|item| evident_type(item).as_ref() == Some(&first)).then_some(first)

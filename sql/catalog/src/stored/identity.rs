@@ -6,7 +6,7 @@ use alluvium_types::DataType;
 
 use crate::Oid;
 
-/// The relation OID in a column's identity that means the definition's own table.
+/// The placeholder relation OID by which a stored column reference refers to the table that the definition belongs to.
 pub const OWN_TABLE: Oid = 0;
 
 /// A reference to the relation, type or collation with an OID.
@@ -64,7 +64,7 @@ pub fn entry(number: usize) -> Ident {
     Ident::of(Identity::Entry(number))
 }
 
-/// The number in the identity of an alias that [`entry`] has made.
+/// Returns the number of the FROM item that an alias made by [`entry`] refers to.
 pub(super) fn entry_of(identity: Option<&Identity>) -> Option<usize> {
     match identity {
         Some(Identity::Entry(number)) => Some(*number),
@@ -72,7 +72,7 @@ pub(super) fn entry_of(identity: Option<&Identity>) -> Option<usize> {
     }
 }
 
-/// The name of a type without its modifier: an identity for one that is not built in.
+/// Returns a reference to a type, without its modifier. A type that is not built in is referred to by OID.
 pub fn type_name(data_type: DataType) -> TypeName {
     let mut name = TypeName::new(match data_type.custom {
         0 => QualifiedName::new(Some("pg_catalog"), data_type.base.info().name),

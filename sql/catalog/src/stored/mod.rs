@@ -61,7 +61,8 @@ pub struct Definition {
     /// The objects that the definition refers to, sorted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     dependencies: Vec<Dependency>,
-    /// The tree is as a client wrote it. Such a definition exists only while a statement builds a table.
+    /// Whether the syntax tree is still as the client wrote it, with unresolved names. Such a definition exists only
+    /// while a statement builds a table.
     #[serde(default, skip_serializing_if = "super::descriptor::is_default")]
     unbound: bool,
 }
@@ -97,7 +98,7 @@ pub enum Dependency {
     Cast(Oid),
     /// A user-defined collation.
     Collation(Oid),
-    /// The constraint that ON CONFLICT names, by table and constraint.
+    /// The constraint that ON CONFLICT names; the fields identify the table and constraint.
     Constraint(Oid, Oid),
     /// A schema that a `regnamespace` constant names.
     Schema(Oid),
@@ -122,7 +123,8 @@ impl Dependency {
         extension_of_type(name).map(|extension| Self::Extension(extension.to_owned()))
     }
 
-    /// The user-defined function of an identity, or the extension that has a function of this name.
+    /// Returns the dependency for a function name: the user-defined function that it was resolved to, or the extension
+    /// that has a function of this name.
     fn of_function(name: &ast::QualifiedName) -> Option<Self> {
         if let Some(oid) = name.oid() {
             return Some(Self::Function(oid));
@@ -140,7 +142,8 @@ impl Dependency {
 }
 
 impl Definition {
-    /// The definition of a tree in stored form. `implied` are dependencies that the tree does not show.
+    /// Creates a definition from a syntax tree whose names are resolved. `implied` are dependencies that the tree does
+    /// not show.
     pub fn bound(tree: &Tree, implied: Vec<Dependency>, catalog: &Catalog) -> Result<Self> {
         let encoded = EncodedTree::new(tree)?;
         let mut identities = Identities { catalog, found: implied };
@@ -225,12 +228,12 @@ impl Definition {
         Ok(expr)
     }
 
-    /// The query, with current names. Every relation has its schema.
+    /// Returns the query, with the current names of the objects that it uses. Every relation has its schema.
     pub fn query(&self, catalog: &Catalog) -> Result<Box<Query>> {
         query_of(self.statement(catalog)?)
     }
 
-    /// A statement of a routine's body, with current names.
+    /// Returns a statement of a routine's body, with the current names of the objects that it uses.
     pub fn statement(&self, catalog: &Catalog) -> Result<Dml> {
         let mut statement = self.stored_statement()?;
         statement.walk_mut(&mut annotations::RemoveAnnotations { shows_casts: false })?;
@@ -307,7 +310,7 @@ impl VisitorMut for AsWritten {
     }
 }
 
-/// Collects the dependencies that the identities and constants of a tree show.
+/// A visitor that collects the dependencies of a syntax tree from its resolved references and its constants.
 struct Identities<'a> {
     catalog: &'a Catalog,
     found: Vec<Dependency>,

@@ -22,7 +22,7 @@ pub struct UniqueNames {
 }
 
 impl UniqueNames {
-    /// Takes the name, or else `name_1`, `name_2` and so on.
+    /// Reserves and returns `name`. If it is in use, tries `name_1`, `name_2` and so on.
     pub fn take(&mut self, name: &str) -> String {
         let mut unique = name.to_owned();
         while self.taken.contains_key(&unique) {
@@ -65,13 +65,14 @@ pub fn entries(from: &[FromItem]) -> Vec<&FromItem> {
     found
 }
 
-/// Names the columns in an expression over a table's row.
+/// Replaces the stored column references in an expression over a table's row by the columns' current names.
 pub(super) fn of_expression(expr: &mut Expr, table: &Table) -> Result<()> {
     let aliases = HashMap::from_iter([(0, table.name.clone())]);
     expr.walk_mut(&mut Names { source: Source::Row(table), aliases })
 }
 
-/// Names everything in a query. A relation keeps its schema unless there is a search path that finds it.
+/// Replaces all stored references in a query by the objects' current names. A relation keeps its schema unless there is
+/// a search path that finds it.
 pub(super) fn of_query(query: &mut dyn Walk, catalog: &Catalog, search_path: Option<&[String]>) -> Result<()> {
     let mut found = Aliases::default();
     query.walk(&mut found)?;
@@ -84,7 +85,8 @@ pub(super) fn of_query(query: &mut dyn Walk, catalog: &Catalog, search_path: Opt
     query.walk_mut(&mut Names { source, aliases })
 }
 
-/// The entries of a query's own FROM.
+/// Returns the items of a query's top-level FROM clause, with joins flattened. The list is empty unless the query's
+/// body is a SELECT.
 pub fn own_entries(query: &Query) -> Vec<&FromItem> {
     if let QueryBody::Select(select) = &query.body { entries(&select.from) } else { Vec::new() }
 }
@@ -125,7 +127,7 @@ impl Visitor for Unnamed<'_, '_> {
     }
 }
 
-/// The names that a query gives to its entries and common table expressions.
+/// The names that a query gives to its FROM items and common table expressions.
 #[derive(Default)]
 struct Aliases {
     written: HashSet<String>,
@@ -162,7 +164,7 @@ impl Visitor for Aliases {
     }
 }
 
-/// The origin of the names.
+/// The source in which the current names of referenced objects are looked up.
 enum Source<'a> {
     Row(&'a Table),
     Query { catalog: &'a Catalog, search_path: Option<&'a [String]>, ctes: HashSet<String> },

@@ -18,7 +18,8 @@ use super::{Definition, Dependency, UniqueNames, annotations, constant, identity
 use crate::persistence::object::Object;
 use crate::{Catalog, CustomType, CustomTypeKind, Function, KeySource, Oid, SqlBody, Table, View};
 
-/// A change of one composite type or relation.
+/// A change to the attributes of one composite type or relation, which is applied to the stored definitions that
+/// contain its values.
 pub struct TypeChange {
     object: Oid,
     /// The current catalog with the object's old definition.
@@ -34,12 +35,13 @@ impl TypeChange {
         Self { object, then: Arc::new(then), now: Arc::clone(now) }
     }
 
-    /// The dependencies of the definitions that may spell out values of an object.
+    /// Returns the dependencies that mark the stored definitions which may contain values of the row type `object`.
     pub fn dependencies(object: Oid) -> [Dependency; 2] {
         [Dependency::Values(object), Dependency::Attributes(object)]
     }
 
-    /// The table, view, routine or type of an OID with updated definitions; `None` if it no longer exists.
+    /// Returns a copy of the table, view, routine or type with this OID, in which the stored definitions are updated.
+    /// Returns `None` if the object no longer exists.
     pub fn updated(&mut self, dependent: Oid) -> Result<Option<Object>> {
         let Some(mut row) = self.now.row_with_definitions(dependent) else { return Ok(None) };
         for definition in definitions(&mut row) {
@@ -95,7 +97,7 @@ impl TypeChange {
         Ok(())
     }
 
-    /// A value with the current attributes in all rows that it contains.
+    /// Converts a value so that all rows in it have the current attributes of their types.
     fn value(&self, old: &Datum, data_type: DataType) -> Result<Datum> {
         alluvium_base::supervision::descend()?;
         let record = match old {
@@ -170,7 +172,7 @@ impl VisitorMut for TypeChange {
 }
 
 impl Catalog {
-    /// A copy of the table, view, routine or type of an OID.
+    /// Returns a copy of the table, view, routine or type with this OID.
     fn row_with_definitions(&self, oid: Oid) -> Option<Object> {
         (self.table(oid).map(|table| Object::Table(Table::clone(table))))
             .or_else(|| self.view(oid).map(|view| Object::View(View::clone(view))))
@@ -179,7 +181,7 @@ impl Catalog {
     }
 }
 
-/// The definitions of a row: those whose dependencies are its edges.
+/// Returns the stored queries and expressions of a catalog object, from which its dependency edges are derived.
 fn definitions(row: &mut Object) -> Vec<&mut Definition> {
     let mut found = Vec::new();
     match row {

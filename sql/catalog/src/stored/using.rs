@@ -11,7 +11,8 @@ use alluvium_syntax::{Visitor, VisitorMut, Walk};
 use super::{annotations, entries, identity};
 use crate::{Catalog, Oid};
 
-/// Turns annotated conditions back into USING, in a query that still has its identities.
+/// A visitor that turns annotated join conditions back into USING, in a query whose stored references have not been
+/// replaced by names yet.
 pub(super) struct ShowUsing<'a> {
     pub catalog: &'a Catalog,
     pub search_path: &'a [String],

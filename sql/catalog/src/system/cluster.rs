@@ -255,7 +255,7 @@ fn pg_settings(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-/// The values of ALTER SYSTEM, which are in no file.
+/// Adds the rows of `pg_file_settings`: the values of ALTER SYSTEM, although they are not stored in a file.
 fn pg_file_settings(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for ((name, value), number) in context.catalog.system_settings().values.iter().zip(1i32..) {
         row!(rows, seqno: number, name: name, setting: value, applied: true);
@@ -465,7 +465,7 @@ fn pg_stat_replication(context: &SystemContext<'_>, rows: &mut Rows) -> Result<(
 /// The time without a response from the log after which a replica counts as disconnected.
 const RECEIVER_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 
-/// One row on a read replica that is connected to the log.
+/// Adds the row of `pg_stat_wal_receiver`, which exists on a read replica that is connected to the log.
 fn pg_stat_wal_receiver(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     if let Some(status) = context.store.replay_status().filter(|status| status.silence < RECEIVER_TIMEOUT) {
         let end = Datum::PgLsn(status.log_end_lsn.0);
@@ -519,7 +519,7 @@ fn alluvium_columnar_segments(context: &SystemContext<'_>, rows: &mut Rows) -> R
     Ok(())
 }
 
-/// The limits that throttle writers now; usually none.
+/// Adds the rows of `alluvium_log_rate`: the limits that currently throttle writers. Usually there are none.
 fn alluvium_log_rate(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     let count = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     for limit in context.store.log_limits() {

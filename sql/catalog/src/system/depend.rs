@@ -18,7 +18,7 @@ system_views! { "pg_catalog"
     }
 }
 
-/// Catalog, object and sub-object.
+/// An object address as in `pg_depend`: the catalog's OID, the object's OID and the sub-object number.
 type Address = (Oid, Oid, i32);
 
 fn relation(oid: Oid) -> Address {
@@ -53,7 +53,7 @@ fn address(dependent: Dependent) -> Address {
     }
 }
 
-/// The referenced object of an edge, and the type of the dependency.
+/// Returns the referenced object of a dependency edge, and the type of the dependency.
 fn referenced(catalog: &Catalog, dependent: Dependent, dependency: &Dependency) -> Option<(Address, &'static str)> {
     let address = match (dependency, dependent) {
         (

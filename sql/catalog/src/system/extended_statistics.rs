@@ -37,7 +37,7 @@ fn kinds(object: &StatisticsObject) -> Datum {
     char_array(object.kinds.iter().map(|kind| kind.letter()).chain(object.expressions.first().map(|_| "e")))
 }
 
-/// The attribute numbers of some keys. Those of expressions are negative.
+/// Returns the attribute numbers of some keys of a statistics object. Those of expressions are negative.
 fn numbers(object: &StatisticsObject, keys: KeySet) -> String {
     let number = |key: usize| match object.columns.get(key) {
         Some(position) => (position + 1).to_string(),

@@ -26,7 +26,8 @@ system_views! { "pg_catalog"
     }
 }
 
-/// The objects asked for that belong to installed extensions: the OIDs of the catalog, the object and the extension.
+/// Returns the requested objects that belong to installed extensions: the OIDs of the catalog, the object and the
+/// extension.
 pub(super) fn installed_members(context: &SystemContext<'_>) -> Vec<(Oid, Oid, Oid)> {
     static MEMBERS: LazyLock<Vec<(Oid, Oid, &str)>> = LazyLock::new(|| members().collect());
     // These have no members.

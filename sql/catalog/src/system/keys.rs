@@ -29,18 +29,19 @@ pub enum KeyKind {
 }
 
 impl KeyKind {
-    /// Whether rows of any owner may have the value 0, which then cannot be searched for.
+    /// Returns whether the view's rows for any catalog object may have 0 in this column. If so, the value 0 cannot be
+    /// searched for.
     pub fn may_be_zero(self) -> bool {
         matches!(self, Self::OwnerOrZero | Self::ReferencedOrZero)
     }
 
-    /// The estimated number of owners that one value finds.
+    /// Returns the estimated number of catalog objects that a search for one value of this column finds.
     pub fn owners(self) -> f64 {
         if matches!(self, Self::Unique | Self::Owner | Self::OwnerOrZero) { 1.0 } else { 3.0 }
     }
 }
 
-/// The estimated size of a view.
+/// The estimated size of a system view.
 #[derive(Clone, Copy, Debug)]
 pub struct ViewSize {
     /// The number of objects from which the view's rows are computed.
@@ -173,13 +174,13 @@ impl SystemView {
         keys.iter().find(|(key, _)| *key == name).map(|(_, kind)| *kind)
     }
 
-    /// The size of a view that has keys.
+    /// Returns the estimated size of a system view that has searchable columns.
     pub fn size(&self, catalog: &Catalog) -> Option<ViewSize> {
         let (owners, rows_per_owner, _) = profile(self.name)?;
         Some(ViewSize { owners: count(owners, catalog), built_in: owners.1 as f64, rows_per_owner })
     }
 
-    /// The estimated number of objects that share one value of a key: `name`, if that is known.
+    /// Estimates how many objects share one value of a searchable column. `name` is that value, if it is known.
     pub fn namesakes(&self, column: usize, name: Option<&str>, catalog: &Catalog) -> f64 {
         let class = match self.columns[column].0 {
             "nspname" | "collname" => return 1.0,
@@ -193,7 +194,7 @@ impl SystemView {
         catalog.namesake_count(class, name)
     }
 
-    /// The estimated distinct values of a key, and of the columns that are known to have few.
+    /// Estimates the number of distinct values of a searchable column, or of a column that is known to have few.
     pub fn distinct(&self, column: usize, catalog: &Catalog) -> Option<f64> {
         if let Some(kind) = self.key(column) {
             let ViewSize { owners, rows_per_owner, .. } = self.size(catalog)?;

@@ -10,7 +10,7 @@ use crate::persistence::large_object::LargeObjects;
 use crate::security::acl::Securable;
 use crate::{Catalog, Oid, class};
 
-/// `pg_largeobject_metadata`
+/// The OID of the system catalog `pg_largeobject_metadata`.
 const METADATA: Oid = 2995;
 
 system_views! { "pg_catalog"
@@ -30,13 +30,14 @@ fn streamed(_: &SystemContext<'_>, _: &mut Rows) -> Result<()> {
 /// Rows that are read as they are asked for.
 pub type RowStream = Box<dyn Iterator<Item = Result<Row>> + Send>;
 
-/// The objects to scan, one at a time; `None` stands for all.
+/// Returns the large objects to scan, one at a time; `None` stands for all.
 fn chosen(wanted: Option<&Wanted>) -> Vec<Option<Oid>> {
     wanted.map_or_else(|| vec![None], |wanted| wanted.oids().map(Some).collect())
 }
 
 impl SystemView {
-    /// The rows of a view of stored objects, which [`SystemView::rows`] does not have. `None` for any other view.
+    /// Streams the rows of a system view of large objects, which [`SystemView::rows`] does not have. Returns `None` for
+    /// any other view.
     pub fn stream(
         &self,
         catalog: &std::sync::Arc<Catalog>,

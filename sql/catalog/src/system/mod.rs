@@ -105,7 +105,7 @@ impl SystemView {
 pub struct SystemContext<'a> {
     /// The catalog as the statement sees it.
     pub catalog: &'a Catalog,
-    /// The engine.
+    /// The storage and transaction engine.
     pub store: &'a dyn Store,
     /// The statement through which large objects are read. Without one they are left out.
     pub statement: Option<&'a Statement>,
@@ -119,12 +119,12 @@ pub struct SystemContext<'a> {
 }
 
 impl SystemContext<'_> {
-    /// Shows definitions with the session's search path and settings.
+    /// Calls `show` with a deparser that uses the session's search path and settings.
     fn deparse<T>(&self, show: impl FnOnce(super::stored::Deparser<'_>) -> Result<T>) -> Result<T> {
         show(super::stored::Deparser { catalog: self.catalog, search_path: &self.search_path(), eval: self.eval })
     }
 
-    /// The time at which the server began to count; null without a session.
+    /// Returns the time at which the server began to collect statistics; null without a session.
     fn started(&self) -> alluvium_types::Datum {
         crate::functions::usage::counted_since(None, self.eval)
     }
@@ -150,7 +150,7 @@ impl SystemContext<'_> {
 
 /// The views of session-local state: `pg_prepared_statements` and `pg_cursors`.
 pub const SESSION_VIEWS: [Oid; 2] = [PREPARED_STATEMENTS_VIEW, 12077];
-/// `pg_prepared_statements`
+/// The OID of the view `pg_prepared_statements`.
 pub const PREPARED_STATEMENTS_VIEW: Oid = 12095;
 
 /// All system views.

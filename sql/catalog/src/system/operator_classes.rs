@@ -30,7 +30,7 @@ system_views! { "pg_catalog"
 /// `pg_am.oid` of B-trees.
 const BTREE: Oid = 403;
 
-/// `pg_opclass.oid` of the class that hashes enums.
+/// The `pg_opclass.oid` of the operator class that hashes enums.
 pub(super) const HASH_ENUM_CLASS: Oid = 10_070;
 
 type Class = (Oid, &'static str, Oid, &'static str, &'static str);
@@ -70,7 +70,7 @@ const CLASSES: &[Class] = &[
     (10_088, "jsonb_ops", 4033, "jsonb_ops", "jsonb"),
 ];
 
-/// Classes that an index has only when it names them. They order as the default ones do.
+/// The operator classes that an index has only when it names them. They order as the default ones do.
 const NAMED_CLASSES: &[Class] = &[
     (4217, "text_pattern_ops", 2095, "text_pattern_ops", "text"),
     (4218, "varchar_pattern_ops", 2095, "text_pattern_ops", "text"),
@@ -91,10 +91,11 @@ fn with_type(class: &'static Class) -> Option<(&'static Class, BaseType)> {
     Some((class, TYPES.iter().find(|info| info.name == class.4)?.base))
 }
 
-/// The B-tree classes of extensions are numbered from here, each followed by its family.
+/// The first OID for the B-tree operator classes of extensions. The OID of each class is followed by that of its
+/// family.
 const FIRST_EXTENSION_CLASS: Oid = 10_600;
 
-/// The B-tree classes of extensions, each with its OID and the name of its extension.
+/// Returns the B-tree operator classes of extensions, each with its OID and the name of its extension.
 pub(super) fn extension_classes() -> impl Iterator<Item = (&'static ClassDefinition, Oid, &'static str)> {
     let all = EXTENSIONS.iter().flat_map(|of| of.operator_classes.iter().map(|class| (class, of.name)));
     let ordered = all.filter(|(class, _)| class.entries == ClassEntries::Ordered);
@@ -125,7 +126,7 @@ pub(super) fn operator_class(data_type: DataType, named: Option<&str>) -> Oid {
     classes().find(|(_, found)| *found == base).map_or(0, |(class, _)| class.0)
 }
 
-/// The classes of inverted indexes that exist, each with the OIDs of its method and its schema.
+/// Returns the operator classes of inverted indexes that exist, each with the OIDs of its method and its schema.
 pub(super) fn inverted_classes(catalog: &Catalog) -> impl Iterator<Item = (&'static OperatorClass, Oid, Oid)> {
     OperatorClass::all().iter().filter_map(|class| {
         let schema = catalog.schema_of_builtin(class.extension)?;
@@ -134,7 +135,7 @@ pub(super) fn inverted_classes(catalog: &Catalog) -> impl Iterator<Item = (&'sta
 }
 
 impl IndexMethod {
-    /// `pg_am.oid`
+    /// Returns the value of `pg_am.oid`.
     pub fn oid(self) -> Oid {
         match self {
             Self::BTree => BTREE,

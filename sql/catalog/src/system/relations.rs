@@ -87,7 +87,8 @@ const HEAP: Oid = 2;
 /// Bytes of a page, for `relpages`.
 const PAGE_BYTES: f64 = 8192.0;
 
-/// OIDs of things that have none of their own here (defaults, rules), in a range that is never allocated.
+/// Derives an OID for an object that has none of its own here, such as a default or a rule. The OID lies in a range
+/// that is never allocated.
 pub fn derived_oid(relation: Oid, sub: u32) -> Oid {
     let mixed = (u64::from(relation) << 12 | u64::from(sub & 0xFFF)).wrapping_mul(0x9E37_79B9_7F4A_7C15);
     0x8000_0000 | (mixed >> 33) as u32
@@ -273,7 +274,7 @@ pub(super) fn by_value(data_type: DataType) -> bool {
     !data_type.array && matches!(data_type.length(), 1 | 2 | 4 | 8)
 }
 
-/// `attidentity`
+/// Returns the value of `attidentity`.
 fn identity_letter(identity: Option<crate::Identity>) -> &'static str {
     identity.map_or("", |identity| if identity.always { "a" } else { "d" })
 }
@@ -452,7 +453,7 @@ fn add_index(context: &SystemContext<'_>, index: &TableIndex, rows: &mut Rows) -
     Ok(())
 }
 
-/// `pg_constraint.conexclop`
+/// Returns the value of `pg_constraint.conexclop`.
 fn exclusion_operators(index: &TableIndex) -> alluvium_types::Datum {
     let Some(definition) = index.index.as_ref().filter(|definition| definition.is_exclusion()) else {
         return alluvium_types::Datum::Null;

@@ -48,7 +48,7 @@ pub(super) mod column {
 /// NOT NULL.
 const FIRST_VIEW_OID: u32 = 10_000;
 
-/// Rows under construction.
+/// The rows of a system view under construction.
 pub(super) struct Rows {
     columns: &'static [(&'static str, DataType)],
     template: Row,
@@ -152,7 +152,7 @@ macro_rules! system_views {
 pub(super) use row;
 pub(super) use system_views;
 
-/// Values of system views.
+/// Conversion of a Rust value to a column value of a system view.
 pub(super) trait ToDatum {
     fn to_datum(self) -> Datum;
 }
@@ -203,47 +203,47 @@ fn array(element: DataType, lower_bound: i32, elements: Vec<Datum>) -> Datum {
     Array::unchecked(element, dimensions, elements)
 }
 
-/// `text[]`
+/// Builds a value of the type `text[]`.
 pub(super) fn text_array<T: AsRef<str>>(items: impl IntoIterator<Item = T>) -> Datum {
     array(DataType::TEXT, 1, items.into_iter().map(Datum::text).collect())
 }
 
-/// `name[]`
+/// Builds a value of the type `name[]`.
 pub(super) fn name_array(items: Vec<String>) -> Datum {
     array(DataType::NAME, 1, items.into_iter().map(Datum::text).collect())
 }
 
-/// `"char"[]`
+/// Builds a value of the type `"char"[]`.
 pub(super) fn char_array<'a>(items: impl IntoIterator<Item = &'a str>) -> Datum {
     array(DataType::INTERNAL_CHAR, 1, items.into_iter().map(Datum::text).collect())
 }
 
-/// `oid[]`
+/// Builds a value of the type `oid[]`.
 pub(super) fn oid_array(items: impl IntoIterator<Item = u32>) -> Datum {
     array(DataType::OID, 1, items.into_iter().map(Datum::Oid).collect())
 }
 
-/// `regtype[]`
+/// Builds a value of the type `regtype[]`.
 pub(super) fn regtype_array(items: impl IntoIterator<Item = u32>) -> Datum {
     array(DataType::REGTYPE, 1, items.into_iter().map(Datum::Oid).collect())
 }
 
-/// `int2[]`
+/// Builds a value of the type `int2[]`.
 pub(super) fn int2_array(items: impl IntoIterator<Item = i16>) -> Datum {
     array(DataType::INT2, 1, items.into_iter().map(Datum::Int2).collect())
 }
 
-/// `float4[]`
+/// Builds a value of the type `float4[]`.
 pub(super) fn float4_array(items: impl IntoIterator<Item = f32>) -> Datum {
     array(DataType::FLOAT4, 1, items.into_iter().map(Datum::Float4).collect())
 }
 
-/// `int2vector`
+/// Builds a value of the type `int2vector`.
 pub(super) fn int2_vector(items: impl IntoIterator<Item = i16>) -> Datum {
     array(DataType::INT2, 0, items.into_iter().map(Datum::Int2).collect())
 }
 
-/// `oidvector`
+/// Builds a value of the type `oidvector`.
 pub(super) fn oid_vector(items: impl IntoIterator<Item = u32>) -> Datum {
     array(DataType::OID, 0, items.into_iter().map(Datum::Oid).collect())
 }

@@ -27,7 +27,7 @@ system_views! { "pg_catalog"
     }
 }
 
-/// The functions that these catalogs refer to. They cannot be called.
+/// The functions that the text search catalogs refer to. They cannot be called.
 pub(super) const SUPPORT_FUNCTIONS: &[(Oid, &str)] = &[
     (3717, "prsd_start"),
     (3718, "prsd_nexttoken"),
@@ -91,7 +91,7 @@ fn pg_ts_template(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-/// The comments on the built-in objects: catalog, object and text.
+/// Returns the comments on the built-in text search objects: catalog, object and text.
 pub(crate) fn descriptions() -> impl Iterator<Item = (Oid, Oid, String)> {
     const SIMPLE: &str = "simple dictionary: just lower case and check for stopword";
     let text = |object: &TextSearchObject| match (object.name.as_str(), object.mappings()) {
@@ -109,7 +109,8 @@ pub(crate) fn descriptions() -> impl Iterator<Item = (Oid, Oid, String)> {
     objects.chain(others.map(|(class, oid, text)| (class, oid, text.to_owned())))
 }
 
-/// The rows of `pg_depend` for users' objects: both catalogs and objects, and the type of the dependency.
+/// Returns the rows of `pg_depend` for user-defined text search objects: both catalogs and objects, and the type of the
+/// dependency.
 pub(super) fn dependencies(catalog: &Catalog) -> Vec<((Oid, Oid), (Oid, Oid), &'static str)> {
     let unaccent = (class::TEXT_SEARCH_TEMPLATE, Template::Unaccent as u32);
     let extension = catalog.extension_named(Template::Unaccent.name());

@@ -39,7 +39,7 @@ fn firing_letter(firing: Firing) -> &'static str {
     }
 }
 
-/// `tgtype`
+/// Returns the value of `tgtype`.
 fn type_bits(trigger: &Trigger) -> i16 {
     let timing = match trigger.timing {
         TriggerTiming::After => 0,
@@ -115,7 +115,7 @@ pub(super) fn standard_triggers(context: &SystemContext<'_>, rows: &mut Rows) ->
     Ok(())
 }
 
-/// `information_schema.triggered_update_columns`
+/// Adds the rows of `information_schema.triggered_update_columns`.
 pub(super) fn update_columns(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for relation in visible(context) {
         let database = context.database_name();

@@ -46,7 +46,7 @@ system_views! { "pg_catalog"
     }
 }
 
-/// Casts are numbered from here, where Postgres numbers its own.
+/// The first OID of the built-in casts. PostgreSQL numbers its casts from the same OID.
 const FIRST_CAST_OID: u32 = 10_034;
 
 /// Pseudo-types of functions that cannot be called from SQL, by OID, name and length: no value here has them.
@@ -59,7 +59,7 @@ pub(super) const TABLE_HANDLER: u32 = 269;
 pub(super) const INDEX_HANDLER: u32 = 325;
 pub(super) const ANY_ARRAY: u32 = BaseType::AnyArray as u32;
 const ARRAY_SUBSCRIPT_HANDLER: u32 = 6179;
-/// `raw_array_subscript_handler`
+/// The OID of the function `raw_array_subscript_handler`.
 const SHAPE_SUBSCRIPT_HANDLER: u32 = 6180;
 
 /// A built-in type's name by OID, as `format_type` shows it.
@@ -72,7 +72,7 @@ pub(super) fn type_name(oid: u32) -> String {
     }
 }
 
-/// The fields that differ between types; the rest follows from the name.
+/// The fields of `pg_type` that differ between types; the rest follows from the name.
 struct TypeRow<'a> {
     oid: u32,
     name: &'a str,
@@ -203,7 +203,7 @@ fn add_custom_types(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
     Ok(())
 }
 
-/// `domain_in` and `domain_recv`
+/// The OID of the function `domain_in`. `DOMAIN_RECEIVE` is that of `domain_recv`.
 const DOMAIN_INPUT: u32 = 2597;
 const DOMAIN_RECEIVE: u32 = 2598;
 

@@ -15,10 +15,10 @@ use crate::{
     Sequence, Table, View,
 };
 
-/// The objects whose rows a search asks for.
+/// The objects whose rows a search of a system view requests.
 #[derive(Debug, Default)]
 pub struct Wanted {
-    /// The OIDs that were searched for, and those of the owners that were found.
+    /// The OIDs that were searched for, and those of the objects that were found to contain a match.
     oids: BTreeSet<Oid>,
     /// The names that were searched for. Built-in objects are compared with them.
     names: BTreeSet<String>,
@@ -116,39 +116,39 @@ wanted_objects! {
 }
 
 impl<'a> SystemContext<'a> {
-    /// Whether the object of an OID is asked for.
+    /// Returns whether the scan of the system view requests the object with this OID.
     pub(super) fn wants_oid(&self, oid: Oid) -> bool {
         self.wanted.is_none_or(|wanted| wanted.oids.contains(&oid))
     }
 
-    /// Whether a built-in object is asked for, by its OID or its name.
+    /// Returns whether the scan of the system view requests a built-in object, by its OID or its name.
     pub(super) fn wants(&self, oid: Oid, name: &str) -> bool {
         self.wanted.is_none_or(|wanted| wanted.oids.contains(&oid) || wanted.names.contains(name))
     }
 
-    /// Whether any OID below those of users' objects is asked for.
+    /// Returns whether the scan of the system view requests any OID below those of user-defined objects.
     pub(super) fn wants_system_oids(&self) -> bool {
         self.wanted.is_none_or(|wanted| wanted.oids.first().is_some_and(|oid| *oid < FIRST_USER_OID))
     }
 
-    /// The system views asked for.
+    /// Returns the system views that the current scan requests.
     pub(super) fn system_views(&self) -> impl Iterator<Item = &'static SystemView> {
         super::views().filter(move |view| self.wants(view.oid, view.name))
     }
 
-    /// The views and materialized views asked for.
+    /// Returns the views and materialized views that the current scan requests.
     pub(super) fn defined_relations(&self) -> impl Iterator<Item = Relation> + use<'a> {
         let materialized = self.tables().filter(|table| table.materialized.is_some()).cloned().map(Relation::Table);
         self.views().cloned().map(Relation::View).chain(materialized)
     }
 
-    /// The tables and views asked for that have triggers.
+    /// Returns the tables and views that the current scan requests and that have triggers.
     pub(super) fn triggered_relations(&self) -> impl Iterator<Item = Relation> + use<'a> {
         let tables = self.tables().filter(|table| !table.triggers.is_empty()).cloned().map(Relation::Table);
         tables.chain(self.views().filter(|view| !view.triggers.is_empty()).cloned().map(Relation::View))
     }
 
-    /// The dependencies of the objects asked for.
+    /// Returns the dependencies of the objects that the current scan requests.
     pub(super) fn edges(&self) -> impl Iterator<Item = Edge> + use<'a> {
         self.tables()
             .flat_map(|table| table.edges())
@@ -159,7 +159,7 @@ impl<'a> SystemContext<'a> {
             .chain(self.custom_types().flat_map(|custom| custom.edges()))
     }
 
-    /// The comments on the objects asked for, in the form of [`Catalog::comments`].
+    /// Returns the comments on the objects that the current scan requests, in the form of [`Catalog::comments`].
     pub(super) fn comments(&self) -> Objects<'a, (Oid, Oid, i32, &'a str)> {
         let catalog = self.catalog;
         match self.wanted {

@@ -10,7 +10,7 @@ use super::is_temporary_oid;
 use crate::stored::Dependency;
 use crate::{Catalog, Dependent, Oid, Table};
 
-/// The consequence of a broken assumption.
+/// The repair that a temporary object needs after a permanent object on which it relies has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Repair {
     /// An object or a part of one is dropped, because an object that it uses is gone.
@@ -22,7 +22,7 @@ pub enum Repair {
     Disinherit { table: Oid, parent: Oid },
     /// The columns of a table take the new attributes of their row types. Nothing is lost.
     Reshape(Oid),
-    /// An object passes to `heir` after REASSIGN OWNED, or is dropped after DROP OWNED.
+    /// An object passes to the new owner `heir` after REASSIGN OWNED, or is dropped after DROP OWNED.
     Disown { object: Oid, heir: Option<Oid> },
 }
 
@@ -31,7 +31,7 @@ type Attributes = Vec<(usize, String, DataType)>;
 
 #[derive(Clone)]
 pub(super) enum Assumption {
-    /// The target of an edge exists, and has this [`signature`].
+    /// The target of a dependency exists, and has this [`signature`].
     Uses { dependent: Dependent, dependency: Dependency, signature: Vec<(usize, Option<DataType>)> },
     /// A parent exists, and has no column beyond those of its child.
     Inherits { table: Oid, parent: Oid, columns: Attributes },

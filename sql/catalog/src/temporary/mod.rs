@@ -40,7 +40,7 @@ impl ObjectKey {
     }
 }
 
-/// One version of a row.
+/// One version of the catalog row of a temporary object.
 struct Row {
     key: ObjectKey,
     value: Bytes,
@@ -64,11 +64,11 @@ impl Row {
     }
 }
 
-/// The state that the sessions of a compute share. Only DDL uses it.
+/// The state about temporary objects that the sessions of a compute share. Only DDL uses it.
 #[derive(Default)]
 pub struct TemporaryRegistry {
     blocks: Arc<Mutex<Blocks>>,
-    /// The definitions that exist, committed or not, and those that a rollback would bring back.
+    /// The definitions of temporary objects that exist, committed or not, and those that a rollback would bring back.
     rows: Mutex<Vec<Weak<Row>>>,
 }
 
@@ -101,8 +101,9 @@ impl TemporaryRegistry {
         self.rows.lock().iter().filter_map(Weak::upgrade).filter(|row| row.schema != own_schema).collect()
     }
 
-    /// The objects of other sessions that a statement breaks, with their repairs. It has changed the catalog from `before` to `after`;
-    /// `committed` tells the changes that concurrent transactions have made meanwhile.
+    /// Returns the temporary objects of other sessions that a statement breaks, with their repairs. The statement has
+    /// changed the catalog from `before` to `after`. `committed` has the changes that concurrent transactions have made
+    /// meanwhile.
     pub fn broken_by(&self, [before, after, committed]: [&Catalog; 3], own_schema: &str) -> Vec<(String, Repair)> {
         let mut broken = Vec::new();
         for row in self.rows_outside(own_schema).iter().filter(|row| row.key.database == after.database_oid()) {
@@ -154,7 +155,7 @@ impl TemporaryCatalog {
         self.rows.values().flat_map(|row| row.repairs(catalog)).collect()
     }
 
-    /// The number of the running transaction's changes.
+    /// Returns the number of the running transaction's changes to temporary objects.
     pub(crate) fn changes(&self) -> usize {
         self.undo.len() + self.transfers.len()
     }
@@ -176,7 +177,8 @@ impl TemporaryCatalog {
         }
     }
 
-    /// `permanent` with the temporary objects. The same `Arc` comes back as long as neither has changed.
+    /// Returns the catalog `permanent` merged with the session's temporary objects. The same `Arc` comes back as long
+    /// as neither has changed.
     pub(crate) fn merged_with(&mut self, permanent: Arc<Catalog>) -> Result<Arc<Catalog>> {
         if self.has_new_owners.swap(false, Ordering::Acquire) {
             self.merged = None;
@@ -239,7 +241,8 @@ impl CatalogChanges {
         self.temporary.get_or_insert_default()
     }
 
-    /// Writes a temporary row, which `catalog` has already. `schema` is the session's.
+    /// Writes the catalog row of a temporary object, which `catalog` already contains. `schema` is the session's
+    /// temporary schema.
     pub fn put_temporary(
         &mut self,
         admitted: AdmittedRow,
@@ -272,7 +275,7 @@ impl CatalogChanges {
         self.change_temporary(key, Some(row));
     }
 
-    /// Deletes a temporary row; a missing one is no error.
+    /// Deletes the catalog row of a temporary object. A missing row is not an error.
     pub fn delete_temporary(&mut self, key: ObjectKey) {
         self.change_temporary(key, None);
     }

@@ -15,10 +15,10 @@ use crate::Oid;
 /// The range of OIDs for temporary objects. Permanent objects have lower OIDs. Higher OIDs are derived, such as those
 /// of array types.
 pub(crate) const TEMPORARY_OIDS: Range<Oid> = 0x1E00_0000..0x2000_0000;
-/// OIDs leased at once.
+/// The number of OIDs for temporary objects that a session leases at a time.
 const BLOCK: Oid = 256;
 const BLOCKS: u32 = (TEMPORARY_OIDS.end - TEMPORARY_OIDS.start) / BLOCK;
-/// The blocks that the sessions of one role may lease together.
+/// The maximum number of OID blocks that the sessions of one role may lease together.
 const MAX_BLOCKS_OF_ROLE: usize = BLOCKS as usize / 4;
 /// The minimum number of blocks that a session leases between two searches for unused blocks.
 const SPARE_BLOCKS: usize = 4;
@@ -33,7 +33,7 @@ pub fn is_temporary_oid(oid: Oid) -> bool {
 pub(super) struct Blocks {
     next: u32,
     leased: BTreeSet<u32>,
-    /// The number of leased blocks of each role that has any.
+    /// The number of leased OID blocks of each role that has any.
     of_role: BTreeMap<Oid, usize>,
 }
 
@@ -56,10 +56,10 @@ impl Blocks {
 /// The blocks of temporary OIDs that a session has leased. They are released on drop.
 pub(super) struct Lease {
     all: Arc<Mutex<Blocks>>,
-    /// The role that the blocks count for.
+    /// The role against whose limit the leased OID blocks count.
     role: Oid,
     own: Vec<u32>,
-    /// The number of blocks that the last search has left.
+    /// The number of OID blocks that the last search has left.
     kept: usize,
     unused: Range<Oid>,
 }

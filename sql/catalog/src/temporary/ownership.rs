@@ -49,7 +49,7 @@ impl Row {
 }
 
 impl CatalogChanges {
-    /// The rows of other sessions that a role owns, as this transaction sees it.
+    /// Returns the catalog rows of other sessions' temporary objects that a role owns, as this transaction sees it.
     fn rows_of_role(&mut self, role: Oid, own_schema: &str, registry: &TemporaryRegistry) -> Vec<Arc<Row>> {
         let transfers = &self.temporary().transfers;
         let mut rows = registry.rows_outside(own_schema);

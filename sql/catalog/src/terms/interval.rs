@@ -14,10 +14,10 @@ use alluvium_types::Datum;
 
 use super::{Term, TermSearch};
 
-/// The term of an empty range.
+/// The inverted index term of an empty range.
 pub(super) const EMPTY: [u8; 1] = [u8::MAX];
 
-/// The least and the greatest ordinal in a value.
+/// The bounds of a range or network value, mapped to order-preserving integers (ordinals).
 #[derive(Clone, Copy)]
 pub(super) struct Interval(u64, u64);
 
@@ -61,7 +61,7 @@ impl Interval {
         term((u64::BITS - self.1.saturating_sub(self.0).leading_zeros()).div_ceil(4), self.0)
     }
 
-    /// The intervals that have an ordinal in common with this one.
+    /// Returns the index search for the intervals that overlap this one.
     pub fn overlapping(self) -> TermSearch {
         let of_class = |class: u32| {
             let longest = u64::MAX.checked_shr(u64::BITS - 4 * class).unwrap_or(0);

@@ -56,7 +56,7 @@ pub enum TermClass {
 }
 
 impl TermClass {
-    /// The terms of a value of a type in ascending order, each once.
+    /// Returns the inverted index keys (terms) of a value in ascending order, each once.
     pub fn terms(self, value: &Datum, data_type: DataType) -> Result<Vec<Term>> {
         let mut terms = Vec::new();
         match (self, value) {
@@ -203,7 +203,7 @@ pub fn put_term(column: usize, term: &[u8], out: &mut Vec<u8>) {
     put_bytes(out, term);
 }
 
-/// The entries of a [`TermSearch::Range`].
+/// Returns the key range of the index entries for a [`TermSearch::Range`].
 pub fn entries_between(column: usize, from: &[u8], to: &[u8]) -> KeyRange {
     let [from, to] = [from, to].map(|bound| {
         let mut beginning = Vec::new();
@@ -215,7 +215,7 @@ pub fn entries_between(column: usize, from: &[u8], to: &[u8]) -> KeyRange {
     KeyRange { lower: from.lower, upper: to.upper }
 }
 
-/// The key of the row that an entry stands for.
+/// Returns the key of the row that an inverted index entry stands for.
 pub fn row_key(entry: &[u8]) -> Result<&[u8]> {
     // A zero byte within the term is followed by FF.
     let end = entry.windows(2).skip(1).position(|pair| matches!(pair, [0, 0]));

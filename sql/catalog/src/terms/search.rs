@@ -11,7 +11,7 @@ use alluvium_types::{BaseType, Category, DataType, Datum};
 use super::interval::{EMPTY, Interval};
 use super::{KEPT_BYTES, KeyOrder, Term, TermClass, distinct, encode_key, key_term, limited, of_trigram, stored_bytes};
 
-/// The terms that a row must have.
+/// A search of an inverted index: the keys (terms) that a matching row must have.
 #[derive(Debug, PartialEq, Eq)]
 pub enum TermSearch {
     /// The row must have this term.
@@ -41,7 +41,7 @@ impl TermSearch {
         Self::Any(terms.into_iter().map(Self::Term).collect())
     }
 
-    /// The texts that share enough of a text's trigrams to reach a similarity with it.
+    /// Returns the index search for the texts that share enough of `trigrams` to reach the similarity `threshold`.
     pub(super) fn similar(trigrams: Vec<Term>, threshold: f64) -> Self {
         let count = trigrams.len();
         let needed = (0..=count).find(|shared| f64::from(trigram::greatest_similarity(*shared, count)) >= threshold);
@@ -68,7 +68,7 @@ impl TermSearch {
         }
     }
 
-    /// The elements that a `query_int` needs. Negations are left to the recheck.
+    /// Returns the index search for the elements that a `query_int` needs. Negations are left to the recheck.
     fn of_integer_query(stored: &[u8]) -> Result<Self> {
         let leaf = |integer| {
             let mut term = Term::new();
@@ -86,7 +86,8 @@ impl TermSearch {
         intarray::query::fold(stored, leaf, |_| Self::EVERYTHING, join)
     }
 
-    /// The lexemes that a query needs. Negations, weights and distances are left to the recheck.
+    /// Returns the index search for the lexemes that a query needs. Negations, weights and distances are left to the
+    /// recheck.
     fn of_query(query: Query<'_>) -> Result<Self> {
         alluvium_base::stack::check()?;
         let is_union = match query.node() {
@@ -110,7 +111,7 @@ impl TermSearch {
     }
 }
 
-/// Whether equal values of two types have equal terms.
+/// Returns whether equal values of two types have equal keys in an inverted index.
 fn are_alike(a: DataType, b: DataType) -> bool {
     use BaseType::{Cidr, Inet, Int2, Int4, Int8, Text, Varchar};
     let among = |group: &[BaseType]| a.array == b.array && group.contains(&a.base) && group.contains(&b.base);

@@ -34,7 +34,7 @@ pub struct CustomType {
 pub enum CustomTypeKind {
     /// An enum with its labels, in order.
     Enum(Vec<EnumLabel>),
-    /// Another type with rules for its values.
+    /// A domain: a base type with constraints on its values.
     Domain(Domain),
     /// A row of attributes.
     Composite(Composite),
@@ -115,10 +115,10 @@ impl CustomType {
     }
 }
 
-/// Lookups.
+/// Lookups of user-defined types.
 impl Catalog {
-    /// A user-defined type or the row type of a relation, by name: in a schema, or else in the first one of the path that has
-    /// it. `_name` is an array.
+    /// Returns a user-defined type or the row type of a relation, by name: in a schema, or else in the first one of the
+    /// search path that has it. `_name` is an array.
     pub fn type_named(&self, schema: Option<&str>, name: &str, search_path: &[String]) -> Option<DataType> {
         let temporary = search_path.iter().map(String::as_str).find(|name| name.starts_with(TEMPORARY_SCHEMA_PREFIX));
         let in_schema = |schema: &str, name: &str| {
@@ -211,7 +211,7 @@ impl Catalog {
         Some(format!("{}.{name}", quote_identifier(self.schema_name(schema).unwrap_or_default())))
     }
 
-    /// Whether the unqualified name finds this type along the path; built-in ones are always found.
+    /// Returns whether the unqualified name finds this type along the search path; built-in ones are always found.
     pub fn is_type_visible(&self, oid: Oid, search_path: &[String]) -> bool {
         let oid = custom::element_of_array(oid).unwrap_or(oid);
         let Some((schema, name)) = self.type_address(oid) else { return true };
@@ -220,12 +220,12 @@ impl Catalog {
         schema == PG_CATALOG_OID || !is_hidden && self.is_first_type(oid, name, search_path)
     }
 
-    /// Whether no other user-defined type of that name comes earlier in the path.
+    /// Returns whether no other user-defined type of that name comes earlier in the search path.
     pub(crate) fn is_first_type(&self, oid: Oid, name: &str, search_path: &[String]) -> bool {
         self.type_named(None, name, search_path).is_some_and(|first| first.custom == oid)
     }
 
-    /// The types that belong to a user-defined range or multirange type.
+    /// Returns the related range, multirange and bound types of a user-defined range or multirange type.
     pub fn range_types(&self, oid: Oid) -> Option<RangeTypes> {
         let found = self.custom_type(oid)?;
         let range = if let CustomTypeKind::Multirange(range) = found.kind { self.custom_type(range)? } else { found };
@@ -265,7 +265,7 @@ fn type_of_rows(relation: &Relation) -> Option<DataType> {
 }
 
 impl Catalog {
-    /// A type of a schema by name.
+    /// Looks up a user-defined type by name in a schema.
     pub fn custom_type_in(&self, schema: Oid, name: &str) -> Option<&Arc<CustomType>> {
         self.custom_type(self.type_oid_in(schema, name)?)
     }

@@ -11,7 +11,7 @@ use alluvium_types::{DataType, EnumLabel, PartitionEntry, RangeTypes, RowType, T
 use crate::{Catalog, Oid, system};
 
 impl Catalog {
-    /// The catalog behind a lookup.
+    /// Downcasts a type lookup to the catalog that implements it.
     pub fn behind(lookup: &dyn TypeLookup) -> Option<&Self> {
         (lookup as &dyn Any).downcast_ref()
     }

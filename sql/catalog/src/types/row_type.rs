@@ -20,7 +20,7 @@ const MAX_NESTED_ATTRIBUTES: usize = 20_000;
 /// Definition of a composite type.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Composite {
-    /// `pg_type.typrelid`: OID of its row in `pg_class`.
+    /// `pg_type.typrelid`: OID of the composite type's row in `pg_class`.
     pub relation: Oid,
     /// All attributes by position, dropped ones included.
     pub attributes: Vec<Attribute>,
@@ -44,7 +44,7 @@ impl Composite {
         self.attributes.iter().enumerate().filter(|(_, attribute)| !attribute.dropped)
     }
 
-    /// Position of the attribute of a name.
+    /// Returns the position of the attribute with this name.
     pub fn attribute(&self, name: &str) -> Option<usize> {
         self.live_attributes().find(|(_, attribute)| attribute.name == name).map(|(position, _)| position)
     }
@@ -118,7 +118,8 @@ impl Catalog {
         found
     }
 
-    /// The shape by which values of a type are stored; `None` if they need none. 42704 if a part of it has been dropped.
+    /// Returns the layout information with which values of a type are stored. Returns `None` if they need none. Fails
+    /// with 42704 if a part of the type has been dropped.
     pub fn shape(&self, data_type: DataType) -> Result<Option<Shape>> {
         self.nested_shape(data_type, 0, &mut 0)
     }

@@ -32,7 +32,7 @@ pub(crate) enum ConstraintKind {
     NotNull(String),
     /// CHECK with NO INHERIT.
     PrivateCheck(Box<Expr>),
-    /// A check that stands for a column's NOT NULL.
+    /// A CHECK constraint that represents a column's NOT NULL constraint.
     NotNullCheck(Box<ConstraintKind>),
     ForeignKey(NewForeignKey),
     /// A check or a foreign key that is NOT ENFORCED.
@@ -203,7 +203,8 @@ fn positions(table: &Table, columns: &[String], eval: &EvalContext) -> Result<Ve
 }
 
 impl DdlTransaction<'_> {
-    /// Puts a constraint into the descriptor of a table whose rows obey it, with new trees for its index.
+    /// Adds a constraint to a table's descriptor, and creates new B+trees for its index. The table's rows must already
+    /// satisfy the constraint.
     pub fn attach_constraint(&mut self, table: &mut Table, constraint: NewConstraint) -> Result<()> {
         match constraint.kind {
             ConstraintKind::NotNull(column) => {
@@ -355,7 +356,7 @@ impl DdlTransaction<'_> {
     }
 }
 
-/// Names that a table not yet in the catalog takes.
+/// Returns the names used by a table that is not in the catalog yet.
 fn names_of(table: &Table) -> Vec<String> {
     let indexes = table.indexes.iter().map(|index| index.name.clone());
     indexes.chain(table.primary_key.iter().map(|key| key.name.clone())).chain([table.name.clone()]).collect()

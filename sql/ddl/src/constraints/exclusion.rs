@@ -60,7 +60,8 @@ impl DdlTransaction<'_> {
         self.push_exclusion_index(table, index)
     }
 
-    /// Adds the index of a key WITHOUT OVERLAPS, with a new tree. `named` has its name, its kind and its included columns.
+    /// Adds the index of a WITHOUT OVERLAPS key, with a new B+tree. `named` supplies the index's name, kind and INCLUDE
+    /// columns.
     pub(crate) fn attach_temporal_key(&mut self, table: &mut Table, named: Index, key: NewKey) -> Result<()> {
         let NewKey { columns, deferral, nulls_not_distinct, options, .. } = key;
         let [_, .., period] = &columns[..] else {

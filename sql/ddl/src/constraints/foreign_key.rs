@@ -86,7 +86,7 @@ fn positions(table: &Table, names: &[String]) -> Result<Vec<usize>> {
     names.iter().map(position).collect()
 }
 
-/// The index that makes the columns a key.
+/// Returns the unique index of the referenced table `parent` on `columns`.
 fn key_index(parent: &Table, columns: &[usize]) -> Result<Oid> {
     let same = |key: &mut dyn Iterator<Item = usize>| {
         let key: Vec<usize> = key.collect();

@@ -11,7 +11,7 @@ use alluvium_catalog::{Table, class};
 use super::constraint::find_constraint;
 use crate::transaction::{DdlTransaction, generated_name};
 
-/// The name of a column's constraint, if it is NOT NULL.
+/// Returns the name of a column's NOT NULL constraint, or `None` if the column is nullable.
 pub(crate) fn name_of(table: &Table, at: usize) -> Option<String> {
     let column = Some(&table.columns[at]).filter(|column| column.not_null)?;
     let is_free = |name: &str| find_constraint(table, name).is_none() && given(table, name).is_none();
@@ -19,12 +19,12 @@ pub(crate) fn name_of(table: &Table, at: usize) -> Option<String> {
     Some(column.tuning.not_null_name.clone().unwrap_or_else(derived))
 }
 
-/// The column whose constraint has this stored name.
+/// Returns the column whose NOT NULL constraint has `name` as its stored name.
 pub(crate) fn given(table: &Table, name: &str) -> Option<usize> {
     table.columns.iter().position(|column| column.not_null && column.tuning.not_null_name.as_deref() == Some(name))
 }
 
-/// The column whose constraint has this name, unless another kind of constraint has it.
+/// Returns the column whose NOT NULL constraint is called `name`, unless a constraint of another kind has that name.
 pub(crate) fn find(table: &Table, name: &str) -> Option<usize> {
     let found = (0..table.columns.len()).find(|at| name_of(table, *at).as_deref() == Some(name));
     found.filter(|_| find_constraint(table, name).is_none())
@@ -41,7 +41,8 @@ pub(crate) fn with_stored_names(table: &Table) -> Table {
 }
 
 impl DdlTransaction<'_> {
-    /// Replaces the inheritable check that stands for a column's NOT NULL by the constraint itself. The column has no null.
+    /// Replaces the inheritable CHECK that represents a column's NOT NULL by a real NOT NULL constraint. The column
+    /// must contain no NULLs.
     pub(crate) fn settle_not_null(&mut self, table: &mut Table, at: usize) -> Result<()> {
         let found = table.checks.iter().position(|check| {
             check.is_not_null && check.expression.reads(at) && !table.inheritance.private_checks.contains(&check.oid)
@@ -67,7 +68,8 @@ impl DdlTransaction<'_> {
         Ok(())
     }
 
-    /// Marks a column of a descriptor NOT NULL. 42710 if the name is taken, and 55000 if the column's constraint has another.
+    /// Marks a column NOT NULL in a table's descriptor. Fails with 42710 if `name` is taken, and with 55000 if the
+    /// column's constraint already has a different name.
     pub(crate) fn attach_not_null(&self, table: &mut Table, at: usize, name: Option<String>) -> Result<()> {
         let column = &table.columns[at];
         let known = column.tuning.not_null_name.as_ref().filter(|_| column.not_null);
@@ -98,7 +100,7 @@ impl DdlTransaction<'_> {
         Ok(())
     }
 
-    /// RENAME CONSTRAINT of a column's constraint.
+    /// Renames a column's NOT NULL constraint.
     pub(crate) fn rename_not_null(&mut self, old: &Table, at: usize, to: String) -> Result<()> {
         self.require_free_constraint(old, &to)?;
         let mut table = old.clone();

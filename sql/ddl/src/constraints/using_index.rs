@@ -117,8 +117,9 @@ fn require_default_keys(index: &Index, primary: bool) -> Result<()> {
     Ok(())
 }
 
-/// Gives the key that `table` has just got the OID and the position of the index of `old` that it replaces. Foreign keys, comments and
-/// the replica identity name the index by that OID, and a row takes its keys in the order of the indexes.
+/// Makes the newly added key of `table` take over the OID and position of the index of `old` that it replaces. Foreign
+/// keys, comments and the replica identity refer to that OID. The position determines the order in which a row's keys
+/// are locked.
 fn take_place(table: &mut Table, old: &Table, index: Oid) {
     if let Some(key) = table.primary_key.as_mut().filter(|_| old.primary_key.is_none()) {
         key.oid = index;

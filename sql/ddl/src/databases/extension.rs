@@ -95,7 +95,7 @@ fn install(work: &mut DdlTransaction<'_>, available: &AvailableExtension, statem
     work.put(Object::Extension(extension))
 }
 
-/// Runs a statement of a script, as a step of its own.
+/// Runs one statement of an extension's script as a separate storage-level statement.
 pub(super) fn run_in_script(work: &mut DdlTransaction<'_>, context: &DdlContext<'_>, statement: &Ddl) -> Result<()> {
     // An evaluation context keeps the first catalog that it has read.
     let eval = Arc::new(EvalContext { known_catalog: OnceLock::new(), ..EvalContext::clone(context.eval) });
@@ -120,7 +120,7 @@ fn claim_type_names(
     Ok(())
 }
 
-/// An extension of the current role, locked.
+/// Looks up and locks an extension, which the current role must own.
 fn lock_own(work: &mut DdlTransaction<'_>, name: &str) -> Result<Arc<Extension>> {
     work.lock_name(EXTENSION_SPACE, name)?;
     let found = find(work, name)?;

@@ -102,7 +102,7 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, name: &str, action: &ObjectAc
 }
 
 impl DdlTransaction<'_> {
-    /// 42501 unless the role is a superuser or has an attribute.
+    /// Fails with 42501 unless the current role is a superuser or satisfies `attribute`.
     pub fn require_superuser_or(
         &self,
         attribute: impl Fn(&alluvium_catalog::Role) -> bool,

@@ -8,7 +8,8 @@ use alluvium_syntax::ast::{OptionValue, SettingClause, SettingValue};
 
 use crate::transaction::DdlTransaction;
 
-/// The longest value. Every session applies all values after each change.
+/// The maximum length of an ALTER SYSTEM value. It is limited because every session reapplies all values after each
+/// change.
 const MAX_VALUE_BYTES: usize = 8 << 10;
 
 pub(crate) fn alter(work: &mut DdlTransaction<'_>, clause: &SettingClause) -> Result<()> {

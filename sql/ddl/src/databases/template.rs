@@ -12,7 +12,7 @@ use alluvium_storage::TreeId;
 
 use crate::transaction::DdlTransaction;
 
-/// The catalog rows of a database at the current step.
+/// Returns the catalog rows of a database at the DDL statement's current snapshot.
 pub(crate) fn catalog_rows(work: &DdlTransaction<'_>, database: Oid) -> Result<Vec<(ObjectKey, Vec<u8>)>> {
     let statement = work.statement();
     let mut rows = Vec::new();
@@ -69,7 +69,7 @@ fn copy_trees(work: &DdlTransaction<'_>, table: &mut Table) -> Result<()> {
     Ok(())
 }
 
-/// A new tree with the same entries. `is_numbered`: its keys are row ids, which go on after the last.
+/// Copies a B+tree. `is_numbered` means that the keys are row ids, whose numbering continues after the last copied key.
 fn copy_tree(work: &DdlTransaction<'_>, from: TreeId, is_numbered: bool) -> Result<TreeId> {
     let statement = work.statement();
     let tree = work.context.transaction.create_tree()?;

@@ -14,12 +14,13 @@ use crate::tables::alter_table::reads_column;
 use crate::transaction::DdlTransaction;
 
 impl DdlTransaction<'_> {
-    /// The definitions that need an index.
+    /// Returns the objects whose stored query or expression depends on an index.
     pub(super) fn index_users(&self, index: Oid) -> Vec<Target> {
         self.targets_of(self.catalog.dependents_on_index(index)).into_iter().map(|(user, _)| user).collect()
     }
 
-    /// The objects that read a column, and the definitions that need an index on it.
+    /// Returns the objects that read a column, and those whose stored query or expression depends on an index of that
+    /// column.
     pub(crate) fn column_users(&self, table: &Arc<Table>, at: usize) -> Vec<Target> {
         let primary = table.primary_key.iter().filter(|key| key.columns.contains(&at) || key.include.contains(&at));
         let others = table.indexes.iter().filter(|index| reads_column(index, at)).map(|index| index.oid);
@@ -32,7 +33,8 @@ impl DdlTransaction<'_> {
         users
     }
 
-    /// Before an index is dropped: 2BP01 if definitions need it. CASCADE drops them. `what` is the index or the constraint, for messages.
+    /// Handles the objects that depend on an index that is being dropped. CASCADE drops them. Without it, the call
+    /// fails with 2BP01. `what` names the index or constraint in messages.
     pub(crate) fn release_index_users(&mut self, index: Oid, what: &str, cascade: bool) -> Result<()> {
         let users = self.index_users(index);
         if users.is_empty() {

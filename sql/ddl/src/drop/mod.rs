@@ -36,7 +36,7 @@ enum Reason {
     Named,
     /// The object is part of another target, and is dropped without being reported.
     Part,
-    /// Depends on the target at this position.
+    /// The object is dropped because it depends on the drop target at this position.
     Dependent(usize),
 }
 
@@ -343,7 +343,8 @@ impl DdlTransaction<'_> {
         Ok(targets)
     }
 
-    /// The objects dropped with a target, and whether each is a part of it.
+    /// Returns the objects dropped together with `target`. Each flag says whether the object is a component of `target`
+    /// rather than a separate dependent.
     fn dependents(&self, target: Target) -> Vec<(Target, bool)> {
         let catalog = &self.catalog;
         let mut found = Vec::new();

@@ -19,7 +19,7 @@ pub(crate) enum Target {
     Collation(Oid),
     EventTrigger(Oid),
     Publication(Oid),
-    /// A table's place in a publication, by table and member.
+    /// A table's membership in a publication, identified by the OIDs of the table and of the membership.
     PublicationMember(Oid, Oid),
     /// A text search configuration or dictionary.
     TextSearch(Oid),
@@ -46,7 +46,7 @@ pub(crate) enum Target {
 }
 
 impl Target {
-    /// A table, view or sequence.
+    /// Returns the drop target for a table, view or sequence.
     pub fn of(relation: &Relation) -> Option<Self> {
         match relation {
             Relation::Table(table) => Some(Target::Table(table.oid)),

@@ -13,7 +13,8 @@ use super::Target;
 use crate::transaction::DdlTransaction;
 use crate::{DdlContext, in_statement};
 
-/// Adapts the session's temporary objects to the permanent ones. A rollback undoes that, and the next statement repeats it.
+/// Updates the session's temporary objects after another session has changed permanent objects that they depend on. A
+/// rollback undoes the update, and the next statement repeats it.
 pub fn repair_temporary_objects(context: &DdlContext<'_>) -> Result<()> {
     in_statement(context, |work| {
         let repairs = context.changes.lock().temporary().repairs(&work.catalog);

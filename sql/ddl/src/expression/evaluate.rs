@@ -148,7 +148,7 @@ impl DdlTransaction<'_> {
         }
     }
 
-    /// Opens a plan in the current step.
+    /// Starts executing a plan at the DDL statement's current snapshot.
     pub fn execute(&self, plan: Arc<Plan>) -> Result<Execution> {
         let context = ExecContext {
             statement: self.statement(),
@@ -209,7 +209,8 @@ impl DdlTransaction<'_> {
         Ok(())
     }
 
-    /// 23514 when a row does not obey a condition. The step must be at the newest snapshot.
+    /// Fails with 23514 if an existing row violates a CHECK condition. The caller must have advanced to the newest
+    /// snapshot.
     pub fn validate_check(&self, table: &Arc<Table>, name: &str, condition: &Definition) -> Result<()> {
         // NULL obeys: only a false condition is found.
         let filter = Expr::Not(Box::new(self.bind_condition(condition, table, "CHECK")?));
@@ -224,19 +225,19 @@ impl DdlTransaction<'_> {
         Err(error.of_table(table.schema, &table.name).with_constraint(name))
     }
 
-    /// Runs expressions over every row of a table. The step must be at the newest snapshot.
+    /// Evaluates expressions for every row of a table. The caller must have advanced to the newest snapshot.
     pub fn compute_rows(&self, table: &Arc<Table>, exprs: Vec<Expr>) -> Result<Execution> {
         let types: Vec<_> = exprs.iter().map(Expr::data_type).collect();
         let input = Box::new(Arc::unwrap_or_clone(scan(table, None)));
         self.execute(node_plan(Node::Project { input, exprs }, types.into_iter()))
     }
 
-    /// Whether a row meets a condition. The step must be at the newest snapshot.
+    /// Returns whether any row of a table satisfies a condition. The caller must have advanced to the newest snapshot.
     pub fn has_row(&self, table: &Arc<Table>, condition: Expr) -> Result<bool> {
         self.execute(scan(table, Some(condition)))?.next(&mut Row::new())
     }
 
-    /// 23502 when a column has a NULL. The step must be at the newest snapshot.
+    /// Fails with 23502 if a column contains a NULL. The caller must have advanced to the newest snapshot.
     pub fn validate_not_null(&self, table: &Arc<Table>, column: usize) -> Result<()> {
         for check in table.checks.iter().filter(|check| !check.not_valid && check.expression.reads(column)) {
             if excludes_null(&self.bind_condition(&check.expression, table, "CHECK")?, column) {

@@ -68,8 +68,9 @@ impl DdlTransaction<'_> {
         self.define_boolean(expr, columns, "CHECK")
     }
 
-    /// Binds the default of a column or domain. DEFAULT NULL is no default, except for a column of a domain, where it overrides
-    /// the domain's, and for a type with a length or precision, where PostgreSQL keeps and shows it.
+    /// Binds the default of a column or domain. DEFAULT NULL yields `None`, with two exceptions. On a column of a
+    /// domain type, it overrides the domain's default. On a type with a length or precision, PostgreSQL keeps and shows
+    /// it.
     pub fn define_default(&mut self, expr: &Expr, name: &str, data_type: DataType) -> Result<Option<Definition>> {
         let typed_null;
         let mut expr = expr;

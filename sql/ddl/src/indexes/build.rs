@@ -31,8 +31,8 @@ impl DdlTransaction<'_> {
         }
     }
 
-    /// Every row of a table with its key. Only the columns at `columns` are read, the others are NULL. The step
-    /// must be at the newest snapshot.
+    /// Calls `visit` with the key and values of every row of a table. Only `columns` are read, and the others are NULL.
+    /// The caller must have advanced to the newest snapshot.
     pub fn for_each_row(
         &self,
         table: &Table,
@@ -76,14 +76,14 @@ impl DdlTransaction<'_> {
         EntrySorter::within(memory, &self.context.spill_space)
     }
 
-    /// Runs something that evaluates an index. Its user-defined functions get the rights of the table's owner, and not those
-    /// of the role that maintains the table.
+    /// Calls `run`, which evaluates an index's expressions. User-defined functions in them run as the table's owner,
+    /// not as the role that maintains the table.
     pub fn for_index(&self, table: &Table, index: &Index, run: &mut dyn FnMut() -> Result<()>) -> Result<()> {
         // Any expression may reach one, through the check of a domain for example.
         if index.definitions().next().is_some() { self.context.eval.session.as_owner(table.owner, run) } else { run() }
     }
 
-    /// Fills an index's tree, which this transaction has made, from the rows of the present step.
+    /// Fills an index's B+tree from the rows at the current snapshot. This transaction must have created the tree.
     pub fn build_index(&self, table: &Arc<Table>, index: &Arc<Index>) -> Result<()> {
         self.for_index(table, index, &mut || self.fill_index(table, index))
     }
@@ -128,7 +128,8 @@ impl DdlTransaction<'_> {
         Ok(())
     }
 
-    /// 23505 or 23P01 if the rows violate the constraint of a new index that accepts any rows.
+    /// Checks existing rows against a new constraint whose index does not reject conflicts by itself. Fails with 23505
+    /// or 23P01 on a violation.
     pub fn validate_deferrable(&self, table: &Table, index: &Arc<Index>) -> Result<()> {
         if !index.is_checked_later() {
             return Ok(());
@@ -275,7 +276,7 @@ struct IndexBuilder {
     eval: Arc<alluvium_types::functions::EvalContext>,
     access: IndexAccess,
     sorter: EntrySorter,
-    /// Takes the place of the sorter in a vector index.
+    /// The builder that a vector index uses instead of the sorter.
     vectors: Option<VectorBuilder>,
     entry: Vec<u8>,
 }

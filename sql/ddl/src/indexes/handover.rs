@@ -24,7 +24,7 @@ use crate::transaction::DdlTransaction;
 /// The mode that waits for writers and keeps them out.
 const NO_WRITERS: TableLockMode = TableLockMode::ShareRowExclusive;
 
-/// Lets commits omit their writes to an index until this is dropped.
+/// A guard that makes commits skip their writes to an index under construction, until the guard is dropped.
 struct Omission<'a>(&'a dyn OnlineDdl, OmittedIndex);
 
 impl Drop for Omission<'_> {
@@ -39,7 +39,8 @@ impl DdlTransaction<'_> {
         self.build_beside_writers(table, index, NO_WRITERS).map(|(index, _)| index)
     }
 
-    /// Builds a new index, and returns whether the catalog lists it as invalid. If not, the table is now locked in `mode`.
+    /// Builds a new index while writes continue. Returns true if the catalog lists the index as invalid. Otherwise the
+    /// table is now locked in `mode`.
     pub(super) fn build_beside_writers(
         &self,
         table: &Arc<Table>,
@@ -121,7 +122,8 @@ impl DdlTransaction<'_> {
         self.put_table(table)
     }
 
-    /// 23505 if a unique index lacks entries. An unchecked writer of a duplicate replaces the other row's entry, and does no other harm.
+    /// Fails with 23505 if a concurrently built unique index lacks entries. A duplicate written without a uniqueness
+    /// check overwrites the other row's entry, and has no other effect.
     fn require_all_entries(&self, table: &Arc<Table>, index: &Arc<Index>) -> Result<()> {
         self.report_phase(Phase::CatchingUp);
         self.next_step_at_newest()?;

@@ -10,8 +10,9 @@ use alluvium_syntax::ast::CreateIndex;
 use super::index::column_names;
 use crate::DdlContext;
 
-/// The index of `statement` on `table`, and then its parts in the partitions that `catalog` has. All have the OID `oid`, and a name that begins with it.
-/// The caller checks privileges. The errors are those of CREATE INDEX, and 0A000 for a vector index.
+/// Returns the descriptor of a hypothetical index on `table`, followed by one for each partition in `catalog`. All have
+/// the OID `oid` and a name that starts with it. The caller checks privileges. Fails as CREATE INDEX would, and with
+/// 0A000 for a vector index.
 pub fn define_hypothetical_index(
     statement: &CreateIndex,
     table: &Arc<Table>,

@@ -15,7 +15,7 @@ use crate::constraints::key_columns::MAX_KEY_COLUMNS;
 use crate::tables::options::{self, OptionTarget};
 use crate::transaction::{DdlTransaction, duplicate_relation, qualified};
 
-/// 42704 for types without an order.
+/// Fails with 42704 if a type has no sort order, and so cannot be indexed.
 pub(crate) fn require_indexable(data_type: DataType, eval: &EvalContext) -> Result<()> {
     require_default_class(IndexMethod::BTree, data_type, eval)
 }
@@ -25,7 +25,7 @@ fn is_brin_of_boxes(method: IndexMethod, data_type: DataType) -> bool {
     method == IndexMethod::Brin && data_type.same_type(DataType::new(BaseType::Box))
 }
 
-/// 42704 for types without a default class of a method that indexes whole values.
+/// Fails with 42704 if a type has no default operator class for `method`, an access method that indexes whole values.
 fn require_default_class(method: IndexMethod, data_type: DataType, eval: &EvalContext) -> Result<()> {
     if is_brin_of_boxes(method, data_type) {
         return Ok(());
@@ -133,12 +133,14 @@ pub(crate) fn position(table: &Table, column: &Ident) -> Result<usize> {
     table.column(name).ok_or_else(missing)
 }
 
-/// Whether a name is that of a class of BRIN that chooses how PostgreSQL summarizes the values of an ordered type.
+/// Returns whether `name` is a BRIN minmax, minmax-multi or bloom operator class. In PostgreSQL, these choose how
+/// values are summarized.
 fn is_summary_class(name: &str) -> bool {
     ["_minmax_ops", "_minmax_multi_ops", "_bloom_ops"].iter().any(|suffix| name.ends_with(suffix))
 }
 
-/// The options of operator classes are `siglen` and `numranges`, the sizes of GiST keys. They mean nothing for an inverted index.
+/// Validates operator class options. The accepted options are `siglen` and `numranges`, which size GiST keys and have
+/// no effect on an inverted index.
 fn check_class_options(method: IndexMethod, given: &[alluvium_syntax::ast::Definition]) -> Result<()> {
     for (at, option) in options::written(given).iter().enumerate() {
         let message = match option.split_once('=').unwrap_or((option, "")) {
@@ -229,7 +231,7 @@ impl DdlTransaction<'_> {
         Ok(index)
     }
 
-    /// The method of a name. Those of an extension exist only with it.
+    /// Looks up an index access method by name. An extension's methods exist only while it is installed.
     pub fn index_method(&self, name: Option<&Ident>) -> Result<IndexMethod> {
         let name = name.map_or("btree", |name| &name.name);
         let method = IndexMethod::ALL.into_iter().find(|method| method.name() == name);

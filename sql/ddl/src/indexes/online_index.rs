@@ -31,7 +31,8 @@ use parking_lot::Mutex;
 use crate::DdlContext;
 use crate::transaction::DdlTransaction;
 
-/// Changed rows in a round of catching up below which the next round is short enough to run under the lock.
+/// The threshold for ending the catch-up of a concurrent index build. If a pass finds fewer changed rows, the next pass
+/// is short enough to run under the table lock.
 const FEW_ROWS: u64 = 200;
 /// The maximum number of catch-up rounds before each attempt to lock the table. Writers might otherwise change rows as
 /// fast as they are indexed.
@@ -44,7 +45,7 @@ const BRIEF_ATTEMPTS: u32 = 10;
 /// The number of timed attempts after which the lock request waits like any other.
 const MAX_ATTEMPTS: u32 = 20;
 
-/// A provisional index, with the snapshot that it is exact for.
+/// An index being built concurrently, with the snapshot whose rows it currently reflects.
 pub(super) struct Build {
     eval: Arc<alluvium_types::functions::EvalContext>,
     pub(super) index: Arc<Index>,
@@ -131,7 +132,7 @@ impl DdlTransaction<'_> {
         Ok(catch_up.builds.into_iter().map(|build| build.index).collect())
     }
 
-    /// A reader of the present step's snapshot that outlives the transaction.
+    /// Opens a reader at the current snapshot that stays usable after the transaction ends.
     fn lasting_snapshot(&self) -> Result<OpenStatement> {
         snapshot_reader(&**self.context.manager.store(), self.statement().snapshot_lsn()?)
     }
@@ -160,7 +161,8 @@ impl<'a> CatchUp<'a> {
         Ok(())
     }
 
-    /// Runs the last round. No commit may change an indexed value meanwhile.
+    /// Runs the final catch-up pass of a concurrent index build. No commit may change an indexed value during that
+    /// pass.
     pub(super) fn finish(&mut self, outer: &DdlTransaction<'_>) -> Result<()> {
         self.round(outer, true).map(drop)
     }
@@ -204,8 +206,8 @@ impl Build {
         })
     }
 
-    /// Makes the index exact for the newest snapshot, and returns the number of rows that differed. The last round has `written`, which
-    /// spares it a list of all leaves.
+    /// Updates the index to the newest snapshot, and returns the number of rows that differed. The final pass supplies
+    /// the changed keys in `written`, which avoids listing all leaf pages.
     fn catch_up(&mut self, work: &DdlTransaction<'_>, table: &Table, written: Option<&WrittenKeys<'_>>) -> Result<u64> {
         work.next_step_at_newest()?;
         let snapshot = work.lasting_snapshot()?;

@@ -14,7 +14,7 @@ const MAX_TOMBSTONES: usize = 1024;
 /// The outcome of [`purge_index`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purged {
-    /// No tombstone and few single entries are left, or the index has been dropped.
+    /// The GIN index has no tombstones and few uncompressed entries left, or it has been dropped.
     All,
     /// Another step is needed.
     Partly,

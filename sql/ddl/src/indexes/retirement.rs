@@ -32,8 +32,8 @@ impl DdlTransaction<'_> {
         self.retire(table, index)
     }
 
-    /// Whether an index can get another tree beside open transactions. The locks of foreign keys and of constraints that are
-    /// checked later are named by the tree.
+    /// Returns whether an index's B+tree can be replaced while other transactions are open. This is restricted because
+    /// the locks for foreign keys and delayed constraint checks are identified by the tree.
     pub fn can_exchange_tree(&self, table: &Arc<Table>, index: &Index) -> bool {
         let mut keys = self.catalog.references_into(table).into_iter();
         let is_referenced =

@@ -13,19 +13,22 @@ use alluvium_vector::{MAX_PENDING_ROWS, Step};
 use crate::transaction::DdlTransaction;
 use crate::{DdlContext, in_statement};
 
-/// Runs one step of a vector index, in a transaction of its own. It waits for no lock, and is [`Step::Busy`] instead.
+/// Moves one batch of pending rows into the clusters of a vector index, in a separate transaction. Returns
+/// [`Step::Busy`] instead of waiting for a lock.
 pub fn run_vector_step(context: &DdlContext<'_>, table: Oid, index: Oid) -> Result<Step> {
     in_statement(context, |work| work.vector_step(table, index, WaitPolicy::Skip))
 }
 
-/// The pending entries of a vector index, counted up to `most`. 0 if it is gone, or its table is locked.
+/// Counts the row changes that a vector index has not yet moved into its clusters, up to `most`. Returns 0 if the index
+/// has been dropped or its table is locked.
 pub fn count_pending(context: &DdlContext<'_>, table: Oid, index: Oid, most: usize) -> Result<usize> {
     in_statement(context, |work| {
         if work.lock_for_step(table, WaitPolicy::Skip)? { work.count_pending(table, index, most) } else { Ok(0) }
     })
 }
 
-/// Drains a vector index of a temporary table, which no other session can do, if it has too many pending entries.
+/// Moves the pending rows of a temporary table's vector index into its clusters, if there are too many. No other
+/// session can maintain that index.
 pub fn settle_temporary_index(context: &DdlContext<'_>, table: Oid, index: Oid) -> Result<()> {
     in_statement(context, |work| {
         let pending = work.count_pending(table, index, MAX_PENDING_ROWS + 1)?;
@@ -34,7 +37,8 @@ pub fn settle_temporary_index(context: &DdlContext<'_>, table: Oid, index: Oid) 
 }
 
 impl DdlTransaction<'_> {
-    /// Drains the vector indexes of a table, and returns whether it has any.
+    /// Moves all pending rows of a table's vector indexes into their clusters. Returns whether the table has any vector
+    /// index.
     pub fn drain_vector_indexes(&mut self, table: &Table, wait: WaitPolicy) -> Result<bool> {
         let indexes: Vec<Oid> = table.stepped_indexes().map(|index| index.oid).collect();
         indexes.iter().try_for_each(|index| self.drain(table.oid, *index, wait))?;

@@ -20,7 +20,7 @@ use crate::transaction::DdlTransaction;
 
 /// The number of histogram buckets, and of most common values that are kept.
 pub(crate) const TARGET: usize = 100;
-/// A value wider than this is counted but not kept.
+/// The maximum width of a value stored in statistics. ANALYZE only counts wider values.
 pub(crate) const MAX_KEPT_BYTES: usize = 1024;
 
 /// Analyzes a table, or skips it with a WARNING if the role may not or `wait` does not get the lock.
@@ -95,7 +95,7 @@ pub(crate) fn forget_values(work: &mut DdlTransaction<'_>, table: Oid, column: u
     work.put(Object::Statistics(table.oid, statistics))
 }
 
-/// The statistics of a table at the current step.
+/// Computes the statistics of a table at the current snapshot.
 pub(super) fn gather(work: &DdlTransaction<'_>, table: &Table, limits: SampleLimits) -> Result<TableStatistics> {
     let (sample, mut statistics) = sample_table(work, table, limits)?;
     let rows = statistics.rows;
@@ -121,7 +121,8 @@ pub(super) fn gather(work: &DdlTransaction<'_>, table: &Table, limits: SampleLim
     Ok(statistics)
 }
 
-/// The values of an index expression in a sample. Rows are left out where it needs a long value.
+/// Evaluates an index expression on the sampled rows. It skips rows where the expression needs a compressed or
+/// out-of-line value.
 fn evaluate(
     work: &DdlTransaction<'_>,
     table: &Table,
@@ -146,7 +147,7 @@ fn evaluate(
     Ok(Sample { rows, share: sample.share, long_value_bytes: Vec::new() })
 }
 
-/// The statistics of one position in a sample of computed rows with these types.
+/// Computes the statistics of the expression at position `at` in a sample of expression results with the given `types`.
 pub(super) fn expression_statistics(types: &[DataType], at: usize, sample: &Sample, rows: f64) -> ColumnStatistics {
     let mut found = column_statistics(&Column::new("", types[at]), false, at, sample, rows);
     if needs_shape(types[at]) {
@@ -160,7 +161,8 @@ pub(super) fn needs_shape(data_type: DataType) -> bool {
     data_type.base == BaseType::Record || data_type.base.is_custom_range()
 }
 
-/// Whether a sampled value stands for a long one, which has not been read (`table::out_of_line`).
+/// Returns whether a sampled value is the placeholder for a compressed or out-of-line value that was not read (see
+/// `table::out_of_line`).
 pub(crate) fn is_unread(column: &Column, value: &Datum) -> bool {
     matches!(value, Datum::Bool(_)) && column.may_be_long()
 }

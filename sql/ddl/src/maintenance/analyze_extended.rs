@@ -17,7 +17,8 @@ use super::analyze::{MAX_KEPT_BYTES, TARGET, distinct, expression_statistics, is
 use super::sample::Sample;
 use crate::transaction::DdlTransaction;
 
-/// The statistics of an object from the sample of a table with so many rows. `None` if it is turned off or nothing was sampled.
+/// Computes an extended statistics object from a table's sample and row count. Returns `None` if the object is disabled
+/// or the sample is empty.
 pub(crate) fn gather(
     work: &DdlTransaction<'_>,
     table: &Table,
@@ -68,7 +69,8 @@ pub(crate) fn gather(
     Ok(Some(ExtendedStatistics { types, ..found }))
 }
 
-/// The types of an object's keys, and their values in the sample. Rows are left out where a key needs a long value.
+/// Returns the types and sampled values of the keys of an extended statistics object. It skips rows where a key needs a
+/// compressed or out-of-line value.
 fn key_values(
     work: &DdlTransaction<'_>,
     table: &Table,

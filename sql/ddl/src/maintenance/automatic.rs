@@ -30,7 +30,7 @@ pub struct Gathered {
     pub written: WrittenRows,
     /// The catalog with the definition that was sampled.
     pub catalog: Arc<Catalog>,
-    /// Counts the result against the memory of the catalogs while it waits.
+    /// The charge that counts these statistics against catalog memory until they are stored.
     _charge: Arc<Charge>,
 }
 

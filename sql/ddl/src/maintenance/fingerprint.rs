@@ -8,17 +8,19 @@ use alluvium_base::store::{KeyBatch, Statement, TreeSizes};
 use alluvium_catalog::{Catalog, Fingerprint, Table};
 use foldhash::quality::FixedState;
 
-/// Rows in a fingerprint. A comparison reads one leaf for each.
+/// The number of rows in a table's fingerprint, a small sample used to detect changes since ANALYZE. Checking it reads
+/// one leaf page per row.
 const MAX_ROWS: usize = 24;
-/// A row with a longer key is left out.
+/// The maximum key length of a row in a table's fingerprint, the sample used to detect changes since ANALYZE.
 const MAX_KEY_BYTES: usize = 256;
 
-/// Keeps the rows with the lowest ranks.
+/// A builder of the small row sample used to detect changes since ANALYZE. It keeps the rows with the lowest random
+/// ranks.
 #[derive(Default)]
 pub(super) struct FingerprintBuilder(BinaryHeap<(u64, Vec<u8>, u32)>);
 
 impl FingerprintBuilder {
-    /// Considers a stored row, whose rank is random.
+    /// Adds a stored row to the sample if its random `rank` is among the lowest.
     pub fn offer(&mut self, rank: u64, key: &[u8], value: &[u8]) {
         let has_place = self.0.len() < MAX_ROWS || self.0.peek().is_some_and(|(highest, ..)| rank < *highest);
         if has_place && key.len() <= MAX_KEY_BYTES {
@@ -48,7 +50,8 @@ pub fn estimate_rows(table: &Table, catalog: &Catalog, transaction: &dyn TreeSiz
     Ok(rows)
 }
 
-/// The share of the rows in a table's fingerprint that have been updated or deleted.
+/// Returns the fraction of rows that have been updated or deleted in the table's fingerprint, a small sample saved by
+/// ANALYZE.
 pub fn estimate_changed_share(table: &Table, statement: &Statement) -> Result<f64> {
     let Some(statistics) = &table.statistics else { return Ok(0.0) };
     let rows = &statistics.fingerprint.rows;

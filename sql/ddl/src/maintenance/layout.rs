@@ -9,11 +9,11 @@ use super::sorted_values::SampledValue;
 
 /// The longest value whose length PostgreSQL stores in one byte.
 const MAX_SHORT_BYTES: usize = 126;
-/// The bytes of the length of any other value.
+/// The size of PostgreSQL's length header for a value too long for the one-byte header.
 const LENGTH_BYTES: usize = 4;
 
-/// The mean width of a column's values, rounded down. A value of variable width counts with its length. Besides the `values`, the
-/// sample has `long` ones that were not read, of which a row keeps `long_bytes` on average.
+/// Returns the mean width of a column's values, rounded down and including length headers. Besides `values`, the sample
+/// has `long` unread compressed or out-of-line values, which take `long_bytes` in the row on average.
 pub(super) fn mean_width_bytes(data_type: DataType, values: &[SampledValue<'_>], long: usize, long_bytes: f64) -> u32 {
     if let Ok(fixed) = u32::try_from(data_type.length()) {
         return fixed;
@@ -29,8 +29,8 @@ pub(super) fn mean_width_bytes(data_type: DataType, values: &[SampledValue<'_>],
     (total / (values.len() + long).max(1) as f64) as u32
 }
 
-/// The correlation between the ranks of values by their order and by that of their rows. `groups` has the equal values in ascending
-/// order, each group in the order of its rows. As in PostgreSQL, very wide values are left out.
+/// Computes the correlation between the sort order of the values and the order of their rows. `groups` lists the groups
+/// of equal values in ascending order, each in row order. As in PostgreSQL, very wide values are ignored.
 pub(super) fn correlation(data_type: DataType, groups: &[&[SampledValue<'_>]]) -> Option<f32> {
     if !data_type.has_equality() || matches!(data_type.base, BaseType::Xid | BaseType::Cid) {
         return None;

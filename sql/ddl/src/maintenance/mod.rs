@@ -117,7 +117,7 @@ pub(super) fn is_plain_vacuum(statement: &Ddl) -> bool {
         if !vacuum.analyze_only && Options::of_vacuum(vacuum).is_ok_and(|options| !options.has("analyze")))
 }
 
-/// VACUUM and ANALYZE. VACUUM only drains vector indexes.
+/// Executes VACUUM or ANALYZE. VACUUM only moves the pending rows of vector indexes into their clusters.
 pub(super) fn vacuum(work: &mut DdlTransaction<'_>, statement: &Vacuum) -> Result<()> {
     let options = Options::of_vacuum(statement)?;
     let analyzes = statement.analyze_only || options.has("analyze");
@@ -137,7 +137,8 @@ pub(super) fn vacuum(work: &mut DdlTransaction<'_>, statement: &Vacuum) -> Resul
     if analyzes { analyze_relations(work, &relations, &options) } else { Ok(()) }
 }
 
-/// Drains the vector indexes of the tables that the role may maintain, and returns whether there are any.
+/// Moves the pending rows of vector indexes into their clusters, for the tables that the role may maintain. Returns
+/// whether those tables have any vector index.
 fn drain_indexes(work: &mut DdlTransaction<'_>, relations: &[Relation], options: &Options) -> Result<bool> {
     let wait = if options.has("skip_locked") { WaitPolicy::Skip } else { WaitPolicy::Block };
     let mut has_any = false;

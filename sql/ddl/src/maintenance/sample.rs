@@ -19,7 +19,7 @@ use super::analyze::TARGET;
 use super::fingerprint::{FingerprintBuilder, estimate_rows};
 use crate::transaction::DdlTransaction;
 
-/// The values of the upper half of a hash.
+/// The number of distinct values that the upper 32 bits of a hash can take.
 const HALF_HASHES: f64 = (1u64 << 32) as f64;
 
 /// The bounds of a sample.
@@ -44,14 +44,16 @@ pub(crate) struct Sample {
     pub rows: Vec<(u64, Row)>,
     /// The share of the leaves that was read.
     pub share: f64,
-    /// For each column of a table, the mean bytes that a row keeps of a long value. Computed rows have no such values.
+    /// For each table column, the mean in-row size of its compressed or out-of-line values. A sample of expression
+    /// results has no such values.
     pub long_value_bytes: Vec<f64>,
 }
 
 impl Sample {
-    /// A correction for sampling by leaf: how many more distinct values, and values that occur once, a sample of single rows would
-    /// have. A value that repeats within one leaf only stands for `1 / share` such values, each of whose rows would be chosen with
-    /// the probability `share`. `clustered` has the number of rows of each such value.
+    /// Corrects for sampling whole leaf pages. Returns how many more distinct values, and how many more values seen
+    /// once, a row-level sample would contain. `clustered` gives the row count of each value that repeats within a
+    /// single leaf only. Each represents `1 / share` such values, whose rows would each be sampled with probability
+    /// `share`.
     pub fn correction(&self, clustered: impl Iterator<Item = usize>) -> (f64, f64) {
         let mut distinct = 0.0;
         let mut once = 0.0;
@@ -63,7 +65,8 @@ impl Sample {
         (distinct, once)
     }
 
-    /// [`Sample::correction`] from the counts of all values. `value_of` takes the number of a row.
+    /// Computes the correction for sampling whole leaf pages ([`Sample::correction`]) from the counts of all values.
+    /// `value_of` maps a row number to its value.
     pub fn clustering<K: Hash + Eq>(&self, value_of: impl Fn(usize) -> K, counts: &HashMap<K, usize>) -> (f64, f64) {
         let mut numbers = 0..;
         let mut within = HashMap::<K, usize>::new();
@@ -77,7 +80,7 @@ impl Sample {
     }
 }
 
-/// Samples a table at the current step. The statistics have only what concerns the table as a whole.
+/// Samples a table at the current snapshot. The returned statistics contain only table-level figures.
 pub(super) fn sample_table(
     work: &DdlTransaction<'_>,
     table: &Table,
@@ -169,7 +172,7 @@ fn share_of_leaves(work: &DdlTransaction<'_>, table: &Table, sources: &[&Table],
     Ok(if share < 0.5 { share } else { 1.0 })
 }
 
-/// The part of a tree that is read.
+/// The leaf pages of a B+tree that ANALYZE samples.
 struct ChosenLeaves {
     ranges: Vec<KeyRange>,
     /// The probability with which each leaf was chosen.
@@ -192,9 +195,10 @@ fn choose_leaves(statement: &Statement, tree: TreeId, mut share: f64) -> Result<
     Ok(ChosenLeaves { ranges: vec![KeyRange::ALL], share: 1.0, scale: 1.0 })
 }
 
-/// The rows whose hashes are multiples of a step, which doubles whenever they exceed the limits.
+/// The rows retained for ANALYZE's sample. A row is retained if its hash is a multiple of a divisor, which doubles
+/// whenever the sample exceeds its limits.
 struct KeptRows {
-    /// Hash, leaf and values.
+    /// The retained rows, each with its hash and the number of its leaf page.
     rows: Vec<(u64, u64, Row)>,
     bytes: usize,
     step: u64,

@@ -9,7 +9,7 @@ use super::analyze::MAX_KEPT_BYTES;
 /// A value of a sample that is not NULL.
 pub(super) struct SampledValue<'a> {
     key: u128,
-    /// Whether no other value has this key.
+    /// Whether the sort key identifies the value exactly, so that no different value has the same key.
     is_exact: bool,
     pub value: &'a Datum,
     /// The number of the value's row in the sample.

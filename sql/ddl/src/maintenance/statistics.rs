@@ -195,7 +195,8 @@ pub(crate) fn find_root(
 }
 
 impl DdlTransaction<'_> {
-    /// An object of the current role and its table, locked. With `is_dropped`, owning the schema is enough.
+    /// Looks up a statistics object owned by the current role, and locks its table. If `is_dropped` is set, owning the
+    /// schema is enough.
     pub(crate) fn lock_statistics_object(
         &mut self,
         name: &QualifiedName,
@@ -234,7 +235,8 @@ impl DdlTransaction<'_> {
         })
     }
 
-    /// Locks a table and changes its objects, unless it has been dropped.
+    /// Locks a table and applies `change` to its extended statistics objects. Does nothing if the table has been
+    /// dropped.
     fn change_statistics_objects(&mut self, table: Oid, change: impl FnOnce(&mut Vec<StatisticsObject>)) -> Result<()> {
         self.lock(table, TableLockMode::ShareUpdateExclusive)?;
         self.refresh()?;
@@ -255,7 +257,8 @@ impl DdlTransaction<'_> {
         gone.try_for_each(|object| self.delete_comments(class::STATISTICS, object.oid))
     }
 
-    /// Binds the expressions again that read a column whose type has changed. A column that is a key must still have an order.
+    /// Rebinds the extended statistics expressions that read a column whose type has changed. A column used directly as
+    /// a key must still be sortable.
     pub(crate) fn retype_statistics_objects(&mut self, table: &mut Table, column: usize) -> Result<()> {
         if table.statistics_objects.iter().any(|object| object.columns.contains(&column)) {
             let refusal = format!("column \"{}\" cannot be used in statistics", table.columns[column].name);
@@ -311,7 +314,7 @@ impl DdlTransaction<'_> {
         wanted.map(|(table, object)| Target::Statistics(table.oid, object.oid)).collect()
     }
 
-    /// REASSIGN OWNED.
+    /// Transfers the extended statistics objects of one role to another, for REASSIGN OWNED.
     pub(crate) fn give_statistics_objects(&mut self, from: Oid, to: Oid) -> Result<()> {
         for table in self.statistics_targets(|object| object.owner == from).into_iter().filter_map(Target::table) {
             self.change_statistics_objects(table, |objects| {

@@ -22,7 +22,7 @@ use crate::transaction::DdlTransaction;
 const PATIENCE_MS: u64 = 10;
 /// The number of lock waits during the first pause of writers. The number doubles with each pause.
 const FIRST_ROUNDS: u32 = 4;
-/// Pauses after which the locks are awaited like any others.
+/// The number of attempts to lock out writers by briefly pausing them. After that, the locks are awaited normally.
 const MAX_PAUSES: u32 = 10;
 
 /// The tables and schemas that are published in another way than before; `None` stands for all tables.
@@ -157,7 +157,7 @@ impl DdlTransaction<'_> {
         }
     }
 
-    /// The capture of a table that is about to be created with rows.
+    /// Prepares to record rows for logical replication, for a table that is about to be created and filled.
     pub fn capture_of_new(&self, table: &Table) -> Result<Option<Arc<TableCapture>>> {
         self.announce_table(table)?;
         let catalog = self.context.manager.catalog(self.context.database, &mut self.context.changes.lock())?;
@@ -174,7 +174,8 @@ impl DdlTransaction<'_> {
         TableCapture::truncate(&captures, statement.cascade, statement.restart_identity, &self.statement(), eval)
     }
 
-    /// Writes a database that was read without its lock. A replication slot may have changed what it captures since.
+    /// Writes a database descriptor that was read without its lock. In the meantime, a replication slot may have
+    /// altered which changes the database records.
     pub fn put_unlocked_database(&mut self, database: Database) -> Result<()> {
         self.lock(database.oid, TableLockMode::ShareUpdateExclusive)?;
         self.refresh()?;

@@ -14,7 +14,7 @@ use super::row_filter;
 use crate::tables::alter_table::position;
 use crate::transaction::{DdlTransaction, qualified, undefined_relation};
 
-/// The objects that a statement lists, locked and each once.
+/// The tables and schemas that CREATE or ALTER PUBLICATION lists, locked and without duplicates.
 #[derive(Default)]
 struct Listed<'s> {
     /// The listed tables, each with the clause that names it or its ancestor.
@@ -77,7 +77,7 @@ pub(super) fn change(
     new.into_iter().try_for_each(|member| add(work, publication, member))
 }
 
-/// Gives a member its OID, and stores it.
+/// Assigns an OID to a table's or schema's membership in a publication, and stores it.
 fn add(work: &mut DdlTransaction<'_>, publication: &Publication, member: PublicationMember) -> Result<()> {
     if work.catalog.publication_member_for(publication.oid, member.object).is_some() {
         let (kind, name) = match work.catalog.table(member.object) {

@@ -155,7 +155,7 @@ impl DdlTransaction<'_> {
         self.delete(ObjectKind::Publication, oid)
     }
 
-    /// Drops the members of a locked publication, or those that stand for a locked table or schema.
+    /// Drops all publication memberships that involve the locked publication, table or schema `of`.
     pub(crate) fn drop_publication_members(&mut self, of: Oid) -> Result<()> {
         let members: Vec<Oid> = self.catalog.publication_members_of(of).map(|member| member.oid).collect();
         members.into_iter().try_for_each(|member| self.delete(ObjectKind::PublicationMember, member))

@@ -32,10 +32,10 @@ const MAX_COPY_JOBS: u8 = 16;
 /// The further options of CREATE SUBSCRIPTION.
 const INITIAL: &[&str] = &["connect", "enabled", "create_slot", "copy_data", "two_phase"];
 
-/// The work at the source that a statement asks for.
+/// The actions that a subscription statement requires on the publisher.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SubscriptionSteps {
-    /// Whether the list of tables is read from the source.
+    /// Whether the list of tables is read from the publisher.
     pub refresh: bool,
     /// Whether the rows of tables that are new to the subscription are copied.
     pub copy_data: bool,
@@ -43,7 +43,7 @@ pub struct SubscriptionSteps {
 }
 
 impl SubscriptionSteps {
-    /// The steps of CREATE or ALTER SUBSCRIPTION; none for any other statement.
+    /// Returns the publisher-side actions of CREATE or ALTER SUBSCRIPTION. Other statements have none.
     pub fn of(statement: &Ddl) -> Result<Self> {
         match statement {
             Ddl::CreateSubscription(create) => Self::of_create(&create_options(create)?),
@@ -69,7 +69,8 @@ impl SubscriptionSteps {
     }
 }
 
-/// The name of a statement whose steps a rollback would not undo.
+/// Returns the statement's name if it cannot run in a transaction block, because a rollback would not undo its actions
+/// on the publisher.
 pub(crate) fn forbidden_in_block(statement: &Ddl) -> Option<&'static str> {
     let steps = SubscriptionSteps::of(statement).ok()?;
     match statement {

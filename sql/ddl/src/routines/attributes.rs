@@ -26,7 +26,7 @@ impl<'a> Attributes<'a> {
         }
     }
 
-    /// The attribute of a name, which has a digit after it in the oldest syntax.
+    /// Looks up an attribute by name. The oldest syntax appends a digit to the name, as in `sfunc1`.
     pub fn find(&self, name: &str) -> Option<&'a Definition> {
         self.0.iter().rfind(|attribute| attribute.name.name.trim_end_matches('1') == name)
     }
@@ -79,7 +79,8 @@ impl<'a> Attributes<'a> {
     }
 }
 
-/// A scalar function, built in or user-defined, that takes some types without conversion.
+/// A built-in or user-defined scalar function that an aggregate or operator uses. It accepts the required argument
+/// types without conversion.
 pub(crate) struct SupportFunction {
     pub oid: Oid,
     /// The function's result type for the given argument types.

@@ -91,7 +91,8 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateCast) -> R
     work.put(Object::Cast(Cast { oid, ..cast }))
 }
 
-/// The checks of a cast WITHOUT FUNCTION. Its result in PostgreSQL depends on the stored forms there, so it is 0A000 unless both are text.
+/// Validates a cast WITHOUT FUNCTION. Its result in PostgreSQL depends on PostgreSQL's storage formats, so this fails
+/// with 0A000 unless both types are stored as text.
 fn require_same_form(work: &DdlTransaction<'_>, source: DataType, target: DataType) -> Result<()> {
     work.current_role()?.require_superuser("must be superuser to create a cast WITHOUT FUNCTION")?;
     let either = |is_meant: fn(DataType) -> bool| is_meant(source) || is_meant(target);
@@ -146,7 +147,7 @@ fn function(
     Err(invalid(problem))
 }
 
-/// The user-defined cast of an address, locked. The current role must own one of its types.
+/// Looks up and locks the user-defined cast that `object` names. The current role must own one of its types.
 pub(crate) fn lock(work: &mut DdlTransaction<'_>, object: &ObjectAddress) -> Result<Oid> {
     let ObjectAddress::Cast { from, to } = object else {
         return Err(SqlError::internal(format!("a cast is expected, not {object:?}")));

@@ -119,7 +119,7 @@ pub(crate) fn undefined(work: &DdlTransaction<'_>, name: &ast::QualifiedName, op
     SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("operator does not exist: {}", words.join(" ")))
 }
 
-/// The user-defined operator of an address, locked once `check` agrees.
+/// Looks up the user-defined operator that `object` names, and locks it if `check` succeeds.
 pub(crate) fn lock(
     work: &mut DdlTransaction<'_>,
     object: &ObjectAddress,

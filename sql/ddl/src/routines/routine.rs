@@ -96,7 +96,7 @@ impl DdlTransaction<'_> {
         Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
     }
 
-    /// The routine of a name that has no list of arguments.
+    /// Looks up a routine that is named without an argument list.
     fn only_routine(&self, kind: ObjectKind, name: &QualifiedName, noun: &str) -> Result<Found> {
         let visible = self.catalog.visible_functions(name.schema.as_deref(), &name.name, self.context.search_path);
         let found: Vec<_> = visible.functions.into_iter().filter(|function| is_of_kind(function, kind)).collect();
@@ -122,7 +122,7 @@ impl DdlTransaction<'_> {
         }
     }
 
-    /// A user-defined routine, locked once `check` agrees.
+    /// Looks up a user-defined routine, and locks it if `check` succeeds.
     pub fn lock_function(
         &mut self,
         kind: ObjectKind,
@@ -146,7 +146,7 @@ impl DdlTransaction<'_> {
         }
     }
 
-    /// A routine of the current role, locked.
+    /// Looks up and locks a routine, which the current role must own.
     pub fn lock_own_function(
         &mut self,
         kind: ObjectKind,
@@ -171,7 +171,7 @@ impl DdlTransaction<'_> {
         self.put(Object::Function(Function { owner, privileges, ..function.clone() }))
     }
 
-    /// The notice of DROP IF EXISTS for an error that says that a part of an address does not exist.
+    /// For DROP IF EXISTS, turns an error about a missing component of the object's name or signature into a notice.
     pub fn skip_missing(&self, error: SqlError) -> Result<Option<Target>> {
         let states = [SqlState::UNDEFINED_OBJECT, SqlState::INVALID_SCHEMA_NAME, SqlState::UNDEFINED_FUNCTION];
         if !states.contains(&error.state()) {

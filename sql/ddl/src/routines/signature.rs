@@ -40,7 +40,8 @@ impl DdlTransaction<'_> {
         self.require_type_usage(found).map(|()| found)
     }
 
-    /// A type of a signature, which has no modifier. With `of_column` the name is that of a column, whose type is meant.
+    /// Resolves a type in a routine's signature, without its modifier. If `of_column` is set, `name` is a column whose
+    /// type is used, as with `%TYPE`.
     pub fn address_type(&mut self, name: &TypeName, of_column: bool) -> Result<DataType> {
         let data_type = if of_column {
             self.type_of_column(&name.name)?

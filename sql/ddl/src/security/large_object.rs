@@ -33,7 +33,7 @@ pub fn provide_large_objects(context: &DdlContext<'_>) -> Result<()> {
     })
 }
 
-/// The OID that a statement has written.
+/// Returns the large object OID given in a statement.
 pub(crate) fn oid_of(work: &DdlTransaction<'_>, address: &ObjectAddress) -> Result<Oid> {
     let ObjectAddress::Number(number) = address else { return Err(SqlError::internal("a number is expected")) };
     match alluvium_types::text::parse(&literal_text(number), DataType::OID, work.context.eval)? {
@@ -86,7 +86,8 @@ impl DdlTransaction<'_> {
         Ok(Some(found).filter(|found| !self.catalog.acts_as(self.context.role, found.owner)))
     }
 
-    /// Locks an object, and begins a step that has its newest state. 42704 if it does not exist.
+    /// Locks a large object and advances to a snapshot that shows its newest state. Fails with 42704 if it does not
+    /// exist.
     pub fn lock_large_object(&self, oid: Oid) -> Result<(TreeId, Metadata)> {
         let tree = self.catalog.large_objects().ok_or_else(|| undefined(oid))?;
         large_object::lock(&**self.context.transaction, tree, oid)?;
@@ -101,7 +102,8 @@ impl DdlTransaction<'_> {
         self.refresh()
     }
 
-    /// Protects the roles that a large object is to name from DROP ROLE. 42704 if one has been dropped.
+    /// Protects roles from DROP ROLE before a large object refers to them. Fails with 42704 if one has already been
+    /// dropped.
     pub fn keep_roles(&mut self, roles: &[Oid]) -> Result<()> {
         self.lock_roles(roles, RowLockMode::KeyShare)?;
         let dropped = roles.iter().find(|role| **role != PUBLIC_ROLE && self.catalog.role(**role).is_none());

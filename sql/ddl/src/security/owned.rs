@@ -157,7 +157,8 @@ pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropOwned) -> Resu
     Ok(())
 }
 
-/// Locks the objects other than relations that have certain owners or privileges, and reads their newest definitions.
+/// Locks the objects other than relations whose owner and privileges satisfy `is_meant`, and reads their newest
+/// definitions.
 fn lock_definitions(work: &mut DdlTransaction<'_>, is_meant: impl Fn(Oid, &[Grant]) -> bool) -> Result<()> {
     let catalog = Arc::clone(&work.catalog);
     for extension in catalog.extensions().filter(|it| is_meant(it.owner, &[])) {
@@ -177,7 +178,7 @@ fn lock_definitions(work: &mut DdlTransaction<'_>, is_meant: impl Fn(Oid, &[Gran
     work.refresh()
 }
 
-/// The roles after BY, all of whose rights the current role must have.
+/// Resolves the roles of DROP OWNED BY or REASSIGN OWNED BY. The current role must have the privileges of each.
 fn roles(work: &DdlTransaction<'_>, names: &[RoleSpec], verb: &str) -> Result<Vec<Oid>> {
     let role = |name: &RoleSpec| {
         let role = work.role(name)?.oid;

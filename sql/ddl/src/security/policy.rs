@@ -105,7 +105,8 @@ fn duplicate(table: &Table, name: &str) -> SqlError {
     SqlError::new(SqlState::DUPLICATE_OBJECT, format!("policy \"{name}\" for table \"{}\" already exists", table.name))
 }
 
-/// 42601 for a condition on rows that the command does not have. `no_check` is the message for WITH CHECK.
+/// Fails with 42601 if a policy has a USING or WITH CHECK clause that does not apply to its command. `no_check` is the
+/// message for WITH CHECK.
 fn require_fitting(command: PolicyCommand, clauses: &PolicyClauses, no_check: &str) -> Result<()> {
     let message = match command {
         PolicyCommand::Select | PolicyCommand::Delete if clauses.check.is_some() => no_check,
@@ -186,7 +187,7 @@ impl DdlTransaction<'_> {
         Ok(())
     }
 
-    /// The notice of DROP … IF EXISTS for a part of a relation.
+    /// Sends the notice of DROP … IF EXISTS for a missing object that belongs to a relation, such as a policy.
     pub(crate) fn skip_part(&self, kind: &str, name: &str, relation: &QualifiedName, relation_exists: bool) {
         let missing = match &relation.schema {
             _ if relation_exists => format!("{kind} \"{name}\" for relation \"{relation}\""),

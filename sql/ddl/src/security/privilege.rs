@@ -199,7 +199,7 @@ pub(crate) struct Change {
     has_built_in_lock: bool,
 }
 
-/// The object that a change is made to, for its messages.
+/// The target of a GRANT or REVOKE, as described in messages.
 struct Subject<'a> {
     /// The object's OID, or 0 for a store or a large object.
     oid: Oid,

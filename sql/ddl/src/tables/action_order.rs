@@ -63,7 +63,8 @@ impl Reads<'_> {
     }
 }
 
-/// The actions on the table of a name, in the order in which they run. 0A000 if USING expressions read each other's columns.
+/// Sorts the actions of an ALTER TABLE into execution order. Fails with 0A000 if USING expressions read each other's
+/// columns.
 pub(super) fn in_order<'a>(table: &str, actions: &'a [TableAction]) -> Result<Vec<&'a TableAction>> {
     let mut retyped: Vec<(&TableAction, &str, Reads<'_>)> = Vec::new();
     for action in actions {

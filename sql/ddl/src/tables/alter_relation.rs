@@ -258,7 +258,8 @@ pub(crate) fn set_persistence(work: &mut DdlTransaction<'_>, name: &QualifiedNam
     Ok(())
 }
 
-/// 42P16 if a foreign key would lead from a logged table to an unlogged one, once `table` has its new mark.
+/// Fails with 42P16 if SET LOGGED or SET UNLOGGED on `table` would leave a foreign key from a logged table to an
+/// unlogged one.
 fn require_logged_parents(work: &DdlTransaction<'_>, table: &Table) -> Result<()> {
     let (others, own, opposite): (Vec<&Arc<Table>>, _, _) = if table.marks.is_unlogged {
         (work.catalog.references_to(table.oid).into_iter().map(|(child, _)| child).collect(), "unlogged", "logged")

@@ -26,7 +26,8 @@ use crate::drop::{Target, missing};
 use crate::expression::evaluate::is_volatile;
 use crate::transaction::{DdlTransaction, QualifiedName, duplicate_relation, qualified};
 
-/// ALTER TABLE, which takes any relation, and ALTER of the other kinds of relations, which take their own kind only.
+/// Executes ALTER TABLE and the ALTER commands for other relation kinds. ALTER TABLE accepts any relation, while the
+/// others accept only their own kind.
 pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterTable) -> Result<()> {
     if statement.kind == ObjectKind::ForeignTable {
         return Err(SqlError::unsupported("ALTER FOREIGN TABLE"));
@@ -71,7 +72,7 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterTable) -> Re
     })
 }
 
-/// 42809 for what can be done with tables only.
+/// Fails with 42809 if `action` applies only to tables and the relation is not one.
 fn refuse_unless_table(found: &Relation, action: &TableAction) -> Result<()> {
     use TableAction::*;
     let action = match action {
@@ -117,7 +118,7 @@ pub(crate) fn position(table: &Table, name: &str) -> Result<usize> {
     })
 }
 
-/// Takes one action on one relation.
+/// Applies one ALTER TABLE action to one relation.
 pub(crate) fn apply(
     work: &mut DdlTransaction<'_>,
     relation: &QualifiedName,
@@ -352,7 +353,8 @@ impl DdlTransaction<'_> {
         self.next_step_at_newest()
     }
 
-    /// VALIDATE CONSTRAINT: checks the rows of one snapshot, beside writers, which already obey the constraint.
+    /// Executes VALIDATE CONSTRAINT by checking the rows of one snapshot. Writers can continue, because they already
+    /// enforce the constraint.
     fn validate_constraint(&mut self, old: &Arc<Table>, name: &str) -> Result<()> {
         let mut table = Table::clone(old);
         let found = find_constraint(old, name).ok_or_else(|| undefined_constraint(old, name))?;
@@ -537,8 +539,8 @@ impl DdlTransaction<'_> {
         Ok(())
     }
 
-    /// The objects that read a column of a table, except for the table's expressions over its own row. Any definition can read it as a
-    /// field of the table's row type.
+    /// Returns the objects that read a column, other than the table's own row expressions. Any stored query or
+    /// expression can read the column as a field of the table's row type.
     pub(crate) fn column_readers(&self, table: &Arc<Table>, column: usize) -> Vec<Target> {
         let readers = self.targets_of(self.catalog.dependents_on(&Dependency::Column(table.oid, column)));
         let readers = readers.into_iter().map(|(reader, _)| reader);

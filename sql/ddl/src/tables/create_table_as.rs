@@ -63,8 +63,8 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTableAs) -
 }
 
 impl DdlTransaction<'_> {
-    /// The plan of a query that runs with a role's rights. What it reads is locked until the transaction ends, and the
-    /// step is at the newest snapshot.
+    /// Plans a query with the privileges of `role`. It locks the objects that the query reads until the transaction
+    /// ends, and advances to the newest snapshot.
     fn locked_plan(&mut self, query: &Query, role: Oid) -> Result<Arc<Plan>> {
         let statement = Dml::Query(Box::new(query.clone()));
         let planned = self.plan_query(&statement)?;

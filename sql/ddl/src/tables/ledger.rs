@@ -6,7 +6,8 @@ use alluvium_storage::TreeId;
 
 use crate::{DdlContext, in_statement};
 
-/// Gives a table an empty ledger. The caller has read the descriptor under a SHARE UPDATE EXCLUSIVE lock.
+/// Creates a table's empty ledger, which lists the files loaded into it. The caller must have read the descriptor under
+/// a SHARE UPDATE EXCLUSIVE lock.
 pub fn create_ledger(table: &Table, context: &DdlContext<'_>) -> Result<TreeId> {
     in_statement(context, |work| {
         let tree = context.transaction.create_tree()?;

@@ -168,7 +168,7 @@ pub(crate) fn literal_text(value: &Literal) -> String {
     }
 }
 
-/// 0A000 for any access method but the one that all tables are shown with.
+/// Fails with 0A000 for any table access method other than `heap`, which the catalogs show for all tables.
 pub(crate) fn require_heap(method: Option<&Ident>) -> Result<()> {
     match method.filter(|method| method.name != "heap") {
         Some(method) => Err(SqlError::unsupported(format!("table access method \"{}\"", method.name))),
@@ -176,7 +176,7 @@ pub(crate) fn require_heap(method: Option<&Ident>) -> Result<()> {
     }
 }
 
-/// 42704 for any tablespace but the only one.
+/// Fails with 42704 for any tablespace other than the default, which is the only one.
 pub(crate) fn require_default_tablespace(name: Option<&Ident>) -> Result<()> {
     name.filter(|name| name.name != "pg_default").map_or(Ok(()), |name| Err(undefined_tablespace(&name.name)))
 }

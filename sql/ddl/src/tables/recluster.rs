@@ -15,9 +15,9 @@ use alluvium_types::{Datum, Row};
 use crate::transaction::DdlTransaction;
 
 impl DdlTransaction<'_> {
-    /// Writes the rows of `old` into the trees of `new`, which this transaction has made and which are empty. The
-    /// tables differ in their primary key only. Writers are locked out, and the step is at the newest
-    /// snapshot. The columns of the new key have been checked for NULLs.
+    /// Copies the rows of `old` into `new`, which differs only in its primary key. The B+trees of `new` must be empty
+    /// and created by this transaction. The caller has locked out writers, advanced to the newest snapshot, and checked
+    /// the new key columns for NULLs.
     pub fn recluster_rows(&self, old: &Table, new: &Arc<Table>) -> Result<()> {
         let transaction = self.context.transaction;
         let manager = self.context.manager;
@@ -33,7 +33,7 @@ impl DdlTransaction<'_> {
         Ok(())
     }
 
-    /// Copies rows that have the new order, and returns their number.
+    /// Copies rows that are already in the order of the new primary key, and returns their number.
     fn copy_in_order(&self, old: &Table, access: &TableAccess) -> Result<u64> {
         let mut loader = self.context.transaction.bulk_load(access.tree())?;
         let mut rows = 0;

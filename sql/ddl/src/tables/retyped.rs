@@ -18,7 +18,7 @@ use crate::transaction::DdlTransaction;
 /// Constraints to be checked. Each pair is a table and one of its constraints.
 #[derive(Default)]
 pub(crate) struct Rechecks {
-    /// The tables whose checks must bind.
+    /// The tables whose CHECK expressions must still bind after the column changes.
     tables: BTreeSet<Oid>,
     checks: BTreeSet<(Oid, Oid)>,
     keys: BTreeSet<(Oid, Oid)>,
@@ -51,7 +51,8 @@ impl DdlTransaction<'_> {
         definition.expression_with_casts(Some(table), self.catalog.casts().map(|cast| cast.oid))
     }
 
-    /// Lets the checks on a column with a new type, and its default or generation expression, apply the user-defined casts that they now need.
+    /// Adds the user-defined casts that a column's CHECK constraints and its default or generation expression need
+    /// after a type change.
     pub(super) fn apply_casts_to_column(&mut self, table: &mut Table, at: usize) -> Result<()> {
         if !self.catalog.has_casts() {
             return Ok(());
@@ -101,7 +102,8 @@ impl DdlTransaction<'_> {
         Ok(Rechecks { checks: checks.map(|check| (table.oid, check.oid)).collect(), keys, ..Rechecks::of_type(table) })
     }
 
-    /// Refuses a changed table that its constraints do not fit, before its rows are written. Does nothing while checks are deferred.
+    /// Fails if a table's constraints are incompatible with its changed columns. It runs before the rows are rewritten,
+    /// and does nothing while revalidation is deferred.
     pub(super) fn require_fitting(&self, changed: &Table, rechecks: &Rechecks) -> Result<()> {
         if self.deferred_rechecks.is_some() {
             return Ok(());
@@ -110,7 +112,8 @@ impl DdlTransaction<'_> {
         rechecks.keys.iter().try_for_each(|(child, key)| self.require_comparable(changed, *child, *key))
     }
 
-    /// Validates the rows, or defers that.
+    /// Revalidates existing rows against the constraints in `rechecks`, or queues the constraints if revalidation is
+    /// deferred.
     pub(super) fn recheck(&mut self, mut rechecks: Rechecks) -> Result<()> {
         if let Some(deferred) = &mut self.deferred_rechecks {
             deferred.tables.append(&mut rechecks.tables);

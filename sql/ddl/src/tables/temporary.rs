@@ -16,7 +16,7 @@ use crate::{DdlContext, in_statement};
 /// The message of [`DdlTransaction::require_primary`]. Clients get one that names their statement.
 pub(crate) const NEEDS_PRIMARY: &str = "cannot change a permanent object on a read replica";
 
-/// The kinds of objects that a statement works on.
+/// Whether a DDL statement works only on temporary objects or on permanent ones.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Reach {
     #[default]
@@ -102,7 +102,7 @@ impl DdlTransaction<'_> {
         self.context.manager.store().is_standby()
     }
 
-    /// 25006 on a replica.
+    /// Fails with 25006 if the server is a read replica.
     pub fn require_primary(&self) -> Result<()> {
         if self.is_on_replica() {
             Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, NEEDS_PRIMARY))
@@ -111,7 +111,8 @@ impl DdlTransaction<'_> {
         }
     }
 
-    /// Notes that the statement works on an object, or in a schema.
+    /// Records that the statement works on the object or schema `oid`, to track whether it affects only temporary
+    /// objects.
     pub fn note_target(&self, oid: Oid) {
         let reach = if is_temporary_oid(oid) { Reach::Temporary } else { Reach::Permanent };
         self.reach.set(self.reach.get().max(reach));
@@ -136,7 +137,7 @@ impl DdlTransaction<'_> {
         if is_temporary_oid(container) { transaction.create_temporary_tree() } else { transaction.create_tree() }
     }
 
-    /// Refuses an object that the session's own catalog must not have.
+    /// Rejects an object that is not allowed in the session's catalog of temporary objects.
     pub fn check_temporary(&self, object: &Object) -> Result<()> {
         match object {
             Object::Schema(schema) if schema.name != self.context.temporary.schema() => {

@@ -115,7 +115,8 @@ fn add_referencing(work: &mut DdlTransaction<'_>, tables: &mut Vec<Oid>, cascade
 }
 
 impl DdlTransaction<'_> {
-    /// The table over new empty trees; the old ones are dropped when the transaction commits.
+    /// Returns a copy of the table's descriptor with new, empty B+trees. The old trees are dropped when the transaction
+    /// commits.
     pub fn with_new_trees(&self, table: &Table) -> Result<Table> {
         let mut table = self.with_new_row_trees(table)?;
         if let Some(tree) = table.out_of_line.take() {
@@ -125,7 +126,8 @@ impl DdlTransaction<'_> {
         Ok(table)
     }
 
-    /// Gives a table's columns their shapes, and the table a tree for long values if a column can have any and there is none.
+    /// Resolves the storage layouts of a table's column types. It also creates the B+tree for out-of-line values, if a
+    /// column may need it and none exists.
     pub fn prepare_storage(&self, table: &mut Table) -> Result<()> {
         self.resolve_shapes(table)?;
         if table.out_of_line.is_none() && table.columns.iter().any(Column::may_be_long) {
@@ -154,7 +156,8 @@ impl DdlTransaction<'_> {
         self.move_sequence(sequence, SequencePosition { last_value: value, is_called: false })
     }
 
-    /// Lets a sequence go on from a position, if the transaction commits: the position moves to another row.
+    /// Makes a sequence continue from `position` if the transaction commits. The position is stored in a different row
+    /// for that purpose.
     pub fn move_sequence(&mut self, sequence: &Sequence, position: SequencePosition) -> Result<()> {
         let state = match self.is_temporary(sequence.schema) {
             true => u64::from(self.allocate_oid_in(sequence.oid)?),

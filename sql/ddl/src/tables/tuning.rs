@@ -88,7 +88,7 @@ impl DdlTransaction<'_> {
         }
     }
 
-    /// SET STATISTICS of a column of an index, and of the parts of the index.
+    /// Executes SET STATISTICS for an index column, including the corresponding indexes of partitions.
     pub(crate) fn set_index_statistics(
         &mut self,
         name: &QualifiedName,

@@ -122,7 +122,7 @@ fn unsupported(message: &str) -> SqlError {
     SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
 }
 
-/// The relation as a table, if it can have such a trigger.
+/// Checks that a relation can have `trigger`, and returns the relation as a table descriptor.
 fn target(relation: &Relation, trigger: &Trigger) -> Result<Arc<Table>> {
     let is_instead = trigger.timing == TriggerTiming::InsteadOf;
     let detail = match relation {

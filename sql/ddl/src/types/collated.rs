@@ -126,7 +126,7 @@ impl DdlTransaction<'_> {
         oid.and_then(|oid| self.catalog.collation(oid)).is_some_and(|found| !found.deterministic)
     }
 
-    /// Chooses the columns of an index that are stored as sort keys. The index must be built afterwards.
+    /// Chooses the index columns that are stored as collation sort keys. The index must be built afterwards.
     pub fn collate_index(&self, table: &Table, index: &mut Index) -> Result<()> {
         let mut collators = Vec::new();
         for (at, column) in index.columns.iter().enumerate() {

@@ -198,7 +198,7 @@ pub(crate) fn find_root(
 }
 
 impl DdlTransaction<'_> {
-    /// A collation of the current role, locked to be changed.
+    /// Looks up a collation owned by the current role, and locks it for modification.
     pub fn lock_own_collation(&mut self, name: &ast::QualifiedName) -> Result<Collation> {
         self.require_named_schema(name)?;
         let found = self.catalog.require_collation(name, self.context.search_path)?;

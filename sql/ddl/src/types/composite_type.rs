@@ -160,7 +160,7 @@ fn table_action(action: &AttributeAction) -> TableAction {
 }
 
 impl DdlTransaction<'_> {
-    /// A composite type of the current role, locked.
+    /// Looks up and locks a composite type, which the current role must own.
     pub fn lock_own_composite(&mut self, name: &QualifiedName) -> Result<Arc<CustomType>> {
         if self.find_type(name).is_some_and(|found| found.composite().is_some()) {
             return self.lock_own_type(name, "a composite type", TableLockMode::AccessExclusive);

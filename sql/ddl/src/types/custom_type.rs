@@ -42,7 +42,7 @@ impl DdlTransaction<'_> {
         self.catalog.custom_type(found.custom).filter(|custom| custom.data_type() == found)
     }
 
-    /// A type of the current role, locked.
+    /// Looks up and locks a type, which the current role must own.
     pub fn lock_own_type(&mut self, name: &QualifiedName, kind: &str, mode: TableLockMode) -> Result<Arc<CustomType>> {
         loop {
             self.require_usage(name)?;
@@ -59,7 +59,7 @@ impl DdlTransaction<'_> {
         }
     }
 
-    /// A domain of the current role, locked.
+    /// Looks up and locks a domain, which the current role must own.
     pub fn lock_own_domain(&mut self, name: &QualifiedName) -> Result<Arc<CustomType>> {
         let found = self.lock_own_type(name, "a domain", TableLockMode::AccessExclusive)?;
         if found.domain().is_none() {

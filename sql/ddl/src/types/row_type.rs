@@ -47,12 +47,12 @@ impl Attributes {
     }
 }
 
-/// Whether stored values of a type cannot be read without a [`Shape`].
+/// Returns whether decoding stored values of a type requires a description of their layout (a [`Shape`]).
 pub(crate) fn needs_shape(data_type: DataType) -> bool {
     data_type.base == BaseType::Record || data_type.base.is_custom_range()
 }
 
-/// Gives a column another shape.
+/// Replaces the description of the layout in which a column's values are stored.
 fn reshape(column: &mut Column, shape: Option<Shape>) -> Result<()> {
     if column.shape.as_deref() == shape.as_ref() {
         return Ok(());
@@ -67,7 +67,8 @@ fn reshape(column: &mut Column, shape: Option<Shape>) -> Result<()> {
 }
 
 impl DdlTransaction<'_> {
-    /// Gives the columns of a table the current shapes of their types, which are locked against changes.
+    /// Updates each column of a table with the current storage layout of its type. The types are locked against
+    /// changes.
     pub fn resolve_shapes(&self, table: &mut Table) -> Result<()> {
         for column in table.columns.iter_mut().filter(|column| !column.dropped) {
             if !needs_shape(column.data_type) {
@@ -87,7 +88,7 @@ impl DdlTransaction<'_> {
         Ok(())
     }
 
-    /// The attributes that an object has until it is written.
+    /// Returns the attributes that a composite type or relation has in the catalog before `object` is written.
     pub fn attributes_before(&self, object: &Object) -> Option<Attributes> {
         match object {
             Object::Table(table) => Attributes::of(&self.catalog, table.oid),
@@ -168,8 +169,9 @@ impl DdlTransaction<'_> {
         self.refuse_change_of_attributes(object, fixed.next())
     }
 
-    /// 0A000 if a definition cannot follow a new type of an attribute: it reads the attributes by position, or it is an index or a
-    /// partition key with a value of the type. Converting that value could change the keys of existing rows.
+    /// Fails with 0A000 if a dependent object cannot adapt to an attribute's new type. This applies to stored
+    /// expressions that read the attributes by position. It also applies to indexes and partition keys that contain a
+    /// value of the type, because converting it could change existing keys.
     fn refuse_fixed_types(&self, object: Oid) -> Result<()> {
         let mut users = self.catalog.dependents_on(&Dependency::Values(object)).into_iter();
         let key = users.find(|user| matches!(user, Dependent::Index(..) | Dependent::Typed(_)));
@@ -177,7 +179,7 @@ impl DdlTransaction<'_> {
         self.refuse_change_of_attributes(object, key.or(positional))
     }
 
-    /// 0A000 if there is a definition that cannot follow the change.
+    /// Fails with 0A000 if `user`, a dependent object that cannot adapt to changed attributes, is present.
     fn refuse_change_of_attributes(&self, object: Oid, user: Option<Dependent>) -> Result<()> {
         let Some(first) = user else { return Ok(()) };
         let name = self.shown_row_type(object);
@@ -186,7 +188,8 @@ impl DdlTransaction<'_> {
             .with_hint(format!("Drop {user}, and create it again afterwards.")))
     }
 
-    /// Updates the definitions that spell out values of a locked type or relation. `old` has its definition before the change.
+    /// Updates the stored queries and expressions that spell out values of a changed row type. The type or relation
+    /// `object` is locked, and `old` is the catalog before the change.
     fn follow_values(&mut self, object: Oid, old: &Catalog) -> Result<()> {
         let dependents = TypeChange::dependencies(object).into_iter().flat_map(|on| self.catalog.dependents_on(&on));
         let rows: BTreeMap<Oid, Dependent> = dependents.map(|dependent| (dependent.row(), dependent)).collect();

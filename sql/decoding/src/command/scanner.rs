@@ -15,7 +15,7 @@ impl<'a> Scanner<'a> {
         self.0.trim_ascii_start().is_empty()
     }
 
-    /// One or more characters of a class.
+    /// Consumes and returns one or more consecutive characters that satisfy `is_member`.
     pub fn run(&mut self, is_member: impl Fn(char) -> bool) -> Option<&'a str> {
         let text = self.0.trim_ascii_start();
         let (run, rest) = text.split_at(text.find(|character| !is_member(character)).unwrap_or(text.len()));

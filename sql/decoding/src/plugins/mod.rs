@@ -62,7 +62,8 @@ impl OutputPlugin {
     }
 }
 
-/// A running plugin. A message outside a transaction is a change without `begin` and `commit`.
+/// A running output plugin. A non-transactional logical message is delivered as a change without calls of `begin` and
+/// `commit`.
 pub(crate) trait Plugin: Send {
     fn begin(&mut self, context: &mut Context<'_>) -> Result<()>;
     fn change(&mut self, change: &Change, context: &mut Context<'_>) -> Result<()>;
@@ -92,7 +93,7 @@ impl Requested {
     }
 }
 
-/// The place in the stream at which a plugin is called.
+/// The context of an output plugin callback, with the current commit and stream position.
 pub(crate) struct Context<'a> {
     pub commit: &'a FeedCommit,
     pub lsn: Lsn,
@@ -105,7 +106,7 @@ impl Context<'_> {
         self.sink.write(Record { lsn: self.lsn, xid: self.commit.xid, is_last: true, data })
     }
 
-    /// Writes a record that prepares the next one.
+    /// Writes a preliminary output message, which another message at the same LSN will follow.
     fn prepare(&mut self, data: &[u8]) -> Result<()> {
         self.sink.write(Record { lsn: self.lsn, xid: self.commit.xid, is_last: false, data })
     }

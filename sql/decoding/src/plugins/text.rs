@@ -33,7 +33,8 @@ impl Literal {
     }
 }
 
-/// The effect of the consumer's search path. Descriptions name types as the path `public` shows them.
+/// The rule for qualifying type names under the replication client's search path. Stored table descriptions name types
+/// as if the path were `public`.
 #[derive(Clone, Copy, Default)]
 pub(super) struct TypeNames {
     hides_public: bool,

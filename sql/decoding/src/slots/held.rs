@@ -168,7 +168,8 @@ impl HeldSlot {
         Ok(())
     }
 
-    /// Notes the position of an active slot's consumer, for the next round of maintenance. It never blocks.
+    /// Records the position that the slot's client has confirmed. The next periodic maintenance pass stores it. This
+    /// never blocks.
     pub fn confirm(&self, position: Lsn) {
         self.with_claim(|claim| claim.confirmed = claim.confirmed.max(position));
     }

@@ -69,7 +69,7 @@ impl Slots {
         Ok(statuses)
     }
 
-    /// Drops the slots of databases that have been dropped, without waiting for the next round.
+    /// Drops the replication slots of dropped databases immediately, without waiting for periodic maintenance.
     pub fn keep_databases(&self, databases: &Databases) -> Result<()> {
         self.update(|table| {
             table.keep_databases(databases);
@@ -77,8 +77,9 @@ impl Slots {
         })
     }
 
-    /// One round: stores the confirmed positions, and frees the slots of computes that are gone. On the primary it also
-    /// invalidates the slots that retain too much, and trims the feed. It writes nothing while no position moves.
+    /// Runs one pass of replication slot maintenance. It stores confirmed positions and releases slots held by compute
+    /// nodes that are gone. On the primary, it also invalidates slots that retain too much, and trims the captured
+    /// changes. It writes nothing while no position moves.
     pub fn maintain(&self, databases: &Databases) -> Result<()> {
         let (active, absences): (Vec<Holder>, _) = {
             let local = self.local.lock();
@@ -117,7 +118,8 @@ impl Slots {
         Ok(())
     }
 
-    /// Terminates the sessions that were `active` before the table was read, and have no slot in it.
+    /// Terminates the sessions that have lost their replication slot. These were `active` before `table` was read, but
+    /// hold no slot in it.
     fn end_revoked(&self, active: &[Holder], table: &SlotTable) {
         let mut local = self.local.lock();
         for (name, claim) in local.claims.iter().filter(|(_, claim)| claim.is_stored && active.contains(&claim.holder))

@@ -29,9 +29,10 @@ const MAX_ATTEMPTS: usize = 256;
 
 /// The services of the cluster that slots need. Calls block, for a few seconds at most.
 pub trait SlotStore: Send + Sync {
-    /// The branch's value with its version. The read is linearizable.
+    /// Reads the branch's encoded replication slots and their version. The read is linearizable.
     fn load(&self) -> Result<Option<(u64, Bytes)>>;
-    /// Replaces the value if it has this version. Unless the answer is true, the outcome is unknown.
+    /// Replaces the encoded replication slots if they still have `version` (compare-and-swap). Unless it returns true,
+    /// the outcome is unknown.
     fn swap(&self, version: Option<u64>, value: Bytes) -> Result<bool>;
     /// The epoch of the branch's newest primary.
     fn epoch(&self) -> Result<u64>;
@@ -67,7 +68,8 @@ struct Local {
     /// The claim of each [`HeldSlot`], by slot name.
     claims: BTreeMap<String, Claim>,
     last_ticket: u64,
-    /// For other computes that hold slots, the consecutive rounds without their heartbeat.
+    /// For each other compute node that holds slots, the number of consecutive maintenance passes without its
+    /// heartbeat.
     absences: BTreeMap<u64, u32>,
     /// The output counters of each slot, by [`Slot::id`].
     totals: BTreeMap<u64, Totals>,
@@ -114,7 +116,8 @@ impl Slots {
         })
     }
 
-    /// Applies what this compute knows of holders and positions.
+    /// Updates the slot table with this compute node's knowledge of which sessions hold slots and which positions they
+    /// have confirmed.
     fn reconcile(&self, mut table: SlotTable) -> Result<SlotTable> {
         table.join(self.config.timeline);
         let is_other_primary = |holder: Holder| holder.compute != self.config.compute && holder.epoch.is_some();
@@ -138,7 +141,8 @@ impl Slots {
         self.reconcile(self.load()?.1)
     }
 
-    /// Changes the table, and writes nothing if it stays the same. `change` may be called again, also on its own result.
+    /// Applies `change` to the stored table of replication slots, and skips the write if nothing changed. `change` may
+    /// be retried, even on its own result.
     fn update<T>(&self, mut change: impl FnMut(&mut SlotTable) -> Result<T>) -> Result<T> {
         for _ in 0..MAX_ATTEMPTS {
             let (version, stored) = self.load()?;

@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::OutputPlugin;
 
-/// The history that positions belong to. Every restore begins another one, and a failover does not.
+/// The identity of the log history that slot positions refer to. A restore starts a new timeline, but a failover does
+/// not.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Timeline {
     /// The number that clients see.
@@ -20,7 +21,7 @@ pub struct Timeline {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct SlotTable {
     pub timeline: Timeline,
-    /// The position below which the feed may be trimmed.
+    /// The LSN below which captured row changes may be discarded.
     pub floor: u64,
     /// The highest [`Slot::id`] so far.
     pub last_id: u64,
@@ -61,7 +62,7 @@ pub struct Holder {
     /// The session's process number on its compute.
     pub process: u32,
     pub(super) compute: u64,
-    /// A number that the compute uses for this claim only.
+    /// A number that distinguishes this acquisition of the slot from all others on the same compute node.
     pub(super) ticket: u64,
     /// The epoch of the compute, if that is a primary.
     pub(super) epoch: Option<u64>,
@@ -85,7 +86,7 @@ impl SlotTable {
         self.slots.get_mut(name).ok_or_else(missing)
     }
 
-    /// Frees the slots of some holders, and drops the temporary ones.
+    /// Releases the slots whose holders satisfy `is_gone`, and drops the temporary slots among them.
     pub fn release_where(&mut self, is_gone: impl Fn(&str, &Holder) -> bool) {
         self.slots
             .retain(|name, slot| slot.holder.take_if(|holder| is_gone(name, holder)).is_none() || !slot.is_temporary);

@@ -27,7 +27,7 @@ use self::identity::IdentityErrors;
 use self::postgres::PostgresLimits;
 use crate::{Context, RowProgram};
 
-/// The first capacity for a change, which is enough for most rows.
+/// The initial buffer capacity for an encoded row change. It is enough for most rows.
 const CHANGE_BYTES: usize = 192;
 
 /// The state needed to capture the changes of one table. All users of one catalog share it.
@@ -43,15 +43,17 @@ pub struct TableCapture {
     errors: IdentityErrors,
     /// The row filters, each with the actions of its publication.
     filters: Vec<(PublishedActions, RowProgram)>,
-    /// One entry for each publication with the option `postgres_encoding`.
+    /// The limits that a PostgreSQL subscriber imposes on rows. There is one entry for each publication with the option
+    /// `postgres_encoding`.
     limits: Vec<PostgresLimits>,
 }
 
-/// The capture of a table; `None` if its changes are not captured.
+/// The state for recording a table's row changes for logical replication, or `None` if they are not recorded.
 pub(crate) type Capture = Option<Arc<TableCapture>>;
 
 impl TableCapture {
-    /// The capture of a table that was locked before the catalog was read; `None` if its changes are not captured.
+    /// Prepares to record a table's changes for logical replication. Returns `None` if they are not recorded. The table
+    /// must have been locked before `catalog` was read.
     pub fn of(table: &Table, catalog: &Catalog, eval: &EvalContext) -> Result<Option<Arc<Self>>> {
         if !catalog.captures_changes() || table.is_view() || !table.is_publishable() || catalog.is_ddl_table(table) {
             return Ok(None);
@@ -70,7 +72,8 @@ impl TableCapture {
         Ok(capture)
     }
 
-    /// The capture of changes that DDL itself makes, for the publications with the option `ddl` only.
+    /// Prepares to record the row changes that a DDL statement makes. Only publications with the option `ddl` receive
+    /// them.
     pub fn for_ddl(table: &Table, catalog: &Catalog, eval: &EvalContext) -> Result<Option<Arc<Self>>> {
         let mut published = catalog.publications_of(table);
         published.retain(|by| by.publication.ddl);
@@ -167,7 +170,7 @@ impl TableCapture {
         self.queue(&self.encoded(change, eval)?, statement, eval)
     }
 
-    /// The stored form of a change. 54000 if a slot could not decode it.
+    /// Encodes a row change for logical replication. Fails with 54000 if a replication slot could not decode it.
     fn encoded(&self, change: &RowChangeEncoder<'_>, eval: &EvalContext) -> Result<Vec<u8>> {
         change.require_decodable(&self.description, eval)?;
         let mut bytes = Vec::with_capacity(CHANGE_BYTES);

@@ -31,7 +31,7 @@ pub(crate) enum ChangeOrder {
     Held(Box<HeldChanges>),
 }
 
-/// An update with its stored forms.
+/// An encoded update that is held back from logical replication until its statement ends.
 pub(super) struct HeldUpdate<'a> {
     pub old: &'a [Datum],
     pub new: &'a [Datum],
@@ -91,7 +91,8 @@ fn handovers(keys: EntrySorter, cx: &Context) -> Result<Vec<(u32, u32)>> {
     Ok(pairs)
 }
 
-/// A topological sort: calls `emit` with each update whose keys are free. Returns for each update the keys that it still awaits.
+/// Sorts updates topologically, calling `emit` for each once its new unique keys have been vacated. Returns the number
+/// of keys that each update still waits for.
 fn in_order(count: usize, handovers: &[(u32, u32)], mut emit: impl FnMut(usize) -> Result<()>) -> Result<Vec<u32>> {
     let mut awaited = vec![0_u32; count];
     handovers.iter().for_each(|(_, taker)| awaited[*taker as usize] += 1);
@@ -158,7 +159,7 @@ impl HeldChanges {
         self.updates.push(vec![table, Datum::Bytea(whole.into()), Datum::Bytea(first_half.into()), Datum::Bytea(key)])
     }
 
-    /// Captures the changes. All their rows must be in their tables.
+    /// Records the held changes for logical replication. All their rows must have been written to their tables.
     #[cold]
     fn release(self, cx: &Context) -> Result<()> {
         let Self { tables, updates, insertions, keys, changed_keys } = self;
@@ -191,7 +192,8 @@ impl HeldChanges {
 }
 
 impl Context {
-    /// Runs `write`, which writes and places the rows of one statement. `may_be_observed` tells whether a nested statement can run between them.
+    /// Runs `write`, which writes all rows of one statement, and orders the changes for logical replication.
+    /// `may_be_observed` says whether a nested statement can run between two rows.
     #[inline]
     pub(crate) fn with_ordered_changes(&self, may_be_observed: bool, write: impl FnOnce() -> Result<()>) -> Result<()> {
         let may_hold = self.exec().catalog.captures_changes() && !may_be_observed;

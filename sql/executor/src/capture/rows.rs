@@ -98,12 +98,14 @@ impl TableCapture {
         (self.has_full_identity() || !self.identity.is_empty()) && self.wants(|actions| actions.update)
     }
 
-    /// Whether the update of a postponed row has been split, so that [`TableCapture::second_half`] must follow when it is placed.
+    /// Returns whether an update that waits for a unique key was recorded as a separate deletion and insertion. If so,
+    /// [`TableCapture::second_half`] must be called when the new row is written.
     pub(crate) fn splits_at_once(&self, cx: &Context) -> bool {
         self.orders_updates() && matches!(*cx.change_order.borrow(), ChangeOrder::AsWritten)
     }
 
-    /// The stored form of a half of a split update, which has one of the two rows.
+    /// Encodes one half of an update that is replicated as a deletion and an insertion. Only one of `old` and `new` is
+    /// given.
     fn half(&self, old: Option<&[Datum]>, new: Option<&[Datum]>, cx: &Context) -> Result<Vec<u8>> {
         let action = if old.is_some() { RowAction::Delete } else { RowAction::Insert };
         let filters = self.filter(RowAction::Update, old, new, cx.eval())?;
@@ -114,7 +116,8 @@ impl TableCapture {
         Ok(bytes)
     }
 
-    /// Captures the insertion that completes a split update. The row is read, because the statement may lack its long values.
+    /// Records the insertion half of an update that is replicated as a deletion and an insertion. It reads the row
+    /// again, because the statement may not have its compressed or out-of-line values.
     pub(crate) fn second_half(&self, access: &TableAccess, key: &[u8], cx: &Context) -> Result<()> {
         let row = whole_row(access, key, cx)?;
         self.queue(&self.half(None, Some(&row[..]), cx)?, cx.statement(), cx.eval())

@@ -49,7 +49,8 @@ impl Compiler {
         Ok((self.look_ahead(node, input, found)?, compiled))
     }
 
-    /// Adds read-ahead to the pure input of a write, for the subqueries in the values that have been compiled for it.
+    /// Adds read-ahead to the side-effect-free input of a DML statement, for the subqueries in the already compiled
+    /// `values`.
     pub(super) fn look_ahead_for_values<'p>(
         &mut self,
         node: Node,
@@ -209,7 +210,8 @@ fn row_count(expr: &Expr) -> usize {
     }
 }
 
-/// A range as the enclosing query would compute it. `None` if it cannot, or if the range is the same for all its rows.
+/// Rewrites a subquery's index range so that the enclosing query can evaluate it. Returns `None` if that is impossible,
+/// or if the range is the same for all outer rows.
 fn over_outer_row(range: &IndexRange) -> Option<IndexRange> {
     let mut is_lifted = true;
     let mut reads_row = false;

@@ -111,11 +111,13 @@ struct Compiler {
     /// Number of enclosing recursive terms.
     recursive_terms: usize,
     scopes: Vec<Scope>,
-    /// The level and the position of each operand of an enclosing precheck that has one value in the whole execution.
+    /// The nesting level and position of each operand that an enclosing `Precheck` node evaluates and that is constant
+    /// for the whole execution.
     fixed_operands: BTreeSet<(usize, usize)>,
     ctes: HashMap<usize, CteBinding>,
     accesses: HashMap<*const Table, Arc<TableAccess>>,
-    /// The slot of each subquery's latest copy. Copies of a subquery that is run once share it.
+    /// The state slot of the most recently compiled copy of each subquery. Copies of a subquery that runs only once
+    /// share a slot.
     run_once: HashMap<*const Plan, usize>,
     /// The consumer of the node being compiled may stop early.
     is_limited: bool,
@@ -206,7 +208,8 @@ impl Compiler {
         self.output_after(0, table, output, filter)
     }
 
-    /// The output of a scan that follows `start` other columns, which the filter may read too.
+    /// Compiles the output of a scan whose columns are appended after `start` other columns. The filter may read those
+    /// columns too.
     fn output_after(
         &mut self,
         start: usize,
@@ -476,7 +479,7 @@ impl Compiler {
         self.boxed(input)
     }
 
-    /// Compiles a sort, which may be that of a page of a vector search.
+    /// Compiles a full sort, including the special case of a vector search paginated with LIMIT and OFFSET.
     #[inline(never)]
     fn full_sort(
         &mut self,
@@ -555,7 +558,7 @@ impl Compiler {
     }
 }
 
-/// The operand of a sort key.
+/// If `expr` computes a collation sort key, returns the expression that the key is computed from.
 fn keyed(expr: &Expr) -> Option<&Expr> {
     match expr {
         Expr::Call { function, args, .. } if function.is(&alluvium_types::functions::strings::collation::SORT_KEY) => {

@@ -19,7 +19,8 @@ use crate::row_writer::{Assignments, EarlyValues, WriteForecast};
 use crate::table::{Exclusion, TableAccess, UniqueKey};
 use crate::{CompiledExpr, RowWriter};
 
-/// A longer list of VALUES is inserted like the rows of a query, in the order of its keys.
+/// The maximum number of VALUES rows that are inserted one at a time. A longer list is inserted in key order, like the
+/// rows of a query.
 const MAX_VALUES_ONE_BY_ONE: usize = 16;
 
 /// The expressions of the rows that a statement writes: see [`WriteForecast`].

@@ -36,7 +36,7 @@ pub struct CopyTarget {
 }
 
 impl CopyTarget {
-    /// The target of an INSERT of one row of parameters into the same columns, as the planner has bound it.
+    /// Derives the COPY target from a planned INSERT that inserts one row of parameters into the same columns.
     pub fn of_insert(insert: &alluvium_planner::plan::Insert, columns: Vec<usize>) -> Self {
         let values = insert.values.iter().cloned().map(field_of_parameter).collect();
         Self {

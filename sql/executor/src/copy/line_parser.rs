@@ -63,7 +63,7 @@ pub struct LineParser {
     pub(super) eval: Arc<EvalContext>,
 }
 
-/// Cuts one file into blocks of whole lines.
+/// A splitter that cuts one COPY input file into blocks of whole lines.
 pub struct LineSplitter {
     lines: Lines,
     expects_header: bool,
@@ -171,7 +171,8 @@ impl LineParser {
         }
     }
 
-    /// Completes a row of [`LineParser::parse_ahead`]. `positions` are the columns that need the session.
+    /// Parses the fields of a row that [`LineParser::parse_ahead`] skipped. `positions` lists the columns that can be
+    /// parsed only on the session's thread.
     pub(super) fn parse_rest(&self, positions: &[usize], row: &mut Row) -> Result<(), BadRow> {
         for &position in positions {
             if let Datum::Text(value) = &row[position] {

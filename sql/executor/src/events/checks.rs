@@ -12,7 +12,7 @@ use super::Event;
 use crate::read_ahead::RowLoader;
 use crate::table::{ForeignKeyAccess, TableAccess, Wanted, version_of};
 
-/// The reference of a written row.
+/// A pending foreign key check for a row written to the referencing table.
 pub struct Reference {
     /// The constraint as it was when the row was written.
     pub constraint: Arc<ForeignKeyAccess>,
@@ -83,8 +83,8 @@ impl TakenKey {
     }
 }
 
-/// Loads the keys that some events refer to, and the rows that refer to their removed keys. Returns the number of events, from the first
-/// one on, whose pages are loaded.
+/// Prefetches the pages for foreign key checks: the referenced keys, and the rows that reference removed keys. Returns
+/// how many leading `events` are covered.
 pub fn load_for_checks(
     events: &[Event],
     statement: &Statement,

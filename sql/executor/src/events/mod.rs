@@ -48,7 +48,8 @@ pub struct QueuedTrigger {
     pub change: TriggerEvent,
     /// The number of the trigger's group in [`StatementEvents`].
     group: u32,
-    /// The two locators, then OLD and NEW. A statement trigger has none of them.
+    /// The locators (key and version) of OLD and NEW, followed by the values of OLD and NEW. It is empty for a
+    /// statement trigger.
     values: Row,
 }
 
@@ -83,7 +84,7 @@ pub(crate) enum Turn {
 }
 
 impl Turn {
-    /// All turns, in their order.
+    /// All positions that an AFTER trigger can take among the constraint checks of its row, in execution order.
     pub(crate) const ALL: [Self; 5] =
         [Self::BeforePrimaryKey, Self::BeforeRemovedKeys, Self::BeforeReferences, Self::BeforeUniqueKeys, Self::Last];
 

@@ -34,10 +34,11 @@ impl TransitionTables {
 /// The event queue of one statement and its referential actions, with their transition tables.
 pub struct StatementEvents {
     log: EventLog,
-    /// The keys of exclusion constraints that are not deferrable. PostgreSQL checks those as it writes a row, so they precede the log.
+    /// The keys to check for non-deferrable exclusion constraints. PostgreSQL checks these while it writes a row, so
+    /// they run before all other queued events.
     exclusions: Option<EventLog>,
     groups: Vec<Group>,
-    /// The number of groups that there have been.
+    /// The number of event groups created so far. A group covers one kind of change to one table.
     group_count: u32,
     /// The statement, if a trigger function is not volatile and will read through it.
     statement: Option<OpenStatement>,
@@ -60,7 +61,8 @@ struct Group {
     triggers: Vec<GroupTrigger>,
 }
 
-/// A trigger that a group has queued. It has its own version of the table, because another trigger may add or drop triggers.
+/// A trigger that has queued events. It keeps its own version of the table definition, because another trigger may add
+/// or drop triggers.
 struct GroupTrigger {
     table: Arc<Table>,
     position: usize,
@@ -101,12 +103,13 @@ impl StatementEvents {
         self.exclusions.get_or_insert_with(new).push(Event::Unique(key))
     }
 
-    /// Removes the checks of exclusion constraints that must be made before the events that have been added with them.
+    /// Removes and returns the pending exclusion constraint checks. They must run before the events that were queued
+    /// with them.
     pub fn take_exclusions(&mut self) -> Option<EventLog> {
         self.exclusions.take()
     }
 
-    /// The open group for a kind of change.
+    /// Returns the open group of trigger events for one kind of change to a table.
     fn group(&mut self, triggers: &Triggers, change: TriggerEvent, exec: &ExecContext) -> &mut Group {
         let is_open = |group: &Group| group.table == triggers.table.oid && group.change == change && !group.is_closed;
         let at = self.groups.iter().position(is_open).unwrap_or_else(|| {
@@ -187,7 +190,8 @@ impl StatementEvents {
         Ok(group.triggers[group.place_of(queued.trigger).ok_or_else(damaged)?].definition())
     }
 
-    /// Takes the next trigger of the log, and gives it to `fire`. A statement trigger fires only for the last of its events in a group.
+    /// Passes the next queued trigger to `fire`. A statement trigger that was queued several times for the same group
+    /// of changes fires only for the last event.
     pub fn take_trigger(
         &mut self,
         queued: &QueuedTrigger,

@@ -13,7 +13,7 @@ pub(super) struct InSet {
     /// compared with each of them.
     spilled: RowBuffer,
     with_null: RowBuffer,
-    /// A row is NULL in all columns, so that no answer is false.
+    /// Whether the subquery returned a row that is NULL in all columns. The IN test is then never false.
     has_null_row: bool,
     is_empty: bool,
 }

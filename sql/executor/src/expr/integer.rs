@@ -40,7 +40,7 @@ impl Width {
         }
     }
 
-    /// A value that lies in the range of the type.
+    /// Converts `value` to a datum of this integer type. The value must be within the type's range.
     #[inline]
     pub(super) fn datum(self, value: i64) -> Datum {
         match self {

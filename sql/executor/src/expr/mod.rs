@@ -86,7 +86,7 @@ pub(crate) enum CompiledExpr {
         body: Box<CompiledExpr>,
     },
     Operand(usize),
-    /// An IMMUTABLE routine of constants, which is called once in an execution.
+    /// A call of an IMMUTABLE routine with constant arguments. It is evaluated once per execution.
     Once {
         slot: usize,
         call: Box<CompiledExpr>,

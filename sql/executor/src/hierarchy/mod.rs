@@ -31,17 +31,18 @@ pub(crate) struct Members {
     planned: Mutex<Planned>,
 }
 
-/// The members that have been planned from one catalog.
+/// The partitions or child tables that have been planned from one version of the catalog.
 #[derive(Default)]
 struct Planned {
     catalog: Weak<Catalog>,
     members: HashMap<Oid, Arc<Member>>,
 }
 
-/// The members that one execution has locked, by the address of their [`Members`] and their OID.
+/// The partitions or child tables that one execution has locked, keyed by the address of their [`Members`] and their
+/// OID.
 pub(crate) type OpenMembers = HashMap<(usize, Oid), Arc<Member>>;
 
-/// The root of a hierarchy, or one of its descendants.
+/// One table of a partition or inheritance hierarchy: the root or one of its descendants.
 pub(crate) struct Member {
     pub(crate) writer: RowWriter,
     /// The decoders for all columns of the table.
@@ -104,7 +105,7 @@ impl Members {
         Ok(member)
     }
 
-    /// The member that stores a new row of the root. 23514 if there is none.
+    /// Returns the partition that stores a new row of the root table. Fails with 23514 if there is none.
     pub(crate) fn route(&self, row: &[Datum], cx: &Context) -> Result<Arc<Member>> {
         let mut member = self.open(self.root.oid, cx)?;
         let mut values = Row::new();
@@ -178,7 +179,7 @@ impl Member {
         self.writer.access().table()
     }
 
-    /// The position of a column of the root that is not dropped.
+    /// Maps a non-dropped column of the root table to its position in this table.
     pub(crate) fn position(&self, column: usize) -> Result<usize> {
         self.positions[column].ok_or_else(|| SqlError::internal("a child lacks a column of its parent"))
     }
@@ -192,7 +193,7 @@ impl Member {
         own
     }
 
-    /// Puts the values of a row of this table into the columns of the root, with which `row` begins.
+    /// Copies the row `own` of this table to the start of `row`, in the column order of the hierarchy's root table.
     pub(crate) fn export(&self, own: &[Datum], row: &mut [Datum]) {
         for (position, value) in self.positions.iter().zip(row) {
             *value = position.map_or(Datum::Null, |position| own[position].clone());

@@ -10,7 +10,7 @@ use super::{Factory, Node, Operator};
 use crate::Context;
 use crate::engine::{Part, Rows};
 
-/// A part that the other engine runs.
+/// The compiled operator for a subplan that the columnar engine runs.
 pub(crate) struct PartCode {
     pub part: Arc<dyn Part>,
     pub options: PartOptions,

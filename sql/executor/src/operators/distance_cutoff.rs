@@ -31,7 +31,8 @@ impl<'a> ColumnDistance<'a> {
         }
     }
 
-    /// Calls `read` with the test for a cutoff of this distance, which must [reject NULL](Cutoff::rejects_null).
+    /// Calls `read` with a test that rejects stored vectors beyond a top-N sort's `cutoff`. The cutoff must [reject
+    /// NULL](Cutoff::rejects_null).
     #[inline]
     pub(super) fn up_to<T>(
         self,
@@ -44,7 +45,7 @@ impl<'a> ColumnDistance<'a> {
     }
 }
 
-/// The test of stored vectors against the last row that a sort holds.
+/// A test that compares the distance of a stored vector with that of the last row that a top-N sort keeps.
 pub(crate) struct DistanceCutoff<'a> {
     metric: Metric,
     query: &'a Datum,

@@ -17,7 +17,7 @@ pub(crate) struct IncrementalSortCode {
     pub(crate) presorted: usize,
 }
 
-/// The input, read one extended row ahead.
+/// The sort's input with one row of lookahead. That row includes its computed sort keys.
 struct Reader {
     input: Box<dyn Operator>,
     ahead: Row,
@@ -25,7 +25,7 @@ struct Reader {
 }
 
 impl Reader {
-    /// Moves the row ahead into `row`, and returns whether its group has another.
+    /// Moves the lookahead row into `row`. Returns whether the following row has the same presorted keys.
     fn advance(&mut self, code: &IncrementalSortCode, row: &mut Row, cx: &Context) -> Result<bool> {
         let order = &code.sort.order;
         std::mem::swap(row, &mut self.ahead);

@@ -37,7 +37,7 @@ pub(crate) struct LookAheadCode {
     pub(crate) is_limited: bool,
 }
 
-/// The start of a measurement: the rows passed on so far, and the runs of the subquery.
+/// The counts of output rows and subquery executions at the start of a measurement of how often the subquery runs.
 #[derive(Clone, Copy)]
 struct Mark {
     rows: usize,

@@ -23,8 +23,9 @@ pub(crate) struct MemoizeCode {
     pub(crate) slot: usize,
     pub(crate) input: Node,
     pub(crate) keys: Vec<CompiledExpr>,
-    /// The consumer only looks for one match, so it may see a row twice. An incomplete entry is then read first, and the input runs
-    /// from its start if that has no match. Skipping the known rows would be wrong: their order can change between runs.
+    /// Whether the consumer only looks for one match, and so tolerates duplicate rows. An incomplete cache entry is
+    /// then read first. If it has no match, the input restarts from the beginning. The cached rows cannot be skipped,
+    /// because the row order may differ between runs.
     pub(crate) allows_repeats: bool,
 }
 

@@ -20,17 +20,19 @@ use super::{Factory, Operator};
 use crate::spill::SortedRows;
 use crate::{CompiledExpr, Context};
 
-/// The factor between the depths of two stages.
+/// The factor by which each stage of a paginated vector search increases the number of rows searched for.
 const GROWTH: u64 = 4;
 
-/// A top-N sort over vector scans, below a limit with an offset. Its input runs once for each stage, and has no side effects.
+/// A top-N sort over vector scans, below a LIMIT with an OFFSET. It searches in stages of growing size and reruns its
+/// input for each stage. The input has no side effects.
 pub(crate) struct NearestPageCode {
     /// The top-N sort, whose limit includes the offset.
     pub(crate) sort: SortCode,
     pub(crate) offset: CompiledExpr,
 }
 
-/// Returns the rows that the limit above skips, and then the page.
+/// The running operator of a paginated vector search. It returns the rows that OFFSET skips, followed by the requested
+/// rows.
 struct NearestPage {
     code: Arc<NearestPageCode>,
     state: State,
@@ -50,13 +52,14 @@ struct Sequence {
     page_rows: u64,
     /// The number of rows that have been returned.
     position: u64,
-    /// The position at which the present stage ends.
+    /// The output position at which the current search stage ends.
     depth: u64,
     /// The remaining results of the present stage's search.
     found: Option<SortedRows>,
     /// The rows that have been returned, at most [`HEAP_ROWS`].
     returned: RowCounts,
-    /// The rows of earlier stages that the present search has not given yet.
+    /// The rows that earlier search stages have returned, and that must be skipped when the current search finds them
+    /// again.
     to_omit: RowCounts,
 }
 

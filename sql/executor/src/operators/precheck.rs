@@ -8,7 +8,8 @@ use alluvium_types::Row;
 use super::{Factory, Node, Operator, eval_into};
 use crate::{CompiledExpr, Context};
 
-/// See [`alluvium_planner::plan::Node::Precheck`].
+/// The compiled [`alluvium_planner::plan::Node::Precheck`]. It evaluates operands that may fail before any row behind a
+/// security barrier is read.
 pub(crate) struct PrecheckCode {
     pub(crate) input: Node,
     pub(crate) operands: Vec<CompiledExpr>,
@@ -39,7 +40,7 @@ fn is_of_environment(error: &SqlError) -> bool {
 
 struct Precheck {
     code: Arc<PrecheckCode>,
-    /// `None` before the operands are evaluated.
+    /// Whether the operands were evaluated without an error. It is `None` until they have been evaluated.
     has_passed: Option<bool>,
     values: Row,
     input: Option<Box<dyn Operator>>,

@@ -49,7 +49,7 @@ impl Factory for SetOperationCode {
 }
 
 impl Pass {
-    /// Counts the right side.
+    /// Starts a pass of INTERSECT or EXCEPT by counting the rows of the right input.
     fn begin(left: Source, mut right: Source, level: u32, cx: &Context) -> Result<Self> {
         let mut pass = Self {
             left,

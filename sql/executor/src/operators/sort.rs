@@ -16,7 +16,7 @@ use crate::memory::owned_bytes;
 use crate::spill::{RowSorter, SortedRows};
 use crate::{CompiledExpr, Context, Reservation};
 
-/// More rows than this are not kept in a heap, whatever the limit.
+/// The maximum number of rows that a top-N sort keeps in a heap, regardless of the LIMIT.
 pub(super) const HEAP_ROWS: u64 = 100_000;
 
 /// How rows compare: keys are columns of the row, or values appended to it.
@@ -49,7 +49,7 @@ impl SortOrder {
         Self { keys, computed: Vec::new(), width: usize::MAX }
     }
 
-    /// The keys as columns of an extended row.
+    /// Returns the sort keys as positions in a row that has the computed keys appended.
     pub(crate) fn keys(&self) -> &[(usize, KeyOrder)] {
         &self.keys
     }
@@ -64,7 +64,8 @@ impl SortOrder {
         self.width + self.computed.len()
     }
 
-    /// The position of the first key in which two extended rows differ.
+    /// Returns the position of the first sort key in which two rows differ. Both must have their computed keys
+    /// appended.
     pub(crate) fn first_difference(&self, a: &[Datum], b: &[Datum]) -> Option<usize> {
         self.keys.iter().position(|(at, _)| a[*at] != b[*at])
     }
@@ -78,7 +79,7 @@ impl SortOrder {
         Ok(())
     }
 
-    /// Replaces `row` by the next row of an input, extended; false at the end.
+    /// Reads the next input row into `row` and appends its computed sort keys. Returns false at the end.
     #[inline]
     pub(super) fn read(&self, input: &mut dyn Operator, row: &mut Row, cx: &Context) -> Result<bool> {
         if !input.next(cx, row)? {
@@ -123,7 +124,7 @@ impl SortOrder {
         row.truncate(self.width);
     }
 
-    /// Order of two extended rows.
+    /// Compares two rows that have their computed sort keys appended.
     #[inline]
     pub(crate) fn compare(&self, a: &[Datum], b: &[Datum]) -> Ordering {
         for (at, key) in &self.keys {
@@ -240,8 +241,8 @@ impl Operator for Sort {
     }
 }
 
-/// Sorts the extended rows that `read` gives. Those beyond `limit` may be left out: `read` also gets the last row
-/// within the limit, once there is one.
+/// Sorts the rows that `read` produces, which include their computed sort keys. Rows beyond `limit` may be omitted. For
+/// that purpose, `read` receives the last row within the limit once there is one.
 pub(super) fn sort_rows(
     order: &Arc<SortOrder>,
     limit: u64,

@@ -16,8 +16,8 @@ use crate::spill::{RowBuffer, RowCursor};
 /// An old key and a different new one, which is `None` if it has a NULL.
 pub(super) type KeyChange = (Vec<u8>, Option<Vec<u8>>);
 
-/// Calls `emit` with each of the numbers below `count`, so that a key is given up before another change takes it. Numbers without a
-/// `change` come first. 0A000 if the changes form a cycle.
+/// Calls `emit` for each index below `count`, ordered so that one change vacates a key before another takes it. Indexes
+/// for which `change` returns `None` come first. Fails with 0A000 if the changes form a cycle.
 pub(super) fn in_cascade_order(
     count: usize,
     mut change: impl FnMut(usize) -> Result<Option<KeyChange>>,

@@ -33,7 +33,7 @@ pub(crate) enum Holding {
     Updates(Box<HeldUpdates>),
 }
 
-/// The held updates of one UPDATE or MERGE.
+/// The updates of one UPDATE or MERGE that are delayed because their new unique keys are still in use.
 pub(crate) struct HeldUpdates {
     /// A mark for the transaction's primary key changes that precede the first held update.
     moves: CursorMark,
@@ -159,7 +159,7 @@ impl RowWriter {
         self.replace(target, &present, &assignments, &merged, cx).map(drop)
     }
 
-    /// Completes a held update whose row a nested statement has deleted.
+    /// Completes an update that was waiting for a unique key, after a nested statement has deleted its row.
     fn skip_deleted(&self, update: &HeldUpdate<'_>, cx: &Context) -> Result<()> {
         // A cascade may have found the row by a reference that the update takes away.
         for reference in &self.references {

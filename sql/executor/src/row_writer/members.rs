@@ -29,7 +29,7 @@ const MAX_LOADERS: usize = 4;
 /// Rows whose numbers are remembered for the context of an error.
 const MAX_NUMBERED_ROWS: u64 = 1 << 20;
 
-/// A stored row of a member, with all its columns.
+/// A stored row of one table in a partition or inheritance hierarchy, with all its columns.
 pub(crate) struct MemberRow {
     pub(crate) member: Arc<Member>,
     pub(crate) values: Row,
@@ -40,7 +40,8 @@ pub(crate) struct MemberRow {
     pub(crate) may_move: bool,
 }
 
-/// A new row as its member stores it. It has its generated columns and meets the constraints.
+/// A new row in the column layout of the partition that will store it. Its generated columns have been computed and its
+/// constraints checked.
 pub(crate) struct RoutedRow {
     pub(crate) member: Arc<Member>,
     pub(crate) values: Row,
@@ -55,7 +56,7 @@ pub(crate) struct PartitionBuffers {
     places: HashMap<Oid, usize>,
     /// The position of the batch that holds each buffered row, in the statement's row order.
     pending: Vec<usize>,
-    /// Memory of the rows that batches have been given.
+    /// The memory used by the rows added to the partitions' insert batches.
     bytes: usize,
     rows: u64,
 }
@@ -128,7 +129,8 @@ impl RowWriter {
         Self { bounds, members, ..self }
     }
 
-    /// Gives a member the capture that follows from the catalog with which it was planned.
+    /// Sets how the writer of a partition or child table records changes for logical replication. `capture` comes from
+    /// the catalog with which that table was planned.
     pub(crate) fn with_capture(self, capture: Capture) -> Self {
         Self { member_capture: Some(capture), ..self }
     }
@@ -201,7 +203,8 @@ impl RowWriter {
         Ok(Some(RoutedRow { member, values }))
     }
 
-    /// Adds a row of a member to the transition tables of the named table. A row of that table itself is in them already.
+    /// Adds a row of a partition or child table to the transition tables of the table that the statement names. That
+    /// table's own rows have already been added.
     fn capture(
         &self,
         member: &Member,
@@ -275,7 +278,8 @@ impl RowWriter {
         Ok(state)
     }
 
-    /// The steps of an update that precede the lock on a row of a member. Returns the mode of that lock, and [`MemberRow::checked_update`].
+    /// Runs the steps of an update that precede locking a row of a partition or child table. Returns the lock mode and
+    /// [`MemberRow::checked_update`].
     fn prepare_update_in(
         &self,
         member: &Member,
@@ -302,7 +306,8 @@ impl RowWriter {
         Ok((assignments.lock_mode_by_values(old, &values), Some((assignments, values))))
     }
 
-    /// The assignments and the new row of an update as a member has them. `old` is the member's row, and `new` that of the named table.
+    /// Translates an update's assignments and new row to the columns of a partition or child table. `old` has that
+    /// table's layout, and `new` has the layout of the table that the statement names.
     fn assign_in(
         member: &Member,
         old: &[Datum],
@@ -319,7 +324,8 @@ impl RowWriter {
         Ok((Assignments::of_columns(&member.writer.access, assigned.into_iter()), values))
     }
 
-    /// The steps of [`RowWriter::update`] after the assignments, for a row of a member. If the row moves, its new locator is added to `new`.
+    /// Runs the steps of [`RowWriter::update`] that follow the assignments, for a row of a partition or child table. If
+    /// the row moves to another partition, its new locator is appended to `new`.
     pub(super) fn update_member(
         &self,
         target: TargetRow,
@@ -406,7 +412,8 @@ impl RowWriter {
         Ok(true)
     }
 
-    /// 0A000 if a foreign key refers to a table between the named one and the partition that a row leaves.
+    /// Checks that a row may leave `partition`. Fails with 0A000 if a foreign key references an intermediate table
+    /// between the statement's target and that partition.
     fn require_movable(&self, partition: &RowWriter, cx: &Context) -> Result<()> {
         let root = self.access.table();
         let catalog = &cx.exec().catalog;
@@ -426,7 +433,7 @@ impl RowWriter {
             .with_hint(format!("Consider defining the foreign key on table \"{}\".", root.name)))
     }
 
-    /// The steps of [`RowWriter::delete`] after the policies, for a row of a member.
+    /// Runs the steps of [`RowWriter::delete`] that follow the policy checks, for a row of a partition or child table.
     pub(super) fn delete_member(
         &self,
         target: TargetRow,

@@ -197,7 +197,8 @@ impl RowWriter {
         })
     }
 
-    /// The capture of the table's changes.
+    /// Returns the state for recording this table's row changes for logical replication, or `None` if they are not
+    /// recorded.
     #[inline]
     fn change_capture(&self, cx: &Context) -> Result<Capture> {
         self.member_capture.clone().map_or_else(|| cx.capture_of(self.access.table()), Ok)
@@ -259,8 +260,8 @@ impl RowWriter {
         }
     }
 
-    /// Whether a new row both claims a unique key and reserves a value of a deferrable key or an exclusion constraint. A batch would
-    /// reserve the values of all its rows before it claims the first key, and hold them while it waits for that key.
+    /// Returns whether an insert locks both a unique key and a value of a deferrable or exclusion constraint. A batch
+    /// would lock those values for all its rows first, and hold them while it waits for a unique key.
     fn reserves_values_beside_keys(&self) -> bool {
         let deferrable = self.access.deferrable();
         let is_claimed = |unique| !matches!(unique, UniqueKey::Index(position) if deferrable.contains(&position));
@@ -517,7 +518,7 @@ impl RowWriter {
         self.require_unwritten(target, action, cx).map(|()| true)
     }
 
-    /// The locators of a change whose new row, if any, is not stored.
+    /// Returns the locators (key and version) that triggers see when OLD is stored, and NEW is absent or not stored.
     fn old_locator(&self, key: &[u8], version: RowVersion) -> RowLocators {
         RowLocators::new((!self.is_view).then_some((key, version)), None)
     }

@@ -18,7 +18,7 @@ use crate::capture::Capture;
 use crate::spill::{RowBuffer, RowPosition};
 use crate::table::{TableAccess, Written};
 
-/// The rows of one UPDATE or MERGE that are not in their tables yet.
+/// The updated rows of one UPDATE or MERGE whose write is postponed because their new unique keys are still in use.
 pub(crate) struct PostponedRows {
     tables: Vec<(Arc<TableAccess>, Capture)>,
     /// One entry for each postponed row. It holds the table's position in `tables`, whether the row comes from another
@@ -88,7 +88,8 @@ impl Context {
         outcome.and_then(|value| self.order_cascades().map(|()| value))
     }
 
-    /// Notes the result of an update, and postpones the row if it is unplaced. `old_key` is `None` if it comes from another table.
+    /// Records the result of an update, and postpones the row's write if another row still has one of its unique keys.
+    /// `old_key` is `None` if the row comes from another table.
     #[inline]
     pub(super) fn note_updated(
         &self,

@@ -32,13 +32,14 @@ pub(crate) struct References {
     events: RefCell<Option<Box<StatementEvents>>>,
     /// The number of events that were in the queue before this execution, if it is a referential action.
     earlier_events: Cell<usize>,
-    /// Whether the queue may hold more than plain references.
+    /// Whether the event queue may hold more than plain foreign key checks, and so needs the `StatementRunner`.
     needs_runner: Cell<bool>,
-    /// For each constraint, some keys that are queued without a locator, each with the number of further rows that refer to it.
+    /// For each foreign key, some referenced keys whose queued check is not tied to one row. Each key maps to the
+    /// number of additional rows that reference it.
     repetitions: RefCell<HashMap<Oid, HashMap<Vec<u8>, u64>>>,
 }
 
-/// A row that may refer to others.
+/// A written row that may reference other rows through foreign keys.
 #[derive(Clone, Copy)]
 pub(super) struct WrittenRow<'a> {
     pub(super) state: RowState<'a>,
@@ -59,7 +60,7 @@ fn cascading_change(event: &Event) -> Result<Option<KeyChange>> {
 }
 
 impl Context {
-    /// The queue, for an event that the runner must run.
+    /// Returns the event queue, for adding an event that the `StatementRunner` must process.
     pub(crate) fn events(&self) -> RefMut<'_, StatementEvents> {
         self.references.needs_runner.set(true);
         self.queue()
@@ -77,7 +78,7 @@ impl Context {
         self.references.events.replace(Some(events));
     }
 
-    /// Removes the events that are left to the runner.
+    /// Removes and returns the queued events that the `StatementRunner` must process.
     #[inline]
     pub(crate) fn take_events(&self) -> Option<Box<StatementEvents>> {
         self.references.events.take()
@@ -162,7 +163,7 @@ impl Context {
         reference.period_reference(&values, open, &context)?.is_covered(&context)
     }
 
-    /// The place of the key that a row refers to. Partitions on the way to it are locked.
+    /// Returns where to look up the key that `row` references. It locks the partitions on the path to that key.
     #[inline]
     fn place<'a>(&self, reference: &ForeignKeyAccess, key: &'a [u8], row: &[Datum]) -> Result<KeyPlace<'a>> {
         reference.place(
@@ -252,8 +253,9 @@ impl Context {
         Ok(())
     }
 
-    /// Reorders the execution's removed keys as [`super::cascade_order`] describes, if any of them cascades. Its other events then
-    /// follow all actions, because a check or a trigger between two of them would see references that are about to change.
+    /// Reorders the events for removed referenced keys if any of them cascades (see [`super::cascade_order`]). All
+    /// other events then run after the referential actions. A check or trigger between two actions would see references
+    /// that are about to change.
     #[cold]
     pub(super) fn order_cascades(&self) -> Result<()> {
         let mut events = self.references.events.borrow_mut();

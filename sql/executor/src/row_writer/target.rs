@@ -182,7 +182,7 @@ impl RowWriter {
         target.member.as_ref().map_or(self, |stored| &stored.member.writer)
     }
 
-    /// Makes the lock of a row of this writer's own table cover `mode`. Every write of a row passes here.
+    /// Upgrades the lock on a row of this writer's own table to at least `mode`. Every write of a row calls this.
     #[inline]
     pub(super) fn raise_lock(&self, target: &TargetRow, mode: RowLockMode, cx: &Context) -> Result<()> {
         let is_covered = target.lock.strength() >= mode.strength() && (target.lock.is_write() || !mode.is_write());
@@ -192,7 +192,8 @@ impl RowWriter {
         Ok(())
     }
 
-    /// Leaves a row unwritten. It stays locked, but the checks of its keys no longer wait for this transaction.
+    /// Declares that a locked row will not be written. The row stays locked, but checks of its keys no longer wait for
+    /// this transaction.
     pub(crate) fn pass_over(&self, target: &TargetRow, cx: &Context) -> Result<()> {
         if self.is_view || !target.lock.is_write() {
             return Ok(());

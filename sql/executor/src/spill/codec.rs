@@ -54,7 +54,7 @@ pub(super) fn decode_row(mut bytes: &[u8], out: &mut Row) -> Result<()> {
     Ok(())
 }
 
-/// A type whose values have the form of a scalar.
+/// Returns a data type whose values have the same representation as the scalar `value`.
 pub(super) fn scalar_type(value: &Datum) -> DataType {
     SCALARS[usize::from(scalar_tag(value))]
 }
@@ -160,7 +160,8 @@ fn take_json<T: serde::de::DeserializeOwned>(rest: &mut &[u8]) -> Result<T> {
     serde_json::from_slice(text).map_err(|_| damaged())
 }
 
-/// Appends a value with its type. Stored columnar copies hold these bytes: a change of them needs a new revision there.
+/// Appends a value with its type tag. Stored columnar copies also contain this encoding, so changing it requires a new
+/// revision of their format.
 pub fn write_tagged(datum: &Datum, out: &mut Vec<u8>) {
     match datum {
         Datum::Null => out.push(TAG_NULL),

@@ -34,7 +34,8 @@ impl EntrySorter {
         Self { sorter: Sorter::new(usize::MAX, Arc::clone(space)), memory }
     }
 
-    /// Whether an entry of that many bytes goes to memory, with nothing on disk. If so, its memory is set aside.
+    /// Reserves memory for an entry of `entry_bytes`. Returns false if the entry does not fit, or if the sorter has
+    /// already spilled.
     pub(crate) fn make_room(&mut self, entry_bytes: usize) -> bool {
         let bytes = entry_bytes + Sorter::ENTRY_BYTES;
         let has_room = self.sorter.has_room(entry_bytes) && self.memory.try_grow(bytes);

@@ -21,10 +21,11 @@ use crate::{Context, Reservation};
 
 /// The number of partitions at each level.
 pub(crate) const PARTITIONS: usize = 16;
-/// The level from which a partition counts as indivisible, whatever its hashes.
+/// The recursion depth at which a spilled hash partition is no longer split, regardless of its hashes.
 const LAST_LEVEL: u32 = 16;
 
-/// Rows of one level, by the hash of their keys. The partitions share a temporary file.
+/// The spilled rows of one recursion level, partitioned by the hash of their keys. The partitions share a temporary
+/// file.
 pub(crate) struct Partitions {
     level: u32,
     file: Option<Arc<BlockFile>>,

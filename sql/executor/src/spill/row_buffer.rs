@@ -17,12 +17,12 @@ pub(crate) struct RowBuffer {
     space: Arc<SpillSpace>,
     rows: Vec<Row>,
     file: Option<Box<RowFile>>,
-    /// Counts the times that rows of the file were forgotten, which makes the caches of cursors stale.
+    /// A counter that increases whenever spilled rows are discarded, which invalidates the caches of cursors.
     generation: u64,
 }
 
 impl RowBuffer {
-    /// An operator's buffer: it has up to `work_mem` of the server's limit.
+    /// Creates a buffer for an operator. It uses up to `work_mem`, which counts against the server's memory limit.
     pub(crate) fn of(cx: &Context) -> Self {
         Self::within(cx.work_memory(), cx.spill_space())
     }

@@ -108,7 +108,7 @@ impl Overflow {
         Ok(false)
     }
 
-    /// Writes the recent keys to a run, together with those of the runs that are not much longer.
+    /// Spills the recently added keys as a sorted run, merging in the existing runs that are not much longer.
     fn write_run(&mut self, cx: &Context) -> Result<()> {
         let mut keys = self.recent.len() as u64;
         let mut merged = Vec::new();

@@ -36,7 +36,8 @@ pub struct RowBatch {
     rows: Entries,
     /// The entries for each index.
     indexes: Vec<Entries>,
-    /// The back references of the rows: their trees, and the places of their keys and values.
+    /// The back references to write, each with its tree and the position of its key and value. A back reference lists
+    /// the entries that a row has in one index.
     back_references: Vec<(TreeId, Entry)>,
     /// Whether an earlier batch filled up, so that the next batch is expected to fill up too.
     full_before: bool,
@@ -209,7 +210,7 @@ impl RowBatch {
         Ok(())
     }
 
-    /// The entries of each tree, and the unique key that the exclusive ones among them belong to.
+    /// Iterates over the batch's entries by B+tree, with the unique key that each tree's unique entries belong to.
     fn by_tree(&self) -> impl Iterator<Item = (UniqueKey, TreeId, &Entries)> {
         let keys = std::iter::once(UniqueKey::Primary).chain((0..self.indexes.len()).map(UniqueKey::Index));
         let entries = std::iter::once(&self.rows).chain(&self.indexes);

@@ -56,7 +56,8 @@ fn restricting(eval: &EvalContext) -> Option<&Catalog> {
     Catalog::of_types(eval).filter(|catalog| catalog.restricts_functions())
 }
 
-/// The calls of each index and generated column of a table, with the columns whose change computes it again.
+/// The built-in functions that each index and generated column of a table calls, with the columns whose change causes
+/// it to be recomputed.
 #[derive(Debug, Default)]
 pub(super) struct TableCalls(Vec<(Vec<usize>, BuiltInCalls)>);
 

@@ -216,7 +216,7 @@ fn name_differences(
 /// The maximum number of differences that are reported for one index.
 const MAX_NAMED: usize = 100;
 
-/// Ends a scan that has found enough.
+/// Returns the error that stops a consistency scan once it has found enough problems.
 fn enough() -> SqlError {
     SqlError::internal("too many differences to list")
 }

@@ -23,7 +23,7 @@ pub struct ColumnDecoder {
     shape: Option<Arc<Shape>>,
     missing: Datum,
     dropped: bool,
-    /// The table's tree of long values.
+    /// The B+tree that holds the table's out-of-line values, like a TOAST table.
     out_of_line: Option<TreeId>,
     /// Whether a long value is returned as [`UNREAD`] because nothing reads it.
     unread: bool,
@@ -164,7 +164,7 @@ impl RowCodec {
         self.decoders(&(0..self.columns.len()).collect::<Vec<_>>(), unread)
     }
 
-    /// The long values of a row.
+    /// Returns the compressed or out-of-line values of a stored row.
     pub fn out_of_line(&self, bytes: &[u8]) -> Result<OutOfLineValues> {
         Ok(OutOfLineValues::of(&self.reader(bytes)?))
     }
@@ -241,7 +241,7 @@ impl ColumnDecoder {
         }
     }
 
-    /// The column's type and its bytes, if the row itself holds them as they are.
+    /// Returns the column's type and raw bytes, if they are stored inline and uncompressed.
     #[inline]
     pub(crate) fn stored<'r>(&self, reader: &RowReader<'r>) -> Option<(DataType, &'r [u8])> {
         if let Ok(Field::Value(bytes)) = reader.field(self.column) { Some((self.data_type, bytes)) } else { None }

@@ -61,8 +61,8 @@ fn names_text_search_object(index: &Index) -> bool {
     index.definitions().any(|found| found.dependencies().iter().any(|on| matches!(on, Dependency::TextSearch(_))))
 }
 
-/// Whether DDL can change the result of an expression without a rebuild of its index: a row can gain attributes, and a column can name
-/// any text search configuration.
+/// Returns whether DDL can change the result of an index expression without rebuilding the index. This happens because
+/// a row type can gain attributes, and a column can name any text search configuration.
 fn depends_on_definitions(expr: &Expr) -> bool {
     let mut depends = match expr.data_type().base {
         BaseType::Record => true,

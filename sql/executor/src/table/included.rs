@@ -12,7 +12,7 @@ use alluvium_types::codec::{Shape, encode_shaped};
 const NULL: u32 = u32::MAX;
 const LENGTH_BYTES: usize = size_of::<u32>();
 
-/// The value of an entry.
+/// Encodes the value of an index entry from the row's key and the INCLUDE columns.
 pub(super) fn encode<'a>(row_key: &[u8], values: impl Iterator<Item = (&'a Datum, Option<&'a Shape>)>) -> Vec<u8> {
     let mut out = Vec::with_capacity(64);
     out.extend_from_slice(&(row_key.len() as u32).to_le_bytes());

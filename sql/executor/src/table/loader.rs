@@ -53,7 +53,7 @@ pub struct TableLoader {
     entry: Vec<u8>,
 }
 
-/// Where rows go.
+/// The destination to which the bulk loader sends incoming rows.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Way {
     /// Rows are kept in memory while there is room. `ascending` says whether their keys have been ascending so far.

@@ -27,18 +27,18 @@ use sha2::{Digest, Sha256};
 use super::RowCodec;
 use crate::entry_sorter::{EntrySorter, SortedEntries};
 
-/// The longest key before abbreviation.
+/// The maximum length of a key before it is shortened to fit into a B+tree.
 pub(super) const MAX_FULL_KEY_BYTES: usize = 1 << 20;
 
-/// A sequence that occurs in no encoded key, so that no value can imitate an abbreviation. It is invalid in strings and
-/// numerics of either direction, begins no value, and is longer than any fixed-width field plus a row id.
+/// The byte sequence that marks a key as shortened. It cannot occur in an encoded key: it is invalid in ascending and
+/// descending strings and numerics, starts no value, and is longer than any fixed-width field plus a row id.
 const MARKER: &[u8] = [[0x00, 0x80, 0xFF, 0x80]; 16].as_flattened();
 
 const HASH_BYTES: usize = 32;
 pub(super) const PREFIX_BYTES: usize = 2404;
 const _: () = assert!(PREFIX_BYTES + MARKER.len() + HASH_BYTES == MAX_KEY_BYTES);
 
-/// A full key as the index stores it.
+/// Returns the form in which an index stores a key, shortening the key if it is too long.
 #[inline]
 pub(crate) fn stored_key(full: &[u8]) -> Cow<'_, [u8]> {
     if full.len() <= MAX_KEY_BYTES { Cow::Borrowed(full) } else { Cow::Owned(abbreviate(full)) }
@@ -54,30 +54,32 @@ pub(super) fn is_abbreviated(stored: &[u8]) -> bool {
     stored.len() == MAX_KEY_BYTES && stored[PREFIX_BYTES..].starts_with(MARKER)
 }
 
-/// The table of an index, and the resources for sorting a run.
+/// The table of an index, and the resources for sorting a run of entries whose shortened keys share a prefix.
 pub struct RunContext<'a> {
     pub statement: &'a Statement,
     pub table: &'a Table,
     pub eval: &'a alluvium_types::functions::EvalContext,
     pub work_mem_bytes: usize,
     pub spill_space: &'a Arc<SpillSpace>,
-    /// Called for each entry of a run. Its error ends the scan.
+    /// A callback for each entry in a run of shortened keys with the same prefix. An error from it ends the scan.
     pub on_entry: &'a dyn Fn() -> Result<()>,
 }
 
-/// Computes the full key of an abbreviated one, given it and its value.
+/// A function that reconstructs a full key from an entry's shortened key and its value.
 type Expand<'a> = dyn Fn(&[u8], &[u8]) -> Result<Vec<u8>> + 'a;
 
-/// A scan of a tree that sorts each run by its full keys.
+/// A B+tree scan that returns entries in the order of their full keys. It sorts each run of entries whose shortened
+/// keys share a prefix.
 pub(super) struct Runs {
     stored: Box<dyn Cursor>,
-    /// The requested range, if `stored` reads more because a bound lies inside a run.
+    /// The requested range, if the cursor `stored` reads a wider one. That happens when a bound falls among shortened
+    /// keys with the same prefix.
     exact: Option<Box<KeyRange>>,
     backward: bool,
     pub run: Option<Box<Run>>,
 }
 
-/// A sorted run and its current entry.
+/// A group of entries whose shortened keys share a prefix, sorted by full key, with the current entry.
 pub(super) struct Run {
     sorted: SortedEntries,
     pub key: Vec<u8>,
@@ -149,7 +151,7 @@ impl Runs {
         }
     }
 
-    /// Reads and sorts the run that begins at the stored cursor's entry.
+    /// Reads the entries that share the shortened key prefix of the cursor's current entry, and sorts them by full key.
     fn read_run(&mut self, context: &RunContext<'_>, expand: &Expand<'_>) -> Result<Run> {
         let prefix = self.stored.key()[..PREFIX_BYTES].to_vec();
         let mut sorter = EntrySorter::new(context.work_mem_bytes, context.spill_space);
@@ -169,7 +171,8 @@ impl Runs {
     }
 }
 
-/// The run that a bound lies inside of. A short bound compares alike with a key and its abbreviation.
+/// Returns the range of shortened keys that share a prefix with `bound`. A short bound needs no such range, because it
+/// compares the same with full and shortened keys.
 #[inline]
 fn run_around(bound: &Bound<Bytes>) -> Option<KeyRange> {
     let (Bound::Included(key) | Bound::Excluded(key)) = bound else { return None };

@@ -63,7 +63,7 @@ enum Form {
 struct Stored<'a> {
     form: Form,
     bytes: usize,
-    /// The number with the count of pieces, or the LZ4 block.
+    /// The number of the first out-of-line chunk and the chunk count, or the LZ4 block of an inline value.
     rest: &'a [u8],
 }
 
@@ -218,7 +218,7 @@ fn head(form: Form, bytes: usize) -> Vec<u8> {
     stored
 }
 
-/// Writes a block to the tree, and completes the head `stored` with its place.
+/// Writes a value's data out of line, and appends its location to the in-row header `stored`.
 fn write(mut stored: Vec<u8>, block: Vec<u8>, tree: TreeId, sink: &mut dyn OutOfLineSink) -> Result<Vec<u8>> {
     let pieces: Vec<Bytes> = if block.len() <= MAX_PIECES * PIECE_BYTES {
         block.chunks(PIECE_BYTES).map(Bytes::copy_from_slice).collect()

@@ -25,7 +25,7 @@ use crate::read_ahead::RowLoader;
 /// The share (1/n) of the server's memory that the builds of one table take at most, whatever `maintenance_work_mem` is.
 const BUILD_SHARE: usize = 4;
 
-/// The structure of an index, if it is a vector index that has cells.
+/// Returns the structure of a vector index that stores clusters of vectors. Returns `None` for any other index.
 pub(super) fn cells_of(table: &Table, index: &Index) -> Option<VectorIndex> {
     let (metric, dimensions) = index.cell_shape(table)?;
     let metric = match metric {
@@ -53,7 +53,7 @@ impl IndexAccess {
         self.cells().ok_or_else(|| SqlError::internal("an index has no cells"))
     }
 
-    /// The prefix and the vector of the indexed [values](IndexAccess::values) of a row.
+    /// Splits a row's indexed [values](IndexAccess::values) into the prefix of leading columns and the vector.
     fn vector_value(&self, values: &[Datum]) -> Result<Value> {
         let (vector, leading) = values.split_last().ok_or_else(|| SqlError::internal("an index has no columns"))?;
         let mut prefix = Vec::new();
@@ -61,8 +61,8 @@ impl IndexAccess {
         Ok(Value { prefix, vector: elements_of(vector)? })
     }
 
-    /// Puts the pending entries for a row that is inserted (no `old`), updated or deleted (no `new`). Each version has its key and
-    /// its columns. The new one is also given as it is stored, unless its vector has been read.
+    /// Queues a row change in a vector index as pending entries. `old` is absent for an insert, and `new` for a delete.
+    /// Each holds a row's key and columns. `new` also holds the encoded row, unless its vector has been read.
     pub fn change_vector(
         &self,
         context: WriteContext<'_>,
@@ -120,7 +120,8 @@ impl IndexAccess {
         self.require_cells()?.step(transaction, &mut rows, wait)
     }
 
-    /// Checks that every row is pending, or has the place and the postings of its present value.
+    /// Verifies a vector index. Every row must either be pending, or have the cluster assignment and entries that match
+    /// its current value.
     pub(super) fn check_cells(
         &self,
         table: &Arc<Table>,
@@ -220,7 +221,8 @@ impl VectorBuilder {
     }
 }
 
-/// The report that the running transaction has added as many pending entries to a vector index as one step places.
+/// A notification that the transaction has queued enough pending entries in a vector index to fill one maintenance
+/// step.
 pub struct OweVectorStep {
     /// The OID of the table.
     pub table: u32,

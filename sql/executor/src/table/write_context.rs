@@ -12,7 +12,7 @@ pub struct WriteContext<'a> {
     /// The running statement.
     pub statement: &'a Statement,
     pub store: &'a dyn Store,
-    /// Row ids of the store.
+    /// The allocator of row ids for tables without a primary key.
     pub row_ids: &'a RowIds,
     /// The context for formatting values in error messages.
     pub eval: &'a EvalContext,

@@ -32,7 +32,7 @@ pub struct TriggerCall<'a> {
     pub old: Option<&'a [Datum]>,
     /// NEW.
     pub new: Option<&'a [Datum]>,
-    /// The places of OLD and NEW in the table.
+    /// The row keys and versions of OLD and NEW.
     pub locators: &'a RowLocators,
     /// All rows that the statement has changed, if a trigger has asked for them.
     pub transition: Option<&'a Arc<TransitionTables>>,

@@ -20,7 +20,7 @@ impl RowLocators {
         Self([old, new].map(Self::of))
     }
 
-    /// The locator of one row.
+    /// Encodes a row's key and version as one datum.
     pub(crate) fn of(row: Option<Stored<'_>>) -> Datum {
         let Some((key, version)) = row else { return Datum::Null };
         let mut bytes = Vec::with_capacity(key.len() + RowVersion::BYTES);

@@ -14,7 +14,7 @@ use alluvium_types::functions::{Builtin, FunctionRef};
 use super::Binder;
 use crate::logical::scalar::{ColumnId, Scalar};
 
-/// An occurrence of a relation.
+/// One occurrence of a relation in the statement, with the privileges that it requires.
 #[derive(Clone, Debug)]
 struct Open {
     relation: Oid,
@@ -110,7 +110,7 @@ impl Accesses {
         }
     }
 
-    /// How many references to columns there are, for [`Accesses::forget_reads`].
+    /// Returns the number of column references recorded so far, for a later call of [`Accesses::forget_reads`].
     pub fn reads(&self) -> usize {
         self.caller.read.len()
     }
@@ -175,7 +175,7 @@ impl Accesses {
         std::mem::replace(&mut self.caller.is_stored, is_stored)
     }
 
-    /// The owner of the view whose rights count here.
+    /// Returns the owner of the enclosing view, if privileges are currently checked against that role.
     pub fn owner(&self) -> Option<Oid> {
         self.caller.role
     }

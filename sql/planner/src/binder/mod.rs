@@ -110,7 +110,7 @@ impl Columns {
         self.infos.len() - 1
     }
 
-    /// Ids for a table's columns and its key.
+    /// Allocates column ids for a table's columns and its row key.
     pub fn add_table(&mut self, table: &Arc<Table>, alias: &str) -> ColumnId {
         let first = self.infos.len();
         let entry = self.tables.len();
@@ -196,11 +196,11 @@ pub struct Binder<'c> {
     /// CTEs in scope, innermost last.
     ctes: Vec<queries::with::CteEntry>,
     next_cte: usize,
-    /// The next free slot for a shared operand.
+    /// The next free slot for an operand that is evaluated once and used several times.
     next_operand: i32,
     /// The views that are being expanded, tracked to detect infinite recursion.
     views: Vec<Oid>,
-    /// Where columns were first met outside aggregates, for the grouping error.
+    /// The position of the first reference to each column outside an aggregate. It is used to report ungrouped columns.
     uses: Vec<(ColumnId, Pos)>,
     /// Columns that show whether an outer join has found a row.
     markers: Vec<ColumnId>,
@@ -208,12 +208,14 @@ pub struct Binder<'c> {
     has_source: bool,
     /// Whether the next WITH is the statement's own, which alone may modify data.
     at_top_level: bool,
-    /// The source of the current node. Only the functions of [`origin`] change it.
+    /// Whether the current node comes from the client's text or from a definition in the catalog. Only the functions of
+    /// [`origin`] change this field.
     origin: Origin,
     /// The user-defined operators that the current expression of a stored definition applies without naming them.
     implied_operators: Vec<Oid>,
     written_strings: WrittenStrings,
-    /// Present while a definition is bound for the catalog.
+    /// The record of how each syntax node was resolved. It is present only while a definition is bound for storage in
+    /// the catalog.
     recorder: Option<Box<definition::Recorder>>,
     /// The column of `MERGE_ACTION()`, while the RETURNING list of a MERGE is bound.
     merge_action: Option<ColumnId>,
@@ -321,7 +323,7 @@ impl<'c> Binder<'c> {
         if self.has_source { pos.mark(error, self.context.source) } else { error }
     }
 
-    /// Runs a step one level deeper.
+    /// Runs `step` with the binder's nesting depth increased by one.
     fn nested<T>(&mut self, step: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         alluvium_base::supervision::descend()?;
         step(self)

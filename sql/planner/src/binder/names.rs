@@ -15,8 +15,8 @@ use crate::plan::RowNames;
 /// The transaction id of PostgreSQL that is older than all others.
 const FROZEN_TRANSACTION: u32 = 2;
 
-/// Names for `ctid` and `tableoid` that take no privilege. No statement can spell them: they are for
-/// WHERE CURRENT OF, whose values the client never sees.
+/// Internal names for `ctid` and `tableoid` that require no privilege and cannot be written in SQL. WHERE CURRENT OF
+/// uses them, and the client never sees their values.
 pub const CURSOR_LOCATOR: [&str; 2] = ["\0ctid", "\0tableoid"];
 
 /// One entry of FROM.
@@ -392,7 +392,8 @@ impl Scope<'_> {
         items.find(|item| !matches!(item.system_column(name), Ok(None)))
     }
 
-    /// The key of the table whose system column a name may mean. `relation` is the name's qualifier, with its schema.
+    /// Returns the row key column of the table that has the system column `name`, if any. `relation` is the name's
+    /// qualifier, with its schema.
     pub fn system_column_key(&self, relation: Option<(Option<&str>, &str)>, name: &str) -> Option<ColumnId> {
         if !matches!(name, "tableoid" | "ctid" | "xmin" | "xmax") {
             return None;

@@ -32,7 +32,8 @@ impl Binder<'_> {
         bound
     }
 
-    /// Binds a query or a data change, which is either the root of a stored definition or a part of the current tree.
+    /// Runs `bind` for a query or DML statement. `origin` says whether the statement starts a definition from the
+    /// catalog or belongs to the tree already being bound.
     #[inline]
     pub(super) fn in_statement<T>(&mut self, origin: &Origin, bind: impl FnOnce(&mut Self) -> T) -> T {
         match origin {
@@ -41,8 +42,8 @@ impl Binder<'_> {
         }
     }
 
-    /// Binds an expression, which is either the root of a stored definition or a part of the current tree. The closure gets it without
-    /// the list of its casts.
+    /// Runs `bind` on an expression, switching the binder's origin if the expression starts a definition from the
+    /// catalog. The annotation that lists the definition's casts is removed first.
     #[inline]
     pub(super) fn in_expression<T>(&mut self, expr: &Expr, bind: impl FnOnce(&mut Self, &Expr) -> T) -> T {
         let (casts, root) = match &expr.kind {
@@ -55,7 +56,8 @@ impl Binder<'_> {
         self.with_origin(Origin::Stored { casts }, |binder| bind(binder, root))
     }
 
-    /// Binds a definition that the current tree uses. It is not recorded, and its errors have no position in the statement.
+    /// Runs `bind` for a catalog definition, such as a view, that the current statement uses. The definition's nodes
+    /// are not recorded, and its errors get no position in the statement.
     pub(super) fn in_definition<T>(&mut self, definition: &Definition, bind: impl FnOnce(&mut Self) -> T) -> T {
         let recorder = self.recorder.take();
         let has_source = std::mem::replace(&mut self.has_source, false);

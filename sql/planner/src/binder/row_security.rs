@@ -34,7 +34,7 @@ pub(super) struct Subject {
     owner: Option<Oid>,
 }
 
-/// The two conditions of a policy.
+/// Selects the USING or the WITH CHECK condition of a policy.
 #[derive(Clone, Copy)]
 enum Side {
     Using,
@@ -62,7 +62,8 @@ pub(super) fn restrict(rel: &mut Rel, table: ColumnId, conditions: &[Scalar]) {
     }
 }
 
-/// Takes the row's locator out of a check, which sees only the columns. As in PostgreSQL, a new row has the invalid `ctid`.
+/// Removes references to the row's key and version from a policy check, which can read only the columns. As in
+/// PostgreSQL, a new row has the invalid `ctid`.
 fn without_locator(check: &mut Scalar, row: &Scan, is_new: bool) -> Result<()> {
     let mut reads_locator = false;
     check.rewrite(&mut |part| {
@@ -171,7 +172,8 @@ impl Binder<'_> {
         Ok(filter)
     }
 
-    /// The checks of one kind of row. `selects`: the row must also be one that the role may select.
+    /// Builds the row-level security checks for rows of the given `kind`. If `selects` is set, the role must also be
+    /// allowed to select the row.
     pub(super) fn policy_checks(
         &mut self,
         row: &Scan,

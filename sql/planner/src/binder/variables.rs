@@ -22,7 +22,7 @@ pub enum VariableConflict {
     UseColumn,
 }
 
-/// One spelling of a variable.
+/// One of the names by which a statement can refer to a routine's variable.
 #[derive(Clone, Debug)]
 pub struct Variable {
     /// The dotted names, such as `a`, `label.a`, `record.field` or `$1`.
@@ -63,7 +63,7 @@ pub enum VariableScope<'a> {
     /// None: `$n` is a parameter of the client.
     #[default]
     None,
-    /// Parameters, whose types are the hints of the context.
+    /// The variables are passed as parameters. The planning context's parameter hints give their types.
     Parameters(&'a Variables),
     Constants(VariableValues<'a>),
 }

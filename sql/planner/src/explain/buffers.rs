@@ -3,7 +3,8 @@
 use alluvium_base::page_reads::{PageReads, Tier};
 use serde_json::{Map, Value, json};
 
-/// The tiers below memory, with their names in text and in the other formats.
+/// The storage tiers that serve a page missing from memory. Each has a label for EXPLAIN's text format and one for the
+/// other formats.
 const TIERS: [(Tier, &str, &str); 3] = [
     (Tier::Disk, "local disk", "Local Disk Blocks"),
     (Tier::CacheNode, "cache nodes", "Cache Node Blocks"),

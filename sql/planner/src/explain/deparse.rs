@@ -12,9 +12,9 @@ pub(crate) struct Names<'a> {
     pub input: &'a [String],
     /// The column names of the outer rows, innermost last.
     pub outer: &'a [Vec<String>],
-    /// Numbers given to subqueries so far.
+    /// A callback that returns the numbered label of a subquery.
     pub subplans: &'a dyn Fn(&Expr) -> String,
-    /// Names user-defined types and prints literals.
+    /// The context used to name user-defined types and to print literals.
     pub eval: &'a EvalContext,
     /// Prints `?` for a constant, and for a list of them.
     pub hides_constants: bool,

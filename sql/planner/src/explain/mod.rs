@@ -83,7 +83,7 @@ impl ExplainOptions {
     }
 }
 
-/// A node as it is shown.
+/// A plan node prepared for EXPLAIN output.
 struct Shown {
     title: String,
     /// Labelled lines: `Filter`, `Sort Key` …

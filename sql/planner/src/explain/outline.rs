@@ -105,7 +105,8 @@ fn hash_index(table: &Table, index: Option<&Index>, hasher: &mut impl Hasher) {
     }
 }
 
-/// The text of EXPLAIN with `?` for each constant. `None` for a plan that is too large or too deep to be shown in passing.
+/// Returns the text of EXPLAIN with `?` for each constant. Returns `None` if the plan is too large or too deep to print
+/// cheaply.
 pub fn outline(plan: &Plan, eval: &EvalContext) -> Option<String> {
     let mut room = Some(MAX_SIZE);
     measure(plan, 0, &mut room);

@@ -18,9 +18,10 @@ use crate::plan::{JoinKind, Recheck, RowCheck, SetOperation, WindowFrame};
 /// The operands that a [`Rel::Barrier`] evaluates before its input.
 #[derive(Clone, Debug, Default)]
 pub struct Precheck {
-    /// Operands of predicates that have passed the barrier. They read none of its rows, but may fail.
+    /// The operands of predicates that were pushed below the security barrier. They read none of its rows, but may
+    /// raise an error.
     pub operands: Vec<Scalar>,
-    /// The outer columns by which the input reads their values.
+    /// The outer columns through which the barrier's input reads the values of `operands`.
     pub columns: Vec<ColumnId>,
     /// A query for the visible rows that would reach the operands. If there are no such rows, an error in an operand is
     /// ignored. [`Rel::for_each_scalar_deep_mut`] is the only tree visitor that enters the probe.
@@ -48,7 +49,7 @@ pub enum Rel {
         columns: Vec<ColumnId>,
         alias: String,
     },
-    /// Reads CTE `id`; its columns get ids of this reference.
+    /// A scan of the CTE `id`. Each reference to a CTE has its own column ids.
     Cte {
         id: usize,
         name: String,
@@ -430,7 +431,8 @@ impl Rel {
         matches!(self, Rel::Values { rows, columns } if rows.len() == 1 && columns.is_empty())
     }
 
-    /// The recheck of an operator that locks rows.
+    /// For an operator that locks rows, returns the steps that re-evaluate a concurrently updated row under READ
+    /// COMMITTED.
     pub(crate) fn recheck(&self) -> Option<&Recheck<Scalar>> {
         match self {
             Rel::Lock { recheck, .. } => Some(recheck),
@@ -455,8 +457,9 @@ impl Rel {
         }
     }
 
-    /// Puts a fence around a query. Predicates still enter it, but its own conditions and joins stay inside. So a correlated query
-    /// still runs for each outer row, and the joins of any other query precede those above it.
+    /// Wraps a query in an optimization fence. Predicates can still be pushed into it, but its own conditions and joins
+    /// are not pulled out. A correlated query therefore still runs for each outer row, and the joins of any other query
+    /// run before the joins above it.
     pub(crate) fn fenced(self) -> Rel {
         Rel::With { ctes: Vec::new(), input: Box::new(self) }
     }
@@ -478,27 +481,27 @@ impl Rel {
         if exprs.is_empty() { self } else { Rel::Map { input: Box::new(self), exprs } }
     }
 
-    /// The direct inputs.
+    /// Calls `visit` on each direct input of the operator.
     pub fn for_each_input<'a>(&'a self, visit: &mut dyn FnMut(&'a Rel)) {
         visit_inputs!(self, visit, iter)
     }
 
-    /// The direct inputs, mutably.
+    /// Calls `visit` with a mutable reference to each direct input of the operator.
     pub fn for_each_input_mut(&mut self, visit: &mut dyn FnMut(&mut Rel)) {
         visit_inputs!(self, visit, iter_mut, mut)
     }
 
-    /// The operator's own scalars.
+    /// Calls `visit` on each expression of this operator, excluding those of its inputs.
     pub fn for_each_scalar<'a>(&'a self, visit: &mut dyn FnMut(&'a Scalar)) {
         visit_scalars!(self, visit, for_each_scalar, iter)
     }
 
-    /// The operator's own scalars, mutably.
+    /// Calls `visit` with a mutable reference to each expression of this operator, excluding those of its inputs.
     pub fn for_each_scalar_mut(&mut self, visit: &mut dyn FnMut(&mut Scalar)) {
         visit_scalars!(self, visit, for_each_scalar_mut, iter_mut, mut)
     }
 
-    /// All scalars of the tree; queries inside scalars are left to the visitor.
+    /// Calls `visit` on each expression in the operator tree. It does not descend into subqueries inside expressions.
     pub fn for_each_scalar_deep<'a>(&'a self, visit: &mut dyn FnMut(&'a Scalar)) {
         self.for_each_scalar(visit);
         self.for_each_input(&mut |input| input.for_each_scalar_deep(visit));
@@ -523,7 +526,8 @@ impl Rel {
         found
     }
 
-    /// All scalars of the tree, mutably; queries inside scalars are left to the visitor.
+    /// Calls `visit` with a mutable reference to each expression in the operator tree. It does not descend into
+    /// subqueries inside expressions.
     pub fn for_each_scalar_deep_mut(&mut self, visit: &mut dyn FnMut(&mut Scalar)) {
         self.for_each_scalar_mut(visit);
         // A probe reads the same outer columns as the input, and each partition of the outer table renames them.

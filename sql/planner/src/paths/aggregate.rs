@@ -13,7 +13,7 @@ use crate::logical::rel::Rel;
 use crate::logical::scalar::{Aggregate, ColumnId, Order, Scalar};
 use crate::rewrite::simplify::substitute;
 
-/// A grouping whose keys are arranged as in the order that it asks of its input.
+/// A grouping whose keys are arranged to match the sort order that it requests from its input.
 struct SortedGrouping<'r> {
     grouping: Rc<Grouping<'r>>,
     order: Vec<Order>,

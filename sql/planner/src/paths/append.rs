@@ -15,7 +15,7 @@ use crate::logical::scalar::{ColumnId, Order};
 use crate::plan::SetOperation;
 use crate::rewrite::simplify::substitute;
 
-/// An input of an Append, with the Append's columns and order in its own ids.
+/// An input of an Append. The Append's columns and sort order are translated to the input's column ids.
 pub(super) struct AppendInput<'r> {
     pub paths: Vec<PathRef<'r>>,
     pub columns: Vec<ColumnId>,
@@ -109,7 +109,8 @@ impl Planner<'_> {
 }
 
 impl<'r> Append<'r> {
-    /// The Append below a top-N sort by a distance. Every input runs until that sort's bound ends it, or it has no more rows.
+    /// Builds the Append path below a top-N sort by vector distance. Each input runs until it is exhausted or the
+    /// sort's distance bound stops it.
     fn nearest_path(&self, demand: &Demand<'_>) -> Path<'r> {
         let limit_of = |path: &Path<'_>| demand.limit.filter(|_| path.sorted_keys > 0);
         let best = |input: &AppendInput<'r>| {

@@ -11,7 +11,8 @@ use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::{Precheck, Rel};
 
 impl Planner<'_> {
-    /// The paths of the input, each behind the precheck if that has operands.
+    /// Returns the paths of a security barrier's input. If `precheck` has operands, each path evaluates them before it
+    /// reads a row.
     pub(super) fn barrier_paths<'r>(
         &mut self,
         input: &'r Rel,

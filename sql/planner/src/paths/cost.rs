@@ -33,12 +33,14 @@ pub const UNKNOWN_ROWS: f64 = 1_000.0;
 pub(crate) const FUNCTION_ROWS: f64 = 100.0;
 /// Distinct values of a column of which nothing is known.
 pub(crate) const UNKNOWN_DISTINCT: f64 = 200.0;
-/// Starting a columnar part: translating it, bringing its tables to the snapshot and waking its threads.
+/// The cost of starting a subplan in the columnar engine: translating it, updating its table copies to the snapshot,
+/// and waking the threads.
 pub(crate) const COLUMNAR_STARTUP: f64 = 200.0;
 /// How many times faster the columnar engine is assumed to run the same operators.
 const COLUMNAR_SPEEDUP: f64 = 20.0;
 
-/// Cost of a columnar part whose operators would cost `by_rows` in the row engine. Its result is buffered, then turned into `rows`.
+/// Returns the cost of running a subplan in the columnar engine, given its cost `by_rows` in the row engine. It
+/// includes buffering the result and converting it to `rows` rows.
 pub(crate) fn columnar(by_rows: f64, rows: f64) -> f64 {
     COLUMNAR_STARTUP + by_rows / COLUMNAR_SPEEDUP + rows * 2.0 * ROW
 }
@@ -75,7 +77,7 @@ impl Estimate {
         Self::new(plan.rows, plan.startup_cost, plan.total_cost)
     }
 
-    /// The estimate of an operator above this one that puts out `rows` as it reads, for an additional `cost`.
+    /// Returns the estimate for a streaming operator above this one, which outputs `rows` rows and adds `cost`.
     pub fn streamed(self, rows: f64, cost: f64) -> Self {
         Self::new(rows, self.startup, self.total + cost)
     }

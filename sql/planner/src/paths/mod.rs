@@ -48,7 +48,7 @@ pub(crate) struct Demand<'a> {
 }
 
 impl<'a> Demand<'a> {
-    /// All rows in any order.
+    /// Requests `columns` of all rows, in any order.
     pub fn all(columns: &'a [ColumnId]) -> Self {
         Self { columns, order: &[], limit: None, top: None }
     }
@@ -58,7 +58,8 @@ impl<'a> Demand<'a> {
         self.limit.map_or(rows, |limit| limit.min(rows))
     }
 
-    /// The leading keys of the order that are demanded columns, or their sort keys.
+    /// Returns the leading keys of the requested order that are requested columns, or collation sort keys of such
+    /// columns.
     pub fn plain_order(&self) -> &'a [Order] {
         leading(self.order, |key| matches!(key.ordered_by().0, Scalar::Column { id, .. } if self.columns.contains(id)))
     }
@@ -162,7 +163,8 @@ impl Planner<'_> {
     }
 }
 
-/// The input row of a lock: the live columns and the key of each target, then the other columns that are `read`.
+/// Returns the input columns of a row-locking operator: the non-dropped columns and the row key of each locked table,
+/// followed by the other columns in `read`.
 pub(crate) fn locked_columns(targets: &[LockItem], read: &[ColumnId]) -> Vec<ColumnId> {
     let rows = targets.iter().flat_map(|LockItem { scan, .. }| {
         scan.table.live_columns().map(|(position, _)| scan.first + position).chain([scan.key()])

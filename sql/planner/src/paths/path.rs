@@ -96,7 +96,8 @@ pub(crate) enum Step<'r> {
         target: Rc<ScanTarget>,
         access: AccessPath,
     },
-    /// A table of a hierarchy, with the definitions of its parent's columns.
+    /// The scan of one table of a partition or inheritance hierarchy, with the expressions that compute the parent's
+    /// columns.
     Member {
         input: PathRef<'r>,
         exprs: Rc<[(ColumnId, Scalar)]>,
@@ -170,7 +171,7 @@ pub(crate) enum Step<'r> {
         input: PathRef<'r>,
         keys: &'r [Scalar],
     },
-    /// Each input comes with its own ids for `columns`. With keys in `merged_by`, it is a Merge Append.
+    /// An Append, or a Merge Append if `merged_by` has keys. Each input has its own ids for `columns`.
     Append {
         inputs: Vec<(PathRef<'r>, Vec<ColumnId>)>,
         columns: Vec<ColumnId>,
@@ -183,7 +184,7 @@ pub(crate) enum Step<'r> {
         left: PathRef<'r>,
         right: PathRef<'r>,
     },
-    /// Each CTE comes with the paths of its query and of its recursive term.
+    /// A WITH clause. Each CTE has the paths of its query and of its recursive term.
     With {
         ctes: Rc<[(&'r Cte, PathRef<'r>, Option<PathRef<'r>>)]>,
         input: PathRef<'r>,
@@ -196,7 +197,8 @@ pub(crate) enum Step<'r> {
     },
     /// A data change in WITH, which has one plan.
     Write(Box<Physical>),
-    /// A rewritten copy of a subtree, in no order. Its paths would borrow from the copy, so they are made again for its plan.
+    /// A rewritten copy of a subtree, with unordered output. Its paths are not kept, because they would borrow from the
+    /// copy. They are generated again when the plan is created.
     Rewritten {
         rel: Box<Rel>,
         demand: OwnedDemand,
@@ -210,7 +212,8 @@ pub(crate) enum Step<'r> {
 }
 
 impl<'r> Path<'r> {
-    /// A path in no order, with the outer columns, scans and penalties of its inputs.
+    /// Creates an unordered path that inherits the required outer columns, the scans and the cost penalties of its
+    /// inputs.
     pub fn new<'i>(step: Step<'r>, estimate: Estimate, inputs: impl IntoIterator<Item = &'i PathRef<'i>>) -> Self {
         let mut path = Self {
             step,

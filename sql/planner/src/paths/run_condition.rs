@@ -15,7 +15,7 @@ use crate::plan::{FrameBound, WindowFunction as Plain};
 use crate::rewrite::simplify::equality;
 use crate::rewrite::window_limit::{row_count, upper_bound};
 
-/// The value of a bound that is not known.
+/// The value assumed for the upper bound on a window function's result when it is unknown at planning time.
 const UNKNOWN_BOUND: f64 = 10.0;
 
 /// A condition on a window's output that holds for its first rows and for no later one.

@@ -129,7 +129,7 @@ pub(super) fn filter_path(input: PathRef<'_>, predicates: Rc<[Scalar]>, rows: f6
     Rc::new(Path::over(&input, Step::Filter { input: input.clone(), predicates }, estimate))
 }
 
-/// A path without rows, which has any order.
+/// Returns a path that produces no rows, and so satisfies any sort order.
 pub(super) fn empty_path(columns: &[ColumnId], sorted_keys: usize) -> PathRef<'static> {
     Rc::new(
         Path::new(Step::Empty { columns: columns.to_vec() }, Estimate::new(0.0, 0.0, 0.0), []).sorted_by(sorted_keys),

@@ -60,7 +60,8 @@ impl Planner<'_> {
     }
 }
 
-/// Adds the columns of a key's value. Its subqueries read only their own.
+/// Adds the columns that the value of a search key reads to `columns`. Subqueries in the value read only their own
+/// columns.
 fn add_outside_columns(value: &Scalar, columns: &mut ColumnSet) {
     match value {
         Scalar::Column { id, .. } => columns.insert(*id),

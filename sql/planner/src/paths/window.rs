@@ -77,7 +77,8 @@ impl Planner<'_> {
     }
 }
 
-/// The order of the window, if all calls have the same one. Its partitions come in the directions of `wanted`.
+/// Returns the sort order that the window calls need, if all share one window. The PARTITION BY keys take their
+/// directions from `wanted`.
 fn common_order(calls: &[(ColumnId, WindowCall)], wanted: &[Order]) -> Option<Vec<Order>> {
     let order_of = |call: &WindowCall| -> Vec<Order> {
         let partitions = call.partition_by.iter().map(|key| {

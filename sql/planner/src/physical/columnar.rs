@@ -23,12 +23,14 @@ use crate::paths::path::Path;
 use crate::paths::{Demand, cost};
 use crate::plan::{BULK_COST, Expr, JoinKind, Node, PartOptions, PartPlanner, Plan, SortKey, SubqueryKind};
 
-/// Deeper subtrees stay with the row engine, because each level plans everything below it twice more.
+/// The maximum depth at which subtrees are considered for the columnar engine. It is limited because each level plans
+/// everything below it two more times.
 const MAX_DEPTH: usize = 48;
-/// The levels that a subquery counts for. A part that falls back runs its subqueries again, which doubles with each nesting.
+/// The number of levels that a subquery counts toward `MAX_DEPTH`. A columnar subplan that falls back to the row engine
+/// reruns its subqueries, so the work doubles with each nesting level.
 const SUBQUERY_DEPTH: usize = 10;
 
-/// The engine that may take part in a statement.
+/// The columnar engine, which may run subplans of a statement in place of the row engine.
 #[derive(Clone, Copy)]
 pub struct OtherEngine<'a> {
     pub engine: &'a dyn PartPlanner,
@@ -36,12 +38,12 @@ pub struct OtherEngine<'a> {
     pub used: EngineUse,
 }
 
-/// The state of the choice at the subtree that is being planned.
+/// The state of the choice between the row engine and the columnar engine for the subtree being planned.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct EngineChoice<'a> {
     /// The second engine, or `None` if the whole statement is planned for the row engine.
     other: Option<OtherEngine<'a>>,
-    /// The subtree may have columnar parts.
+    /// Whether the columnar engine may run subplans within this subtree.
     is_open: bool,
     /// The subtree is planned for the columnar engine.
     is_offered: bool,
@@ -52,7 +54,7 @@ pub(crate) struct EngineChoice<'a> {
 }
 
 impl<'a> EngineChoice<'a> {
-    /// The state at the top of a query or subquery.
+    /// Creates the initial state of engine selection for a query or subquery.
     fn new(other: Option<OtherEngine<'a>>, depth: usize) -> Self {
         Self { other, is_open: other.is_some(), is_offered: false, budget: f64::INFINITY, depth }
     }
@@ -92,17 +94,18 @@ impl<'c> Planner<'c> {
         self.choice.is_offered
     }
 
-    /// Plans a subquery that runs once. It has a choice of its own, whichever engine runs the expression around it.
+    /// Plans a subquery that runs once. Its engine is chosen independently of the engine that runs the enclosing
+    /// expression.
     pub(crate) fn independently<T>(&mut self, plan: impl FnOnce(&mut Self) -> T) -> T {
         self.within(EngineChoice::new(self.choice.other, self.choice.depth + SUBQUERY_DEPTH), self.context.scans, plan)
     }
 
-    /// Plans a subtree without columnar parts.
+    /// Plans a subtree for the row engine only.
     pub(crate) fn by_rows<T>(&mut self, plan: impl FnOnce(&mut Self) -> T) -> T {
         self.by_rows_with(self.context.scans, plan)
     }
 
-    /// Plans a subtree with these access methods and without columnar parts.
+    /// Plans a subtree for the row engine only, with the given scan methods.
     pub(super) fn by_rows_with<T>(&mut self, scans: ScanMethods, plan: impl FnOnce(&mut Self) -> T) -> T {
         self.within(EngineChoice { is_open: false, is_offered: false, ..self.choice }, scans, plan)
     }
@@ -276,7 +279,8 @@ fn changes_rows(rel: &Rel) -> bool {
     }
 }
 
-/// Replaces the parts among the inputs of a join by their columnar plans, or by their fallbacks.
+/// Unwraps the columnar subplans among a join's inputs. Each is replaced by its columnar plan if `by_columns` is set,
+/// and otherwise by its row engine fallback.
 fn dissolve_parts(plan: &mut Plan, by_columns: bool) {
     match &mut plan.node {
         Node::Columnar { part, order, .. } if by_columns && order.is_empty() => *plan = Plan::clone(part.plan()),

@@ -17,7 +17,8 @@ use crate::plan::{self, Node, Plan, ProjectSetItem};
 /// An operator and its output columns.
 pub(super) type Operator = (Node, Vec<ColumnId>);
 
-/// The use that the parent operator makes of a path's rows. It decides between the engines.
+/// A description of how the parent operator reads a path's rows, used to choose between the row engine and the columnar
+/// engine.
 #[derive(Clone, Copy)]
 pub(super) struct Consumer {
     /// The estimated fraction of the rows that the parent reads, if the parent may stop early.

@@ -31,7 +31,8 @@ impl PlannedStatement {
     }
 }
 
-/// Plans a statement again. `context` is the one for the newest catalog.
+/// Replans a statement with a catalog adapted to an older snapshot. `context` is the planning context for the newest
+/// catalog.
 pub fn plan_adapted(statement: &Dml, adapted: AdaptedCatalog, context: PlanContext<'_>) -> Result<PlannedStatement> {
     let other_engine = context.other_engine.filter(|_| adapted.allows_columnar);
     let context = PlanContext { catalog: Arc::new(adapted.catalog), other_engine, ..context };

@@ -24,7 +24,8 @@ use crate::rewrite::fallible::tree_may_fail;
 /// statement. The size distinguishes a subquery from a nested one that agrees in the other three values.
 pub(crate) type Identity = (ColumnId, Vec<ColumnId>, std::mem::Discriminant<SubqueryKind>, usize);
 
-/// The levels of subqueries that a hashed EXISTS may contain. Each level with two plans doubles the plans below it.
+/// The maximum depth of subqueries inside a hashed EXISTS. Such an EXISTS has two plans, so each level doubles the
+/// number of plans below it.
 const MAX_HASHED_NESTING: usize = 4;
 
 impl Planner<'_> {

@@ -63,7 +63,8 @@ impl Sum<'_, '_> {
         inputs(&path.step).into_iter().try_for_each(|input| self.add_path(input, budget.min(path.estimate.total)))
     }
 
-    /// Adds the expressions of an operator that puts out `rows`, if mark joins can replace their subqueries.
+    /// Adds the cost of the subqueries in an operator that outputs `rows` rows. Only subqueries that the columnar
+    /// engine can replace by mark joins count.
     fn add_operator(&mut self, step: &Step<'_>, rows: f64) -> Result<()> {
         match step {
             Step::Scan { target, .. } => self.add_conditions(&target.predicates, rows),

@@ -16,7 +16,7 @@ use crate::paths::cost::{self, Estimate};
 use crate::plan::{self, Expr, ForeignKeyLink, Node, RowCheck};
 use crate::stored::needed_for_changes;
 
-/// The kind of a statement, with the positions of the columns that its SET list assigns.
+/// The kind of a DML statement, with the positions of the columns that its SET list assigns.
 #[derive(Clone, Copy)]
 pub(crate) enum Writes<'a> {
     Insert(&'a [usize]),
@@ -186,7 +186,8 @@ impl Planner<'_> {
         Ok(self.written(node, layout, estimate))
     }
 
-    /// The rules for the rows that a statement writes to a table and, if it is partitioned or with `inherit`, to its descendants.
+    /// Plans the constraints and triggers of the table that a statement writes. Descendants are covered if the table is
+    /// partitioned or `inherit` is set.
     fn result_relation(
         &mut self,
         table: &Arc<Table>,
@@ -202,7 +203,7 @@ impl Planner<'_> {
         })
     }
 
-    /// The rules for the rows of one table. `checks` read the columns `row`.
+    /// Plans the constraints and triggers of a single table. `checks` read the columns `row`.
     pub(crate) fn own_relation(
         &mut self,
         table: &Arc<Table>,

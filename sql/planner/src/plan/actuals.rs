@@ -31,15 +31,16 @@ pub struct NodeActuals {
 /// The work of a vector scan.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Probed {
-    /// Cells whose postings were read.
+    /// The number of cells (clusters of nearby vectors) whose entries were read.
     pub cells: u64,
     /// The number of postings in the cells that were read.
     pub postings: u64,
-    /// Pending entries that were read.
+    /// The number of pending entries read. These are changed rows that the vector index has not yet assigned to a
+    /// cluster.
     pub pending: u64,
-    /// Keys that other indexes gave for the filter.
+    /// The number of row keys that other indexes returned for the vector scan's filter.
     pub filter_keys: u64,
-    /// Searches that read all rows of the filter in place of the cells.
+    /// The number of searches that read all rows matching the filter instead of probing the vector index.
     pub exact_searches: u64,
 }
 

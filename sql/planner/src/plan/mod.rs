@@ -229,15 +229,16 @@ pub enum Node {
         right_keys: Vec<Expr>,
         filter: Option<Expr>,
     },
-    /// Evaluates `operands`, and runs `input` with their values as its outer row. If one fails and `probe` finds no row, there are
-    /// no rows and no error. The probe has an empty outer row.
+    /// Evaluates `operands`, which may fail, before `input` reads any row behind a security barrier. Their values
+    /// become the outer row of `input`. If an operand fails and the plan `probe` finds no row, the node returns no rows
+    /// and no error. `probe` runs with an empty outer row.
     Precheck {
         input: Box<Plan>,
         operands: Vec<Expr>,
         probe: Option<Arc<Plan>>,
     },
-    /// The right side of a lateral join, cached by identical values of `keys`: all outer columns that `input` reads. The input
-    /// reads no CTE and is not volatile.
+    /// A cache for the right side of a lateral join. `keys` are all outer columns that `input` reads, and a hit
+    /// requires identical values. The input reads no CTE and is not volatile.
     Memoize {
         input: Box<Plan>,
         keys: Vec<Expr>,
@@ -325,11 +326,12 @@ pub enum Node {
         recheck: Recheck<Expr>,
         wait: WaitPolicy,
     },
-    /// A part that another engine runs, see `executor::engine`. `fallback` gives the same rows when that engine cannot.
+    /// A subplan that the columnar engine runs (see `executor::engine`). `fallback` produces the same rows in the row
+    /// engine if the columnar engine cannot.
     Columnar {
         part: Arc<dyn PlannedPart>,
         fallback: Box<Plan>,
-        /// The order that `fallback` has from an index. The rows of the part are sorted into it.
+        /// The sort order that `fallback` gets from an index. The columnar result is sorted into the same order.
         order: Vec<SortKey>,
         options: PartOptions,
     },
@@ -442,7 +444,8 @@ pub struct ResultRelation {
     /// The descendant tables, if the rows are stored in them. A row's locator then identifies its table. The RETURNING
     /// list of an INSERT finds the locator after the row.
     pub members: Option<Members>,
-    /// The place of the written row's locator in the input of RETURNING, if that reads it.
+    /// The position of the written row's locator (its key and version) in the input row of RETURNING, if RETURNING
+    /// reads it.
     pub returned_locator: Option<usize>,
 }
 

@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use super::Plan;
 
-/// The planning half of a second engine.
+/// The interface through which the planner offers subplans to a second engine, such as the columnar engine.
 pub trait PartPlanner: Send + Sync {
-    /// Takes over a part of a plan, which reads no rows but those of its tables. The error is a reason for EXPLAIN.
+    /// Accepts a subplan for execution by this engine. The subplan reads only the rows of its own tables. An error
+    /// gives the reason for a refusal, for EXPLAIN.
     fn accept(&self, plan: &Arc<Plan>) -> Result<Arc<dyn PlannedPart>, String>;
 }
 
@@ -28,7 +29,7 @@ pub trait PlannedPart: Any + Debug + Send + Sync {
     fn outcome(&self) -> String;
 }
 
-/// How a part is run.
+/// Options for running a subplan in the columnar engine.
 #[derive(Clone, Copy, Debug)]
 pub struct PartOptions {
     /// Whether missing columnar copies of tables are built immediately. Otherwise they are built in the background, and

@@ -18,7 +18,7 @@ use super::Expr;
 /// The maximum number of alternatives that a conjunction is expanded into. Further terms are ignored.
 const MAX_ALTERNATIVES: usize = 4096;
 
-/// The choice among the inputs of an Append that is left to the execution.
+/// Run-time partition pruning, which selects the inputs of an Append to scan.
 #[derive(Debug)]
 pub struct Pruning {
     /// The values that keys are compared with.
@@ -39,7 +39,7 @@ pub struct Operand {
     pub is_zoned: bool,
 }
 
-/// One partitioned table.
+/// The pruning information for one partitioned table in a hierarchy.
 #[derive(Clone, Debug)]
 pub(crate) struct PruningLevel {
     pub partitions: Arc<PartitionSet>,

@@ -16,7 +16,7 @@ pub enum RecheckStep<E> {
     /// Tests a condition. If it is not true, the innermost nullable side of an outer join has no row. Outside any
     /// nullable side, the row is rejected.
     Filter(E),
-    /// A column and its new value.
+    /// Recomputes a column from an expression.
     Compute(usize, E),
     /// The start of a nullable side of an outer join.
     BeginNullable,

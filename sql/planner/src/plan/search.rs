@@ -32,11 +32,13 @@ pub enum KeyMatch<V = Expr> {
     Null,
     /// `IN (…)`
     List(Vec<V>),
-    /// A further column of `(a, b) IN (…)`: each value goes with the one at its position in the list of the column before.
+    /// The values for a later column of `(a, b) IN (…)`. Each value is paired with the value at the same position in
+    /// the previous column's list.
     Paired(Vec<V>),
     /// `= ANY (array)`
     Array(V),
-    /// A skip scan: each value that the index has between these ends. Without ends, NULL too.
+    /// A skip scan, which visits each value that the index contains between the bounds. Without bounds, it also visits
+    /// NULL.
     Skip {
         lower: Option<RangeEnd<V>>,
         upper: Option<RangeEnd<V>>,
@@ -69,7 +71,7 @@ pub enum RowSearch<V = Expr> {
     /// The intersection of several searches. A search after the first is abandoned if it must sort more than
     /// `most_keys` keys.
     All { parts: Vec<RowSearch<V>>, most_keys: usize },
-    /// The union.
+    /// The union of the rows that the searches find.
     Any(Vec<RowSearch<V>>),
 }
 

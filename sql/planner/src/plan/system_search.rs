@@ -23,7 +23,7 @@ pub struct SystemKey<'e, E> {
     pub value: &'e E,
 }
 
-/// The rows of a view as a filter reads them.
+/// The matcher that finds the search keys of a system view in a plan's filter expression.
 struct Lowered<'v> {
     view: &'v SystemView,
 }
@@ -35,14 +35,14 @@ struct Logical<'v> {
 }
 
 impl<'e> SystemKey<'e, Expr> {
-    /// The keys of a scan's filter; `None` if all rows must be computed.
+    /// Extracts the search keys from the filter of a system view scan. Returns `None` if all rows must be computed.
     pub fn of_filter(view: &SystemView, filter: &'e Expr) -> Option<Vec<Self>> {
         Lowered { view }.keys(filter)
     }
 }
 
 impl<'e> SystemKey<'e, Scalar> {
-    /// The keys of the filter that these predicates become.
+    /// Extracts the search keys of a system view from the predicates that will become the scan's filter.
     pub(crate) fn of_predicates(
         view: &SystemView,
         columns: &[ColumnId],
@@ -73,7 +73,7 @@ impl Logical<'_> {
     }
 }
 
-/// The matcher for one kind of expression.
+/// Generates the code that finds the search keys of a system view, for one expression type.
 macro_rules! matcher {
     ($rows:ident, $expr:ident) => {
         impl $rows<'_> {
@@ -99,7 +99,7 @@ macro_rules! matcher {
                 }
             }
 
-            /// The keys of the term that finds the fewest objects.
+            /// Returns the search keys of the condition in `terms` that selects the fewest catalog objects.
             fn cheapest<'e>(&self, terms: &'e [$expr]) -> Option<Vec<SystemKey<'e, $expr>>> {
                 let total = |keys: &[SystemKey<'e, $expr>]| -> f64 {
                     keys.iter().map(|key| weight(key.kind, key.value.data_type())).sum()

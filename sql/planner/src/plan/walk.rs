@@ -51,7 +51,7 @@ macro_rules! visit_operands {
 }
 
 impl Expr {
-    /// The direct operands; a subquery's are those outside its plan.
+    /// Calls `visit` on each direct operand. For a subquery, these are the operands outside its plan.
     pub fn for_each_child<'a>(&'a self, visit: &mut dyn FnMut(&'a Expr)) {
         visit_operands!(self, visit, iter);
     }
@@ -72,7 +72,7 @@ impl Expr {
 }
 
 impl Plan {
-    /// The direct inputs.
+    /// Calls `visit` on each direct input of the node.
     pub fn for_each_input<'a>(&'a self, visit: &mut dyn FnMut(&'a Plan)) {
         match &self.node {
             Node::Values { .. }
@@ -127,7 +127,7 @@ impl Plan {
         }
     }
 
-    /// The node's own expressions.
+    /// Calls `visit` on each expression of this node, excluding those of its inputs.
     pub fn for_each_expr<'a>(&'a self, visit: &mut dyn FnMut(&'a Expr)) {
         self.result_relation().into_iter().flat_map(|target| &target.checks).for_each(|(_, check)| visit(check));
         self.result_relation()

@@ -40,8 +40,8 @@ pub(crate) fn nearly_keeps_order(from: DataType, to: DataType) -> bool {
     keeps_order(from, to) || matches!(bases(from, to), Some((Date | Timestamp, Timestamptz)))
 }
 
-/// The operand of a cast, if a search of that operand finds all rows where the cast compares with a value of this type.
-/// [`alluvium_types::search_fit`] tells whether it finds further rows.
+/// Returns the operand of a cast, if an index search on it finds every row where the cast satisfies a comparison with a
+/// value of type `value`. [`alluvium_types::search_fit`] reports whether the search also finds extra rows.
 pub(crate) fn searchable_operand(scalar: &Scalar, value: DataType) -> Option<&Scalar> {
     let (expr, to) = conversion(scalar)?;
     // A search of local times by an instant has a margin for changes of the clocks. A search by another local time has none.

@@ -10,7 +10,7 @@ use crate::binder::same_type_operator;
 use crate::logical::scalar::{ColumnId, Scalar};
 use crate::rewrite::simplify::equality;
 
-/// Both sides of an equality, or of IS NOT DISTINCT FROM, that hashing or grouping can decide.
+/// Returns the operands of an equality or IS NOT DISTINCT FROM, if hashing or grouping can evaluate it.
 pub(crate) fn equi_sides(condition: &Scalar) -> Option<(&Scalar, &Scalar)> {
     let (left, right) = match condition {
         Scalar::Distinct { left, right, negated: true } => (left.as_ref(), right.as_ref()),

@@ -84,7 +84,7 @@ pub(super) fn equality_of(left: Scalar, right: Scalar) -> Option<Scalar> {
     fits.then(|| Scalar::Call { function: resolved.function, args: vec![left, right], data_type: DataType::BOOL })
 }
 
-/// The values that columns have throughout one run of some subtrees.
+/// The columns that are constant during one execution of a set of subtrees, with their values.
 struct Constants<'a> {
     classes: EquivalenceClasses,
     /// The constant value of each equivalence class, keyed by the class's representative.
@@ -94,7 +94,7 @@ struct Constants<'a> {
 }
 
 impl<'a> Constants<'a> {
-    /// The constants of those combinations of the inputs' rows that meet the conditions.
+    /// Finds the columns that are constant in the join of `inputs` under `conditions`.
     fn of(inputs: &[&'a Rel], mut conditions: Vec<&'a Scalar>) -> Self {
         let mut own = ColumnSet::default();
         for &input in inputs {
@@ -177,8 +177,8 @@ impl Planner<'_> {
         found
     }
 
-    /// The new conditions `column = value`, with their columns, that follow for the columns which `links` equate. They hold for
-    /// those combinations of the inputs' rows that meet `links` and `others`.
+    /// Derives new `column = value` conditions for the columns that the equalities in `links` connect, and returns each
+    /// with its column. They hold for the joined rows of `inputs` that satisfy `links` and `others`.
     pub(crate) fn implied_constants(
         &self,
         inputs: &[&Rel],

@@ -18,7 +18,8 @@ use crate::rewrite::simplify::{equality, null_with};
 /// The most expressions that are examined. Each is compared with all others.
 const MAX_EXPRESSIONS: usize = 256;
 
-/// A graph of expressions. If an expression has some value or is NULL, the same holds of its successors.
+/// A graph that propagates constants between equated expressions. If an expression equals a given value or is NULL, the
+/// same is true of its successors.
 #[derive(Default)]
 pub(crate) struct ExpressionValues {
     expressions: Vec<Scalar>,
@@ -117,7 +118,8 @@ impl ExpressionValues {
     }
 }
 
-/// The operands of a strict equality within one family, in both orders. Any other condition has none.
+/// Returns the operands of a strict equality within one type family, in both orders. Returns nothing for any other
+/// condition.
 pub(crate) fn equated_expressions(condition: &Scalar) -> Vec<(Scalar, Scalar)> {
     let (left, right) = match condition {
         Scalar::InList { expr, list, negated: false } if list.len() == 1 => (Scalar::clone(expr), list[0].clone()),

@@ -26,7 +26,7 @@ pub fn is_unique_column(catalog: &Catalog, table: &Table, position: usize) -> bo
     has_key_among(catalog, table, |other| other == position)
 }
 
-/// Whether a table has a key whose columns all pass a test of their positions.
+/// Returns whether a table has a unique key whose column positions all satisfy `is_given`.
 fn has_key_among(catalog: &Catalog, table: &Table, is_given: impl Fn(usize) -> bool) -> bool {
     let primary = table.primary_key.iter().filter(|key| key.columns.iter().all(|position| is_given(*position)));
     let secondary =
@@ -40,7 +40,8 @@ pub(crate) fn has_all_rows(catalog: &Catalog, table: &Table, index: &Index) -> b
     index.valid && index.predicate.is_none() && is_valid_in_partitions(catalog, table, index.oid)
 }
 
-/// Whether every partition at every level has a valid part of an index or a primary key.
+/// Returns whether every partition at every level has a valid index attached to the given partitioned index or primary
+/// key.
 fn is_valid_in_partitions(catalog: &Catalog, table: &Table, index: Oid) -> bool {
     let has_valid_part = |partition: &Table| {
         partition.part_of(index).is_some_and(|part| {
@@ -73,8 +74,8 @@ pub(crate) fn is_arbiter(catalog: &Catalog, table: &Table, index: &Index) -> boo
     index.unique && index.valid && catalog.is_index_complete(table, index.oid)
 }
 
-/// Whether a PRIMARY KEY constraint that is not deferrable has only columns that pass a test of their positions. SQL then lets a
-/// grouped query read the other columns. This is a rule of the language, which also applies to a table with children.
+/// Returns whether the table has a non-deferrable PRIMARY KEY whose column positions all satisfy `is_given`. SQL then
+/// lets a grouped query read the other columns. This language rule also applies to a table with children.
 pub(crate) fn declares_primary_key_among(table: &Table, is_given: impl Fn(usize) -> bool) -> bool {
     let is_immediate = |index: &Index| index.is_key() || index.without_overlaps && !index.deferral.is_deferrable();
     let mut indexes = table.indexes.iter().filter(|index| index.primary && is_immediate(index));

@@ -20,8 +20,8 @@ impl Planner<'_> {
         self.has_unique_match(rel, conditions, &ColumnSet::default())
     }
 
-    /// Whether at most one row of a run matches strict equalities on these columns, each within its type's family. Rows with a
-    /// NULL in one of them may repeat.
+    /// Returns whether the rows of one execution of `rel` are unique on `columns`, under the strict equality of each
+    /// column's type family. Rows with a NULL in one of the columns may repeat.
     fn is_unique_on(&self, rel: &Rel, columns: &ColumnSet) -> bool {
         match rel {
             Rel::Values { rows, .. } => rows.len() <= 1,

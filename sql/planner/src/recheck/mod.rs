@@ -36,7 +36,8 @@ use crate::rewrite::condition_order::order;
 use crate::rewrite::locking::has_subplan;
 use crate::rewrite::simplify::{conjuncts, may_substitute, substitute, with_type};
 
-/// Gives a lock, UPDATE, DELETE or MERGE its recheck. The input may gain columns for it. Other operators are left as they are.
+/// Builds the READ COMMITTED recheck (like EvalPlanQual) of a row lock, UPDATE, DELETE or MERGE. This may add columns
+/// to the input. Other operators are unchanged.
 pub(crate) fn derive(rel: &mut Rel, columns: &mut Columns) {
     match rel {
         Rel::Lock { input, targets, recheck, .. } => {
@@ -54,7 +55,8 @@ pub(crate) fn derive(rel: &mut Rel, columns: &mut Columns) {
     }
 }
 
-/// Adds a condition on the output of a lock to its recheck, after all present conditions. Later passes may offer it again.
+/// Appends a condition on the output of a row lock to the lock's READ COMMITTED recheck. Later planner passes may
+/// submit the same condition again.
 pub(crate) fn add_condition(recheck: &mut Recheck<Scalar>, condition: &Scalar) {
     let is_present = |step: &RecheckStep<Scalar>| matches!(step, RecheckStep::Filter(own) if own.same(condition));
     if recheck.steps.iter().any(is_present) {
@@ -83,7 +85,7 @@ fn only(first: ColumnId) -> impl Fn(&Scan) -> bool {
     move |scan| scan.first == first
 }
 
-/// The operators above a subtree.
+/// Flags that say whether a subtree lies below an outer join or a security barrier.
 #[derive(Clone, Copy, Default)]
 struct Above {
     /// Whether an outer join above may have filled the subtree's columns with NULL.
@@ -94,12 +96,14 @@ struct Above {
 struct Builder<'a> {
     is_locked: &'a dyn Fn(&Scan) -> bool,
     columns: &'a mut Columns,
-    /// The steps of the innermost nullable side, or of the whole recheck.
+    /// The recheck steps collected for the innermost nullable side of an outer join, or for the whole recheck outside
+    /// such a side.
     schedule: Schedule,
     /// The computed columns. Expressions that read them inline their definitions. The columns are stored last, so they
     /// raise no error for a rejected row.
     definitions: Vec<(ColumnId, Scalar)>,
-    /// Copies that the input must make of its columns. They keep the values of the snapshot.
+    /// Extra columns in which the input must copy some of its columns. They keep the snapshot's values during a
+    /// recheck.
     old_values: Vec<(ColumnId, Scalar)>,
 }
 
@@ -138,7 +142,7 @@ impl<'a> Builder<'a> {
         Recheck { steps }
     }
 
-    /// Adds the steps of a subtree.
+    /// Adds the steps that re-evaluate a subtree for a concurrently updated row.
     fn tree(&mut self, rel: &mut Rel, above: Above) {
         let may_change = self.has_locked_table(rel)
             || is_merged(rel) && (above.has_outer_join && has_no_from(rel) || !ColumnSet::free(rel).is_empty());
@@ -195,7 +199,8 @@ impl<'a> Builder<'a> {
         found
     }
 
-    /// Adds a relation whose row, if it has one, is already in the input row.
+    /// Adds a relation to the recheck without re-evaluating it. The input row already contains the relation's row, if
+    /// there is one.
     fn relation(&mut self, rel: &mut Rel, above: Above) {
         if above.has_outer_join && !rel.is_unit() {
             let has_row = self.has_contributed(rel);
@@ -203,7 +208,7 @@ impl<'a> Builder<'a> {
         }
     }
 
-    /// The test whether an input row has a row of a relation, rather than the NULLs of an outer join.
+    /// Builds a condition that is true if the input row contains a row of `rel`, rather than NULLs from an outer join.
     fn has_contributed(&mut self, rel: &mut Rel) -> Scalar {
         let marker = never_null(rel).unwrap_or_else(|| {
             let id = self.columns.add(DataType::BOOL, "present");
@@ -261,7 +266,8 @@ impl<'a> Builder<'a> {
         repeated
     }
 
-    /// Whether a condition on the output of a tree passes a locking clause in it that has no table of this recheck.
+    /// Returns whether a condition on the output of `rel` is pushed below a locking clause that locks none of the
+    /// tables being rechecked.
     fn reaches_other_lock(&self, rel: &Rel, condition: &Scalar) -> bool {
         match rel {
             Rel::Lock { .. } => {

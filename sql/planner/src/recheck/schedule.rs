@@ -19,7 +19,7 @@ pub(super) struct Schedule {
     changes: Vec<Change>,
 }
 
-/// Steps that set columns, and the conditions that must follow them.
+/// A group of recheck steps that assign columns, with the conditions that must be tested after them.
 struct Change {
     steps: Steps,
     columns: ColumnSet,
@@ -37,7 +37,7 @@ impl Schedule {
         }
     }
 
-    /// Adds a condition before all steps whose order is still open.
+    /// Schedules a condition immediately, ahead of all recheck steps that have not been ordered yet.
     pub fn filter_now(&mut self, condition: Scalar) {
         self.steps.push(RecheckStep::Filter(condition));
     }
@@ -57,7 +57,8 @@ impl Schedule {
         self.changes.push(Change { steps, columns: set, conditions: Vec::new() });
     }
 
-    /// Makes the order so far final. A row that a barrier now hides must not meet later conditions.
+    /// Fixes the order of the steps added so far. Later conditions must not be evaluated on a row that a security
+    /// barrier now hides.
     pub fn fence(&mut self) {
         self.steps.extend(filters(take(&mut self.conditions)));
         for change in take(&mut self.changes) {

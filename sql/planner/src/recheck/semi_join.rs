@@ -14,7 +14,8 @@ use crate::rewrite::decorrelate::strip_for_exists;
 use crate::rewrite::simplify::equality;
 
 impl Builder<'_> {
-    /// The test that replaces a condition over `inputs` which the old row has passed. `None`: the subquery is evaluated again.
+    /// Returns the test that replaces an IN or EXISTS condition over `inputs` when a concurrently updated row is
+    /// rechecked. The old row has passed that condition. `None` means that the subquery is evaluated again.
     pub(super) fn semi_join(&mut self, subquery: &Subquery, inputs: &[&Rel]) -> Option<Scalar> {
         let mut own = ColumnSet::default();
         inputs.iter().for_each(|input| own.union_with(&ColumnSet::output(input)));
@@ -58,7 +59,7 @@ impl Builder<'_> {
         }
     }
 
-    /// The test whether values over `columns` are the same as before the lock.
+    /// Builds a condition that is true if `values`, which read `columns`, are the same as before the row was locked.
     fn are_unchanged(&mut self, values: &[Scalar], columns: &ColumnSet) -> Scalar {
         let is_unchanged = |value: &Scalar| Scalar::Distinct {
             left: Box::new(value.clone()),

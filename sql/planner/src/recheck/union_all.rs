@@ -14,7 +14,7 @@ use crate::logical::scalar::{ColumnId, Scalar};
 use crate::plan::{Recheck, RecheckStep};
 use crate::rewrite::simplify::with_type;
 
-/// A branch in terms of the union's columns.
+/// One branch of a UNION ALL in a recheck, expressed in the union's columns.
 struct Branch {
     /// The test whether this branch produced the row and still produces it.
     has_row: Scalar,
@@ -25,7 +25,7 @@ struct Branch {
 }
 
 impl Builder<'_> {
-    /// Adds the steps of a UNION ALL.
+    /// Adds the steps that re-evaluate a UNION ALL for a concurrently updated row.
     pub(super) fn union_all(&mut self, rel: &mut Rel, above: Above) {
         let Rel::SetOp { left, left_columns, right, right_columns, columns, .. } = rel else {
             unreachable!("a union is a set operation");
@@ -45,7 +45,8 @@ impl Builder<'_> {
         columns.extend(first.carried.iter().chain(&second.carried).map(|(_, carrier)| *carrier));
     }
 
-    /// Adds a branch as a nullable side, which has no row if the other branch gave it.
+    /// Adds one UNION ALL branch to the recheck. It is treated like the nullable side of an outer join, and is empty if
+    /// the other branch produced the row.
     fn branch(&mut self, rel: &mut Rel, output: &[ColumnId], above: Above) -> Branch {
         let around = take(&mut self.schedule);
         let old_values = take(&mut self.old_values);

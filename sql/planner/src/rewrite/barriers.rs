@@ -30,10 +30,11 @@ use crate::physical::subquery::nests_deeper;
 /// The maximum number of predicates in one filter that get a probe. Each probe plans the security barrier once more.
 /// Further predicates stay above the barrier.
 const MAX_PROBES: usize = 4;
-/// The levels of subqueries that a filtered barrier with probes may contain. Each level multiplies the copies of those below it.
+/// The maximum depth of subqueries inside a security barrier that gets probes. A probe is a copy of the query that
+/// searches for a visible row, so each level multiplies the copies below it.
 const MAX_NESTING: usize = 4;
 
-/// The operands for which prechecks are added.
+/// The kind of fallible operands to evaluate before a security barrier reads any row.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Operands {
     /// Uncorrelated subqueries.
@@ -43,7 +44,8 @@ pub(crate) enum Operands {
 }
 
 impl Planner<'_> {
-    /// Pushes the predicates that need no probe through a barrier.
+    /// Pushes leakproof predicates below a security barrier. It skips those that need a probe, which is a search for a
+    /// visible row after an operand has failed.
     pub(super) fn push_barrier(&mut self, input: Rel, mut precheck: Precheck, predicates: Vec<Scalar>) -> Rel {
         let leaky = leaky_columns(&input);
         let is_ordered = is_single_scan(&input);
@@ -60,7 +62,8 @@ impl Planner<'_> {
         Rel::Barrier { input: Box::new(self.push(input, go)), precheck }.filtered(stay)
     }
 
-    /// Pushes the predicates that need a probe through the barriers of a tree.
+    /// Pushes the predicates that need a probe below the security barriers of a tree. The probe runs after an operand
+    /// has failed, and the error is raised only if it finds a visible row.
     pub(crate) fn add_prechecks(&mut self, rel: &mut Rel, operands: Operands) {
         if matches!(&*rel, Rel::Filter { input, .. } if matches!(**input, Rel::Barrier { .. }))
             && !nests_deeper(rel, MAX_NESTING)
@@ -71,7 +74,8 @@ impl Planner<'_> {
         rel.for_each_input_mut(&mut |input| self.add_prechecks(input, operands));
     }
 
-    /// A filtered barrier, with a precheck around it for each predicate that passes.
+    /// Applies predicates to a security barrier. Each predicate that is pushed below it gets a precheck node, which
+    /// evaluates its fallible operands first.
     fn prechecked(&mut self, mut barrier: Rel, mut predicates: Vec<Scalar>, operands: Operands) -> Rel {
         let own = ColumnSet::output(&barrier);
         let leaky = leaky_columns(&barrier);
@@ -143,7 +147,8 @@ impl Planner<'_> {
     }
 }
 
-/// The precheck's column and the value of a marked operand.
+/// If an operand is marked as evaluated ahead of a security barrier, returns the column that holds its result and its
+/// original expression.
 pub(crate) fn prechecked_operand(scalar: &Scalar) -> Option<(ColumnId, &Scalar)> {
     let Scalar::Call { function, args, .. } = scalar else { return None };
     let [Scalar::Literal { value: Datum::Int8(id), .. }, value] = args.as_slice() else { return None };

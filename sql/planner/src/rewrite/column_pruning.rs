@@ -72,7 +72,7 @@ fn remove_unread(rel: &mut Rel, read: &ColumnSet, is_volatile: bool) {
     }
 }
 
-/// Adds the columns that an operator reads without a scalar.
+/// Adds the columns that an operator lists by id, rather than in an expression, to `read`.
 pub(super) fn add_listed(rel: &Rel, read: &mut ColumnSet) {
     match rel {
         Rel::Distinct { columns, on: None, .. } => columns.iter().for_each(|id| read.insert(*id)),

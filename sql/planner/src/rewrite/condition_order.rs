@@ -12,7 +12,8 @@ use super::simplify::equality;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::scalar::Scalar;
 
-/// The cost from which a leakproof condition loses its precedence: the default of a user-defined function.
+/// The cost at which a leakproof condition is no longer evaluated ahead of others. It equals the default cost of a
+/// user-defined function.
 const EXPENSIVE: f64 = 100.0;
 
 /// The precedence among conditions of equal cost.
@@ -44,8 +45,8 @@ pub(crate) fn cheapest_first(conditions: &[Scalar], has_barriers: bool) -> Vec<&
     ranked.into_iter().map(|(_, condition)| condition).collect()
 }
 
-/// Moves the join conditions of a lookup that may fail behind the table's own conditions, where a hash join tests them. `left` has
-/// the columns of the join's other side.
+/// Reorders the conditions of a parameterized scan so that join conditions that may fail follow the table's own
+/// conditions, as in a hash join. `left` holds the columns of the join's other side.
 pub(crate) fn postpone_join_conditions(conditions: &mut [&Scalar], left: &ColumnSet) {
     if !left.is_empty() {
         conditions
@@ -72,8 +73,8 @@ fn compare(a: &Rank, b: &Rank) -> Ordering {
     a.0.total_cmp(&b.0).then_with(|| a.1.cmp(&b.1))
 }
 
-/// Whether a condition passes barriers although a part of it may fail. That part reads no row, but its error shows that a row has
-/// reached it, as in `secret <> 7 OR fails()`.
+/// Returns whether a condition can be pushed below security barriers although a subexpression may fail. That
+/// subexpression reads no row, but its error reveals that a row has reached it, as in `secret <> 7 OR fails()`.
 fn may_reveal_rows(condition: &Scalar) -> bool {
     is_leakproof(condition, &ColumnSet::default()) && has_fallible_part(condition)
 }

@@ -52,7 +52,8 @@ pub(crate) fn merge(rel: &mut Rel, output: &mut [ColumnId]) {
     });
 }
 
-/// Whether a query whose CTEs are gone must stay [`Rel::fenced`]. As a join it could fail on rows that no outer row asks for, or lock them.
+/// Returns whether a query must stay behind an optimization fence ([`Rel::fenced`]) after its CTEs have been inlined.
+/// If converted to a join, it could lock or fail on rows that no outer row needs.
 fn needs_fence(query: &Rel) -> bool {
     !ColumnSet::free(query).is_empty() && (tree_may_fail(query) || locks_at_any_level(query))
 }
@@ -130,7 +131,8 @@ fn count_in(scalar: &Scalar, counts: &mut Vec<usize>) {
     scalar.for_each_child(&mut |child| count_in(child, counts));
 }
 
-/// Whether a CTE may be neither merged nor narrowed. A copy in a recheck could take further jobs from a queue.
+/// Returns whether a CTE must be neither inlined nor reduced by pushdown. For example, an inlined copy that runs again
+/// in a READ COMMITTED recheck could take extra jobs from a queue table.
 pub(super) fn runs_as_written(cte: &Cte) -> bool {
     cte.materialized || has_effects(&cte.query) || cte.query.is_volatile() || locks_at_any_level(&cte.query)
 }

@@ -62,7 +62,8 @@ pub(super) fn guarded_conditions(
     Some(on)
 }
 
-/// The expressions that have been taken out of a query. They read only columns that the query still puts out.
+/// The expressions pulled out of a subquery that becomes a join. They read only columns that the subquery still
+/// outputs.
 #[derive(Default)]
 struct Lifted {
     conditions: Vec<Scalar>,

@@ -8,7 +8,7 @@ use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Rel;
 use crate::logical::scalar::{ColumnId, Scalar};
 
-/// Moves the computed columns that only the readers of a limit need above its sort. Any other operator is left as it is.
+/// Moves computed columns that are needed only above a LIMIT to after its sort. Other operators are unchanged.
 pub(super) fn postpone(rel: &mut Rel) {
     let Rel::Limit { input, limit: Some(_), offset, ties } = rel else { return };
     let mut read = ColumnSet::default();

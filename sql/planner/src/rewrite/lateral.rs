@@ -11,7 +11,8 @@ use crate::logical::rel::Rel;
 use crate::logical::scalar::{ColumnId, Scalar};
 use crate::plan::JoinKind;
 
-/// The parts of a join that no longer reads its left side from its right one.
+/// The components of a lateral join after its subquery has been pulled up, so that the right side no longer references
+/// the left.
 pub(crate) struct PulledUp {
     pub right: Rel,
     pub on: Vec<Scalar>,

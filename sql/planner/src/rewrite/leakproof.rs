@@ -76,7 +76,7 @@ pub(super) fn has_precheckable_operands(predicate: &Scalar) -> bool {
     !has_fallible_part(predicate) || is_comparison(predicate) && reads_row(predicate) && !is_guarded
 }
 
-/// Whether a predicate has a form in which no operand guards another.
+/// Returns whether a predicate is like a comparison, in that no operand determines whether another is evaluated.
 pub(super) fn is_comparison(predicate: &Scalar) -> bool {
     matches!(predicate, Scalar::Call { .. } | Scalar::Quantified { .. } | Scalar::InList { .. })
 }
@@ -107,7 +107,8 @@ pub(crate) fn leaky_columns(rel: &Rel) -> ColumnSet {
     leaky
 }
 
-/// A fallible constant counts too: it would enter a predicate only below the precheck.
+/// Returns whether a column's expression is not leakproof or has a part that may fail. Even a fallible constant counts,
+/// because it would be substituted into a predicate too late to be evaluated ahead of the security barrier.
 fn is_leaky(definition: &Scalar, leaky: &ColumnSet) -> bool {
     !is_leakproof(definition, leaky) || has_fallible_part(definition)
 }

@@ -57,8 +57,8 @@ impl Planner<'_> {
         found
     }
 
-    /// Copies of the predicates that read none of the `own` columns of an operator, if its input locks rows. Where such a predicate is
-    /// false, the operator's rows are discarded, so its input need not run.
+    /// If `input` locks rows, returns copies of the predicates that read none of the operator's `own` columns. When
+    /// such a predicate is false, all rows are discarded, so the input need not run.
     pub(super) fn one_time_conditions(&self, input: &Rel, own: &ColumnSet, predicates: &[Scalar]) -> Vec<Scalar> {
         let mut one_time = predicates.iter().filter(|predicate| is_one_time(predicate, own)).peekable();
         if one_time.peek().is_some() && self.leads_to_locks(input) { one_time.cloned().collect() } else { Vec::new() }
@@ -81,8 +81,8 @@ impl Planner<'_> {
         lock.mapped(exprs).filtered(stay)
     }
 
-    /// Adds to each side of a join that locks rows the conditions that PostgreSQL derives for it. Another side would only be read
-    /// faster with them, and might fail on further rows.
+    /// Adds the conditions that PostgreSQL would derive to each join side that locks rows. A side without locks does
+    /// not get them: they would only speed it up, and might raise errors on additional rows.
     pub(super) fn narrow_locks(&self, kind: JoinKind, sides: [&Rel; 2], placed: &mut Placement) {
         for at in (0..2).filter(|at| self.leads_to_locks(sides[*at])) {
             let mut derived = one_time_conditions_for_side(kind, sides, at, placed);
@@ -199,7 +199,8 @@ impl Planner<'_> {
     }
 }
 
-/// The conditions of a join that read no row and that side `at` lacks. They have been placed on the left side, except for a full join.
+/// Returns the row-independent conditions of a join that side `at` does not have yet. Except in a full join, such
+/// conditions have been placed on the left side.
 fn one_time_conditions_for_side(kind: JoinKind, sides: [&Rel; 2], at: usize, placed: &Placement) -> Vec<Scalar> {
     let mut joined = ColumnSet::output(sides[0]);
     joined.union_with(&ColumnSet::output(sides[1]));
@@ -275,7 +276,8 @@ pub(crate) fn run_locking_once(rel: &mut Rel) {
     });
 }
 
-/// Whether a condition with IN is a join in PostgreSQL, through which a constant for its left operand can reach a locking clause.
+/// Returns whether PostgreSQL would turn an IN subquery into a join, and could then propagate a constant from its left
+/// operand to a locking clause.
 fn takes_constants(subquery: &Subquery) -> bool {
     let SubqueryKind::Quantified { left, all: false, .. } = &subquery.kind else { return false };
     !subquery.is_subplan
@@ -291,7 +293,8 @@ fn has_limit(rel: &Rel) -> bool {
     found
 }
 
-/// Rewrites a scalar, but not the queries in it, whose own conditions may be joins.
+/// Rewrites `IN (SELECT … FOR UPDATE)` within an expression to `= ANY (ARRAY (…))`. It does not descend into
+/// subqueries, whose own conditions may become joins.
 fn replace_by_arrays(scalar: &mut Scalar) {
     scalar.for_each_child_mut(&mut replace_by_arrays);
     let Scalar::Subquery(subquery) = scalar else { return };

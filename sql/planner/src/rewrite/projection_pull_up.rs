@@ -50,7 +50,8 @@ impl PullUp<'_> {
         compute(rel, definitions);
     }
 
-    /// Takes the computed columns out of a tree, as far as they can move. `is_joined`: they will reach a join.
+    /// Removes the computed columns that can be pulled up from a tree, and returns their definitions. `is_joined` says
+    /// whether they will reach a join.
     fn lift(&mut self, rel: &mut Rel, is_joined: bool) -> Definitions {
         match rel {
             Rel::Values { .. } if is_joined => self.lift_row(rel),
@@ -89,8 +90,9 @@ impl PullUp<'_> {
         definitions
     }
 
-    /// Lifts a single row of VALUES, or the call of a function that returns no set. A slow function must not run again for each
-    /// reader: a call of constants becomes a subquery that runs once, and any other stays.
+    /// Pulls up the expressions of a single-row VALUES list or of a scalar function in FROM. A slow function must not
+    /// be re-evaluated for each reference. Its call therefore becomes a run-once subquery if the arguments are
+    /// constant, and otherwise stays in place.
     fn lift_row(&mut self, rel: &mut Rel) -> Definitions {
         let Rel::Values { rows, columns } = rel else { return Vec::new() };
         let [row] = rows.as_mut_slice() else { return Vec::new() };
@@ -203,7 +205,8 @@ impl PullUp<'_> {
         self.inline(reader, definitions, pinned);
     }
 
-    /// Replaces the columns that are not pinned by their definitions. If the reader would grow too much, they are pinned instead.
+    /// Replaces column references in `reader` by their definitions, except for the `pinned` columns, which cannot be
+    /// pulled up. If `reader` would grow too large, the columns are added to `pinned` instead.
     fn inline(&mut self, reader: &mut Scalar, definitions: &[(ColumnId, Scalar)], pinned: &mut ColumnSet) {
         if definitions.is_empty() {
             return;
@@ -256,12 +259,13 @@ fn compute(rel: &mut Rel, definitions: Definitions) {
     }
 }
 
-/// Returns the pinned columns to the tree that they were taken out of.
+/// Moves the definitions of the `pinned` columns, which cannot be pulled up, back into `rel`.
 fn put_back(rel: &mut Rel, definitions: &mut Definitions, pinned: &ColumnSet) {
     compute(rel, definitions.extract_if(.., |(id, _)| pinned.contains(*id)).collect());
 }
 
-/// The columns that need a guard above an outer join that fills `side` with NULL: they could give a value or an error there.
+/// Returns the computed columns that could yield a non-NULL value or an error when an outer join fills `side` with
+/// NULLs. Above the join, they must be evaluated conditionally.
 fn not_strict(definitions: &[(ColumnId, Scalar)], side: &Rel) -> ColumnSet {
     let own = ColumnSet::output(side);
     let is_lax = |part: &Scalar| match part {

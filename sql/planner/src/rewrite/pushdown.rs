@@ -177,8 +177,8 @@ impl Planner<'_> {
         }
     }
 
-    /// Pushes the predicates that keep or discard whole groups, by each list of keys, to the input of an operator. `own` has the
-    /// columns that the operator adds. Returns the other predicates.
+    /// Pushes predicates into a grouping operator's input if they keep or discard whole groups under every list in
+    /// `keys`. `own` holds the columns that the operator adds. Returns the remaining predicates.
     fn push_to_groups(
         &mut self,
         input: &mut Rel,
@@ -226,7 +226,8 @@ impl Planner<'_> {
         Rel::Join { kind, left, right, on: placed.on }.filtered(placed.above)
     }
 
-    /// Predicates in terms of the definitions of their columns. A constant column may decide them, as in a branch of UNION ALL.
+    /// Replaces the columns in predicates by their definitions. A constant column, as in a UNION ALL branch, may reduce
+    /// a predicate to a constant.
     pub(super) fn substituted(&self, mut predicates: Vec<Scalar>, definitions: &[(ColumnId, Scalar)]) -> Vec<Scalar> {
         for predicate in &mut predicates {
             substitute(predicate, definitions);
@@ -236,7 +237,7 @@ impl Planner<'_> {
     }
 }
 
-/// The places of the conditions of a join and of the predicates over it.
+/// The conditions of a join and the predicates above it, divided by where each will be evaluated.
 #[derive(Default)]
 pub(super) struct Placement {
     pub left: Vec<Scalar>,

@@ -20,7 +20,8 @@ use crate::proofs::equal_values::tells_equal_values_apart;
 const MAX_CHAIN: usize = 8;
 
 impl Planner<'_> {
-    /// Narrows the CTEs of a statement that puts out these columns. Its predicates must have been pushed down.
+    /// Restricts each CTE to the rows and columns that its readers need. `output` lists the statement's output columns.
+    /// Predicate pushdown must have run already.
     pub(super) fn narrow_ctes(&mut self, rel: &mut Rel, output: &[ColumnId]) {
         let open = open_ctes(rel);
         if open.is_empty() {

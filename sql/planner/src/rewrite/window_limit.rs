@@ -13,7 +13,7 @@ use crate::logical::rel::{Rel, WindowCall, WindowFunction};
 use crate::logical::scalar::{ColumnId, Order, Scalar};
 use crate::plan::{FrameBound, FrameUnits, WindowFunction as Plain};
 
-/// The last row that a value depends on.
+/// The last row in sort order that a window function's result depends on.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Reach {
     CurrentRow,
@@ -113,7 +113,7 @@ pub(crate) fn row_count(bound: &Scalar, eval: &EvalContext) -> Scalar {
     }
 }
 
-/// The reach of a call among rows that are sorted by `keys`.
+/// Returns how far ahead of the current row a window call reads, when the rows are sorted by `keys`.
 fn reach(call: &WindowCall, keys: &[Order]) -> Reach {
     let has_order = call.order_by.len() == keys.len() && call.order_by.iter().zip(keys).all(|(a, b)| a.same(b));
     let is_backward = |offset: &Scalar| matches!(offset, Scalar::Literal { value, .. } if value.as_i64() >= Some(0));

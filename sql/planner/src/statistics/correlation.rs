@@ -60,7 +60,8 @@ impl Analyzed<'_> {
         }
     }
 
-    /// Whether the object tells more about a set of keys than the statistics of columns do.
+    /// Returns whether this extended statistics object has more information about `keys` than the per-column
+    /// statistics.
     fn helps_filter(&self, keys: KeySet) -> bool {
         let is_inside = |set: KeySet| set & !keys == 0;
         keys_in(keys).any(|key| self.of_expression(key).is_some())
@@ -100,7 +101,7 @@ impl Analyzed<'_> {
     }
 }
 
-/// A predicate that restricts a key.
+/// A predicate that restricts one key of an extended statistics object to a list of values.
 struct Restriction<'s> {
     predicate: &'s Scalar,
     key: usize,
@@ -112,7 +113,8 @@ fn key_set(keys: impl Iterator<Item = usize>) -> KeySet {
 }
 
 impl Planner<'_> {
-    /// The analyzed objects of the tables that some scalars read. Results from before a change of types are left out.
+    /// Returns the analyzed extended statistics objects of the tables that the expressions read. Statistics gathered
+    /// before a type change are omitted.
     fn analyzed<'s>(&self, scalars: impl Iterator<Item = &'s Scalar>) -> Vec<Analyzed<'_>> {
         let mut all: Vec<Analyzed<'_>> = Vec::new();
         if self.columns.tables.iter().all(|(table, _)| table.statistics_objects.is_empty()) {
@@ -165,7 +167,7 @@ impl Planner<'_> {
         }
     }
 
-    /// The first restriction of each key of an object.
+    /// Returns the first predicate that restricts each key of an extended statistics object.
     fn restrictions<'s>(object: &Analyzed<'_>, predicates: &[&'s Scalar]) -> Vec<Restriction<'s>> {
         let mut all: Vec<Restriction<'s>> = Vec::new();
         for predicate in predicates {

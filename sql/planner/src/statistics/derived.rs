@@ -30,7 +30,8 @@ enum Derivation {
     System(&'static SystemView, usize),
 }
 
-/// The derivations of a statement's columns, and what is certain of its CTEs.
+/// The source of each derived column of a statement, for finding its statistics, and the facts proved about the
+/// statement's CTEs.
 #[derive(Default)]
 pub(crate) struct DerivedColumns {
     columns: hashbrown::HashMap<ColumnId, Derivation>,
@@ -43,7 +44,7 @@ pub(crate) struct DerivedColumns {
 }
 
 impl DerivedColumns {
-    /// The derivations of a statement, its subqueries included.
+    /// Traces the derived columns of a statement and its subqueries to their sources.
     pub fn of(rel: &mut Rel) -> Self {
         let mut derived = Self::default();
         rel.for_each_rel_mut(&mut |rel| {
@@ -102,7 +103,7 @@ impl DerivedColumns {
     }
 }
 
-/// The column whose values an expression mostly has.
+/// Returns the column that supplies most of an expression's values, if there is one.
 fn source(expr: &Scalar) -> Option<ColumnId> {
     match expr.ordered_by().0 {
         Scalar::Coalesce { args, .. } => source(args.first()?),

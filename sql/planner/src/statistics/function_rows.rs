@@ -37,7 +37,7 @@ impl KnownValues<'_> {
     }
 }
 
-/// A number, or the microseconds of a finite timestamp or of an interval.
+/// Converts a value to a float for estimates. Finite timestamps and intervals are converted to microseconds.
 fn position(value: &Datum) -> Option<f64> {
     match value {
         Datum::Timestamp(us) | Datum::Timestamptz(us) => (!matches!(*us, i64::MIN | i64::MAX)).then_some(*us as f64),

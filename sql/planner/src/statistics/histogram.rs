@@ -57,7 +57,8 @@ fn number(value: &Datum) -> Option<f64> {
     }
 }
 
-/// Strings as fractions in base 256, without the beginning that the bounds have in common.
+/// Converts two histogram bounds and a value from strings to base-256 fractions, after removing the bounds' common
+/// prefix.
 fn of_bytes(low: &[u8], high: &[u8], value: &[u8]) -> [f64; 3] {
     let common = low.iter().zip(high).take_while(|(a, b)| a == b).count();
     [low, high, value].map(|text| {

@@ -9,7 +9,7 @@ use crate::logical::scalar::Scalar;
 /// The assumed number of elements in an unknown array.
 const UNKNOWN_ELEMENTS: f64 = 10.0;
 
-/// The inputs of expressions that read no row.
+/// The context and parameter values with which estimates evaluate expressions that read no row.
 #[derive(Clone, Copy)]
 pub(super) struct KnownValues<'a> {
     /// An evaluation context without side effects, from [`EvalContext::without_effects`].
@@ -19,7 +19,7 @@ pub(super) struct KnownValues<'a> {
 }
 
 impl KnownValues<'_> {
-    /// The value that a scalar has now.
+    /// Evaluates an expression for an estimate. Returns `None` if its value is not known.
     pub fn of(self, scalar: &Scalar) -> Option<Datum> {
         match scalar {
             Scalar::Literal { value, .. } => Some(value.clone()),

@@ -31,7 +31,7 @@ pub(super) struct RangeEnd<'s> {
     pub operand: &'s Scalar,
     value: &'s Scalar,
     pub predicate: &'s Scalar,
-    /// The operand's position in the predicate.
+    /// The position of the bounded operand among the two operands of the inequality.
     pub side: usize,
 }
 
@@ -76,7 +76,7 @@ impl Planner<'_> {
         (ranges, others)
     }
 
-    /// Whether the operand reads a row, and the value does not read the same table.
+    /// Returns whether an inequality bounds an expression over a table by a value that does not read the same table.
     fn is_bound_from_outside(&self, end: &RangeEnd<'_>) -> bool {
         let table_of = |id: ColumnId| id.wrapping_sub(self.columns.table_column(id).map_or(0, |(_, at)| at));
         let mut own = None;
@@ -93,7 +93,7 @@ impl Planner<'_> {
     }
 }
 
-/// The rows before one end of a range, as shares of the table.
+/// The estimated fractions of a table's rows that sort before a range bound.
 #[derive(Clone, Copy)]
 struct Position {
     sampled: f64,

@@ -101,7 +101,7 @@ impl Planner<'_> {
         Some(1.0 - (1.0 - each).powf(self.array_length(array).max(1.0)))
     }
 
-    /// The variable that an operator or a list tests, and its position among the operands.
+    /// Returns the column or indexed expression that an operator or IN list tests, and its position among the operands.
     pub(super) fn restricted_variable(&self, predicate: &Scalar) -> Option<(Variable, usize)> {
         match predicate {
             Scalar::InList { expr, .. } => Some((self.own_variable(expr)?, 0)),

@@ -20,7 +20,7 @@ use crate::proofs::casts::estimated_column;
 use crate::rewrite::simplify::equality;
 use crate::stored::BoundIndex;
 
-/// The estimates within a class differ by less than this factor.
+/// The estimates for parameter values that share a plan differ by less than this factor.
 const CLASS_RATIO: f64 = 4.0;
 /// The row estimate below which all values fall into one class.
 const FEW_ROWS: f64 = 16.0;
@@ -28,7 +28,7 @@ const FEW_ROWS: f64 = 16.0;
 /// affect the class.
 const MAX_TESTS: usize = 64;
 
-/// The identity of a class among those of one statement.
+/// The identifier of a class of parameter values for which a statement uses the same plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ValueClass {
     /// The result of each condition, or `None` if its evaluation failed.
@@ -36,7 +36,7 @@ pub struct ValueClass {
     levels: SmallVec<[u8; 16]>,
 }
 
-/// Finds the class of a statement's values, in a small part of the time that planning takes.
+/// Assigns a statement's parameter values to a class of values that share one plan. This is much faster than planning.
 #[derive(Debug, Default)]
 pub struct ValueClassifier {
     /// Boolean expressions of parameters alone.
@@ -46,10 +46,11 @@ pub struct ValueClassifier {
     tested_parameters: Vec<usize>,
 }
 
-/// A property of the values that the choice of a plan depends on.
+/// A property of the parameter values that affects the choice of plan.
 #[derive(Debug)]
 enum Measure {
-    /// The rows that meet a predicate, with the variable's position in it.
+    /// The number of rows that satisfy a predicate. The last field is the position of the tested column or expression
+    /// among its operands.
     Restriction(Variable, Box<Scalar>, usize),
     /// The number of rows between the two bounds of a range. Each predicate comes with the variable's position in it.
     Range(Variable, Vec<(Scalar, usize)>),
@@ -61,7 +62,7 @@ enum Measure {
     Series(Vec<Scalar>),
     /// Whether a pattern has a fixed beginning, which an index can search for.
     Prefix(Scalar),
-    /// The constant in the conditions of partial indexes that a value equals.
+    /// Which of the constants in partial index predicates a value equals.
     OneOf(Scalar, Vec<Datum>),
 }
 
@@ -89,7 +90,7 @@ impl Measure {
 }
 
 impl ValueClassifier {
-    /// The class of these values.
+    /// Returns the class of these parameter values. All values of a class share one plan.
     pub fn classify(&self, values: &[Datum], eval: &EvalContext) -> ValueClass {
         let eval = &eval.without_effects();
         let known = KnownValues { eval, parameters: values };
@@ -100,7 +101,7 @@ impl ValueClassifier {
         }
     }
 
-    /// Whether the plan of every class would be the generic one.
+    /// Returns whether all parameter values would get the generic plan.
     pub fn is_trivial(&self) -> bool {
         self.conditions.is_empty() && self.measures.is_empty()
     }
@@ -117,7 +118,7 @@ impl ValueClassifier {
         })
     }
 
-    /// Replaces the conditions in a statement by their outcomes in a class.
+    /// Replaces the conditions that depend only on parameters by their results for the given class of parameter values.
     pub(crate) fn decide_conditions(&self, class: &ValueClass, rel: &mut Rel) {
         let mut decide = |part: &mut Scalar| {
             let at = self.conditions.iter().position(|condition| condition.same(part));
@@ -145,7 +146,8 @@ impl ValueClassifier {
 }
 
 impl Planner<'_> {
-    /// The classifier of a rewritten statement, if it has parameters and no values are assumed for them.
+    /// Builds the classifier that decides which parameter values of a rewritten statement share a plan. Returns `None`
+    /// if there are no parameters, or if planning assumes values for them.
     pub(crate) fn value_classifier(&self, rel: &mut Rel) -> Option<Arc<ValueClassifier>> {
         if self.parameters.is_empty() || !self.typical_values.is_empty() {
             return None;
@@ -172,7 +174,7 @@ impl Planner<'_> {
         Some(Arc::new(classifier))
     }
 
-    /// Adds the measures of a conjunction.
+    /// Adds to `measures` the properties of parameter values that affect the plan for a conjunction of predicates.
     fn measure(&self, predicates: &[Scalar], measures: &mut Vec<Measure>) {
         let (ranges, others) = self.pair_ranges(predicates);
         for ends in ranges.iter().filter(|ends| ends.iter().any(|end| has_parameter(end.predicate))) {

@@ -24,7 +24,7 @@ pub(super) const NEVER: f64 = 1e-9;
 /// similar.
 const MAX_LISTED: usize = 100;
 
-/// The place of a variable in its table's statistics.
+/// The location of a column or indexed expression in its table's statistics.
 #[derive(Clone, Copy, Debug)]
 enum Slot {
     Column(usize),
@@ -32,7 +32,8 @@ enum Slot {
     Expression(usize, usize),
 }
 
-/// All that estimates need to know of an operand. It borrows nothing, so that it can be kept with a plan.
+/// A column or indexed expression with the statistics needed for selectivity estimates. It borrows nothing, so it can
+/// be kept with a plan.
 #[derive(Clone, Debug)]
 pub(super) struct Variable {
     source: Option<(Arc<TableStatistics>, Slot)>,

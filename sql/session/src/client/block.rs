@@ -30,11 +30,11 @@ pub(crate) enum Block {
     Failed(Option<Open>),
 }
 
-/// A transaction of this session.
+/// The open transaction of a session.
 pub(crate) struct Open {
     runner: Runner,
     savepoints: Vec<(String, Savepoint)>,
-    /// Savepoints of the exception blocks that are running.
+    /// The number of savepoints of the PL/pgSQL exception blocks that are running.
     subtransactions: usize,
     /// Whether a statement has run: the isolation level is fixed from then on.
     started: bool,
@@ -58,7 +58,7 @@ impl Block {
         }
     }
 
-    /// The runner of the transaction, if statements can run in it.
+    /// Returns the statement runner of the transaction, if statements can run in it.
     pub fn runner(&self) -> Option<&Runner> {
         match self {
             Block::Implicit(open) | Block::Explicit(open) => Some(&open.runner),
@@ -66,7 +66,7 @@ impl Block {
         }
     }
 
-    /// Notes that a block with exception handlers begins (1) or ends (-1).
+    /// Records that a PL/pgSQL block with exception handlers begins (1) or ends (-1).
     pub fn count_subtransaction(&mut self, change: isize) {
         if let Some(open) = self.open() {
             open.subtransactions = open.subtransactions.saturating_add_signed(change);
@@ -111,7 +111,7 @@ impl Session {
         Ok(&self.runner()?.transaction)
     }
 
-    /// The runner of the running transaction, which is begun implicitly if there is none.
+    /// Returns the statement runner of the running transaction, which is begun implicitly if there is none.
     #[inline]
     pub fn runner(&mut self) -> Result<&Runner> {
         self.check_not_failed()?;
@@ -183,7 +183,7 @@ impl Session {
         Ok(Open { runner, savepoints: Vec::new(), subtransactions: 0, started: false, is_serializable })
     }
 
-    /// BEGIN.
+    /// Executes BEGIN.
     pub(crate) fn begin(&mut self, mut modes: TransactionModes) -> Result<()> {
         match std::mem::take(&mut self.block) {
             Block::Idle => {
@@ -211,7 +211,7 @@ impl Session {
         Ok(())
     }
 
-    /// SET TRANSACTION.
+    /// Executes SET TRANSACTION.
     pub(crate) fn set_transaction_modes(&mut self, modes: TransactionModes) -> Result<()> {
         self.check_not_failed()?;
         let options = match &self.block {
@@ -262,7 +262,7 @@ impl Session {
         Ok(())
     }
 
-    /// SET TRANSACTION SNAPSHOT.
+    /// Executes SET TRANSACTION SNAPSHOT.
     pub(crate) fn import_snapshot(&mut self, name: &str) -> Result<()> {
         self.check_not_failed()?;
         let Some(open) = self.block.open() else { return Err(no_transaction("SET TRANSACTION SNAPSHOT")) };
@@ -311,7 +311,7 @@ impl Session {
         Ok(tag)
     }
 
-    /// ROLLBACK.
+    /// Executes ROLLBACK.
     pub(crate) fn rollback(&mut self, chain: bool) -> Result<()> {
         let modes = self.chain_modes("ROLLBACK AND CHAIN", chain)?;
         match std::mem::take(&mut self.block) {
@@ -341,7 +341,8 @@ impl Session {
         prepared.inspect_err(|_| self.abort_transaction())
     }
 
-    /// Runs the deferred events, and reads the cursors that outlive the transaction to their ends. No statement of the user runs afterwards.
+    /// Runs the deferred constraint checks and triggers, and reads the cursors that outlive the transaction to their
+    /// ends. No statement of the user runs afterwards.
     fn finish_deferred_work(&self) -> Result<()> {
         let runner = self.block.runner().expect("a transaction is open");
         let has_checks = || !self.context.deferred().is_empty();
@@ -387,7 +388,8 @@ impl Session {
         open.runner.context.commit(&mut self.commit_lsn)
     }
 
-    /// `open` is `None` for a failed block whose transaction has been aborted already.
+    /// Rolls back the session's transaction. `open` is `None` for a failed block whose transaction has been aborted
+    /// already.
     fn roll_back_open(&mut self, open: Option<Open>) {
         self.portals.clear();
         if open.is_some() {
@@ -452,7 +454,7 @@ impl Session {
         }
     }
 
-    /// SAVEPOINT.
+    /// Executes SAVEPOINT.
     pub(crate) fn savepoint(&mut self, name: &str) -> Result<()> {
         self.check_not_failed()?;
         let Block::Explicit(open) = &mut self.block else { return Err(no_transaction("SAVEPOINT")) };
@@ -460,7 +462,7 @@ impl Session {
         Ok(())
     }
 
-    /// RELEASE SAVEPOINT.
+    /// Executes RELEASE SAVEPOINT.
     pub(crate) fn release_savepoint(&mut self, name: &str) -> Result<()> {
         self.check_not_failed()?;
         let Block::Explicit(open) = &mut self.block else { return Err(no_transaction("RELEASE SAVEPOINT")) };

@@ -20,7 +20,7 @@ use crate::monitoring::activity::{ActivityState, Now, SessionActivity, Transacti
 /// The startup parameters of an authenticated client.
 #[derive(Clone, Debug, Default)]
 pub struct ConnectionRequest {
-    /// Role.
+    /// The name of the role that logs in.
     pub user: String,
     pub database: String,
     /// Settings of the start-up packet, in order.

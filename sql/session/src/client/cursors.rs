@@ -19,7 +19,7 @@ use crate::plans::nested_statement::Parameters;
 use crate::runner::cursors::{Fetching, duplicate_cursor, walk};
 
 impl Session {
-    /// DECLARE by the client.
+    /// Executes a DECLARE that the client has sent.
     pub(crate) fn declare_cursor(
         &mut self,
         declare: &DeclareCursor,
@@ -41,7 +41,7 @@ impl Session {
         done("DECLARE CURSOR")
     }
 
-    /// FETCH and MOVE.
+    /// Executes FETCH and MOVE.
     pub(crate) fn fetch_cursor(&mut self, name: &str, direction: FetchDirection, moves: bool) -> Result<Utility> {
         let eval = self.context.eval_context();
         let fetching = match self.context.connection.cursors.get(name) {
@@ -55,7 +55,7 @@ impl Session {
         Ok(Utility::Running(State::Fetch(Box::new(fetching))))
     }
 
-    /// The rows of a portal, to be read by SQL from now on.
+    /// Converts a portal into a cursor that SQL statements read from now on, and returns its rows.
     fn cursor(&mut self, name: &str) -> Result<Arc<Mutex<CursorRows>>> {
         let portal = self.portals.get(name).ok_or_else(|| missing_cursor(name))?;
         if let State::Cursor(rows) = &portal.state {

@@ -8,7 +8,7 @@ use super::portal::{Fetched, RowSink};
 use super::statement_log::Request;
 use crate::format::Format;
 
-/// The name of the statement and its portal. No client can send it.
+/// The name of the internal statement and portal that run a FunctionCall message. No client can send it.
 const NAME: &str = "\0";
 
 impl Session {

@@ -50,7 +50,7 @@ pub struct Session {
     /// The running request, if its end may have to be logged.
     logged: Option<LoggedRequest>,
     uncommitted: Option<Uncommitted>,
-    /// The version of the catalog up to which the settings have the values of ALTER SYSTEM.
+    /// The catalog version at which the session last applied the values of ALTER SYSTEM.
     settings_version: u64,
 }
 
@@ -121,8 +121,8 @@ impl Session {
         if self.block.is_idle() { self.context.connection.listener.take() } else { Vec::new() }
     }
 
-    /// The text of a Query or Parse message as the other methods must get it. It changes only if the session has
-    /// `standard_conforming_strings = off`.
+    /// Converts the text of a Query or Parse message to standard string syntax, which the other methods require. It
+    /// changes only if the session has `standard_conforming_strings = off`.
     #[inline]
     pub fn conforming<'t>(&self, text: &'t str) -> Cow<'t, str> {
         self.context.conforming(text)

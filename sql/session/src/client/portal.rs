@@ -95,7 +95,7 @@ pub(crate) struct Running {
 }
 
 impl Running {
-    /// The statement of a query.
+    /// Returns the storage-level statement through which a running query reads.
     pub(crate) fn statement(&self) -> Option<&store::Statement> {
         match &self.source {
             Source::Execution(execution) => Some(execution.statement()),
@@ -198,7 +198,7 @@ impl Session {
         prepared.has_custom_parameters().then(|| prepared.text().to_owned())
     }
 
-    /// Bind message. `parameters` are the values on the wire, decoded by the statement's types.
+    /// Handles a Bind message. `parameters` are the values on the wire, decoded by the statement's types.
     pub fn bind(
         &mut self,
         portal: &str,
@@ -276,7 +276,7 @@ impl Session {
         Ok(())
     }
 
-    /// Describe of a portal: its columns and their formats.
+    /// Handles a Describe message for a portal. Returns the portal's columns and their formats.
     pub fn describe_portal(&self, name: &str) -> Result<Option<(Arc<[OutputColumn]>, Vec<Format>)>> {
         let describe = |portal: &Portal| portal.columns.clone().map(|columns| (columns, portal.formats.clone()));
         match self.portals.get(name) {
@@ -361,12 +361,12 @@ impl Session {
         plan.likely_variant(&self.context).is_some_and(|plan| plan.point || portal.prepared.expects_short_ranges(&plan))
     }
 
-    /// Whether the commit or the rollback of the transaction takes microseconds.
+    /// Returns whether the commit or the rollback of the transaction takes only microseconds.
     pub fn commit_is_quick(&self) -> bool {
         !self.context.is_heavy()
     }
 
-    /// Execute message: runs the portal, giving at most `limit` rows to `sink`; `limit` is counted down.
+    /// Handles an Execute message. It runs the portal, giving at most `limit` rows to `sink`; `limit` is counted down.
     /// On an error the caller must call [`Session::statement_failed`].
     pub fn fetch(&mut self, name: &str, limit: &mut u64, sink: &mut dyn RowSink) -> Result<Fetched> {
         self.count_without_commit();
@@ -487,7 +487,7 @@ impl Session {
         })
     }
 
-    /// The first fetch of a portal with SQL's EXECUTE.
+    /// Performs the first fetch of a portal whose statement is an SQL EXECUTE.
     fn execute_sql(
         &mut self,
         portal: &str,

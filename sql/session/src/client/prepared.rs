@@ -70,7 +70,7 @@ impl Session {
         Ok(true)
     }
 
-    /// Parse message: keeps a statement under a name; the unnamed one (empty) is replaced silently.
+    /// Handles a Parse message. It keeps a statement under a name; the unnamed one (empty) is replaced silently.
     pub fn prepare(&mut self, name: &str, text: &str, hints: &[u32]) -> Result<()> {
         if self.is_taken(name) {
             return Err(duplicate_statement(name));
@@ -103,7 +103,7 @@ impl Session {
             && (self.statements.contains_key(name) || self.context.connection.sql_statements.lock().contains_key(name))
     }
 
-    /// A prepared statement by name; 26000 when there is none.
+    /// Returns a prepared statement by name. Fails with 26000 when there is none.
     pub fn statement(&self, name: &str) -> Result<Arc<Prepared>> {
         self.statements
             .get(name)
@@ -126,7 +126,7 @@ impl Session {
         }
     }
 
-    /// DEALLOCATE ALL.
+    /// Executes DEALLOCATE ALL.
     pub(crate) fn close_statements(&mut self) {
         self.statements.clear();
         self.context.connection.sql_statements.lock().clear();

@@ -17,7 +17,7 @@ use crate::plans::kinds::takes_values;
 use crate::plans::prepared::{CachedPlan, Prepared};
 use crate::runner::planning::keep_known;
 
-/// A simple query runs in the unnamed portal, and replaces the one that Bind has made.
+/// The name of the unnamed portal. A simple query runs in it, and replaces the unnamed portal that Bind has made.
 const SIMPLE: &str = "";
 
 /// Result columns of a statement that has been started; none for one without rows.
@@ -176,13 +176,13 @@ impl Session {
         Ok(())
     }
 
-    /// The generic plan of a statement, if it is point work.
+    /// Returns the generic plan of a statement, if the statement is expected to take only microseconds.
     fn point_plan(&self, prepared: &Prepared) -> Option<Arc<CachedPlan>> {
         let catalog = self.context.catalog().ok()?;
         self.context.generic_plan(prepared, &catalog).filter(|plan| plan.small)
     }
 
-    /// Rows of the simple query's current statement.
+    /// Sends the rows of the simple query's current statement to `sink`.
     pub fn fetch_simple(&mut self, sink: &mut dyn RowSink) -> Result<Fetched> {
         let fetched = self.fetch(SIMPLE, &mut u64::MAX.clone(), sink)?;
         if !matches!(fetched, Fetched::Paused | Fetched::CopyOut { .. }) {

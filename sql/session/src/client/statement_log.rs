@@ -28,7 +28,7 @@ pub enum Request<'a> {
     Execute(&'a str),
 }
 
-/// A request in progress.
+/// A client request in progress, whose duration or failure may have to be logged.
 pub(crate) struct LoggedRequest {
     phase: &'static str,
     text: StatementText,

@@ -22,8 +22,8 @@ impl Session {
         is_due.then(|| SchedulingClass::of(self.context.is_catalog_at_hand()))
     }
 
-    /// Applies the committed values of ALTER SYSTEM. After an error the settings are unchanged, and the reload stays due.
-    /// 57P04 on a replica if the database has been dropped.
+    /// Applies the committed values of ALTER SYSTEM. After an error the settings are unchanged, and the reload stays
+    /// due. Fails with 57P04 on a replica if the database has been dropped.
     pub fn reload_settings(&mut self) -> Result<()> {
         let context = &self.context;
         let version = context.server.store.schema_version();

@@ -10,7 +10,8 @@ impl Session {
         self.context.connection.temporary.is_used()
     }
 
-    /// Does what ON COMMIT asks for. 0A000 if a permanent object would be left with a reference to a temporary one.
+    /// Runs the ON COMMIT actions of temporary tables. Fails with 0A000 if a permanent object would be left with a
+    /// reference to a temporary one.
     pub(crate) fn run_on_commit(&self) -> Result<()> {
         if !self.has_temporary_objects() {
             return Ok(());
@@ -39,7 +40,7 @@ impl Session {
             .with_hint("Remove the dependency before the transaction commits."))
     }
 
-    /// DISCARD TEMP.
+    /// Executes DISCARD TEMP.
     pub(crate) fn discard_temporary_objects(&mut self) -> Result<()> {
         if !self.has_temporary_objects() {
             return Ok(());

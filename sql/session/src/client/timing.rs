@@ -12,7 +12,8 @@ use crate::monitoring::plan_history::{RecordedPlan, TOO_LARGE, Uses, clipped};
 use crate::monitoring::statement_statistics::Call;
 use crate::plans::prepared::{CachedPlan, Prepared};
 
-/// A client's statement that has ended, and is counted together with the commit that follows it.
+/// A client's statement that has ended, and is counted in `pg_stat_statements` together with the commit that follows
+/// it.
 pub(crate) struct Uncommitted {
     prepared: Arc<Prepared>,
     plan: Option<Arc<CachedPlan>>,
@@ -87,7 +88,7 @@ impl Session {
         })
     }
 
-    /// Shows one of the first executions of a statement to the services.
+    /// Reports one of the first executions of a statement to the server's services, such as the index advisor.
     #[cold]
     fn report_early(&self, counted: &Prepared, execution: Option<Execution>, call: &Call) {
         // COMMIT and ROLLBACK have closed their portals.
@@ -104,7 +105,8 @@ impl Session {
     }
 }
 
-/// Returns whether the execution is one of the first, which the services are shown.
+/// Adds an execution to the statement statistics. Returns whether it is one of the statement's first executions, which
+/// are reported to the server's services.
 #[inline]
 fn count_execution(context: &SessionContext, prepared: &Prepared, plan: Option<&CachedPlan>, call: &Call) -> bool {
     let plan = plan.and_then(|plan| plan.recorded.get());

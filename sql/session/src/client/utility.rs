@@ -25,7 +25,7 @@ use crate::runner::explain::{explained_execute, result_columns};
 
 /// The result of a utility statement.
 pub(crate) enum Utility {
-    /// No rows.
+    /// The statement returns no rows.
     Fetched(Fetched),
     Rows {
         rows: Vec<Row>,
@@ -216,7 +216,7 @@ impl Session {
         Ok((prepared, values))
     }
 
-    /// SET.
+    /// Executes SET.
     fn set(&mut self, set: &Set, parsed: &ParsedStatement) -> Result<Utility> {
         let scope = if set.local { Scope::Local } else { Scope::Session };
         if parsed.in_implicit_block && changes_transaction(&set.action) {
@@ -291,7 +291,7 @@ impl Session {
         done(target.command())
     }
 
-    /// Checks the privilege, and tells the client that there is nothing to write.
+    /// Executes CHECKPOINT, which only checks the privilege and reports to the client that there is nothing to write.
     pub(crate) fn checkpoint(&mut self) -> Result<Utility> {
         if !self.context.catalog()?.acts_as(self.context.role(), alluvium_catalog::CHECKPOINT_OID) {
             let message = "must be superuser or have privileges of pg_checkpoint to do CHECKPOINT";

@@ -81,7 +81,7 @@ impl SessionContext {
         result
     }
 
-    /// The notices since the last call.
+    /// Removes and returns the notices that have been queued since the last call.
     pub fn take_notices(&self) -> Vec<Notice> {
         self.connection.notices.take()
     }

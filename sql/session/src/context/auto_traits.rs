@@ -10,7 +10,7 @@ unsafe impl Send for Server {}
 // SAFETY: every field is `Sync`, as the check below proves.
 unsafe impl Sync for Server {}
 
-/// A function that compiles only if the list of fields is complete and each field is `Send` and `Sync`.
+/// Generates a function that compiles only if the list of fields is complete and each field is `Send` and `Sync`.
 macro_rules! check_fields {
     ($($field:ident),*) => {
         |server| {

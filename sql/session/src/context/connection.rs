@@ -48,7 +48,7 @@ pub struct ConnectionState {
     pub(super) past: PastState,
     /// The session's entry in the server's usage counters.
     pub(crate) usage: Arc<UsageSource>,
-    /// The aliases of wide tids, which are made when the first one is needed.
+    /// The 6-byte aliases for tids that are too wide for the binary format. The map is created at its first use.
     pub(crate) tid_aliases: OnceLock<TidAliases>,
     /// The generator of `random()`.
     pub(crate) generator: Generator,
@@ -90,13 +90,13 @@ impl ConnectionState {
 
 /// The results that a session keeps only to save work. Each is validated when it is used, so no rollback needs to know of them.
 pub(crate) struct Caches {
-    /// The environment that statements are planned in.
+    /// The cached planning environment: the role, the search path and the planner's settings.
     pub(super) environment: Mutex<KnownEnvironment>,
     pub validated_plans: Mutex<ValidatedPlans>,
     /// The last catalog version of the store at which this database's catalog was known to be loaded.
     pub(super) catalog_read_at: AtomicU64,
-    /// The instances of the routines that the session has called. They hold programs that other sessions have compiled, so they are
-    /// dropped with those when memory is short.
+    /// The cached per-session instances of the routines that the session has called. They hold programs that other
+    /// sessions have compiled, so they are dropped with those when memory is short.
     pub instances: Derived,
 }
 

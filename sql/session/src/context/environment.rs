@@ -24,7 +24,7 @@ pub(super) struct KnownEnvironment {
 }
 
 impl KnownEnvironment {
-    /// An environment that is computed anew at its first use.
+    /// Creates a placeholder planning environment, which is recomputed at its first use.
     pub fn outdated(database: Oid) -> Self {
         let now = Arc::new(PlanEnvironment { database, ..PlanEnvironment::default() });
         Self { changes: u64::MAX, has_temporary: false, rights: None, superuser_at: None, now }

@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use super::SessionContext;
 use crate::features::cursors::HiddenCursors;
 
-/// The role that a frame runs as.
+/// The role that a routine or a security-restricted operation runs as.
 #[derive(Clone)]
 pub struct FrameRole {
     pub role: SettingRole,
@@ -36,7 +36,7 @@ impl FrameRole {
     }
 }
 
-/// The kinds of code that run in a frame.
+/// The kinds of code that run in a frame of the session's call stack.
 pub enum FrameKind {
     /// A function or procedure, with its owner if it is SECURITY DEFINER.
     Routine(Option<FrameRole>),
@@ -62,7 +62,7 @@ pub enum FrameKind {
     },
 }
 
-/// The state that holds within a frame. Each frame begins with a copy of its caller's.
+/// The state that holds within a frame of the session's call stack. Each frame begins with a copy of its caller's.
 #[derive(Clone, Default)]
 struct FrameState {
     /// The current role, or `None` if the settings determine it.
@@ -71,13 +71,13 @@ struct FrameState {
     /// The value of `role` in the caller of the innermost SECURITY DEFINER routine.
     invoker: Option<Oid>,
     is_apply: bool,
-    /// The position of the innermost restricted frame.
+    /// The stack position of the innermost security-restricted operation.
     restriction: Option<usize>,
     is_confined: bool,
     is_delegated: bool,
     is_restoring: bool,
     trigger_depth: usize,
-    /// The position of the trigger whose transition tables can be named.
+    /// The stack position of the trigger whose transition tables can be named.
     transition: Option<usize>,
     event: Option<RunningEvent>,
 }
@@ -124,7 +124,7 @@ impl Frames {
         self.read(|state| state.restriction.is_some())
     }
 
-    /// Whether a running security-restricted operation must leave nothing behind.
+    /// Returns whether a running security-restricted operation must leave no state behind in the session.
     pub fn is_confined(&self) -> bool {
         self.has_role.load(Ordering::Relaxed) && self.read(|state| state.is_confined)
     }
@@ -144,18 +144,18 @@ impl Frames {
         self.read(|state| state.trigger_depth)
     }
 
-    /// The innermost event whose triggers are running.
+    /// Returns the innermost DDL event whose event triggers are running.
     pub fn event(&self) -> Option<RunningEvent> {
         self.read(|state| state.event.clone())
     }
 
-    /// Reads the trigger whose transition tables statements can name now.
+    /// Calls `read` with the trigger whose transition tables statements can name now.
     pub fn with_transition<T>(&self, read: impl FnOnce(&RunningTrigger) -> T) -> Option<T> {
         let stack = self.stack.lock();
         stack[stack.last()?.state.transition?].trigger.as_ref().map(read)
     }
 
-    /// Reads the running triggers, innermost first.
+    /// Calls `read` with the running triggers, innermost first.
     pub fn with_triggers<T>(&self, read: impl FnOnce(&mut dyn Iterator<Item = &RunningTrigger>) -> T) -> T {
         read(&mut self.stack.lock().iter().rev().filter_map(|frame| frame.trigger.as_ref()))
     }
@@ -186,7 +186,7 @@ impl Frames {
     }
 }
 
-/// Ends a frame when it is dropped.
+/// A guard that pops a frame off the session's call stack when it is dropped.
 #[must_use = "the frame ends when the guard is dropped"]
 pub struct FrameGuard<'a> {
     context: &'a SessionContext,
@@ -196,7 +196,7 @@ pub struct FrameGuard<'a> {
     changes_transition: bool,
     /// The settings that SET clauses have replaced.
     replaced: Vec<SavedSetting>,
-    /// The caller's cursors, during a confined operation.
+    /// The caller's cursors, which are hidden during a security-restricted operation that must leave no state behind.
     cursors: Option<HiddenCursors>,
 }
 
@@ -251,7 +251,7 @@ impl SessionContext {
         self.statement.frames.read(|state| state.invoker).unwrap_or_else(|| self.settings().typed().role.oid)
     }
 
-    /// Begins a frame, which lasts until the guard is dropped.
+    /// Pushes a frame onto the session's call stack. The frame lasts until the guard is dropped.
     pub fn enter(&self, kind: FrameKind) -> FrameGuard<'_> {
         let mut stack = self.statement.frames.stack.lock();
         let position = stack.len();
@@ -342,7 +342,7 @@ impl RunningTrigger {
     }
 }
 
-/// An event whose triggers are running.
+/// A DDL event whose event triggers are running.
 #[derive(Clone)]
 pub struct RunningEvent {
     pub(crate) event: DdlEvent,

@@ -108,7 +108,7 @@ impl SessionContext {
         if wanted == entered { Ok(()) } else { Err(changed_too_late()) }
     }
 
-    /// `pg_create_restore_point`.
+    /// Implements `pg_create_restore_point`.
     pub(crate) fn create_restore_point(&self, name: &str) -> Result<Datum> {
         self.catalog()?.require_built_in_call(self.role(), "pg_create_restore_point", 1)?;
         // The point must hold the asynchronous commits before it.
@@ -116,7 +116,8 @@ impl SessionContext {
         Ok(Datum::PgLsn(self.server.history("pg_create_restore_point")?.create_restore_point(name)?.0))
     }
 
-    /// The state of the database at a value of the setting. 42501 unless the current role may read the past.
+    /// Returns the historical state of the database at a value of `alluvium.as_of`. Fails with 42501 unless the current
+    /// role may read the past.
     pub(crate) fn usable_past(&self, text: &Arc<str>) -> Result<Arc<Past>> {
         self.require_read_history()?;
         let past = self.past(text)?;
@@ -125,7 +126,7 @@ impl SessionContext {
         Ok(past)
     }
 
-    /// Makes the running transaction read that state. It must not have run a statement.
+    /// Makes the running transaction read the historical state `past`. The transaction must not have run a statement.
     pub(crate) fn enter_past(&self, transaction: &dyn Transaction, past: &Past) -> Result<()> {
         transaction.read_history(past.lsn)?;
         self.connection.changes.lock().pin_past(past.catalog.clone());

@@ -12,7 +12,7 @@ use alluvium_types::functions::system::ingest::StoreEntry;
 
 use crate::features::audit::AuditLog;
 
-/// The resources of the program. The `with_…` methods of the server set them.
+/// The resources that the host program provides to the SQL server. The `with_…` methods of the server set them.
 pub(crate) struct Host {
     /// Reads the free space of the temporary directory.
     pub free_bytes: FreeBytes,
@@ -39,18 +39,21 @@ impl Default for Host {
 
 /// The history of the branch that a server serves. Calls may block, and end when the thread's statement is interrupted.
 pub trait History: Send + Sync {
-    /// The LSN of the last commit at or before a time, in microseconds since 2000-01-01 UTC. 72000 if it is no longer kept.
+    /// Returns the LSN of the last commit at or before a time, in microseconds since 2000-01-01 UTC. Fails with 72000
+    /// if it is no longer kept.
     fn lsn_at(&self, time_us: i64) -> Result<Lsn>;
 
-    /// Names the end of the durable log, and returns it. 42710 if the name is taken.
+    /// Creates a named restore point at the end of the durable log, and returns its LSN. Fails with 42710 if the name
+    /// is taken.
     fn create_restore_point(&self, name: &str) -> Result<Lsn>;
 }
 
-/// The named stores of the cluster. No credentials pass through this interface.
+/// Access to the cluster's named stores, which are object store locations for COPY. No credentials pass through this
+/// interface.
 pub trait NamedStores: Send + Sync {
-    /// All stores, by name.
+    /// Returns all named stores, ordered by name.
     fn list(&self) -> Result<Vec<StoreEntry>>;
-    /// The store of a name, and its objects. 42704 if it has been removed.
+    /// Looks up a named store, and opens its object store. Fails with 42704 if it has been removed.
     fn open(&self, name: &str) -> Result<Option<(StoreEntry, ObjectStore)>>;
 }
 

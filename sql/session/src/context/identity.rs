@@ -15,7 +15,7 @@ use super::frames::{FrameKind, FrameRole};
 use crate::features::audit::AuditEvent;
 
 impl SessionContext {
-    /// OID of the role whose rights count (`current_user`).
+    /// Returns the OID of the role whose privileges apply (`current_user`).
     pub fn role(&self) -> Oid {
         self.statement.frames.role().map_or_else(|| self.settings().typed().role.oid, |frame| frame.role.oid)
     }
@@ -171,7 +171,7 @@ impl SessionContext {
         if self.statement.frames.is_confined() { Err(restricted(action)) } else { Ok(()) }
     }
 
-    /// RESET ALL.
+    /// Executes RESET ALL.
     pub(crate) fn reset_all_settings(&self) {
         self.before_changing_settings();
         self.settings().reset_all();
@@ -232,7 +232,8 @@ impl SessionContext {
         }
     }
 
-    /// Runs a statement with `run`, and records it under the current role. `describe` gives its command and its text.
+    /// Runs a statement with `run`, and records it in the audit log under the current role. `describe` gives its
+    /// command and its text.
     pub(crate) fn audit_statement<T>(
         &self,
         describe: impl FnOnce() -> (String, String),

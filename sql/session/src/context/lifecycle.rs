@@ -126,7 +126,8 @@ impl SessionContext {
         handle.rollback();
     }
 
-    /// Ends a transaction after [`SessionContext::abort`]. Its features need no hook, because their state is dropped.
+    /// Ends a transaction after [`SessionContext::abort`]. The transaction's other state needs no cleanup, because it
+    /// is dropped.
     pub(crate) fn end_aborted(&self) {
         let number = self.take_transaction().number;
         self.end_rolled_back(number);
@@ -143,8 +144,8 @@ impl SessionContext {
         self.end_transaction(number, None);
     }
 
-    /// Tells the connection's features the outcome of a transaction, and returns its changes of the catalog. `commit` is the LSN of the
-    /// commit, which is 0 if it wrote nothing. It is `None` after a rollback.
+    /// Applies the outcome of a transaction to the state that outlasts it, and returns the transaction's catalog
+    /// changes. `commit` is the LSN of the commit, which is 0 if it wrote nothing. It is `None` after a rollback.
     fn end_transaction(&self, number: Option<u64>, commit: Option<Lsn>) -> CatalogChanges {
         let ConnectionState {
             settings,
@@ -290,13 +291,15 @@ impl SessionContext {
         }
     }
 
-    /// Tells the services that a statement of the client has failed, and clears the interrupt that may have ended it.
+    /// Notifies the server's services that a statement of the client has failed, and clears the interrupt that may have
+    /// ended it.
     pub(crate) fn statement_failed(&self) {
         self.connection.extensions.list().iter().for_each(|extension| extension.statement_failed());
         self.interrupt.clear();
     }
 
-    /// DISCARD ALL. The caller closes the cursors together with its portals, and drops the temporary objects in a transaction.
+    /// Executes DISCARD ALL. The caller closes the cursors together with its portals, and drops the temporary objects
+    /// in a transaction.
     pub(crate) fn discard_all(&self) -> Result<()> {
         let ConnectionState {
             settings,

@@ -51,7 +51,7 @@ use crate::plans::prepared::NamedStatement;
 pub struct SessionContext {
     /// The compute's shared state.
     pub server: Arc<Server>,
-    /// Cancel and timeouts.
+    /// The interrupt flag for cancellation and timeouts.
     pub interrupt: Arc<Interrupt>,
     /// The state of the session that other sessions can see.
     pub activity: Arc<SessionActivity>,
@@ -109,7 +109,8 @@ impl SessionContext {
         self.connection.settings.lock()
     }
 
-    /// A service's state in this session, which is made at the first call.
+    /// Returns the state that a service (a crate that extends the server) keeps in this session. The state is created
+    /// at the first call.
     pub fn extension<E: SessionExtension + Default>(&self) -> Arc<E> {
         self.connection.extensions.get_or_create()
     }
@@ -229,7 +230,7 @@ impl SessionContext {
         })
     }
 
-    /// Notes what the session does, for `pg_stat_activity`.
+    /// Records the query that the session is starting, for `pg_stat_activity`.
     pub fn begin_activity(&self, query: &str) {
         /// The maximum length of a statement in `pg_stat_activity`, in bytes.
         const SHOWN_BYTES: usize = 1024;
@@ -280,7 +281,7 @@ impl SessionContext {
         Ok(rows)
     }
 
-    /// A statement that PREPARE has made; 26000 when there is none.
+    /// Returns a statement that PREPARE has made. Fails with 26000 when there is none.
     pub(crate) fn sql_statement(&self, name: &str) -> Result<NamedStatement> {
         self.connection.sql_statements.lock().get(name).cloned().ok_or_else(|| {
             let message = match name {

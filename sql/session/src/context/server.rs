@@ -27,7 +27,7 @@ use crate::plans::cache::PlanCache;
 
 /// State shared by all sessions of one compute.
 pub struct Server {
-    /// The engine.
+    /// The storage and transaction engine.
     pub store: Arc<dyn Store>,
     /// Newest catalog of each database.
     pub catalogs: CatalogManager,
@@ -49,7 +49,7 @@ pub struct Server {
     pub(crate) usage: UsageStatistics,
     pub(crate) exported_snapshots: Arc<ExportedSnapshots>,
     pub(crate) copies: RunningCopies,
-    /// LISTEN and NOTIFY.
+    /// The channels of LISTEN and NOTIFY.
     pub(crate) channels: Arc<Channels>,
     /// The columnar engine, which runs queries that read much data, if it supports them.
     pub(crate) engine: Option<Arc<dyn Engine>>,
@@ -117,7 +117,7 @@ impl Server {
         Self { host: Host { free_bytes, ..self.host }, ..self }
     }
 
-    /// A space for the temporary files of one session, with the default bound.
+    /// Creates a space for the temporary files of one session, with the default size limit.
     pub(crate) fn new_spill_space(&self) -> Arc<SpillSpace> {
         SpillSpace::sharing(&*self.temporary_directory, self.host.free_bytes)
     }
@@ -135,18 +135,19 @@ impl Server {
         Ok(catalog.roles().any(|other| other.superuser && catalog.is_member(role.oid, other.oid)))
     }
 
-    /// The same server with a service. It panics if the service registers something that another one has registered.
+    /// Adds a service, by which another crate extends the server. It panics if the service registers something that
+    /// another one has registered.
     pub fn with_service(mut self, service: impl Service) -> Self {
         self.services.add(service);
         self
     }
 
-    /// The service of a type, if the server has it.
+    /// Returns the service of the type `S`, if the server has it.
     pub fn service<S: Service>(&self) -> Option<&S> {
         self.services.find()
     }
 
-    /// An empty set of exported snapshots, for a transaction in a database.
+    /// Creates an empty set of exported snapshots, for a transaction in a database.
     pub fn begin_exports(&self, database: Oid) -> SnapshotExports {
         self.exported_snapshots.begin(database)
     }
@@ -223,7 +224,7 @@ impl Server {
         counted.collect()
     }
 
-    /// The OID of a database; 3D000 for an unknown one. May wait for pages.
+    /// Returns the OID of a database. Fails with 3D000 for an unknown one. May wait for pages.
     pub fn database_oid(&self, database: &str) -> Result<u32> {
         let oid = self.catalogs.committed(POSTGRES_DATABASE_OID)?.database_by_name(database).map(|found| found.oid);
         oid.ok_or_else(|| {

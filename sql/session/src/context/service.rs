@@ -42,7 +42,8 @@ pub trait Service: Any + Send + Sync {
     /// Receives one of the first few executions of a client's statement, after it has been counted.
     fn observe_execution(&self, _context: &SessionContext, _execution: &EarlyExecution<'_>) {}
 
-    /// Follows `pg_stat_statements_reset`. Its arguments are a role, a database and a statement, where 0 means all.
+    /// Runs after a call of `pg_stat_statements_reset`. Its arguments are a role, a database and a statement, where 0
+    /// means all.
     fn reset_statements(&self, _arguments: [i64; 3]) {}
 }
 
@@ -56,7 +57,8 @@ pub trait SessionExtension: Any + Send + Sync {
     /// Runs when a statement of the client has failed. It must not wait.
     fn statement_failed(&self) {}
 
-    /// The lines that EXPLAIN shows in place of those of the real plan, if the state changes them.
+    /// Returns the lines that EXPLAIN shows in place of those of the real plan, if this service's session state changes
+    /// them.
     fn explain(
         &self,
         _context: &Arc<SessionContext>,
@@ -88,7 +90,7 @@ pub trait TransactionExtension: Any + Send {
     fn committed(self: Box<Self>, context: &SessionContext);
 }
 
-/// A session that works for a service.
+/// A background session that runs on behalf of a service, such as the job scheduler.
 pub struct ServiceWorker {
     /// The session as other sessions see it.
     pub activity: Arc<SessionActivity>,
@@ -96,7 +98,7 @@ pub struct ServiceWorker {
     pub backend_type: &'static str,
 }
 
-/// An execution of a client's statement that has ended.
+/// One of the first few executions of a client's statement, which is reported to services after it has ended.
 pub struct EarlyExecution<'a> {
     /// The statement that has run. For an EXECUTE, it is the statement that PREPARE has made.
     pub prepared: &'a Prepared,
@@ -112,7 +114,7 @@ pub struct EarlyExecution<'a> {
     pub spent_us: i64,
 }
 
-/// The circumstances of a [`ServiceRequest`].
+/// The calling context of a [`ServiceRequest`].
 #[derive(Clone, Copy)]
 pub struct ServiceCall<'a> {
     /// The session whose statement makes the request.
@@ -154,7 +156,7 @@ pub struct Registry {
 }
 
 impl Registry {
-    /// Implements built-in scalar functions.
+    /// Registers `handler` as the implementation of these built-in scalar functions.
     pub fn functions(&mut self, functions: &[SessionFunction], handler: FunctionHandler) {
         for function in functions {
             assert!(self.functions.iter().all(|(known, _)| known != function), "{function}() is registered twice");
@@ -162,7 +164,7 @@ impl Registry {
         }
     }
 
-    /// Answers the requests of a type, which set-returning functions and system views make.
+    /// Registers the handler for requests of the type `R`, which set-returning functions and system views make.
     pub fn request<R: ServiceRequest>(&mut self, handler: fn(&R, ServiceCall<'_>) -> Result<R::Answer>) {
         let untyped: RequestHandler = Box::new(move |request, call| {
             let request = request.downcast_ref().expect("a handler is found by the type of its request");
@@ -188,7 +190,7 @@ impl Registry {
     }
 }
 
-/// The services of a server.
+/// The services by which other crates extend a server.
 #[derive(Default)]
 pub(crate) struct Services {
     all: Vec<Box<dyn Service>>,
@@ -241,11 +243,11 @@ impl Services {
     }
 }
 
-/// The extensions of one session. There is at most one of each type.
+/// The state objects that services keep in one session. There is at most one of each type.
 #[derive(Default)]
 pub(crate) struct SessionExtensions {
     all: Mutex<Vec<Arc<dyn SessionExtension>>>,
-    /// Whether there has ever been an extension. The commits of other sessions take no lock.
+    /// Whether a service has ever stored state in this session. If not, commits need not lock the list.
     is_used: AtomicBool,
 }
 
@@ -261,13 +263,13 @@ impl SessionExtensions {
         })
     }
 
-    /// A copy of the list, so that a hook can use the session's extensions itself.
+    /// Returns a copy of the list of service states, so that a hook can itself access the list.
     #[inline]
     pub fn list(&self) -> Vec<Arc<dyn SessionExtension>> {
         if self.is_used.load(Ordering::Relaxed) { self.all.lock().clone() } else { Vec::new() }
     }
 
-    /// Removes all extensions, and returns them.
+    /// Removes the states of all services from the session, and returns them.
     pub fn take(&self) -> Vec<Arc<dyn SessionExtension>> {
         std::mem::take(&mut *self.all.lock())
     }

@@ -33,7 +33,7 @@ pub(crate) struct StatementState {
 }
 
 impl StatementState {
-    /// Runs `plan`, and returns what it has read of this session.
+    /// Runs `plan`, and returns its result together with the session state that it has read.
     pub(crate) fn observed<T>(&self, plan: impl FnOnce() -> T) -> (T, PlanningReads) {
         // Planning may evaluate a function that plans a statement of its own.
         let outer = self.planning.lock().replace(PlanningReads::default());

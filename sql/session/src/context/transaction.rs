@@ -21,7 +21,7 @@ use crate::features::notifications::Announcements;
 ///
 /// One mutex guards it. A caller that holds a guard must not use another part of the transaction's state.
 pub(super) struct TransactionState {
-    /// The transaction of the store.
+    /// The transaction in the storage engine.
     pub handle: Arc<dyn Transaction>,
     /// The value of `transaction_timestamp()`.
     pub started_us: i64,
@@ -30,16 +30,18 @@ pub(super) struct TransactionState {
     pub is_first_message: bool,
     /// The value of `txid_current()`, and the `xmin` of the transaction's rows.
     pub number: Option<u64>,
-    /// The revision of the transaction's new rows, which is above those of the rows that it has removed.
+    /// The revision number in the row versions of the transaction's new rows, which is above those of the rows that it
+    /// has removed.
     pub first_revision: u32,
-    /// Whether the transaction has done more than point work.
+    /// Whether the transaction has done more than work that takes microseconds, such as lookups by key.
     pub is_heavy: bool,
     /// Whether the transaction has written or locked something, so that others may wait for its end.
     pub holds_locks: bool,
-    /// The value of `alluvium.as_of` with which the transaction has entered the past.
+    /// The value of `alluvium.as_of` at which the transaction reads a historical state.
     pub as_of: Option<Arc<str>>,
     pub deferred: Deferred,
-    /// The actions on channels. Few transactions have any, so they are made at their first use, like the values below.
+    /// The LISTEN, UNLISTEN and NOTIFY actions. Few transactions have any, so they are made at their first use, like
+    /// the values below.
     pub announcements: Option<Box<Announcements>>,
     /// The open large objects.
     pub descriptors: Option<Box<Descriptors>>,
@@ -69,7 +71,7 @@ impl TransactionState {
 }
 
 impl SessionContext {
-    /// The state of the transaction, for a caller that runs in one.
+    /// Locks and returns the state of the running transaction. The caller must be in a transaction.
     #[inline]
     pub(super) fn running(&self) -> MappedMutexGuard<'_, TransactionState> {
         MutexGuard::map(self.transaction.lock(), |state| state.as_mut().expect("a transaction is running"))
@@ -80,12 +82,12 @@ impl SessionContext {
         self.transaction.lock().as_ref().map(|state| state.handle.clone())
     }
 
-    /// The number of the running transaction, if it has written a row or asked for one.
+    /// Returns the transaction ID of the running transaction, if it has written a row or asked for one.
     pub fn transaction_number(&self) -> Option<u64> {
         self.transaction.lock().as_ref()?.number
     }
 
-    /// The number of the running transaction.
+    /// Returns the transaction ID of the running transaction, and assigns one if necessary.
     pub fn assign_transaction_number(&self) -> Result<u64> {
         if let Some(number) = self.transaction_number() {
             return Ok(number);
@@ -153,7 +155,8 @@ impl SessionContext {
         Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message))
     }
 
-    /// Notes that the transaction does more than point work, or takes locks that others may wait for.
+    /// Records that the transaction does work that takes more than microseconds (`heavy`), or takes locks that others
+    /// may wait for (`locks`).
     #[inline]
     pub fn note_work(&self, heavy: bool, locks: bool) {
         if (heavy || locks)
@@ -164,7 +167,8 @@ impl SessionContext {
         }
     }
 
-    /// Whether the transaction has done more than point work, so that its commit may take long.
+    /// Returns whether the transaction has done more than work that takes microseconds, so that its commit may take
+    /// long.
     pub(crate) fn is_heavy(&self) -> bool {
         self.transaction.lock().as_ref().is_some_and(|state| state.is_heavy)
     }
@@ -189,12 +193,12 @@ impl SessionContext {
         MappedMutexGuard::map(self.running(), |state| &mut **state.descriptors.get_or_insert_default())
     }
 
-    /// The actions on channels that take effect when the running transaction commits.
+    /// Returns the LISTEN, UNLISTEN and NOTIFY actions that take effect when the running transaction commits.
     pub(crate) fn announcements(&self) -> MappedMutexGuard<'_, Announcements> {
         MappedMutexGuard::map(self.running(), |state| &mut **state.announcements.get_or_insert_default())
     }
 
-    /// NOTIFY and `pg_notify()`.
+    /// Executes NOTIFY and `pg_notify()`.
     pub(crate) fn announce(&self, channel: &str, payload: &str) -> Result<()> {
         self.refuse_during_recovery("NOTIFY")?;
         self.announcements().announce(self.activity.process, channel, payload, || self.work_space().1)

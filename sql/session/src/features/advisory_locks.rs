@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 /// The session-level advisory locks of one session.
 pub(crate) struct AdvisoryLocks {
     store: Arc<dyn Store>,
-    /// The interrupt by which the store knows the session.
+    /// The session's interrupt, which identifies the session as a lock owner in the store.
     owner: Arc<Interrupt>,
     /// The number of times that each lock is held, by its key and by whether it is exclusive.
     counts: Mutex<HashMap<(AdvisoryKey, bool), u32>>,
@@ -25,7 +25,8 @@ impl AdvisoryLocks {
         Self { store, owner, counts: Mutex::default() }
     }
 
-    /// Takes a lock once more. Returns false if another session holds it and `wait` says to skip it.
+    /// Acquires an advisory lock, or increments its hold count. Returns false if another session holds it and `wait`
+    /// says to skip it.
     pub fn lock(&self, key: AdvisoryKey, exclusive: bool, wait: WaitPolicy) -> Result<bool> {
         // The counts must not stay locked during the wait.
         let is_held = self.counts.lock().contains_key(&(key, exclusive));
@@ -36,7 +37,7 @@ impl AdvisoryLocks {
         Ok(true)
     }
 
-    /// Releases a lock once. Returns false if the session does not hold it.
+    /// Releases one hold on an advisory lock. Returns false if the session does not hold it.
     pub fn unlock(&self, key: AdvisoryKey, exclusive: bool) -> bool {
         let mut counts = self.counts.lock();
         let Some(count) = counts.get_mut(&(key, exclusive)) else { return false };

@@ -16,7 +16,7 @@ use crate::monitoring::activity::SessionActivity;
 /// could hide the part that matters.
 const MAX_TEXT_BYTES: usize = 1 << 20;
 
-/// The destination of a server's records.
+/// The destination of a server's audit records.
 pub trait AuditLog: Send + Sync {
     /// Appends a record, and may block. An error means that the recorded action must not take effect.
     fn write(&self, record: &AuditRecord<'_>) -> Result<()>;
@@ -27,7 +27,8 @@ pub trait AuditLog: Send + Sync {
 pub struct AuditRecord<'a> {
     #[serde(flatten)]
     pub event: AuditEvent<'a>,
-    /// The start of the session in microseconds and its process number, both hexadecimal. A refused login has none.
+    /// The session identifier: the start of the session in microseconds and its process number, both hexadecimal. A
+    /// refused login has none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub session: Option<String>,
     /// The role that has logged in, or has tried to.
@@ -37,7 +38,7 @@ pub struct AuditRecord<'a> {
     pub client: &'a str,
 }
 
-/// The kinds of records.
+/// The kinds of audit records.
 #[derive(Debug, Serialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
 #[allow(missing_docs)]
@@ -79,14 +80,15 @@ pub enum AuditEvent<'a> {
     },
 }
 
-/// The writer of one session's records, with the numbers of its audited statements.
+/// The writer of one session's audit records, with the numbers of its audited statements.
 pub(crate) struct SessionAudit {
     log: Option<Arc<dyn AuditLog>>,
     activity: Arc<SessionActivity>,
     last: AtomicU64,
     /// The statement number up to which every commit or rollback has been recorded.
     ended: AtomicU64,
-    /// The last statement that is still in effect in the running transaction; at most `ended` if there is none.
+    /// The number of the last audited statement that is still in effect in the running transaction; at most `ended` if
+    /// there is none.
     live: AtomicU64,
 }
 
@@ -95,7 +97,7 @@ impl SessionAudit {
         Self { log, activity, last: AtomicU64::new(0), ended: AtomicU64::new(0), live: AtomicU64::new(0) }
     }
 
-    /// The state that a rollback to a savepoint returns to.
+    /// Returns the audit position that a rollback to a savepoint returns to.
     pub fn mark(&self) -> u64 {
         self.live.load(Ordering::Relaxed)
     }
@@ -108,7 +110,7 @@ impl SessionAudit {
         log.write(&AuditRecord { event, session, user: &own.user, database: &own.database, client: &own.client })
     }
 
-    /// Runs a statement with `run`, and records it. `describe` gives its command and its text.
+    /// Runs a statement with `run`, and records it in the audit log. `describe` gives its command and its text.
     pub(crate) fn record_statement<T>(
         &self,
         role_name: impl FnOnce() -> Result<String>,
@@ -140,7 +142,8 @@ impl SessionAudit {
         result
     }
 
-    /// Records the end of the transaction's statements after `mark`; with 0, of all.
+    /// Records in the audit log the commit or rollback of the transaction's statements after `mark`. A `mark` of 0
+    /// means all statements.
     #[inline]
     pub(crate) fn record_end(&self, mark: u64, is_committed: bool) {
         let Self { last, ended, live, .. } = self;

@@ -13,7 +13,7 @@ use alluvium_executor::events::{Event, EventLog, EventPosition, Reference, Taken
 #[derive(Default)]
 pub(crate) struct Deferred {
     log: Option<Box<EventLog>>,
-    /// The number of events at the beginning of the log that have all run.
+    /// The number of deferred events at the beginning of the event log that have all run.
     finished: usize,
     /// The OIDs of constraints or triggers, each with the position in the event log up to which its events have run.
     /// The last entry for an OID is the valid one.
@@ -40,7 +40,7 @@ pub(crate) struct DeferredMark {
 }
 
 impl Deferred {
-    /// Whether no event waits to be run.
+    /// Returns whether no deferred constraint check or trigger waits to be run.
     pub fn is_empty(&self) -> bool {
         self.finished == self.count()
     }
@@ -92,7 +92,7 @@ impl Deferred {
         }
     }
 
-    /// Whether a constraint waits for the commit.
+    /// Returns whether the check of a constraint is currently deferred until the commit.
     pub fn defers(&self, constraint: Oid, deferral: Deferral) -> bool {
         let named = |constraints: &Option<Vec<Oid>>| {
             constraints.as_ref().is_none_or(|constraints| constraints.contains(&constraint))
@@ -116,22 +116,22 @@ impl Deferred {
         Ok(false)
     }
 
-    /// Appends an event. `new_log` makes the log for the first one.
+    /// Queues a deferred constraint check or trigger. `new_log` creates the event log for the first event.
     pub fn push(&mut self, event: Event, new_log: impl FnOnce() -> Box<EventLog>) -> Result<()> {
         self.log.get_or_insert_with(new_log).push(event)
     }
 
-    /// The position of the first event that may not have run.
+    /// Returns the position of the first deferred event that may not have run.
     pub fn first_unfinished(&self) -> EventPosition {
         EventPosition::after(self.finished)
     }
 
-    /// Notes that all events before a position have run.
+    /// Records that all deferred events before a position have run.
     pub fn finish_before(&mut self, position: &EventPosition) {
         self.finished = self.finished.max(position.count());
     }
 
-    /// At most `count` events from a position on.
+    /// Returns at most `count` deferred events, starting at `position`.
     pub fn coming(&self, position: &EventPosition, count: usize) -> Result<Vec<Event>> {
         self.log.as_ref().map_or(Ok(Vec::new()), |log| log.coming(position, count))
     }

@@ -21,7 +21,7 @@ const MAX_EXPORTS: usize = 1024;
 /// The snapshots that the open transactions of a server have exported.
 #[derive(Default)]
 pub(crate) struct ExportedSnapshots {
-    /// By the number of their [`SnapshotExports`].
+    /// The exporting transactions, keyed by the number of their [`SnapshotExports`].
     exporters: Mutex<HashMap<u64, Exporter>>,
     next_number: AtomicU64,
 }
@@ -41,7 +41,7 @@ pub struct SnapshotExports {
 }
 
 impl SnapshotExports {
-    /// Offers a snapshot that a transaction with these options retains, and returns its name.
+    /// Exports a snapshot that a transaction with these options retains, and returns its name.
     pub fn add(&self, lsn: Lsn, options: TransactionOptions) -> Result<String> {
         let mut exporters = self.registry.exporters.lock();
         let own =
@@ -63,12 +63,12 @@ impl Drop for SnapshotExports {
 }
 
 impl ExportedSnapshots {
-    /// An empty set of exports for a transaction in a database.
+    /// Creates an empty set of exported snapshots for a transaction in a database.
     pub fn begin(self: &Arc<Self>, database: Oid) -> SnapshotExports {
         SnapshotExports { registry: self.clone(), number: self.next_number.fetch_add(1, Ordering::Relaxed), database }
     }
 
-    /// Makes a transaction read at an exported snapshot; 22023 when there is none of this name.
+    /// Makes a transaction read at an exported snapshot. Fails with 22023 when there is none of this name.
     pub(crate) fn import(
         &self,
         database: Oid,

@@ -16,7 +16,7 @@ pub struct Notice {
     pub fields: ErrorFields,
 }
 
-/// The queue of one session.
+/// The queue of notices that one session has not sent to its client yet.
 #[derive(Default)]
 pub(crate) struct Notices {
     /// The notices, with their size in bytes.
@@ -41,13 +41,14 @@ impl Notices {
         }
     }
 
-    /// The notices since the last call.
+    /// Removes and returns the notices that have been queued since the last call.
     pub fn take(&self) -> Vec<Notice> {
         let mut notices = self.queue.lock();
         if notices.0.is_empty() { Vec::new() } else { std::mem::take(&mut *notices).0 }
     }
 
-    /// The same, but `None` if there are notices and `may_leave` returns false.
+    /// Removes and returns the queued notices. Returns `None` instead if there are notices and `may_leave` returns
+    /// false.
     pub fn take_if(&self, may_leave: impl FnOnce() -> bool) -> Option<Vec<Notice>> {
         // The queue stays locked during the check, so that no notice with a later dependency can join it.
         let mut notices = self.queue.lock();

@@ -7,7 +7,7 @@ use alluvium_types::functions::SessionFunction as F;
 use crate::context::SessionContext;
 use crate::format::Severity;
 
-/// `pg_stat_reset()` and the like. 42501 unless the role may execute the function.
+/// Implements `pg_stat_reset()` and the like. Fails with 42501 unless the role may execute the function.
 pub(crate) fn reset_usage(context: &SessionContext, function: F, args: &[Datum]) -> Result<Datum> {
     context.catalog()?.require_built_in_call(context.role(), function.name(), args.len())?;
     let now_us = (context.server.clock)();
@@ -21,8 +21,8 @@ pub(crate) fn reset_usage(context: &SessionContext, function: F, args: &[Datum])
     Ok(Datum::text(""))
 }
 
-/// `pg_reload_conf()`. Reading the catalog waits until all changes are durable, so every session's next transaction has them.
-/// This compute also reloads its access rules.
+/// Implements `pg_reload_conf()`. Reading the catalog waits until all changes are durable, so every session's next
+/// transaction has them. This compute also reloads its access rules.
 pub(crate) fn reload_configuration(context: &SessionContext) -> Result<Datum> {
     context.catalog()?.require_built_in_call(context.role(), "pg_reload_conf", 0)?;
     if let Some(Err(error)) = context.server.host.access_file.as_ref().map(|file| file.reload()) {
@@ -38,7 +38,7 @@ pub(crate) fn configuration_time(context: &SessionContext) -> Result<Datum> {
     Ok(Datum::Timestamptz(changed_us.map_or(started_us, |changed_us| changed_us.max(started_us))))
 }
 
-/// The recovery information functions.
+/// Implements the recovery information functions.
 pub(crate) fn recovery_information(context: &SessionContext, function: F) -> Result<Datum> {
     match (function, context.server.store.replay_status()) {
         (F::PgLastWalReplayLsn, Some(status)) => Ok(Datum::PgLsn(status.applied_lsn.0)),

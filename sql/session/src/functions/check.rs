@@ -16,7 +16,7 @@ use crate::context::SessionContext;
 /// The maximum number of problems that one call reports. A database with more problems needs a restore.
 const MAX_PROBLEMS: usize = 1_000;
 
-/// Collects problems up to the limit.
+/// Collects the problems that `alluvium_check` finds, up to a limit.
 struct Problems {
     rows: Vec<Row>,
 }

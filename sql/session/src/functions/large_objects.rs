@@ -34,7 +34,7 @@ fn checked_offset(offset: i64, purpose: &str) -> Result<u64> {
     valid.ok_or_else(|| invalid(format!("invalid large object {purpose} target: {offset}")))
 }
 
-/// Runs a function of large objects.
+/// Runs a large object function, such as `lo_open`.
 pub(crate) fn call_large_object_function(
     context: &SessionContext,
     function: F,
@@ -54,7 +54,7 @@ pub(crate) fn large_object_comment(context: &SessionContext, oid: Oid) -> Result
     Ok(found.map_or(Datum::Null, |(_, text)| Datum::text(text)))
 }
 
-/// One call of a function.
+/// The context of one call of a large object function.
 struct Call<'a> {
     runner: Runner,
     function: F,
@@ -187,7 +187,7 @@ impl Call<'_> {
         Ok(statement)
     }
 
-    /// Locks an object and changes it. 42704 if it does not exist.
+    /// Locks a large object and changes it. Fails with 42704 if it does not exist.
     fn change(
         &self,
         tree: TreeId,
@@ -203,7 +203,7 @@ impl Call<'_> {
         Ok(())
     }
 
-    /// Creates an object with these contents. With the OID 0 it gets a free one.
+    /// Creates a large object with these contents. With the OID 0 it gets a free one.
     fn create(&self, wanted: Oid, contents: &[u8]) -> Result<Oid> {
         self.require_writable()?;
         let context = &self.runner.context;
@@ -282,7 +282,8 @@ impl Call<'_> {
         self.runner.context.descriptors().open(Descriptor { tree, oid, offset: 0, view })
     }
 
-    /// Calls `work` with the view, the object and the offset of a descriptor.
+    /// Calls `work` with the large objects as a descriptor sees them, the OID of the descriptor's object, and its
+    /// offset.
     fn read<T>(&self, number: i32, work: impl FnOnce(LargeObjects<'_>, Oid, u64) -> Result<T>) -> Result<T> {
         let mut descriptors = self.runner.context.descriptors();
         let open = descriptors.get(number)?;
@@ -297,7 +298,8 @@ impl Call<'_> {
         }
     }
 
-    /// The tree, the object and the offset of a descriptor. 55000 unless it was opened with INV_WRITE.
+    /// Returns the tree, the object and the offset of a large object descriptor. Fails with 55000 unless it was opened
+    /// with INV_WRITE.
     fn writable(&self, number: i32) -> Result<(TreeId, Oid, u64)> {
         let mut descriptors = self.runner.context.descriptors();
         let open = descriptors.get(number)?;
@@ -323,7 +325,7 @@ impl Call<'_> {
         self.move_to(number, checked_offset(from.cast_signed().wrapping_add(distance), "seek")?)
     }
 
-    /// The offset of a descriptor, in the type of the function's result.
+    /// Returns the offset of a large object descriptor, in the type of the function's result.
     fn tell(&self, number: i32) -> Result<Datum> {
         let offset = self.runner.context.descriptors().get(number)?.offset;
         if matches!(self.function, F::LoLseek64 | F::LoTell64) {

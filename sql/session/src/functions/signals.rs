@@ -18,7 +18,7 @@ const POLL_MS: u64 = 10;
 /// still have a session.
 const VACATE_MS: u64 = 5_000;
 
-/// `pg_cancel_backend` and `pg_terminate_backend`.
+/// Implements `pg_cancel_backend` and `pg_terminate_backend`.
 pub(crate) fn signal(context: &SessionContext, process: i32, reason: InterruptReason) -> Result<Datum> {
     let workers = || context.server.services.workers().into_iter().map(|worker| worker.activity);
     let find =
@@ -54,7 +54,7 @@ fn require_may_signal(context: &SessionContext, session: &SessionActivity, reaso
     Ok(())
 }
 
-/// `pg_terminate_backend` with a time to wait for the session's end.
+/// Implements `pg_terminate_backend` with a time to wait for the session's end.
 pub(crate) fn terminate(context: &SessionContext, process: i32, wait_ms: i64) -> Result<Datum> {
     let wait_ms = u64::try_from(wait_ms)
         .map_err(|_| SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "\"timeout\" must not be negative"))?;

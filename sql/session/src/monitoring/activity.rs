@@ -60,7 +60,7 @@ pub struct SessionActivity {
     pub encryption: Option<Encryption>,
     /// The connection time, in microseconds since 2000-01-01 UTC.
     pub started_us: i64,
-    /// Raised to cancel or terminate.
+    /// The interrupt that is raised to cancel the session's statement or to terminate the session.
     pub interrupt: Arc<Interrupt>,
     pub now: Mutex<Now>,
 }
@@ -75,11 +75,11 @@ pub struct Now {
     pub transaction_started_us: Option<i64>,
     pub application_name: Arc<str>,
     pub transactions: TransactionCounts,
-    /// Set for a replication connection.
+    /// The progress of a replication connection. It is `None` for other sessions.
     pub sender: Option<SenderProgress>,
 }
 
-/// Transactions that have ended.
+/// The counts of transactions that have ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub struct TransactionCounts {
@@ -140,7 +140,7 @@ impl Activity {
         }
     }
 
-    /// Transactions that have ended in a database since the server started.
+    /// Returns the counts of transactions that have ended in a database since the server started.
     pub fn transactions(&self, database: u32) -> TransactionCounts {
         let sessions = self.sessions.lock();
         let mut counts = self.ended.lock().get(&database).copied().unwrap_or_default();
@@ -154,7 +154,7 @@ impl Activity {
         (!self.sessions.lock().is_empty(), self.last_process.load(Ordering::Relaxed))
     }
 
-    /// Transactions that have ended in any database.
+    /// Returns the counts of transactions that have ended in any database.
     pub fn all_transactions(&self) -> TransactionCounts {
         let sessions = self.sessions.lock();
         let mut counts = TransactionCounts::default();

@@ -25,7 +25,7 @@ impl RunningCopies {
         self.0.lock().iter().filter_map(current).collect()
     }
 
-    /// Lists a statement until its counters are dropped.
+    /// Lists a COPY statement in `pg_stat_progress_copy` until its counters are dropped.
     pub(crate) fn enter(&self, entry: CopyEntry, progress: &Arc<CopyProgress>) {
         let mut running = self.0.lock();
         running.retain(|(_, progress)| progress.strong_count() > 0);

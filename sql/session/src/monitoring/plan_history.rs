@@ -31,7 +31,7 @@ const MAX_PERIODS: usize = 8;
 const MAX_TEXT_BYTES: usize = 8 << 10;
 pub(crate) const TOO_LARGE: &str = "<plan too large>";
 
-/// Role and database by OID, and the statement.
+/// The key of a statement's plan history: the role's OID, the database's OID and the query ID.
 pub(crate) type Key = (u32, u32, i64);
 
 /// A plan as it is recorded in the plan history.
@@ -44,7 +44,7 @@ pub(crate) struct RecordedPlan {
     pub(crate) text: Arc<String>,
 }
 
-/// Executions of one plan. Times are microseconds since 2000-01-01 UTC.
+/// The execution counters of one plan. Times are microseconds since 2000-01-01 UTC.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Uses {
     pub first_us: i64,
@@ -76,7 +76,8 @@ impl StatementPlans {
         size_of::<(Key, Self)>() + self.text.len() + periods.sum::<usize>()
     }
 
-    /// The position of the period that executions of a plan belong to.
+    /// Returns the index of the period to which executions of a plan belong. A period is a span of time in which the
+    /// statement used one plan.
     fn period_of(&self, id: i64, version: u64) -> Option<usize> {
         let of_plan = || self.periods.iter().enumerate().filter(|(_, period)| period.plan.id == id);
         let begun = of_plan().rfind(|(_, period)| period.plan.catalog_version <= version);

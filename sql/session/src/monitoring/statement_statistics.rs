@@ -17,7 +17,8 @@ use parking_lot::Mutex;
 use super::fair_share::by_turns;
 use super::plan_history::{PlanHistory, RecordedPlan, Uses};
 
-/// The number of executions of a statement that services are shown after each merge of the pending totals.
+/// The number of executions of a statement that are reported to the server's services after each merge of the pending
+/// statistics into the totals.
 pub const EARLY_EXECUTIONS: usize = 3;
 /// The number of shards, each of which has its own lock.
 const SHARDS: usize = 16;
@@ -44,7 +45,7 @@ impl Shaped {
     }
 }
 
-/// One execution of a statement.
+/// The measurements of one execution of a statement.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Call {
     pub role: u32,
@@ -59,10 +60,11 @@ pub(crate) struct Call {
     pub reads: PageReads,
 }
 
-/// Role and database by OID, the statement, and whether it is nested.
+/// The key of a statement's statistics: the role's OID, the database's OID, the query ID, and whether the statement is
+/// nested.
 type Key = (u32, u32, i64, bool);
 
-/// The server's statements since its start, or since they were last reset.
+/// The execution statistics of the server's statements since its start, or since they were last reset.
 #[derive(Default)]
 pub(crate) struct StatementStatistics {
     shards: [Mutex<HashMap<Key, StatementTotals>>; SHARDS],
@@ -78,7 +80,8 @@ struct Pending {
     bytes: usize,
 }
 
-/// The plan of some pending totals, and the starts of their first and last executions.
+/// The plan of the executions whose statistics have not been merged yet, and the start times of the first and the last
+/// of them.
 struct PendingPlan {
     /// The fields of a [`RecordedPlan`].
     plan: Option<(i64, u64, Weak<String>)>,
@@ -187,7 +190,7 @@ impl StatementStatistics {
     }
 }
 
-/// The executions of a statement that clients have sent, with the work of nested statements.
+/// The execution totals of a statement that clients have sent, with the work of nested statements.
 pub struct CountedStatement {
     /// The OID of the role that has run the statement.
     pub role: u32,
@@ -199,9 +202,9 @@ pub struct CountedStatement {
     pub text: StatementText,
     /// The executions that have completed.
     pub calls: i64,
-    /// The rows that they have returned or changed.
+    /// The number of rows that the executions have returned or changed.
     pub rows: i64,
-    /// Their time.
+    /// The total time of the executions, in milliseconds.
     pub total_ms: f64,
     /// The mean time of one execution.
     pub mean_ms: f64,

@@ -41,7 +41,7 @@ pub(crate) const MAX_TEXT_BYTES: usize = 16 << 10;
 /// The number of slots for the hashes of statements that have been seen once.
 const SEEN: usize = 16 << 10;
 
-/// The key of a statement.
+/// The borrowed key of a statement in the plan cache.
 #[derive(Clone, Copy)]
 pub(crate) struct KeyRef<'a> {
     pub text: &'a str,
@@ -76,7 +76,7 @@ pub(crate) struct PlanCache {
     hasher: foldhash::quality::RandomState,
     shards: [ReadMostly<Shard>; SHARDS],
     seen: Box<[AtomicU64]>,
-    /// The memory of the plans that have been made since the shards were last trimmed.
+    /// The memory of the plans that have been made since the cache's shards were last trimmed.
     made_bytes: AtomicUsize,
 }
 

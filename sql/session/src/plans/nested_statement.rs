@@ -64,7 +64,7 @@ pub(crate) struct Parameters<'a> {
 /// The planned statement of a cursor.
 pub(crate) struct CursorQuery {
     pub prepared: Arc<Prepared>,
-    /// The table whose key follows the columns that were asked for.
+    /// The table whose key columns are appended to the query's result columns, for WHERE CURRENT OF.
     pub table: Option<CursorTable>,
     /// Whether the query has a locking clause such as FOR UPDATE.
     pub locks_rows: bool,
@@ -76,7 +76,7 @@ pub(crate) struct CursorTable {
     pub oid: Oid,
     /// The positions of the table's key columns. Their values follow the columns that the cursor's query asks for.
     pub key: Vec<usize>,
-    /// Set when the query starts.
+    /// The moment at which the cursor read its keys. It is set when the query starts.
     pub mark: CursorMark,
 }
 

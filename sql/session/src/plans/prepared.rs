@@ -74,7 +74,7 @@ pub struct CachedPlan {
     pub(crate) reads_ranges: bool,
     /// Whether the plan is read-only and reads a large amount of data.
     pub(crate) bulk: bool,
-    /// Whether it writes rows or locks them.
+    /// Whether the statement writes rows or locks them.
     pub(crate) locks_rows: bool,
     /// Whether the plan was made for the parameter values of one execution, or for the class of those values.
     pub(crate) custom: bool,
@@ -313,17 +313,18 @@ impl Prepared {
         self.plans_version.store(NEXT_VERSION.fetch_add(1, Ordering::Relaxed), Ordering::Relaxed);
     }
 
-    /// Whether the next execution begins as point work although `plan` reads ranges, because recent ranges were short.
+    /// Returns whether the next execution is expected to take only microseconds although `plan` scans key ranges,
+    /// because the ranges of recent executions were short.
     pub(crate) fn expects_short_ranges(&self, plan: &CachedPlan) -> bool {
         plan.reads_ranges && self.long_executions.load(Ordering::Relaxed) == 0
     }
 
-    /// Notes that an execution has run longer than point work may.
+    /// Records that an execution has run too long to count as point work, which takes only microseconds.
     pub(crate) fn note_long_execution(&self) {
         self.long_executions.store(EXECUTIONS_AFTER_LONG, Ordering::Relaxed);
     }
 
-    /// Notes an execution of a plan that reads ranges.
+    /// Records an execution of a plan that scans key ranges.
     pub(crate) fn note_range_read(&self) {
         _ = self.long_executions.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
     }

@@ -23,7 +23,7 @@ impl TableSizes {
         Self { transaction, guessed: RefCell::default() }
     }
 
-    /// The estimates returned so far.
+    /// Returns the row count estimates that were given to the planner so far.
     pub(crate) fn guesses(self) -> Vec<(TreeId, f64)> {
         self.guessed.into_inner().into_iter().filter_map(|(tree, rows)| Some((tree, rows?))).collect()
     }

@@ -20,7 +20,8 @@ pub(crate) struct Variants {
     /// The plan choice for each class of parameter values. The slots are filled in order and never changed, so that
     /// executions take no lock.
     pub(crate) classes: Box<[OnceLock<Box<(ValueClass, Choice)>>; MAX_CLASSES]>,
-    /// The choice for the previous execution: the position of a class, or one of the constants below.
+    /// The plan choice of the previous execution: the index of a class of parameter values, or one of the constants
+    /// below.
     pub(crate) last: AtomicUsize,
 }
 
@@ -79,7 +80,7 @@ impl Variants {
         }
     }
 
-    /// The estimated memory of the class plans.
+    /// Returns the estimated memory of the plans that are kept for classes of parameter values.
     pub fn bytes(&self) -> usize {
         self.classes().map(|(_, choice)| if let Choice::Class(plan) = choice { plan.bytes } else { 0 }).sum()
     }

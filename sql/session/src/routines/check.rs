@@ -18,10 +18,12 @@ use super::sql_body;
 use crate::context::frames::{FrameKind, RunningTrigger};
 use crate::runner::Runner;
 
-/// The SET clauses that decide what a body means. Others may need rights that only the routine's creator had.
+/// The SET clauses that decide how a routine's body is interpreted. Others may need rights that only the routine's
+/// creator had.
 const BINDING_SETTINGS: [&str; 3] = ["search_path", "datestyle", "plpgsql.variable_conflict"];
 
-/// The errors that may be due to the circumstances of the check, and say nothing about a call.
+/// The errors that may be caused by the conditions under which `alluvium_check_routine` runs, and so do not show that a
+/// real call would fail.
 const UNDECIDED: [SqlState; 4] = [
     SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
     SqlState::INSUFFICIENT_PRIVILEGE,
@@ -98,7 +100,7 @@ impl Runner {
     }
 }
 
-/// The problem of a body that cannot be parsed, or whose variables have unknown types.
+/// Returns the problem to report for a routine body that cannot be parsed, or whose variables have unknown types.
 fn problem_of_body(error: SqlError) -> Problem {
     let line = error.fields().internal_query.as_ref().map(|(body, position)| {
         1 + body.chars().take(*position as usize).filter(|character| *character == '\n').count() as u32
@@ -106,7 +108,8 @@ fn problem_of_body(error: SqlError) -> Problem {
     Problem { line, statement: None, error }
 }
 
-/// The row of a problem. A cancellation or a lack of resources is an error of the check itself.
+/// Converts a problem to a result row of `alluvium_check_routine`. A cancellation or a lack of resources is an error of
+/// the check itself.
 fn row_of(Problem { line, statement, error }: Problem, function: &Function, table: Option<Oid>) -> Result<Row> {
     if ["40", "53", "57", "58"].iter().any(|class| error.code().starts_with(class)) {
         return Err(error);

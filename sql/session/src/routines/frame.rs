@@ -7,7 +7,7 @@ use alluvium_settings::Scope;
 use crate::context::SessionContext;
 use crate::context::frames::{FrameGuard, FrameKind, FrameRole};
 
-/// Runs the body of a routine with its role and settings. 54001 when calls nest too deeply.
+/// Runs the body of a routine with its role and settings. Fails with 54001 when calls nest too deeply.
 pub(crate) fn in_routine<T>(
     context: &SessionContext,
     function: &Function,
@@ -23,7 +23,7 @@ pub(crate) fn in_routine<T>(
     run()
 }
 
-/// Begins the frame of a routine with the values of its SET clauses.
+/// Pushes a routine's frame onto the session's call stack, and applies its SET clauses.
 pub(crate) fn enter_routine<'a>(
     context: &'a SessionContext,
     definer: Option<FrameRole>,

@@ -25,7 +25,7 @@ use crate::runner::Runner;
 /// One call of a routine.
 pub(crate) struct Invocation<'a> {
     pub function: &'a Arc<Function>,
-    /// The types of this call.
+    /// The resolved call, with its argument and result types.
     pub call: &'a Routine,
     /// The values of the input parameters.
     pub args: &'a [Datum],
@@ -34,7 +34,7 @@ pub(crate) struct Invocation<'a> {
 }
 
 impl Invocation<'_> {
-    /// The data that the routine's statements see.
+    /// Returns the snapshot that the routine's statements see.
     fn snapshot(&self) -> Snapshot {
         match self.function.volatility {
             Volatility::Volatile => Snapshot::PerStatement,
@@ -113,7 +113,7 @@ fn replays_as_superuser(context: &SessionContext) -> Result<bool> {
         && context.catalog()?.is_superuser(context.role()))
 }
 
-/// The current version of the routine that a call means. 42501 without the privilege to run it.
+/// Returns the current version of the routine that a call means. Fails with 42501 without the privilege to run it.
 pub(crate) fn callable(context: &SessionContext, call: &Routine) -> Result<Arc<Function>> {
     let catalog: Arc<Catalog> = context.catalog()?;
     let function = catalog.function(call.oid).ok_or_else(|| dropped(&call.name))?;
@@ -126,7 +126,7 @@ pub(crate) fn callable(context: &SessionContext, call: &Routine) -> Result<Arc<F
     Ok(Arc::clone(function))
 }
 
-/// Runs a function for one value.
+/// Runs a user-defined function that returns one value.
 pub(crate) fn call_function(
     context: Arc<SessionContext>,
     call: &Routine,
@@ -186,7 +186,7 @@ pub(crate) fn check_function(context: Arc<SessionContext>, oid: Oid) -> Result<(
     }
 }
 
-/// The row that a function scan makes of a value.
+/// Converts a function's result value to the row that a function scan returns.
 fn row_of(value: Datum, call: &Routine) -> Result<Row> {
     let (RoutineBody::Table { expands: true, .. }, Some(row_type)) = (&call.body, &call.row_type) else {
         return Ok(vec![value]);

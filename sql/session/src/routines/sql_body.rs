@@ -20,7 +20,7 @@ use crate::plans::nested_statement::NestedStatement;
 /// The most combinations of argument types whose plans a polymorphic function keeps.
 const MAX_VARIANTS: usize = 16;
 
-/// The statements of a body for arguments of some types.
+/// The statements of an SQL function's body, for one combination of argument types.
 struct Variant {
     types: Vec<DataType>,
     collation: Option<alluvium_catalog::Oid>,
@@ -30,7 +30,7 @@ struct Variant {
     statements: Arc<[NestedStatement]>,
 }
 
-/// The statements of a body, each with its plans.
+/// Returns the statements of an SQL routine's body, each with its plans.
 fn statements(nested: &Nested<'_>, function: &Function, call: &Routine) -> Result<Arc<[NestedStatement]>> {
     let types = call.args.as_slice();
     let collation = call.collation;
@@ -73,7 +73,7 @@ fn in_function(error: SqlError, function: &Function, place: &str) -> SqlError {
     error.without_position().add_context(format!("SQL function \"{}\"{place}", function.name))
 }
 
-/// Checks the syntax of a body and, unless its types depend on the call, its names and its result.
+/// Checks the syntax of an SQL routine's body and, unless its types depend on the call, its names and its result.
 pub(super) fn validate(nested: &mut Nested<'_>, function: &Function) -> Result<()> {
     let check = || {
         let mut call = function.declared_call();
@@ -96,7 +96,7 @@ pub(super) fn validate(nested: &mut Nested<'_>, function: &Function) -> Result<(
     })
 }
 
-/// The statements of a body that would fail.
+/// Returns the statements of an SQL routine's body that would fail.
 pub(super) fn problems(nested: &mut Nested<'_>, function: &Function) -> Result<Vec<Problem>> {
     let mut problems = Vec::new();
     for statement in &*statements(nested, function, &function.declared_call())? {
@@ -108,7 +108,7 @@ pub(super) fn problems(nested: &mut Nested<'_>, function: &Function) -> Result<V
     Ok(problems)
 }
 
-/// Runs a body.
+/// Runs an SQL routine's body.
 pub(super) fn call(nested: &mut Nested<'_>, invocation: &Invocation<'_>, emit: Emit<'_>) -> Result<Datum> {
     let Invocation { function, call, .. } = *invocation;
     let Some(mut last) = start(nested, invocation)? else { return Ok(Datum::Null) };
@@ -121,7 +121,7 @@ pub(super) fn call(nested: &mut Nested<'_>, invocation: &Invocation<'_>, emit: E
     Ok(Datum::Null)
 }
 
-/// The statement that gives a body's result, while its rows are read.
+/// The statement that gives the result of an SQL function, while its rows are read.
 pub(super) struct LastStatement {
     rows: NestedRows,
     form: ResultForm,

@@ -18,7 +18,7 @@ use crate::plans::kinds::{current_of, is_plannable};
 use crate::plans::prepared::{NamedStatement, Prepared, duplicate_statement, hinted_types};
 
 impl Runner {
-    /// PREPARE.
+    /// Executes PREPARE.
     pub(crate) fn prepare_by_sql(&self, prepare: &Prepare, parsed: &ParsedStatement) -> Result<()> {
         let context = &self.context;
         let name = &prepare.name.name;

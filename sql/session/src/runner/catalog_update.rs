@@ -33,7 +33,8 @@ impl CatalogUpdate<'_> {
 }
 
 impl Runner {
-    /// Runs the statement, and returns the number of its rows. 42501 unless the role is a superuser.
+    /// Runs an UPDATE of a system catalog, and returns the number of its rows. Fails with 42501 unless the role is a
+    /// superuser.
     pub(crate) fn update_catalog(
         &self,
         update: CatalogUpdate<'_>,

@@ -110,7 +110,8 @@ impl Runner {
         Ok(prepared)
     }
 
-    /// The condition for the row that had the key `values`; `None` if that key is still right.
+    /// Returns the WHERE condition that finds the cursor's row after its primary key has changed from `values`. Returns
+    /// `None` if the key is unchanged.
     fn condition_after_move(
         &self,
         table: &Arc<Table>,
@@ -134,7 +135,8 @@ impl Runner {
         self.key_condition(alias, identifying_columns(table, &scanned.key).into_iter().zip(&values)).map(Some)
     }
 
-    /// The condition for the row that had a locator; `None` if its table has no primary key, so that the locator is still right.
+    /// Returns the WHERE condition that finds the cursor's row from its locator (stored key and version). Returns
+    /// `None` if the row's table has no primary key, so that the locator is still valid.
     fn condition_in_member(
         &self,
         target: &Table,
@@ -180,7 +182,7 @@ impl Runner {
         Ok(values)
     }
 
-    /// The condition that the identifying columns have these values; FALSE without values.
+    /// Builds the condition that the columns which identify the cursor's row have these values; FALSE without values.
     fn key_condition<'v>(
         &self,
         alias: &str,

@@ -29,7 +29,7 @@ pub(crate) struct CursorOptions {
     pub scroll: Option<bool>,
     pub hold: bool,
     pub binary: bool,
-    /// Its text, as `pg_cursors` shows it.
+    /// The text of the cursor's statement, as `pg_cursors` shows it.
     pub statement: String,
 }
 
@@ -55,7 +55,7 @@ impl Fetching {
 }
 
 impl Runner {
-    /// DECLARE … CURSOR FOR query.
+    /// Executes DECLARE … CURSOR FOR query.
     pub(crate) fn declare_cursor(
         &self,
         declare: &DeclareCursor,

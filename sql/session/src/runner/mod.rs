@@ -37,11 +37,11 @@ use crate::plans::source::Source;
 pub struct Runner {
     /// The session, which holds all state.
     pub context: Arc<SessionContext>,
-    /// The transaction of the store.
+    /// The transaction in the storage engine.
     pub transaction: Arc<dyn Transaction>,
 }
 
-/// The environment of nested statements.
+/// The environment in which statements run inside another statement.
 pub(crate) struct Frame<'a> {
     /// The role that the statements run as, or `None` for the caller's role. With a role, they run as a
     /// security-restricted operation whose changes to settings are undone.
@@ -51,7 +51,7 @@ pub(crate) struct Frame<'a> {
 }
 
 impl Runner {
-    /// The runner of a session's transaction, for work that an execution asks for.
+    /// Returns the statement runner of a session's transaction, for work that an execution asks for.
     pub fn of(context: Arc<SessionContext>) -> Result<Self> {
         let transaction =
             context.transaction().ok_or_else(|| SqlError::internal("a statement runs outside a transaction"))?;
@@ -122,7 +122,7 @@ impl Runner {
         })
     }
 
-    /// Runs nested statements. 54001 when they nest too deeply.
+    /// Runs nested statements. Fails with 54001 when they nest too deeply.
     pub(crate) fn in_frame<T>(&self, frame: Frame<'_>, run: impl FnOnce() -> Result<T>) -> Result<T> {
         alluvium_base::stack::check()?;
         self.context.interrupt.check()?;
@@ -133,7 +133,7 @@ impl Runner {
         result.map_err(|error| error.add_context((frame.context)()))
     }
 
-    /// The runner for a routine that an expression calls.
+    /// Returns the statement runner for a routine that an expression calls.
     pub(crate) fn for_routine(context: Arc<SessionContext>) -> Result<Self> {
         // A routine can take any time, and a plan does not show all calls: the constraint of a domain may make one.
         context.interrupt.announce_long_work();

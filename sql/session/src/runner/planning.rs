@@ -73,7 +73,7 @@ impl Runner {
         Ok(prepared)
     }
 
-    /// Plans a statement of the system's own, to which neither privileges nor policies apply. No other session gets its plan.
+    /// Plans an internal statement, to which neither privileges nor policies apply. No other session gets its plan.
     pub fn prepare_private(&self, text: &str, types: &[DataType]) -> Result<Prepared> {
         let hints: Vec<_> = types.iter().copied().map(Some).collect();
         self.prepare_as(parse_internal(text)?, &hints, None, true)

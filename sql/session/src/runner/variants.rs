@@ -29,7 +29,7 @@ enum Lookup {
 }
 
 impl Variants {
-    /// The choice, if it does not depend on the values.
+    /// Returns the choice of plan, if it does not depend on the parameter values.
     fn forced(&self, context: &SessionContext) -> Option<Choice> {
         let mode = context.settings().typed().plan_cache_mode;
         match mode {
@@ -75,7 +75,7 @@ impl CachedPlan {
 }
 
 impl Runner {
-    /// The plan to run with these values.
+    /// Chooses the plan to run with these parameter values.
     pub(crate) fn choose_variant(
         &self,
         prepared: &Prepared,
@@ -95,7 +95,8 @@ impl Runner {
         Ok(plan)
     }
 
-    /// Plans for the class of these values if it is new, without running the statement.
+    /// Creates a plan for the class to which these parameter values belong, if the class is new. The statement is not
+    /// run.
     pub(crate) fn prepare_class(&self, prepared: &Prepared, generic: &CachedPlan, values: &[Datum]) -> Result<()> {
         if let Some(variants) = &generic.variants
             && let Lookup::New(class) = variants.look_up(values, &self.context)
@@ -107,7 +108,7 @@ impl Runner {
     }
 }
 
-/// The planning of variants for the values of one execution.
+/// The state for planning alternatives to the generic plan, for the parameter values of one execution.
 struct Planning<'a> {
     runner: &'a Runner,
     prepared: &'a Prepared,

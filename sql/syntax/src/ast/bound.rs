@@ -15,7 +15,7 @@ pub enum Identity {
     /// A FROM item that takes its name from its relation. It is identified by a number that is unique in the syntax
     /// tree.
     Entry(usize),
-    /// A column of a relation, or an attribute of a composite type.
+    /// The name refers to a column of a relation, or an attribute of a composite type.
     Column {
         /// The OID of the relation or the type. It is 0 for the table that the definition belongs to.
         relation: u32,
@@ -33,7 +33,7 @@ pub enum Identity {
     },
 }
 
-/// A constant that has been read and checked.
+/// A constant that the binder has parsed and validated as a value of its type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TypedValue {
     /// The OID of the constant's type.
@@ -42,7 +42,7 @@ pub struct TypedValue {
     pub bytes: Box<[u8]>,
 }
 
-/// A fact about an expression that its syntax has no place for.
+/// Information that the binder attaches to an expression and that has no SQL syntax.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Annotation {
     /// The binder converts the expression to this type.

@@ -14,7 +14,7 @@ pub struct CopyStatement {
     /// The options. Options in the older syntax without parentheses are converted to their current names, so `CSV`
     /// becomes `format 'csv'`.
     pub options: Vec<UtilityOption>,
-    /// `WHERE`, with `FROM` only.
+    /// The `WHERE` condition, which only COPY FROM allows.
     pub filter: Option<Expr>,
 }
 

@@ -5,7 +5,7 @@ use super::{Ident, Query};
 /// `DECLARE name [options] CURSOR [WITH HOLD] FOR query`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DeclareCursor {
-    /// The cursor.
+    /// The name of the cursor.
     pub name: Ident,
     /// `BINARY`.
     pub binary: bool,

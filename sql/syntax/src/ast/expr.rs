@@ -31,9 +31,9 @@ pub enum ExprKind {
     Unary { op: OperatorName, operand: Box<Expr> },
     /// An infix operator.
     Binary { left: Box<Expr>, op: OperatorName, right: Box<Expr> },
-    /// Two or more conditions. A chain is one node.
+    /// A conjunction of two or more conditions. A chain of ANDs is a single node.
     And(Vec<Expr>),
-    /// Two or more conditions. A chain is one node.
+    /// A disjunction of two or more conditions. A chain of ORs is a single node.
     Or(Vec<Expr>),
     /// `NOT operand`.
     Not(Box<Expr>),
@@ -83,7 +83,7 @@ pub enum ExprKind {
     Json(Box<super::JsonCall>),
     /// A function of SQL/XML.
     Xml(Box<super::XmlCall>),
-    /// An expression with a note of the binder. It has no syntax.
+    /// An expression with an annotation that the binder has added. This node has no SQL syntax.
     Annotated { annotation: Box<Annotation>, operand: Box<Expr> },
 }
 
@@ -141,7 +141,7 @@ pub enum JsonKind {
     Scalar,
 }
 
-/// The language of a pattern.
+/// The kind of pattern match: LIKE, ILIKE or SIMILAR TO.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum LikeKind {
@@ -150,7 +150,7 @@ pub enum LikeKind {
     SimilarTo,
 }
 
-/// Forms with the syntax of a call and rules of their own.
+/// Constructs such as COALESCE that are written like function calls but have their own rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum SpecialForm {

@@ -27,7 +27,7 @@ pub enum FromItem {
 /// `AS name [(columns)]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Alias {
-    /// The entry's name.
+    /// The alias name of the FROM item.
     pub name: Ident,
     /// Aliases for the leading columns of the FROM item.
     pub columns: Vec<Ident>,
@@ -54,7 +54,7 @@ pub struct FromFunctions {
     pub functions: Vec<(Expr, Vec<TypedColumn>)>,
     /// `WITH ORDINALITY`.
     pub ordinality: bool,
-    /// The alias. It has no columns if there are definitions.
+    /// The alias. It has no column names if there is a column definition list.
     pub alias: Option<Alias>,
     /// `AS [alias] (name type, …)`.
     pub definitions: Vec<TypedColumn>,

@@ -61,7 +61,7 @@ pub struct JsonCall {
     pub unique_keys: bool,
     /// `RETURNING`.
     pub returning: Option<JsonReturning>,
-    /// The clauses of a query function.
+    /// The clauses of an SQL/JSON query function.
     pub options: JsonOptions,
     /// `ORDER BY` of JSON_ARRAYAGG.
     pub order_by: Vec<OrderBy>,
@@ -111,7 +111,7 @@ pub struct JsonReturning {
     pub format_json: bool,
 }
 
-/// The clauses that decide the result of a query function or of a column of JSON_TABLE.
+/// The clauses that decide the result of an SQL/JSON query function or of a column of JSON_TABLE.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct JsonOptions {
     /// `… WRAPPER`.
@@ -124,7 +124,7 @@ pub struct JsonOptions {
     pub on_error: Option<JsonBehavior>,
 }
 
-/// Whether the items of a result are put into an array.
+/// The WRAPPER clause, which decides whether the items of a result are wrapped in an array.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum JsonWrapper {
@@ -133,7 +133,7 @@ pub enum JsonWrapper {
     Unconditional,
 }
 
-/// The result for no item, or for an error.
+/// The behaviour that an ON EMPTY or ON ERROR clause specifies.
 #[derive(Clone, Debug, PartialEq)]
 #[allow(missing_docs)]
 pub enum JsonBehavior {

@@ -75,7 +75,8 @@ pub struct Ident {
     pub name: String,
     /// The position of the identifier.
     pub pos: Pos,
-    /// The identity that the name was resolved to. Only a stored definition has one.
+    /// The catalog object that the name was resolved to. It is set only in definitions that the catalog stores, such as
+    /// views.
     pub identity: Option<Box<Identity>>,
 }
 
@@ -90,7 +91,7 @@ impl Ident {
         Self { name: name.into(), pos, identity: None }
     }
 
-    /// An identifier that has an identity and no name.
+    /// Creates an identifier that refers directly to a resolved object and has no name.
     pub fn of(identity: Identity) -> Self {
         Self { identity: Some(Box::new(identity)), ..Self::default() }
     }
@@ -105,7 +106,8 @@ pub struct QualifiedName {
     pub name: String,
     /// Position of the first part.
     pub pos: Pos,
-    /// The identity that the name was resolved to. Only a stored definition has one.
+    /// The catalog object that the name was resolved to. It is set only in definitions that the catalog stores, such as
+    /// views.
     pub identity: Option<Box<Identity>>,
 }
 
@@ -120,7 +122,7 @@ impl QualifiedName {
         Self { qualifiers, name, pos, identity: None }
     }
 
-    /// The OID of the object, if the name has one as its identity.
+    /// Returns the OID of the object, if the name has been resolved to an OID.
     pub fn oid(&self) -> Option<u32> {
         match self.identity.as_deref() {
             Some(Identity::Object(oid)) => Some(*oid),
@@ -128,7 +130,7 @@ impl QualifiedName {
         }
     }
 
-    /// The extension of the object, if the name has one as its identity.
+    /// Returns the name of the object's extension, if the name has been resolved to an object of an extension.
     pub fn extension(&self) -> Option<&str> {
         match self.identity.as_deref() {
             Some(Identity::Extension(extension)) => Some(extension),
@@ -136,7 +138,7 @@ impl QualifiedName {
         }
     }
 
-    /// `pg_catalog.name`.
+    /// Creates the qualified name `pg_catalog.name`.
     pub fn system(name: &str, pos: Pos) -> Self {
         Self { pos, ..Self::new(Some("pg_catalog"), name) }
     }
@@ -244,7 +246,7 @@ impl Unsupported {
     /// The [`Unsupported::feature`] of the one refused statement that ends a transaction block.
     pub const PREPARE_TRANSACTION: &str = "PREPARE TRANSACTION";
 
-    /// The 0A000 that names the feature.
+    /// Returns the "feature not supported" error (0A000) that names the feature.
     pub fn error(&self) -> SqlError {
         SqlError::unsupported(&self.feature)
     }

@@ -51,7 +51,7 @@ impl UtilityOption {
         }
     }
 
-    /// The value as text; 42601 if there is none.
+    /// Returns the value as text. Fails with 42601 if there is none.
     pub fn text(&self) -> Result<String> {
         self.value.as_ref().map(OptionValue::text).ok_or_else(|| self.requires("a parameter"))
     }

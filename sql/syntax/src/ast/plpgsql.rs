@@ -37,7 +37,7 @@ pub enum PlResult {
     Value,
 }
 
-/// A parsed body.
+/// The parsed body of a PL/pgSQL routine or DO block.
 #[derive(Debug)]
 pub struct PlProgram {
     /// All variables.
@@ -105,7 +105,7 @@ pub enum PlType {
 /// `CURSOR [(arguments)] FOR query`.
 #[derive(Debug)]
 pub struct PlCursor {
-    /// The variables that only the query sees.
+    /// The cursor's arguments, which are variables that only its query sees.
     pub arguments: Vec<PlVariableId>,
     pub query: PlQueryId,
     /// `SCROLL` or `NO SCROLL`, if written.
@@ -125,7 +125,7 @@ pub struct PlQuery {
     pub references: Vec<PlReference>,
 }
 
-/// A name in SQL that means a variable, unless it means a column.
+/// A name in embedded SQL that refers to a PL/pgSQL variable, unless it resolves to a column.
 #[derive(Debug, PartialEq)]
 pub struct PlReference {
     /// The dotted names, up to the field.
@@ -168,7 +168,7 @@ pub struct PlDynamic {
     pub using: Vec<PlQueryId>,
 }
 
-/// A source of rows.
+/// The query that supplies rows to a PL/pgSQL statement, either static or dynamic (EXECUTE).
 #[derive(Debug)]
 #[allow(missing_docs)]
 pub enum PlRows {
@@ -198,7 +198,7 @@ pub struct PlHandler {
     pub statements: Vec<PlStatement>,
 }
 
-/// A set of errors.
+/// The condition of an exception handler, which matches a set of errors.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PlCondition {
     /// `OTHERS`.
@@ -319,7 +319,7 @@ pub enum PlKind {
 /// The field in which CASE keeps its operand.
 pub const CASE_FIELD: &str = "operand";
 
-/// The head of a loop.
+/// The header of a PL/pgSQL loop, which determines the kind of loop.
 #[derive(Debug)]
 #[allow(missing_docs)]
 pub enum PlLoop {

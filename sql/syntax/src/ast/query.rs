@@ -43,7 +43,7 @@ impl Query {
         }
     }
 
-    /// Whether the query is its body and nothing else.
+    /// Returns whether the query has only a body, without clauses such as WITH, ORDER BY or LIMIT.
     pub fn is_bare(&self) -> bool {
         self.with.is_none()
             && self.order_by.is_empty()
@@ -197,7 +197,7 @@ pub enum Direction {
 pub struct Locking {
     /// The lock's strength.
     pub strength: LockStrength,
-    /// The entries of FROM that are locked; all if empty.
+    /// The FROM items that `OF` names for locking. An empty list means all items.
     pub of: Vec<QualifiedName>,
     /// The treatment of a row that is locked already.
     pub wait: LockWait,

@@ -94,7 +94,7 @@ pub enum RoutineVolatility {
     Volatile,
 }
 
-/// A body that is parsed with the statement.
+/// A routine body in SQL-standard form, which is parsed together with the CREATE statement.
 #[derive(Clone, Debug, PartialEq)]
 pub enum RoutineBody {
     /// `RETURN value`.
@@ -119,7 +119,7 @@ pub struct CreateAggregate {
     pub or_replace: bool,
     /// The aggregate. In the old syntax it has no parameters, and BASETYPE is among the attributes.
     pub signature: RoutineSignature,
-    /// `SFUNC`, `STYPE` and the others.
+    /// The attributes of the aggregate, such as `SFUNC` and `STYPE`.
     pub attributes: Vec<Definition>,
 }
 
@@ -127,7 +127,7 @@ pub struct CreateAggregate {
 #[derive(Clone, Debug, PartialEq)]
 pub struct CreateOperator {
     pub name: OperatorName,
-    /// `FUNCTION`, `LEFTARG` and the others.
+    /// The attributes of the operator, such as `FUNCTION` and `LEFTARG`.
     pub attributes: Vec<Definition>,
 }
 
@@ -135,7 +135,7 @@ pub struct CreateOperator {
 #[derive(Clone, Debug, PartialEq)]
 pub struct AlterOperator {
     pub operator: super::ObjectAddress,
-    /// `RESTRICT` and `JOIN`.
+    /// The attributes to change: `RESTRICT` and `JOIN`.
     pub attributes: Vec<Definition>,
 }
 

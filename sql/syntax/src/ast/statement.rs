@@ -23,7 +23,7 @@ pub struct ParsedStatement {
 }
 
 impl ParsedStatement {
-    /// A statement that is a part of this one, such as the query of a cursor. It keeps the text of the whole.
+    /// Creates a statement that is a part of this one, such as the query of a cursor. It keeps the text of the whole.
     pub fn part(&self, dml: Dml) -> Self {
         let text = self.text.clone();
         let source = self.source.clone();

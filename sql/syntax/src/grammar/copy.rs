@@ -8,7 +8,7 @@ use crate::parser::Parser;
 use crate::token::Tk;
 
 impl Parser<'_> {
-    /// `COPY …`.
+    /// Parses `COPY …`.
     pub(crate) fn copy_statement(&mut self) -> Result<Statement> {
         self.expect(Kw::Copy)?;
         let mut options = Vec::new();

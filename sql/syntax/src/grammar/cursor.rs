@@ -7,7 +7,7 @@ use crate::keyword::Kw;
 use crate::parser::Parser;
 
 impl Parser<'_> {
-    /// `DECLARE name [options] CURSOR [{WITH | WITHOUT} HOLD] FOR query`.
+    /// Parses `DECLARE name [options] CURSOR [{WITH | WITHOUT} HOLD] FOR query`.
     pub(crate) fn declare_statement(&mut self) -> Result<Statement> {
         self.expect(Kw::Declare)?;
         let name = self.ident()?;
@@ -36,7 +36,7 @@ impl Parser<'_> {
         Ok(Statement::Declare(Box::new(DeclareCursor { name, binary, insensitive, scroll, hold, query })))
     }
 
-    /// `{FETCH | MOVE} [direction] [FROM | IN] cursor`.
+    /// Parses `{FETCH | MOVE} [direction] [FROM | IN] cursor`.
     pub(crate) fn fetch_statement(&mut self) -> Result<Statement> {
         let moves = self.expect_one_of(&[(Kw::Fetch, false), (Kw::Move, true)])?;
         // A cursor may be named `next` or `last`.
@@ -69,7 +69,7 @@ impl Parser<'_> {
         Ok(if forward { Forward(count) } else { Backward(count) })
     }
 
-    /// `CLOSE {cursor | ALL}`.
+    /// Parses `CLOSE {cursor | ALL}`.
     pub(crate) fn close_statement(&mut self) -> Result<Statement> {
         self.expect(Kw::Close)?;
         self.ident_unless(Kw::All).map(Statement::Close)

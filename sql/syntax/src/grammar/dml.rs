@@ -44,7 +44,7 @@ impl Parser<'_> {
         Ok(Box::new(Insert { with, target, columns, overriding, source, on_conflict, returning: self.returning()? }))
     }
 
-    /// `[(columns)] [OVERRIDING … VALUE]`.
+    /// Parses `[(columns)] [OVERRIDING … VALUE]`.
     fn insert_columns(&mut self) -> Result<(Vec<ColumnTarget>, Option<Overriding>)> {
         let has_columns = self.at(Tk::LParen) && !self.at_query();
         let columns = if has_columns { self.parenthesized_list(Self::column_target)? } else { Vec::new() };
@@ -55,7 +55,7 @@ impl Parser<'_> {
         Ok((columns, overriding))
     }
 
-    /// Takes `DEFAULT VALUES`, which may follow neither columns nor OVERRIDING.
+    /// Consumes `DEFAULT VALUES`, which may follow neither columns nor OVERRIDING.
     fn default_values(&mut self, columns: &[ColumnTarget], overriding: Option<Overriding>) -> Result<bool> {
         let found = columns.is_empty() && overriding.is_none() && self.eat(Kw::Default);
         if found {
@@ -114,7 +114,7 @@ impl Parser<'_> {
         ))
     }
 
-    /// `SET a = 1, (b, c) = …`.
+    /// Parses `SET a = 1, (b, c) = …`.
     fn assignments(&mut self) -> Result<Vec<Assignment>> {
         self.expect(Kw::Set)?;
         self.list(|parser| {
@@ -156,7 +156,7 @@ impl Parser<'_> {
         Ok(WriteTarget::new(relation, if has_alias { Some(self.ident()?) } else { None }))
     }
 
-    /// `[WHERE condition | WHERE CURRENT OF cursor]`.
+    /// Parses `[WHERE condition | WHERE CURRENT OF cursor]`.
     fn write_filter(&mut self) -> Result<Option<Expr>> {
         self.after(Kw::Where, |parser| {
             let pos = parser.pos();

@@ -140,7 +140,7 @@ impl Parser<'_> {
         Ok((call, self.after(Kw::As, |parser| parser.parenthesized_list(Self::typed_column))?.unwrap_or_default()))
     }
 
-    /// `[[AS] name [(columns)]]`.
+    /// Parses `[[AS] name [(columns)]]`.
     fn alias(&mut self) -> Result<Option<Alias>> {
         if !self.eat(Kw::As) && !self.at_ident() {
             return Ok(None);

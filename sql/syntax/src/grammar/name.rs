@@ -32,12 +32,12 @@ impl Parser<'_> {
         self.name(Category::names_function)
     }
 
-    /// `(a, b)`.
+    /// Parses `(a, b)`.
     pub(crate) fn ident_list(&mut self) -> Result<Vec<Ident>> {
         self.parenthesized_list(Self::ident)
     }
 
-    /// `[(a, b)]`.
+    /// Parses `[(a, b)]`.
     pub(crate) fn optional_ident_list(&mut self) -> Result<Vec<Ident>> {
         if self.at(Tk::LParen) { self.ident_list() } else { Ok(Vec::new()) }
     }
@@ -57,7 +57,7 @@ impl Parser<'_> {
         Ok(name)
     }
 
-    /// `[[database.]schema.]name`.
+    /// Parses `[[database.]schema.]name`.
     pub(crate) fn qualified_name(&mut self) -> Result<QualifiedName> {
         let name = self.any_name()?;
         self.at_most_three_parts(name)
@@ -71,7 +71,7 @@ impl Parser<'_> {
         Ok(name)
     }
 
-    /// `name [*]`, `ONLY name` or `ONLY (name)`.
+    /// Parses `name [*]`, `ONLY name` or `ONLY (name)`.
     pub(crate) fn relation_ref(&mut self) -> Result<RelationRef> {
         let only = self.eat(Kw::Only);
         let name = if only && self.at(Tk::LParen) {
@@ -115,7 +115,7 @@ impl Parser<'_> {
         self.operator_symbol(Vec::new(), pos)
     }
 
-    /// `[schema.]symbol`.
+    /// Parses `[schema.]symbol`.
     pub(crate) fn bare_operator_name(&mut self) -> Result<OperatorName> {
         let pos = self.pos();
         let mut qualifiers = Vec::new();
@@ -168,7 +168,7 @@ impl Parser<'_> {
         Ok(if is_negative { negated(&number).unwrap_or(number) } else { number })
     }
 
-    /// Takes a sign, and returns whether it was a minus.
+    /// Consumes a sign, and returns whether it was a minus.
     fn minus_sign(&mut self) -> bool {
         !self.eat(Tk::Plus) && self.eat(Tk::Minus)
     }

@@ -9,7 +9,7 @@ use crate::print::Print;
 use crate::token::Tk;
 
 impl Parser<'_> {
-    /// `(name [value], …)`.
+    /// Parses `(name [value], …)`.
     pub(crate) fn utility_options(&mut self) -> Result<Vec<UtilityOption>> {
         self.parenthesized_list(|parser| {
             let name = match parser.analyze_option() {
@@ -21,7 +21,7 @@ impl Parser<'_> {
         })
     }
 
-    /// Takes `ANALYZE` or `ANALYSE` as an option without a value.
+    /// Consumes `ANALYZE` or `ANALYSE` as an option without a value.
     pub(crate) fn analyze_option(&mut self) -> Option<UtilityOption> {
         let name = Ident::at("analyze", self.pos());
         (self.eat(Kw::Analyze) || self.eat(Kw::Analyse)).then_some(UtilityOption { name, value: None })

@@ -29,7 +29,7 @@ impl Parser<'_> {
         Ok(query)
     }
 
-    /// `[WITH [RECURSIVE] …]`.
+    /// Parses `[WITH [RECURSIVE] …]`.
     pub(super) fn with(&mut self) -> Result<Option<With>> {
         let pos = self.pos();
         if !self.eat(Kw::With) {
@@ -151,7 +151,7 @@ impl Parser<'_> {
         Ok(select)
     }
 
-    /// `[[LOCAL | GLOBAL] TEMPORARY | UNLOGGED]`.
+    /// Parses `[[LOCAL | GLOBAL] TEMPORARY | UNLOGGED]`.
     pub(crate) fn persistence(&mut self) -> Persistence {
         let scope = usize::from(matches!(self.keyword(), Some(Kw::Local | Kw::Global)));
         if matches!(self.keyword_at(scope), Some(Kw::Temp | Kw::Temporary)) {
@@ -201,7 +201,7 @@ impl Parser<'_> {
         self.expr().map(Grouping::Expr)
     }
 
-    /// `[ORDER BY …]`.
+    /// Parses `[ORDER BY …]`.
     pub(super) fn order_by_clause(&mut self) -> Result<Vec<OrderBy>> {
         if !self.eat(Kw::Order) {
             return Ok(Vec::new());
@@ -264,7 +264,7 @@ impl Parser<'_> {
         Ok(true)
     }
 
-    /// `LIMIT count`, or `FETCH {FIRST | NEXT} [count] {ROW | ROWS} {ONLY | WITH TIES}`.
+    /// Parses `LIMIT count`, or `FETCH {FIRST | NEXT} [count] {ROW | ROWS} {ONLY | WITH TIES}`.
     fn limit_clause(&mut self, query: &mut Query) -> Result<()> {
         let pos = self.pos();
         let constant = |literal| Expr::new(ExprKind::Literal(literal), pos);

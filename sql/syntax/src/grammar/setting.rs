@@ -37,7 +37,7 @@ impl Parser<'_> {
         Ok(Statement::Set(Set { local, action }))
     }
 
-    /// `SET …` or `RESET …` inside another statement.
+    /// Parses `SET …` or `RESET …` inside another statement.
     pub(crate) fn setting_clause(&mut self) -> Result<SettingClause> {
         if !self.eat(Kw::Set) {
             return Ok(self.reset_target()?.map_or(SettingClause::ResetAll, SettingClause::Reset));
@@ -46,13 +46,13 @@ impl Parser<'_> {
         Ok(SettingClause::Set { name, value })
     }
 
-    /// `RESET name`, or `None` for `RESET ALL`.
+    /// Parses `RESET name`, and returns the name. Returns `None` for `RESET ALL`.
     pub(crate) fn reset_target(&mut self) -> Result<Option<String>> {
         self.expect(Kw::Reset)?;
         self.setting_or_all()
     }
 
-    /// `SHOW {name | ALL}`.
+    /// Parses `SHOW {name | ALL}`.
     pub(crate) fn show_statement(&mut self) -> Result<Statement> {
         self.expect(Kw::Show)?;
         self.setting_or_all().map(Statement::Show)
@@ -74,7 +74,7 @@ impl Parser<'_> {
         Ok(Some(name.to_owned()))
     }
 
-    /// Takes the keyword, unless it is the name of a setting here.
+    /// Consumes the keyword, unless it is the name of a setting here.
     fn eat_setting_keyword(&mut self, keyword: Kw) -> bool {
         !matches!(self.peek_at(1), Tk::Keyword(Kw::To | Kw::From) | Tk::Eq | Tk::Dot) && self.eat(keyword)
     }
@@ -88,7 +88,7 @@ impl Parser<'_> {
         Ok(name)
     }
 
-    /// `name {TO | =} value`, `name FROM CURRENT`, or one of the forms with keywords.
+    /// Parses `name {TO | =} value`, `name FROM CURRENT`, or one of the forms with keywords.
     fn setting_assignment(&mut self) -> Result<(String, SettingValue)> {
         if let Some((name, value)) = self.keyword_assignment()? {
             let value = value.map_or(SettingValue::Default, |value| SettingValue::List(vec![value]));

@@ -36,7 +36,7 @@ impl Parser<'_> {
         })
     }
 
-    /// `[SAVEPOINT] name`, where the name may be `savepoint`.
+    /// Parses `[SAVEPOINT] name`, where the name may be `savepoint`.
     fn savepoint_name(&mut self) -> Result<Ident> {
         if !self.is_last_token() {
             self.eat(Kw::Savepoint);
@@ -44,7 +44,7 @@ impl Parser<'_> {
         self.ident()
     }
 
-    /// `[AND [NO] CHAIN]`.
+    /// Parses `[AND [NO] CHAIN]`.
     fn transaction_chain(&mut self) -> Result<bool> {
         if !self.eat(Kw::And) {
             return Ok(false);

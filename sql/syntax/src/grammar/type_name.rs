@@ -109,12 +109,12 @@ impl Parser<'_> {
         Ok(Some(TypeName { modifiers, ..TypeName::new(QualifiedName::system(name, pos)) }))
     }
 
-    /// `[(expression, …)]`.
+    /// Parses `[(expression, …)]`.
     fn type_modifiers(&mut self) -> Result<Vec<Expr>> {
         if self.at(Tk::LParen) { self.parenthesized_list(Self::expr) } else { Ok(Vec::new()) }
     }
 
-    /// `[(integer)]`.
+    /// Parses `[(integer)]`.
     fn length_modifier(&mut self) -> Result<Vec<Expr>> {
         if !self.at(Tk::LParen) {
             return Ok(Vec::new());
@@ -135,7 +135,7 @@ impl Parser<'_> {
         Err(self.error(pos, SqlState::INVALID_PARAMETER_VALUE, message))
     }
 
-    /// Takes `WITH TIME ZONE` or `WITHOUT TIME ZONE`, and returns whether it was the first.
+    /// Consumes `WITH TIME ZONE` or `WITHOUT TIME ZONE`, and returns whether it was the first.
     fn time_zone_suffix(&mut self) -> Result<bool> {
         let has_zone = self.eat([Kw::With, Kw::Time]);
         if has_zone || self.eat([Kw::Without, Kw::Time]) {
@@ -153,7 +153,7 @@ impl Parser<'_> {
         Ok(())
     }
 
-    /// `[field [TO field]]`.
+    /// Parses `[field [TO field]]`.
     pub(crate) fn interval_fields(&mut self) -> Result<Option<(IntervalField, IntervalField)>> {
         let Some(first) = self.eat_one_of(&INTERVAL_FIELDS) else { return Ok(None) };
         let later = match first {
@@ -164,7 +164,7 @@ impl Parser<'_> {
         Ok(Some((first, if self.eat(Kw::To) { self.expect_one_of(later)? } else { first })))
     }
 
-    /// `name type [COLLATE collation]`.
+    /// Parses `name type [COLLATE collation]`.
     pub(crate) fn typed_column(&mut self) -> Result<TypedColumn> {
         let name = self.ident()?;
         let type_name = self.type_name()?;

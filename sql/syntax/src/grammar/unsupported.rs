@@ -64,7 +64,7 @@ impl Parser<'_> {
         self.unexpected()
     }
 
-    /// `{PREPARE TRANSACTION | COMMIT PREPARED | ROLLBACK PREPARED} 'identifier'`.
+    /// Parses `{PREPARE TRANSACTION | COMMIT PREPARED | ROLLBACK PREPARED} 'identifier'`.
     pub(crate) fn two_phase_statement(&mut self) -> Result<Statement> {
         let start = self.pos();
         let command = self.expect_one_of(&[

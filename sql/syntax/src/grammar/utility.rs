@@ -19,7 +19,7 @@ impl Parser<'_> {
         if self.eat(all) { Ok(None) } else { self.ident().map(Some) }
     }
 
-    /// `PREPARE name [(types)] AS statement`.
+    /// Parses `PREPARE name [(types)] AS statement`.
     pub(crate) fn prepare_statement(&mut self) -> Result<Statement> {
         self.expect(Kw::Prepare)?;
         let name = self.ident()?;
@@ -28,7 +28,7 @@ impl Parser<'_> {
         Ok(Statement::Prepare(Box::new(Prepare { name, types, body: self.dml()? })))
     }
 
-    /// `EXECUTE name [(arguments)]`.
+    /// Parses `EXECUTE name [(arguments)]`.
     pub(crate) fn execute(&mut self) -> Result<Execute> {
         self.expect(Kw::Execute)?;
         let name = self.ident()?;
@@ -36,7 +36,7 @@ impl Parser<'_> {
         Ok(Execute { name, arguments })
     }
 
-    /// `DEALLOCATE [PREPARE] {name | ALL}`.
+    /// Parses `DEALLOCATE [PREPARE] {name | ALL}`.
     pub(crate) fn deallocate_statement(&mut self) -> Result<Statement> {
         self.expect(Kw::Deallocate)?;
         if !self.is_last_token() {
@@ -45,7 +45,7 @@ impl Parser<'_> {
         self.ident_unless(Kw::All).map(Statement::Deallocate)
     }
 
-    /// `EXPLAIN {(options) | [ANALYZE] [VERBOSE]} statement`.
+    /// Parses `EXPLAIN {(options) | [ANALYZE] [VERBOSE]} statement`.
     pub(crate) fn explain_statement(&mut self) -> Result<Statement> {
         self.expect(Kw::Explain)?;
         let mut options = Vec::new();
@@ -70,7 +70,7 @@ impl Parser<'_> {
         Ok(Statement::Explain(Box::new(Explain { options, statement })))
     }
 
-    /// `LISTEN channel`, `UNLISTEN {channel | *}` or `NOTIFY channel [, 'payload']`.
+    /// Parses `LISTEN channel`, `UNLISTEN {channel | *}` or `NOTIFY channel [, 'payload']`.
     pub(crate) fn notification_statement(&mut self) -> Result<Statement> {
         if self.eat(Kw::Listen) {
             return self.ident().map(Statement::Listen);
@@ -83,7 +83,7 @@ impl Parser<'_> {
         Ok(Statement::Notify { channel, payload: self.after(Tk::Comma, Self::string)?.unwrap_or_default() })
     }
 
-    /// `LOCK [TABLE] tables [IN mode MODE] [NOWAIT]`.
+    /// Parses `LOCK [TABLE] tables [IN mode MODE] [NOWAIT]`.
     pub(crate) fn lock_statement(&mut self) -> Result<Statement> {
         self.expect(Kw::Lock)?;
         self.eat(Kw::Table);
@@ -109,7 +109,7 @@ impl Parser<'_> {
         Ok(mode)
     }
 
-    /// `DISCARD {ALL | PLANS | SEQUENCES | TEMP}`.
+    /// Parses `DISCARD {ALL | PLANS | SEQUENCES | TEMP}`.
     pub(crate) fn discard_statement(&mut self) -> Result<Statement> {
         self.expect(Kw::Discard)?;
         let target = self.expect_one_of(&[
@@ -122,14 +122,14 @@ impl Parser<'_> {
         Ok(Statement::Discard(target))
     }
 
-    /// `CALL procedure(arguments)`.
+    /// Parses `CALL procedure(arguments)`.
     pub(crate) fn procedure_call(&mut self) -> Result<Statement> {
         self.expect(Kw::Call)?;
         let name = self.function_name()?;
         Ok(Statement::Call(Box::new(self.call_after_name(name.0)?)))
     }
 
-    /// `DO 'body'`, with `LANGUAGE name` before or after the body.
+    /// Parses `DO 'body'`, with `LANGUAGE name` before or after the body.
     pub(crate) fn do_statement(&mut self) -> Result<Statement> {
         self.expect(Kw::Do)?;
         let before = self.after(Kw::Language, Self::name_or_string)?;

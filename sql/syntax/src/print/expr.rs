@@ -4,7 +4,7 @@ use super::{Print, Printer};
 use crate::ast::{ColumnRef, Expr, ExprKind, JsonKind, LikeKind, Literal, OperatorName, Step, Test};
 use crate::precedence::Level;
 
-/// The level of an expression's outermost operator.
+/// Returns the precedence level of an expression's outermost operator.
 fn level(expr: &Expr) -> Level {
     use ExprKind::*;
     match &expr.kind {
@@ -41,8 +41,8 @@ fn is_restricted(expr: &Expr) -> bool {
     }
 }
 
-/// Whether PostgreSQL's pretty display encloses the operand of an operator of this level. It knows only the precedence of
-/// arithmetic and of AND, OR and NOT.
+/// Returns whether PostgreSQL's pretty display parenthesizes the operand of an operator of this precedence level. It
+/// knows only the precedence of arithmetic and of AND, OR and NOT.
 fn is_enclosed_when_pretty(operand: &Expr, operator: Level) -> bool {
     let is_arithmetic = |level| matches!(level, Level::Addition | Level::Multiplication);
     match &operand.kind {
@@ -136,7 +136,7 @@ impl Printer {
         self.left_operand(left, Level::of(op)).text(" ").node(op).text(if all { " ALL (" } else { " ANY (" })
     }
 
-    /// `operand [NOT] keyword`.
+    /// Prints `operand [NOT] keyword`.
     fn membership(&mut self, operand: &Expr, negated: bool, keyword: &str) -> &mut Self {
         self.left_operand(operand, Level::Membership).text_if(negated, " NOT").text(keyword)
     }

@@ -128,7 +128,8 @@ impl Print for TypeName {
     }
 }
 
-/// The keywords before and after the modifiers, if there are any that mean exactly this type.
+/// Returns the SQL keyword spelling of a type, as the words before and after its modifiers. Returns `None` if no such
+/// spelling means exactly this type.
 fn keyword_spelling(type_name: &TypeName) -> Option<(&'static str, &'static str)> {
     let is_plain = type_name.modifiers.is_empty();
     let has_length = matches!(type_name.modifiers.as_slice(), [only] if matches!(only.as_literal(), Some(Literal::Integer(0..=0x7FFF_FFFF))));

@@ -17,11 +17,11 @@ use super::{BaseType, Category, DataType};
 /// The context in which a cast is requested. Each context also allows the casts of the preceding contexts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub enum CastContext {
-    /// Anywhere in an expression.
+    /// The cast is applied implicitly, anywhere in an expression.
     Implicit,
     /// An assignment to a column in INSERT or UPDATE.
     Assignment,
-    /// CAST or `::`.
+    /// The cast must be written, with CAST or `::`.
     Explicit,
 }
 
@@ -34,7 +34,8 @@ pub fn can_cast(from: DataType, to: DataType, context: CastContext) -> bool {
     cast_context(from, to).is_some_and(|allowed| allowed <= context)
 }
 
-/// The least context in which a conversion between two different types is made; `None`: never.
+/// Returns the least explicit cast context in which one type is converted to a different type. Returns `None` if there
+/// is no cast.
 pub fn cast_context(from: DataType, to: DataType) -> Option<CastContext> {
     if from.array && to.array {
         // The elements are converted.

@@ -176,7 +176,7 @@ const JSON_TRUE: u8 = 6;
 const JSON_ARRAY: u8 = 7;
 const JSON_OBJECT: u8 = 8;
 
-/// Appends a document in the order of jsonb; equal documents give the same bytes. XX001 if it is damaged.
+/// Appends a document in the order of jsonb; equal documents give the same bytes. Fails with XX001 if it is damaged.
 pub fn put_json(value: JsonRef<'_>, out: &mut Vec<u8>) -> Result<()> {
     match value.read()? {
         Json::Null => out.push(JSON_NULL),

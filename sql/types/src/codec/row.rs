@@ -114,7 +114,7 @@ pub(super) fn encode_item(item: &Datum, out: &mut Vec<u8>, encode: impl FnOnce(&
     out[at..at + 4].copy_from_slice(&length.to_le_bytes());
 }
 
-/// Takes what [`encode_item`] wrote; `None` is NULL.
+/// Reads an element or a field that [`encode_item`] has written; `None` is NULL.
 pub(super) fn take_item<'a>(rest: &mut &'a [u8]) -> Result<Option<&'a [u8]>> {
     let short = || corrupted("array or row ends early");
     let (length, after) = rest.split_first_chunk::<4>().ok_or_else(short)?;

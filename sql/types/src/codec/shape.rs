@@ -16,7 +16,8 @@ use super::row::{decode_array, encode_array, encode_item, take_item};
 use super::{corrupted, decode_ranges, decode_value, encode_value};
 use crate::{DataType, Datum, Record, RowType};
 
-/// The part of a type's definition that its stored values cannot be read without. An array has the shape of its elements.
+/// The layout information from a type's definition that is needed to decode its stored values. An array has the shape
+/// of its elements.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Shape {
     /// A named row type.

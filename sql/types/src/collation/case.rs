@@ -4,22 +4,22 @@ use icu_casemap::CaseMapper;
 use icu_casemap::options::{LeadingAdjustment, TitlecaseOptions};
 use icu_locale_core::LanguageIdentifier;
 
-/// The rules of the locales `C` and `POSIX`, in which only ASCII letters have a case.
+/// The case mapping rules of the locales `C` and `POSIX`, in which only ASCII letters have a case.
 pub const ASCII: &str = "C";
 
-/// The rules of Unicode without those of a language.
+/// The case mapping rules of Unicode without those of a language.
 pub const ROOT: &str = "und";
 
-/// The languages that have rules of their own.
+/// The languages that have case mapping rules of their own.
 const LANGUAGES: [&str; 6] = ["az", "el", "hy", "lt", "nl", "tr"];
 
-/// The rules of a locale.
+/// Returns the case mapping rules of a locale.
 pub fn rules_of(locale: &str) -> &'static str {
     let tag = super::locale::language_tag(locale);
     LANGUAGES.into_iter().find(|language| tag.split('-').next() == Some(*language)).unwrap_or(ROOT)
 }
 
-/// Whether `i` and `I` are different letters under the rules.
+/// Returns whether `i` and `I` are different letters under the case mapping rules.
 pub fn is_turkic(rules: &str) -> bool {
     matches!(rules, "az" | "tr")
 }
@@ -57,7 +57,7 @@ pub fn upper(text: &str, rules: &str) -> String {
     }
 }
 
-/// `initcap`. As in ICU, an underscore, and an apostrophe or a period between letters, do not end a word.
+/// Implements `initcap`. As in ICU, an underscore, and an apostrophe or a period between letters, do not end a word.
 pub fn initcap(text: &str, rules: &str) -> String {
     if rules == ASCII {
         let mut inside = false;
@@ -83,7 +83,7 @@ pub fn initcap(text: &str, rules: &str) -> String {
     out + rest
 }
 
-/// Bytes of the word that a text begins with.
+/// Returns the length in bytes of the word that a text begins with.
 fn word_length(text: &str) -> usize {
     let ends = |(at, c): &(usize, char)| match *c {
         '\'' | '’' | '.' | '·' => {

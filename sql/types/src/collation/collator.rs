@@ -16,10 +16,10 @@ use crate::Datum;
 /// The version of the sort keys. Any release of ICU4X may change them, so an index records the version that built it.
 pub const VERSION: &str = "2.4.1";
 
-/// The longest text whose key is made without asking for its memory first.
+/// The maximum length of a text whose sort key is computed without reserving memory first.
 const PIECE_BYTES: usize = 64 << 10;
 
-/// The order of a locale. Clones share it.
+/// A collator, which compares text by the rules of a locale. Clones share its state.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(try_from = "Settings", into = "Settings")]
 pub struct Collator(Arc<(Settings, CollatorBorrowed<'static>)>);
@@ -105,8 +105,9 @@ impl Collator {
         Ok(Some(key.into()))
     }
 
-    /// The approximate size of the key of a long text. One character can have dozens of bytes in a key, and the library writes a key
-    /// in one step. So the keys of short pieces are made first, with a poll for each.
+    /// Returns the approximate size of the sort key of a long text. One character can have dozens of bytes in a key,
+    /// and the library writes a key in one step. So the keys of short pieces are made first, with an interrupt check
+    /// for each.
     #[cold]
     fn measure_key(&self, mut text: &str) -> Result<usize> {
         let mut bytes = text.len();
@@ -122,7 +123,7 @@ impl Collator {
         Ok(bytes)
     }
 
-    /// The text in the key of a deterministic collator.
+    /// Extracts the original text from a sort key of a deterministic collator.
     pub fn text_of_key(key: &[u8]) -> Option<&str> {
         std::str::from_utf8(&key[key.iter().position(|byte| *byte == 0)? + 1..]).ok()
     }

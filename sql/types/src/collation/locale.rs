@@ -47,7 +47,7 @@ pub fn language_tag(written: &str) -> String {
     tag
 }
 
-/// The Unicode keywords of a tag, each with its first value.
+/// Returns the Unicode keywords of a BCP 47 language tag, each with its first value.
 pub(super) fn keywords(tag: &str) -> Vec<(&str, &str)> {
     let after = tag.split('-').skip_while(|part| *part != "u").skip(1);
     let parts: Vec<&str> = after.take_while(|part| part.len() > 1).collect();

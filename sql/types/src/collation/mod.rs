@@ -35,12 +35,13 @@ pub struct Collated {
 pub enum Rule {
     /// One collator for all texts in the value.
     Text(Collator),
-    /// A rule for each field of a row. `None`: the field compares as it is.
+    /// The collation rule for each field of a row. A field with `None` is compared without a collator.
     Row(Vec<Option<Rule>>),
 }
 
 impl Rule {
-    /// The rule as an argument of a call. `name` is the collation that EXPLAIN shows.
+    /// Encodes the collation rule as a constant argument of a function call. `name` is the collation that EXPLAIN
+    /// shows.
     pub fn constant(self, name: Option<&str>) -> Datum {
         let key = format!("{self:?}").into();
         let value = name.map(Datum::text).unwrap_or_default();

@@ -32,7 +32,7 @@ impl EvalContext {
         self.session.types_catalog()?.qualified_type_name(oid, &self.session.system_information().search_path())
     }
 
-    /// The fields of a named row type. 42704 if it has been dropped.
+    /// Returns the fields of a named row type. Fails with 42704 if it has been dropped.
     pub fn row_type(&self, data_type: DataType) -> Result<Arc<RowType>> {
         self.types().and_then(|catalog| catalog.row_type(data_type)).ok_or_else(|| dropped(data_type))
     }
@@ -52,7 +52,7 @@ impl EvalContext {
         data_type.base.range_subtype().map_or_else(|| self.range_types(data_type).map(|found| found.subtype), Ok)
     }
 
-    /// The types that belong to a user-defined range or multirange type.
+    /// Returns the related range, multirange and bound types of a user-defined range or multirange type.
     pub fn range_types(&self, data_type: DataType) -> Result<RangeTypes> {
         self.types().and_then(|catalog| catalog.range_types(data_type.base_oid())).ok_or_else(|| dropped(data_type))
     }
@@ -87,7 +87,7 @@ fn dropped(data_type: DataType) -> SqlError {
     SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type with OID {} does not exist", data_type.base_oid()))
 }
 
-/// `pg_type.typname`
+/// Returns the value of `pg_type.typname`.
 pub(crate) fn plain_name(oid: u32, context: &EvalContext) -> String {
     context.types().and_then(|catalog| catalog.type_name(oid)).unwrap_or(UNKNOWN_TYPE).to_owned()
 }

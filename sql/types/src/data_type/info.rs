@@ -276,12 +276,12 @@ impl DataType {
         })
     }
 
-    /// `pg_type.typlen`
+    /// Returns the value of `pg_type.typlen`.
     pub fn length(self) -> i16 {
         if self.array { -1 } else { self.base.info().length }
     }
 
-    /// `pg_type.typcategory`
+    /// Returns the value of `pg_type.typcategory`.
     pub fn category(self) -> Category {
         match self.base {
             _ if self.array => Category::Array,
@@ -290,7 +290,7 @@ impl DataType {
         }
     }
 
-    /// `pg_type.typispreferred`
+    /// Returns the value of `pg_type.typispreferred`.
     pub fn is_preferred(self) -> bool {
         !self.array && self.base.info().preferred
     }
@@ -432,8 +432,8 @@ impl DataType {
         }
     }
 
-    /// The type of a name as SQL writes it: `int`, `varchar(10)`, `timestamp(3) with time zone`, `text[]`,
-    /// `pg_catalog.int4`, `_int4`. 42704 when there is none.
+    /// Returns the type of a name as SQL writes it: `int`, `varchar(10)`, `timestamp(3) with time zone`, `text[]`,
+    /// `pg_catalog.int4`, `_int4`. Fails with 42704 when there is none.
     pub fn from_name(name: &str) -> Result<Self> {
         let unknown = || SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type \"{name}\" does not exist"));
         let quoted = name.trim().strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));

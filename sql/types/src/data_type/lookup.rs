@@ -22,18 +22,19 @@ pub struct RangeTypes {
 pub trait TypeLookup: Any + Send + Sync {
     /// `pg_type.typname` of a user-defined type.
     fn type_name(&self, oid: u32) -> Option<&str>;
-    /// The name of a user-defined type as SQL must write it: quoted if needed, and qualified if the path does not find it.
+    /// Returns the name of a user-defined type as SQL must write it: quoted if needed, and qualified if the search path
+    /// does not find it.
     fn qualified_type_name(&self, oid: u32, search_path: &[String]) -> Option<String>;
     /// Returns whether a built-in type exists, in `schema` if that is given. An extension's type exists only if the
     /// extension has been created.
     fn has_builtin_type(&self, schema: Option<&str>, data_type: DataType, search_path: &[String]) -> bool;
-    /// The schema of an extension, if the path does not have it.
+    /// Returns the schema of an extension if it is not in the search path, so that names must be qualified.
     fn extension_qualifier(&self, name: &str, search_path: &[String]) -> Option<&str>;
     /// Returns the user-defined text search configuration or dictionary with this OID.
     fn text_search_object(&self, oid: u32) -> Option<&TextSearchObject>;
-    /// The configuration or dictionary of a name, built in or not.
+    /// Looks up a built-in or user-defined text search configuration or dictionary by name, and returns its OID.
     fn text_search_oid(&self, kind: TextSearchKind, schema: Option<&str>, name: &str, path: &[String]) -> Option<u32>;
-    /// The name of a configuration or dictionary as SQL must write it.
+    /// Returns the name of a text search configuration or dictionary as SQL must write it.
     fn text_search_name(&self, object: &TextSearchObject, search_path: &[String]) -> String;
     /// The labels of an enum, in order; empty for any other OID.
     fn enum_labels(&self, oid: u32) -> &[EnumLabel];
@@ -41,7 +42,7 @@ pub trait TypeLookup: Any + Send + Sync {
     fn row_type(&self, data_type: DataType) -> Option<Arc<RowType>>;
     /// Whether one table is a descendant of another.
     fn inherits(&self, child: u32, ancestor: u32) -> bool;
-    /// The types that belong to the user-defined range or multirange type of an OID.
+    /// Returns the related range, multirange and bound types of the user-defined range or multirange type of an OID.
     fn range_types(&self, oid: u32) -> Option<RangeTypes>;
     /// The user-defined type that a `regtype` literal names.
     fn type_of_text(&self, text: &str, search_path: &[String]) -> Option<DataType>;
@@ -58,11 +59,11 @@ pub trait TypeLookup: Any + Send + Sync {
         args: &[DataType],
         search_path: &[String],
     ) -> Option<u32>;
-    /// `regproc` output.
+    /// Returns a function's name as `regproc` prints it.
     fn function_name(&self, oid: u32, search_path: &[String]) -> Option<String>;
-    /// `regprocedure` output.
+    /// Returns a function's name and argument types as `regprocedure` prints them.
     fn function_signature(&self, oid: u32, search_path: &[String]) -> Option<String>;
-    /// `regoper` output; with the operands' types, `regoperator` output.
+    /// Returns an operator's name as `regoper` prints it, or as `regoperator` does if `with_operands` is true.
     fn operator_name(&self, oid: u32, with_operands: bool, search_path: &[String]) -> Option<String>;
     /// Looks up an operator by name and operand types, or by name alone if `operands` is `None`. Fails with 42883 if
     /// there is none, and with 42725 if there are several.
@@ -71,7 +72,7 @@ pub trait TypeLookup: Any + Send + Sync {
     fn partition_tree(&self, relation: u32) -> Vec<PartitionEntry>;
     /// A partition or partitioned relation, then its parents. Empty for a relation that is neither.
     fn partition_ancestors(&self, relation: u32) -> Vec<u32>;
-    /// The types of the key of a hash-partitioned table. 22023 for any other relation.
+    /// Returns the types of the key of a hash-partitioned table. Fails with 22023 for any other relation.
     fn hash_partition_key(&self, table: u32) -> Result<Vec<DataType>>;
 }
 

@@ -201,7 +201,7 @@ impl DataType {
         Self { array: true, ..Self::new(base) }
     }
 
-    /// The enum of an OID.
+    /// Returns the enum type with this OID.
     pub const fn enumeration(oid: u32) -> Self {
         Self { custom: oid, ..Self::new(BaseType::Enum) }
     }

@@ -34,7 +34,7 @@ pub struct Record {
 }
 
 impl RowType {
-    /// The row of a relation or composite type, or with `None` an anonymous one.
+    /// Creates the row type of a relation or composite type, or an anonymous row type if `relation` is `None`.
     pub fn new(relation: Option<u32>, columns: Vec<(String, DataType)>) -> Self {
         Self { relation, columns, collations: Vec::new() }
     }
@@ -55,7 +55,7 @@ impl Record {
         Datum::Record(Arc::new(Record { row_type: Arc::clone(row_type), values, depth }))
     }
 
-    /// A row of a type as a value; 54001 when rows nest too deeply in it.
+    /// Creates a row value of `row_type`. Fails with 54001 if rows nest too deeply in it.
     pub(crate) fn within_depth(row_type: &Arc<RowType>, values: Vec<Datum>) -> Result<Datum> {
         let row = Self::unchecked(row_type, values);
         check_depth(depth_of(&row)).map(|()| row)
@@ -91,8 +91,8 @@ impl Record {
     }
 }
 
-/// Levels of rows in a value. Only `record[]` is scanned: a named type bounds the depth of its values, so that an array
-/// of it counts as one level.
+/// Returns the nesting depth of rows in a value. Only `record[]` is scanned: a named type bounds the depth of its
+/// values, so that an array of it counts as one level.
 fn depth_of(value: &Datum) -> u32 {
     match value {
         Datum::Record(record) => record.depth,
@@ -152,7 +152,7 @@ impl DataType {
 const ROW_TYPES: u32 = 0x4000_0000;
 const ROW_ARRAYS: u32 = 0x6000_0000;
 
-/// `pg_class.reltype`
+/// Returns the value of `pg_class.reltype`.
 pub fn row_type_oid(relation: u32) -> u32 {
     ROW_TYPES + relation
 }

@@ -108,7 +108,7 @@ const LOOKED_AHEAD: usize = 512;
 pub enum When {
     /// A UTC timestamp.
     Utc(i64),
-    /// A timestamp of the zone itself.
+    /// A timestamp in the zone's local time.
     Local(i64),
 }
 

@@ -50,7 +50,7 @@ fn add_days(timestamp_us: i64, days: i32) -> Option<i64> {
     i64::try_from(i128::from(timestamp_us) + i128::from(days) * i128::from(DAY_US)).ok()
 }
 
-/// The sum of a timestamp and an interval if one of them is infinite; 22008 for opposite infinities.
+/// Returns the sum of a timestamp and an interval if one of them is infinite. Fails with 22008 for opposite infinities.
 #[inline]
 fn infinite_sum(timestamp_us: i64, interval: &Interval) -> Option<Result<i64>> {
     if interval.is_finite() {
@@ -61,7 +61,7 @@ fn infinite_sum(timestamp_us: i64, interval: &Interval) -> Option<Result<i64>> {
     Some(if is_opposite { Err(out_of_range("timestamp")) } else { Ok(interval.microseconds) })
 }
 
-/// The difference of two timestamps if one of them is infinite; 22008 for equal infinities.
+/// Returns the difference of two timestamps if one of them is infinite. Fails with 22008 for equal infinities.
 pub fn infinite_difference(left_us: i64, right_us: i64) -> Option<Result<Interval>> {
     (is_infinite(left_us) || is_infinite(right_us)).then(|| match left_us == right_us {
         true => Err(out_of_range("interval")),
@@ -77,7 +77,7 @@ pub fn add_interval_to_time(time_us: i64, interval: &Interval) -> Result<i64> {
     Ok((time_us + interval.microseconds % DAY_US).rem_euclid(DAY_US))
 }
 
-/// `timestamp + interval`: months first, then days, then time.
+/// Implements `timestamp + interval`: months first, then days, then time.
 pub fn add_interval(timestamp_us: i64, interval: &Interval) -> Result<i64> {
     if let Some(sum) = infinite_sum(timestamp_us, interval) {
         return sum;
@@ -87,7 +87,7 @@ pub fn add_interval(timestamp_us: i64, interval: &Interval) -> Result<i64> {
     check_timestamp(shifted.checked_add(interval.microseconds))
 }
 
-/// `timestamptz + interval`: months and days are counted on the zone's clock, time on the absolute scale.
+/// Implements `timestamptz + interval`: months and days are counted on the zone's clock, time on the absolute scale.
 pub fn add_interval_in_zone(utc_us: i64, interval: &Interval, zone: &TimeZone) -> Result<i64> {
     if let Some(sum) = infinite_sum(utc_us, interval) {
         return sum;

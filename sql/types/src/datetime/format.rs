@@ -27,7 +27,7 @@ pub struct DateStyle {
     pub order: DateOrder,
 }
 
-/// Appends `2024-02-29`, `0044-03-15 BC` or an infinity.
+/// Appends a date as text: `2024-02-29`, `0044-03-15 BC` or an infinity.
 pub fn format_date(days: i32, style: DateStyle, out: &mut String) {
     match days {
         i32::MIN => return out.push_str("-infinity"),
@@ -67,7 +67,7 @@ fn put_era(year: i32, out: &mut String) {
     }
 }
 
-/// Appends `04:05:06.789`.
+/// Appends a time as text, such as `04:05:06.789`.
 pub fn format_time(time_us: i64, out: &mut String) {
     let hours = time_us / HOUR_US;
     let minutes = time_us % HOUR_US / MINUTE_US;
@@ -88,7 +88,7 @@ fn put_fraction(fraction: i64, out: &mut String) {
     }
 }
 
-/// Appends `2024-02-29 04:05:06.789`.
+/// Appends a timestamp as text, such as `2024-02-29 04:05:06.789`.
 pub fn format_timestamp(timestamp_us: i64, style: DateStyle, out: &mut String) {
     if put_infinity(timestamp_us, out) {
         return;
@@ -129,7 +129,8 @@ fn put_timestamp(timestamp_us: i64, style: DateStyle, out: &mut String) -> i32 {
     date.year
 }
 
-/// Appends `2024-02-29 04:05:06.789+01` in the zone; styles other than ISO name the zone by its abbreviation.
+/// Appends a `timestamptz` such as `2024-02-29 04:05:06.789+01` in the zone; styles other than ISO name the zone by its
+/// abbreviation.
 pub fn format_timestamptz(utc_us: i64, zone: &TimeZone, style: DateStyle, out: &mut String) {
     if put_infinity(utc_us, out) {
         return;
@@ -145,7 +146,7 @@ pub fn format_timestamptz(utc_us: i64, zone: &TimeZone, style: DateStyle, out: &
     put_era(year, out);
 }
 
-/// Appends `04:05:06.789+02`; the zone counts seconds west of Greenwich.
+/// Appends a `timetz` such as `04:05:06.789+02`; the zone counts seconds west of Greenwich.
 pub fn format_timetz(time_us: i64, west_seconds: i32, out: &mut String) {
     format_time(time_us, out);
     format_offset(-west_seconds, out);

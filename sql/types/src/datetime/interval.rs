@@ -7,7 +7,8 @@ use super::interval_format::IntervalStyle;
 use super::parse::{Problem, fraction_us};
 use crate::{Interval, IntervalFields};
 
-/// Sums of fields, wide enough not to overflow before the end.
+/// The accumulated fields of an interval that is being parsed. They are wide enough not to overflow before parsing
+/// ends.
 #[derive(Default)]
 struct Sums {
     months: i128,
@@ -248,7 +249,7 @@ fn items_of(text: &str, fields: IntervalFields) -> Result<(Vec<Item<'_>>, usize)
     }
 }
 
-/// `HH:MM`, `HH:MM:SS.fraction` or `MM:SS.fraction`; hours have no limit.
+/// Parses `HH:MM`, `HH:MM:SS.fraction` or `MM:SS.fraction`; hours have no limit.
 fn parse_clock(text: &str, sign: i64, fields: IntervalFields) -> Result<i64, Problem> {
     let parts: Vec<&str> = text.split(':').collect();
     let number = |part: &str| part.parse::<i64>().map_err(|_| Problem::Syntax);

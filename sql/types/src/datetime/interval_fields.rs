@@ -16,7 +16,7 @@ const ANY_DIGITS: i32 = 0xFFFF;
 const NAMES: [(i32, &str); 6] =
     [(YEAR, "year"), (MONTH, "month"), (DAY, "day"), (HOUR, "hour"), (MINUTE, "minute"), (SECOND, "second")];
 
-/// Fields and digits of an interval type.
+/// The decoded modifier of an interval type: its fields and the precision of its seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IntervalFields {
     mask: i32,
@@ -59,7 +59,7 @@ impl IntervalFields {
         self.mask == MINUTE | SECOND
     }
 
-    /// Cuts off what lies below the last field, and rounds seconds.
+    /// Applies the modifier to an interval: discards the units below the last field, and rounds the seconds.
     pub fn fit(self, value: &Interval) -> Interval {
         let Interval { months, days, microseconds } = *value;
         let cut = |unit: i64| Interval { months, days, microseconds: microseconds / unit * unit };

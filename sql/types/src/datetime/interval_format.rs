@@ -43,7 +43,7 @@ fn put_seconds(microseconds: i64, width: usize, out: &mut String) {
     }
 }
 
-/// `1 year 2 mons -3 days +04:05:06.7`
+/// Appends an interval in the `postgres` style, such as `1 year 2 mons -3 days +04:05:06.7`.
 fn postgres(interval: &Interval, out: &mut String) {
     let start = out.len();
     let mut negative_before = false;
@@ -147,7 +147,7 @@ fn standard(interval: &Interval, out: &mut String) {
     put_seconds(rest, 2, out);
 }
 
-/// `P1Y2M3DT4H5M6.7S`
+/// Appends an interval in ISO 8601 format, such as `P1Y2M3DT4H5M6.7S`.
 fn iso(interval: &Interval, out: &mut String) {
     let (hours, minutes, rest) = clock(interval.microseconds);
     if interval.months == 0 && interval.days == 0 && interval.microseconds == 0 {

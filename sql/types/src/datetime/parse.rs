@@ -45,7 +45,7 @@ fn out_of_field(text: &str) -> SqlError {
     SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, format!("date/time field value out of range: \"{text}\""))
 }
 
-/// The zone of an input.
+/// The time zone that a date or time input specifies.
 enum Zone {
     Offset(i32),
     Abbreviated(Abbreviation),
@@ -60,7 +60,7 @@ enum Special {
     Day(i64),
 }
 
-/// The fields found in an input.
+/// The fields found in a date or time input.
 #[derive(Default)]
 struct Fields {
     year: Option<i32>,
@@ -81,7 +81,7 @@ struct Fields {
     named_month: bool,
 }
 
-/// Months by name or prefix of at least three letters.
+/// Returns the number of a month, given its name or a prefix of at least three letters.
 pub(super) fn month_of(word: &str) -> Option<u32> {
     const NAMES: [&str; 12] = [
         "january",
@@ -110,7 +110,7 @@ fn is_weekday(word: &str) -> bool {
         || matches!(word, "tues" | "wednes" | "weds" | "thur" | "thurs")
 }
 
-/// `HH:MM[:SS[.fraction]]` or `MM:SS.fraction` as microseconds.
+/// Parses `HH:MM[:SS[.fraction]]` or `MM:SS.fraction` as microseconds.
 fn parse_clock(text: &str) -> Result<i64, Problem> {
     let parts: Vec<&str> = text.split(':').collect();
     let number = |part: &str| part.parse::<i64>().map_err(|_| Problem::Syntax);
@@ -285,7 +285,7 @@ impl Fields {
         self.assign(parts, order)
     }
 
-    /// Gives two or three numbers their meaning by the field order.
+    /// Assigns two or three numbers to the year, month and day, according to the date order.
     fn assign(&mut self, parts: &[String], order: DateOrder) -> Result<(), Problem> {
         let is_year = |part: &String| part.len() > 2;
         let number = |part: &String| part.parse::<u32>().map_err(|_| Problem::Range);
@@ -399,7 +399,7 @@ impl Fields {
         Ok(())
     }
 
-    /// Days of the date, its fields checked.
+    /// Validates the date fields, and returns the date as a number of days.
     fn days(&self) -> Result<i64, Problem> {
         if let Some(julian) = self.julian {
             return if julian == i64::MIN { Err(Problem::Syntax) } else { Ok(julian) };
@@ -424,7 +424,7 @@ impl Fields {
         Ok(days_from_civil(year, month, day))
     }
 
-    /// Microseconds of the day.
+    /// Returns the time as microseconds since midnight.
     fn time(&self) -> Result<i64, Problem> {
         let time_us = self.time_us.unwrap_or(0);
         let hours = time_us / HOUR_US;

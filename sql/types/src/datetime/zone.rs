@@ -12,12 +12,12 @@ use super::calendar::{DAY_US, SECOND_US, civil_from_timestamp};
 
 /// Seconds from the Unix epoch to 2000-01-01.
 const EPOCH_SECONDS: i64 = 946_684_800;
-/// Years that the zone database is asked for; both ends are multiples of 400.
+/// The first year that is looked up in the time zone database. Both ends of the range of years are multiples of 400.
 const FIRST_YEAR: i32 = -8_000;
 const LAST_YEAR: i32 = 8_000;
 const CYCLE_US: i64 = 146_097 * DAY_US;
 
-/// Moves a timestamp by whole 400-year cycles into the years that the database covers.
+/// Moves a timestamp by whole 400-year cycles into the years that the time zone database covers.
 fn into_covered_years(timestamp_us: i64) -> i64 {
     let year = civil_from_timestamp(timestamp_us).0.year;
     if (FIRST_YEAR..LAST_YEAR).contains(&year) {
@@ -76,7 +76,7 @@ pub fn zone_abbreviation(zone: &TimeZone, utc_us: i64) -> String {
     instant_of(utc_us).map_or("UTC".into(), |instant| zone.to_offset_info(instant).abbreviation().to_owned())
 }
 
-/// A zone by its name in the database, any case.
+/// Returns a zone by its name in the time zone database, any case.
 pub(super) fn named_zone(name: &str) -> Option<TimeZone> {
     TimeZone::get(name).ok().filter(|zone| !zone.is_unknown())
 }
@@ -151,7 +151,7 @@ pub(super) fn unknown_zone(name: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("time zone \"{name}\" not recognized"))
 }
 
-/// Appends `+02`, `-03:30` or `+00:19:32`.
+/// Appends a UTC offset such as `+02`, `-03:30` or `+00:19:32`.
 pub(super) fn format_offset(seconds: i32, out: &mut String) {
     use std::fmt::Write;
     let magnitude = i64::from(seconds.unsigned_abs());

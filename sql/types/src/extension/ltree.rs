@@ -9,7 +9,7 @@ use crate::{BaseType, DataType, TypeInfo};
 
 const VERSION: u8 = 1;
 
-/// `ltree`
+/// The definition of the type `ltree`.
 pub static LTREE: ExtensionType = ExtensionType {
     info: TypeInfo::variable(BaseType::Ltree, "ltree", 15_105),
     input: |text, _| ltree::parse(text),
@@ -21,7 +21,7 @@ pub static LTREE: ExtensionType = ExtensionType {
     ..LQUERY
 };
 
-/// `lquery`
+/// The definition of the type `lquery`.
 pub static LQUERY: ExtensionType = ExtensionType {
     info: TypeInfo::variable(BaseType::Lquery, "lquery", 15_107),
     input: |text, _| pattern::parse(text),
@@ -34,7 +34,7 @@ pub static LQUERY: ExtensionType = ExtensionType {
     functions: &[],
 };
 
-/// `ltxtquery`
+/// The definition of the type `ltxtquery`.
 pub static LTXTQUERY: ExtensionType = ExtensionType {
     info: TypeInfo::variable(BaseType::Ltxtquery, "ltxtquery", 15_109),
     input: |text, _| word_query::parse(text),

@@ -162,7 +162,7 @@ fn parse_macaddr8(text: &str) -> Result<[u8; 8]> {
     }
 }
 
-/// Appends `08:00:2b:01:02:03`.
+/// Appends a MAC address such as `08:00:2b:01:02:03`.
 fn format_macaddr(bytes: &[u8], out: &mut String) {
     for (at, byte) in bytes.iter().enumerate() {
         let _ = write!(out, "{}{byte:02x}", if at > 0 { ":" } else { "" });

@@ -151,7 +151,7 @@ impl ExtensionType {
         self.info.length.try_into().map_or(ColumnWidth::Variable, ColumnWidth::Fixed)
     }
 
-    /// The value that a row holds; `None` if its length is wrong.
+    /// Decodes a value from the bytes that a row stores. Returns `None` if the length is wrong.
     pub(crate) fn decode(&'static self, bytes: &[u8]) -> Option<Datum> {
         let fits = usize::try_from(self.info.length).ok().is_none_or(|length| length == bytes.len());
         fits.then(|| self.datum(bytes))
@@ -173,7 +173,7 @@ impl Extension {
         self.of.info.base.cmp(&other.of.info.base).then_with(|| (self.of.order.compare)(&self.bytes, &other.bytes))
     }
 
-    /// The value fitted to a modifier that is not negative.
+    /// Applies a type modifier, which must not be negative, to the value.
     pub(crate) fn fit(self, modifier: i32, explicit: bool) -> Result<Datum> {
         match &self.of.modifier {
             Some(operations) => Ok(self.of.datum((operations.apply)(&self.bytes, modifier, explicit)?)),

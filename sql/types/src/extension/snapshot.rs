@@ -20,7 +20,7 @@ const fn info(base: BaseType, name: &'static str, length: i16, array_oid: u32) -
     TypeInfo { base, name, sql_name: name, length, category: Category::UserDefined, preferred: false, array_oid }
 }
 
-/// `xid8`.
+/// The definition of the type `xid8`.
 pub static XID8: ExtensionType = ExtensionType {
     info: info(BaseType::Xid8, "xid8", 8, 271),
     input: |text, _| {
@@ -45,7 +45,7 @@ pub static XID8: ExtensionType = ExtensionType {
     ],
 };
 
-/// `pg_snapshot`.
+/// The definition of the type `pg_snapshot`.
 pub static PG_SNAPSHOT: ExtensionType = ExtensionType {
     functions: &[&[
         session(F::PgCurrentSnapshot, &[], NEW),

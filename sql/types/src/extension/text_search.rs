@@ -9,7 +9,7 @@ use crate::functions::comparisons;
 use crate::text_search::{functions, query, query_parser, vector};
 use crate::{BaseType, Category, DataType, TypeInfo};
 
-/// `tsvector`
+/// The definition of the type `tsvector`.
 pub static TSVECTOR: ExtensionType = ExtensionType {
     info: TypeInfo::variable(BaseType::Tsvector, "tsvector", 3643),
     input: |text, _| vector::parse(text),
@@ -27,7 +27,7 @@ pub static TSVECTOR: ExtensionType = ExtensionType {
     functions: &[&comparisons(&[DataType::new(BaseType::Tsvector); 2]), functions::OF_VECTORS, functions::ANALYSIS],
 };
 
-/// `tsquery`
+/// The definition of the type `tsquery`.
 pub static TSQUERY: ExtensionType = ExtensionType {
     info: TypeInfo::variable(BaseType::Tsquery, "tsquery", 3645),
     input: query_parser::parse,

@@ -76,7 +76,7 @@ fn input_error(context: &EvalContext, args: &[Datum]) -> Result<Option<SqlError>
     }
 }
 
-/// The function or operator of a name; null if there is none, or several.
+/// Looks up a function or operator by name. Returns NULL if there is no match or more than one.
 fn look_up(context: &EvalContext, name: &Datum, kind: T) -> Result<Datum> {
     match text::parse(string(name)?, kind, context) {
         Err(error) if matches!(error.state(), SqlState::UNDEFINED_FUNCTION | SqlState::AMBIGUOUS_FUNCTION) => {

@@ -49,7 +49,7 @@ static DEFINED_FIELD: ScalarFunction =
     })
     .nullable();
 
-/// The function of a column of a definition list; no call by name reaches it.
+/// Returns the internal function for a column of a column definition list. It cannot be called by name.
 pub fn defined_field_function() -> FunctionRef {
     FunctionRef::builtin(&DEFINED_FIELD)
 }
@@ -95,7 +95,7 @@ static WITH_FIELD: ScalarFunction = typed("with field", &[T::RECORD, T::INT4, AN
 })
 .nullable();
 
-/// The function of an assignment to a field; no call by name reaches it.
+/// Returns the internal function that assigns to a field of a row. It cannot be called by name.
 pub fn field_assignment() -> FunctionRef {
     FunctionRef::builtin(&WITH_FIELD)
 }

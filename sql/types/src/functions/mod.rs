@@ -131,7 +131,7 @@ pub trait SessionFunctions: Send + Sync {
     fn call_routine(self: Arc<Self>, routine: &Routine, _args: &[Datum], _context: &EvalContext) -> Result<Datum> {
         Err(alluvium_base::error::SqlError::unsupported(format!("calling {}() outside of a session", routine.name)))
     }
-    /// Runs a function of the catalog for rows.
+    /// Runs a user-defined function, and returns its rows.
     fn open_routine(self: Arc<Self>, routine: &Routine, _args: &[Datum], _: &EvalContext) -> Result<FunctionRows> {
         Err(alluvium_base::error::SqlError::unsupported(format!("calling {}() outside of a session", routine.name)))
     }
@@ -167,7 +167,7 @@ pub trait SessionFunctions: Send + Sync {
     /// Records that a value depended on the transaction's time, as `'now'` and `'today'` do. A plan that contains such
     /// a value is not cached.
     fn clock_was_read(&self) {}
-    /// The number of calls of [`Self::clock_was_read`] so far.
+    /// Returns how often a read of the clock has been recorded with [`Self::clock_was_read`].
     fn clock_reads(&self) -> u64 {
         0
     }
@@ -207,7 +207,7 @@ pub trait SessionFunctions: Send + Sync {
     fn note_removed_row(&self, _version: RowVersion) -> Result<()> {
         Ok(())
     }
-    /// The session's aliases of wide tids.
+    /// Returns the session's 6-byte aliases for tids that are too wide for PostgreSQL's binary format.
     fn tid_aliases(&self) -> Option<&crate::TidAliases> {
         None
     }
@@ -266,11 +266,11 @@ pub trait SessionFunctions: Send + Sync {
 /// The settings that vector indexes obey.
 #[derive(Clone, Copy, Debug)]
 pub struct VectorSettings {
-    /// `hnsw.ef_search`
+    /// The setting `hnsw.ef_search`.
     pub ef_search: u32,
-    /// `ivfflat.probes`
+    /// The setting `ivfflat.probes`.
     pub probes: u32,
-    /// `maintenance_work_mem`
+    /// The setting `maintenance_work_mem`.
     pub build_bytes: usize,
 }
 
@@ -330,7 +330,8 @@ pub struct AggregateFunction {
 pub trait AggregateState: Send {
     /// Receives the declared types of the arguments, before the first row.
     fn declare(&mut self, _types: &[DataType]) {}
-    /// Tells an aggregate over sorted input, before the first row, how many rows will have a last argument that is not NULL.
+    /// Passes the number of rows whose last argument is not NULL to an aggregate over sorted input, before the first
+    /// row.
     fn expect_values(&mut self, _count: usize) {}
     /// Takes one row's arguments, NULLs included.
     fn update(&mut self, context: &EvalContext, args: &[Datum]) -> Result<()>;

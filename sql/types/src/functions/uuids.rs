@@ -43,7 +43,7 @@ fn version_4() -> [u8; 16] {
     uuid::Uuid::new_v4().into_bytes()
 }
 
-/// The version and the first eight bytes; `None` for a variant that has no version.
+/// Returns the version and the first eight bytes of a UUID. Returns `None` for a variant that has no version.
 fn versioned(value: &Datum) -> Result<Option<(u8, u64)>> {
     let Datum::Uuid(bytes) = value else { return Err(unexpected(value)) };
     Ok((bytes[8] >> 6 == 2).then(|| (bytes[6] >> 4, (u128::from_be_bytes(**bytes) >> 64) as u64)))

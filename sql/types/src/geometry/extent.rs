@@ -10,7 +10,7 @@ use super::signature::Argument;
 use crate::functions::extensions::cube::Cube;
 use crate::{BaseType, Datum};
 
-/// The least and the greatest coordinate of a value on its first axes.
+/// The bounding box of a value: its minimum and maximum coordinates on its first axes.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Extent {
     /// The number of axes, from 1 to [`Extent::MAX_AXES`]. The coordinates on further ones are 0.

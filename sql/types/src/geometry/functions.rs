@@ -16,7 +16,7 @@ use crate::cast::CastContext;
 use crate::extension::Cast;
 use crate::functions::ScalarFunction;
 
-/// The vertices of a circle that is cast to a polygon.
+/// The number of vertices of a circle that is cast to a polygon.
 const DEFAULT_VERTICES: i32 = 12;
 
 pub(super) const PROPERTIES: &[ScalarFunction] = signatures! {
@@ -63,7 +63,7 @@ pub(super) const CONSTRUCTORS: &[ScalarFunction] = signatures! {
     "popen" (a: Path) -> Path = Path { is_closed: false, ..a };
 };
 
-/// Each conversion is a function that has the name of its result, and a cast.
+/// Defines conversions between geometric types. Each is both a cast and a function that is named after its result type.
 macro_rules! conversions {
     ($($context:ident $name:literal ($value:ident: $from:ty) -> $to:ty = $body:expr;)*) => {
         pub(super) const CONVERSIONS: &[ScalarFunction] = signatures! { $($name ($value: $from) -> $to = $body;)* };

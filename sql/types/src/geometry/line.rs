@@ -6,7 +6,7 @@ use super::number::{Checked, Fuzzy, equal_with_nan, norm};
 use super::point::{Approach, Point};
 use super::segment::Segment;
 
-/// The points for which `a·x + b·y + c` is zero.
+/// An infinite line: the points for which `a·x + b·y + c` is zero.
 #[derive(Clone, Copy)]
 pub(super) struct Line {
     pub a: f64,

@@ -11,7 +11,7 @@ use super::segment::Segment;
 use super::signature::signatures;
 use crate::functions::ScalarFunction;
 
-/// Translation, and scaling with rotation.
+/// The geometric operators for translation, and scaling with rotation.
 pub(super) const TRANSFORMATIONS: &[ScalarFunction] = signatures! {
     "+" (a: Point, by: Point) -> Point = a.plus(by)?;
     "-" (a: Point, by: Point) -> Point = a.minus(by)?;
@@ -34,7 +34,7 @@ pub(super) const TRANSFORMATIONS: &[ScalarFunction] = signatures! {
         Circle { center: a.center.over(by)?, radius: a.radius.over(norm(by.x, by.y)?)? };
 };
 
-/// Distances, and the points at which shapes are nearest or meet.
+/// The geometric operators for distances, and the points at which shapes are nearest or meet.
 pub(super) const DISTANCES: &[ScalarFunction] = signatures! {
     "<->" (a: Point, b: Point) -> f64 = a.distance(b)?;
     "<->" (point: Point, a: Segment) -> f64 = a.approach_point(point)?.distance;
@@ -76,7 +76,7 @@ pub(super) const DISTANCES: &[ScalarFunction] = signatures! {
     "#" (a: Rectangle, b: Rectangle) -> Option<Rectangle> = a.intersection(b);
 };
 
-/// Containment, overlap and intersection.
+/// The geometric operators for containment, overlap and intersection.
 pub(super) const RELATIONS: &[ScalarFunction] = signatures! {
     "<@" (point: Point, a: Segment) -> bool = a.contains(point)?;
     "<@" (point: Point, a: Line) -> bool = a.contains(point)?;
@@ -113,7 +113,7 @@ pub(super) const RELATIONS: &[ScalarFunction] = signatures! {
     "~=" (a: Circle, b: Circle) -> bool = a.is_same(b);
 };
 
-/// Left and right, below and above. Polygons have no tolerance here.
+/// The geometric operators for left and right, below and above. Polygons have no tolerance here.
 pub(super) const POSITIONS: &[ScalarFunction] = signatures! {
     "<<" (a: Point, b: Point) -> bool = a.x.below(b.x);
     ">>" (a: Point, b: Point) -> bool = a.x.above(b.x);

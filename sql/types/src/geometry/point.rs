@@ -27,7 +27,7 @@ impl Approach {
         Ok(nearest(candidates, |own| own.distance)?.expect("there are four candidates"))
     }
 
-    /// The point, unless the distance is NaN.
+    /// Returns the nearest point, unless the distance is NaN.
     pub fn defined(self) -> Option<Point> {
         (!self.distance.is_nan()).then_some(self.point)
     }

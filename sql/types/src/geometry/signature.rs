@@ -56,7 +56,8 @@ pub(crate) const fn by_name(function: ScalarFunction) -> ScalarFunction {
     if function.name.as_bytes()[0].is_ascii_alphabetic() { function } else { function.infix() }
 }
 
-/// Immutable, strict functions. A line is `"name" | "other name" (argument: Type, …) -> Type = expression;`. The expression may use `?`.
+/// Defines immutable, strict functions. A line is `"name" | "other name" (argument: Type, …) -> Type =
+/// expression;`. The expression may use `?`.
 macro_rules! signatures {
     ($($($name:literal)|+ ($($arguments:tt)*) -> $result:ty = $body:expr;)*) => {
         $crate::geometry::signature::signatures!(@all $([$($name)+] ($($arguments)*) $result, $body;)*)

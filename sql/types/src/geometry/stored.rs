@@ -134,7 +134,7 @@ impl Stored for Polygon {
     }
 }
 
-/// The functions of all seven types. The table of `point` lists them.
+/// The functions of all seven geometric types. The type definition of `point` lists them.
 const FUNCTIONS: &[&[ScalarFunction]] = &[
     operators::TRANSFORMATIONS,
     operators::DISTANCES,

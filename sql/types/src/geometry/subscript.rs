@@ -21,14 +21,14 @@ pub fn no_slices() -> SqlError {
     SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "slices of fixed-length arrays not implemented")
 }
 
-/// The bytes of a part within the stored form.
+/// Returns the byte range of the component at subscript `index` in the stored form of a geometric value.
 fn place(shape: &Extension, index: i64) -> Option<std::ops::Range<usize>> {
     let length = part_type(DataType::new(shape.of.info.base))?.length() as usize;
     let index = usize::try_from(index).ok().filter(|index| *index < shape.bytes.len() / length)?;
     Some(index * length..(index + 1) * length)
 }
 
-/// The part at a subscript; NULL if there is none.
+/// Returns the component of a geometric value at a subscript; NULL if there is none.
 pub fn part(shape: &Extension, index: i64) -> Datum {
     let Some(bytes) = place(shape, index).map(|place| &shape.bytes[place]) else { return Datum::Null };
     bytes.try_into().map_or_else(|_| POINT.datum(bytes), |number| Datum::Float8(f64::from_be_bytes(number)))

@@ -49,7 +49,7 @@ pub(crate) fn number_length(text: &str) -> usize {
     exponent.filter(|at| after_digits(*at) > *at).map_or(end, after_digits)
 }
 
-/// A position in a text. It never rests on white space.
+/// A parser over the text of a geometric value. Its position is never on white space.
 pub(super) struct Reader<'a> {
     text: &'a str,
     rest: &'a str,

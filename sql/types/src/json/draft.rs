@@ -12,13 +12,13 @@ use super::storage::{ARRAY, FALSE, NULL, NUMBER, OBJECT, STRING, TRUE, WIDTH_SHI
 use super::{Json, JsonRef, Jsonb, MAX_DEPTH, compare_keys, too_deep};
 use crate::{Datum, Numeric};
 
-/// A value to be written.
+/// A `jsonb` value under construction, before it is encoded.
 #[derive(Clone, Debug)]
 #[allow(missing_docs)]
 pub enum Draft<'a> {
     Null,
     Bool(bool),
-    /// The digits as numeric prints them. Equality and hashing rely on that form.
+    /// A number, as the text that `numeric` prints. Equality and hashing rely on that form.
     Number(Cow<'a, str>),
     String(Cow<'a, str>),
     Array(Vec<Draft<'a>>),
@@ -49,7 +49,7 @@ impl<'a> Draft<'a> {
         gather(members.map(|(key, value)| (Cow::Borrowed(key), Self::Stored(value)))).map(Self::Object)
     }
 
-    /// Replaces a stored value by its top level, so that it can be matched and changed.
+    /// Decodes the top level of an already encoded value in place, so that it can be matched and changed.
     pub fn open(&mut self) -> Result<()> {
         if let Self::Stored(value) = *self {
             *self = match value.read()? {
@@ -73,7 +73,7 @@ impl<'a> Draft<'a> {
         Jsonb::from_bytes(&writer.out)
     }
 
-    /// The result of [`Draft::build`] as a value.
+    /// Encodes the value with [`Draft::build`], and returns it as a datum.
     pub fn into_datum(self) -> Result<Datum> {
         self.build().map(Datum::Jsonb)
     }
@@ -99,7 +99,7 @@ struct Writer {
 }
 
 impl Writer {
-    /// Appends a value, and returns its height.
+    /// Appends a value, and returns its nesting depth.
     fn value(&mut self, draft: Draft<'_>) -> Result<usize> {
         poll()?;
         match draft {
@@ -154,7 +154,8 @@ impl Writer {
         self.ends.push((self.out.len() - container_start) as u32);
     }
 
-    /// Appends the table of the ends from `first_end` on, and the rest of a container.
+    /// Finishes an array or object. It appends the table of the children's end offsets, from index `first_end` on, and
+    /// then the rest of the container.
     fn end_container(&mut self, kind: u8, first_end: usize, height: usize) -> Result<usize> {
         if height > MAX_DEPTH {
             return Err(too_deep());

@@ -34,13 +34,14 @@ pub(super) const TRUE: u8 = 4;
 pub(super) const ARRAY: u8 = 5;
 pub(super) const OBJECT: u8 = 6;
 
-/// The position of the width in a tag.
+/// The bit position of the width field in the tag byte of a `jsonb` value.
 pub(super) const WIDTH_SHIFT: u8 = 4;
 const KIND_MASK: u8 = (1 << WIDTH_SHIFT) - 1;
 
 const _: () = assert!(MAX_DEPTH <= u16::MAX as usize);
 
-/// A document. `==` is identity, which tells `1.0` from `1.00`; SQL's equality is [`compare`](super::compare).
+/// An encoded `jsonb` document. `==` tests for identical values, and so distinguishes `1.0` from `1.00`; SQL's equality
+/// is [`compare`](super::compare).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Jsonb(Arc<[u8]>);
 
@@ -69,7 +70,7 @@ impl Jsonb {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JsonRef<'a>(&'a [u8]);
 
-/// The top level of a value.
+/// The decoded top level of a `jsonb` value.
 #[derive(Clone, Copy)]
 #[allow(missing_docs)]
 pub enum Json<'a> {
@@ -85,7 +86,7 @@ pub enum Json<'a> {
 impl<'a> JsonRef<'a> {
     const DAMAGED: Self = Self(&[]);
 
-    /// The top level of the value; XX001 if it is damaged.
+    /// Decodes the top level of the value. Fails with XX001 if it is damaged.
     #[inline]
     pub fn read(self) -> Result<Json<'a>> {
         let value = match self.0 {
@@ -147,12 +148,12 @@ impl<'a> JsonRef<'a> {
         self.0.last().map_or(KIND_MASK, |tag| tag & KIND_MASK)
     }
 
-    /// The bytes before the tag.
+    /// Returns the encoded bytes of the value without its trailing tag byte.
     pub(super) fn content(self) -> &'a [u8] {
         &self.0[..self.0.len().saturating_sub(1)]
     }
 
-    /// The number of levels below the value.
+    /// Returns the number of nesting levels below the value.
     #[inline]
     pub(super) fn height(self) -> usize {
         match *self.0 {
@@ -161,7 +162,7 @@ impl<'a> JsonRef<'a> {
         }
     }
 
-    /// The bytes, after a check in constant time.
+    /// Returns the encoded bytes of the value, after a constant-time validity check.
     #[inline]
     pub(super) fn checked_bytes(self) -> Result<&'a [u8]> {
         match self.0 {
@@ -274,7 +275,8 @@ fn with_text_key<'a>(member: (&'a [u8], JsonRef<'a>)) -> (&'a str, JsonRef<'a>) 
     std::str::from_utf8(key).map_or(("", JsonRef::DAMAGED), |key| (key, value))
 }
 
-/// An array or an object. Its table of `count` ends lies within `bytes`; the ends themselves are unchecked.
+/// An encoded `jsonb` array or object. Its table of `count` end offsets lies within `bytes`, but the offsets themselves
+/// are unchecked.
 #[derive(Clone, Copy, Default)]
 struct Container<'a> {
     bytes: &'a [u8],
@@ -299,7 +301,7 @@ impl<'a> Container<'a> {
         Some(Self { bytes, table_at, count, width, height })
     }
 
-    /// The end of a part; `at` is below `count`.
+    /// Returns the end offset of the child at index `at`, which must be below `count`.
     #[inline]
     fn end(&self, at: usize) -> usize {
         unsigned(&self.bytes[self.table_at + at * usize::from(self.width)..], self.width)
@@ -311,7 +313,8 @@ impl<'a> Container<'a> {
         self.next_part(&mut start, at)
     }
 
-    /// The part that begins at `start`, which moves past it. It is empty if its end is out of bounds.
+    /// Returns the bytes of the child that begins at `start`, and advances `start` past it. The result is empty if the
+    /// child's end offset is out of bounds.
     #[inline]
     fn next_part(&self, start: &mut usize, at: usize) -> &'a [u8] {
         let part = self.bytes[..self.table_at].get(*start..self.end(at)).unwrap_or_default();

@@ -7,7 +7,7 @@ use serde_json::Number;
 
 pub use parse::parse;
 
-/// A path with its mode.
+/// A parsed SQL/JSON path with its mode, lax or strict.
 #[derive(Clone, Debug)]
 pub struct JsonPath {
     /// Whether the path is in strict mode, in which structural errors are raised and arrays are not unwrapped
@@ -37,7 +37,7 @@ pub enum PathOperator {
     Modulo,
 }
 
-/// Methods of items.
+/// The item methods of an SQL/JSON path, such as `.integer()`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum PathMethod {
@@ -62,7 +62,7 @@ pub enum PathMethod {
     TimestampTz,
 }
 
-/// An expression of a path.
+/// An expression of an SQL/JSON path.
 #[derive(Clone, Debug)]
 #[allow(missing_docs)]
 pub enum PathExpr {
@@ -89,7 +89,7 @@ pub enum PathExpr {
     },
 }
 
-/// A step from an item to others.
+/// An accessor step of an SQL/JSON path, which leads from one item to others.
 #[derive(Clone, Debug)]
 #[allow(missing_docs)]
 pub enum PathStep {

@@ -20,7 +20,7 @@ fn complex_power() -> SqlError {
 }
 
 impl Numeric {
-    /// The square root; 2201F for a negative value.
+    /// Returns the square root. Fails with 2201F for a negative value.
     pub fn sqrt(&self) -> Result<Self> {
         if !self.is_finite() {
             return self.sqrt_to_scale(0);
@@ -67,7 +67,7 @@ impl Numeric {
         Self::from_fixed(value, places, scale)
     }
 
-    /// The natural logarithm; 2201E for zero and below.
+    /// Returns the natural logarithm. Fails with 2201E for zero and below.
     pub fn ln(&self) -> Result<Self> {
         self.check_logarithm()?;
         if !self.is_finite() {

@@ -18,11 +18,11 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use num_bigint::{BigInt, Sign};
 use num_traits::{Signed, ToPrimitive, Zero};
 
-/// Fractional digits that a value can have.
+/// The maximum number of fractional digits that a value can have.
 pub const MAX_SCALE: u16 = 16_383;
-/// Digits before the decimal point that a value can have.
+/// The maximum number of digits before the decimal point that a value can have.
 pub const MAX_INTEGER_DIGITS: u32 = 131_072;
-/// Precision and scale that a declared type can have.
+/// The maximum precision and scale that a declared type can have.
 pub const MAX_PRECISION: i32 = 1_000;
 
 /// A numeric value.
@@ -152,7 +152,7 @@ impl Numeric {
         Self(Repr::Small { high: (mantissa >> 64) as i64, low: mantissa as u64, scale })
     }
 
-    /// `mantissa × 10^-scale`, of any size; 22003 beyond the limits of the type.
+    /// Returns `mantissa × 10^-scale`, of any size. Fails with 22003 beyond the limits of the type.
     pub fn from_big(mantissa: BigInt, scale: u16) -> Result<Self> {
         if let Some(small) = mantissa.to_i128() {
             return Ok(Self::new(small, scale));

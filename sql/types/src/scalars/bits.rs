@@ -110,7 +110,7 @@ impl BitString {
         Ok(Self { length, bytes })
     }
 
-    /// Appends `1010`. Errors: see [`alluvium_base::memory::grow`].
+    /// Appends the bits as text, such as `1010`. Errors: see [`alluvium_base::memory::grow`].
     pub fn format(&self, out: &mut String) -> Result<()> {
         let _reserved = alluvium_base::memory::grow(out, self.length as usize)?;
         let mut bits = self.bits();

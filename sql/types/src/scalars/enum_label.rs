@@ -17,11 +17,11 @@ pub struct EnumLabel {
 /// The base-2 logarithm of the gap between labels that were created together. The gap can be halved this many times to
 /// insert new labels.
 const GAP_BITS: u32 = 40;
-/// Room before the first label, in gaps.
+/// The room that is left in the sort order before an enum's first label, in multiples of the gap between labels.
 const FIRST: u64 = 1 << 22;
 
 impl EnumLabel {
-    /// Position of the *number*th label, from 0, of a new enum.
+    /// Returns the sort position of the label at the 0-based index `number` in a new enum.
     pub fn first_position(number: usize) -> u64 {
         (FIRST + number as u64 + 1) << GAP_BITS
     }

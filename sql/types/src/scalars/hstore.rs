@@ -10,7 +10,7 @@ struct Reader<'a> {
     rest: &'a str,
 }
 
-/// Reads a value.
+/// Parses an `hstore` from text.
 pub fn parse(text: &str) -> Result<Jsonb> {
     let mut reader = Reader { text, rest: text.trim_start_matches(is_space) };
     let mut pairs = Vec::new();
@@ -87,12 +87,12 @@ fn is_space(character: char) -> bool {
     character.is_ascii_whitespace() || character == '\x0b'
 }
 
-/// The pairs of a value.
+/// Returns the key-value pairs of an `hstore`.
 pub fn pairs(value: JsonRef<'_>) -> impl Iterator<Item = (&str, Option<&str>)> {
     value.as_object().unwrap_or_default().iter().map(|(key, value)| (key, value.as_str()))
 }
 
-/// Appends a value as text.
+/// Appends an `hstore` as text.
 pub fn format(value: JsonRef<'_>, out: &mut String) -> Result<()> {
     let put = |text: &str, out: &mut String| -> Result<()> {
         let _reserved = alluvium_base::memory::grow_escaped(out, text.as_bytes(), |byte| {
@@ -122,7 +122,7 @@ pub fn format(value: JsonRef<'_>, out: &mut String) -> Result<()> {
     Ok(())
 }
 
-/// Appends a value in binary: the number of pairs, then each text with its length, -1 for NULL.
+/// Appends an `hstore` in binary: the number of pairs, then each text with its length, -1 for NULL.
 pub fn encode(value: JsonRef<'_>, out: &mut Vec<u8>) {
     let count = value.as_object().map_or(0, JsonObject::len) as i32;
     out.extend_from_slice(&count.to_be_bytes());

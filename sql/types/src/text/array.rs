@@ -215,7 +215,7 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// Appends an array whose elements are of a type. 54000 for text longer than `MAX_NESTED_BYTES`.
+/// Appends an array whose elements are of a type. Fails with 54000 for text longer than `MAX_NESTED_BYTES`.
 pub fn format_array(array: &Array, element: DataType, context: &EvalContext, out: &mut String) -> Result<()> {
     if array.dimensions.is_empty() {
         out.push_str("{}");
@@ -291,7 +291,7 @@ pub(super) fn check_nested(text: &str) -> Result<()> {
     Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message))
 }
 
-/// Appends `(1,,"a b")`. 54000 for text longer than `MAX_NESTED_BYTES`.
+/// Appends a record as text, such as `(1,,"a b")`. Fails with 54000 for text longer than `MAX_NESTED_BYTES`.
 pub fn format_record(record: &Record, context: &EvalContext, out: &mut String) -> Result<()> {
     out.push('(');
     for (index, (item, data_type)) in record.fields().enumerate() {

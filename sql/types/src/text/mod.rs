@@ -199,8 +199,8 @@ pub fn long_text(value: &Datum) -> Option<&str> {
     (text.len() >= alluvium_base::memory::LARGE_BYTES).then_some(&**text)
 }
 
-/// Appends a value as the type's output function prints it. NULL appends nothing. 54000 where the text is too long, 53200 where
-/// there is no memory for it, and the error of an interrupt.
+/// Appends a value as the type's output function prints it. NULL appends nothing. Fails with 54000 where the text is
+/// too long, 53200 where there is no memory for it, and the error of an interrupt.
 pub fn format(value: &Datum, data_type: DataType, context: &EvalContext, out: &mut String) -> Result<()> {
     match value {
         Datum::Null => {}

@@ -11,7 +11,7 @@ use crate::functions::extensions::extension_of_type;
 use crate::text_search::objects::{self, TextSearchKind};
 use crate::{BaseType, DataType, TypeLookup};
 
-/// A built-in type by a name that may be in quotes: `int4`, `"pg_catalog"."int4"`.
+/// Looks up a built-in type by a name that may be in quotes: `int4`, `"pg_catalog"."int4"`.
 fn built_in_type(text: &str) -> Result<DataType> {
     if !text.contains('"') {
         return DataType::from_name(text);
@@ -131,7 +131,7 @@ pub(super) fn format_object(oid: u32, base: BaseType, context: &EvalContext, out
     }
 }
 
-/// The type of a name, built in or made by users. 42704 when there is none.
+/// Looks up a built-in or user-defined type by name. Fails with 42704 when there is none.
 pub fn type_by_name(name: &str, context: &EvalContext) -> Result<DataType> {
     let existing = built_in_type(name).and_then(|found| {
         let is_found = |catalog: &dyn crate::TypeLookup| {

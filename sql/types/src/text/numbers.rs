@@ -168,7 +168,7 @@ fn put_special(value: f64, out: &mut String) -> bool {
     true
 }
 
-/// `%.{digits}g` of C.
+/// Appends a float as C's `%.{digits}g` formats it.
 fn put_rounded(value: f64, digits: usize, out: &mut String) {
     let text = format!("{value:.*e}", digits - 1);
     let (mantissa, exponent) = text.split_once('e').unwrap_or((&text, "0"));

@@ -14,7 +14,7 @@ use crate::Datum;
 use crate::extension::text_search::TSVECTOR;
 use crate::functions::EvalContext;
 
-/// A configuration with the dictionaries that have been needed so far.
+/// A text analyzer: a text search configuration with the dictionaries that it has loaded so far.
 pub(super) struct Analyzer<'a> {
     pub context: &'a EvalContext,
     mappings: &'a Mappings,
@@ -102,7 +102,7 @@ impl<'a> Analyzer<'a> {
     }
 }
 
-/// The vector of words that [`Analyzer::add_words`] has found.
+/// Builds a `tsvector` from the words that [`Analyzer::add_words`] has found.
 pub(super) fn vector_of(words: Vec<(String, Position)>) -> Result<Datum> {
     Ok(TSVECTOR.datum(vector::build(words, MAX_POSITIONS - 1)?))
 }

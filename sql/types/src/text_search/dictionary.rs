@@ -59,9 +59,9 @@ pub(super) fn stop_words(language: &str) -> Option<&'static StopWords> {
 /// The algorithm of a dictionary. The discriminant is `pg_ts_template.oid`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Template {
-    /// Lower case and stop words.
+    /// Converts words to lower case and removes stop words.
     Simple = 3727,
-    /// Lower case, stop words and a stemmer.
+    /// Converts words to lower case, removes stop words and applies a stemmer.
     Snowball = 13_150,
     /// Removes accents and passes the word on to the next dictionary. It belongs to the extension of its name.
     Unaccent = 9600,
@@ -71,7 +71,7 @@ impl Template {
     /// All dictionary templates.
     pub const ALL: [Self; 3] = [Self::Simple, Self::Snowball, Self::Unaccent];
 
-    /// `pg_ts_template.tmplname`
+    /// Returns the value of `pg_ts_template.tmplname`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Simple => "simple",
@@ -92,7 +92,7 @@ pub struct Dictionary {
 
 /// A dictionary's result for a token.
 pub(super) enum Outcome {
-    /// The next dictionary gets the token.
+    /// The token is not recognized, and is passed to the next dictionary.
     Unknown,
     /// The next dictionary gets this in the place of the token.
     Filtered(String),
@@ -100,7 +100,7 @@ pub(super) enum Outcome {
     Lexeme(String),
 }
 
-/// A dictionary whose options have been read.
+/// A text search dictionary with parsed options, ready to turn tokens into lexemes.
 #[derive(Clone, Copy)]
 pub(super) struct Lexizer {
     template: Template,

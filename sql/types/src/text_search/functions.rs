@@ -56,7 +56,7 @@ pub(crate) const ANALYSIS: &[ScalarFunction] = configured! {
     "ts_headline" [T::JSONB, Q, T::TEXT] T::JSONB, to_headline;
 };
 
-/// The functions and operators of vectors.
+/// The functions and operators of `tsvector`.
 pub(crate) const OF_VECTORS: &[ScalarFunction] = &[
     scalar("@@", &[V, Q], T::BOOL, |_, args| test(&args[0], &args[1])).infix(),
     scalar("@@", &[Q, V], T::BOOL, |_, args| test(&args[1], &args[0])).infix(),
@@ -100,7 +100,7 @@ pub(crate) const OF_VECTORS: &[ScalarFunction] = &[
     }),
 ];
 
-/// The functions and operators of queries.
+/// The functions and operators of `tsquery`.
 pub(crate) const OF_QUERIES: &[ScalarFunction] = &[
     scalar("&&", &[Q, Q], Q, |_, args| join(Operator::And, args)).infix(),
     scalar("||", &[Q, Q], Q, |_, args| join(Operator::Or, args)).infix(),

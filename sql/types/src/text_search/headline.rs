@@ -250,8 +250,8 @@ impl Headline<'_> {
         Ok(rated.into_iter().min_by_key(|(_, rating)| Reverse(*rating)).map(|(excerpt, _)| excerpt))
     }
 
-    /// Splits the covers into fragments that are short enough, and that begin and end with hits. Each comes with its
-    /// length and its number of hits.
+    /// Splits the covers (spans that match the query) into fragments that are short enough, and that begin and end with
+    /// query words. Returns each fragment with its length and its number of query words.
     fn fragments(&self, covers: &[Range<usize>]) -> Result<Vec<(Range<usize>, usize, usize)>> {
         let mut fragments = Vec::new();
         for cover in covers {
@@ -295,7 +295,7 @@ impl Headline<'_> {
         start..end
     }
 
-    /// Shows the fragments with the most hits, the shortest first.
+    /// Selects for the headline the fragments with the most query words, the shortest first.
     fn show_fragments(&mut self, covers: &[Range<usize>]) -> Result<()> {
         let mut fragments = self.fragments(covers)?;
         fragments.sort_by_key(|(_, words, hits)| (Reverse(*hits), *words));

@@ -79,7 +79,8 @@ pub(super) fn selected(filter: JsonRef<'_>) -> Result<Vec<Scalar>> {
     Ok(kinds)
 }
 
-/// The vector of the scalars of some kinds. A position is left free after each, so that no phrase spans two.
+/// Builds a `tsvector` from the JSON scalars of the given kinds. A position is left free after each, so that no phrase
+/// spans two.
 pub(super) fn vector(analyzer: &mut Analyzer<'_>, document: &Datum, kinds: &[Scalar]) -> Result<Datum> {
     let text = text_of(document)?;
     let mut count = 0;

@@ -15,7 +15,8 @@ const ENTRY_BYTES: usize = 128;
 /// The number of documents that contain a lexeme, and the number of its occurrences.
 type Counts = [i32; 2];
 
-/// Counts by lexeme. Beyond the limit they are written as sorted runs, whose partial counts are added at the end.
+/// The counts of `ts_stat` for each lexeme. Beyond the memory limit they are written as sorted runs, whose partial
+/// counts are added at the end.
 pub(super) struct LexemeCounts {
     recent: BTreeMap<Vec<u8>, Counts>,
     recent_bytes: usize,

@@ -15,7 +15,7 @@ use crate::text::{quote_identifier, split_qualified_name};
 /// `pg_ts_parser.oid` of `default`, the only parser.
 pub const PARSER_OID: u32 = 3722;
 
-/// The setting that names the configuration for calls without one.
+/// The setting that names the text search configuration for calls without one.
 pub const DEFAULT_SETTING: &str = "default_text_search_config";
 
 const PG_CATALOG_OID: u32 = 11;
@@ -49,7 +49,7 @@ impl TextSearchKind {
 /// For the number of each type of token, the OIDs of the dictionaries that are consulted in turn.
 pub type Mappings = BTreeMap<u8, Vec<u32>>;
 
-/// The definition of an object.
+/// The definition of a text search configuration or dictionary.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[allow(missing_docs)]
 pub enum TextSearchDefinition {
@@ -57,7 +57,7 @@ pub enum TextSearchDefinition {
     Dictionary(Dictionary),
 }
 
-/// A configuration or a dictionary.
+/// A text search configuration or dictionary.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[allow(missing_docs)]
 pub struct TextSearchObject {
@@ -100,7 +100,7 @@ impl TextSearchObject {
     }
 }
 
-/// The objects of `pg_catalog`, by OID. They cannot be changed.
+/// Returns the text search configurations and dictionaries of `pg_catalog`, by OID. They cannot be changed.
 pub fn built_in() -> &'static [TextSearchObject] {
     static ALL: LazyLock<Vec<TextSearchObject>> = LazyLock::new(|| {
         let object = |oid, name: &str, definition| {
@@ -137,23 +137,23 @@ pub fn built_in() -> &'static [TextSearchObject] {
     &ALL
 }
 
-/// The built-in object of an OID.
+/// Looks up a built-in text search configuration or dictionary by OID.
 pub fn built_in_by_oid(oid: u32) -> Option<&'static TextSearchObject> {
     built_in().binary_search_by_key(&oid, |object| object.oid).ok().map(|at| &built_in()[at])
 }
 
-/// The object of an OID, if it is of this kind.
+/// Looks up a text search object of the given kind by OID.
 fn by_oid(kind: TextSearchKind, oid: u32, context: &EvalContext) -> Option<&TextSearchObject> {
     built_in_by_oid(oid).or_else(|| context.types()?.text_search_object(oid)).filter(|object| object.kind() == kind)
 }
 
-/// The mappings of the configuration of an OID.
+/// Returns the mappings from token types to dictionaries for the text search configuration with this OID.
 pub(super) fn mappings(oid: u32, context: &EvalContext) -> Result<&Mappings> {
     let kind = TextSearchKind::Configuration;
     by_oid(kind, oid, context).and_then(TextSearchObject::mappings).ok_or_else(|| kind.undefined(&oid.to_string()))
 }
 
-/// The dictionary of an OID.
+/// Looks up a text search dictionary by OID.
 pub(super) fn dictionary(oid: u32, context: &EvalContext) -> Result<&Dictionary> {
     let kind = TextSearchKind::Dictionary;
     by_oid(kind, oid, context).and_then(TextSearchObject::dictionary).ok_or_else(|| kind.undefined(&oid.to_string()))
@@ -191,7 +191,7 @@ pub(crate) fn name_of(kind: TextSearchKind, oid: u32, context: &EvalContext) -> 
     })
 }
 
-/// The OID of the session's default configuration.
+/// Returns the OID of the session's default text search configuration.
 pub(super) fn current(context: &EvalContext) -> Result<u32> {
     oid_of(TextSearchKind::Configuration, &context.session.system_information().setting(DEFAULT_SETTING)?, context)
 }

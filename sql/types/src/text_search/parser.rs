@@ -153,12 +153,12 @@ impl<'a> Tokens<'a> {
         self.text[at..].find(|next| !test(next)).map_or(self.text.len(), |length| at + length)
     }
 
-    /// The end of one digit or more.
+    /// Returns the end offset of the run of digits at `at`, or `None` if there is no digit.
     fn digits(&self, at: usize) -> Option<usize> {
         self.byte(at).is_ascii_digit().then(|| self.end_of(at, |next| next.is_ascii_digit()))
     }
 
-    /// The end of a separator and the digits after it.
+    /// Returns the end offset of a separator and the digits after it.
     fn digits_after(&self, separator: u8, at: usize) -> Option<usize> {
         (self.byte(at) == separator).then(|| self.digits(at + 1)).flatten()
     }
@@ -322,13 +322,13 @@ impl<'a> Tokens<'a> {
         longest.map(|end| (T::File, end))
     }
 
-    /// The end of an XML name.
+    /// Returns the end offset of an XML name.
     fn name(&self, at: usize) -> Option<usize> {
         let begins = self.byte(at).is_ascii_alphabetic() || matches!(self.byte(at), b':' | b'_');
         begins.then(|| self.end_of(at, |next| is_alphanumeric(next) || matches!(next, ':' | '_' | '.' | '-')))
     }
 
-    /// The end of an entity that continues at `at`, after its `&`.
+    /// Returns the end offset of an entity that continues at `at`, after its `&`.
     fn entity(&self, at: usize) -> Option<usize> {
         let end = match self.text.as_bytes()[at..] {
             [b'#', b'x' | b'X', digit, ..] if digit.is_ascii_hexdigit() => {
@@ -339,7 +339,7 @@ impl<'a> Tokens<'a> {
         (self.byte(end) == b';').then_some(end + 1)
     }
 
-    /// The end of a tag, a declaration or a comment that continues at `at`, after its `<`.
+    /// Returns the end offset of a tag, a declaration or a comment that continues at `at`, after its `<`.
     fn tag(&mut self, at: usize) -> Option<usize> {
         let name_start = match self.text.as_bytes()[at..] {
             [b'!', b'-', b'-', ..] => {
@@ -364,7 +364,7 @@ impl<'a> Tokens<'a> {
         self.attributes(end)
     }
 
-    /// The end of the attributes of a tag, and of its `>`.
+    /// Returns the end offset of the attributes of a tag, and of its `>`.
     fn attributes(&self, mut at: usize) -> Option<usize> {
         loop {
             at = self.end_of(at, |next| {

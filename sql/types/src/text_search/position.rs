@@ -13,7 +13,7 @@ pub(super) fn weight_of(letter: char) -> Option<usize> {
 pub(super) struct Position(pub u16);
 
 impl Position {
-    /// The highest number, which all later words share.
+    /// The highest word position. All later words of a document share it.
     pub const MAX: usize = (1 << 14) - 1;
     /// The mark of a lexeme without positions.
     pub const NONE: Self = Self(0);

@@ -18,10 +18,10 @@ use super::{MAX_VALUE_BYTES, quote, take, take_lexeme};
 const OPERAND: u8 = 0;
 pub(super) const NOT: u8 = 1;
 
-/// Limit on the stored form.
+/// The maximum size of a stored `tsquery`.
 const MAX_STORED_BYTES: usize = 4 * MAX_VALUE_BYTES;
 
-/// A leaf of a query.
+/// A leaf of a `tsquery`.
 #[derive(Clone, Copy, Debug)]
 pub struct Operand<'a> {
     /// The lexeme, in UTF-8.
@@ -120,7 +120,7 @@ pub(super) fn negate(mut query: Vec<u8>) -> Vec<u8> {
     query
 }
 
-/// The root of a query.
+/// The root of a `tsquery`.
 #[derive(Clone, Copy)]
 #[allow(missing_docs)]
 pub enum Node<'a> {
@@ -171,7 +171,7 @@ impl<'a> Query<'a> {
         self.nodes().filter_map(|node| if let Node::Operand(operand) = node { Some(operand) } else { None })
     }
 
-    /// The part that an index can search for; empty if there is none.
+    /// Returns the part of the query that an index can search for; empty if there is none.
     pub(super) fn indexable(self) -> Result<Vec<u8>> {
         stack::check()?;
         Ok(match self.node() {
@@ -185,7 +185,7 @@ impl<'a> Query<'a> {
     }
 }
 
-/// Text output.
+/// Appends a stored `tsquery` as text.
 pub(crate) fn format(stored: &[u8], out: &mut String) {
     enum Step<'a> {
         /// A query, and the lowest precedence that needs no parentheses.
@@ -228,7 +228,7 @@ pub(crate) fn format(stored: &[u8], out: &mut String) {
     }
 }
 
-/// Binary input.
+/// Reads a `tsquery` in the binary wire format.
 pub(crate) fn receive(mut message: &[u8]) -> Option<Vec<u8>> {
     let mut nodes = Vec::new();
     for _ in 0..u32::from_be_bytes(take(&mut message)?) {
@@ -261,7 +261,7 @@ pub(crate) fn receive(mut message: &[u8]) -> Option<Vec<u8>> {
     (message.is_empty() && built.len() <= 1).then(|| built.pop().unwrap_or_default())
 }
 
-/// Binary output.
+/// Appends a stored `tsquery` in the binary wire format.
 pub(crate) fn send(stored: &[u8], out: &mut Vec<u8>) {
     out.extend((Query(stored).nodes().count() as u32).to_be_bytes());
     for node in Query(stored).nodes() {

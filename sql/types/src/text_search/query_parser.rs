@@ -19,7 +19,7 @@ fn is_operator(character: char) -> bool {
     matches!(character, '!' | '&' | '|' | '(' | ')' | '<')
 }
 
-/// A position in the text of a vector or a query.
+/// A scanner over the text of a `tsvector` or a `tsquery`.
 pub(super) struct Scanner<'a> {
     text: &'a str,
     rest: &'a str,
@@ -129,7 +129,7 @@ impl<'a> Scanner<'a> {
     }
 }
 
-/// The phrase operator of a distance. 22023 if it is out of range.
+/// Returns the phrase operator of a distance. Fails with 22023 if it is out of range.
 pub(super) fn phrase(distance: i64) -> Result<Operator> {
     const MAX: u16 = Position::MAX as u16 + 1;
     u16::try_from(distance).ok().filter(|distance| *distance <= MAX).map(Operator::Phrase).ok_or_else(|| {

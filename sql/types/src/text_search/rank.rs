@@ -10,7 +10,7 @@ use super::position::Position;
 use super::vector::Entry;
 use super::{Node, Operand, Operator, Query, Vector};
 
-/// The value of an occurrence of each weight, D to A.
+/// The ranking value of a lexeme occurrence for each weight label, from D to A.
 pub(super) type Weights = [f32; 4];
 
 pub(super) const DEFAULT_WEIGHTS: Weights = [0.1, 0.2, 0.4, 1.0];
@@ -30,7 +30,7 @@ fn length(vector: Vector<'_>) -> f64 {
     vector.entries().map(|entry| entry.positions().len().max(1)).sum::<usize>() as f64
 }
 
-/// `ts_rank`
+/// Implements `ts_rank`.
 pub(super) fn by_frequency(weights: &Weights, vector: Vector<'_>, query: Query<'_>, normalization: i32) -> Result<f32> {
     let lexemes = vector.entries().len() as f64;
     let mut operands: SmallVec<[Operand<'_>; 8]> = query.operands().collect();
@@ -144,7 +144,7 @@ fn first_cover(words: &[(Position, &[u8])], query: Query<'_>) -> Result<Option<s
     Ok(None)
 }
 
-/// `ts_rank_cd`
+/// Implements `ts_rank_cd`.
 pub(super) fn by_covers(weights: &Weights, vector: Vector<'_>, query: Query<'_>, normalization: i32) -> Result<f32> {
     let mut words = Vec::new();
     for operand in query.operands() {

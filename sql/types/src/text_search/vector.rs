@@ -133,7 +133,7 @@ pub(super) fn build<L: AsRef<[u8]>>(mut words: Vec<(L, Position)>, max_positions
     Ok(out)
 }
 
-/// Text input.
+/// Parses a `tsvector` from text into its stored form.
 pub(crate) fn parse(text: &str) -> Result<Vec<u8>> {
     let mut scanner = Scanner::new(text, Notation::Vector);
     let mut words = Vec::new();
@@ -162,7 +162,7 @@ pub(crate) fn parse(text: &str) -> Result<Vec<u8>> {
     build(words, MAX_POSITIONS)
 }
 
-/// Text output.
+/// Appends a stored `tsvector` as text.
 pub(crate) fn format(stored: &[u8], out: &mut String) {
     for (at, entry) in Vector::new(stored).entries().enumerate() {
         out.extend((at > 0).then_some(' '));
@@ -174,7 +174,7 @@ pub(crate) fn format(stored: &[u8], out: &mut String) {
     }
 }
 
-/// Binary input.
+/// Reads a `tsvector` in the binary wire format.
 pub(crate) fn receive(mut message: &[u8]) -> Option<Vec<u8>> {
     let mut words = Vec::new();
     for _ in 0..u32::from_be_bytes(take(&mut message)?) {
@@ -187,7 +187,7 @@ pub(crate) fn receive(mut message: &[u8]) -> Option<Vec<u8>> {
     build(words, MAX_POSITIONS).ok().filter(|_| message.is_empty())
 }
 
-/// Binary output.
+/// Appends a stored `tsvector` in the binary wire format.
 pub(crate) fn send(stored: &[u8], out: &mut Vec<u8>) {
     let entries = Vector::new(stored).entries();
     out.extend((entries.len() as u32).to_be_bytes());

@@ -97,8 +97,9 @@ impl Array {
     /// Most dimensions of an array, as in PostgreSQL.
     pub const MAX_DIMENSIONS: usize = 6;
 
-    /// An array without a check of its size, and without a poll. It is for values that have passed [`Parts`](crate::Parts) before, such as
-    /// stored ones, and for those that the catalog bounds. `tests/repository/tidy.rs` lists the files that may call it.
+    /// Creates an array without checking its size or the interrupt. It is for values that have passed
+    /// [`Parts`](crate::Parts) before, such as stored ones, and for those that the catalog bounds.
+    /// `tests/repository/tidy.rs` lists the files that may call it.
     pub fn unchecked(element: DataType, dimensions: Vec<(u32, i32)>, elements: Vec<Datum>) -> Datum {
         Datum::Array(Arc::new(Self { element, dimensions, elements, _sealed: Sealed }))
     }

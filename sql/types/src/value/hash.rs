@@ -32,7 +32,7 @@ pub fn row_bytes(row: &[Datum]) -> usize {
     24 + row.iter().map(|datum| size_of::<Datum>() + datum.heap_bytes()).sum::<usize>()
 }
 
-/// Distinct rows, numbered from 0 as they come.
+/// A set of distinct rows, numbered from 0 in insertion order.
 #[derive(Default)]
 pub struct RowSet {
     rows: Vec<Row>,
@@ -50,13 +50,13 @@ impl RowSet {
         self.rows.is_empty()
     }
 
-    /// The number of an equal row.
+    /// Returns the index of an equal row.
     #[inline]
     pub fn find(&self, row: &[Datum]) -> Option<usize> {
         self.find_hashed(hash_row(row), row)
     }
 
-    /// The number of a row with identical values, given the row's [`hash_row`].
+    /// Returns the index of a row with identical values, given the row's [`hash_row`].
     #[inline]
     pub fn find_identical(&self, hash: u64, row: &[Datum]) -> Option<usize> {
         let found = self.table.find(hash, |index| rows_identical(&self.rows[*index as usize], row));

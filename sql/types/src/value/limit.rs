@@ -81,7 +81,8 @@ impl Datum {
     }
 }
 
-/// The memory of the elements of an array or the fields of a row. 54000 if they are too large together.
+/// Returns the memory of the elements of an array or the fields of a row. Fails with 54000 if they are too large
+/// together.
 pub(super) fn measure_parts(parts: &[Datum]) -> Result<usize> {
     parts.iter().try_fold(0, |before, part| {
         let bytes = before + size_of::<Datum>() + part.heap_bytes();

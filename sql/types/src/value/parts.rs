@@ -10,7 +10,8 @@ use alluvium_base::{memory, supervision};
 
 use crate::{Array, DataType, Datum, Record, RowType};
 
-/// The fields of a row or the elements of an array so far. Together they are within [`memory::max_value_bytes`].
+/// A builder that collects the fields of a row or the elements of an array. Together they are within
+/// [`memory::max_value_bytes`].
 #[derive(Debug, Default)]
 pub struct Parts {
     values: Vec<Datum>,
@@ -19,7 +20,7 @@ pub struct Parts {
 }
 
 impl Parts {
-    /// Makes all parts, one after another. Errors as for [`Parts::push`].
+    /// Collects fields or elements from an iterator. Errors as for [`Parts::push`].
     #[inline]
     pub fn collect(parts: impl IntoIterator<Item = Result<Datum>>) -> Result<Self> {
         let parts = parts.into_iter();
@@ -37,7 +38,8 @@ impl Parts {
         Ok(Self { values, bytes })
     }
 
-    /// Copies of several runs of parts, one after another. Errors as for [`Parts::push`], before anything is copied.
+    /// Concatenates copies of several slices of fields or elements. Errors as for [`Parts::push`], before anything is
+    /// copied.
     pub fn concat<'a>(runs: impl IntoIterator<Item = &'a [Datum]> + Clone) -> Result<Self> {
         let mut bytes = 0;
         let mut count = 0;
@@ -61,7 +63,8 @@ impl Parts {
         Ok(Self { values: Vec::with_capacity(count), bytes: 0 })
     }
 
-    /// Adds a part. 54000 beyond the size limit of values, 53200 beyond the memory limit, and the error of an interrupt.
+    /// Adds a field or an element. Fails with 54000 beyond the size limit of values, 53200 beyond the memory limit, and
+    /// the error of an interrupt.
     #[inline]
     pub fn push(&mut self, part: Datum) -> Result<()> {
         self.bytes += size_of::<Datum>() + part.heap_bytes();
@@ -73,17 +76,17 @@ impl Parts {
         Ok(())
     }
 
-    /// The parts so far.
+    /// Returns the fields or elements collected so far.
     pub fn as_slice(&self) -> &[Datum] {
         &self.values
     }
 
-    /// The number of parts.
+    /// Returns the number of fields or elements.
     pub fn len(&self) -> usize {
         self.values.len()
     }
 
-    /// Whether there is no part.
+    /// Returns whether there is no field or element.
     pub fn is_empty(&self) -> bool {
         self.values.is_empty()
     }
@@ -104,7 +107,7 @@ impl Parts {
         self.into_array(element, dimensions)
     }
 
-    /// The row of these fields. 54001 when rows nest too deeply in it.
+    /// Returns the row of these fields. Fails with 54001 when rows nest too deeply in it.
     pub fn into_record(self, row_type: &Arc<RowType>) -> Result<Datum> {
         Record::within_depth(row_type, self.values)
     }

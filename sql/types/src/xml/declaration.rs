@@ -5,7 +5,7 @@ use xmlparser::{Stream, XmlCharExt};
 
 use super::escape::append;
 
-/// The pseudo-attributes of a declaration. All are `None` for a value without one.
+/// The pseudo-attributes of an XML declaration. All are `None` for a value without one.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Declaration<'a> {
     pub version: Option<&'a str>,
@@ -14,7 +14,7 @@ pub(super) struct Declaration<'a> {
 }
 
 impl<'a> Declaration<'a> {
-    /// The declaration of a text, and the text after it. `None` if it is malformed.
+    /// Splits a text into its XML declaration and the text after it. Returns `None` if it is malformed.
     pub fn split(text: &'a str) -> Option<(Self, &'a str)> {
         // `<?xml-stylesheet` begins a processing instruction.
         let Some(rest) = text.strip_prefix("<?xml").filter(|rest| !rest.starts_with(|c: char| c.is_xml_name())) else {
@@ -40,7 +40,7 @@ impl<'a> Declaration<'a> {
         Self::split(text).unwrap_or((Self::default(), text))
     }
 
-    /// The text, without the encoding. It is empty if it would only state defaults.
+    /// Returns the XML declaration as text, without the encoding. It is empty if it would only state defaults.
     pub fn printed(self) -> String {
         let version = self.version.unwrap_or("1.0");
         match self.standalone {
@@ -52,7 +52,7 @@ impl<'a> Declaration<'a> {
     }
 }
 
-/// Takes ` name="value"` if it comes next.
+/// Consumes ` name="value"` if it comes next.
 fn attribute<'a>(stream: &mut Stream<'a>, name: &'static str) -> Option<&'a str> {
     let mut ahead = *stream;
     ahead.consume_spaces().ok()?;
@@ -65,7 +65,7 @@ fn attribute<'a>(stream: &mut Stream<'a>, name: &'static str) -> Option<&'a str>
     Some(value)
 }
 
-/// The output of a value.
+/// Appends an `xml` value as the type's output function prints it.
 pub(super) fn print(text: &str, out: &mut String) {
     let (declaration, body) = Declaration::of_value(text);
     let printed = declaration.printed();

@@ -12,7 +12,8 @@ use crate::functions::documents::json_build::plain;
 use crate::functions::strings::binary_string::encode_base64;
 use crate::{BaseType, DataType, Datum, text};
 
-/// The place of a text, which decides the characters that are escaped. The spellings are those of PostgreSQL.
+/// The context of a text within XML, which decides the characters that are escaped. The spellings are those of
+/// PostgreSQL.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Place {
     /// An SQL value as content.
@@ -25,7 +26,7 @@ pub(super) enum Place {
     Attribute,
 }
 
-/// The bytes of plain text between two polls.
+/// The number of bytes of plain text between two interrupt checks.
 const POLL_BYTES: usize = 1 << 16;
 
 /// Appends a text within the limits of memory and of the size of values.
@@ -122,7 +123,7 @@ fn infinite(kind: &str) -> SqlError {
 }
 
 fn write_binary(bytes: &[u8], is_hex: bool, out: &mut String) -> Result<()> {
-    /// The bytes of a line of 72 characters.
+    /// The number of input bytes that encode to a line of 72 characters.
     const LINE_BYTES: usize = 54;
     for (at, line) in bytes.chunks(LINE_BYTES).enumerate() {
         if is_hex {

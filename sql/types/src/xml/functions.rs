@@ -40,7 +40,7 @@ pub(super) static FUNCTIONS: &[ScalarFunction] = &[
 
 macro_rules! mappings {
     ($($name:literal($($arg:expr),*))*) => {
-        /// The mappings of tables to XML, which answer 0A000.
+        /// The functions that map tables to XML. They are not supported, and fail with 0A000.
         pub(super) static MAPPINGS: &[ScalarFunction] = &[$(
             scalar($name, &[$($arg,)* T::BOOL, T::BOOL, T::TEXT], X, |_, _| Err(SqlError::unsupported(concat!($name, "()"))))
                 .volatile(),
@@ -138,7 +138,7 @@ fn xpath(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
     })
 }
 
-/// Whether an expression has any value other than an empty node-set.
+/// Returns whether an XPath expression has any value other than an empty node-set.
 pub(super) fn exists(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     search(args, |_, value| Ok(Datum::Bool(!matches!(value, Value::NodeSet(nodes) if nodes.is_empty()))))
 }

@@ -31,7 +31,7 @@ impl Part {
     }
 }
 
-/// The indented text of a value. 2200M if it is malformed.
+/// Returns the indented text of a value. Fails with 2200M if it is malformed.
 pub(super) fn indent(text: &str, shape: Shape) -> Result<String> {
     let mut current = Element::default();
     let mut ancestors = Vec::new();

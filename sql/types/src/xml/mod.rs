@@ -33,7 +33,7 @@ use crate::extension::{Cast, ExtensionType, Order};
 use crate::functions::EvalContext;
 use crate::{BaseType, DataType, Datum, TypeInfo};
 
-/// The data type.
+/// The data type `xml`.
 pub const TYPE: DataType = DataType::new(BaseType::Xml);
 
 const INVALID_DOCUMENT: SqlState = SqlState::new("2200M");
@@ -70,7 +70,7 @@ const fn to_string(to: BaseType, convert: fn(&Datum) -> Result<Datum>) -> Cast {
     Cast { from: BaseType::Xml, to, context: CastContext::Assignment, convert }
 }
 
-/// The shape that `xmloption` requires.
+/// Returns the form, document or content, that `xmloption` requires.
 fn shape_of(context: &EvalContext) -> Shape {
     Shape::document_if(context.formats.now().xml_is_document)
 }

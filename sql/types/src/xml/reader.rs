@@ -19,10 +19,10 @@ const MAX_ENTITY_DEPTH: usize = 16;
 /// Entities may expand to this many bytes, plus [`EXPANSION_FACTOR`] times the size of the document.
 const EXPANSION_BYTES: usize = 1 << 20;
 const EXPANSION_FACTOR: usize = 5;
-/// The charge for a reference, so that empty entities count too.
+/// The number of bytes that each entity reference counts against the expansion limit, so that empty entities count too.
 const REFERENCE_BYTES: usize = 8;
 
-/// The two forms of a value.
+/// The two forms of an `xml` value: document and content.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Shape {
     /// One element at the top.
@@ -302,7 +302,7 @@ impl Reader<'_> {
     }
 }
 
-/// Takes the text up to the next reference, and the reference. The latter is returned without `&` and `;`.
+/// Consumes the text up to the next reference, and the reference. The latter is returned without `&` and `;`.
 fn next_reference<'a>(rest: &mut &'a str) -> Result<Option<(&'a str, &'a str)>> {
     let Some((before, after)) = rest.split_once('&') else { return Ok(None) };
     supervision::poll()?;

@@ -13,7 +13,7 @@ use super::reader::{self, Event, Name, Shape, malformed};
 
 pub(super) const XML_NAMESPACE: &str = "http://www.w3.org/XML/1998/namespace";
 
-/// The position of the declaration of the prefix `xml`, which the root has.
+/// The position in the tree of the built-in namespace declaration for the prefix `xml`, which belongs to the root.
 const BUILTIN: usize = 1;
 
 /// A node. An element is followed by its declarations of namespaces, its attributes and its descendants.
@@ -33,11 +33,11 @@ pub(super) struct Entry {
     is_cdata: bool,
 }
 
-/// A document. The root is at position 0.
+/// A parsed XML document. The root is at position 0.
 pub(super) struct Tree(pub Vec<Entry>);
 
 impl Tree {
-    /// Parses a document. 2200M if it is malformed or uses an undeclared prefix.
+    /// Parses a document. Fails with 2200M if it is malformed or uses an undeclared prefix.
     pub fn parse(text: &str) -> Result<Self> {
         let mut builder = Builder::default();
         builder.add(Kind::Root, "", "")?;
@@ -48,7 +48,7 @@ impl Tree {
         Ok(Self(builder.entries))
     }
 
-    /// The declarations and attributes of a node.
+    /// Returns the namespace declarations and attributes of a node.
     pub fn properties(&self, at: usize) -> impl Iterator<Item = usize> + '_ {
         (at + 1..self.0[at].end).take_while(|next| matches!(self.0[*next].kind, Kind::Namespace | Kind::Attribute))
     }
@@ -63,7 +63,7 @@ impl Tree {
         self.0[at].namespace.map(|declaration| self.0[declaration].value.as_str())
     }
 
-    /// The declarations in scope at an element.
+    /// Returns the namespace declarations in scope at an element.
     pub fn namespaces(&self, at: usize) -> Vec<usize> {
         let ancestors = std::iter::successors(Some(at), |at| (*at > 0).then(|| self.0[*at].parent));
         let declared =
@@ -106,7 +106,7 @@ impl Tree {
         }
     }
 
-    /// Appends a child node. An element also gets the `inherited` declarations.
+    /// Appends a child node. An element also gets the `inherited` namespace declarations.
     fn write_markup(&self, at: usize, inherited: &[usize], out: &mut String) -> Result<()> {
         supervision::descend()?;
         let Entry { kind, name, value, is_cdata, .. } = &self.0[at];
@@ -159,7 +159,7 @@ struct Builder {
     entries: Vec<Entry>,
     /// The position of the innermost open element, or of the root.
     current: usize,
-    /// The declarations of each prefix that are in scope, innermost last.
+    /// The namespace declarations of each prefix that are in scope, innermost last.
     scopes: HashMap<Rc<str>, Vec<usize>>,
     /// All names, so that each is allocated once.
     names: HashSet<Rc<str>>,

@@ -26,7 +26,7 @@ use crate::{Value, VectorIndex};
 /// The least memory that a build uses.
 const MIN_MEMORY_BYTES: usize = 1 << 20;
 
-/// Makes the entries of an index from all rows of its table.
+/// Builds the entries of a vector index from all rows of its table.
 pub struct Builder {
     output: Output,
     /// The rows without a prefix of leading index columns. They need no sorting.
@@ -35,7 +35,7 @@ pub struct Builder {
     prefixed: Sorter,
 }
 
-/// The resources of a build, and its entries so far.
+/// The resources of a vector index build, and the index entries that it has produced so far.
 struct Output {
     index: VectorIndex,
     memory_bytes: usize,
@@ -47,7 +47,8 @@ struct Output {
 }
 
 impl Builder {
-    /// A build in about `memory_bytes`, and at least 1 MB, with temporary files in `space`.
+    /// Starts an index build that uses about `memory_bytes` of memory, but at least 1 MB. Temporary files are created
+    /// in `space`.
     pub fn new(index: &VectorIndex, memory_bytes: usize, space: &Arc<SpillSpace>) -> Self {
         let memory_bytes = memory_bytes.max(MIN_MEMORY_BYTES);
         let sorter = || Sorter::new(memory_bytes / 4, Arc::clone(space));
@@ -56,7 +57,7 @@ impl Builder {
         Self { plain: output.spool(), prefixed: sorter(), output }
     }
 
-    /// Adds a row. Rows may come in any order, each key once. 22000 if the vector has other dimensions.
+    /// Adds a row. Rows may come in any order, each key once. Fails with 22000 if the vector has other dimensions.
     pub fn push(&mut self, key: &[u8], value: &Value) -> Result<()> {
         match self.output.index.locate(value)? {
             (prefix, Point::Loose(loose)) => {
@@ -70,7 +71,8 @@ impl Builder {
         }
     }
 
-    /// Calls `put` with all entries, in ascending order. They belong in a tree that has no others, except pending ones.
+    /// Calls `put` with all index entries in ascending order. The target tree must hold no other entries, except
+    /// pending entries (rows that await placement).
     pub fn finish(self, put: &mut dyn FnMut(&[u8], &[u8]) -> Result<()>) -> Result<()> {
         let Self { mut output, plain, prefixed } = self;
         let mut records = sorted(prefixed)?;
@@ -89,7 +91,7 @@ impl Builder {
     }
 }
 
-/// The entries of a sorter. An interrupt ends its merge.
+/// Returns the sorter's entries in order. An interrupt aborts the merge.
 fn sorted(sorter: Sorter) -> Result<Sorted> {
     let stop = std::cell::OnceCell::new();
     let goes_on = || supervision::poll().map_err(|error| stop.set(error)).is_ok();

@@ -11,7 +11,7 @@ use crate::math::{Points, Random};
 /// The size at which a block is closed.
 const BLOCK_BYTES: usize = 256 << 10;
 
-/// A row as a spool holds it: the length of its key, its point, and its key.
+/// Encodes a row for the build's temporary storage: the length of the key, the vector, and the key.
 pub(super) fn record(key: &[u8], point: &[f32]) -> Vec<u8> {
     let mut record = vec![0; size_of::<u32>() + size_of_val(point) + key.len()];
     let (numbers, rest) = record.split_at_mut(size_of::<u32>() + size_of_val(point));
@@ -22,7 +22,8 @@ pub(super) fn record(key: &[u8], point: &[f32]) -> Vec<u8> {
     record
 }
 
-/// Records in blocks: the first ones in memory, the others in a temporary file.
+/// Temporary storage for the rows that an index build reads several times. The first blocks of records are in memory,
+/// and the rest are in a temporary file.
 pub(super) struct Spool {
     width: usize,
     rows: usize,
@@ -91,7 +92,7 @@ impl Spool {
         visit_block(&self.open)
     }
 
-    /// The points of at most `count` rows.
+    /// Returns the vectors of a random sample of at most `count` rows.
     pub(super) fn sample(&self, count: usize, random: &mut Random) -> Result<Points> {
         let mut points = Points::with_capacity(self.width, count.min(self.rows));
         let mut left = self.rows;

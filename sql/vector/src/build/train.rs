@@ -20,7 +20,7 @@ const MIN_SAMPLE_ROWS: usize = 64;
 const MIN_ROWS_PER_CENTRE: usize = 4;
 /// The memory that centres may use regardless of the build's limit. If they would need more, each cell gets more rows.
 const CENTRE_BYTES: usize = 256 << 20;
-/// The memory of a cell beside its centre and its code.
+/// The memory overhead of a cell (a cluster of vectors), excluding its centre and its quantized code.
 const CELL_BYTES: usize = 256;
 /// The number of refinement passes, in which a row may move to any leaf and not only to the leaves of its group.
 const REFINEMENTS: usize = 1;
@@ -95,7 +95,7 @@ impl Output {
         Ok(centres)
     }
 
-    /// One pass of k-means over all rows and centres.
+    /// Refines the cluster centres with one pass of k-means over all rows.
     fn refine(&self, prefix: &Prefix, rows: &Spool, centres: &[Centre]) -> Result<Vec<Centre>> {
         let mut cache = self.tree_of(prefix, centres)?;
         let mut means = Means::new(self.index.width(), centres.len());

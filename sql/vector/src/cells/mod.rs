@@ -18,12 +18,13 @@ use crate::format::keys::{self, CENTRE, FIRST_BLOCK, ROOT, STATE, TOTALS};
 use crate::format::{Prefix, Slot, State, Totals, posting};
 use crate::math::Centre;
 
-/// The parts of a prefix's cells that have been read or changed, by cell and part. `None` stands for one that does not exist.
+/// A write-back cache of the cells (clusters of vectors) for one value of the index's leading columns. It is keyed by
+/// cell number and part number. `None` marks a part that does not exist.
 pub(crate) struct Cache {
     pub prefix: Prefix,
     parts: HashMap<(u32, u32), Option<Bytes>>,
     changed: BTreeSet<(u32, u32)>,
-    /// The cells of which all parts have been read.
+    /// The cells (clusters of vectors) that have been read completely into the cache.
     whole: HashSet<u32>,
     read_bytes: usize,
 }
@@ -38,7 +39,7 @@ impl Cache {
         self.read_bytes
     }
 
-    /// The keys and values of the changed parts, ascending. `None` is a deletion.
+    /// Returns the keys and values of the changed cache entries in ascending order. A value of `None` is a deletion.
     pub(crate) fn changes(&self) -> impl Iterator<Item = (Vec<u8>, Option<&Bytes>)> {
         self.changed.iter().map(|name| (keys::part(&self.prefix, name.0, name.1), self.parts[name].as_ref()))
     }
@@ -68,7 +69,8 @@ impl Cache {
     }
 }
 
-/// A [`Cache`] with its source. Without a statement the cache holds all cells, as in a build.
+/// Access to cells (clusters of vectors) through a [`Cache`] and the statement that reads missing entries. Without a
+/// statement the cache holds all cells, as in a build.
 pub(crate) struct Cells<'a> {
     pub index: &'a VectorIndex,
     pub statement: Option<&'a Statement>,
@@ -90,7 +92,8 @@ impl Cells<'_> {
         self.cache.changed.insert((cell, part));
     }
 
-    /// Reads the centres of cells together. For a search, their blocks come into memory in the same round trips.
+    /// Reads the centres of several cells (clusters of vectors) in one batch. For a search, the same round trips also
+    /// load the cells' blocks of entries.
     fn read_centres(&mut self, cells: impl Iterator<Item = u32>, breadth: Breadth) -> Result<()> {
         let Some(statement) = self.statement else { return Ok(()) };
         let mut cells: Vec<u32> = cells.filter(|cell| !self.cache.parts.contains_key(&(*cell, CENTRE))).collect();
@@ -106,7 +109,7 @@ impl Cells<'_> {
         self.read(statement, ranges)
     }
 
-    /// Reads all parts of cells together.
+    /// Reads several cells (clusters of vectors) completely, in one batch.
     fn read_whole(&mut self, cells: impl Iterator<Item = u32>) -> Result<()> {
         let Some(statement) = self.statement else { return Ok(()) };
         let mut cells: Vec<u32> = cells.filter(|cell| self.cache.whole.insert(*cell)).collect();
@@ -135,7 +138,7 @@ impl Cells<'_> {
         centre.ok_or_else(|| self.index.damaged("centre"))
     }
 
-    /// The state of a cell, if it exists.
+    /// Returns the state of a cell (a cluster of vectors), if it exists.
     pub(crate) fn find_state(&mut self, cell: u32) -> Result<Option<State>> {
         let stored = self.part(cell, STATE)?;
         stored.map(|stored| State::decode(&stored).ok_or_else(|| self.index.damaged("cell"))).transpose()
@@ -145,7 +148,7 @@ impl Cells<'_> {
         self.find_state(cell)?.ok_or_else(|| self.index.damaged("cell"))
     }
 
-    /// Changes the state of a cell.
+    /// Changes the state of a cell (a cluster of vectors).
     pub(crate) fn update<T>(&mut self, cell: u32, change: impl FnOnce(&mut State) -> T) -> Result<T> {
         let mut state = self.state(cell)?;
         let result = change(&mut state);
@@ -170,7 +173,7 @@ impl Cells<'_> {
         visited.ok_or_else(|| self.index.damaged("block"))
     }
 
-    /// The keys of a cell's postings, ascending.
+    /// Returns the keys of the entries in a cell (a cluster of vectors), in ascending order.
     pub(crate) fn members(&mut self, cell: u32) -> Result<Vec<Bytes>> {
         let mut members = Vec::new();
         let width = self.index.width();
@@ -182,12 +185,12 @@ impl Cells<'_> {
         Ok(members)
     }
 
-    /// The posting that a point would have in a cell.
+    /// Encodes the entry (posting) that a vector would have in `cell`, relative to that cluster's centre.
     pub(crate) fn encode(&mut self, cell: u32, key: &[u8], point: &[f32]) -> Result<Vec<u8>> {
         Ok(posting::encode(key, point, &self.centre(cell)?.to_vec()))
     }
 
-    /// Whether a block has the posting of exactly this point for a key.
+    /// Returns whether the block at `slot` has an entry for `key` that encodes exactly this vector.
     pub(crate) fn has_posting(&mut self, slot: Slot, key: &[u8], point: &[f32]) -> Result<bool> {
         let block = self.part(slot.cell, slot.part)?.unwrap_or_default();
         let Some(range) = posting::find(&block, key, self.index.width()) else { return Ok(false) };
@@ -221,7 +224,8 @@ impl Cells<'_> {
         states.map(|(cell, _)| *cell).collect()
     }
 
-    /// Whether a cell must split, or is a leaf that must dissolve.
+    /// Returns whether a cell (a cluster of vectors) is so large that it must be split, or is a leaf so small that it
+    /// must be dissolved.
     pub(crate) fn is_due(&mut self, cell: u32) -> Result<bool> {
         let Some(State { level, postings, limit, .. }) = self.find_state(cell)? else { return Ok(false) };
         Ok(postings > limit || level == 0 && cell != ROOT && postings < self.index.sizes.least_postings)

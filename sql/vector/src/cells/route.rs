@@ -13,7 +13,7 @@ const PLACEMENT_CELLS: usize = 12;
 /// The number of children whose distances are estimated for each requested cell.
 const CHILDREN_PER_CELL: usize = 32;
 
-/// The purpose of routing, which decides its effort.
+/// The purpose of a search for the nearest clusters, which determines how thorough the search is.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Breadth {
     /// Routing to place a row or a cell. Only centres are read.
@@ -22,13 +22,13 @@ pub(crate) enum Breadth {
     Search,
 }
 
-/// A child of an opened cell.
+/// A child cluster that the search for the nearest clusters has found in a visited parent.
 #[derive(Clone, Copy)]
 struct Candidate {
     /// The candidate's sort key. The high half is the estimate as an order-preserving integer, and the low half is the
     /// cell's number.
     rank: u64,
-    /// The estimate less one deviation.
+    /// The estimated distance score minus one standard deviation.
     least: f32,
 }
 
@@ -154,8 +154,9 @@ impl Cells<'_> {
         Ok(examined)
     }
 
-    /// The leaves for a row's postings: the nearest, and a near one whose residual is at a right angle to the first. A query that
-    /// misses the first then tends to find the second (SOAR: Sun and others, NeurIPS 2023). The prefix must have a root.
+    /// Chooses the leaf clusters in which a row is stored: the nearest leaf, and a nearby leaf whose residual is
+    /// orthogonal to that of the first. A query that misses the first then tends to find the second (SOAR: Sun and
+    /// others, NeurIPS 2023). The tree of clusters must have a root.
     pub(crate) fn choose_leaves(&mut self, point: &[f32]) -> Result<Vec<u32>> {
         let nearest = self.nearest(Target::near(point), 0, PLACEMENT_CELLS, Breadth::Placement)?;
         let (&(square, first), others) = nearest.split_first().ok_or_else(|| self.index.damaged("root"))?;

@@ -21,7 +21,7 @@ impl Cells<'_> {
         SAMPLE_BYTES / (size_of::<f32>() * self.index.width())
     }
 
-    /// A generator that depends only on the cells so far.
+    /// Returns a deterministic random number generator, seeded with the highest cell number so far.
     pub(crate) fn random(&mut self) -> Result<Random> {
         Ok(Random::new(self.totals()?.last_cell.into()))
     }
@@ -31,7 +31,7 @@ impl Cells<'_> {
         self.set_part(cell, STATE, Some(State { level, limit, ..State::default() }.encode().into()));
     }
 
-    /// Creates the root of a prefix that has no cells, as an empty leaf.
+    /// Creates the root of an empty tree of cells (clusters of vectors), as an empty leaf.
     pub(crate) fn create_root(&mut self, centre: &Centre) {
         self.put_cell(ROOT, centre, 0, self.index.sizes.most_postings);
     }
@@ -70,7 +70,7 @@ impl Cells<'_> {
         self.delete(cell)
     }
 
-    /// Removes the parts of a cell, and returns its last state.
+    /// Removes the parts of a cell (a cluster of vectors), and returns its last state.
     fn erase(&mut self, cell: u32) -> Result<State> {
         let state = self.state(cell)?;
         for part in [CENTRE, STATE].into_iter().chain(state.blocks()) {
@@ -79,7 +79,7 @@ impl Cells<'_> {
         Ok(state)
     }
 
-    /// Deletes a cell with its postings, and the cells above it that then have no child.
+    /// Deletes a cell (a cluster of vectors) with its entries, and any ancestors that are left without children.
     pub(crate) fn delete(&mut self, mut cell: u32) -> Result<()> {
         loop {
             let State { level, parent, .. } = self.erase(cell)?;
@@ -100,7 +100,8 @@ impl Cells<'_> {
         }
     }
 
-    /// Deletes the changed leaves that have no postings. No removal would ever dissolve them.
+    /// Deletes the changed leaf clusters that are empty. Otherwise they would remain, because only the removal of an
+    /// entry causes a leaf to be dissolved.
     pub(crate) fn delete_empty_leaves(&mut self) -> Result<()> {
         for cell in self.changed_cells() {
             if let Some(State { level: 0, postings: 0, .. }) = self.find_state(cell)? {

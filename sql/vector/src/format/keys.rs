@@ -6,9 +6,9 @@ use sha2::{Digest, Sha256};
 use super::Loose;
 use super::reader::Reader;
 
-/// The longest prefix that is stored as it is.
+/// The maximum length of a prefix (the encoded leading columns) that is stored without hashing.
 const MAX_PREFIX_BYTES: usize = 64;
-/// The longest row key that is part of a key as it is.
+/// The maximum length of a row key that is embedded in an index key without hashing.
 const MAX_ROW_KEY_BYTES: usize = 256;
 /// The first byte of a prefix or row key that is stored as its SHA-256.
 const HASHED: u8 = 0xFF;
@@ -16,7 +16,7 @@ const HASH_BYTES: usize = 32;
 
 /// The reserved cell number under which a prefix stores its [`Totals`](super::Totals). It denotes no real cell.
 pub(crate) const TOTALS: u32 = 0;
-/// The number of a prefix's root.
+/// The cell number of the root in each tree of cells (clusters of vectors).
 pub(crate) const ROOT: u32 = 1;
 
 /// The part number of a cell's centre. It is followed by the cell's [`State`](super::State) and its blocks of postings.
@@ -27,21 +27,21 @@ pub(crate) const FIRST_BLOCK: u32 = 2;
 /// The key of the [`Header`](super::Header). It is also the name of the lock that maintenance steps take.
 pub(crate) const HEADER: &[u8] = &[Kind::Header as u8];
 
-/// The kinds of entry, in the order of their keys.
+/// The kinds of entry in a vector index, in the order of their keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Header = 0,
-    /// `number`: a centre for the codes of pending entries.
+    /// A reference centre against which the vectors of pending entries are quantized. The key is `number`.
     Anchor = 1,
-    /// `prefix · cell`: a cell that may have to split or dissolve.
+    /// `prefix · cell`: a cell (a cluster of vectors) that may have to split or dissolve.
     Due = 2,
-    /// `prefix · cell · part`.
+    /// A part of a cell (a cluster of vectors). The key is `prefix · cell · part`.
     Cell = 3,
-    /// `prefix · loose · row`: a row without a code.
+    /// A row whose vector cannot be quantized. The key is `prefix · loose · row`.
     Loose = 4,
     /// The [`Place`](super::Place) of a row, keyed by `row`.
     Place = 5,
-    /// Seven bytes of a number: a [`Pending`](super::Pending) entry.
+    /// A [`Pending`](super::Pending) entry, which records a changed row. The key is a seven-byte number.
     Pending = 0xFF,
 }
 
@@ -73,7 +73,7 @@ impl Prefix {
         &self.0
     }
 
-    /// The length of a stored form that begins with this byte.
+    /// Returns the length of a stored prefix that begins with this byte.
     pub(super) fn stored_bytes(first: u8) -> Option<usize> {
         match usize::from(first) {
             length @ ..=MAX_PREFIX_BYTES => Some(1 + length),
@@ -111,7 +111,7 @@ pub(crate) fn split_part(key: &[u8]) -> Option<(Prefix, u32, u32)> {
     reader.end(fields)
 }
 
-/// The cell and the part in a key that is known to be that of a part.
+/// Extracts the cell number and the part number from an index key, which must be the key of a cell's part.
 pub(crate) fn name_of_part(key: &[u8]) -> Option<(u32, u32)> {
     let mut reader = Reader(key.last_chunk::<8>()?);
     reader.ordered().zip(reader.ordered())
@@ -122,7 +122,7 @@ pub(crate) fn loose_rows(prefix: &Prefix, loose: Loose) -> Vec<u8> {
     [&[Kind::Loose as u8], prefix.as_bytes(), &[loose as u8]].concat()
 }
 
-/// The key of a loose row. Its value is the row's key.
+/// Returns the index key for a row whose vector cannot be quantized. The value of that entry is the row's key.
 pub(crate) fn loose(prefix: &Prefix, loose: Loose, row: &[u8]) -> Vec<u8> {
     with_row(loose_rows(prefix, loose), row)
 }
@@ -131,7 +131,8 @@ pub(crate) fn place(row: &[u8]) -> Vec<u8> {
     with_row(vec![Kind::Place as u8], row)
 }
 
-/// The row key in the key of a place; `None` if it is hashed.
+/// Extracts the row key from the key of the entry that records the row's location. Returns `None` if the row key is
+/// hashed.
 pub(crate) fn split_place(key: &[u8]) -> Option<&[u8]> {
     key.strip_prefix(&[Kind::Place as u8, 0])
 }

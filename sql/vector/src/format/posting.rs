@@ -17,7 +17,7 @@ const FACTOR_BYTES: usize = 12;
 
 const _: () = assert!(BLOCK_BYTES <= alluvium_storage::page::MAX_INLINE_VALUE_BYTES);
 
-/// A posting in its block.
+/// A view of one posting (a key and its quantized vector) within a block.
 pub(crate) struct Posting<'a> {
     pub key: Range<usize>,
     pub signs: &'a [u8],
@@ -26,12 +26,12 @@ pub(crate) struct Posting<'a> {
     pub end: usize,
 }
 
-/// The approximate size of a posting.
+/// Returns the approximate size of a posting (a key and its quantized vector).
 pub(crate) fn bytes(key_bytes: usize, width: usize) -> usize {
     1 + key_bytes + width / 8 + FACTOR_BYTES
 }
 
-/// The posting of a point in the cell that has this centre.
+/// Encodes a posting: `key`, and `point` quantized relative to the cluster centre `centre`.
 pub(crate) fn encode(key: &[u8], point: &[f32], centre: &[f32]) -> Vec<u8> {
     let mut out = Vec::with_capacity(bytes(key.len(), point.len()) + 1);
     put_number(&mut out, key.len());
@@ -41,7 +41,7 @@ pub(crate) fn encode(key: &[u8], point: &[f32], centre: &[f32]) -> Vec<u8> {
     out
 }
 
-/// The posting that begins at a position of a block.
+/// Returns the posting (a key and its quantized vector) that begins at a position of a block.
 #[inline(always)]
 pub(crate) fn at(block: &[u8], start: usize, width: usize) -> Option<Posting<'_>> {
     let mut reader = Reader(block.get(start..)?);
@@ -83,7 +83,7 @@ pub(crate) fn find(block: &[u8], key: &[u8], width: usize) -> Option<Range<usize
     }
 }
 
-/// The child that a posting of an inner cell stands for.
+/// Decodes the number of a child cluster from the key of an inner cluster's entry.
 #[inline]
 pub(crate) fn child(key: &[u8]) -> Option<u32> {
     key.try_into().ok().map(u32::from_be_bytes)

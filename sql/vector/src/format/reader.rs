@@ -12,7 +12,7 @@ pub(super) fn put_number(out: &mut Vec<u8>, number: impl TryInto<u64>) {
     out.push(rest as u8);
 }
 
-/// The unread rest of a value.
+/// A reader over the remaining bytes of a stored value.
 pub(super) struct Reader<'a>(pub &'a [u8]);
 
 impl<'a> Reader<'a> {
@@ -43,12 +43,12 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A number of a key: four bytes, big-endian.
+    /// Reads a number as keys store it: four bytes, big-endian.
     pub(super) fn ordered(&mut self) -> Option<u32> {
         Some(u32::from_be_bytes(self.bytes(4)?.try_into().ok()?))
     }
 
-    /// The stored form of a prefix.
+    /// Reads a prefix (the encoded leading columns) in its stored form.
     pub(super) fn prefix(&mut self) -> Option<&'a [u8]> {
         self.bytes(Prefix::stored_bytes(*self.0.first()?)?)
     }

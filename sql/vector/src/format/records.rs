@@ -5,16 +5,17 @@ use super::posting::{self, BLOCK_BYTES};
 use super::reader::{Reader, put_number};
 use crate::VectorIndex;
 
-/// The version of all keys and values, the rotation and the codes.
+/// The format version of the vector index. It covers all keys and values, the rotation and the quantization.
 const VECTOR_INDEX_VERSION: u8 = 1;
 
 /// The state of the whole index. Its stored form also has the version, the metric and the dimensions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Header {
-    /// The greatest pending number that has been drained. Its key stays, with an empty value, so that a new counter begins above
-    /// it. A number that was used again would hide an entry from an older snapshot.
+    /// The highest number of a pending entry that has been processed. Its key stays, with an empty value, so that a new
+    /// counter begins above it. A number that was used again would hide an entry from an older snapshot.
     pub mark: u64,
-    /// The number of the newest anchor; 0 without one.
+    /// The number of the newest anchor, the centre against which pending entries are quantized. It is 0 if there is
+    /// none.
     pub anchor: u32,
     /// The number of leaves that the newest anchor's prefix had when the anchor was created.
     pub anchor_leaves: u32,
@@ -37,10 +38,11 @@ impl Header {
     }
 }
 
-/// The counters of one prefix. They are not stored while it has only its root.
+/// The counters for one prefix (a value of the index's leading columns). They are not stored while the prefix has only
+/// its root cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Totals {
-    /// The greatest number that a cell has had.
+    /// The highest cell number that has been assigned.
     pub last_cell: u32,
     /// The number of leaves below the root.
     pub leaves: u32,
@@ -67,7 +69,7 @@ impl Totals {
     }
 }
 
-/// The block that holds a posting.
+/// The address of the block that holds a posting (a key and its quantized vector).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Slot {
     pub cell: u32,
@@ -85,17 +87,17 @@ impl Slot {
     }
 }
 
-/// The part of a cell that changes, beside its blocks.
+/// The mutable metadata of a cell (a cluster of vectors), excluding its blocks of entries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct State {
     /// The cell's level in the tree, which is 0 for a leaf.
     pub level: u8,
-    /// The cell's posting in its parent; zeros for a root.
+    /// The location of this cluster's entry in its parent. It is all zeros for a root.
     pub parent: Slot,
     pub postings: usize,
     /// The number of postings above which the cell is due to split.
     pub limit: usize,
-    /// The bytes of each block. An empty block is not stored.
+    /// The number of bytes in each block. An empty block is not stored.
     pub fills: Vec<u32>,
 }
 
@@ -123,12 +125,12 @@ impl State {
         reader.end(Self { level, parent, postings, limit, fills })
     }
 
-    /// The parts that are blocks with postings.
+    /// Returns the part numbers of the cluster's blocks that hold entries.
     pub(crate) fn blocks(&self) -> impl Iterator<Item = u32> {
         self.fills.iter().zip(FIRST_BLOCK..).filter(|(fill, _)| **fill > 0).map(|(_, part)| part)
     }
 
-    /// Counts a new posting, and returns the first block that has room for it.
+    /// Accounts for a new entry of `bytes` bytes, and returns the first block that has room for it.
     pub(crate) fn add(&mut self, bytes: usize) -> u32 {
         let has_room = |fill: &u32| *fill == 0 || *fill as usize + bytes <= BLOCK_BYTES;
         let at = self.fills.iter().position(has_room).unwrap_or_else(|| {
@@ -140,7 +142,7 @@ impl State {
         FIRST_BLOCK + at as u32
     }
 
-    /// Counts the removal of a posting. `None` if the block cannot have held it.
+    /// Accounts for the removal of an entry from the block `part`. Returns `None` if the block cannot have held it.
     pub(crate) fn remove(&mut self, part: u32, bytes: usize) -> Option<()> {
         let fill = self.fills.get_mut(part.checked_sub(FIRST_BLOCK)? as usize)?;
         *fill = fill.checked_sub(bytes as u32)?;
@@ -156,12 +158,13 @@ impl State {
     }
 }
 
-/// The kinds of row that have no code, by the time at which a search returns them.
+/// The kinds of row whose vector cannot be quantized, named by whether a search returns them first or last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Loose {
-    /// A vector so long that its code would overflow. It may be the nearest.
+    /// A vector whose norm is so large that its quantization would overflow. It may be the nearest, so it is returned
+    /// first.
     First = 1,
-    /// NULL, or zero under the cosine. It has no distance.
+    /// A NULL, or a zero vector under the cosine metric. It has no distance, so it is returned last.
     Last = 2,
 }
 
@@ -171,15 +174,16 @@ impl Loose {
     }
 }
 
-/// The tags of places and pending entries, beside those of [`Loose`].
+/// The tag for a row that has left the index. Row locations and pending entries share their tags with [`Loose`].
 const GONE: u8 = 0;
 const CODED: u8 = 3;
 
-/// The entries of a row within its prefix.
+/// The location of a row's index entries among those with the same leading columns.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Spot {
     Loose(Loose),
-    /// Its postings: in the nearest leaf and, if there is another, in a second one.
+    /// The locations of the row's entries: one in the nearest leaf cluster, and one in a second leaf if there is
+    /// another.
     Cells(Vec<Slot>),
 }
 
@@ -208,7 +212,7 @@ impl Place {
         out
     }
 
-    /// The place of an entry, and the key of its row.
+    /// Decodes an index entry that records a row's location. Returns the location and the row's key.
     pub(crate) fn decode<'a>(key: &'a [u8], stored: &'a [u8]) -> Option<(Self, &'a [u8])> {
         let mut reader = Reader(stored);
         let prefix = Prefix::from_stored(reader.prefix()?);
@@ -225,7 +229,8 @@ impl Place {
     }
 }
 
-/// A writer's note that a row has changed. Prefixes are in their stored form.
+/// An index entry in which a writer records a changed row, until maintenance moves the row into a cluster. Prefixes are
+/// in their stored form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pending<'a> {
     /// The row has left the index.
@@ -237,7 +242,7 @@ pub(crate) enum Pending<'a> {
         loose: Loose,
         key: &'a [u8],
     },
-    /// The posting is that of a cell whose centre is the anchor.
+    /// The row has a vector, which is quantized relative to the anchor (a shared reference centre).
     Coded {
         prefix: &'a [u8],
         anchor: u32,

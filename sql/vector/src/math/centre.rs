@@ -6,7 +6,7 @@ use super::kernels;
 
 /// The least ratio of a cell's squared radius to the squared error of rounding its centre.
 const PRECISION: f32 = 64.0;
-/// The two floats before the bytes of a rounded centre.
+/// The size of the two floats before the bytes of a rounded centre.
 const RANGE_BYTES: usize = 8;
 
 /// The stored centre of a cell. It consists of `low`, `step` and one byte per dimension or, if bytes are too coarse, of

@@ -15,10 +15,11 @@ use fearless_simd::{Level, Simd, dispatch};
 use super::{WORD_BITS, kernels};
 use crate::format::posting;
 
-/// The share of a score's terms that rounding may change. It keeps equal vectors together, whose deviation is zero.
+/// The relative error that rounding may cause in the terms of a distance score. Allowing for it keeps equal vectors
+/// together, whose estimated deviation is zero.
 const ROUNDING: f32 = 1e-5;
 
-/// The numbers that a code has beside its signs. They are the same for all metrics.
+/// The correction factors that a RaBitQ code stores in addition to its sign bits. They are the same for all metrics.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Factors {
     /// The factor `‖r‖² / ⟨s, r⟩`, where `r` is the point's residual from the centre and `s` is the residual's signs.
@@ -30,7 +31,7 @@ pub(crate) struct Factors {
 }
 
 impl Factors {
-    /// Appends the signs of `point − centre`, and returns their factors.
+    /// Appends the sign bits of `point − centre`, and returns the RaBitQ correction factors.
     pub(crate) fn encode(point: &[f32], centre: &[f32], signs: &mut Vec<u8>) -> Self {
         let residual = kernels::minus(point, 1.0, centre);
         let width = point.len() as f32;
@@ -62,33 +63,35 @@ impl<'a> Target<'a> {
         Self { point, is_product: false }
     }
 
-    /// The exact score of another point. Less is nearer.
+    /// Returns the exact distance score between the target and `other`. A lower score is nearer.
     pub(crate) fn score(self, other: &[f32]) -> f32 {
         if self.is_product { -kernels::dot(self.point, other) } else { kernels::distance(self.point, other) }
     }
 }
 
-/// The estimated score of a posting.
+/// The estimated distance score of one quantized index entry.
 #[derive(Clone, Debug)]
 pub(crate) struct Estimate {
     pub score: f32,
-    /// One standard deviation.
+    /// The standard deviation of the estimate.
     pub error: f32,
-    /// The place of the posting's key in its block.
+    /// The byte range of the entry's key within its block.
     pub key: Range<usize>,
 }
 
-/// A target, prepared for the postings of one centre.
+/// A query vector, prepared for estimating its distances to the quantized vectors around one cluster centre.
 pub(crate) struct Estimator {
-    /// The score of the centre.
+    /// The distance score between the query vector and the cluster centre.
     base: f32,
-    /// The weights of `‖r‖²`, `⟨c, r⟩` and `⟨r, w⟩` in a score; the last times half of the step of `planes`.
+    /// The weights of `‖r‖²`, `⟨c, r⟩` and `⟨r, w⟩` in a distance score. `c` is the centre, `r` is an entry's residual,
+    /// and `w` is the query's residual. The last weight is multiplied by half of the quantization step of `planes`.
     weights: [f32; 3],
     /// The error of a score for each unit of `deviation`.
     spread: f32,
-    /// `w`, as [`kernels::planes`] gives it.
+    /// The query's residual `w`, quantized into bit planes by [`kernels::planes`].
     planes: Vec<[u64; 4]>,
-    /// The sum of `2m + 1` over all dimensions.
+    /// The sum of `2m + 1` over all dimensions, where `m` is the quantized magnitude of the query's residual in a
+    /// dimension.
     total: i32,
 }
 
@@ -141,7 +144,8 @@ impl Estimator {
     }
 }
 
-/// The sum of `2m + 1` over the dimensions of a word that are set in `chosen`.
+/// Returns the sum of `2m + 1` over the dimensions of a word that are set in `chosen`, where `m` is the quantized
+/// magnitude of the query's residual in a dimension.
 #[inline(always)]
 fn weigh(chosen: u64, word: &[u64; 4]) -> i32 {
     let [one, two, four] =

@@ -62,7 +62,7 @@ fn add(sum: &mut [f32], point: &[f32]) {
     sum.iter_mut().zip(point).for_each(|(sum, number)| *sum += number);
 }
 
-/// The sums from which one pass gets its new centres.
+/// The sums from which one pass of k-means computes its new centres.
 pub(crate) struct Means {
     sums: Points,
     counts: Vec<usize>,
@@ -168,7 +168,8 @@ fn lloyd(points: &Points, members: &[usize], count: usize, random: &mut Random) 
     }
 }
 
-/// Distinct points, each drawn in proportion to its squared distance from those before it (Arthur and Vassilvitskii, 2007).
+/// Chooses distinct points as the k-means++ seeds. Each is drawn in proportion to its squared distance from those
+/// before it (Arthur and Vassilvitskii, 2007).
 fn seeds(points: &Points, members: &[usize], count: usize, random: &mut Random) -> Result<Points> {
     let mut seeds = Points::with_capacity(points.width, count);
     let mut distances = vec![f64::INFINITY; members.len()];

@@ -13,7 +13,7 @@ pub(crate) use self::kmeans::{Means, Points, cluster};
 pub use self::random::Random;
 pub(crate) use self::rotation::Rotation;
 
-/// The dimensions in one word of a code. All points have a multiple of it.
+/// The number of dimensions in one word of a 1-bit quantized vector. The width of every point is a multiple of it.
 pub(crate) const WORD_BITS: usize = 64;
 
 /// The length of a vector of any dimensions. It neither overflows nor underflows.

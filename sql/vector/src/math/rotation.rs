@@ -4,8 +4,8 @@ use super::{Random, WORD_BITS};
 
 const ROUNDS: usize = 3;
 
-/// Three rounds of a permutation, changes of sign, and Hadamard transforms of 64 numbers each. It depends only on the width, and
-/// is part of the stored format.
+/// A fixed random rotation of vectors. It consists of three rounds of a permutation, changes of sign, and Hadamard
+/// transforms of 64 numbers each. It depends only on the width, and is part of the stored format.
 pub(crate) struct Rotation {
     /// For each round and position: the position that it takes its number from, and ±1/8, which keeps lengths.
     rounds: [Vec<(u16, f32)>; ROUNDS],
@@ -45,7 +45,8 @@ impl std::fmt::Debug for Rotation {
     }
 }
 
-/// The transform in its form of constant geometry, whose six stages are equal and vectorize.
+/// Applies the Hadamard transform to a block in place. It uses the constant-geometry form, whose six stages are
+/// identical and vectorize.
 fn hadamard(block: &mut [f32; WORD_BITS]) {
     const HALF: usize = WORD_BITS / 2;
     for _ in 0..WORD_BITS.ilog2() {

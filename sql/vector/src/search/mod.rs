@@ -42,9 +42,10 @@ pub struct Query {
     pub prefixes: Vec<Vec<u8>>,
     /// The number of rows that the caller keeps.
     pub rows: usize,
-    /// The least number of cells to probe in each prefix. It grows with a prefix of more than 50,000 rows.
+    /// The minimum number of clusters to probe for each prefix (a value of the leading columns). It is scaled up for a
+    /// prefix with more than 50,000 rows.
     pub least_cells: usize,
-    /// The least share of each prefix's cells to probe, from 0 to 1.
+    /// The minimum fraction of the clusters to probe for each prefix (a value of the leading columns), from 0 to 1.
     pub least_share: f64,
     /// The only rows that may be returned.
     pub keys: Option<KeySet>,
@@ -52,18 +53,18 @@ pub struct Query {
     pub memory_bytes: usize,
 }
 
-/// The work of a search, for EXPLAIN.
+/// The counters of a vector search, for EXPLAIN.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Figures {
-    /// Leaves whose postings were estimated.
+    /// The number of leaf clusters for whose entries distances were estimated.
     pub cells: u64,
     /// The number of postings in the probed leaves.
     pub postings: u64,
-    /// Pending entries that were read.
+    /// The number of pending entries (changed rows that await placement) that were read.
     pub pending: u64,
     /// Keys that were returned.
     pub rows: u64,
-    /// Rounds that returned keys.
+    /// The number of search rounds that returned keys.
     pub rounds: u64,
     /// The number of searches that fell back to all rows of the table.
     pub table_scans: u64,
@@ -83,21 +84,22 @@ impl std::ops::AddAssign for Figures {
 enum Phase {
     New,
     Cells,
-    /// The rows without a distance: the prefixes that are left, and the entries of the current one.
+    /// The search returns the rows that have no distance. The fields are the remaining prefixes and a cursor over the
+    /// entries of the current prefix.
     Loose(Vec<Prefix>, Option<Box<dyn Cursor>>),
-    /// The rows of the table.
+    /// The search returns the remaining rows by scanning the table.
     Table(Box<dyn Cursor>),
     Ended,
 }
 
-/// One search. All its rounds must read through the same statement.
+/// A nearest-neighbour search, which returns candidate keys in rounds. All rounds must read through the same statement.
 pub struct Search {
     prober: Prober,
     /// The length of the vector as it was given.
     norm: f64,
     rows: usize,
     round_rows: usize,
-    /// Whether the caller has all its rows, so that it has given a bound.
+    /// Whether the caller has as many rows as it needs, and has therefore given a distance bound.
     is_full: bool,
     phase: Phase,
 }
@@ -157,12 +159,13 @@ impl Search {
         }
     }
 
-    /// The work so far.
+    /// Returns the counters of the work that the search has done so far.
     pub fn figures(&self) -> Figures {
         self.prober.figures
     }
 
-    /// A distance as a score of points, with room for the rounding of the rotation and of the caller's sums.
+    /// Converts a distance to the index's internal score. It allows for rounding errors in the rotation and in the
+    /// caller's sums.
     fn score_of(&self, distance: f64) -> f32 {
         let score = match self.prober.index.metric {
             Metric::L2 => (distance + 1e-6 * self.norm).max(0.0).powi(2),

@@ -13,12 +13,12 @@ const SHORT_KEY_BYTES: usize = 16;
 /// The maximum number of candidates for which memory is reserved in advance.
 const MAX_EXPECTED: usize = 1 << 14;
 
-/// The least score that a row is likely to have.
+/// Returns the lowest distance score that a row is likely to have.
 pub(super) fn least_score(estimate: &Estimate) -> f32 {
     estimate.score - DEVIATIONS * estimate.error
 }
 
-/// The cell in which a posting was found.
+/// The cluster in which a candidate row was found.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Origin {
     /// The position of the cell's prefix in the search.
@@ -28,13 +28,13 @@ pub(super) struct Origin {
 }
 
 impl Origin {
-    /// The origin of pending and loose rows.
+    /// The origin of rows that are in no cluster: those that await placement, and those that cannot be quantized.
     pub(super) const NO_CELL: Self = Self { prefix: u32::MAX, rank: 0 };
 }
 
 struct Candidate {
     score: f32,
-    /// The least score that the row is likely to have.
+    /// The lowest distance score that the row is likely to have.
     least: f32,
     origin: Origin,
     /// The start of the row's key in [`Pool::keys`].
@@ -48,10 +48,10 @@ pub(super) struct Pool {
     pub filter: Option<KeySet>,
     /// The caller's distance bound, as a score. It never increases.
     pub bound: f32,
-    /// The postings of cells that have become candidates.
+    /// The number of cluster entries that have become candidates.
     pub accepted: usize,
     pub returned: KeySet,
-    /// The estimates and origins of the returned rows.
+    /// The estimated score of each returned row, and the cluster in which it was found.
     results: Vec<(f32, Origin)>,
     candidates: Vec<Candidate>,
     keys: Vec<u8>,
@@ -76,7 +76,7 @@ impl Pool {
         }
     }
 
-    /// Adds a row that has no code. Its score is infinite.
+    /// Adds a candidate row whose vector cannot be quantized. Its score is infinite.
     pub(super) fn add_loose(&mut self, key: &[u8], score: f32) {
         self.add(key, 0..key.len(), score, score, Origin::NO_CELL);
     }
@@ -96,7 +96,7 @@ impl Pool {
         }
     }
 
-    /// Adds a posting of a block.
+    /// Adds an index entry of `block` to the candidates.
     #[inline(always)]
     pub(super) fn add_posting(&mut self, block: &[u8], estimate: &Estimate, origin: Origin) {
         self.add(block, estimate.key.clone(), estimate.score, least_score(estimate), origin);

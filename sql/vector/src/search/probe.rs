@@ -21,7 +21,7 @@ const GROWTH_FROM_LEAVES: f64 = 1024.0;
 /// The number of prefixes whose roots are prefetched together.
 const ROOTS_AHEAD: usize = 64;
 
-/// The progress within one prefix.
+/// The progress of a search within one prefix (a value of the index's leading columns).
 struct Branch {
     cache: Cache,
     probed: HashSet<u32>,
@@ -44,7 +44,7 @@ pub(super) struct Prober {
     least_cells: usize,
     least_share: f64,
     memory_bytes: usize,
-    /// The memory of the branches' caches.
+    /// The memory of the cluster caches of all searched prefixes.
     cached_bytes: usize,
 }
 
@@ -206,7 +206,8 @@ impl Prober {
         Ok(true)
     }
 
-    /// Probes the nearest `count` leaves of a branch, unless it has already. False if the memory is used up.
+    /// Probes the nearest `count` leaf clusters of the prefix at index `at`, unless they have been probed. Returns
+    /// false if the memory is used up.
     fn probe(&mut self, statement: &Statement, at: usize, count: usize) -> Result<bool> {
         let target = Target { point: &self.point, is_product: self.index.metric == Metric::InnerProduct };
         let Branch { cache, probed, is_exhausted, reached } = &mut self.branches[at];

@@ -32,16 +32,16 @@ pub const MAX_PENDING_ROWS: usize = 4096;
 pub enum Step {
     /// Nothing was to be done.
     Idle,
-    /// Another transaction has run a step, and has not ended. Only with [`WaitPolicy::Skip`].
+    /// Another transaction has run a maintenance step, and has not ended. Only with [`WaitPolicy::Skip`].
     Busy,
-    /// Pending entries were drained.
+    /// Pending rows were moved into their clusters.
     Placed {
         /// The number of pending entries that were drained.
         rows: usize,
     },
     /// A cell that was due to split or dissolve has been processed.
     Reshaped,
-    /// All pending rows fail, the first one with this error.
+    /// None of the pending rows could be processed. The error is that of the first row.
     Stuck(SqlError),
 }
 
@@ -53,8 +53,9 @@ impl Step {
 }
 
 impl VectorIndex {
-    /// Runs one step as a statement of `transaction`, which the caller commits. Other steps are locked out until then; writers and
-    /// searches are not. The caller keeps the table from being dropped. After an error nothing has been written.
+    /// Runs one step of index maintenance as a statement of `transaction`, which the caller commits. Other steps are
+    /// locked out until then; writers and searches are not. The caller keeps the table from being dropped. After an
+    /// error nothing has been written.
     pub fn step(&self, transaction: &Arc<dyn Transaction>, rows: &mut dyn Rows, wait: WaitPolicy) -> Result<Step> {
         if !self.tree.is_temporary()
             && !transaction.begin_query()?.lock_name(self.tree, keys::HEADER, RowLockMode::Exclusive, wait)?
@@ -89,7 +90,8 @@ impl VectorIndex {
     }
 }
 
-/// One step. Its changes stay in memory until [`Stepper::write`], since a statement does not see its own writes.
+/// The state of one maintenance step of a vector index. Its changes stay in memory until [`Stepper::write`], since a
+/// statement does not see its own writes.
 struct Stepper<'a> {
     index: &'a VectorIndex,
     statement: &'a Statement,

@@ -18,7 +18,7 @@ use crate::math::Points;
 pub(super) type Located = Option<(Prefix, Point)>;
 
 impl Stepper<'_> {
-    /// Places the rows of the first batch of pending entries in which some row does not fail.
+    /// Moves one batch of pending rows into clusters. Batches in which every row fails are skipped.
     pub(super) fn drain(&mut self) -> Result<Step> {
         let mut entries = self.statement.scan(self.index.tree, Kind::Pending.range(), Direction::Forward)?;
         let mut failure = None;
@@ -48,7 +48,8 @@ impl Stepper<'_> {
         }
     }
 
-    /// The numbers of the next pending entries, by the keys of their rows.
+    /// Reads the next batch of pending entries (changed rows that await placement), and returns their numbers grouped
+    /// by row key.
     fn next_batch(&self, entries: &mut dyn Cursor) -> Result<BTreeMap<Vec<u8>, Vec<u64>>> {
         let mut batch = BTreeMap::<Vec<u8>, Vec<u64>>::new();
         let mut count = 0;
@@ -104,7 +105,8 @@ impl Stepper<'_> {
         keys.iter().map(read).collect()
     }
 
-    /// Places rows that this step has not placed yet. `gone` is a leaf that it has deleted. Returns the leaves that lost a posting.
+    /// Assigns clusters to rows that this maintenance step has not placed yet. `gone` is a leaf cluster that the step
+    /// has deleted. Returns the leaves that lost an entry.
     pub(super) fn place_all(
         &mut self,
         rows: &[(&[u8], Located)],
@@ -146,7 +148,8 @@ impl Stepper<'_> {
         Ok(shrunk)
     }
 
-    /// Gives each prefix that has no cells a root, at the mean of its first rows.
+    /// Creates a root cluster for each prefix (a value of the leading columns) that has none. Its centre is the mean of
+    /// the prefix's first rows.
     fn create_roots(&mut self, rows: &[(&[u8], Located)]) -> Result<()> {
         let mut first_rows = BTreeMap::new();
         let width = self.index.width();
@@ -214,7 +217,7 @@ impl Stepper<'_> {
     }
 }
 
-/// A posting that a row is to have.
+/// An index entry that is planned for a row.
 enum Planned {
     Kept(Slot),
     New(u32, Vec<u8>),

@@ -18,7 +18,7 @@ const MAX_PIECES: usize = 16;
 const ANCHOR_GROWTH: u32 = 4;
 
 impl Stepper<'_> {
-    /// Deals with the first cell that is marked as due. False if there is none.
+    /// Splits or dissolves the first cluster that is marked for reshaping. Returns false if there is none.
     pub(super) fn reshape(&mut self) -> Result<bool> {
         let mut marks = self.statement.scan(self.index.tree, Kind::Due.range(), Direction::Forward)?;
         if !marks.advance()? {
@@ -89,7 +89,7 @@ impl Stepper<'_> {
         if centres.len() < 2 { cluster(&all, pieces, &mut random) } else { Ok(centres) }
     }
 
-    /// Splits an inner cell, or renews the root. False if its children cannot be told apart.
+    /// Splits an inner cluster, or rebuilds the root. Returns false if the children cannot be separated into groups.
     fn split_inner(&mut self, prefix: &Prefix, cell: u32) -> Result<bool> {
         let mut cells = self.cells(prefix);
         let children = cells.children(cell)?;
@@ -101,7 +101,8 @@ impl Stepper<'_> {
         cells.replace(cell, &new).map(|()| true)
     }
 
-    /// Marks the inner cells that have become too large, and makes the root's centre the anchor if the prefix has grown enough.
+    /// Marks the inner clusters that have become too large. If the prefix has grown enough, the root's centre becomes
+    /// the anchor against which pending entries are quantized.
     fn review_inner(&mut self, prefix: &Prefix) -> Result<()> {
         for cell in self.cells(prefix).changed_cells() {
             let state = self.cells(prefix).state(cell)?;

@@ -34,7 +34,7 @@ pub(in crate::object) fn stored_range(range: &Range<u64>) -> Range<u64> {
     stored(range.start / FRAME_BYTES as u64)..stored(range.end.div_ceil(FRAME_BYTES as u64))
 }
 
-/// The highest key number that whole frames name. It is not authenticated.
+/// Returns the highest data key number in the complete encrypted frames of `stored`. The number is not authenticated.
 pub(super) fn newest_key(stored: &[u8]) -> u32 {
     let number = |frame: &[u8]| u32::from_le_bytes(*frame.first_chunk().expect("a frame has a head"));
     stored.chunks_exact(STORED_FRAME_BYTES).map(number).max().unwrap_or(0)

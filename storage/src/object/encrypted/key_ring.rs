@@ -21,7 +21,7 @@ const DATA_PREFIXES: [&str; 3] = ["identity", "branches", "log"];
 /// The maximum number of attempts to change a key ring that other writers change concurrently.
 const ATTEMPTS: usize = 8;
 
-/// The public state of a ring.
+/// The non-secret state of an encryption key ring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RingStatus {
     /// The fingerprint of the master key that wraps the key ring.
@@ -48,7 +48,7 @@ pub struct KeyRing {
     is_refresh_due: AtomicBool,
 }
 
-/// The two objects as they were read.
+/// The two stored copies of the key ring, as they were read.
 pub(super) type Found = [Option<Versioned>; 2];
 
 pub(super) async fn read(store: &ObjectStore) -> Result<Found, ObjectError> {
@@ -119,7 +119,7 @@ impl KeyRing {
         }
     }
 
-    /// Opens a state of the ring, and takes its keys.
+    /// Decrypts a stored version of the key ring and loads its data keys.
     async fn open(&self, ring: &SealedRing) -> Result<Vec<Key>, ObjectError> {
         if !self.masters.fingerprints().contains(&ring.master) {
             self.masters.reload().await.map_err(|reason| self.refusal(reason))?;

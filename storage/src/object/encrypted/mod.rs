@@ -36,7 +36,8 @@ pub(super) enum Protection {
 #[derive(Debug)]
 pub(super) struct Unencrypted {
     url: String,
-    /// The store has no ring, and has or is about to get an object, so it will never have one.
+    /// Whether the store is known to stay unencrypted. That is so once it has no key ring and has, or is about to get,
+    /// an object.
     is_verified: AtomicBool,
 }
 

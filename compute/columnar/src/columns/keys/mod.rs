@@ -26,7 +26,7 @@ use crate::expressions::function::arrays_of;
 
 type Physical = Arc<dyn PhysicalExpr>;
 
-/// The key of an interval: its length in microseconds.
+/// The Arrow type of an interval's comparison key, which is its length in microseconds.
 const SPAN: DataType = DataType::Decimal128(38, 0);
 
 /// Whether Arrow's equality, hash and order of an array of this type are SQL's.
@@ -55,7 +55,7 @@ pub(crate) fn key(
     Ok(Arc::new(Key { value, of: of.beneath(), form }))
 }
 
-/// The interval in a row of [`BYTES`].
+/// Decodes an interval from one element of a [`BYTES`] array.
 fn interval(bytes: &[u8]) -> Interval {
     let bits = i128::from_le_bytes(bytes.try_into().expect("an interval has 16 bytes"));
     Interval { microseconds: bits as i64, days: (bits >> 64) as i32, months: (bits >> 96) as i32 }

@@ -7,7 +7,8 @@ use arrow::buffer::BooleanBuffer;
 use super::{Column, Distances, Numbers, Rows, bits};
 
 impl Column {
-    /// The rows whose number (for decimals, the mantissa) is in `range`; NULL is not. None for columns that are not packed numbers.
+    /// Returns a mask of the rows whose number, or decimal mantissa, is in `range`. NULLs never match. Returns `None`
+    /// unless the column holds packed numbers.
     pub(crate) fn within(&self, rows: Rows<'_>, range: &RangeInclusive<i128>) -> Option<BooleanBuffer> {
         let Column::Numbers(Numbers { least, distances, nulls, .. }) = self else { return None };
         let range = [range.start(), range.end()].map(|end| end.saturating_sub((*least).into()));

@@ -171,7 +171,8 @@ impl Column {
         })
     }
 
-    /// The rows whose number passes a test; NULL does not. Numbers of 128 bits are [`folded`]. None for columns that hold no numbers.
+    /// Returns a mask of the rows whose number passes `test`. NULLs never pass. 128-bit numbers are first reduced to 64
+    /// bits by [`folded`]. Returns `None` if the column holds no numbers.
     pub(crate) fn numbers_passing(&self, rows: Rows<'_>, test: &impl Fn(i64) -> bool) -> Option<BooleanBuffer> {
         let (passing, nulls): (Vec<bool>, _) = match self {
             Column::Numbers(Numbers { least, distances, nulls, .. }) => {
@@ -239,7 +240,7 @@ impl Column {
 }
 
 impl Codes {
-    /// The rows whose code is set in `passing`.
+    /// Returns a mask of the rows whose dictionary code is set in `passing`.
     pub(crate) fn passing(&self, rows: Rows<'_>, passing: &BooleanBuffer) -> BooleanBuffer {
         let passes: Vec<bool> = passing.iter().collect();
         match self {

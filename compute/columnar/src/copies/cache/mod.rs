@@ -26,7 +26,8 @@ use crate::copies::stored::{decode_column, encode_column};
 const BLOCK_BYTES: usize = 16 << 10;
 /// Memory for each block on disk: its entries in the index and in an [`Extent`], with their spare capacity.
 const INDEX_BYTES_PER_BLOCK: usize = 200;
-/// The index counts against the limit of memory beyond this size, so that a very small cache still holds columns.
+/// The size up to which the index of spilled blocks is exempt from the memory limit, so that a very small cache can
+/// still hold columns.
 const UNCOUNTED_INDEX_BYTES: usize = 64 << 10;
 
 /// Returns the maximum file size for a cache with `limit_bytes` of memory. The file's index takes at most four fifths

@@ -48,7 +48,7 @@ impl TableCopy {
         Ok(TableCopy::new(layout, segments))
     }
 
-    /// Segments and patches.
+    /// Iterates over the copy's base segments and its patches, which hold the rows changed since.
     pub(crate) fn all(&self) -> impl Iterator<Item = &Masked> {
         self.segments.iter().chain(&self.patches)
     }
@@ -68,12 +68,13 @@ impl TableCopy {
         columns.filter(|(id, _)| id.position == position).map(|(_, column)| column.bytes).sum()
     }
 
-    /// Rows in patches or rows masked in segments, whichever are more.
+    /// Returns the number of rows added by patches or the number marked obsolete in the base segments, whichever is
+    /// larger.
     pub(crate) fn changed_rows(&self) -> usize {
         changed_rows(&self.segments, &self.patches)
     }
 
-    /// The keys of rows in patches and of rows masked in segments. A key may come twice.
+    /// Returns the keys of the rows added by patches or marked obsolete in the base segments. A key may appear twice.
     pub(crate) fn changed_keys(&self) -> Result<Vec<Bytes>> {
         let masked = self.segments.iter().filter(|masked| masked.dead_rows() > 0).map(|masked| (masked, false));
         let mut changed = Vec::new();
@@ -85,7 +86,8 @@ impl TableCopy {
         Ok(changed)
     }
 
-    /// The copy with the rows of `ranges` as the transaction sees them. The ranges ascend and do not overlap.
+    /// Returns a columnar copy in which the rows of `ranges` have been reread from `source`. The ranges must be
+    /// ascending and disjoint.
     pub(crate) fn patched(self: &Arc<Self>, source: VisibleTable<'_>, ranges: &[Range]) -> Result<Arc<TableCopy>> {
         if ranges.is_empty() {
             return Ok(self.clone());
@@ -129,7 +131,7 @@ impl TableCopy {
         self.rebuilt(|_| 0)
     }
 
-    /// Rebuilds the segments with more changed rows than `tolerated` says for their size.
+    /// Rebuilds each segment that has too many changed rows. `tolerated` maps a segment's size to the number allowed.
     fn rebuilt(&self, tolerated: impl Fn(usize) -> usize) -> Result<TableCopy> {
         let mut copy = TableCopy { layout: self.layout.clone(), segments: Vec::new(), patches: self.patches.clone() };
         let mut rebuilt = Vec::new();

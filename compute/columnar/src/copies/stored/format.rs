@@ -30,7 +30,7 @@ use crate::execution::supervised::reserve_copy;
 /// The key in a field's metadata that holds the base from which the values are offsets.
 const LEAST: &str = "least";
 
-/// Why an object cannot be used.
+/// The reason why a stored object of a columnar copy cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FormatError {
     #[error("the stored columnar copy of a table is damaged")]
@@ -47,7 +47,7 @@ pub(crate) enum FormatError {
     Cache(#[from] alluvium_base::error::SqlError),
 }
 
-/// An object under construction.
+/// A buffer in which columnar data is serialized for the object store.
 pub(super) struct Writer(Vec<u8>);
 
 impl Writer {
@@ -97,7 +97,7 @@ impl Writer {
     }
 }
 
-/// An object that is read part by part.
+/// A sequential reader of serialized columnar data from the object store.
 pub(super) struct Reader(Bytes);
 
 impl Reader {
@@ -183,7 +183,7 @@ pub(crate) fn decode_column(bytes: Bytes, of: &DataType) -> Result<Column, Forma
     column(&reader.batch()?, 0, of)
 }
 
-/// Appends the leaves that a table had, and the keys of changed rows.
+/// Appends the list of the table's B+tree leaf pages and the keys of its changed rows.
 pub(super) fn write_changes<'k>(
     writer: &mut Writer,
     leaves: &[Leaf],

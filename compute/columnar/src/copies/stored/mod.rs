@@ -69,7 +69,7 @@ pub(crate) struct StoredCopies {
 #[derive(Default)]
 struct Known {
     manifest: Manifest,
-    /// Names that this process gives to objects: its number as a writer, and the next number.
+    /// The state for generating unique object names: this process's writer number and the next sequence number.
     names: Option<(u64, u64)>,
     /// The names of the stored copies that could not be loaded.
     unusable: HashSet<String>,
@@ -86,7 +86,7 @@ impl Known {
 struct Manifest {
     /// Counts changes, so that no two manifests are the same.
     changes: u64,
-    /// The last writer's number.
+    /// The number most recently assigned to a process that writes columnar copies.
     writer: u64,
     /// The entry of each table, by the root page of the table's tree.
     tables: BTreeMap<u64, Entry>,
@@ -134,10 +134,10 @@ pub(crate) struct StoredAs {
     segments: Vec<(Weak<Segment>, String)>,
 }
 
-/// A copy that was loaded.
+/// A columnar copy loaded from the object store.
 pub(crate) struct Loaded {
     pub(crate) copy: TableCopy,
-    /// The LSN of the copy and of the changed rows below.
+    /// The LSN that the loaded copy and its list of changed rows reflect.
     pub(crate) at: Lsn,
     pub(crate) leaves: Vec<Leaf>,
     /// Keys of rows that had changed since their segment was read.
@@ -180,7 +180,7 @@ impl StoredCopies {
         format!("{}/{name}", self.prefix)
     }
 
-    /// Whether there is a copy with these columns, as far as is known.
+    /// Returns whether the object store is known to hold a columnar copy of the table with these columns.
     pub(crate) fn has(&self, tree: TreeId, columns: &[ColumnId]) -> bool {
         let known = self.known.lock();
         known.usable(tree).is_some_and(|entry| entry.has(columns))
@@ -235,7 +235,7 @@ impl StoredCopies {
         }
     }
 
-    /// A name that no object has had.
+    /// Generates an object name that has never been used.
     async fn name(&self) -> Result<String> {
         let next = |known: &mut Known| {
             let (writer, number) = known.names.as_mut()?;
@@ -364,7 +364,8 @@ impl StoredCopies {
         Ok((opened.0, opened.1, length))
     }
 
-    /// Loads the copy of a table. `layout` is given its columns. The segments are unpacked by `pool`.
+    /// Loads a table's columnar copy from the object store. `layout` receives the stored column list. The segments are
+    /// decoded on `pool`.
     pub(crate) async fn load(
         &self,
         tree: TreeId,

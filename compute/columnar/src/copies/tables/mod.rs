@@ -32,7 +32,8 @@ use crate::copies::layout::{Layout, refused};
 use crate::copies::segment::VisibleTable;
 use crate::copies::stored::StoredAs;
 
-/// Columns that could not be read are tried again after this time: the rows or the room may have changed.
+/// The delay before retrying columns that could not be read into a columnar copy. The rows or the free space may have
+/// changed by then.
 const RETRY_AFTER: Duration = Duration::from_secs(300);
 /// Failures that are remembered for each table.
 const MAX_FAILURES: usize = 32;
@@ -60,7 +61,8 @@ pub(crate) struct Tables {
     reading: Mutex<()>,
 }
 
-/// A table that a thread reads in the background. Others may read it again once this is dropped, also after a panic.
+/// A guard that marks a table as being read by a background thread. Dropping it, even in a panic, lets other threads
+/// read the table again.
 struct Busy<'t>(&'t Tables, TreeId);
 
 impl Drop for Busy<'_> {
@@ -76,14 +78,15 @@ struct Known {
     tables: HashMap<TreeId, KnownTable>,
     /// Counts uses, to tell which table was used last.
     uses: u64,
-    /// Rounds to pass before the next upkeep of any table.
+    /// The number of background passes to skip before any table's columnar copy is updated again.
     rest_rounds: u32,
 }
 
 #[derive(Default)]
 struct KnownTable {
     newest: Option<Version>,
-    /// The version read by the last query at an older snapshot. The next statement of its transaction needs it again.
+    /// The columnar copy most recently read at an older snapshot. It is kept because the next statement of that
+    /// transaction needs it again.
     older: Option<Version>,
     /// Columns that queries have asked for.
     wanted: BTreeSet<ColumnId>,
@@ -94,9 +97,9 @@ struct KnownTable {
     /// Reading columns ahead has failed: only those that queries ask for are read.
     lacks_room: bool,
     used: u64,
-    /// The table as the last query knew it.
+    /// The table's definition as of the most recent query.
     source: Option<TableSource>,
-    /// Rounds since the last upkeep.
+    /// The number of background passes since this table's columnar copy was last updated.
     waited_rounds: u32,
     /// The number of rounds from the last upkeep to the next. It is 0 after a query, and otherwise doubles each time.
     pause_rounds: u32,
@@ -191,7 +194,7 @@ impl Tables {
         Err(reason)
     }
 
-    /// Begins to read a table in the background, if there is no copy with these columns.
+    /// Starts building a columnar copy of a table in the background, unless one with these columns exists.
     pub(crate) fn want(self: &Arc<Self>, table: &Arc<Table>, columns: &[ColumnId], context: &ExecContext) {
         let Ok(source) = TableSource::new(table, context) else { return };
         if matches!(self.look(&source, columns, false), Ok(None)) && !self.is_stored(table.tree, columns) {
@@ -214,7 +217,7 @@ impl Tables {
         Ok(is_there)
     }
 
-    /// The copy, if it has the columns; notes that they are wanted.
+    /// Returns the table's columnar copy if it contains `columns`, and records that a query has requested them.
     fn look(&self, source: &TableSource, columns: &[ColumnId], waits: bool) -> Result<Option<Version>> {
         let mut known = self.known.lock();
         known.uses += 1;
@@ -235,7 +238,8 @@ impl Tables {
         Ok(found)
     }
 
-    /// Keeps a version that a query has derived from another one, so that no change is looked up twice.
+    /// Caches a columnar copy that a query has brought from `from` to another snapshot, so that the same changes are
+    /// not looked up twice.
     fn keep(&self, tree: TreeId, from: &Version, version: &Version) {
         let mut known = self.known.lock();
         let Some(KnownTable { newest: Some(newest), older, .. }) = known.tables.get_mut(&tree) else { return };
@@ -246,7 +250,7 @@ impl Tables {
         }
     }
 
-    /// The version at an older snapshot, if it was kept and has the columns of `newest`.
+    /// Returns the cached columnar copy at the older snapshot `at`, if there is one with the columns of `newest`.
     fn older(&self, tree: TreeId, newest: &Version, at: Lsn) -> Option<Version> {
         let older = self.known.lock().tables.get(&tree)?.older.clone()?;
         (older.at == at && Arc::ptr_eq(&older.copy.layout, &newest.copy.layout)).then_some(older)
@@ -273,7 +277,7 @@ impl Tables {
             || self.is_stored(table.tree, columns)
     }
 
-    /// Segments of a table's copy.
+    /// Returns the number of segments in a table's columnar copy.
     pub(crate) fn segments(&self, tree: TreeId) -> usize {
         self.newest(tree).map_or(0, |newest| newest.copy.segments.len())
     }
@@ -367,8 +371,8 @@ impl Tables {
         outcome
     }
 
-    /// Puts a version in the place of the one before, which running queries may still read. With `derived_from`, only if the table has not
-    /// been read again since that version.
+    /// Replaces a table's current columnar copy. Running queries may still read the previous one. If `derived_from` is
+    /// given, nothing happens if the table has been reread since that version.
     fn install(&self, source: &TableSource, version: Version, derived_from: Option<&Version>) {
         let mut known = self.known.lock();
         let place = known.tables.entry(source.table.tree).or_default();
@@ -428,7 +432,8 @@ fn is_lasting(error: &SqlError) -> bool {
 }
 
 impl KnownTable {
-    /// Notes that a query asks for columns. Applications may make up any number of paths: beyond a limit, the earlier ones are forgotten.
+    /// Records that a query has requested `columns`. Applications can use any number of `jsonb` paths, so the earlier
+    /// paths are discarded beyond a limit.
     fn want(&mut self, columns: &[ColumnId]) {
         self.wanted.extend(columns.iter().cloned());
         if self.wanted.iter().filter(|column| column.path.is_some()).count() > MAX_PATHS {
@@ -436,7 +441,8 @@ impl KnownTable {
         }
     }
 
-    /// Stops wanting the columns that could not be added to the copy, so that queries of other columns are not affected.
+    /// Removes the columns that could not be added to the columnar copy from the requested set, so that queries on
+    /// other columns still work.
     fn note_failure(&mut self, tried: BTreeSet<ColumnId>, error: &SqlError) {
         let present = self.newest.iter().flat_map(|newest| &newest.copy.layout.columns).cloned().collect();
         let mut columns = &tried - &present;

@@ -40,7 +40,7 @@ impl Storing {
         Storing { copies, pool, asked: Mutex::default(), loading: Mutex::default() }
     }
 
-    /// Whether there is a copy with these columns.
+    /// Returns whether the object store has a columnar copy of the table with these columns.
     fn has(&self, tree: TreeId, columns: &[ColumnId]) -> bool {
         if self.copies.has(tree, columns) {
             return true;

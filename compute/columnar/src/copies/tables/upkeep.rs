@@ -15,14 +15,16 @@ const UPKEEP_EVERY: Duration = Duration::from_secs(1);
 /// The interval at which a replica patches its copies. With a longer interval, each query would first have to convert
 /// the rows loaded meanwhile.
 const FOLLOW_EVERY: Duration = Duration::from_millis(100);
-/// Longest pause of upkeep at which a replica still patches a copy: it is reached about 15 rounds after a query.
+/// The longest update interval, in background passes, at which a replica still applies changes to a columnar copy. The
+/// interval grows while the copy is unused, and reaches this value about 15 passes after a query.
 const FOLLOWED_PAUSE_ROUNDS: u32 = 8;
 /// The longest pause between updates of a copy, in rounds. A copy that no query reads is updated less and less often,
 /// and not at all after a pause of this length.
 const LONGEST_PAUSE_ROUNDS: u32 = 128;
 /// The ratio of rest time to working time for the thread that brings copies up to date.
 const REST: u32 = 10;
-/// Rounds of rest at most: storing a large table once must not stop the upkeep for minutes.
+/// The maximum number of background passes skipped after expensive work. Storing one large table must not stop the
+/// updates of columnar copies for minutes.
 const LONGEST_REST_ROUNDS: u64 = 30;
 
 /// The times at which the background work is due.
@@ -89,7 +91,8 @@ impl Tables {
         self.known.lock().rest_rounds = (began.elapsed() * REST).as_secs().min(LONGEST_REST_ROUNDS) as u32;
     }
 
-    /// Patches the copies that a replica's queries have just used. Returns the pause until the next call.
+    /// On a replica, applies new row changes to the recently queried columnar copies. Returns the delay until the next
+    /// call.
     fn follow(&self) -> Duration {
         let followed: Vec<(TableSource, Version)> = {
             let known = self.known.lock();
@@ -117,7 +120,7 @@ impl Tables {
         pause.map_or(UPKEEP_EVERY, |pause| pause.max(FOLLOW_EVERY))
     }
 
-    /// The tables of this round; none in a round of rest.
+    /// Returns the tables whose columnar copies are due for an update, or `None` if this background pass is skipped.
     fn due(&self) -> Option<Vec<TableSource>> {
         let mut known = self.known.lock();
         if known.rest_rounds > 0 {

@@ -42,7 +42,7 @@ pub(crate) fn cast(values: &dyn Array, to: &DataType) -> Result<ArrayRef> {
     }
 }
 
-/// Decimals of at most `precision` digits, whose mantissas are the values with `zeros` more digits.
+/// Converts values to decimals of at most `precision` digits, multiplying each mantissa by ten to the power `zeros`.
 fn rescaled<T: ArrowPrimitiveType<Native: Into<i128>>>(
     values: &PrimitiveArray<T>,
     to: &DataType,

@@ -59,7 +59,7 @@ fn nulls_of(arrays: &[ArrayRef]) -> Option<NullBuffer> {
     arrays.iter().fold(None, |found, array| NullBuffer::union(found.as_ref(), array.nulls()))
 }
 
-/// An array of `result` for each row in which no operand is NULL.
+/// Builds a `numeric` array by calling `result` for each row in which no operand is NULL.
 fn each_number(arrays: &[ArrayRef], result: impl Fn(usize) -> Option<Numeric>) -> Result<ArrayRef> {
     let rows = arrays[0].len();
     let nulls = nulls_of(arrays);
@@ -89,7 +89,8 @@ fn each<T: ArrowPrimitiveType>(
     Ok(Arc::new(PrimitiveArray::<T>::new(results.into(), nulls).with_data_type(of.clone())))
 }
 
-/// A function of one number. `result` is [`BYTES`], or a decimal type with the scale of all results.
+/// Builds an expression that applies `operation` to each `numeric` value. The type `result` is [`BYTES`], or a decimal
+/// type if all results have its scale.
 pub(crate) fn unary(
     name: String,
     value: Physical,
@@ -150,7 +151,7 @@ pub(crate) fn arithmetic(operator: Intrinsic, operands: Vec<Physical>) -> Option
     }))
 }
 
-/// A comparison.
+/// Builds an expression that compares two `numeric` operands.
 pub(crate) fn compare(comparison: Comparison, operands: Vec<Physical>) -> Physical {
     Function::total(format!("numeric {comparison:?}"), operands, DataType::Boolean, move |arrays| {
         let left = Numbers::of(&arrays[0])?;

@@ -55,7 +55,7 @@ pub(crate) struct Shift {
 }
 
 impl Shift {
-    /// The cached offset of a day on which the offset changes.
+    /// The sentinel cached in place of a UTC offset for a day on which the offset changes.
     const CHANGES: i32 = i32::MIN;
 
     pub(crate) fn none() -> Shift {
@@ -122,7 +122,7 @@ pub(crate) fn mapped(
     })
 }
 
-/// An integer field of finite timestamps.
+/// Builds an expression that extracts an integer field from finite timestamps.
 pub(crate) fn field(
     name: String,
     timestamp: Physical,
@@ -136,7 +136,8 @@ pub(crate) fn field(
 /// The Arrow type for seconds with six fractional digits.
 const SECONDS: DataType = DataType::Decimal128(20, 6);
 
-/// A field of finite timestamps in seconds. `result` gives microseconds.
+/// Builds an expression that extracts a field in seconds from finite timestamps. `result` computes the field in
+/// microseconds.
 pub(crate) fn seconds(
     name: &str,
     timestamp: Physical,

@@ -58,7 +58,8 @@ fn counterpart(leaf: Leaf, to: DataType) -> DataType {
     }
 }
 
-/// The element type of `to`, and the part of a list that becomes an element, with the number of dimensions above it.
+/// Matches a Parquet list against the array type `to`. Returns the SQL element type, the Parquet type of the elements,
+/// and the number of dimensions.
 fn elements_of(mut shape: &Shape, to: DataType) -> Option<(DataType, &Shape, usize)> {
     let element = to.element().filter(|_| to.array)?;
     let mut dimensions = 0;
@@ -228,7 +229,8 @@ fn out_of_range(name: &str) -> SqlError {
     SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, format!("{name} out of range"))
 }
 
-/// A value that is neither null nor a string. `of` is its [`counterpart`].
+/// Converts a Parquet value that is neither null nor a string to a datum. `of` is the corresponding SQL type, from
+/// [`counterpart`].
 fn primitive(leaf: Leaf, array: &dyn Array, row: usize, of: DataType) -> Result<Datum> {
     macro_rules! get {
         ($type:ty) => {

@@ -97,7 +97,7 @@ impl Drop for Request {
     }
 }
 
-/// A range of an object. It is cheapest to read from its start to its end.
+/// A reader of a byte range of an object in the object store. It is most efficient when read sequentially.
 pub(super) struct Download {
     object: Arc<Object>,
     range: Range<u64>,
@@ -110,7 +110,7 @@ pub(super) struct Download {
 }
 
 impl Download {
-    /// Requests the first window. `range` lies within the object.
+    /// Starts a download by requesting the first `window_bytes` of `range`, which must lie within the object.
     pub(super) fn start(object: &Arc<Object>, range: Range<u64>, window_bytes: u64) -> Download {
         let object = object.clone();
         let start = range.start;

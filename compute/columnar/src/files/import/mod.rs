@@ -43,12 +43,12 @@ const OPEN_FILES: usize = 4;
 const MAX_REQUESTS: usize = 16;
 /// The approximate amount of input that is converted at a time.
 const PIECE_BYTES: usize = 128 << 10;
-/// A piece that holds more memory than this enters only an empty queue.
+/// The memory size above which a batch of imported data is queued only when the queue is empty.
 const LARGE_PIECE_BYTES: usize = 2 << 20;
 /// Bytes that one request reads of a file in the text, csv or binary format.
 const WINDOW_BYTES: u64 = 4 << 20;
 
-/// The next part of a file.
+/// A batch of data that a reader thread passes from an input file to COPY.
 enum Piece {
     Lines(LineBlock),
     Binary(Bytes),
@@ -58,7 +58,7 @@ enum Piece {
     End,
 }
 
-/// The pieces of one file in order, each with the bytes of the file that it stands for.
+/// The ordered queue of data batches read from one file. Each batch comes with the number of file bytes that it covers.
 struct Queue {
     sender: mpsc::Sender<(JoinHandle<Piece>, u64)>,
     pool: Pool,

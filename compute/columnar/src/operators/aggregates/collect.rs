@@ -57,7 +57,7 @@ impl Collect {
         Ok(())
     }
 
-    /// Removes all pairs.
+    /// Removes and returns all collected values with their group numbers.
     fn take_pairs(&mut self) -> Result<(UInt32Array, ArrayRef)> {
         let (groups, values) = match &mut self.distinct {
             Some(set) if !set.is_empty() => {

@@ -18,7 +18,7 @@ use crate::execution::supervised::reserve_copy;
 
 /// The states of an aggregate, one for each group. `groups` has the number of the group for each row.
 pub(crate) trait States: Send {
-    /// Adds empty states up to a total.
+    /// Adds empty aggregate states until there are `total` groups.
     fn resize(&mut self, total: usize);
 
     fn update(&mut self, arguments: &[ArrayRef], groups: &[usize]) -> Result<()>;

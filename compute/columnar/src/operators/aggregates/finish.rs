@@ -18,7 +18,7 @@ use crate::columns::values::{BYTES, Builder, datum};
 use crate::execution::supervised::poll;
 use crate::expressions::function::{Function, Physical, no_result};
 
-/// The rows of each list of an array, in the array of their elements.
+/// Returns, for each list in a list array, its range in the flat array of elements.
 fn lists(array: &ArrayRef) -> impl Iterator<Item = std::ops::Range<usize>> {
     array.as_list::<i32>().offsets().windows(2).map(|ends| ends[0] as usize..ends[1] as usize)
 }
@@ -90,7 +90,8 @@ pub(crate) fn continuous_percentile(list: Physical, fraction: f64, descending: b
     )
 }
 
-/// `percentile_disc` of lists without NULLs: the values, which are of type `of`, and their sort keys.
+/// Builds an expression that computes `percentile_disc` over lists without NULLs. `both` holds the lists of values, of
+/// type `of`, and the lists of their sort keys.
 pub(crate) fn discrete_percentile(both: [Physical; 2], of: DataType, fraction: f64, order: SortOptions) -> Physical {
     Function::nullable(format!("percentile_disc {fraction} {order}"), both.into(), of, move |arrays| {
         let values = &arrays[0];

@@ -27,14 +27,14 @@ pub(crate) enum Primitive {
     /// The least (`Less`) or the greatest value of this type.
     Extreme(Ordering, alluvium_types::DataType),
     First,
-    /// Sums for a statistic of one float, or of two.
+    /// The running sums for a statistical aggregate, such as a variance or regression, over one or two float arguments.
     Moments {
         has_pairs: bool,
     },
     Collect {
         is_distinct: bool,
     },
-    /// Collects the distinct keys of numerics.
+    /// An aggregate that collects the distinct comparison keys of `numeric` values.
     NumberKeys,
 }
 

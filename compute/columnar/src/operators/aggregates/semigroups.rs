@@ -67,7 +67,7 @@ impl Semigroup for DecimalSum {
     }
 }
 
-/// The least or the greatest value, or else the sum, of numerics with scales of their own.
+/// The `min`, `max` or `sum` operation over `numeric` values whose scales may differ.
 pub(super) struct Numerics {
     pub(super) extreme: Option<Ordering>,
 }
@@ -102,7 +102,7 @@ impl Semigroup for Numerics {
     }
 }
 
-/// The least or the greatest value, or else the sum, of floats of type `of`.
+/// The `min`, `max` or `sum` operation over floats of type `of`.
 pub(super) struct Floats {
     pub(super) extreme: Option<Ordering>,
     pub(super) of: DataType,
@@ -139,7 +139,7 @@ impl Semigroup for Floats {
     }
 }
 
-/// The least or the greatest value of any type, or else the sum of intervals, by the row engine's operations.
+/// The `min` or `max` operation over any type, or `sum` over intervals, computed with the row engine's operations.
 pub(super) struct Datums {
     pub(super) extreme: Option<Ordering>,
     pub(super) of: alluvium_types::DataType,

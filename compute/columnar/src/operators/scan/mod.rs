@@ -48,7 +48,8 @@ const READ_ALONE_FROM: usize = 4;
 /// The [`cost`] of a filter that calls the row engine.
 const BY_ROWS_COST: u32 = 2;
 
-/// A segment or patch, in the columns that the scan reads. A partition reads a clone, which keeps the columns that it touches in memory.
+/// One block of rows of a columnar copy (a segment or a patch), restricted to the scanned columns. Each scan partition
+/// reads a clone, which pins the columns that it accesses in memory.
 #[derive(Clone)]
 struct Piece {
     columns: Vec<(Arc<CachedColumn>, OnceLock<Arc<Column>>)>,
@@ -62,7 +63,7 @@ struct Piece {
     live: Option<BooleanBuffer>,
     /// This scan's share of the rows, if some of them may belong to another scan.
     share: Option<Share>,
-    /// Counts the values that are converted to bytes.
+    /// The number of values converted from their compact Arrow type to the general byte encoding.
     widened: Arc<AtomicUsize>,
 }
 
@@ -212,8 +213,8 @@ impl Filter {
 }
 
 impl Input {
-    /// The columns of `projection` are in the order of `schema`.
-    /// `ranges`: the keys that are read; none: all. `widened` counts the values that are converted to bytes.
+    /// Prepares a scan of a columnar copy. `projection` lists the columns in the order of `schema`. `ranges` restricts
+    /// the keys that are read, if given. `widened` counts the values converted to the general byte encoding.
     pub(crate) fn new(
         copy: &TableCopy,
         projection: Projection<'_>,
@@ -285,7 +286,8 @@ impl Input {
         common_form(of, self.pieces.iter().map(|piece| &piece.bounds[column]))
     }
 
-    /// Replaces the rows of each piece by its bounds, where these are its least and greatest values. Returns the number of such pieces.
+    /// Replaces the rows of each segment or patch by its zone map, where that holds the exact minimum and maximum.
+    /// Returns the number of replacements.
     pub(crate) fn read_only_bounds(&mut self) -> usize {
         let are_exact =
             |bounds: &ArrayRef| !bounds.is_empty() && is_own_key(bounds.data_type()) && !has_odd_times(bounds);
@@ -301,7 +303,7 @@ impl Input {
         self.pieces.iter().flat_map(|piece| &piece.columns).map(|(column, _)| column.bytes).sum()
     }
 
-    /// The rows of a part of a piece that pass the filters.
+    /// Reads one batch from a segment or patch, starting at row `from`, and returns the rows that pass the filters.
     fn read(&self, piece: &Piece, from: usize, of_joins: &[Arc<ScanFilter>]) -> Result<RecordBatch> {
         if piece.gives_bounds && piece.share.is_none() {
             let bounds = self.columns.iter().map(|at| piece.in_form(*at, piece.bounds[*at].clone()));
@@ -461,7 +463,7 @@ impl ExecutionPlan for ScanExec {
             input: Arc<Input>,
             join_filters: Vec<Arc<ScanFilter>>,
             slice: TimeSlice,
-            /// A piece, and how far it has been read.
+            /// The segment or patch being scanned, and the position reached in it.
             piece: Option<(Piece, usize)>,
         }
         let begin = At {

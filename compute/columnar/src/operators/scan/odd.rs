@@ -18,10 +18,11 @@ use crate::columns::numeric_bytes::are_decimals;
 use crate::columns::packed::Rows;
 use crate::columns::values::{BYTES, has_odd_times, odd_times};
 
-/// Rows of one segment that are sampled to find the usual form of numerics held as bytes.
+/// The number of rows sampled from a segment to find the decimal type that fits most of its byte-encoded numerics.
 const SAMPLED_ROWS: usize = 1024;
 
-/// The rows of a segment that one of two scans takes.
+/// The rows of a segment that one of a pair of scans reads. One scan reads the rows with exceptional values, such as
+/// NaN, and the other reads the rest.
 #[derive(Clone)]
 pub(super) struct Share {
     /// The columns that have odd values, such as NaN, each with the Arrow type of its ordinary values.
@@ -31,7 +32,7 @@ pub(super) struct Share {
     is_ordinary: bool,
 }
 
-/// The rows whose values are not odd.
+/// Returns a mask of the rows whose values fit the compact Arrow type `form`, unlike exceptional values such as NaN.
 fn ordinary(values: &ArrayRef, form: &DataType) -> BooleanBuffer {
     let found = match form {
         DataType::Decimal128(precision, scale) => are_decimals(values.as_binary_view(), *precision, *scale),
@@ -104,7 +105,8 @@ impl Input {
         Ok(Some((ordinary, forms)))
     }
 
-    /// The columns in which some rows of a segment are odd. None if all of its rows are.
+    /// Returns the columns in which some rows of a segment have exceptional values, such as NaN. Returns `None` if all
+    /// rows count as exceptional.
     fn odd_columns(&self, piece: &Piece, forms: &[DataType], with_times: bool) -> Option<Vec<(usize, DataType)>> {
         let mut columns = Vec::new();
         for (at, (bounds, usual)) in piece.bounds.iter().zip(forms).enumerate() {

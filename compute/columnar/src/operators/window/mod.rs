@@ -55,7 +55,7 @@ pub(crate) struct Window {
     pub(crate) partition_keys: Vec<Physical>,
     pub(crate) order_keys: Vec<Physical>,
     pub(crate) calls: Vec<Call>,
-    /// The columns of the input, then one for each call.
+    /// The output schema: the input's columns, followed by one column for each window call.
     pub(crate) schema: SchemaRef,
 }
 
@@ -71,7 +71,7 @@ fn starts(changes: &BooleanBuffer) -> Vec<usize> {
     std::iter::once(0).chain(changes.set_indices().map(|before| before + 1)).chain([changes.len() + 1]).collect()
 }
 
-/// The partitions and the groups of peers of some rows, as [`starts`] gives them.
+/// The boundaries of the window partitions and peer groups in a batch of rows, as computed by [`starts`].
 pub(crate) struct Layout {
     partitions: Vec<usize>,
     peers: Vec<usize>,
@@ -87,7 +87,7 @@ pub(crate) struct Place {
 }
 
 impl Layout {
-    /// A result for each row.
+    /// Calls `result` with the position of each row in its window partition, and collects the results.
     fn map<T>(&self, mut result: impl FnMut(&Place) -> T) -> Vec<T> {
         let mut results = Vec::with_capacity(self.peers[self.peers.len() - 1]);
         let mut first = 0;
@@ -230,7 +230,7 @@ impl Window {
         })
     }
 
-    /// Appends the results to whole partitions.
+    /// Appends the window function results to a batch that consists of complete partitions.
     fn compute(&self, batch: &RecordBatch) -> Result<RecordBatch> {
         let partitions = changes(&arrays_of(&self.partition_keys, batch)?, batch.num_rows())?;
         let peers = &partitions | &changes(&arrays_of(&self.order_keys, batch)?, batch.num_rows())?;

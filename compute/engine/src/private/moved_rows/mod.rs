@@ -27,9 +27,9 @@ use crate::dependency::Observed;
 const TRANSACTION_LIMIT_BYTES: usize = 4 << 20;
 /// The memory limit for committed row moves (primary key changes).
 const LIMIT_BYTES: usize = 4 * TRANSACTION_LIMIT_BYTES;
-/// Runs of committed moves, each of which is an open file.
+/// The maximum number of sorted runs of committed primary key changes. Each run is an open file.
 const RUN_LIMIT: usize = 128;
-/// The cost of a move besides its keys.
+/// The memory counted for one primary key change, in addition to its keys.
 const MOVE_OVERHEAD_BYTES: usize = 256;
 
 struct Move {
@@ -47,11 +47,11 @@ impl Move {
 /// The row moves (primary key changes) of one transaction, in order.
 #[derive(Default)]
 pub(crate) struct Moves {
-    /// The moves before those of `list`.
+    /// The primary key changes that were spilled to disk. They precede the changes in `list`.
     spilled: Vec<SpilledMoves>,
     list: Vec<Move>,
     bytes: usize,
-    /// Trees with moves that exceeded the limit.
+    /// The trees whose primary key changes are not all recorded, because they exceeded the limit.
     incomplete: Vec<TreeId>,
     /// The number of moves that exceeded the limit and were not recorded.
     unrecorded: u64,
@@ -113,12 +113,13 @@ impl Moves {
         CursorMark { snapshot, recorded_moves: self.mark(), unrecorded_moves: self.unrecorded }
     }
 
-    /// Whether moves matter even in trees that no other transaction sees.
+    /// Returns whether primary key changes must be recorded for a cursor, even in trees that no other transaction can
+    /// see.
     pub(crate) fn has_cursor(&self) -> bool {
         self.has_cursor
     }
 
-    /// Follows the row at `key` through the moves after `mark`.
+    /// Returns the current location of the row that was at `key`, following the primary key changes made after `mark`.
     pub(crate) fn locate(&self, tree: TreeId, key: &Bytes, mark: CursorMark) -> Location {
         if self.unrecorded > mark.unrecorded_moves && self.incomplete.contains(&tree) {
             return Location::Unknown;
@@ -170,7 +171,7 @@ impl Moves {
     }
 }
 
-/// The present place of a row that a snapshot shows.
+/// The current location of a row that was read at a snapshot, and whose primary key may have changed since.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Location {
     /// The row is at the same key, unless it was deleted.
@@ -185,10 +186,11 @@ pub(crate) enum Location {
     OtherTree,
 }
 
-/// The commit of a move, and its number within that commit.
+/// The position of a primary key change: the LSN of its commit, and its number within that commit.
 type Position = (Lsn, usize);
 
-/// A departure from a key, with the new key, or an arrival at it.
+/// A primary key change as recorded for one key. It holds the new key if a row left the key, or `None` if a row moved
+/// to it.
 type Event = (Position, Option<Bytes>);
 
 #[cold]
@@ -200,7 +202,7 @@ fn unreadable(error: &SpillError) -> Location {
 /// The committed row moves (primary key changes) of a compute.
 #[derive(Default)]
 pub(crate) struct MovedRows {
-    /// The newest commit with moves: later snapshots need not take the mutex.
+    /// The LSN of the newest commit that changed primary keys. Readers with later snapshots can skip the mutex.
     last_lsn: AtomicU64,
     /// The number of [`MovingCommit`]s that have begun.
     begun_commits: AtomicU64,
@@ -209,7 +211,8 @@ pub(crate) struct MovedRows {
     history: Mutex<History>,
 }
 
-/// A commit with moves, from before it is applied until they are published.
+/// A guard for a commit that changes primary keys. It is held from before the commit is applied until the key changes
+/// are published.
 pub(crate) struct MovingCommit<'a>(&'a MovedRows);
 
 impl Drop for MovingCommit<'_> {
@@ -220,33 +223,34 @@ impl Drop for MovingCommit<'_> {
 
 #[derive(Default)]
 struct History {
-    /// Departures from a key, with the new key, and arrivals at it.
+    /// The primary key changes by key. The value is the new key if a row left the key, or `None` if a row moved to it.
     events: BTreeMap<(TreeId, Bytes, Position), Option<Bytes>>,
     /// The committed moves in memory, oldest first.
     moves: VecDeque<(Position, Move)>,
     bytes: usize,
-    /// Further moves, in order of publication.
+    /// The primary key changes that are on disk, in order of publication.
     spilled: VecDeque<SpilledMoves>,
-    /// For each tree, the newest commit of which moves are missing.
+    /// For each tree, the LSN of the newest commit whose primary key changes are not all recorded.
     incomplete: HashMap<TreeId, Lsn>,
 }
 
 impl MovedRows {
-    /// Announces a commit that will publish moves.
+    /// Registers a commit that is about to publish primary key changes.
     pub(crate) fn announce(&self) -> MovingCommit<'_> {
         self.begun_commits.fetch_add(1, Ordering::SeqCst);
         MovingCommit(self)
     }
 
-    /// The result of `read`, if no row has moved while it ran and all earlier moves were published. Otherwise the rows and the locations
-    /// that it has read may not agree, and a row that has left its key may seem deleted.
+    /// Runs `read` and returns its result. Returns `None` if a primary key changed meanwhile or an earlier change was
+    /// unpublished. The rows and locations read could then disagree, and a moved row could appear deleted.
     pub(crate) fn while_settled<T>(&self, read: impl FnOnce() -> T) -> Option<T> {
         let ended = self.ended_commits.load(Ordering::SeqCst);
         let result = read();
         (self.begun_commits.load(Ordering::SeqCst) == ended).then_some(result)
     }
 
-    /// Adds the moves of a commit that still holds its locks, and forgets those that every snapshot shows.
+    /// Records the primary key changes of a commit that still holds its locks. Discards the changes that are visible to
+    /// every snapshot.
     pub(crate) fn publish(
         &self,
         moves: Moves,
@@ -329,7 +333,7 @@ impl History {
         self.incomplete.retain(|_, commit| *commit > oldest_snapshot);
     }
 
-    /// The first event of a key at `from` or later.
+    /// Returns the first move of a row from or to `key`, at position `from` or later.
     fn next_event(&self, tree: TreeId, key: &Bytes, from: Position) -> Result<Option<Event>, SpillError> {
         let next = self.events.range((tree, key.clone(), from)..).next();
         let mut first =

@@ -16,7 +16,8 @@ use parking_lot::Mutex;
 
 use super::{Event, Move, Position};
 
-/// The moves of several commits, or of one transaction. The latter are stored with commit 0.
+/// A sorted file of primary key changes, made by several commits or by one transaction. A single transaction's changes
+/// are stored with commit LSN 0.
 pub(super) struct SpilledMoves {
     run: Arc<Run>,
     /// Keeps the last block for the next lookup.
@@ -86,7 +87,7 @@ impl SpilledMoves {
         Ok(Self::new(writer.finish()?, &self.trees | &newer.trees, self.numbers.start..newer.numbers.end, Lsn::ZERO))
     }
 
-    /// The first event of a key at `from` or later.
+    /// Returns the first move of a row from or to `key`, at position `from` or later.
     pub(super) fn next_event(&self, tree: TreeId, key: &[u8], from: Position) -> Result<Option<Event>, SpillError> {
         if from >= (self.commit, self.numbers.end) || !self.trees.contains(&tree) {
             return Ok(None);

@@ -30,7 +30,7 @@ pub(super) struct Layer {
     bytes: usize,
 }
 
-/// The entry that a merged layer replaced.
+/// An undo record, which holds the write that was overwritten when a newer layer of writes was merged in.
 struct Undo {
     /// The start of the merged layer that replaced the entry.
     sequence: Sequence,
@@ -78,7 +78,8 @@ impl Layer {
         replaced
     }
 
-    /// Takes over the writes of the next layer, and returns its emptied map. `undoable`: a savepoint lies between their starts.
+    /// Merges the writes of `newer` into this layer, and returns the emptied map of `newer`. `undoable` means that a
+    /// savepoint lies between the starts of the two layers.
     pub(super) fn absorb(&mut self, mut newer: Layer, undoable: bool) -> HashMap<TreeId, Arc<TreeWrites>> {
         // Where the newer layer had no entry, this one's counted.
         for undo in newer.undo.iter_mut().filter(|undo| undo.before.is_none()) {

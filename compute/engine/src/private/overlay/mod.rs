@@ -123,7 +123,8 @@ impl Overlay {
         SavepointId(self.sequence)
     }
 
-    /// Undoes everything since a savepoint, which stays, or since the beginning of an open statement, which ends.
+    /// Undoes all writes since `position`, which is a savepoint or the start of an open statement. A savepoint remains
+    /// valid, whereas a statement is ended.
     pub(crate) fn rollback_to(&mut self, position: Sequence) {
         self.statements.retain(|open| *open < position);
         self.savepoints.truncate(self.savepoints.partition_point(|savepoint| *savepoint <= position));
@@ -223,7 +224,8 @@ impl Overlay {
         self.find(ALL, tree, key)
     }
 
-    /// The author of writes to a key since a statement began, if there are any. `writes`: the statement may write.
+    /// Returns the origin of any writes to a key since statement `id` began. `writes` says whether that statement may
+    /// write.
     #[inline]
     pub(crate) fn written_since(
         &self,
@@ -239,7 +241,8 @@ impl Overlay {
         Ok(Some(if is_own { LockedRow::WrittenByThisStatement } else { LockedRow::WrittenByLaterStatement }))
     }
 
-    /// An entry of [`NESTED_WRITERS`]; 0 if there is none.
+    /// Returns the highest ID of a nested statement that wrote a key, as recorded in [`NESTED_WRITERS`], or 0 if there
+    /// is none.
     fn nested_writer(&self, name: &[u8]) -> Result<Sequence> {
         let Some(Write::Put(id)) = self.latest(NESTED_WRITERS, name)? else { return Ok(0) };
         Ok(Sequence::from_be_bytes(id[..].try_into().expect("an id was stored")))
@@ -314,7 +317,8 @@ impl Overlay {
         Ok(())
     }
 
-    /// Whether the rows are a large batch of a large transaction, and ascend from above all writes to their tree.
+    /// Returns whether `rows` continue a bulk load. They must be a large batch of a large transaction, in ascending
+    /// order, and above all keys written to the tree so far.
     fn continues_load(&self, tree: TreeId, rows: &[(&[u8], Bytes)]) -> bool {
         (self.bytes >= LOAD_BYTES || !self.runs.is_empty())
             && !tree.is_temporary()
@@ -379,7 +383,7 @@ impl Overlay {
         self.space.clone()
     }
 
-    /// Turns all layers into runs.
+    /// Moves all in-memory writes to sorted runs on disk.
     fn spill(&mut self, space: &Arc<SpillSpace>) -> Result<()> {
         let statements = &self.statements;
         let savepoints = &self.savepoints;

@@ -23,7 +23,8 @@ use crate::writes::Write;
 /// The number of mutexes over which the trees are striped.
 const STRIPES: usize = 32;
 
-/// The transactions that have reservations, by tree. Locked before the values of a holder.
+/// For each tree, the transactions that have reserved uncommitted values for constraint checks. Its mutexes are locked
+/// before a holder's values.
 #[derive(Default)]
 pub(crate) struct ReservationTable([Mutex<Vec<(TreeId, Arc<Holder>)>>; STRIPES]);
 
@@ -58,7 +59,7 @@ impl Holder {
     }
 }
 
-/// The reservations of one transaction. They end when this is dropped.
+/// The uncommitted values that one transaction exposes to the constraint checks of others. They are released on drop.
 pub(crate) struct Reservations {
     table: Arc<ReservationTable>,
     holder: Arc<Holder>,

@@ -98,7 +98,7 @@ impl Size {
         self.bytes.div_ceil(PAGE_SIZE_BYTES as u64).max(1)
     }
 
-    /// The size of at most so many of the entries.
+    /// Returns this size, limited to `entries` entries.
     fn at_most(self, entries: u64) -> Self {
         if entries < self.entries { Self { entries, bytes: self.bytes / self.entries * entries } } else { self }
     }

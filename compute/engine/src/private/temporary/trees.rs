@@ -68,7 +68,7 @@ pub(super) struct Batch {
     pub(super) dropped: BTreeSet<TreeId>,
 }
 
-/// A segment that replaces a batch, all maps, and the segments from `first` on.
+/// A new segment that replaces one commit's changes, all in-memory rows, and the segments from `first` onward.
 pub(super) struct Flush {
     first: usize,
     segment: Segment,

@@ -17,7 +17,8 @@ use crate::lock::{Acquired, LockModes, LockName};
 const CLAIMS_AT_A_TIME: usize = 64;
 
 impl EngineTransaction {
-    /// [`UniqueKeys::claim_key`], and with a `row_mode` [`UniqueKeys::lock_or_claim`].
+    /// Locks a unique key for insertion unless a row already has it ([`UniqueKeys::claim_key`]). With `row_mode`, an
+    /// existing row is locked in that mode instead ([`UniqueKeys::lock_or_claim`]).
     pub(super) fn claim(
         &self,
         tree: TreeId,
@@ -57,6 +58,7 @@ impl EngineTransaction {
         found.map(outcome)
     }
 
+    /// Locks many unique keys for insertion without waiting, and returns whether all were free. Implements
     /// [`UniqueKeys::claim_absent`].
     pub(super) fn claim_all(&self, tree: TreeId, keys: &[&[u8]]) -> Result<bool> {
         let Some(first) = keys.first() else { return Ok(true) };

@@ -15,6 +15,7 @@ use crate::sequencer::Since;
 use crate::transaction::read;
 
 impl EngineTransaction {
+    /// Returns the current key of the row that a cursor read at `key`. Implements
     /// [`RowLocks::find_cursor_row`](alluvium_base::store::RowLocks::find_cursor_row).
     pub(super) fn cursor_row(
         &self,

@@ -134,7 +134,7 @@ impl EngineTransaction {
         Ok(())
     }
 
-    /// Undoes creations, loads, drops and moves after a mark.
+    /// Undoes the tree creations, bulk loads, tree drops and primary key changes made after `mark`.
     fn undo_trees(&self, state: &mut State, mark: TreesMark) {
         // A cancel must not leave it half done.
         let _whole = alluvium_base::supervision::shielded();
@@ -162,8 +162,8 @@ impl EngineTransaction {
         }
     }
 
-    /// On a read replica, once a statement has its snapshot or has failed. False: the catalog is not the one that it was planned
-    /// with.
+    /// Releases a read replica's catalog latch once a statement has its snapshot or has failed. Returns false if the
+    /// catalog has changed since the statement was planned.
     fn leave_catalog_latch(&self, state: &mut State) -> bool {
         match (&self.engine.standby, state.latch_hold.take()) {
             (Some(standby), Some(pass)) => standby.catalog_latch.leave(pass),

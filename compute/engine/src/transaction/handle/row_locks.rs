@@ -49,7 +49,7 @@ impl<'a> RowWait<'a> {
     }
 }
 
-/// A row of a snapshot that has been followed through the moves of later commits.
+/// A row that was read at a snapshot and has been traced through later changes of its primary key.
 pub(super) struct FollowedRow<'a> {
     pub(super) tree: TreeId,
     /// The key at which the row is now, unless it has been deleted.
@@ -116,7 +116,8 @@ impl EngineTransaction {
         }
     }
 
-    /// [`RowLocks::lock_referenced`](alluvium_base::store::RowLocks::lock_referenced).
+    /// Locks the newest version of a referenced row in KEY SHARE mode. Returns false if the row was locked and skipped.
+    /// Implements [`RowLocks::lock_referenced`](alluvium_base::store::RowLocks::lock_referenced).
     pub(super) fn lock_referenced_row(&self, tree: TreeId, key: &[u8], wait: WaitPolicy) -> Result<bool> {
         // No other transaction can remove a row that this one has inserted or updated.
         if self.has_written(tree, key)? {
@@ -406,7 +407,8 @@ impl EngineTransaction {
         }
     }
 
-    /// [`UniqueKeys::snapshot_has`] under REPEATABLE READ.
+    /// Returns whether a REPEATABLE READ snapshot contains `key`, or `None` if only the newest state matters.
+    /// Implements [`UniqueKeys::snapshot_has`].
     pub(super) fn had_key(&self, tree: TreeId, key: &[u8], snapshot: Lsn) -> Result<Option<bool>> {
         if self.has_written(tree, key)? || self.engine.sequencer.attached_after(tree, snapshot) {
             return Ok(None);
@@ -433,7 +435,7 @@ impl EngineTransaction {
         Ok(true)
     }
 
-    /// Makes granted locks the transaction's, unless it has ended while it waited for them.
+    /// Records granted locks as held by the transaction, unless the transaction ended while waiting for them.
     pub(super) fn keep_locks(&self, taken: &[(LockName, Acquired)], modes: LockModes) -> Result<()> {
         let mut state = self.shared.state.lock();
         if state.finished {

@@ -48,7 +48,8 @@ impl EngineTransaction {
         Ok(())
     }
 
-    /// See [`SnapshotControl::take_safe_snapshot`].
+    /// Waits for a snapshot at which a read-only serializable transaction cannot fail. Implements
+    /// [`SnapshotControl::take_safe_snapshot`].
     pub(super) fn wait_for_safe_snapshot(&self, participant: &Participant, at_least: Lsn) -> Result<()> {
         if self.role_before_snapshot()? != Some(Role::Reader) {
             return Ok(());
@@ -87,7 +88,8 @@ impl EngineTransaction {
             .map_err(|error| SqlError::new(SqlState::DATA_CORRUPTED, format!("cannot read the safe snapshot: {error}")))
     }
 
-    /// The recorder of a statement's reads from a tree, if they count, and the LSN of these reads.
+    /// Returns the handle that records a statement's reads of `tree` for SERIALIZABLE, and the LSN of those reads.
+    /// Returns `None` if the reads are not tracked.
     #[inline]
     pub(super) fn recorder(&self, state: &State, id: StatementId, tree: TreeId) -> Option<(&Arc<Participant>, Lsn)> {
         let participant = self.serializable.as_ref().filter(|participant| participant.is_tracked())?;

@@ -9,7 +9,8 @@ use super::{EngineTransaction, over};
 use crate::lock::{Acquired, LockModes, LockName};
 
 impl EngineTransaction {
-    /// Implements [`ObjectLocks::lock_table`](alluvium_base::store::ObjectLocks::lock_table).
+    /// Locks a table until the transaction ends. Returns false if the request was skipped. Implements
+    /// [`ObjectLocks::lock_table`](alluvium_base::store::ObjectLocks::lock_table).
     #[inline]
     pub(super) fn acquire_table(&self, table: u64, mode: TableLockMode, wait: WaitPolicy) -> Result<bool> {
         // A replica has no table locks. Its catalog latch tells whether the catalog has changed before the statement's snapshot.
@@ -46,7 +47,8 @@ impl EngineTransaction {
         Ok(true)
     }
 
-    /// Implements [`ObjectLocks::lock_table_within`](alluvium_base::store::ObjectLocks::lock_table_within).
+    /// Locks a table, or returns false after waiting for `patience`. Implements
+    /// [`ObjectLocks::lock_table_within`](alluvium_base::store::ObjectLocks::lock_table_within).
     pub(super) fn acquire_table_within(&self, table: u64, mode: TableLockMode, patience: Duration) -> Result<bool> {
         let name = LockName::table(table);
         let modes = LockModes::of(mode);

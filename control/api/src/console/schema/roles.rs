@@ -115,7 +115,7 @@ struct NewDatabase {
 #[serde(deny_unknown_fields)]
 struct Dropped {
     login: Login,
-    /// Its name.
+    /// The name of the index.
     name: String,
 }
 

@@ -42,7 +42,7 @@ impl Check<'_> {
         Ok(self)
     }
 
-    /// Tries the roles and the schema. They are rolled back, because roles belong to all databases.
+    /// Creates the roles and the schema as a test. The test is rolled back, because roles are shared by all databases.
     fn try_export(&mut self, database: &str) -> Result<()> {
         let context = self.context;
         let dumped = match trusted_definitions(context, self.options, &mut self.source) {

@@ -30,7 +30,8 @@ pub use self::writes::StatementWrites;
 use crate::error::Result;
 use crate::store::Transaction;
 
-/// The position of a statement's beginning in its transaction's sequence.
+/// The identifier of a statement within its transaction: the position in the transaction's sequence at which the
+/// statement began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct StatementId(pub u64);
 
@@ -54,7 +55,7 @@ impl StatementMode {
     }
 }
 
-/// The end of a statement.
+/// The way in which a statement ends, which determines whether its writes are kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StatementOutcome {
     /// The statement's writes remain part of the transaction.

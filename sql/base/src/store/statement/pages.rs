@@ -29,7 +29,7 @@ pub trait StatementPages {
 }
 
 impl Statement {
-    /// The leaves of a tree at the snapshot, in key order. None where it did not exist yet.
+    /// Returns the leaves of a tree at the snapshot, in key order. There are no leaves if the tree did not exist yet.
     pub fn leaves(&self, tree: TreeId) -> Result<Vec<Leaf>> {
         self.transaction.leaves(self.id, tree)
     }
@@ -57,16 +57,16 @@ impl Statement {
         self.transaction.peek(self.id, tree, range, direction, visit)
     }
 
-    /// About `share` (0 to 1) of a tree's leaves, the same ones for the same tree. Reads only inner pages. `None` if the
-    /// transaction has written to the tree.
+    /// Samples about the fraction `share` (0 to 1) of a tree's leaves. The same tree always gives the same sample. Only
+    /// inner pages are read. Returns `None` if the transaction has written to the tree.
     pub fn sample_leaves(&self, tree: TreeId, share: f64) -> Result<Option<LeafSample>> {
         self.transaction.sample_leaves(self.id, tree, share)
     }
 
-    /// Checks the pages of `trees` as of the snapshot: their checksums and structure, that none is free or reached twice, and that
-    /// the copies in memory, where there are any, are the stored bytes. `whole`: `trees` are all that the catalog knows, so every
-    /// other page must have another use or be free. `found` is told of each problem; its error ends the check. Trees that the
-    /// transaction has made are passed over.
+    /// Checks the pages of `trees` as of the snapshot. It verifies checksums and structure, that no page is free or
+    /// reachable twice, and that cached copies match the stored bytes. If `whole` is true, `trees` are all trees of the
+    /// catalog, so every other page must be free or have another use. `found` is called for each problem, and an error
+    /// from it ends the check. Trees that the transaction has created are skipped.
     pub fn check_pages(
         &self,
         trees: &[TreeId],

@@ -61,7 +61,8 @@ impl Statement {
         self.transaction.note_read_of_copy(self.id, tree);
     }
 
-    /// Makes the reads of a statement that has just begun at the newest snapshot count under SERIALIZABLE, like those of any other.
+    /// Turns on SERIALIZABLE read tracking for a statement that has just begun at the newest snapshot, so that its
+    /// reads count like those of any other statement.
     pub fn record_reads(&self) {
         self.transaction.record_reads(self.id);
     }

@@ -67,8 +67,8 @@ impl Compression {
         Ok(Some(Self { tree, singles, lists }))
     }
 
-    /// Writes the step, or returns false if one of its entries has been removed meanwhile. The table must have no open writer from
-    /// the statement's snapshot, which is the newest, to the commit.
+    /// Writes this batch of single index entries as posting lists. Returns false if one of its entries has been removed
+    /// meanwhile. The table must have no open writer from the statement's snapshot, which is the newest, to the commit.
     pub fn write(self, statement: &Statement) -> Result<bool> {
         let Self { tree, singles, lists } = self;
         let mut present = SkipScan::new(tree, below(LISTS));

@@ -51,7 +51,7 @@ fn key_in(region: u8, key: &[u8]) -> Vec<u8> {
     key
 }
 
-/// A list that is being written.
+/// A writer for one compressed posting list of a GIN index.
 #[derive(Default)]
 struct ListWriter {
     bytes: Vec<u8>,
@@ -73,7 +73,7 @@ impl ListWriter {
     }
 }
 
-/// A position in a list.
+/// A cursor over one compressed posting list of a GIN index.
 #[derive(Default)]
 struct ListReader {
     bytes: Vec<u8>,
@@ -87,7 +87,7 @@ impl ListReader {
         Self { bytes: bytes.to_vec(), at: 0, entry: Vec::new() }
     }
 
-    /// Steps to the next entry; false at the end. XX001 if the list is malformed.
+    /// Steps to the next entry; false at the end. Fails with XX001 if the list is malformed.
     fn advance(&mut self) -> Result<bool> {
         if self.at == self.bytes.len() {
             return Ok(false);

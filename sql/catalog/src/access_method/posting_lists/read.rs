@@ -25,7 +25,8 @@ impl Entries {
         Self { singles: SkipScan::new(tree, end), listed }
     }
 
-    /// The first entry that is not less than `target`. Targets ascend, and are not empty.
+    /// Advances to the first index entry that is not less than `target`, and returns it. Targets must ascend, and must
+    /// not be empty.
     pub(crate) fn seek(&mut self, target: &[u8], statement: &Statement) -> Result<Option<&[u8]>> {
         let single = self.singles.seek(target, statement)?.map(|(key, _)| key);
         let Some(listed) = &mut self.listed else { return Ok(single) };
@@ -89,7 +90,7 @@ pub(super) fn below(region: u8) -> Bound<Bytes> {
     Bound::Excluded(Bytes::from(vec![region]))
 }
 
-/// The listed entries that have no tombstone.
+/// A cursor over the entries in posting lists, which skips entries that have a tombstone.
 struct Listed {
     lists: SkipScan,
     tombstones: SkipScan,
@@ -136,7 +137,7 @@ impl Listed {
         Ok(false)
     }
 
-    /// Goes to the first list that ends at or after an entry.
+    /// Opens the first posting list that ends at or after an entry.
     fn open_list(&mut self, entry: &[u8], statement: &Statement) -> Result<bool> {
         statement.interrupt().check()?;
         let mut target = key_in(LISTS, entry);

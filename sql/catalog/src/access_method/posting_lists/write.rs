@@ -12,7 +12,7 @@ use super::{LATER_SUMMARY, LIST_BYTES, LISTS, ListReader, ListWriter, SINGLES, S
 use crate::access_method::BACK_REFERENCES;
 use crate::terms::row_key;
 
-/// A loader that takes entries and writes lists.
+/// A bulk loader that packs GIN index entries into posting lists.
 pub struct ListLoader {
     tree: Box<dyn BulkLoader>,
     list: ListWriter,
@@ -32,7 +32,8 @@ impl ListLoader {
         Ok(())
     }
 
-    /// Writes the last list and the summary. It does nothing if there were no entries, or if it has been called before.
+    /// Writes the last posting list and the summary. It does nothing if there were no entries, or if it has been called
+    /// before.
     fn close_lists(&mut self) -> Result<()> {
         if !self.list.bytes.is_empty() {
             self.close_list()?;
@@ -70,7 +71,7 @@ impl BulkLoader for ListLoader {
     }
 }
 
-/// Removes entries of one locked row. The newest state decides, because the index may be newer than the snapshot.
+/// Removes index entries of one locked row. The newest state decides, because the index may be newer than the snapshot.
 pub fn remove(statement: &Statement, tree: TreeId, entries: &[&[u8]]) -> Result<()> {
     let Some(first) = entries.first() else { return Ok(()) };
     let key = row_key(first)?;
@@ -89,8 +90,8 @@ pub fn remove(statement: &Statement, tree: TreeId, entries: &[&[u8]]) -> Result<
     Ok(())
 }
 
-/// Deletes up to `limit` tombstones with their listed entries, and returns whether more may be left. The caller keeps other purges
-/// out, and commits at once. The statement is at the newest snapshot.
+/// Deletes up to `limit` tombstones with the posting list entries that they mark, and returns whether more may be left.
+/// The caller keeps other purges out, and commits at once. The statement is at the newest snapshot.
 pub fn purge(statement: &Statement, tree: TreeId, limit: usize) -> Result<bool> {
     let tombstones = KeyRange { lower: Bound::Included(Bytes::from_static(&[TOMBSTONES])), upper: below(SUMMARY) };
     let mut cursor = statement.scan(tree, tombstones, Direction::Forward)?;

@@ -10,9 +10,9 @@ use super::margin;
 use crate::access_method::IndexCondition;
 
 pub(super) enum Goal {
-    /// The distance from an extent by an operator.
+    /// Rows are ordered by their distance from the bounding box `target`, as `operator` measures it.
     Distance { operator: Intrinsic, target: Extent, margin: f64 },
-    /// The lower or the upper bound on an axis.
+    /// Rows are ordered by their lower or upper bound on an axis.
     Bound { axis: usize, is_upper: bool, is_negated: bool },
 }
 
@@ -33,7 +33,8 @@ impl Goal {
         if matches!(self, Self::Distance { .. }) { 0.0 } else { f64::NEG_INFINITY }
     }
 
-    /// A lower bound for the values in a cell. A step is added on each side for the rounding of large values.
+    /// Returns a lower bound of the sort key for the values in a grid cell. The cell is widened by one grid step on
+    /// each side, to allow for the rounding of large values.
     pub fn least_in(&self, grid: Grid, [first, last]: [u128; 2]) -> f64 {
         let low = |dimension: usize| grid.start_of(grid.step_in(first, dimension) - 1);
         let high = |dimension: usize| grid.start_of(grid.step_in(last, dimension) + 2);

@@ -4,10 +4,10 @@ use alluvium_types::geometry::Extent;
 
 use crate::terms::Term;
 
-/// The dimensions of a code: two corners on each axis.
+/// The maximum number of dimensions of a Z-order code: two corners on each axis.
 pub(super) const MAX_DIMENSIONS: usize = 2 * Extent::MAX_AXES;
 
-/// The bits of a coordinate, where a code has room for them.
+/// The number of bits for each coordinate, if the Z-order code has room for them.
 const MAX_BITS: u32 = 40;
 
 /// The base-2 logarithm of the ratio between the widths of successive grids. A value loses up to this many bits of
@@ -20,7 +20,8 @@ const UNIT_SCALE: u8 = 8;
 /// The scale of the widest grid. That grid reaches 2^256, so squared distances on it are finite.
 const MAX_SCALE: u8 = 40;
 
-/// For each number of dimensions and each step: runs of `2^step` ones, with room for the other dimensions between them.
+/// The bit masks for interleaving coordinates into a Z-order code. For each number of dimensions and each step: runs of
+/// `2^step` ones, with room for the other dimensions between them.
 const RUNS: [[u128; 7]; MAX_DIMENSIONS + 1] = {
     let mut masks = [[0; 7]; MAX_DIMENSIONS + 1];
     let mut at = 0;
@@ -48,7 +49,7 @@ pub(super) struct Grid {
 }
 
 impl Grid {
-    /// The grid and the code of an extent; `None` if no grid holds it.
+    /// Returns the grid and the Z-order code of a bounding box. Returns `None` if no grid holds it.
     pub fn place(extent: &Extent) -> Option<(Self, u128)> {
         let magnitude = extent.low.iter().chain(&extent.high).fold(0.0, |most: f64, bound| most.max(bound.abs()));
         let scale = (0..=MAX_SCALE).find(|scale| magnitude < reach(*scale))?;
@@ -57,7 +58,7 @@ impl Grid {
         Some((grid, grid.code(|dimension| grid.step_of(corner(dimension)[dimension % grid.axes]))))
     }
 
-    /// The grid of the first two bytes of a term, if they are valid.
+    /// Decodes the grid from the first two bytes of an index term. Returns `None` if they are invalid.
     pub fn named(kind: u8, scale: u8) -> Option<Self> {
         let axes = usize::from(kind / 2);
         ((1..=Extent::MAX_AXES).contains(&axes) && scale <= MAX_SCALE).then_some(Self {
@@ -90,12 +91,12 @@ impl Grid {
         self.bits() * self.dimensions() as u32
     }
 
-    /// The number of the last step on an axis. The first is 0.
+    /// Returns the number of the last grid step on an axis. The first is 0.
     pub fn last_step(self) -> i64 {
         (1 << self.bits()) - 1
     }
 
-    /// The width of a step. It is a power of two, so the conversions are exact.
+    /// Returns the width of a grid step. It is a power of two, so the conversions are exact.
     fn unit(self) -> f64 {
         reach(self.scale) / (1_u64 << (self.bits() - 1)) as f64
     }
@@ -106,17 +107,18 @@ impl Grid {
         ((coordinate / self.unit()).floor() as i64).saturating_add(1 << (self.bits() - 1))
     }
 
-    /// The coordinate at which a step begins.
+    /// Returns the coordinate at which a grid step begins.
     pub fn start_of(self, step: i64) -> f64 {
         (step - (1 << (self.bits() - 1))) as f64 * self.unit()
     }
 
-    /// The bits of a code that belong to a dimension.
+    /// Returns the mask of the bits of a Z-order code that belong to a dimension.
     pub fn mask(self, dimension: usize) -> u128 {
         (RUNS[self.dimensions()][0] << dimension) & ones(self.code_bits())
     }
 
-    /// The code of a step in each dimension, which must be within the grid.
+    /// Returns the Z-order code for the grid coordinates that `step_in` gives for each dimension. They must be within
+    /// the grid.
     pub fn code(self, step_in: impl Fn(usize) -> i64) -> u128 {
         let dimensions = self.dimensions();
         let spread = |step: i64| {
@@ -127,7 +129,7 @@ impl Grid {
         (0..dimensions).fold(0, |code, dimension| code | spread(step_in(dimension)) << dimension)
     }
 
-    /// The step of a code in a dimension.
+    /// Extracts the grid coordinate of one dimension from a Z-order code.
     pub fn step_in(self, code: u128, dimension: usize) -> i64 {
         let dimensions = self.dimensions();
         let own = (code & self.mask(dimension)) >> dimension;
@@ -140,7 +142,7 @@ impl Grid {
     }
 }
 
-/// The bound of the magnitudes on the grids of a scale.
+/// Returns the bound on the absolute value of the coordinates that grids of this scale can hold.
 fn reach(scale: u8) -> f64 {
     const EXPONENT_BIAS: i32 = f64::MAX_EXP - 1;
     let exponent = SCALE_STEP * (i32::from(scale) - i32::from(UNIT_SCALE));

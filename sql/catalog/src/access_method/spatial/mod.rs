@@ -33,22 +33,22 @@ use bytes::Bytes;
 use self::grid::Grid;
 use crate::terms::{Term, entries_between, put_term};
 
-/// The term of the values that have no place on a grid.
+/// The index term for the values that fit on no spatial grid.
 const UNPLACED: [u8; 1] = [0];
 
-/// The term of a value that is not NULL.
+/// Returns the spatial index term of a value that is not NULL.
 pub(crate) fn term(value: &Datum) -> Result<Term> {
     let placed = Extent::of(value)?.as_ref().and_then(Grid::place);
     Ok(placed.map_or_else(|| UNPLACED.into(), |(grid, code)| grid.term(code)))
 }
 
-/// Whether a condition with a value of a type on its right selects a window.
+/// Returns whether the spatial index can answer `operator` with a right operand of the type `value` by a window query.
 pub(crate) fn answers(operator: Intrinsic, value: DataType) -> bool {
     use Intrinsic::{ContainedBy, Contains, Overlaps, Position};
     has_extent(value) && matches!(operator, Contains | ContainedBy | Overlaps | Position(_) | Intrinsic::EQUAL)
 }
 
-/// Whether values of a type have extents.
+/// Returns whether values of a type have bounding boxes.
 pub(super) fn has_extent(of: DataType) -> bool {
     !of.array
         && matches!(of.base, BaseType::Point | BaseType::Box | BaseType::Polygon | BaseType::Circle | BaseType::Cube)
@@ -60,7 +60,7 @@ fn margin(searched: &Extent) -> f64 {
     2.0 * searched.tolerance + 1e-12 * finite.fold(0.0, |most: f64, bound| most.max(bound.abs()))
 }
 
-/// The entries of one column of an index.
+/// The entries of one column of a spatial index.
 #[derive(Clone, Copy)]
 struct Column {
     tree: TreeId,
@@ -74,7 +74,8 @@ impl Column {
         KeyRange::prefix(Bytes::from(prefix))
     }
 
-    /// The grids that have entries, with one descent for each. `None` stands for the values without a place.
+    /// Returns the grids that have entries, with one B-tree descent for each. `None` stands for the values that fit on
+    /// no grid.
     fn grids(self, statement: &Statement) -> Result<Vec<Option<Grid>>> {
         let mut rest = entries_between(self.number, &[], &[]);
         let mut grids = Vec::new();
@@ -94,7 +95,7 @@ impl Column {
         }
     }
 
-    /// The entries of a grid from one code to another, both included.
+    /// Scans the index entries of a grid between two Z-order codes, both inclusive.
     fn scan(
         self,
         statement: &Statement,
@@ -112,7 +113,7 @@ impl Column {
     }
 }
 
-/// A cursor that decodes entries.
+/// A cursor that decodes the entries of a spatial index.
 struct Entries {
     cursor: Box<dyn Cursor>,
     /// The term of the current entry.
@@ -125,7 +126,7 @@ impl Entries {
         Ok(Self { cursor: statement.scan(tree, range, direction)?, term: Term::new() })
     }
 
-    /// The code of the next entry, and the key of its row.
+    /// Returns the Z-order code of the next entry, and the key of its row.
     fn next(&mut self) -> Result<Option<(u128, &[u8])>> {
         if !self.cursor.advance()? {
             return Ok(None);

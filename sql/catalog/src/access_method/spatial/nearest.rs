@@ -16,12 +16,12 @@ use super::goal::Goal;
 use super::grid::{Grid, ones};
 use crate::access_method::{IndexCondition, IndexReader, Neighbours};
 
-/// Entries that are read from a cell in each direction.
+/// The number of index entries that are read from a grid cell in each direction.
 const BATCH_ENTRIES: usize = 16;
 
 enum Item {
     Row(Vec<u8>),
-    /// The codes from the first to the last, which differ only in their lowest bits.
+    /// A grid cell, given by its first and last Z-order codes, which differ only in their lowest bits.
     Cell(Grid, [u128; 2]),
     Unplaced,
 }
@@ -103,7 +103,7 @@ impl Search {
         self.queued_bytes <= self.memory_bytes
     }
 
-    /// Queues a range of codes as the fewest cells.
+    /// Splits a range of Z-order codes into as few grid cells as possible, and adds them to the search queue.
     fn push_cells(&mut self, grid: Grid, [mut first, last]: [u128; 2]) {
         loop {
             let fitting = (last - first).checked_add(1).map_or(u128::BITS, u128::ilog2);
@@ -127,7 +127,8 @@ impl Search {
         self.read(statement, grid, [start, last], Direction::Forward)
     }
 
-    /// Queues the first entries of a range of codes, and cells for the others.
+    /// Adds the first index entries in a range of Z-order codes to the search queue. The rest of the range is queued as
+    /// grid cells.
     fn read(&mut self, statement: &Statement, grid: Grid, range: [u128; 2], direction: Direction) -> Result<()> {
         let is_forward = direction == Direction::Forward;
         let mut entries = self.column.scan(statement, grid, range, direction)?;

@@ -11,7 +11,7 @@ use super::{Column, margin};
 use crate::access_method::inverted::KEY_OVERHEAD_BYTES;
 use crate::access_method::{IndexCondition, IndexReader, RowKeys};
 
-/// Entries outside the window that are stepped over before a new descent is cheaper.
+/// The number of entries outside the search window that a scan skips before a new B-tree descent is cheaper.
 const MAX_SKIPPED: usize = 16;
 
 /// The least and the greatest value of a coordinate.
@@ -19,7 +19,7 @@ type Limits = [f64; 2];
 
 const UNLIMITED: Limits = [f64::NEG_INFINITY, f64::INFINITY];
 
-/// For each axis, the limits of the low and of the high corner of the matching values.
+/// The window of a spatial search. For each axis, it has the limits of the low and the high corner of matching values.
 struct Window([[Limits; 2]; Extent::MAX_AXES]);
 
 impl Window {
@@ -52,7 +52,8 @@ impl Window {
         }
     }
 
-    /// The window on a grid, one step wider for the rounding of large stored values; `None` if it is empty there.
+    /// Maps the search window onto a grid, widened by one step to allow for the rounding of large stored values.
+    /// Returns `None` if the window is empty on that grid.
     fn on(&self, grid: Grid) -> Option<CodeWindow> {
         let mut steps = [[0, grid.last_step()]; MAX_DIMENSIONS];
         for (axis, corners) in self.0.iter().enumerate().take(grid.axes) {
@@ -67,7 +68,8 @@ impl Window {
     }
 }
 
-/// A window on a grid. The bits of one dimension compare as its steps do, so no code is taken apart.
+/// A search window in terms of a grid's Z-order codes. The bits of one dimension compare like the grid coordinate, so
+/// codes need not be decoded.
 pub(super) struct CodeWindow {
     grid: Grid,
     /// The codes of the window's lowest and highest corner.

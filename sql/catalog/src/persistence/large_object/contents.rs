@@ -12,7 +12,7 @@ use crate::Oid;
 
 /// The size of a large object page. It equals PostgreSQL's, and is also the longest value that a leaf stores inline.
 pub const PAGE_BYTES: u64 = 2048;
-/// The size of the largest object, as in PostgreSQL: `pg_largeobject.pageno` is an `integer`.
+/// The maximum size of a large object, as in PostgreSQL: `pg_largeobject.pageno` is an `integer`.
 pub const MAX_BYTES: u64 = i32::MAX as u64 * PAGE_BYTES;
 
 fn page_key(oid: Oid, page: u64) -> Bytes {
@@ -29,20 +29,21 @@ fn page_at(cursor: &dyn Cursor) -> Result<(u64, &[u8])> {
 }
 
 impl LargeObjects<'_> {
-    /// The pages from `first` to before `end`.
+    /// Scans the pages of a large object from `first` up to, but not including, `end`.
     fn scan_pages(self, oid: Oid, first: u64, end: u64, direction: Direction) -> Result<Box<dyn Cursor>> {
         let lower = Bound::Included(page_key(oid, first));
         let upper = Bound::Excluded(page_key(oid, end));
         self.statement.scan(self.tree, KeyRange { lower, upper }, direction)
     }
 
-    /// The size of an object.
+    /// Returns the size of a large object.
     pub fn size(self, oid: Oid) -> Result<u64> {
         let mut last = self.scan_pages(oid, 0, u32::MAX.into(), Direction::Backward)?;
         if last.advance()? { page_at(&*last).map(|(start, bytes)| start + bytes.len() as u64) } else { Ok(0) }
     }
 
-    /// Up to `most` bytes from an offset on. 54000 if they exceed the size of a value.
+    /// Reads up to `most` bytes of a large object from an offset on. Fails with 54000 if they exceed the size of a
+    /// value.
     pub fn read(self, oid: Oid, offset: u64, most: u64) -> Result<Bytes> {
         let length = self.size(oid)?.saturating_sub(offset).min(most);
         if length == 0 {
@@ -68,7 +69,7 @@ impl LargeObjects<'_> {
         Ok(out.into())
     }
 
-    /// Writes bytes at an offset. 22023 if they end beyond [`MAX_BYTES`].
+    /// Writes bytes to a large object at an offset. Fails with 22023 if they end beyond [`MAX_BYTES`].
     pub fn write(self, oid: Oid, mut offset: u64, mut bytes: &[u8]) -> Result<()> {
         if offset + bytes.len() as u64 > MAX_BYTES {
             let message = format!("invalid large object write request size: {}", bytes.len());
@@ -89,7 +90,7 @@ impl LargeObjects<'_> {
         Ok(())
     }
 
-    /// Cuts an object to a size, or extends it with zeros.
+    /// Cuts a large object to a size, or extends it with zeros.
     pub fn truncate(self, oid: Oid, size: u64) -> Result<()> {
         let key = page_key(oid, size / PAGE_BYTES);
         let mut page = self.page(&key)?;

@@ -24,7 +24,7 @@ pub use self::contents::{MAX_BYTES, PAGE_BYTES};
 use crate::security::acl::Securable;
 use crate::{Catalog, Grant, Oid, Privilege};
 
-/// The first byte of a key.
+/// The kind of an entry in the tree of large objects, which is the first byte of its key.
 #[derive(Clone, Copy)]
 enum Part {
     Metadata = 0,
@@ -64,17 +64,17 @@ impl Metadata {
         serde_json::to_vec(self).expect("metadata has only names and numbers").into()
     }
 
-    /// Reads the stored form. XX001 if it is damaged.
+    /// Reads the stored form. Fails with XX001 if it is damaged.
     fn decode(bytes: &[u8]) -> Result<Self> {
         serde_json::from_slice(bytes).map_err(damaged)
     }
 
-    /// The newest committed metadata of an object, outside any snapshot.
+    /// Returns the newest committed metadata of a large object, outside any snapshot.
     pub fn newest(store: &dyn ImmediateRows, tree: TreeId, oid: Oid) -> Result<Option<Self>> {
         store.get_newest(tree, &key(Part::Metadata, oid))?.map(|value| Self::decode(&value)).transpose()
     }
 
-    /// Whether a role has a privilege on the object.
+    /// Returns whether a role has a privilege on the large object.
     pub fn allows(&self, catalog: &Catalog, role: Oid, privilege: Privilege) -> bool {
         catalog.allows(role, Securable::LargeObject, self.owner, &self.privileges, privilege)
     }
@@ -85,7 +85,7 @@ impl Metadata {
     }
 }
 
-/// Locks an object, which need not exist, against other writers until the transaction ends.
+/// Locks a large object, which need not exist, against other writers until the transaction ends.
 pub fn lock(transaction: &dyn UniqueKeys, tree: TreeId, oid: Oid) -> Result<()> {
     transaction.lock_key(tree, &key(Part::Metadata, oid))
 }
@@ -108,7 +108,7 @@ pub struct LargeObjects<'a> {
 }
 
 impl LargeObjects<'_> {
-    /// The metadata of an object, if it exists.
+    /// Returns the metadata of a large object, if it exists.
     pub fn find(self, oid: Oid) -> Result<Option<Metadata>> {
         self.statement.get(self.tree, &key(Part::Metadata, oid))?.map(|value| Metadata::decode(&value)).transpose()
     }
@@ -118,12 +118,12 @@ impl LargeObjects<'_> {
         self.find(oid)?.ok_or_else(|| undefined(oid))
     }
 
-    /// Creates an object, or replaces its metadata.
+    /// Creates a large object, or replaces its metadata.
     pub fn put_metadata(self, oid: Oid, metadata: &Metadata) -> Result<()> {
         self.statement.put(self.tree, &key(Part::Metadata, oid), metadata.encode())
     }
 
-    /// Sets or removes the comment.
+    /// Sets or removes the comment on a large object.
     pub fn put_comment(self, oid: Oid, text: Option<&str>) -> Result<()> {
         match text {
             Some(text) => self.statement.put(self.tree, &key(Part::Comment, oid), text.to_owned().into()),
@@ -131,26 +131,26 @@ impl LargeObjects<'_> {
         }
     }
 
-    /// Deletes an object with its comment and its contents.
+    /// Deletes a large object with its comment and its contents.
     pub fn unlink(self, oid: Oid) -> Result<()> {
         self.statement.delete(self.tree, &key(Part::Metadata, oid))?;
         self.put_comment(oid, None)?;
         self.delete_pages_from(oid, 0)
     }
 
-    /// The metadata of one object or of all, by OID.
+    /// Returns the metadata of the large object `only`, or of all large objects, by OID.
     pub fn list(self, only: Option<Oid>) -> Result<impl Iterator<Item = Result<(Oid, Metadata)>> + Send + use<>> {
         self.entries(Part::Metadata, only, |key, value| Ok((number_at(key, 1)?, Metadata::decode(value)?)))
     }
 
-    /// The comments of one object or of all, by OID.
+    /// Returns the comments of the large object `only`, or of all large objects, by OID.
     pub fn comments(self, only: Option<Oid>) -> Result<impl Iterator<Item = Result<(Oid, String)>> + Send + use<>> {
         self.entries(Part::Comment, only, |key, value| {
             Ok((number_at(key, 1)?, std::str::from_utf8(value).map_err(damaged)?.to_owned()))
         })
     }
 
-    /// The pages of one object or of all, each with its OID and its number.
+    /// Returns the pages of the large object `only`, or of all large objects, each with its OID and its number.
     pub fn pages(self, only: Option<Oid>) -> Result<impl Iterator<Item = Result<(Oid, u32, Bytes)>> + Send + use<>> {
         self.entries(Part::Page, only, |key, value| {
             Ok((number_at(key, 1)?, number_at(key, 5)?, Bytes::copy_from_slice(value)))

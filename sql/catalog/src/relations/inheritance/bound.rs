@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::persistence::datum_codec::{decode_datum, encode_datum};
 
-/// FOR VALUES, or DEFAULT.
+/// The bound of a partition: FOR VALUES, or DEFAULT.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[allow(missing_docs)]
 pub enum PartitionBound {
@@ -27,7 +27,7 @@ pub enum PartitionBound {
     },
 }
 
-/// A constant of a bound, with the type that it is stored as.
+/// A constant of a partition bound, with the type that it is stored as.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(try_from = "StoredValue", into = "StoredValue")]
 #[allow(missing_docs)]
@@ -36,7 +36,7 @@ pub struct BoundValue {
     pub value: Datum,
 }
 
-/// One column of an end of a range. The variants are in ascending order.
+/// One column of the lower or upper bound of a range partition. The variants are in ascending order.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[allow(missing_docs)]
 pub enum RangeValue {

@@ -36,7 +36,7 @@ impl Deparser<'_> {
         }
     }
 
-    /// `FOR VALUES …` or `DEFAULT`.
+    /// Formats a partition bound as `FOR VALUES …` or `DEFAULT`.
     pub fn partition_bound(&self, bound: &PartitionBound) -> Result<String> {
         Ok(match bound {
             PartitionBound::Default => "DEFAULT".to_owned(),
@@ -53,7 +53,7 @@ impl Deparser<'_> {
         })
     }
 
-    /// An end of a range: `(1, MAXVALUE)`.
+    /// Formats one bound of a range partition, such as `(1, MAXVALUE)`.
     pub fn range_end(&self, end: &[RangeValue]) -> Result<String> {
         let value = |value: &RangeValue| match value {
             RangeValue::Min => Ok("MINVALUE".to_owned()),
@@ -63,7 +63,7 @@ impl Deparser<'_> {
         Ok(format!("({})", end.iter().map(value).collect::<Result<Vec<_>>>()?.join(", ")))
     }
 
-    /// A constant, with a cast if it is `typed` and quoted.
+    /// Formats a constant of a partition bound. A quoted constant gets a cast if `typed` is true.
     fn bound_value(&self, BoundValue { data_type, value }: &BoundValue, typed: bool) -> Result<String> {
         let text = match value {
             Datum::Null => return Ok("NULL".to_owned()),

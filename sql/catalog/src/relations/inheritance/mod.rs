@@ -24,7 +24,7 @@ use crate::snapshot::shared_map::SharedMap;
 use crate::stored::Definition;
 use crate::{Catalog, ForeignKey, Oid, Table, TableIndex};
 
-/// Most levels of a hierarchy. It bounds the recursion over parents and children.
+/// The maximum depth of an inheritance or partition hierarchy. It bounds the recursion over parents and children.
 pub const MAX_HIERARCHY_DEPTH: usize = 64;
 
 /// The place of a table in a hierarchy. The default is that of a table without parents that is not partitioned.
@@ -171,7 +171,7 @@ impl Table {
 /// The children of each table.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ChildIndex {
-    /// Parent and child.
+    /// The pairs of a parent table's OID and a child table's OID.
     links: SharedMap<(Oid, Oid), ()>,
     /// The properties that each table derives from its descendants. They are computed on first use, and replaced
     /// whenever a descendant changes.
@@ -185,7 +185,7 @@ struct Derived {
     summary: OnceLock<Summary>,
 }
 
-/// The properties that plans depend on.
+/// The properties of a table's hierarchy that plans depend on.
 #[derive(Debug)]
 struct Summary {
     version: u64,
@@ -214,7 +214,7 @@ impl Catalog {
         self.forget_summaries(self.table(table).map_or_else(Vec::new, |table| table.inheritance.parents.clone()));
     }
 
-    /// Resets the summaries of tables and of their ancestors.
+    /// Discards the cached hierarchy summaries of tables and of their ancestors.
     fn forget_summaries(&mut self, mut tables: Vec<Oid>) {
         let mut at = 0;
         while let Some(oid) = tables.get(at).copied() {
@@ -310,7 +310,8 @@ impl Catalog {
         found
     }
 
-    /// The identity of a column: its own or, in a partition whose column has no default either, that of the nearest ancestor.
+    /// Returns the GENERATED AS IDENTITY definition of a column: its own or, in a partition whose column has no default
+    /// either, that of the nearest ancestor.
     pub fn column_identity(&self, table: &Table, column: &crate::Column) -> Option<crate::Identity> {
         let is_open = column.not_null && column.default.is_none() && column.generated.is_none();
         if column.identity.is_some() || !is_open || !table.is_partition() {
@@ -326,7 +327,8 @@ impl Catalog {
         Some(derived.partitions.get_or_init(|| unsupervised(|| Arc::new(PartitionSet::new(key, self.children(table))))))
     }
 
-    /// Whether a descendant of a table is adapted to an older snapshot.
+    /// Returns whether the descriptor of any descendant of a table has been adapted to a snapshot that is older than
+    /// its definition.
     pub fn has_adapted_descendant(&self, table: Oid) -> bool {
         self.summary(table).is_some_and(|summary| summary.has_adapted)
     }
@@ -380,7 +382,8 @@ impl Catalog {
         found
     }
 
-    /// The table of a table or index, if that is partitioned or a partition.
+    /// Returns the table `relation`, or the table of the index `relation`, if that table is partitioned or is a
+    /// partition.
     fn partitioning_of(&self, relation: Oid) -> Option<Arc<Table>> {
         let table = self.table(relation).cloned().or_else(|| self.index_by_oid(relation).map(|index| index.table))?;
         let is_part = if table.oid == relation { table.is_partition() } else { table.attached_to(relation).is_some() };

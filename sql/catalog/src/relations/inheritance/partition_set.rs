@@ -30,7 +30,7 @@ pub struct PartitionSet {
     version: u64,
 }
 
-/// The values that one column of a key may have. NULL counts as the greatest value.
+/// The values that one column of a partition key may have. NULL counts as the greatest value.
 #[derive(Clone, Debug)]
 #[allow(missing_docs)]
 pub struct KeyInterval {
@@ -42,7 +42,7 @@ impl KeyInterval {
     /// All values, and NULL.
     pub const ALL: Self = Self { lower: Unbounded, upper: Unbounded };
 
-    /// One value, or NULL.
+    /// Returns the interval that contains only `value`, which may be NULL.
     pub fn point(value: Datum) -> Self {
         Self { lower: Included(value.clone()), upper: Included(value) }
     }
@@ -75,14 +75,14 @@ impl KeyInterval {
     }
 }
 
-/// A place among the keys of a range: just before or just after all keys that begin with some values.
+/// A position in the order of range partition keys: just before or just after all keys that begin with some values.
 struct Cut<'a> {
     prefix: Vec<&'a Datum>,
     is_after: bool,
 }
 
 impl Cut<'_> {
-    /// The place of the end of a partition, which lies just before the keys that equal it.
+    /// Compares a bound of a range partition with this position. The bound lies just before the keys that equal it.
     fn place_of(&self, end: &[RangeValue]) -> Ordering {
         let differs = end.iter().zip(&self.prefix).map(|(end, value)| end.compare(value)).find(|order| order.is_ne());
         differs.unwrap_or(match (end.get(self.prefix.len()), self.is_after) {
@@ -107,7 +107,7 @@ fn hash_of(bound: &PartitionBound) -> (u32, u32) {
     }
 }
 
-/// A bound with the sort keys of its values.
+/// Returns a copy of a partition bound with its values replaced by their collation sort keys.
 fn collated(bound: &PartitionBound, collators: &[Option<Collator>]) -> PartitionBound {
     let mut bound = bound.clone();
     let apply = |at: usize, BoundValue { value, .. }: &mut BoundValue| {
@@ -179,22 +179,22 @@ impl PartitionSet {
         self.version
     }
 
-    /// The strategy of the table.
+    /// Returns the partitioning strategy of the table.
     pub fn strategy(&self) -> PartitionStrategy {
         self.strategy
     }
 
-    /// The types of the key.
+    /// Returns the types of the partition key.
     pub fn types(&self) -> &[DataType] {
         &self.types
     }
 
-    /// The collator of a column of the key.
+    /// Returns the collator of a column of the partition key.
     pub fn collator(&self, column: usize) -> Option<&Collator> {
         self.collators.get(column)?.as_ref()
     }
 
-    /// Whether a range has no keys.
+    /// Returns whether the bound of a range partition admits no keys.
     pub fn is_empty_range(&self, bound: &PartitionBound) -> bool {
         matches!(collated(bound, &self.collators), PartitionBound::Range { from, to } if from >= to)
     }
@@ -237,7 +237,7 @@ impl PartitionSet {
         Ok(found.or_else(|| self.default_partition()).map(|number| self.members[number].0))
     }
 
-    /// The number of the partition whose bound has a key.
+    /// Returns the number of the partition whose bound contains `key`.
     fn find(&self, key: &[Datum]) -> Result<Option<usize>> {
         let bounded = self.bounded();
         Ok(match self.strategy {
@@ -328,7 +328,7 @@ impl PartitionSet {
             && chosen.windows(2).all(|pair| range_of(&pair[0]).1 == range_of(&pair[1]).0)
     }
 
-    /// A partition that has rows in common with a new one of this bound.
+    /// Returns an existing partition that would overlap a new partition with the bound `new`.
     pub fn overlapping(&self, new: &PartitionBound) -> Option<Oid> {
         let new = &collated(new, &self.collators);
         if let PartitionBound::List(values) = new {

@@ -27,10 +27,10 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::persistence::datum_codec::{decode_bytes, encode_bytes};
 
-/// The version of the format.
+/// The version of the format of stored syntax trees.
 const TREE_VERSION: u8 = 1;
 
-/// The tree of a definition.
+/// The syntax tree of a definition that the catalog stores, such as a view or a default.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Tree {
     /// A default, a check, a generated column, or a key or condition of an index.
@@ -39,7 +39,7 @@ pub enum Tree {
     Statement(Dml),
 }
 
-/// A tree as bytes. Equal trees have equal bytes.
+/// A serialized syntax tree. Equal trees have equal bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct EncodedTree(Arc<[u8]>);
 
@@ -51,7 +51,8 @@ impl EncodedTree {
         Ok(Self(bytes.into()))
     }
 
-    /// The tree. Each expression has the position [`Pos::STORED`]. XX001 if the bytes are damaged.
+    /// Decodes the syntax tree. Each expression has the position [`Pos::STORED`]. Fails with XX001 if the bytes are
+    /// damaged.
     pub fn decode(&self) -> Result<Tree> {
         let mut input = Input::new(&self.0);
         let version = input.byte().map_err(damaged)?;
@@ -81,7 +82,7 @@ fn damaged(reason: impl std::fmt::Display) -> SqlError {
     SqlError::new(SqlState::DATA_CORRUPTED, format!("a stored definition is damaged: {reason}"))
 }
 
-/// A part of a tree that has a stored form.
+/// A syntax tree node that can be serialized for the catalog.
 trait Node: Sized {
     fn write(&self, out: &mut Vec<u8>) -> Result<()>;
     fn read(input: &mut Input<'_>) -> Result<Self>;

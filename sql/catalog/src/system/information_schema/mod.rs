@@ -239,7 +239,7 @@ pub(super) fn udt(context: &SystemContext<'_>, data_type: DataType) -> DataType 
     context.catalog.base_of_domain(data_type).unwrap_or(data_type)
 }
 
-/// `udt_schema`
+/// Returns the value of `udt_schema`.
 pub(super) fn type_schema<'a>(context: &SystemContext<'a>, data_type: DataType) -> &'a str {
     home_schema(context, udt(context, data_type))
 }

@@ -12,7 +12,7 @@ use crate::system::rows::{Rows, ToDatum, int2_vector, name_array, row, system_vi
 use crate::system::security::privileges::maintain_labels;
 use crate::{Catalog, Oid, Privilege, PublishedActions, Relation, Table, class};
 
-/// The provider of the labels that stand for grants of MAINTAIN.
+/// The provider of the security labels that stand for grants of MAINTAIN.
 const MAINTAIN: &str = "alluvium_maintain";
 
 system_views! { "pg_catalog"

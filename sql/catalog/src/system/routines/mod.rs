@@ -232,7 +232,7 @@ static ROUTINES: LazyLock<Vec<Routine>> = LazyLock::new(|| {
     all
 });
 
-/// Every function that there is.
+/// Returns all built-in functions.
 pub(super) fn routines() -> impl Iterator<Item = &'static Routine> {
     ROUTINES.iter()
 }
@@ -243,7 +243,7 @@ fn extension_of(routine: &Routine) -> Option<&'static str> {
     oids::extension_of_oid(routine.oid).or_else(|| types.find_map(DataType::extension))
 }
 
-/// Every function, with the name of its extension if it has one.
+/// Returns every built-in function, with the name of its extension if it has one.
 pub(super) fn with_extensions() -> impl Iterator<Item = (&'static Routine, Option<&'static str>)> {
     static EXTENSIONS: LazyLock<Vec<Option<&str>>> = LazyLock::new(|| ROUTINES.iter().map(extension_of).collect());
     ROUTINES.iter().zip(EXTENSIONS.iter().copied())
@@ -262,7 +262,7 @@ pub(crate) fn functions_with_extensions() -> impl Iterator<Item = (u32, Option<&
     named.map(|(routine, extension)| (routine.oid, extension))
 }
 
-/// The functions of a name: the OID and the number of arguments of each.
+/// Returns the functions with this name: the OID and the number of arguments of each.
 pub(crate) fn signatures_of(name: &str) -> impl Iterator<Item = (u32, usize)> + use<> {
     static BY_NAME: LazyLock<HashMap<&str, Vec<(u32, usize)>>> = LazyLock::new(|| {
         let mut by_name: HashMap<&str, Vec<_>> = HashMap::new();
@@ -371,7 +371,7 @@ fn negator(symbol: &str) -> Option<&'static str> {
     })
 }
 
-/// The built-in operator of an OID.
+/// Returns the built-in operator with this OID.
 pub(crate) fn builtin_operator(oid: u32) -> Option<&'static ScalarFunction> {
     operators().find(|(_, found)| found.oid == oid).map(|(function, _)| function)
 }
@@ -421,7 +421,7 @@ fn pg_aggregate(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-/// `pg_get_function_result`
+/// Implements `pg_get_function_result`.
 pub(crate) fn function_result(oid: u32) -> Option<String> {
     let routine = routine(oid)?;
     let name = type_name(routine.result);

@@ -72,7 +72,8 @@ fn alluvium_memberships(context: &SystemContext<'_>, rows: &mut Rows) -> Result<
     Ok(())
 }
 
-/// A label for each membership with INHERIT or SET: the words of its GRANT.
+/// Adds a security label for each role membership with an INHERIT or SET option, so that dumps keep it. The label holds
+/// the words of the GRANT.
 fn pg_shseclabel(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     const PG_AUTHID: u32 = 1260;
     let catalog = context.catalog;
@@ -124,7 +125,7 @@ fn alluvium_maintainers(context: &SystemContext<'_>, rows: &mut Rows) -> Result<
     Ok(())
 }
 
-/// A label for each grant of MAINTAIN: the words of its GRANT after TO.
+/// Returns a security label for each grant of MAINTAIN: the words of its GRANT after TO.
 pub(crate) fn maintain_labels(catalog: &Catalog) -> impl Iterator<Item = (Relation, String)> + '_ {
     maintainers(catalog).into_iter().filter_map(|(relation, entry)| {
         let name = |oid| catalog.role(oid).map(|role| quote_identifier(&role.name));

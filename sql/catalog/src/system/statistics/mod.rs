@@ -139,7 +139,7 @@ system_views! { "pg_catalog"
     }
 }
 
-/// The views of the index advisor, which its service computes.
+/// Adds the rows of an index advisor view, which the advisor's service computes.
 fn add_advice(call: AdviceCall, context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     context.eval.ask_service(call, &[]).map(|found| rows.extend(found))
 }
@@ -336,7 +336,7 @@ fn pg_stat_archiver(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
     Ok(())
 }
 
-/// Conflicts with recovery, which a primary does not have.
+/// Adds the rows of `pg_stat_database_conflicts`. A primary has no conflicts with recovery.
 fn pg_stat_database_conflicts(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for database in context.catalog.databases() {
         row!(rows,

@@ -69,7 +69,8 @@ impl Outcome {
         self.granted.insert(object);
     }
 
-    /// Notes the value of a partition bound. The cast of a literal depends only on settings, which are sent.
+    /// Records the value of a partition bound for DDL replication. A cast of a literal depends only on settings, which
+    /// are sent to the subscriber.
     pub fn note_bound(&self, written: &ast::Expr, bound: &Expr) {
         match &written.kind {
             ast::ExprKind::Literal(_) => {}
@@ -91,7 +92,8 @@ impl Outcome {
         }
     }
 
-    /// Notes that the rows of a table get a new column, whose one value has come from its own default or that of its domain.
+    /// Records that a new column has the same value in all existing rows, taken from the column's or its domain's
+    /// default.
     pub fn note_default(&mut self, table: &Table, column: &Column, expr: &Expr) {
         if column.default.is_some() && require_immutable(expr, "").is_err() {
             self.defaults.insert(column.name.clone(), (column.missing.clone(), column.data_type));
@@ -186,7 +188,8 @@ impl DdlTransaction<'_> {
         outcome.unrepeatable.iter().try_for_each(|(table, columns)| self.resend(&table_of(self, *table)?, columns))
     }
 
-    /// 42501 for a role that can create no permanent object. It could otherwise stop subscribers by a statement about itself.
+    /// Fails with 42501 if the role cannot create any permanent object. Such a role could otherwise halt subscribers
+    /// with a replicated statement about itself.
     fn require_some_create(&self, statement: &Ddl, before: &Catalog) -> Result<()> {
         let role = self.context.role;
         let may_create =

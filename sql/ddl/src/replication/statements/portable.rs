@@ -76,7 +76,8 @@ impl DdlTransaction<'_> {
         Ok(out.finish())
     }
 
-    /// Replaces a stable default by the value that it had. Returns the action that sets the default again.
+    /// Replaces a STABLE default in a replicated column definition by the value that it produced here. Returns the
+    /// ALTER TABLE action that restores the default expression.
     fn pin_default(&self, column: &mut ColumnDefinition, outcome: &Outcome) -> Result<Option<TableAction>> {
         let Some((value, data_type)) = outcome.defaults.get(&column.name.name) else { return Ok(None) };
         let literal = if value.is_null() {

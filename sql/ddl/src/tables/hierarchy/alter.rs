@@ -17,7 +17,7 @@ use crate::transaction::{DdlTransaction, QualifiedName};
 
 const NO_ONLY: &str = "Do not specify the ONLY keyword.";
 
-/// One action on a table of a hierarchy. The table and its descendants are locked.
+/// One ALTER TABLE action that is applied to a table and its descendants. All these tables are locked.
 struct Recursion<'a, 'w> {
     work: &'a mut DdlTransaction<'w>,
     /// The table before the action.
@@ -401,7 +401,7 @@ impl Recursion<'_, '_> {
         self.pass_constraints()
     }
 
-    /// Passes on the constraints that the action has added to the table.
+    /// Propagates the constraints that the action has added to the table's descendants.
     fn pass_constraints(&mut self) -> Result<()> {
         let old = self.table.clone();
         let new = self.work.table(self.table.oid)?;
@@ -433,7 +433,7 @@ impl Recursion<'_, '_> {
         }
     }
 
-    /// Whether the table passes a check of this name on.
+    /// Returns whether the table has a CHECK constraint called `name` that its children inherit.
     fn has_inheritable_check(&self, name: &str) -> bool {
         self.table
             .checks
@@ -551,7 +551,7 @@ impl Recursion<'_, '_> {
 }
 
 impl DdlTransaction<'_> {
-    /// Gives the locked descendants of a table a column that it has just got.
+    /// Propagates a newly added column of `parent` to its locked descendants.
     fn pass_column(&mut self, parent: &Table, name: &str) -> Result<()> {
         let column = &parent.columns[alter_table::position(parent, name)?];
         for oid in self.children_of(parent.oid) {

@@ -10,7 +10,7 @@ use alluvium_syntax::ast::{self, DetachMode};
 use super::{by_names, error, wrong_kind};
 use crate::transaction::{DdlTransaction, QualifiedName, qualified};
 
-/// The statement that makes a link.
+/// The command that gives a table a parent: ATTACH PARTITION or INHERIT.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum NewLink {
     CreatedPartition,

@@ -36,7 +36,7 @@ fn wrong_kind<T>(message: impl Into<String>) -> Result<T> {
     error(SqlState::WRONG_OBJECT_TYPE, message)
 }
 
-/// The text of an expression over a table, which is equal in tables that have its columns under the same names.
+/// Prints an expression using column names, so that the text can be compared between tables that have the same names.
 fn by_names(definition: &Definition, table: &Table) -> Result<String> {
     Ok(definition.expression(Some(table))?.to_sql())
 }
@@ -78,7 +78,8 @@ impl DdlTransaction<'_> {
         Deparser { catalog: &self.catalog, search_path: self.context.search_path, eval: self.context.eval }
     }
 
-    /// Prepares a descriptor for the catalog: refuses what a partitioned table cannot have, and forgets marks on objects that are gone.
+    /// Prepares a table descriptor for the catalog. It rejects features that a partitioned table cannot have, and
+    /// removes the inheritance marks of objects that no longer exist.
     pub fn prepare_inheritance(&self, table: &mut Table) -> Result<()> {
         let mut inheritance = std::mem::take(&mut table.inheritance);
         let has_check = |oid: &Oid| table.checks.iter().any(|check| check.oid == *oid);

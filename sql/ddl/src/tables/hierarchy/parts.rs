@@ -61,12 +61,14 @@ fn shape(index: &TableIndex) -> Result<String> {
     ))
 }
 
-/// Whether an index of the right shape enforces the same kind of constraint as the parent's.
+/// Returns whether a partition's otherwise matching index `part` enforces the same kind of constraint as the parent's
+/// index `whole`.
 fn has_constraint_of(part: &TableIndex, whole: &TableIndex) -> bool {
     whole.constraint_oid().is_none() || part.constraint_oid().is_some() && (part.is_primary() || !whole.is_primary())
 }
 
-/// 42P17 if a table's check cannot also be the one that it inherits, which may be NOT VALID and NOT ENFORCED.
+/// Fails with 42P17 if a table's own CHECK constraint cannot be merged with an inherited one. `not_valid` and
+/// `not_enforced` describe the inherited constraint.
 pub(super) fn require_mergeable(
     table: &Table,
     own: &Check,
@@ -364,7 +366,8 @@ impl DdlTransaction<'_> {
         Ok(())
     }
 
-    /// Locks the partitions of a locked table, and returns their parts of a foreign key or trigger, one level down.
+    /// Locks the partitions of a locked table. Returns the copies of the foreign key or trigger `object` in its direct
+    /// partitions.
     pub fn lock_parts(&mut self, table: Oid, object: Oid) -> Result<Vec<(Oid, Oid)>> {
         if self.catalog.table(table).is_some_and(|table| table.is_partitioned()) {
             self.lock_descendants(table, TableLockMode::AccessExclusive)?;
@@ -376,7 +379,8 @@ impl DdlTransaction<'_> {
             .collect())
     }
 
-    /// 2BP01 for an index or a trigger that is a part of its parent's. `describe` names an object of a table.
+    /// Fails with 2BP01 if a partition's index or trigger is attached to one of the parent table. `describe` names a
+    /// table's object for the message.
     pub fn refuse_dropping_part(
         &self,
         table: &Table,

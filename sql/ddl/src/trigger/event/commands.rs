@@ -53,7 +53,7 @@ impl Command {
     }
 }
 
-/// Runs a statement, and adds its commands to the journal, if there is one.
+/// Runs a DDL statement, and records its commands for event triggers if a journal is being kept.
 pub(crate) fn dispatch_and_collect(statement: &Ddl, work: &mut DdlTransaction<'_>) -> Result<crate::CommandTag> {
     let Some(journal) = work.journal else { return crate::dispatch(statement, work) };
     let outer = std::mem::take(&mut journal.borrow_mut().writes);
@@ -149,7 +149,8 @@ fn commands(statement: &Ddl, named: Option<ObjectId>, writes: &Writes, catalog: 
     Vec::from_iter(object.map(|object| Command::Object(tag, object)))
 }
 
-/// The commands of CREATE TABLE, or of ALTER TABLE with its object.
+/// Returns the commands that event triggers see for CREATE TABLE or ALTER TABLE. `altered` is the target of ALTER
+/// TABLE.
 fn of_table(tag: String, altered: Option<ObjectId>, writes: &Writes, catalog: &Catalog) -> Vec<Command> {
     let created =
         || writes.created.iter().filter(|(of, _, column)| *of == class::RELATION && *column == 0).map(|own| own.1);

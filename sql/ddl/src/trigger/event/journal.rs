@@ -28,13 +28,13 @@ pub(crate) struct Journal {
     pub(super) writes: Writes,
     pub(super) commands: Vec<Command>,
     dropped: BTreeMap<ObjectId, ObjectIdentity>,
-    /// The objects with which the first search for dependents began.
+    /// The objects that the statement first set out to drop, before their dependents were added.
     roots: Option<BTreeSet<ObjectId>>,
     /// The objects that have a normal dependency on a dropped one.
     dependents: BTreeSet<ObjectId>,
 }
 
-/// The writes of one command. CREATE SCHEMA may hold several.
+/// The catalog writes of one DDL command. A CREATE SCHEMA statement may contain several commands.
 #[derive(Default)]
 pub(super) struct Writes {
     pub created: BTreeSet<ObjectId>,
@@ -67,7 +67,8 @@ impl DdlEffects {
 }
 
 impl DdlTransaction<'_> {
-    /// Runs the write or the deletion of a row, and notes its effects in the journal, if there is one.
+    /// Runs `write`, which writes or deletes a catalog row. Its effects are recorded for event triggers if a journal is
+    /// being kept.
     pub(crate) fn journaled(&mut self, key: ObjectKey, write: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
         let Some(journal) = self.journal else { return write(self) };
         let before = self.catalog.clone();

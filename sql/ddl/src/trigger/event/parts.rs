@@ -11,7 +11,8 @@ use crate::drop::Target;
 /// The system catalog, the OID and the column number of an object.
 pub(crate) type ObjectId = (Oid, Oid, i32);
 
-/// The objects of a row, beginning with the row's own; none if the row does not exist or defines nothing that event triggers cover.
+/// Returns the objects that one catalog row defines, starting with its main object. The list is empty if the row does
+/// not exist or defines nothing that event triggers cover.
 pub(super) fn of_row(catalog: &Catalog, ObjectKey { kind, oid, .. }: ObjectKey) -> Vec<ObjectId> {
     let of = match kind {
         ObjectKind::Table => return catalog.table(oid).map_or_else(Vec::new, |table| of_table(table)),
@@ -95,7 +96,8 @@ fn of_type(custom: &CustomType) -> Vec<ObjectId> {
     found
 }
 
-/// The parts of a relation that also have a normal dependency on it or on its sequences.
+/// Returns the sub-objects of a relation that also have a normal dependency, as in `pg_depend`, on the relation or its
+/// sequences.
 pub(super) fn with_normal_dependency(catalog: &Catalog, relation: Oid) -> Vec<ObjectId> {
     let mut found = vec![rule(relation)];
     if let Some(table) = catalog.table(relation) {

@@ -112,7 +112,7 @@ impl Pgoutput {
         context.write(&encoded(context.eval.encoding, &message))
     }
 
-    /// Announces the published tables of a TRUNCATE, and returns them.
+    /// Sends the definitions of the published tables in a TRUNCATE, and returns their OIDs.
     fn truncated(&mut self, tables: &[Arc<Description>], context: &mut Context<'_>) -> Result<Vec<u32>> {
         let mut relations = Vec::new();
         for description in tables {

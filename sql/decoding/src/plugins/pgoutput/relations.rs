@@ -30,17 +30,18 @@ struct Definition {
     messages: Arc<[Vec<u8>]>,
 }
 
-/// The tables that a stream has met.
+/// The tables that a replication stream has encountered so far.
 #[derive(Default)]
 pub(super) struct Relations {
     known: HashMap<Oid, (Arc<Description>, Option<Arc<Published>>)>,
-    /// The definitions that the consumer has. Several partitions share that of their root.
+    /// The table definitions already sent to the replication client. Several partitions share the definition of their
+    /// root table.
     announced: HashMap<Oid, Definition>,
     columns: usize,
 }
 
 impl Relations {
-    /// The table of a description, if one of the publications covers it.
+    /// Returns the published table for `description`, or `None` if none of the publications covers it.
     pub fn find(
         &mut self,
         description: &Arc<Description>,

@@ -42,7 +42,7 @@ impl ByTransaction {
         if self.options.writes_in_chunks { self.send(context) } else { Ok(()) }
     }
 
-    /// A document up to its first change.
+    /// Builds the start of a transaction's JSON document, up to its first change.
     fn head(&self, is_partial: bool, context: &Context<'_>) -> Result<Json> {
         let include = &self.options.include;
         let mut json = Json::new(self.options.is_pretty);
@@ -64,7 +64,7 @@ impl ByTransaction {
         Ok(json)
     }
 
-    /// Begins a change of a transaction, in a new document if the present one has no room for `known_bytes` of it.
+    /// Starts writing a change. It begins a new JSON document if the current one has no room for `known_bytes` more.
     fn open_change(&mut self, known_bytes: usize, context: &mut Context<'_>) -> Result<()> {
         let bytes = self.json.text.len();
         if bytes > self.head_bytes && bytes + known_bytes > memory::max_value_bytes() / VALUE_SHARE {

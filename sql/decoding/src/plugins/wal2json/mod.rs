@@ -37,7 +37,7 @@ fn identity(change: &RowChange) -> impl Iterator<Item = Field<'_>> {
     fields(change, row).filter(|(column, _)| column.is_identity)
 }
 
-/// Whether a change is left out with a warning.
+/// Returns whether a change lacks a replica identity, so that it is skipped with a warning.
 fn lacks_identity(change: &RowChange) -> bool {
     let table = &change.description.table;
     change.action != RowAction::Insert

@@ -9,7 +9,7 @@ use crate::plugins::text::TypeNames;
 
 const ACTIONS: [&str; 4] = ["insert", "update", "delete", "truncate"];
 
-/// The parts that the options `include-…` add.
+/// The optional output fields that the `include-…` options of `wal2json` enable.
 #[derive(Default)]
 pub(super) struct Included {
     pub transaction: bool,
@@ -41,7 +41,7 @@ pub(super) struct Options {
     prefixes: Selection<String>,
 }
 
-/// The lists of two options, `add-…` and `filter-…`.
+/// An include list and an exclude list, from a pair of `wal2json` options `add-…` and `filter-…`.
 #[derive(Default)]
 struct Selection<T> {
     added: Option<Vec<T>>,

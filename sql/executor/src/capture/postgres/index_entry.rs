@@ -20,7 +20,7 @@ const MAX_SHORT_BYTES: usize = 126;
 /// The longest value that an index does not try to compress.
 const MAX_UNCOMPRESSED_BYTES: usize = 506;
 
-/// An index with a column of variable length.
+/// An index with a variable-length column, whose entries could be too large for a PostgreSQL subscriber.
 pub(super) struct BTree {
     name: String,
     /// The values of an entry, and then the condition of a partial index.
@@ -127,7 +127,7 @@ fn alignment(data_type: DataType) -> usize {
     }
 }
 
-/// The bytes of a value after its header.
+/// Returns the bytes that PostgreSQL would store for a value, excluding the header.
 fn image(value: &Datum, data_type: DataType, encoding: Encoding, eval: &EvalContext) -> Result<Vec<u8>> {
     alluvium_base::supervision::descend()?;
     let mut bytes = Vec::new();

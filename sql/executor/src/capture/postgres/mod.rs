@@ -32,7 +32,7 @@ impl<'a> NewRow<'a> {
     }
 }
 
-/// The limits for the rows of one table.
+/// The limits that a table's rows must meet so that a PostgreSQL subscriber can store them.
 pub(super) struct PostgresLimits {
     publication: String,
     owner: Oid,

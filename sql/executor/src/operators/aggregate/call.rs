@@ -58,7 +58,8 @@ impl AggregateFunctionCode {
         if state.resumable() { CallState::Summary(state) } else { CallState::Growing(state) }
     }
 
-    /// The order of deferred rows, which consist of the arguments, the group and the keys of ORDER BY.
+    /// Returns the sort order for input rows that are buffered before aggregation. Such a row holds the arguments, the
+    /// group number and the ORDER BY keys.
     fn deferred_order(&self) -> SortOrder {
         let group = self.args.len();
         let keys = self.order.iter().enumerate().map(|(at, (_, order))| (group + 1 + at, *order));
@@ -79,7 +80,7 @@ pub(super) enum CallState {
     },
 }
 
-/// The deferred rows of a call, while the input is read.
+/// The input rows that an aggregate call buffers, so that they can be sorted before aggregation.
 #[derive(Default)]
 pub(super) struct CallInput(Option<Box<Deferred>>);
 
@@ -183,7 +184,8 @@ impl CallInput {
     }
 }
 
-/// The deferred rows of a call in the order of their groups, and the first of them. `None` after the last.
+/// The buffered input rows of an aggregate call, sorted by group, together with the next such row. It holds `None`
+/// after the last row.
 pub(super) struct CallOutput(Option<Box<(SortedRows, Row)>>);
 
 impl CallOutput {

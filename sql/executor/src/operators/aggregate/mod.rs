@@ -43,7 +43,7 @@ impl AggregateCode {
 struct Aggregate {
     code: Arc<AggregateCode>,
     input: Option<Box<dyn Operator>>,
-    /// The complete groups of the last pass, the next grouping set last.
+    /// The finished groups of the latest pass, one entry per grouping set. The last entry is output next.
     sets: Vec<CompleteGroups>,
     calls: Vec<CallOutput>,
     /// The memory of the groups.

@@ -16,11 +16,12 @@ use crate::{Context, Reservation};
 pub(crate) struct GroupAggregateCode {
     /// The compiled aggregation. It has one grouping set, which contains all keys.
     pub(crate) aggregate: Arc<AggregateCode>,
-    /// The number of keys that are the same throughout a run.
+    /// The number of leading grouping keys by which the input is sorted.
     pub(crate) presorted: usize,
 }
 
-/// The input, and the first group of the current run.
+/// The sorted input, and the first group of the current run. A run is a sequence of rows that are equal in the
+/// presorted keys.
 struct Run {
     input: Source,
     /// The row that was read last, with its keys.
@@ -36,7 +37,7 @@ struct Run {
 }
 
 impl Run {
-    /// Begins the next run; false if there is none.
+    /// Starts the next run of rows with equal presorted keys. Returns false if there is none.
     fn begin(&mut self, code: &AggregateCode, cx: &Context) -> Result<bool> {
         if !std::mem::take(&mut self.is_ahead) && !code.read(&mut self.input, &mut self.row, &mut self.keys, cx)? {
             self.memory.release();
@@ -56,7 +57,8 @@ impl Run {
         Ok(())
     }
 
-    /// Folds the rows of the first group up to a row of another group; false at the end of the run.
+    /// Aggregates rows into the run's first group until a row of another group appears. Returns false when the run of
+    /// equal presorted keys ends.
     fn find_other(&mut self, code: &GroupAggregateCode, cx: &Context) -> Result<bool> {
         while code.aggregate.read(&mut self.input, &mut self.row, &mut self.keys, cx)? {
             if let Some(key) = self.keys.iter().zip(&self.group_keys).position(|(a, b)| a != b) {
@@ -83,7 +85,7 @@ impl Run {
 struct GroupAggregate {
     code: Arc<GroupAggregateCode>,
     run: Run,
-    /// The other groups of the last run.
+    /// The aggregation of all groups but the first in the latest run of rows with equal presorted keys.
     others: Option<Aggregate>,
 }
 

@@ -99,13 +99,14 @@ struct HashJoin {
     tail: Option<usize>,
 }
 
-/// Rows of both sides whose keys have hashes of the same partition.
+/// One spilled partition of a hash join, with the rows of both sides that hash to it.
 struct Part {
     left: Option<Partition>,
     right: Option<Partition>,
 }
 
-/// The join of a right partition that exceeds the memory and cannot be divided, mostly because it has a single key.
+/// The state for joining a build-side partition in batches. It is used when the partition exceeds memory and cannot be
+/// split, usually because all its rows have the same key.
 struct Batches {
     left: Option<Partition>,
     right: Source,

@@ -36,7 +36,7 @@ struct NestedLoop {
     position: RowPosition,
     number: usize,
     right_matched: Vec<bool>,
-    /// Left rows are at their end; unmatched right rows follow from here.
+    /// Whether the left input is exhausted, so that only unmatched right rows remain to be returned.
     is_in_tail: bool,
 }
 

@@ -45,14 +45,15 @@ pub(crate) struct Searched {
 pub(crate) struct Search {
     current: Reading,
     later: Option<Box<LaterRanges>>,
-    /// The lookups in the table and in a unique index. Both outlast a restart.
+    /// The state of key lookups in the table. Like the state of lookups in a unique index, it is kept when the search
+    /// restarts.
     rows: Finder,
     entries: Finder,
     /// The next row is only counted, so its entry is enough.
     is_skipping: bool,
 }
 
-/// The state of one range.
+/// The read state of the current key range of an index search.
 #[derive(Default)]
 enum Reading {
     #[default]
@@ -72,7 +73,7 @@ struct EntryRange {
     batch: LookupBatch,
 }
 
-/// The ranges that a search by lists, or a skip scan, has not begun.
+/// The key ranges that an IN-list search or a skip scan has not started yet.
 struct LaterRanges {
     prefixes: KeyPrefixes,
     ends: Ends,
@@ -146,7 +147,7 @@ impl Searched {
         Ok(true)
     }
 
-    /// The prefix of a search of one range; `None` when nothing can match.
+    /// Encodes the key prefix of a single-range index search. Returns `None` if nothing can match.
     #[inline]
     pub(super) fn prefix(&self, row: &[Datum], cx: &Context) -> Result<Option<Vec<u8>>> {
         let mut key = Vec::with_capacity(32);
@@ -230,7 +231,7 @@ impl Searched {
         cx.tally.in_key(self.path, self.index.is_none(), read)
     }
 
-    /// Starts a search over `row`.
+    /// Starts an index search, evaluating its search values against `row`.
     #[inline]
     pub(crate) fn start(&self, access: &Arc<TableAccess>, row: &[Datum], cx: &Context) -> Result<Search> {
         let mut search = Search::default();
@@ -238,7 +239,7 @@ impl Searched {
         Ok(search)
     }
 
-    /// Replaces a search by one over `row`.
+    /// Restarts an index search, evaluating its search values against `row`.
     #[inline]
     pub(crate) fn restart(
         &self,

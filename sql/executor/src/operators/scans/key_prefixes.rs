@@ -24,7 +24,7 @@ const MAX_COMBINATIONS_PER_VALUE: usize = 16;
 enum Values {
     /// Encoded values of one or more columns, each once. None is a prefix of another.
     Listed(Vec<Vec<u8>>),
-    /// The values that the index has between two ends, in the column at a position.
+    /// The values that occur in the index between two bounds, for a skip scan of the column at the given position.
     Present(usize, Ends),
 }
 
@@ -36,7 +36,7 @@ struct Level {
     next: usize,
 }
 
-/// The remaining prefixes of a search.
+/// The remaining combinations of values for the leading columns of an index search, in scan order.
 pub(super) struct KeyPrefixes {
     levels: Vec<Level>,
     /// The number of levels that have been entered; 0 at the end.
@@ -120,7 +120,8 @@ impl KeyPrefixes {
         Ok(None)
     }
 
-    /// Replaces the value of the deepest entered level by its next one. False if there is none: the value is then removed.
+    /// Advances the last component of the current key prefix to its next value. If there is none, removes the component
+    /// and returns false.
     fn advance(&mut self, searched: &Searched, access: &Arc<TableAccess>, cx: &Context) -> Result<bool> {
         let Level { values, start, next } = &mut self.levels[self.depth - 1];
         let prefix = &mut self.prefix;
@@ -178,7 +179,8 @@ fn absent_values(
     Ok(absent)
 }
 
-/// The encoded values of the column at a position and of those that are paired with it, in the order of the scan.
+/// Returns the encoded search values for the index column `at`, in scan order. They include the columns paired with it
+/// by `(a, b) IN (…)`.
 fn listed(searched: &Searched, at: usize, row: &[Datum], cx: &Context) -> Result<Vec<Vec<u8>>> {
     let leading = &searched.range.leading[at..];
     let mut keys = Vec::new();

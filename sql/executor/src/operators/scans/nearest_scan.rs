@@ -50,7 +50,7 @@ struct NearestScan {
     bound: Distance,
     memory: Reservation,
     window: Window,
-    /// The keys of the rows that are not below the last bound.
+    /// The keys of the rows whose distance is at least the last bound, sorted by distance.
     rest: Option<SortedEntries>,
 }
 
@@ -112,7 +112,8 @@ impl Factory for NearestScanCode {
 }
 
 impl NearestScan {
-    /// Queues the next candidates and raises the bound; false if no more are to be taken.
+    /// Queues the next nearest-neighbour candidates and raises the distance bound. Returns false if no more candidates
+    /// should be fetched.
     fn queue_more(&mut self, candidates: &mut dyn Neighbours, cx: &Context, row: &mut Row) -> Result<bool> {
         let code = &*self.code;
         let mut keys = KeyBatch::default();

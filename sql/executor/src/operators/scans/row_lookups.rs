@@ -38,13 +38,13 @@ impl Finder {
     }
 }
 
-/// The places of a row in the buffers of its batch.
+/// The positions of one row's data in the buffers of a `LookupBatch`.
 struct Slot {
     key: Range<usize>,
     value: Option<Range<usize>>,
 }
 
-/// The rows of the entries that have been taken from one range of an index ahead of time.
+/// A batch of table rows fetched ahead of time for the entries of one index range.
 #[derive(Default)]
 pub(super) struct LookupBatch {
     keys: Vec<u8>,

@@ -17,7 +17,8 @@ use crate::table::{key_of_tid, number_bytes};
 use crate::tally::index_path;
 use crate::{CompiledExpr, Context};
 
-/// An entry whose values take at most so many bytes is not abbreviated, if the primary key has a fixed length.
+/// The length of indexed values up to which an index key is always stored in full, provided that the primary key has a
+/// fixed length.
 const SHORT_PREFIX_BYTES: usize = 256;
 
 /// A compiled [`alluvium_planner::plan::RowSearch`].

@@ -17,8 +17,8 @@ use crate::{CompiledExpr, Context};
 /// The number of rows that a scan reads between two checks for long values.
 const ROWS_BETWEEN_CHECKS: usize = 16;
 
-/// Which columns of a stored row are put out, under which condition. Columns that only the output needs are
-/// decoded after the filter has let the row through, and only if the consumer has a [`Need`] for them.
+/// The output columns and the filter of a table scan. Columns that the filter does not read are decoded only after the
+/// row has passed it, and only if the consumer has a [`Need`] for them.
 pub(crate) struct RowOutput {
     pub(crate) access: Arc<TableAccess>,
     with_key: bool,
@@ -69,7 +69,7 @@ impl RowOutput {
         RowLoader { statement, access: &self.access, long_columns: &self.long_columns, batch_pages }
     }
 
-    /// The path by which the table is read without an index.
+    /// Returns the access path under which sequential scans of the table are counted in the statistics.
     #[inline]
     pub(crate) fn path(&self) -> AccessPath {
         AccessPath::of_table(self.access.table().oid)

@@ -33,7 +33,7 @@ const MAX_EXACT_KEYS: usize = 2000;
 const MAX_PREFIXES: usize = 10_000;
 /// The memory of a key in a [`KeySet`], as a guess.
 const KEY_BYTES: usize = 32;
-/// The least number of cells that a search of an `ivfflat` index probes.
+/// The minimum number of cells (clusters of nearby vectors) that a search of an `ivfflat` index probes.
 const IVFFLAT_CELLS: usize = 40;
 
 /// The compiled scan.
@@ -50,7 +50,7 @@ pub(crate) struct VectorScanCode {
     pub(crate) keys: Option<RowSearchCode>,
 }
 
-/// The source of the rows after the present round.
+/// The source of a vector scan's rows after the current batch of candidates.
 enum Source {
     Unstarted,
     Cells(Box<Search>),
@@ -58,7 +58,7 @@ enum Source {
     Ended,
 }
 
-/// The rows of the present round, in the order of their keys.
+/// The current batch of candidate rows of a vector scan, in key order.
 struct Round {
     keys: Arc<RangeBatch>,
     /// The cursor over the rows. It skips the keys of deleted rows, whose postings remain until a maintenance step has
@@ -166,7 +166,8 @@ impl VectorScan {
         Ok(())
     }
 
-    /// Replaces `out` by the next row of the present round that passes the filter; false at its end.
+    /// Stores the next candidate of the current batch that passes the filter in `out`. Returns false at the end of the
+    /// batch.
     fn next_of_round(&mut self, need: Need<'_>, cx: &Context, out: &mut Row) -> Result<bool> {
         let (Some(Round { keys, rows, read }), output) = (&mut self.round, &self.code.table.output) else {
             return Ok(false);
@@ -192,7 +193,7 @@ impl VectorScan {
         Ok(false)
     }
 
-    /// Takes the next round of the cells, or ends the search.
+    /// Fetches the next batch of candidates from the vector index, or ends the search.
     fn next_round(&mut self, mut search: Box<Search>, cx: &Context) -> Result<Source> {
         let waits = cx.exec().store.page_reads().waits();
         let round = || search.next_round(cx.statement(), cx.sort_bound.get().distance);
@@ -210,7 +211,7 @@ impl VectorScan {
     }
 }
 
-/// Sorts keys. Their first bytes compare as one number, which decides for most.
+/// Sorts keys in ascending order. Their leading bytes are compared as one integer, which settles most comparisons.
 fn ascending(keys: &[Vec<u8>]) -> RangeBatch {
     let head = |key: &[u8]| (0..size_of::<u64>()).fold(0, |head, at| head << 8 | u64::from(*key.get(at).unwrap_or(&0)));
     let mut sorted: Vec<(u64, &[u8])> = keys.iter().map(|key| (head(key), &key[..])).collect();

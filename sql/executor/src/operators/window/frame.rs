@@ -18,7 +18,8 @@ use crate::{CompiledExpr, Context, compare};
 /// A half-open range of row numbers in a partition.
 pub(super) type Span = (usize, usize);
 
-/// The current row of a partition. The partition and the peers may lack rows beyond the [`Reach`] of the calls.
+/// The current row of a window partition. Rows of the partition or peer group beyond the [`Reach`] of the window calls
+/// may not have been read yet.
 #[derive(Clone, Copy)]
 pub(super) struct Current<'a> {
     pub(super) partition: &'a PartitionRows,
@@ -171,7 +172,7 @@ impl Edge {
 pub(super) struct Frames {
     start: Edge,
     end: Edge,
-    /// The ends that were found for the last row. The second lies before the first in some empty frames.
+    /// The frame start and end found for the previous row. In some empty frames, the end precedes the start.
     pub(super) last: Span,
 }
 
@@ -220,8 +221,9 @@ fn invalid_offset(message: String) -> SqlError {
     SqlError::new(SqlState::INVALID_PRECEDING_OR_FOLLOWING_SIZE, message)
 }
 
-/// The edge at an infinite interval above or below a key. From the opposite infinity, the frame reaches over all values, so the edge
-/// is the greatest one if it `is_upper`. A time of day is returned as it is.
+/// Returns the RANGE frame boundary that lies an infinite interval above or below `key`. If `key` is the opposite
+/// infinity, the frame covers all values, so an upper boundary (`is_upper`) is the greatest value. A time of day is
+/// returned unchanged.
 fn infinitely_far(key: Datum, is_above: bool, is_upper: bool) -> Datum {
     let is_high = |is_opposite: bool| if is_opposite { is_upper } else { is_above };
     let moment = |is_opposite: bool| if is_high(is_opposite) { i64::MAX } else { i64::MIN };
@@ -244,7 +246,7 @@ fn is_nan(value: &Datum) -> bool {
     }
 }
 
-/// Both infinities of the type of a NaN.
+/// If `value` is NaN, returns the two infinities of its type.
 fn infinities(value: &Datum) -> Option<[Datum; 2]> {
     match value {
         _ if !is_nan(value) => None,

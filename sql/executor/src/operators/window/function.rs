@@ -128,7 +128,8 @@ impl CallState {
         source.map_or(Ok(Datum::Null), |at| argument(call, 0, partition.row(at, &mut self.cursor)?, cx))
     }
 
-    /// The first row that the call may read for row `next` or a later one, after it has given the value of the row before.
+    /// Returns the earliest partition row that the window call may still read for row `next` or later. The value of the
+    /// preceding row must have been computed.
     pub(super) fn first_needed(&self, call: &WindowCallCode, next: usize) -> usize {
         use WindowFunctionCode as F;
         let (first, end) = self.frames.last;

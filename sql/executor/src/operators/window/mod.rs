@@ -38,7 +38,8 @@ pub(crate) struct WindowCallCode {
     pub(crate) function: WindowFunctionCode,
     pub(crate) args: Vec<CompiledExpr>,
     pub(crate) frame: WindowFrame<CompiledExpr>,
-    /// Orders rows of one column as the first ORDER BY key orders the partition.
+    /// The order for comparing RANGE frame boundaries, given as single-column rows. It matches the window's first ORDER
+    /// BY key.
     pub(crate) edges: Option<SortOrder>,
 }
 

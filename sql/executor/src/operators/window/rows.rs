@@ -6,7 +6,8 @@ use alluvium_types::{Datum, Row};
 use crate::Context;
 use crate::spill::{RowBuffer, RowCursor};
 
-/// The rows that must be freed for each that is copied to a new file. It bounds the additional room on disk.
+/// The minimum number of rows freed for each row copied when a spilled window partition moves to a new file. It bounds
+/// the extra disk space.
 const FREED_PER_COPIED_ROW: usize = 4;
 
 /// Rows by their numbers in the partition.

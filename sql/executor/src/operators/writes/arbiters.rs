@@ -78,7 +78,8 @@ impl Arbiters<'_> {
         }
     }
 
-    /// Whether no row conflicts on any arbiter, and no other transaction is writing one that would. Nothing stays claimed.
+    /// Returns whether no row conflicts on any arbiter, and no other transaction is writing a conflicting row. No key
+    /// stays locked afterwards.
     fn are_free(&self) -> Result<bool> {
         let mut are_free = false;
         self.cx.statement().keep_locks_if(ProbedLocks::Rows, &mut || {
@@ -122,7 +123,8 @@ impl Arbiters<'_> {
         }
     }
 
-    /// Claims the keys and reserves the excluded values of the row, up to the first that is not free. `wait` applies to the first claim.
+    /// Locks the row's unique keys and exclusion constraint values, stopping at the first that is not free. `wait`
+    /// applies to the first key lock.
     fn search(&self, mut wait: WaitPolicy) -> Result<Search<'_>> {
         for &unique in self.keys {
             let Some(key) = self.access.unique_key(unique, self.row, self.cx.eval())? else { continue };

@@ -26,9 +26,10 @@ pub(crate) struct InsertCode {
 /// ON CONFLICT: which unique keys arbitrate, and what is done.
 pub(crate) struct ConflictAction {
     pub(crate) arbiters: Vec<UniqueKey>,
-    /// Further arbiters of DO NOTHING.
+    /// The exclusion constraints that also act as arbiters for DO NOTHING.
     pub(crate) exclusions: Arc<[Exclusion]>,
-    /// The OID of the index that the statement names, by which a partition finds its own.
+    /// The OID of the arbiter index that the statement names. It is used to find the corresponding index of each
+    /// partition.
     pub(crate) index: Option<Oid>,
     /// `None` is DO NOTHING.
     pub(crate) update: Option<ConflictUpdateCode>,
@@ -93,7 +94,8 @@ impl InsertCode {
         Ok(())
     }
 
-    /// Inserts a row into its partition. RETURNING finds the partition in a locator after the row.
+    /// Inserts a row into its partition. A row locator that identifies the partition is appended to the row for
+    /// RETURNING.
     fn insert_routed(
         &self,
         writer: &RowWriter,

@@ -35,7 +35,8 @@ impl LockTargetCode {
         versions.all(|(column, (old, new))| !keys.contains(column) || old.is_identical(new))
     }
 
-    /// The target in the descendant that stores a row, with the row's locator there.
+    /// Returns the lock target for the partition or child table that stores `row`, and the row's key and version in
+    /// that table.
     fn in_member(&self, row: &[Datum], cx: &Context) -> Result<Option<(Self, Datum)>> {
         let Some(members) = &self.members else { return Ok(None) };
         let (table, locator) = split_member_locator(&row[self.key_at])?;

@@ -15,7 +15,7 @@ use crate::table::ColumnDecoder;
 use crate::{CompiledExpr, Context, InsertBuffer, RowWriter};
 
 pub(crate) struct MergeCode {
-    /// Whether a changed row still matches the source's.
+    /// The test of whether a concurrently updated target row still matches its source row.
     pub(crate) recheck: Recheck<CompiledExpr>,
     /// The decoders used to reread a row that has changed.
     pub(crate) decoders: Vec<ColumnDecoder>,

@@ -86,7 +86,7 @@ impl Operator for InputAhead<'_> {
     }
 }
 
-/// A row with the locator that it has after it was written.
+/// Returns a copy of `row` that contains the locator (key and version) of the newly written row.
 fn with_locator(row: &[Datum], at: usize, names_member: bool, written: WrittenRow) -> Result<Row> {
     let (access, locator) = written;
     let mut row = row.to_vec();

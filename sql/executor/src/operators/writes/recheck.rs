@@ -7,7 +7,8 @@ use alluvium_types::{Datum, Row};
 use crate::operators::passes;
 use crate::{CompiledExpr, Context};
 
-/// Whether the input still gives a row for the new versions in `row`. If so, `row` becomes that row.
+/// Re-evaluates the statement's input for the concurrently updated row versions in `row`, and returns whether they
+/// still qualify. If so, `row` is replaced by the result.
 pub(super) fn passes_recheck(recheck: &Recheck<CompiledExpr>, row: &mut Row, cx: &Context) -> Result<bool> {
     let width = row.len();
     // The open levels that have no row: the one whose condition has failed, and the nullable sides begun since.

@@ -25,7 +25,8 @@ pub(crate) enum AwaitedKey {
 #[derive(Debug)]
 pub(super) struct ClaimOrder {
     keys: Vec<AwaitedKey>,
-    /// The number of keys that are taken before the write. The others are in the write's own order, which is that of [`AwaitedKey`].
+    /// The number of keys that are locked before the write begins. The write itself locks the remaining keys, in the
+    /// order of [`AwaitedKey`].
     early_count: usize,
 }
 
@@ -109,7 +110,7 @@ impl TableAccess {
         }
     }
 
-    /// The outcome that a new row would have for one of its keys. Nothing stays claimed or reserved.
+    /// Tests whether one unique key or exclusion value of a new row is available. Nothing stays locked afterwards.
     pub(crate) fn probe_key(
         &self,
         context: WriteContext<'_>,
@@ -136,7 +137,7 @@ impl TableAccess {
     }
 }
 
-/// The key of a new row, unless the old one has the same.
+/// Returns the key of the row `new`, or `None` if the row `old` has the same key.
 fn gained<K: PartialEq>(
     old: Option<&[Datum]>,
     new: &[Datum],

@@ -55,12 +55,12 @@ pub enum UniqueKey {
     Index(usize),
 }
 
-/// The content of a row's locator.
+/// A decoded row locator, which holds the key and version of a row that a scan has read.
 pub struct Located {
     pub key: Bytes,
     /// The version that the scan has read.
     pub version: RowVersion,
-    /// Whether the row has long values.
+    /// Whether the row has compressed or out-of-line values.
     pub has_out_of_line: bool,
 }
 
@@ -80,12 +80,13 @@ pub struct ReplacedRow<'a> {
 pub struct Written {
     pub key: Bytes,
     pub version: RowVersion,
-    /// The stored row, if another row has one of its unique keys. It is then in no tree until [`TableAccess::place`].
+    /// The encoded row, if it could not be written because another row has one of its unique keys. It is in neither the
+    /// table nor its indexes until [`TableAccess::place`] is called.
     pub unplaced: Option<Bytes>,
 }
 
 impl TableAccess {
-    /// The access to a table as its descriptor describes it.
+    /// Prepares the state needed to write to this version of a table.
     pub fn new(table: &Arc<Table>, eval: &EvalContext) -> Self {
         let key = table.key_columns(None);
         let generated = GeneratedColumns::new(table, eval);
@@ -175,7 +176,7 @@ impl TableAccess {
         Ok(if self.table.primary_key.is_none() { RowVersion { revision: 0, ..version } } else { version })
     }
 
-    /// The row as stored. `kept` are long values that stay as they are.
+    /// Encodes a row for storage. `kept` are the compressed or out-of-line values that remain unchanged.
     fn stored(
         &self,
         mut context: WriteContext<'_>,
@@ -213,7 +214,7 @@ impl TableAccess {
         )
     }
 
-    /// Reads a locator.
+    /// Decodes a row locator into the row's key and version.
     #[inline]
     pub fn locate(&self, locator: &Datum) -> Result<Located> {
         let Datum::Bytea(locator) = locator else {
@@ -265,7 +266,8 @@ impl TableAccess {
         Ok(Written { key, version, unplaced: None })
     }
 
-    /// Writes a stored row that is in no tree, with its index entries. 23505 on a duplicate.
+    /// Inserts an already encoded row that is not in the table yet, with its index entries. Fails with 23505 on a
+    /// duplicate key.
     pub fn place(&self, context: WriteContext<'_>, key: &[u8], stored: Bytes, row: &[Datum]) -> Result<()> {
         if self.table.primary_key.is_some() {
             self.require_free(context, UniqueKey::Primary, key, row)?;
@@ -277,15 +279,17 @@ impl TableAccess {
         (0..self.indexes.len()).try_for_each(|position| self.insert_entry(context, position, row, key))
     }
 
-    /// Claims a primary key, and returns whether a row has it. `version` then gets a later revision, and so another `ctid`.
+    /// Locks a primary key value, and returns whether a row already has it. If so, `version` is advanced to a later
+    /// revision, which gives it a different `ctid`.
     fn is_key_taken(&self, context: WriteContext<'_>, key: &[u8], version: &mut RowVersion) -> Result<bool> {
         let Some(holder) = self.holder(context.statement, UniqueKey::Primary, key)? else { return Ok(false) };
         version.revision = version.revision.max(version_of(&holder)?.revision.wrapping_add(1));
         Ok(true)
     }
 
-    /// Claims the keys of unique indexes that a row gets, until it meets one that another row has.
-    /// An unchecked index counts too, as far as it has the entries: see [`TableAccess::is_taken_over`].
+    /// Locks a row's new unique index keys, and returns true at the first key that another row has. An index whose
+    /// uniqueness is not checked yet also counts, for the entries that it contains (see
+    /// [`TableAccess::is_taken_over`]).
     fn is_entry_taken(&self, context: WriteContext<'_>, old: Option<&[Datum]>, new: &[Datum]) -> Result<bool> {
         for (position, index) in self.indexes.iter().enumerate().filter(|(_, index)| index.index().unique) {
             let is_same = |old: &[Datum]| match index.is_plain() {
@@ -309,8 +313,8 @@ impl TableAccess {
         Ok(false)
     }
 
-    /// The key and the version that an update gives a row, and whether another row has one of its new unique keys. The keys that it
-    /// finds free stay claimed.
+    /// Returns the key and version of a row after an update, and whether another row has one of its new unique keys.
+    /// The keys found to be free stay locked.
     pub(crate) fn successor(
         &self,
         context: WriteContext<'_>,
@@ -337,17 +341,17 @@ impl TableAccess {
         Ok((Written { key: new_key.into(), version, unplaced: None }, is_blocked))
     }
 
-    /// Records that a row gets another primary key, which is claimed. The row's lock goes with it: a transaction that reaches the new key
-    /// must wait until the move has been published.
+    /// Records that a row moves to a new primary key, which is already locked. The row lock moves too, so a transaction
+    /// that reaches the new key waits until the move has been published.
     pub(crate) fn note_move(&self, context: WriteContext<'_>, from: &[u8], to: &[u8]) -> Result<()> {
         context.statement.lock_name(self.table.tree, to, RowLockMode::Delete, WaitPolicy::Block)?;
         context.statement.note_move(self.table.tree, from, to);
         Ok(())
     }
 
-    /// Replaces the row `old`. The caller has locked it for the write. A duplicate is left
-    /// [unplaced](Written::unplaced), and the caller then notes its move.
-    /// Index entries that stay the same are not touched, nor are long values of columns that are not `assigned`.
+    /// Replaces the row `old`, which the caller has locked for the write. A new row with a duplicate key is returned
+    /// [unwritten](Written::unplaced), and the caller then records its move. Unchanged index entries are not touched,
+    /// nor are out-of-line values of columns that are not `assigned`.
     pub fn update(
         &self,
         context: WriteContext<'_>,
@@ -471,7 +475,7 @@ impl TableAccess {
         })
     }
 
-    /// Deletes the back reference of a row, and the entries that it lists.
+    /// Deletes a row's index entries together with its back reference, the index item that lists those entries.
     fn delete_referenced_entries(
         &self,
         context: WriteContext<'_>,

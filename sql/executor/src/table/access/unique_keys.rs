@@ -35,7 +35,8 @@ impl TableAccess {
         }
     }
 
-    /// Claims a unique key. A key counts as taken only once the row that has it has no other writer.
+    /// Locks a unique key value before it is inserted. The key is reported as taken only once no other transaction is
+    /// writing the row that has it.
     pub(crate) fn claim(
         &self,
         statement: &Statement,
@@ -144,13 +145,13 @@ impl TableAccess {
         Ok(holder)
     }
 
-    /// Claims a unique key for a row, and returns whether the row may have it.
+    /// Locks a unique key value for a row, and returns whether the row may use it.
     pub(in crate::table) fn may_take(&self, statement: &Statement, unique: UniqueKey, key: &[u8]) -> Result<bool> {
         let is_unchecked = matches!(unique, UniqueKey::Index(at) if self.indexes[at].index().is_unchecked());
         Ok(self.holder(statement, unique, key)?.is_none() || is_unchecked)
     }
 
-    /// Claims a unique key for a row. 23505 if another row has it.
+    /// Locks a unique key value for a row. Fails with 23505 if another row has it.
     pub(super) fn require_free(
         &self,
         context: WriteContext<'_>,

@@ -115,7 +115,7 @@ pub struct Exclusion {
 }
 
 impl Exclusion {
-    /// The constraint of an index.
+    /// Prepares to check the exclusion constraint that `index` backs.
     pub fn new(table: &Table, index: &Arc<Index>, eval: &EvalContext) -> Result<Self> {
         let index = IndexAccess::new(table, index, eval);
         let codec = RowCodec::new(table);
@@ -217,7 +217,7 @@ impl Exclusion {
         Ok(KeyRange::prefix(prefix.into()))
     }
 
-    /// The comparisons with these values that the index's method answers.
+    /// Returns the constraint's comparisons with `values` that the index's access method can evaluate.
     fn conditions(&self, values: &[Datum]) -> Vec<IndexCondition<Datum>> {
         let conditions = self.index.columns().iter().enumerate().filter_map(|(column, key)| {
             let operator = self.operators[column].intrinsic()?;
@@ -262,7 +262,8 @@ impl Exclusion {
         Ok(own.zip(other))
     }
 
-    /// Runs `find` at the newest snapshot until no other transaction is removing the values that it finds.
+    /// Repeats `find` at the newest snapshot until no other transaction is deleting or changing the values that it
+    /// finds.
     fn settled<T>(
         &self,
         context: &RunContext<'_>,
@@ -317,7 +318,8 @@ impl Exclusion {
         Ok(())
     }
 
-    /// Reserves values that were written without a reservation. If no row has them any more, it returns false instead.
+    /// Locks exclusion constraint values that were written without being locked. Returns false instead if no row has
+    /// them any more.
     fn reserve_written(&self, context: &RunContext<'_>, key: &[u8], eval: &EvalContext) -> Result<bool> {
         let Some(values) = self.index.decode_excluded(key) else { return Ok(false) };
         let mut has_row = false;

@@ -19,7 +19,8 @@ use sha2::{Digest, Sha256};
 
 use crate::table::IndexAccess;
 
-/// The length of the first hash. A collision costs comparisons.
+/// The length of the hash of the `=` columns that starts an exclusion constraint's lock key. A collision only causes
+/// extra comparisons.
 const GROUP_BYTES: usize = 8;
 
 impl IndexAccess {
@@ -53,7 +54,8 @@ impl IndexAccess {
         statement.reserve(&request, wait)
     }
 
-    /// The terms of some values, and ranges that have a term of all values that overlap with them.
+    /// Returns the index terms of `values`, and the key ranges to search for overlaps. Every overlapping value has a
+    /// term in those ranges.
     fn overlap_search(
         &self,
         values: &[Datum],

@@ -58,7 +58,7 @@ pub enum Wanted {
 }
 
 impl ForeignKeyAccess {
-    /// The access to a constraint of `child` that refers to `parent`.
+    /// Prepares to check a foreign key from `child` to `parent`.
     pub fn new(constraint: &ForeignKey, child: &Arc<Table>, parent: &Arc<Table>, eval: &EvalContext) -> Result<Self> {
         // Keys are looked up in the newest trees, whatever the snapshot is.
         let parent = parent.adapted_from.as_ref().unwrap_or(parent);
@@ -86,7 +86,7 @@ impl ForeignKeyAccess {
         })
     }
 
-    /// The accesses to the foreign keys that a plan names.
+    /// Prepares to check each foreign key that a plan lists.
     pub fn of_links(links: &[ForeignKeyLink], eval: &EvalContext) -> Result<Vec<Arc<Self>>> {
         let of_link = |link: &ForeignKeyLink| {
             let access = Self::new(&link.constraint, &link.child, &link.parent, eval)?;
@@ -228,7 +228,8 @@ impl ForeignKeyAccess {
             .max_by_key(|(_, columns)| columns.len())
     }
 
-    /// The entries under the `columns` of [`ForeignKeyAccess::referring_index`] that refer to these values; `None` if not known.
+    /// Returns the range of [`ForeignKeyAccess::referring_index`] whose entries reference `values`, or `None` if it is
+    /// unknown. `columns` are the key columns of that index.
     pub(crate) fn referring_range(
         &self,
         columns: &[KeyColumn],
@@ -276,8 +277,8 @@ impl ForeignKeyAccess {
         written.or_else(|| catalog.column_collation(&self.parent().columns[column]))
     }
 
-    /// The place of a key. If the referenced table is partitioned, `values` gives the key's values, and `open` locks a partition and
-    /// returns the catalog to read it by. A key with a period has no place.
+    /// Returns where to look up a referenced key. For a partitioned table, `values` supplies the key's values, and
+    /// `open` locks a partition and returns the catalog for reading it. A key with PERIOD has no such location.
     pub fn place<'a>(
         &self,
         key: &'a [u8],
@@ -334,7 +335,7 @@ impl ForeignKeyAccess {
         self.parent.unique_path(self.key)
     }
 
-    /// The place of a key in a referenced table that is not partitioned.
+    /// Returns where to look up a key in a referenced table that is not partitioned.
     fn own_place<'a>(&self, key: Option<Cow<'a, [u8]>>) -> KeyPlace<'a> {
         key.map_or_else(KeyPlace::default, |key| KeyPlace::new(&self.parent, self.key, key))
     }

@@ -16,7 +16,8 @@ use hashbrown::HashSet;
 use super::{ForeignKeyAccess, concurrent_update};
 use crate::table::{Exclusion, RunContext};
 
-/// The values of a reference, with the table or partition that has the rows for them, if there is one.
+/// The values that a row references through a foreign key with PERIOD, and the table or partition to search for them,
+/// if any.
 pub struct PeriodReference<'a> {
     root: &'a ForeignKeyAccess,
     part: Option<Arc<ForeignKeyAccess>>,
@@ -76,7 +77,8 @@ impl PeriodReference<'_> {
         Ok(self.period.difference(&Ranges::new(self.period.subtype, covered)))
     }
 
-    /// The gaps after every commit so far. The rows that cover the rest are locked, so the gaps cannot grow.
+    /// Returns the parts of the period that no referenced row covers at the newest snapshot. The rows that cover the
+    /// rest are locked, so the gaps cannot grow.
     pub fn newest_gaps(&self, context: &RunContext<'_>) -> Result<Ranges> {
         // A row may have changed before its lock was granted, so the search is repeated until it finds only rows that were locked before
         // it began. Each further round needs a commit that adds a row.

@@ -16,8 +16,8 @@ use bytes::Bytes;
 use super::concurrent_update;
 use crate::table::{TableAccess, UniqueKey, version_of};
 
-/// The place of a referenced key: in the referenced table, or in the partition that it belongs to. The default is that of a key which
-/// no partition can have.
+/// The location at which a referenced key is looked up, in the referenced table or one of its partitions. The default
+/// value represents a key that fits no partition.
 #[derive(Default)]
 pub struct KeyPlace<'a>(Option<Place<'a>>);
 

@@ -20,12 +20,12 @@ const SHARED: u8 = 0;
 const SHARED_ABBREVIATED: u8 = 1;
 const EXCLUSIVE: u8 = 2;
 
-/// The key of a row's back reference.
+/// Returns the key of a row's back reference, the index item that lists the row's entries.
 pub(super) fn key(row_key: &[u8]) -> Vec<u8> {
     stored_key(&[BACK_REFERENCES, row_key].concat()).into_owned()
 }
 
-/// Adds an entry of the row to the value of its back reference.
+/// Appends an entry to the encoded list of a row's index entries (its back reference).
 pub(super) fn append(value: &mut Vec<u8>, stands: Entry, entry: &[u8], row_key: &[u8]) {
     let (kind, kept) = match stands {
         Entry::Shared => (SHARED, entry.strip_suffix(row_key).expect("a shared entry ends with the key of its row")),
@@ -39,7 +39,7 @@ pub(super) fn append(value: &mut Vec<u8>, stands: Entry, entry: &[u8], row_key: 
     value.extend_from_slice(kept);
 }
 
-/// The entries that the value of a back reference lists. XX001 if it is malformed.
+/// Decodes the list of a row's index entries (its back reference). Fails with XX001 if it is malformed.
 pub(super) fn entries(mut value: &[u8], row_key: &[u8]) -> Result<Vec<(Entry, Vec<u8>)>> {
     let damaged = || SqlError::new(SqlState::DATA_CORRUPTED, "the back reference of an indexed row is malformed");
     let mut entries = Vec::new();

@@ -55,7 +55,8 @@ pub struct IndexAccess {
     bound: Option<Result<CompiledIndex>>,
     /// The owner of the table, if the expressions or the predicate may run user-defined code.
     code_owner: Option<Oid>,
-    /// Whether a row always gets the same entries. It holds for the whole life of the tree, and is false if the index cannot be bound.
+    /// Whether the same row always produces the same index entries. The answer never changes for a given tree. It is
+    /// false if the index's expressions cannot be bound.
     is_repeatable: bool,
     method: &'static dyn AccessMethod,
     /// The kinds of range search that the access method supports. It is cached because every search and write needs it.
@@ -103,7 +104,7 @@ impl IndexAccess {
         self.cells.as_ref()
     }
 
-    /// The index as its method searches it.
+    /// Returns the reader through which the access method searches this index.
     pub(crate) fn reader<'a>(
         &'a self,
         statement: &'a Statement,
@@ -136,7 +137,8 @@ impl IndexAccess {
         posting_lists::scan(statement, self.tree, self.of_entries(range), self.index.has_posting_lists())
     }
 
-    /// A range without the back references, which follow the entries. A scan of posting lists ends before them by itself.
+    /// Restricts a key range to the index's entries. This excludes the back references (per-row lists of entries)
+    /// stored after them. A scan of posting lists stops before those anyway.
     #[inline]
     fn of_entries(&self, mut range: KeyRange) -> KeyRange {
         if self.has_back_references() && !self.index.has_posting_lists() && range.upper == Bound::Unbounded {
@@ -338,7 +340,7 @@ impl IndexAccess {
         Ok(Cow::Owned(current))
     }
 
-    /// Whether entries begin with the values, and so have their order.
+    /// Returns whether the entry keys begin with the indexed values, and are therefore sorted by them.
     #[inline]
     pub(crate) fn is_ordered(&self) -> bool {
         self.ranges == Ranges::Ordered
@@ -350,7 +352,8 @@ impl IndexAccess {
         self.ranges != Ranges::Unsupported
     }
 
-    /// Gives `each` all entries of a row, in ascending order. A vector index has none that follow from a row.
+    /// Calls `each` for every index entry of a row, in ascending order. The entries of a vector index cannot be
+    /// computed from the row, so none are visited.
     #[inline]
     pub fn for_each_entry(
         &self,
@@ -486,7 +489,8 @@ impl IndexCursor {
     }
 }
 
-/// The full key of an abbreviated entry. If it ends with the row's key, that is in full too.
+/// Reconstructs the full key of an index entry that was shortened to fit the tree. A row key at its end is also
+/// restored in full.
 fn full_key(index: &IndexAccess, key: &[u8], value: &[u8], context: &RunContext<'_>) -> Result<Vec<u8>> {
     let RunContext { statement, table, eval, .. } = context;
     let damaged = || {

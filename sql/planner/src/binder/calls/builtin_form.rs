@@ -34,7 +34,7 @@ const VIEW_FUNCTIONS: &[(&str, &str)] = &[
     ("pg_available_extension_versions", "pg_available_extension_versions"),
 ];
 
-/// The column that a view of [`BuiltinForm::View`] has beyond those of its function.
+/// Returns the column that a system view has in addition to the columns of its [`BuiltinForm::View`] function.
 pub(crate) fn added_column(view: &str) -> Option<&'static str> {
     match view {
         "pg_available_extensions" => Some("installed_version"),

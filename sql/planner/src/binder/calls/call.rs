@@ -31,7 +31,7 @@ pub(crate) struct Call<'a> {
     pub order_by: &'a [OrderBy],
     pub star: bool,
     pub filter: Option<&'a Expr>,
-    /// The call as it was written, if a VARIADIC aggregate has its name.
+    /// The syntax tree of the call. It is set only if a VARIADIC aggregate has the called name.
     pub variadic: Option<&'a ast::Call>,
 }
 

@@ -26,10 +26,10 @@ const SIGNATURES: &[(&str, &[&str], bool)] = &[
     ("uuidv7", &["shift"], false),
 ];
 
-/// The value of a missing argument that is zero.
+/// The literal 0, which replaces an omitted argument that defaults to zero.
 static ZERO: Expr = Expr { kind: ExprKind::Literal(Literal::Integer(0)), pos: Pos::NONE };
 
-/// The default of an argument that can be left out before one that is given.
+/// Returns the default of a named argument that a call may omit even though it supplies a later argument.
 fn default_of(name: &str) -> Option<&'static Expr> {
     static TRUE: Expr = Expr { kind: ExprKind::Literal(Literal::Boolean(true)), pos: Pos::NONE };
     static NO_VARIABLES: std::sync::LazyLock<Expr> =

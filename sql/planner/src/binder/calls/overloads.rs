@@ -57,7 +57,8 @@ impl<'c> Binder<'c> {
             .casting(self.implicit_casts())
     }
 
-    /// The operator of a written name. Requires the right to use the schema of `OPERATOR(schema.op)`.
+    /// Converts an operator name from the statement to an `Operator`. `OPERATOR(schema.op)` requires USAGE on the
+    /// schema.
     pub(crate) fn written_operator<'n>(&mut self, name: &'n OperatorName) -> Result<Operator<'n>> {
         let is_named = name.0.schema().is_some_and(|schema| self.context.catalog.schema_oid(schema).is_some());
         if is_named && !self.in_stored() {

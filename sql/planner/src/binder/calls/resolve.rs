@@ -26,7 +26,7 @@ impl ResolvedTable {
     }
 }
 
-/// A built-in operator, whatever the search path finds first.
+/// Resolves a built-in operator, ignoring any user-defined operator that comes earlier in the search path.
 pub(crate) fn builtin_operator(symbol: &str, left: Option<DataType>, right: DataType) -> Result<Resolved> {
     Overloads::builtin(symbol).operator(left, right)
 }

@@ -47,7 +47,7 @@ pub(crate) fn reference<F: Builtin>(routine: Routine) -> Result<FunctionRef<F>> 
         .ok_or_else(|| SqlError::internal("a call does not match the kind of its routine"))
 }
 
-/// The types that these arguments give to the polymorphic types among the declared ones.
+/// Resolves the polymorphic types among the `declared` parameter types from the `given` argument types.
 fn polymorphic(declared: &[DataType], given: &[DataType], catalog: &Catalog) -> Result<Polymorphic> {
     let mismatch = || SqlError::new(SqlState::DATATYPE_MISMATCH, "polymorphic arguments are not all alike");
     Polymorphic::bind(declared, given, Some(catalog)).ok_or_else(mismatch)

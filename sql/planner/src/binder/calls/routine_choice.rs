@@ -87,7 +87,7 @@ fn check_names(call: &ast::Call) -> Result<()> {
     Ok(())
 }
 
-/// A call of a routine with the types that its arguments decide.
+/// Builds a call of a routine, with its polymorphic types resolved from the arguments.
 pub(crate) fn resolved_call(function: &Function, types: &Polymorphic, catalog: &Catalog) -> Result<Routine> {
     let resolve = |parameter: &Parameter| types.resolve(parameter.data_type);
     let parameters: Vec<DataType> = function.parameters.iter().map(resolve).collect::<Result<_>>()?;

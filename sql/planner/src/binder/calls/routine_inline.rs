@@ -34,7 +34,7 @@ impl VisitorMut for NumberedArguments {
     }
 }
 
-/// Ends a walk at a subquery.
+/// A syntax tree visitor that stops at the first subquery.
 struct NoSubquery;
 
 impl Visitor for NoSubquery {
@@ -180,8 +180,9 @@ impl Binder<'_> {
         Ok(if value.data_type() == to { value } else { relabel(value, to) })
     }
 
-    /// Whether collations could cross the boundary of a call with values of these types. A call takes one collation from all its
-    /// arguments and gives it to its parameters and its result, which an inlined body would not do. Ask after binding the body.
+    /// Returns whether values of these types could carry a collation into or out of a function call. A call derives one
+    /// collation from all its arguments and applies it to its parameters and result, but an inlined body would not.
+    /// Call this after binding the body.
     fn may_pass_collation(&self, mut types: impl Iterator<Item = DataType>) -> bool {
         self.has_collations && types.any(may_hold_text)
     }

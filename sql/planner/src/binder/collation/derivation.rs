@@ -34,7 +34,7 @@ impl Derivation {
     pub const DEFAULT: Self = Self::Known(collation::DEFAULT, Strength::Default);
     pub const SYSTEM: Self = Self::Known(collation::C, Strength::System);
 
-    /// The derivation of a column with a collation.
+    /// Returns the implicit collation derivation of a column whose collation is `oid`.
     pub fn implicit(oid: Oid) -> Self {
         if oid == collation::DEFAULT { Self::DEFAULT } else { Self::Known(oid, Strength::Implicit) }
     }

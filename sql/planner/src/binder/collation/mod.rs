@@ -25,7 +25,8 @@ use super::{Binder, Query};
 use crate::PlanContext;
 use crate::logical::scalar::{ColumnId, Scalar};
 
-/// A value with a collation: the value, the collation's OID, and whether it is explicit.
+/// An internal function that attaches a collation to a value. Its arguments are the value, the collation's OID, and
+/// whether the collation is explicit.
 static MARKER: ScalarFunction =
     scalar("collate", &[DataType::TEXT, DataType::OID, DataType::BOOL], DataType::TEXT, |_, _| {
         Err(SqlError::internal("parse analysis has left COLLATE in an expression"))
@@ -43,7 +44,8 @@ pub enum OutputCollation {
     Indeterminate,
 }
 
-/// The catalog that has the collations. An expression outside a statement finds it among its types.
+/// Returns the catalog in which collations are looked up. For an expression outside a statement, this is the catalog
+/// that supplies its types.
 pub(super) fn catalog_of<'c>(context: &'c PlanContext<'_>) -> &'c Catalog {
     match context.catalog.database_oid() {
         0 => Catalog::of_types(&context.eval).unwrap_or(&context.catalog),

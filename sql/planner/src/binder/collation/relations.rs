@@ -153,7 +153,8 @@ impl Pass<'_> {
         add_columns(rel, values);
     }
 
-    /// The derivation of an output of a side of a set operation. A COLLATE clause in its select list is still explicit.
+    /// Returns the collation derivation of an output column of one input of a set operation. A COLLATE clause in that
+    /// input's select list still counts as explicit.
     fn written(&mut self, id: ColumnId, mut side: &Rel) -> Derivation {
         while let Rel::Distinct { input, .. } | Rel::Sort { input, .. } | Rel::Limit { input, .. } = side {
             side = input;
@@ -186,13 +187,14 @@ impl Pass<'_> {
         }
     }
 
-    /// Notes the collation of a column that is computed from operands with `input`.
+    /// Records the collation of the computed column `id`. `input` is the collation derived from its operands.
     fn define(&mut self, id: ColumnId, input: Derivation) {
         let derived = self.result(input, self.columns.infos[id].data_type);
         self.computed.insert(id, derived);
     }
 
-    /// Replaces an output column by a new one for its sort key. Returns the definition of the old one.
+    /// Replaces an output column by a new column that holds its collation sort key. Returns the old column with the
+    /// expression that now computes it.
     fn key_column(&mut self, id: &mut ColumnId) -> (ColumnId, Scalar) {
         let old = *id;
         let data_type = self.columns.infos[*id].data_type;
@@ -200,7 +202,8 @@ impl Pass<'_> {
         (old, key_value(self.columns.scalar(*id), data_type))
     }
 
-    /// Replaces an input column by a new one for its sort key, if equality needs that.
+    /// Replaces an input column by a new column that holds its collation sort key, if equality under its collation
+    /// requires sort keys.
     fn input_key(&mut self, id: &mut ColumnId, derived: &Derivation, keys: &mut Computed) -> bool {
         let mut key = self.columns.scalar(*id);
         let is_key = self.ordering_key(&mut key, derived, Need::Equality);

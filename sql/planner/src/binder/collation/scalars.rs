@@ -24,25 +24,26 @@ use crate::binder::expressions::constant;
 use crate::binder::{Columns, fold_cast};
 use crate::logical::scalar::{ColumnId, Scalar, Subquery, SubqueryKind};
 
-/// The comparisons that are made between values.
+/// The kind of comparison that an operation needs from a collation.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Need {
     Equality,
     Order,
 }
 
-/// The state of the pass over one statement.
+/// The state of the pass that derives and applies the collations of one statement.
 pub(super) struct Pass<'a> {
     context: &'a PlanContext<'a>,
     catalog: &'a Catalog,
     pub columns: &'a mut Columns,
-    /// The derivations of computed columns.
+    /// The collation derived for each computed column.
     pub computed: HashMap<ColumnId, Derivation>,
     /// The columns of select lists that have a COLLATE clause.
     pub explicit: HashSet<ColumnId>,
-    /// For each column of each common table expression, its derivation and whether it holds sort keys.
+    /// For each column of each CTE, the derived collation and whether the column holds collation sort keys.
     pub ctes: HashMap<usize, Vec<(Derivation, bool)>>,
-    /// The derivations of shared operands, by slot.
+    /// The collation derived for each shared operand, by slot. A shared operand is evaluated once and used several
+    /// times.
     operands: HashMap<Datum, Derivation>,
     rules: HashMap<Oid, Rules>,
     /// The first error. The visitors of the tree cannot return one.
@@ -62,7 +63,7 @@ fn wrap(scalar: &mut Scalar, function: &'static ScalarFunction, constant: Scalar
     *scalar = Scalar::Call { function: FunctionRef::builtin(function), args: vec![take(scalar), constant], data_type };
 }
 
-/// The value of a sort key.
+/// Builds an expression that converts a collation sort key back to the original value.
 pub(super) fn key_value(key: Scalar, data_type: DataType) -> Scalar {
     Scalar::Call { function: FunctionRef::builtin(&KEY_VALUE), args: vec![key], data_type }
 }
@@ -114,7 +115,7 @@ impl<'a> Pass<'a> {
         self.catalog.collation(oid).map_or("", |found| &found.name)
     }
 
-    /// The behaviour of a derivation that has one collation.
+    /// Returns the comparison rules of a derived collation. The derivation must have resolved to a single collation.
     fn rules(&mut self, derived: &Derivation) -> Rules {
         let oid = match derived {
             Derivation::Known(oid, strength) if *strength != Strength::System => *oid,
@@ -139,7 +140,7 @@ impl<'a> Pass<'a> {
         }
     }
 
-    /// The derivation of a column of a type, with its COLLATE clause.
+    /// Derives the collation of a column from its type and its COLLATE clause.
     fn declared(&mut self, data_type: DataType, declared: Option<Oid>) -> Derivation {
         if data_type.custom != 0 && may_hold_text(data_type) {
             // The plan now depends on the user-defined types.
@@ -158,7 +159,8 @@ impl<'a> Pass<'a> {
         }
     }
 
-    /// The derivation of a column, with the strength that the operator which computes it has given it.
+    /// Returns the collation derived for a column, with the precedence assigned by the operator that computes the
+    /// column.
     pub fn column(&mut self, id: ColumnId) -> Derivation {
         if let Some(derived) = self.computed.get(&id).filter(|derived| **derived != Derivation::None) {
             return derived.clone();
@@ -187,7 +189,7 @@ impl<'a> Pass<'a> {
         })
     }
 
-    /// Visits some operands, and returns their common derivation.
+    /// Applies collations within each operand, and returns the collation derived from all operands together.
     pub fn scalars<'s>(&mut self, scalars: impl IntoIterator<Item = &'s mut Scalar>) -> Derivation {
         scalars.into_iter().fold(Derivation::None, |input, scalar| {
             let own = self.scalar(scalar);

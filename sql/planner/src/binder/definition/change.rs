@@ -14,7 +14,8 @@ use crate::binder::Binder;
 use crate::binder::names::Item;
 
 impl Numbering {
-    /// Numbers the target of a data change, the row `excluded`, and the rows of RETURNING: see [`returned_row_number`].
+    /// Assigns node numbers to the target of a DML statement, to `excluded`, and to the `old` and `new` rows of
+    /// RETURNING (see [`returned_row_number`]).
     pub(super) fn number_targets(&mut self, statement: &mut Dml) -> Result<()> {
         if let Dml::Insert(insert) = statement {
             insert.on_conflict.iter_mut().for_each(|clause| clause.pos = self.next());
@@ -27,7 +28,8 @@ impl Numbering {
     }
 }
 
-/// The number of the old or the new row of RETURNING. The two follow that of the statement's target.
+/// Returns the node number of the `old` or `new` row of RETURNING. These two numbers follow the number of the
+/// statement's target.
 fn returned_row_number(target: usize, is_old: bool) -> usize {
     target + 1 + usize::from(!is_old)
 }

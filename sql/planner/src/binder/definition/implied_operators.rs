@@ -27,7 +27,7 @@ use crate::logical::scalar::Scalar;
 /// double the text at each level.
 const MAX_COPIED_BYTES: usize = 256 << 10;
 
-/// The part of a recorder for implied operators.
+/// The recorded user-defined operators that a definition applies without naming them, as in IN or BETWEEN.
 #[derive(Default)]
 pub(super) struct ImpliedOperators {
     /// The implied operators that the current node has applied so far.
@@ -39,7 +39,8 @@ pub(super) struct ImpliedOperators {
 }
 
 impl ImpliedOperators {
-    /// 0A000 if an operator was applied outside any expression, where no annotation can keep it.
+    /// Fails with 0A000 if an implied operator was applied outside any expression, where no annotation of the stored
+    /// tree can record it.
     pub fn require_all_placed(&self) -> Result<()> {
         if self.noted.borrow().is_empty() { Ok(()) } else { Err(unstorable("a user-defined operator in this clause")) }
     }
@@ -53,7 +54,8 @@ pub(super) struct WriteOut {
     has_row: bool,
 }
 
-/// The operands that the explicit form repeats, and the most copies of each. `None` if there is no such form.
+/// Returns the operands that are duplicated when `expr` is rewritten with explicit operators, and the maximum number of
+/// copies of each. Returns `None` if no such rewrite exists.
 fn repeated(expr: &Expr) -> Option<(Vec<&Expr>, usize)> {
     Some(match &expr.kind {
         ExprKind::InQuery { .. } => (Vec::new(), 0),
@@ -100,7 +102,8 @@ impl Binder<'_> {
         }
     }
 
-    /// Exchanges the operators that have been noted for the current node.
+    /// Replaces the implied operators recorded for the current syntax node with `others`, and returns the previous
+    /// list.
     pub(in crate::binder) fn replace_noted_operators(&self, others: Vec<Oid>) -> Vec<Oid> {
         self.recorder.as_ref().map_or_else(Vec::new, |recorder| recorder.operators.noted.replace(others))
     }
@@ -137,7 +140,8 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// Decides whether the explicit form of an expression means the same, and is small enough.
+    /// Decides whether an expression such as IN or BETWEEN can be rewritten with explicit operators. The result must be
+    /// equivalent and small enough.
     fn explicit_form_of(&mut self, expr: &Expr, number: usize, scope: &Scope<'_>) -> Result<Option<WriteOut>> {
         // In a tree that was loaded, a written operator without an identity is a built-in one.
         let has_form = !self.in_stored() && self.recorder.as_ref().is_some_and(|own| !own.compares_expanded_rows(expr));
@@ -180,7 +184,8 @@ impl Binder<'_> {
     }
 }
 
-/// Gives an expression of `numbered` its explicit form in `written`, which has the same shape.
+/// Rewrites one expression with explicit operators. The expression is located in the tree `numbered` and replaced in
+/// `written`, which has the same structure.
 pub(super) fn write_out(node: WriteOut, numbered: &dyn Walk, written: &mut dyn Walk) -> Result<()> {
     let missing = || SqlError::internal("an expression with an implied operator has no explicit form");
     let mut search = Search { number: node.number, passed: 0, found: None };

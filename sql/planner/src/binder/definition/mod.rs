@@ -28,7 +28,7 @@ use crate::PlanContext;
 use crate::logical::rel::Scan;
 use crate::logical::scalar::Scalar;
 
-/// The circumstances in which a definition is bound.
+/// The context for binding a definition that the catalog will store, such as a view's query or a column default.
 #[derive(Clone, Copy, Debug)]
 pub struct Definer {
     /// The role that needs USAGE on the schemas that are named.
@@ -150,7 +150,7 @@ fn number(pos: Pos) -> Option<usize> {
     pos.offset()
 }
 
-/// The number of an entry of FROM. A join is known by the first entry of its right side.
+/// Returns the node number that identifies a FROM item. A join uses the number of the first item on its right side.
 fn entry_number(mut item: &FromItem) -> Option<usize> {
     if let FromItem::Join(join) = item {
         item = &join.right;
@@ -168,7 +168,8 @@ fn entry_number(mut item: &FromItem) -> Option<usize> {
     }
 }
 
-/// Replaces positions by unique numbers from 1, which survive the copies that the binder makes of nodes.
+/// A visitor that replaces the source positions of syntax nodes by unique numbers, starting at 1. A number still
+/// identifies its node after the binder has copied the node.
 #[derive(Default)]
 struct Numbering {
     last: u32,

@@ -51,7 +51,7 @@ impl Entry {
     }
 }
 
-/// The origin of a column id.
+/// The FROM item and the column reference that a column id comes from.
 struct Origin {
     entry: usize,
     reference: Expr,
@@ -71,17 +71,17 @@ pub struct Recorder {
     pub(super) definer: Definer,
     pub(super) entries: HashMap<usize, Entry>,
     origins: HashMap<ColumnId, Origin>,
-    /// The names of the own table's columns, by position.
+    /// The column names, by position, of the table that the definition belongs to.
     own_columns: Vec<String>,
-    /// Replacements of column references.
+    /// The expression to store in place of each column reference, by node number.
     pub(super) columns: HashMap<usize, Expr>,
-    /// Output positions, from 0, that names in ORDER BY, GROUP BY and DISTINCT ON mean.
+    /// The zero-based output column that each name in ORDER BY, GROUP BY and DISTINCT ON refers to.
     pub(super) positions: HashMap<usize, usize>,
     pub(super) stars: HashMap<usize, Star>,
     pub(super) fields: HashMap<usize, Ident>,
     /// The constraints that clauses ON CONFLICT name, in stored form.
     pub(super) constraints: HashMap<usize, Ident>,
-    /// Expressions as they were written, and in the notation that was bound.
+    /// For expressions that were bound in another notation, the original form and the form that was bound.
     pub(super) notations: HashMap<usize, (ExprKind, ExprKind)>,
     /// The equalities of USING and NATURAL.
     pub(super) joins: HashMap<usize, Vec<(Ident, Expr)>>,
@@ -109,7 +109,8 @@ pub struct Recorder {
     pub(super) extensions: std::cell::RefCell<HashMap<usize, &'static str>>,
 }
 
-/// Chooses the stored aliases, outer levels first.
+/// A visitor that chooses the aliases under which FROM items are stored in the catalog. It handles outer query levels
+/// first.
 #[derive(Default)]
 struct Aliases(UniqueNames, HashMap<usize, Entry>);
 
@@ -538,7 +539,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Notes the scalar of a constant whose type is still open.
+    /// Records the bound form of a string constant whose type has not been resolved yet.
     pub(in crate::binder) fn record_string(&mut self, pos: Pos, scalar: &Scalar) {
         if let (Some(recorder), Some(number), Scalar::Literal { value: Datum::Text(text), .. }) =
             (&mut self.recorder, number(pos), scalar)

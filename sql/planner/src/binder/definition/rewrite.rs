@@ -113,7 +113,7 @@ impl Rewrite<'_> {
         true
     }
 
-    /// Gives a node its stored form, once its operands have theirs.
+    /// Converts a syntax node to the form stored in the catalog. Its operands must already have been converted.
     fn finish(&self, expr: &mut Expr) -> Result<()> {
         let type_of = |pos| number(pos).and_then(|number| self.recorder.types.get(&number));
         let own_type = type_of(expr.pos);
@@ -167,7 +167,8 @@ impl Rewrite<'_> {
         }
     }
 
-    /// Marks the functions and implied operators of a caseless type. Shown without their schema, they could be read as those of `text`.
+    /// Marks the functions and implied operators of a case-insensitive text type. If printed without their schema, they
+    /// could be resolved to those of `text`.
     fn mark_caseless(&self, of: CaselessType, expr: &mut Expr) {
         let mark = |item: &mut Expr| {
             if annotations::cast_type(item).is_none() && self.is_of_type(of, item) {
@@ -221,7 +222,7 @@ impl Rewrite<'_> {
         }
     }
 
-    /// Marks an operand and those that it is compared with, if all are of the type. Rows are compared field by field.
+    /// Marks the operands of a comparison if all have the case-insensitive type `of`. Rows are compared field by field.
     fn mark_compared(&self, of: CaselessType, operand: &mut Expr, others: &mut [&mut Expr]) {
         if let ExprKind::Row { fields, .. } = &mut operand.kind {
             for (at, field) in fields.iter_mut().enumerate() {
@@ -239,7 +240,8 @@ impl Rewrite<'_> {
         }
     }
 
-    /// Gives the name of a user-defined function or operator its identity. False for a built-in one.
+    /// Replaces the name of a user-defined function or operator by a reference to the resolved object. Returns false
+    /// for a built-in one.
     fn identify(&self, name: &mut QualifiedName) -> bool {
         let oid = number(name.pos).and_then(|number| *self.recorder.routines.borrow().get(&number)?);
         oid.map(|oid| identity::set_routine(name, oid)).is_some()

@@ -14,11 +14,13 @@ use crate::binder::Binder;
 /// or a relation.
 #[derive(Default)]
 pub(super) struct RowValues {
-    /// The object of each node that is marked, by the node's number.
+    /// Maps the number of each syntax node that lists attributes by position to the type or relation that owns the
+    /// attributes.
     pub marked: HashMap<usize, Oid>,
-    /// The objects of the lists whose nodes have not been found yet, one for each list.
+    /// The owning type or relation of each positional attribute list whose syntax node has not been found yet.
     unplaced: Vec<Oid>,
-    /// The object whose attributes the function WITH ORDINALITY that is being bound returns.
+    /// The type or relation whose attributes the current function returns, while a function WITH ORDINALITY is being
+    /// bound.
     numbered: Option<Oid>,
 }
 

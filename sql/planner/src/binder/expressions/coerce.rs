@@ -24,7 +24,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Brings a scalar to a type; `None` when no such cast is allowed in the context.
+    /// Coerces an expression to a type. Returns `None` if the coercion context allows no such cast.
     pub(crate) fn try_coerce(&mut self, scalar: Scalar, to: DataType, context: Context) -> Result<Option<Scalar>> {
         let from = scalar.data_type();
         if to.has_domain() && (from.custom, from.scope) != (to.custom, to.scope) {

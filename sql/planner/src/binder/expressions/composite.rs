@@ -18,7 +18,7 @@ use crate::logical::scalar::Scalar;
 use crate::plan::RowNames;
 
 impl Binder<'_> {
-    /// Makes the plan depend on the relations whose rows are in a type.
+    /// Makes the plan depend on the relations whose row types occur in `data_type`.
     pub(crate) fn depends_on_type(&mut self, data_type: DataType) {
         let context = self.context;
         if data_type.base == BaseType::Record
@@ -163,8 +163,8 @@ impl Binder<'_> {
         Ok(args)
     }
 
-    /// The entry of FROM for a function's `columns`, of which the last may be its ordinality. A value of a named row type is
-    /// expanded into its fields.
+    /// Builds the FROM item for a function's output `columns`. The last column may be the ordinality. A value of a
+    /// named row type is expanded into its fields.
     pub(crate) fn function_entry(
         &mut self,
         rel: Rel,

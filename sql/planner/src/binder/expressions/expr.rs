@@ -191,7 +191,7 @@ impl Binder<'_> {
         Ok(scalar)
     }
 
-    /// Remembers that a column is read, and where it stands, for the grouping error.
+    /// Records a column reference and its position, so that an ungrouped column can be reported later.
     fn note_use(&mut self, scalar: &Scalar, pos: Pos, scope: &Scope<'_>) {
         self.accesses.read(scalar);
         if let Scalar::Column { id, .. } = scalar

@@ -7,12 +7,12 @@ use alluvium_types::{DataType, Datum};
 use crate::binder::Binder;
 use crate::logical::scalar::Scalar;
 
-/// The shared operands of one expression, each with its slot.
+/// The operands of one expression that are evaluated once and used several times. Each has a slot that holds its value.
 #[derive(Default)]
 pub(crate) struct SharedOperands(Vec<(Scalar, Scalar)>);
 
 impl SharedOperands {
-    /// Evaluates the operands, then the expression that uses them.
+    /// Builds an expression that evaluates the shared operands first and then `body`, which uses them.
     pub fn before(self, body: Scalar) -> Scalar {
         let data_type = body.data_type();
         self.0.into_iter().rfold(body, |body, (slot, value)| Scalar::Call {
@@ -24,7 +24,8 @@ impl SharedOperands {
 }
 
 impl Binder<'_> {
-    /// A stand-in for an operand that may be copied freely. Unless the operand is volatile or large, this is the operand itself.
+    /// Returns a replacement for `operand` that is safe to duplicate. This is the operand itself unless it is volatile
+    /// or large.
     pub(crate) fn share(&mut self, operand: Scalar, shared: &mut SharedOperands) -> Scalar {
         if operand.is_volatile() { self.in_slot(operand, shared) } else { self.share_large(operand, shared) }
     }

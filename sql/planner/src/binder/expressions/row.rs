@@ -93,8 +93,8 @@ impl Columns {
 }
 
 impl Binder<'_> {
-    /// Prepares one side of an outer join for [`row_of`]. A marker that no expression reads is taken out again by
-    /// [`Binder::drop_markers`].
+    /// Gives the FROM items on the nullable side of an outer join a marker column, by which [`row_of`] detects a
+    /// missing row. [`Binder::drop_markers`] removes unused markers later.
     pub(crate) fn mark_absent(&mut self, rel: Rel, names: &mut Namespace) -> Rel {
         let mut marker: Option<ColumnId> = None;
         let mut added = None;
@@ -240,7 +240,7 @@ impl Binder<'_> {
         Ok(Scalar::Subscript { array: Box::new(value), indexes, data_type: element })
     }
 
-    /// `document['key'][0]`
+    /// Binds the subscripts of a JSON document, as in `document['key'][0]`.
     fn members(&mut self, document: Scalar, chain: &[Step], scope: &Scope<'_>) -> Result<Scalar> {
         let path = self.json_path(chain, scope)?;
         self.operator(Operator::builtin("#>"), document, path)
@@ -399,7 +399,8 @@ pub(crate) fn is_constructor(scalar: &Scalar) -> bool {
     matches!(scalar, Scalar::Record { names: None, .. })
 }
 
-/// Resolves the types that a comparison leaves unknown, before a row is passed to a function.
+/// Resolves the unknown field types of a row constructor before it is passed to a function. A row comparison would
+/// leave them unknown.
 pub(crate) fn settled_row(binder: &mut Binder<'_>, scalar: Scalar) -> Result<Scalar> {
     if is_constructor(&scalar) { binder.settle(scalar) } else { Ok(scalar) }
 }

@@ -83,7 +83,7 @@ impl<'c> Binder<'c> {
         binder
     }
 
-    /// A binder for an expression of this statement over the rows of a table.
+    /// Creates a separate binder for an expression of this statement that reads a single table row.
     fn for_own_row(&self, collations: &[Option<Oid>]) -> Self {
         Binder { origin: self.origin.clone(), ..Binder::for_row(collations, self.context) }
     }

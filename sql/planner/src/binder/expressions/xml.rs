@@ -176,7 +176,7 @@ impl Binder<'_> {
         Ok((rel.mapped(computed), self.listed(visible, None, columns, alias)?))
     }
 
-    /// The value of a column from its text, which is NULL if the path has found nothing.
+    /// Builds the value of an XMLTABLE column from `text`, which is NULL if the column's path matched nothing.
     fn xml_cell(&mut self, text: Scalar, column: &XmlColumn, to: DataType, scope: &Scope<'_>) -> Result<Scalar> {
         // An explicit cast to the modifier would cut a text that is too long.
         let data_type = to.beneath().bare();

@@ -20,13 +20,14 @@ pub(crate) fn tables_below(rel: &Rel) -> Vec<Scan> {
     tables
 }
 
-/// Notes the tables below the FROM item of a view, a subquery or a join with an alias.
+/// Records the tables that a view, a subquery or an aliased join reads, so that FOR UPDATE and FOR SHARE can lock their
+/// rows.
 pub(crate) fn derived(rel: Rel, mut names: Namespace) -> (Rel, Namespace) {
     names.items[0].tables_below = tables_below(&rel);
     (rel, names)
 }
 
-/// 0A000 unless each row of a tree stems from one row of each target.
+/// Fails with 0A000 unless each output row of `rel` comes from a single row of each table to be locked.
 pub(super) fn check_lockable(rel: &Rel, targets: &[LockItem]) -> Result<()> {
     let mut reached = Vec::new();
     let mut open = vec![rel];

@@ -349,7 +349,8 @@ impl Binder<'_> {
         }
     }
 
-    /// The input of several aggregations as a CTE and a reference to it, so that all of them read the same rows.
+    /// Wraps the input of several aggregations in a CTE, so that all of them read the same rows. Returns the CTE and a
+    /// reference to it.
     fn materialized_input(
         &mut self,
         query: Rel,

@@ -114,7 +114,8 @@ impl Binder<'_> {
         Ok(wanted)
     }
 
-    /// The columns of a definition list for a function whose `columns` are an anonymous row and perhaps its ordinality.
+    /// Applies a column definition list to a function that returns `record`. `columns` holds the record and,
+    /// optionally, the ordinality.
     pub(crate) fn define_fields(
         &mut self,
         mut rel: Rel,

@@ -17,24 +17,26 @@ use crate::logical::scalar::{ColumnId, Scalar};
 /// The columns that SEARCH and CYCLE add to one recursive query.
 pub(crate) struct Traversal {
     added: Vec<(String, Added)>,
-    /// Names that the recursive term mentions. An added column is in its scope only by name, not through `*`.
+    /// The column names that the recursive term mentions. A column added by SEARCH or CYCLE is visible there only by
+    /// name, not through `*`.
     mentioned: Vec<String>,
-    /// The added columns of the parent row, once the term has read the working table.
+    /// The SEARCH and CYCLE columns of the parent row. They are set once the recursive term has read the working table.
     parent: Vec<Scalar>,
 }
 
-/// An added column, with the positions of the columns that it is made of.
+/// A column that SEARCH or CYCLE adds, with the positions of the columns that it is computed from.
 enum Added {
-    /// A row of the depth and the columns.
+    /// A record that holds the recursion depth and the listed columns.
     Depth(Vec<usize>),
-    /// An array with a row of the columns for each ancestor and for the row itself.
+    /// An array with one record for each ancestor row and for the current row. Each record holds the listed columns.
     Path(Vec<usize>),
     /// The cycle mark. Its value is `found` if the parent's path contains the row. The path is the next added column.
     Mark { columns: Vec<usize>, found: Scalar, otherwise: Scalar },
 }
 
 impl Traversal {
-    /// Notes the added columns of a reference to the working table, and hides those that the term does not name.
+    /// Records the SEARCH and CYCLE columns of a reference to the working table, and hides those that the recursive
+    /// term does not name.
     pub(crate) fn read_working_table(&mut self, columns: &mut Vec<(String, Scalar)>) {
         let added = columns.split_off(columns.len() - self.added.len());
         self.parent = added.iter().map(|(_, scalar)| scalar.clone()).collect();

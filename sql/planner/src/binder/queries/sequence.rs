@@ -12,7 +12,8 @@ use crate::binder::names::Namespace;
 use crate::logical::rel::Rel;
 use crate::logical::scalar::Scalar;
 
-/// Reads a sequence. No name in SQL stands for it, so it is not in the registry.
+/// The table function that implements `SELECT … FROM sequence` by returning the sequence's state as one row. SQL cannot
+/// call it by name, so it is not in the function registry.
 static SEQUENCE_ROW: TableFunction = TableFunction {
     name: "sequence",
     args: &[DataType::REGCLASS],

@@ -35,7 +35,8 @@ const fn sampling(name: &'static str, eval: fn(&EvalContext, &[Datum]) -> Result
 static BERNOULLI: ScalarFunction = sampling("bernoulli", |context, args| is_sampled(context, args, 0));
 static SYSTEM: ScalarFunction = sampling("system", |context, args| is_sampled(context, args, NEIGHBOURS_BITS));
 
-/// Whether a condition is that of TABLESAMPLE. A recheck leaves it out: a row stays in the sample when its key changes.
+/// Returns whether a condition implements TABLESAMPLE. The recheck of a concurrently updated row skips this condition,
+/// so the row stays in the sample even if its key has changed.
 pub(crate) fn is_sampling(condition: &Scalar) -> bool {
     matches!(condition, Scalar::Call { function, .. } if function.is(&SYSTEM) || function.is(&BERNOULLI))
 }

@@ -11,7 +11,7 @@ use crate::logical::scalar::Scalar;
 /// their target columns are known.
 pub(crate) struct ValueList<'e> {
     written: std::slice::Iter<'e, Expr>,
-    /// The fields of each star that is still to come, the last star first.
+    /// The expanded fields of each remaining `row.*` item. The items are in reverse order.
     stars: Vec<Vec<Scalar>>,
     /// The remaining fields of the current `row.*`.
     fields: (Pos, std::vec::IntoIter<Scalar>),
@@ -79,7 +79,7 @@ impl Value<'_> {
 }
 
 impl Binder<'_> {
-    /// Binds the stars of a list.
+    /// Creates a value list, binding and expanding its `row.*` items.
     pub(crate) fn value_list<'e>(&mut self, written: &'e [Expr], scope: &Scope<'_>) -> Result<ValueList<'e>> {
         let mut stars = Vec::new();
         let mut width = written.len();

@@ -126,7 +126,8 @@ impl Binder<'_> {
         Ok(Scalar::Case { branches, otherwise: Some(Box::new(zero)), data_type: DataType::XID })
     }
 
-    /// The unique index that a conflict target means; `None` is the primary key. `choice` is set if parameters decide.
+    /// Finds the unique index that an ON CONFLICT target refers to. `None` means the primary key. Sets `choice` if the
+    /// index depends on parameter values.
     fn arbiter(
         &mut self,
         wanted: &ConflictTarget,

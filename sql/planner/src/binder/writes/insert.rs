@@ -360,7 +360,8 @@ impl Binder<'_> {
             .clone()
     }
 
-    /// A new row of a table that the statement does not name, with its CHECK conditions.
+    /// Binds the CHECK conditions of a table that the statement writes without naming it, such as a partition. Also
+    /// returns the scan that represents the new row.
     pub(crate) fn member_checks(&mut self, table: &std::sync::Arc<Table>) -> Result<(Scan, Vec<(RowCheck, Scalar)>)> {
         let first = self.columns.add_table(table, &table.name);
         let row = Scan { table: table.clone(), first, alias: table.name.clone(), inherit: false };
@@ -396,7 +397,7 @@ pub(crate) fn is_default(expr: &Expr) -> bool {
     matches!(expr.kind, ExprKind::Default)
 }
 
-/// 42601 for a column that a view shows more than once.
+/// Returns error 42601 for a table column that is assigned twice because a view exposes it more than once.
 fn assigned_twice(table: &Table, position: usize) -> SqlError {
     let message = format!("multiple assignments to same column \"{}\"", table.columns[position].name);
     SqlError::new(SqlState::SYNTAX_ERROR, message)

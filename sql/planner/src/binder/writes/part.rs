@@ -19,7 +19,7 @@ fn split_subscripts(steps: &[Step]) -> (&[Step], &[Step]) {
     steps.split_at(steps.iter().take_while(|step| is_subscript(step)).count())
 }
 
-/// 0A000 for DEFAULT as the value of a part.
+/// Returns error 0A000 for assigning DEFAULT to a field or an element of a column.
 pub(crate) fn default_for_part(steps: &[Step]) -> SqlError {
     let part = if steps.first().is_some_and(is_subscript) { "an array element" } else { "a subfield" };
     SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("cannot set {part} to DEFAULT"))
@@ -42,7 +42,7 @@ impl Binder<'_> {
         at.map(|at| (at, row_type.columns[at].1)).ok_or_else(missing)
     }
 
-    /// The type of the part of a column that a path names.
+    /// Returns the type of the field or element that `steps` select within a column.
     pub(crate) fn part_type(&mut self, name: &str, whole: DataType, steps: &[Step]) -> Result<DataType> {
         alluvium_base::stack::check()?;
         match split_subscripts(steps) {
@@ -56,7 +56,7 @@ impl Binder<'_> {
         }
     }
 
-    /// The whole new value of the column `name`, whose part at a path becomes `value`.
+    /// Builds the new value of the column `name` by replacing the field or element at `steps` with `value`.
     pub(crate) fn assign_part(
         &mut self,
         name: &str,
@@ -124,7 +124,7 @@ impl Binder<'_> {
         Ok(Scalar::Call { function: assign::array_assignment(is_slice(chain)), args, data_type })
     }
 
-    /// The value of a part, by assignment cast. `described` begins the error's message.
+    /// Applies the assignment cast to a value for a field or element. `described` is the start of the error message.
     fn part_value(&mut self, value: Scalar, wanted: DataType, described: &str) -> Result<Scalar> {
         let given = value.data_type();
         self.try_coerce(value, wanted, Context::Assignment)?.ok_or_else(|| {

@@ -35,7 +35,7 @@ pub(crate) struct Returned {
     pub output: Vec<Output>,
 }
 
-/// Finds out whether a reference may mean the row of this name.
+/// A visitor that detects whether a RETURNING list may refer to the `old` or `new` row by a given name.
 struct Mention<'a> {
     name: &'a str,
     /// Whether the name alone means a column.
@@ -160,7 +160,8 @@ impl Binder<'_> {
         }
     }
 
-    /// The target's columns under another name, read from the columns at `first` if that is given.
+    /// Builds the FROM item that exposes the target's columns to RETURNING as `name`. If `first` is given, the values
+    /// come from the columns that start at that id.
     fn returned_row(&self, name: &str, target: &Item, scan: &Scan, first: Option<ColumnId>, exists: &Scalar) -> Item {
         let moved = |first| scan.columns().enumerate().map(move |(at, id)| (id, self.columns.scalar(first + at)));
         let moved: Vec<_> = first.into_iter().flat_map(moved).collect();

@@ -153,7 +153,8 @@ impl Binder<'_> {
         Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
     }
 
-    /// Replaces the scan of a target that stands for a view by the view's rows. They have no key of their own, and all get `key`.
+    /// Replaces the placeholder scan of a target view by the view's query. View rows have no row key, so all of them
+    /// get the constant `key`.
     pub(crate) fn expand_target_view(&mut self, rows: &mut Rel, scan: &Scan, key: Datum) -> Result<()> {
         let Some(view) = self.context.catalog.view(scan.table.oid).cloned() else { return Ok(()) };
         let (rel, columns) = self.view_rows(&view)?;

@@ -28,7 +28,7 @@ pub(crate) struct WriteTarget {
     layers: Vec<Layer>,
 }
 
-/// The rows of a target as the statement sees them.
+/// The rows of a DML target table as they appear through any updatable views.
 pub(crate) struct Seen {
     pub item: Item,
     /// The conditions of the views, innermost first. Rows that fail them are invisible to the statement.
@@ -69,7 +69,7 @@ impl WriteTarget {
         Item::new(alias, schema, columns, oid)
     }
 
-    /// The owner of the view that reads the table, if its rights count.
+    /// Returns the owner of the view that reads the table, if privileges are checked against that role.
     pub fn view_owner(&self) -> Option<Oid> {
         self.layers.last().filter(|layer| !layer.view.has_option("security_invoker")).map(|layer| layer.view.owner)
     }
@@ -207,7 +207,7 @@ impl Binder<'_> {
         Ok(Seen { item, filters: filters.collect(), checks })
     }
 
-    /// The columns and conditions of one view over what it reads.
+    /// Binds the columns and conditions of one updatable view over the columns of the relation below it.
     #[allow(clippy::type_complexity)]
     fn seen_through(
         &mut self,

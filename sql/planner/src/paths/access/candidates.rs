@@ -35,7 +35,7 @@ const MAX_EXPRESSION_SIZE: usize = 12;
 /// The maximum number of OR branches that are considered.
 const MAX_BRANCHES: usize = 4;
 
-/// A key of a candidate.
+/// One key of an index that the index advisor may propose.
 #[derive(Clone)]
 struct Key {
     expr: Scalar,
@@ -49,11 +49,11 @@ impl Key {
     }
 }
 
-/// The keys and the method of a candidate.
+/// The access method and keys of an index that the index advisor may propose.
 type Shape = (IndexMethod, Vec<Key>);
 
 impl Planner<'_> {
-    /// Adds the candidates of a scan to `found`.
+    /// Adds the indexes that could serve a scan to `found`, as candidates for the index advisor.
     #[cold]
     pub(super) fn propose(
         &mut self,
@@ -150,7 +150,7 @@ impl Planner<'_> {
         Some((class.method, vec![Key { expr: expr.clone(), options }]))
     }
 
-    /// An index that gives rows by a distance.
+    /// Returns the method and keys of a candidate index that would return rows ordered by `distance`.
     fn nearest_shape(&self, matcher: Matcher<'_>, distance: &Scalar) -> Option<Shape> {
         let Scalar::Call { args, .. } = distance else { return None };
         let operand = args.iter().find(|arg| is_indexable(arg, matcher.own))?;
@@ -205,7 +205,8 @@ impl Planner<'_> {
     }
 }
 
-/// The distinct operands of the predicates that an index could hold, with their sort keys if they are compared by those.
+/// Returns the distinct predicate operands that could be index keys. An operand that is compared by its collation sort
+/// key includes that key.
 fn operands<'a>(matcher: Matcher<'a>) -> Vec<&'a Scalar> {
     let mut found = Vec::<&Scalar>::new();
     let mut sides = Vec::new();
@@ -258,7 +259,8 @@ fn index_key(operand: &Scalar, class: Option<&'static OperatorClass>) -> IndexKe
     IndexKey { expr: expr.clone(), column, is_never_null: false, is_repeat: false }
 }
 
-/// The leading keys of an order that no equality fixes. An index can be read backward, so the first one ascends.
+/// Returns index keys for the leading keys of `order` that no equality fixes. The first key is always ascending,
+/// because an index can be read backward.
 fn order_keys(matcher: Matcher<'_>, order: &[Order], equal: &[Key]) -> Vec<Key> {
     let own = order.iter().map(|key| (key.expr.ordered_by().0, key));
     let own = own.take_while(|(expr, _)| is_indexable(expr, matcher.own));

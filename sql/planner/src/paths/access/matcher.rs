@@ -17,7 +17,8 @@ use crate::plan::{KeyMatch, RangeEnd};
 use crate::proofs::casts::searchable_operand;
 use crate::rewrite::simplify::searchable;
 
-/// Whether a scalar reads none of `own` and gives one value as long as a search with it runs.
+/// Returns whether an expression can be an index search value. It must read none of the scanned columns `own`, and stay
+/// constant during the search.
 pub(crate) fn is_search_value(value: &Scalar, own: &ColumnSet) -> bool {
     !ColumnSet::of(value).intersects(own)
         && !value.any(&|part| match part {
@@ -37,18 +38,20 @@ pub(super) struct Operand<'a> {
 }
 
 impl<'a> Operand<'a> {
-    /// The operand of a sort key, or any other scalar itself.
+    /// Extracts the expression and collator from a collation sort key. Any other expression is used unchanged.
     pub fn of(scalar: &'a Scalar) -> Self {
         let (expr, collator) = scalar.ordered_by();
         Self { expr, data_type: expr.data_type(), collator }
     }
 
-    /// Whether a scalar is the expression, itself or under a cast that a search by a value of this type can disregard.
+    /// Returns whether `side` is this operand's expression. A cast around it is allowed if an index search for a value
+    /// of type `value` can ignore the cast.
     fn is(self, side: &Scalar, value: DataType) -> bool {
         side.same(self.expr) || searchable_operand(side, value).is_some_and(|operand| operand.same(self.expr))
     }
 
-    /// How well a search answers the comparison of `side` with a value of a type.
+    /// Returns how exactly an index search on this operand can evaluate the comparison of `side` with a value of type
+    /// `value`.
     fn fit(self, side: &Scalar, operator: Comparison, value: DataType) -> Option<SearchFit> {
         let (side, by) = side.ordered_by();
         match (by, self.collator) {
@@ -70,7 +73,7 @@ pub(super) struct Bounds {
     pub used: Vec<(usize, bool)>,
 }
 
-/// A table with its predicates.
+/// A table scan with its predicates, used to find the conditions on each index key.
 #[derive(Clone, Copy)]
 pub(super) struct Matcher<'a> {
     pub scan: &'a Scan,
@@ -81,7 +84,8 @@ pub(super) struct Matcher<'a> {
 }
 
 impl Matcher<'_> {
-    /// The operator and the value that a predicate compares a key with, and how well a search answers that.
+    /// If `predicate` compares `key` with a value, returns the operator, the value, and how exactly an index search can
+    /// evaluate the comparison.
     fn compared<'p>(self, predicate: &'p Scalar, key: Operand<'_>) -> Option<(Comparison, &'p Scalar, SearchFit)> {
         let Scalar::Call { function, args, .. } = predicate else { return None };
         let (Some(operator), [left, right]) = (searchable(function), args.as_slice()) else { return None };
@@ -93,7 +97,8 @@ impl Matcher<'_> {
         )
     }
 
-    /// Whether a search of a key by `value`, or by its elements of `data_type`, finds exactly the rows where `side` equals it.
+    /// Returns whether an index search on `key` finds exactly the rows where `side` equals the searched value. That
+    /// value is `value` itself, or each of its elements of type `data_type`.
     fn finds(self, key: Operand<'_>, side: &Scalar, value: &Scalar, data_type: DataType) -> bool {
         key.fit(side, Comparison::Equal, data_type) == Some(SearchFit::Exact) && is_search_value(value, self.own)
     }
@@ -124,7 +129,7 @@ impl Matcher<'_> {
         })
     }
 
-    /// The values of `key IN (…)` or `key = ANY (…)`. A search by them decides the predicate.
+    /// Returns the values of `key IN (…)` or `key = ANY (…)`. An index search for them fully enforces the predicate.
     pub fn listed(self, predicate: &Scalar, key: Operand<'_>) -> Option<KeyMatch<Scalar>> {
         match predicate {
             Scalar::InList { expr, list, negated: false } => {
@@ -139,7 +144,8 @@ impl Matcher<'_> {
         }
     }
 
-    /// For each branch of an OR, the position among its [`terms`] of an equality on a key, and the value.
+    /// Finds an equality on `key` in each branch of an OR. Returns the position of each equality among its branch's
+    /// [`terms`], and the compared values.
     pub fn in_branches(self, branches: &[Scalar], key: Operand<'_>) -> Option<(Vec<usize>, Vec<Scalar>)> {
         let find = |branch: &Scalar| {
             terms(branch).iter().enumerate().find_map(|(at, term)| self.equal(term, key).map(|value| (at, value)))
@@ -174,7 +180,7 @@ impl Matcher<'_> {
         Bounds { lower, upper, used }
     }
 
-    /// The first lower or upper end that an inequality gives an operand.
+    /// Returns the first lower or upper bound that an inequality predicate places on `key`.
     pub fn end(self, key: Operand<'_>, is_lower: bool) -> Option<RangeEnd<Scalar>> {
         let mut comparisons = self.predicates.iter().filter_map(|predicate| self.compared(predicate, key));
         let (operator, value, _) = comparisons

@@ -47,7 +47,7 @@ const ENTRY_BYTES: f64 = 16.0;
 /// The cost of taking a row's key from an index entry.
 const ENTRY: f64 = cost::ROW / 2.0;
 
-/// The share of the rows that fail its filter which a sequential scan is assumed to pass before the first match.
+/// The fraction of non-matching rows that a sequential scan is assumed to read before its first match.
 const SKIPPED_SHARE: f64 = 0.002;
 
 /// A way to read a table.
@@ -103,7 +103,7 @@ impl AccessPath {
     }
 }
 
-/// The arguments that all paths of one call share.
+/// The inputs shared by all access paths generated for one table scan.
 struct Request<'a> {
     matcher: Matcher<'a>,
     columns: &'a [ColumnId],
@@ -129,7 +129,8 @@ impl Request<'_> {
         AccessPath { rows, startup_cost, total_cost, sorted_keys, searched_by, is_search: false, method, decided }
     }
 
-    /// The cost of handling a row, with the predicates that are not decided.
+    /// Returns the cost of processing one row, including the predicates that the index search does not enforce.
+    /// `decided` lists the enforced ones.
     fn row_cost(&self, decided: &[usize]) -> f64 {
         cost::ROW + cost::OPERATOR * undecided(self.matcher.predicates, decided).count() as f64
     }

@@ -9,7 +9,7 @@ use super::matcher::{Matcher, Operand, is_search_value};
 use crate::logical::scalar::{Order, Scalar};
 use crate::proofs::implication::implies;
 
-/// A demanded order under the predicates of a scan.
+/// The sort order that the parent operator requests from a scan, simplified by the scan's predicates.
 pub(super) struct WantedOrder<'a> {
     matcher: Matcher<'a>,
     /// The number of keys in the requested order.
@@ -31,7 +31,7 @@ impl<'a> WantedOrder<'a> {
         self.varying.first().map_or(self.width, |(at, _)| *at)
     }
 
-    /// The number of leading keys that a forward scan of the table delivers.
+    /// Returns how many leading keys of the requested sort order a forward scan of the table satisfies.
     pub fn of_table(&self, indexes: &[IndexInfo]) -> usize {
         match indexes.first().filter(|index| index.index.is_none()).map(|primary| self.of_index(primary)) {
             Some((sorted_keys, false)) => sorted_keys,
@@ -39,7 +39,8 @@ impl<'a> WantedOrder<'a> {
         }
     }
 
-    /// The number of leading keys that any ranges of an index deliver, and whether they must be read backward for that.
+    /// Returns how many leading keys of the requested sort order any range scan of the index satisfies, and whether the
+    /// scan must run backward.
     pub fn of_index(&self, index: &IndexInfo) -> (usize, bool) {
         if !index.is_ordered() {
             return (self.constant_keys(), false);

@@ -13,7 +13,8 @@ use crate::rewrite::simplify::searchable;
 
 /// The maximum number of operators around the distance in a score expression.
 const MAX_OPERATORS: usize = 4;
-/// The greatest constant of a score, and the reciprocal of its least factor. Beyond them, rounding could hide the distance.
+/// The largest constant allowed in a score expression over a vector distance. Its reciprocal is the smallest allowed
+/// factor. Beyond these limits, rounding could hide the distance.
 const MAX_CONSTANT: f64 = 1e6;
 /// A bound is limited to this magnitude before it is scaled, so that it cannot overflow. No distance is as large.
 const MAX_BOUND: f64 = 1e100;
@@ -50,7 +51,8 @@ impl Solver<'_> {
         Some(Inequality { score, bound, is_lower: operator.is_lower_bound() != is_exchanged })
     }
 
-    /// The inequality for the operand of a score's outermost operator.
+    /// Solves one step of an inequality: removes the outermost operator of the score expression, and returns the
+    /// inequality for its operand.
     fn without_operator<'p>(&self, known: &Inequality<'p>) -> Option<Inequality<'p>> {
         let Scalar::Call { function, args, .. } = known.score else { return None };
         if function.as_routine().is_some() {

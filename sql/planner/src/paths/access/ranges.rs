@@ -17,7 +17,7 @@ use crate::proofs::implication::implies;
 /// The minimum number of table rows per resulting range for a skip scan over a key.
 const ROWS_PER_SKIP: f64 = 64.0;
 
-/// A search with its estimates.
+/// A range search of one index, with its estimates.
 pub(super) struct RangeSearch {
     pub range: IndexRange<Scalar>,
     /// The positions of the predicates that restrict the search.
@@ -34,7 +34,7 @@ pub(super) struct RangeSearch {
     pub cost: f64,
 }
 
-/// The values that one predicate allows for one key, or for several in a row.
+/// The values that one predicate allows for one index key, or for several consecutive keys.
 pub(super) struct KeyList {
     pub predicate: usize,
     /// The allowed values for each key.
@@ -45,7 +45,7 @@ pub(super) struct KeyList {
     selectivity: f64,
 }
 
-/// A search whose first keys have been matched.
+/// An index range search under construction, whose leading keys have been matched with predicates.
 #[derive(Clone)]
 struct Draft {
     range: IndexRange<Scalar>,
@@ -55,7 +55,7 @@ struct Draft {
     lists: Vec<(usize, bool)>,
     list_selectivity: f64,
     ranges: f64,
-    /// Descents that find the values of skipped keys.
+    /// The number of B-tree descents that a skip scan needs to find the values of the skipped keys.
     probes: f64,
 }
 
@@ -102,7 +102,7 @@ impl Planner<'_> {
         }
     }
 
-    /// The shortest list of values for the first of some keys.
+    /// Returns the shortest list of values that a predicate allows for the first of `keys`.
     pub(super) fn key_list(&self, matcher: Matcher<'_>, keys: &[Operand<'_>]) -> Option<KeyList> {
         let key = *keys.first()?;
         let lists = matcher.predicates.iter().enumerate().filter_map(|(at, predicate)| {

@@ -166,7 +166,8 @@ impl Planner<'_> {
         Some(KeySet { search: RowSearch::Tids(tids), found, startup_cost: total_cost, total_cost, decided, used })
     }
 
-    /// The union of the best search for each branch of the OR at a position. The other predicates narrow these searches, too.
+    /// Finds the best index search for each branch of the OR predicate at position `at`, and returns their union. The
+    /// other predicates also narrow these searches.
     fn union_of_branches(
         &self,
         matcher: Matcher<'_>,
@@ -230,7 +231,8 @@ impl Planner<'_> {
     }
 }
 
-/// The `ctid` of the table with this key column, if a scalar reads it. That of a partition is computed from a member locator.
+/// Finds the `ctid` of the table with the row key column `key` within an expression. A partition's `ctid` is computed
+/// from a row locator that also identifies the partition.
 fn find_ctid(scalar: &Scalar, key: ColumnId) -> Option<&Scalar> {
     let is_of_key = |args: &[Scalar]| matches!(args.first(), Some(Scalar::Column { id, .. }) if *id == key);
     let is_ctid = match scalar {

@@ -13,17 +13,18 @@ use crate::logical::scalar::Scalar;
 use crate::paths::cost;
 use crate::plan::{IndexRange, RowSearch, VectorSearch};
 
-/// The cost of probing the cells of one prefix in a large index.
+/// The cost of probing the cells (vector clusters) of a large vector index for one value of its leading columns.
 const PROBE: f64 = 50.0;
-/// The cost of probing for each row of a prefix whose cells are all read.
+/// The cost per row of a vector search that reads all cells (vector clusters) for one value of the index's leading
+/// columns.
 const POSTING: f64 = 1.5 * cost::ROW;
-/// The greatest share of the rows for which the keys of a filter are read from another index.
+/// The largest filter selectivity at which a vector search reads the keys of the matching rows from another index.
 const MAX_KEYS_SHARE: f64 = 0.25;
 /// The maximum number of filter keys that are read from another index. Up to this number, the keys are expected to cost
 /// less than the rows that fail the filter.
 const MAX_KEYS: f64 = 200_000.0;
 
-/// The values of the columns before the vector.
+/// The search values for the columns that precede the vector column in a vector index.
 struct Prefix {
     range: IndexRange<Scalar>,
     /// The positions of the predicates that supply the prefix values.

@@ -11,7 +11,7 @@ use crate::paths::access::is_search_value;
 use crate::plan::{KeyComparison, KeyCondition};
 use crate::proofs::casts::{keeps_order, searchable_operand};
 
-/// The operands of the conditions of all levels of one scan.
+/// The values that one scan compares with partition keys, across all levels of partitioning.
 pub(super) struct Operands {
     own: ColumnSet,
     /// The operands. Each is flagged if its comparison depends on the time zone.
@@ -20,7 +20,7 @@ pub(super) struct Operands {
     literals: Vec<Option<Datum>>,
 }
 
-/// The key of one level, over the columns of the scan.
+/// The partition key of one level of partitioning, expressed over the scan's columns.
 #[derive(Clone, Copy)]
 struct Key<'a> {
     parts: &'a [Scalar],
@@ -140,7 +140,7 @@ impl Operands {
         self.operand(column, operator, value, value.data_type(), key)
     }
 
-    /// Adds an operand with the type that the key is compared with.
+    /// Registers a value that a partition key column is compared with, together with the type of the comparison.
     fn operand(
         &mut self,
         column: usize,

@@ -34,10 +34,11 @@ use crate::rewrite::simplify::substitute;
 /// The number of partitions whose sizes are sampled to estimate the size of their parent.
 const SAMPLED_PARTITIONS: usize = 8;
 
-/// The choice among partitions that is left to each start of the scan.
+/// The partition pruning that is performed at run time, each time the scan starts.
 pub(crate) struct RuntimePruning {
     pub root: PruningLevel,
-    /// The fields of each [`Operand`].
+    /// The values compared with partition keys, each with whether the comparison depends on the time zone. Each pair
+    /// becomes an [`Operand`].
     operands: Vec<(Scalar, bool)>,
     tables: Vec<Oid>,
 }
@@ -230,7 +231,8 @@ impl Planner<'_> {
     }
 }
 
-/// Whether the order of the remaining partitions is that of their rows, or its reverse.
+/// Returns whether reading the unpruned partitions in the order of their bounds, or in reverse, agrees with the
+/// requested row order.
 fn follows_bounds(scan: &Scan, root: &PruningLevel, order: &[Order]) -> bool {
     let Some(key) = scan.table.inheritance.key.as_ref().filter(|key| key.strategy == PartitionStrategy::Range) else {
         return false;

@@ -67,22 +67,22 @@ impl<'r> Leaf<'r> {
         self.kind == JoinKind::Inner && self.requires == 0
     }
 
-    /// The rows that are fetched for each left row, if not all.
+    /// Returns the number of rows fetched from this join input for each left row, or `None` if all are fetched.
     pub fn limit(&self) -> Option<f64> {
         matches!(self.kind, JoinKind::Semi | JoinKind::Anti).then_some(1.0)
     }
 }
 
-/// A predicate with the leaves that it reads.
+/// A predicate of a join, with the set of join inputs that it reads.
 #[derive(Clone)]
 pub(super) struct Condition {
     pub scalar: Scalar,
     pub leaves: Leaves,
     /// The leaf whose left, semi or anti join this condition belongs to.
     pub on: Option<usize>,
-    /// For an equality that can be hashed: the leaves of both sides.
+    /// For a hashable equality, the join inputs that each operand reads.
     pub sides: Option<(Leaves, Leaves)>,
-    /// For an equality of columns of two leaves: those columns.
+    /// The two columns, if the condition equates columns of two join inputs.
     pub columns: Option<(ColumnId, ColumnId)>,
     /// Whether the condition is one of the equalities of an equivalence class.
     pub is_transitive: bool,
@@ -211,23 +211,23 @@ impl<'r> JoinGraph<'r> {
         self.classes = classes;
     }
 
-    /// The set of all leaves.
+    /// Returns the set of all join inputs.
     pub fn all(&self) -> Leaves {
         (1 << self.leaves.len()) - 1
     }
 
-    /// The leaf that a column belongs to.
+    /// Returns the join input that a column belongs to.
     pub fn owner(&self, column: ColumnId) -> Option<usize> {
         self.leaves.iter().position(|leaf| leaf.columns.contains(column))
     }
 
-    /// The leaves that columns belong to.
+    /// Returns the join inputs that the columns in `set` belong to.
     pub fn owners(&self, set: &ColumnSet) -> Leaves {
         let leaves = self.leaves.iter().enumerate().filter(|(_, leaf)| leaf.columns.intersects(set));
         leaves.fold(0, |bits, (at, _)| bits | 1 << at)
     }
 
-    /// The columns of a set of leaves.
+    /// Returns the columns of a set of join inputs.
     pub fn columns(&self, set: Leaves) -> ColumnSet {
         let mut columns = ColumnSet::default();
         members(set).for_each(|at| columns.union_with(&self.leaves[at].columns));
@@ -256,7 +256,8 @@ impl<'r> JoinGraph<'r> {
         (0..self.conditions.len()).filter(|at| test(&self.conditions[*at])).collect()
     }
 
-    /// The join conditions that remain to be tested if a lookup or a merge has `decided` some.
+    /// Returns the join conditions that must still be tested after an index lookup or a merge has enforced those in
+    /// `decided`.
     pub fn remaining(&self, left: Leaves, right: Leaves, decided: &[usize]) -> Vec<Scalar> {
         let mut equal = EqualColumns::default();
         let below = self.select(|condition| condition.leaves & !left == 0 || condition.leaves & !right == 0);
@@ -321,7 +322,7 @@ impl EqualColumns {
     }
 }
 
-/// The numbers of the leaves in a set.
+/// Iterates over the positions of the join inputs in a set.
 pub(super) fn members(mut set: Leaves) -> impl Iterator<Item = usize> {
     std::iter::from_fn(move || {
         let at = (set != 0).then_some(set.trailing_zeros() as usize)?;
@@ -330,7 +331,7 @@ pub(super) fn members(mut set: Leaves) -> impl Iterator<Item = usize> {
     })
 }
 
-/// The number of the leaf, if the set has only one.
+/// Returns the position of the join input, if the set contains exactly one.
 pub(super) fn single(set: Leaves) -> Option<usize> {
     set.is_power_of_two().then_some(set.trailing_zeros() as usize)
 }

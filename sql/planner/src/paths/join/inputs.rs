@@ -23,7 +23,7 @@ const MIN_MERGED_ROWS: f64 = 1000.0;
 /// it several times.
 const MAX_NESTING: usize = 4;
 
-/// A leaf with its paths.
+/// A join input with its candidate paths.
 #[derive(Clone)]
 pub(super) struct Input<'r> {
     /// The leaf's columns that the join or its parent reads.
@@ -44,7 +44,7 @@ pub(super) struct Input<'r> {
 }
 
 impl Planner<'_> {
-    /// The paths of leaf `at`, for those of its columns that are `wanted`.
+    /// Generates the paths of the join input at position `at`, producing its `wanted` columns.
     pub(super) fn join_input<'r>(
         &mut self,
         graph: &JoinGraph<'r>,
@@ -121,7 +121,8 @@ impl Planner<'_> {
         self.context.operators.merge_join && !self.context.operators.hash_join
     }
 
-    /// The distinct `keys` of leaf `at`. A search for each left row would bypass the removal of duplicates.
+    /// Returns the join input `at` reduced to its distinct `keys`. The result cannot be searched for each left row,
+    /// because that would bypass the removal of duplicates.
     pub(super) fn distinct_input<'r>(&self, input: &Input<'r>, at: usize, keys: Vec<ColumnId>) -> Input<'r> {
         let scalars: Vec<Scalar> = keys.iter().map(|id| self.columns.scalar(*id)).collect();
         // Where nothing is known of the keys they may all differ.
@@ -136,7 +137,8 @@ impl Planner<'_> {
         Input { columns: keys, rows, whole, candidates, lookups: None, ..input.clone() }
     }
 
-    /// The leading keys of an order that one leaf determines, by its own columns or by equal ones.
+    /// Returns the leading keys of `order` that the join input `at` can supply, from its own columns or from columns
+    /// equal to them.
     fn order_of_leaf(&self, graph: &JoinGraph<'_>, at: usize, order: &[Order]) -> Vec<Order> {
         let own_key = |key: &Order| {
             if graph.owners(&ColumnSet::of(&key.expr)) & !(1 << at) == 0 {
@@ -162,7 +164,7 @@ fn candidate(at: usize, path: PathRef<'_>, sorted_keys: usize, merge_key: Option
     }
 }
 
-/// Whether running a subtree more often, or less often, cannot be noticed.
+/// Returns whether the number of times that a subtree runs has no observable effect.
 pub(super) fn is_repeatable(rel: &Rel) -> bool {
     !rel.is_volatile() && !has_effects(rel)
 }

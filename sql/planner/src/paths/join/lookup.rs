@@ -29,10 +29,10 @@ const MAX_TABLE_LOOKUPS: usize = 64;
 /// for each set.
 const MAX_SUBTREE_LOOKUPS: usize = 4;
 
-/// A condition, as far as the cost of a lookup depends on it.
+/// A join condition of a parameterized path, reduced to what affects the path's cost.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Parameter {
-    /// An equality of this column with any other of its class.
+    /// An equality between this column and any other column of its equivalence class.
     Column(ColumnId),
     Condition(usize),
 }
@@ -48,12 +48,13 @@ pub(super) struct Lookup {
     pub is_indexed: bool,
 }
 
-/// The parameterized paths of a leaf that have been made.
+/// The parameterized paths generated so far for one join input.
 #[derive(Clone)]
 pub(super) struct Lookups {
     known: Vec<(SmallVec<[Parameter; 4]>, Rc<Lookup>)>,
     capacity: usize,
-    /// The columns whose definitions may fail, if the leaf [`has_groups`].
+    /// The columns whose expressions may raise an error. It is set only if the join input groups rows (see
+    /// [`has_groups`]).
     fallible: Option<ColumnSet>,
 }
 
@@ -121,7 +122,8 @@ impl<'r> JoinSearch<'_, '_, 'r> {
         Ok((lookup.path, lookup.conditions))
     }
 
-    /// The join conditions that may move into a leaf, without a second equality of one class for the same column.
+    /// Returns the join conditions that can be pushed into the join input `at`. Each column gets at most one equality
+    /// from its equivalence class.
     fn parameters(&self, at: usize, conditions: &[usize]) -> (SmallVec<[Parameter; 4]>, Conditions) {
         let leaf = &self.graph.leaves[at];
         let mut parameters = SmallVec::new();
@@ -140,7 +142,7 @@ impl<'r> JoinSearch<'_, '_, 'r> {
         (parameters, moved)
     }
 
-    /// Whether a join condition may move into leaf `at`.
+    /// Returns whether a join condition can be pushed into the join input `at`.
     fn may_move(&self, at: usize, condition: &Condition) -> bool {
         let leaf = &self.graph.leaves[at];
         condition.leaves & 1 << at != 0
@@ -149,7 +151,8 @@ impl<'r> JoinSearch<'_, '_, 'r> {
             && self.inputs[at].lookups.as_ref().is_none_or(|lookups| !lookups.may_fail(leaf, &condition.scalar))
     }
 
-    /// Whether a condition stays with the join of leaf `at`. It may guard the operands of those that move.
+    /// Returns whether some join condition cannot be pushed into the join input `at`. Such a condition may protect the
+    /// operands of pushed conditions from errors.
     fn has_guard(&self, at: usize) -> bool {
         let own_join = (self.graph.leaves[at].kind != JoinKind::Inner).then_some(at);
         self.graph.conditions.iter().any(|condition| {
@@ -197,8 +200,8 @@ impl<'r> JoinSearch<'_, '_, 'r> {
         Ok(Lookup { conditions, is_indexed: is_indexed(&path), path })
     }
 
-    /// The outer columns on which the rows of leaf `at` depend if these conditions are moved into it. `None` if they may also depend on
-    /// something else: a side effect, or the working table of a recursive query.
+    /// Returns the outer columns that determine the rows of the join input `at` once `conditions` are pushed into it.
+    /// Returns `None` if the rows may also depend on a side effect or on the working table of a recursive query.
     pub fn cache_keys(&self, at: usize, conditions: &[usize]) -> Option<ColumnSet> {
         let leaf = &self.graph.leaves[at];
         let mut readers = Vec::new();

@@ -231,7 +231,7 @@ impl<'r> JoinSearch<'_, '_, 'r> {
         Some(count)
     }
 
-    /// The penalty of a method and of its right side.
+    /// Returns the cost penalty for disabled operators that a join method or its right side uses.
     fn penalty(&self, method: &Method<'_>) -> f64 {
         let operators = self.planner.context.operators;
         match method {

@@ -27,12 +27,13 @@ const NARROW_BEAM: usize = 6;
 const MAX_EFFORT: f64 = 20_000.0;
 /// The effort that the second search may spend for each unit of the first plan's cost.
 const EFFORT_PER_COST: f64 = 0.1;
-/// The sets of each size that are tried as the right side of a bushy join, at most.
+/// The maximum number of relation sets of each size that are tried as the right side of a bushy join.
 const MAX_BUSHY: usize = 16;
-/// The cost that later joins are assumed to have for each row of a set.
+/// The assumed cost that each row of an intermediate join result adds to later joins.
 const LATER_COST: f64 = 5.0 * cost::ROW;
 
-/// One way to join a set of leaves. It holds only numbers; the best ones for all leaves become paths.
+/// One way to join a set of inputs. It holds only numbers. The best candidates for the complete join are converted to
+/// paths.
 #[derive(Clone)]
 pub(super) struct Candidate<'r> {
     pub leaves: Leaves,
@@ -60,7 +61,7 @@ pub(super) enum Source<'r> {
     Join(Rc<Candidate<'r>>, Method<'r>),
 }
 
-/// A set of leaves with its candidates.
+/// A set of join inputs, with the candidate ways to join them.
 pub(super) struct JoinRel<'r> {
     pub leaves: Leaves,
     pub rows: f64,
@@ -76,7 +77,8 @@ impl<'r> JoinRel<'r> {
         Self { leaves, rows, is_single, loops: u32::MAX, candidates: Vec::new() }
     }
 
-    /// Keeps a candidate if it is the cheapest in its order, for all rows or for a `share` of them.
+    /// Keeps a candidate if it is the cheapest with its sort order, either for all rows or for the fraction `share` of
+    /// them.
     pub fn add(&mut self, candidate: Candidate<'r>, loops: u32, share: f64) {
         if loops < self.loops {
             self.loops = loops;
@@ -114,7 +116,7 @@ pub(super) struct JoinSearch<'p, 'c, 'r> {
 }
 
 impl<'r> JoinSearch<'_, '_, 'r> {
-    /// The best joins of all leaves.
+    /// Searches for the best ways to join all inputs.
     pub fn solve(&mut self) -> Result<JoinRel<'r>> {
         let (mut best, is_exhaustive) = self.search(NARROW_BEAM)?;
         let effort =
@@ -127,7 +129,8 @@ impl<'r> JoinSearch<'_, '_, 'r> {
         Ok(best)
     }
 
-    /// The best joins that a beam of `width` finds, and whether it has dropped no set.
+    /// Runs a beam search of the given `width` over join orders. Returns the best joins, and whether the search
+    /// discarded no relation set.
     fn search(&mut self, width: usize) -> Result<(JoinRel<'r>, bool)> {
         let leaves = self.inputs.iter().enumerate().map(|(at, input)| {
             let mut rel = JoinRel::new(1 << at, input.rows, input.is_single);

@@ -16,7 +16,8 @@ use crate::proofs::keys::includes_key;
 /// The least share of rows that is expected to lack a match.
 const MIN_UNMATCHED: f64 = 0.1;
 
-/// Factors of the estimate. They are logarithms, because the rows of many tables overflow before the selectivities are applied.
+/// The factors from which the row count of a join is estimated. They are stored as logarithms, because the product of
+/// many table sizes would overflow before the selectivities are applied.
 #[derive(Default)]
 pub(super) struct JoinSizes {
     leaves: Vec<f64>,
@@ -80,7 +81,7 @@ impl JoinSizes {
         Self { leaves: inputs.iter().enumerate().map(factor).collect(), conditions }
     }
 
-    /// The rows of the join of a set of leaves.
+    /// Estimates the number of rows in the join of a set of inputs.
     pub fn rows(&self, graph: &JoinGraph<'_>, set: Leaves) -> f64 {
         let mut sum = members(set).map(|at| self.leaves[at]).sum::<f64>();
         let mut equal = EqualColumns::default();
@@ -113,7 +114,8 @@ fn composite_key_values(
     members(pair).filter(covers_key).map(rows).reduce(f64::max).or_else(|| members(pair).map(rows).reduce(f64::max))
 }
 
-/// The share of left rows for which one of `rows` right rows, with the columns `right`, meets a condition.
+/// Estimates the fraction of left rows that have a match under `condition`. The right side has `rows` rows and the
+/// columns `right`.
 fn matched_share(planner: &Planner<'_>, condition: &Scalar, right: &ColumnSet, rows: f64) -> f64 {
     let Some((a, b)) = equi_sides(condition) else { return 0.5 };
     let (outer, inner) = if ColumnSet::of(b).intersects(right) { (a, b) } else { (b, a) };

@@ -11,7 +11,7 @@ use crate::proofs::equality::{comparison_of_one_type, equi_sides};
 /// A comparison of a value of the subquery with one of the outer row.
 pub(super) struct Tie {
     condition: Scalar,
-    /// The subquery's operand, and its position.
+    /// The operand of the comparison that comes from the subquery. `side` is its position in the comparison.
     pub inner: Scalar,
     side: usize,
 }
@@ -70,13 +70,14 @@ impl Tie {
 /// evaluates them.
 #[derive(Default)]
 pub(super) struct Correlation {
-    /// Equalities, whose inner operands are the keys of the groups.
+    /// The equalities between the subquery and the outer row. The subquery is grouped by their inner operands.
     pub keys: Vec<Tie>,
     /// Conditions that read only the outer row.
     pub outer: Vec<Scalar>,
-    /// One inequality, with the aggregates that decide it. A second one would have to hold for the same row.
+    /// One inequality between the subquery and the outer row, with the minimum or maximum aggregates on which it is
+    /// tested. Only one can be handled this way, because two would have to hold for the same row.
     pub inequality: Option<(Tie, Vec<Aggregate>)>,
-    /// There are further conditions, which only the rows of a group can decide.
+    /// Whether other conditions remain that must be tested on individual subquery rows rather than on groups.
     pub needs_rows: bool,
 }
 

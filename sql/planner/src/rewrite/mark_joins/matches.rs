@@ -29,8 +29,9 @@ impl Planner<'_> {
         !rows.is_ok_and(|rows| rows <= self.group_count(&keys, rows) * MAX_ROWS_PER_KEY)
     }
 
-    /// The right side and the conditions of a left join that sets `mark` for the rows of `outer` that have a match in `query`.
-    /// The right side puts out only new columns, so those of the copy stay apart from the original ones.
+    /// Builds the right side and the conditions of a left join that sets the column `mark` for each row of `outer` with
+    /// a match in `query`. The right side contains a copy of `outer`, but outputs only new columns so that column ids
+    /// do not collide.
     pub(super) fn matched_values(
         &mut self,
         outer: &Rel,

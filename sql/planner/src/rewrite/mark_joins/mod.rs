@@ -27,7 +27,8 @@ use crate::plan::JoinKind;
 const MAX_SUBQUERIES: usize = 32;
 
 impl Planner<'_> {
-    /// The tree with mark joins. None if it needs none, or if a subquery cannot be joined.
+    /// Returns a copy of the tree with subqueries replaced by mark joins, which are left joins that flag the matching
+    /// rows. Returns `None` if there is nothing to replace, or if a subquery cannot be joined.
     pub(crate) fn with_mark_joins(&mut self, rel: &Rel) -> Option<Rel> {
         if !has_candidate(rel) || rel.is_volatile() {
             return None;
@@ -39,20 +40,23 @@ impl Planner<'_> {
     }
 }
 
-/// The state of the rewrite. A method that returns none leaves the tree unusable.
+/// The state of the rewrite that turns subqueries into left joins for the columnar engine. If a method returns `None`,
+/// the partly rewritten tree must be discarded.
 struct Joiner<'p, 'c> {
     planner: &'p mut Planner<'c>,
-    /// The columns of each subquery so far. Copies of a subquery share them, and so cannot be joined side by side.
+    /// The columns of each subquery converted to a join so far. Copies of a subquery share column ids, so two copies
+    /// cannot both be joined.
     joined: Vec<ColumnSet>,
-    /// The columns that groups put out as their keys. Further groups of the same subquery need new ones.
+    /// The column ids already used as GROUP BY outputs of converted subqueries. Grouping the same subquery again
+    /// requires new ids.
     keys: ColumnSet,
-    /// The joins below the current operator.
+    /// The left joins that replace the current operator's subqueries and must still be inserted below that operator.
     pending: Vec<Pending>,
 }
 
-/// A left join that waits for its left side.
+/// A left join that replaces a subquery and has not been attached to its left input yet.
 enum Pending {
-    /// The right side and the conditions.
+    /// A plain left join, given by its right side and its conditions.
     Join(Rel, Vec<Scalar>),
     /// A join with the outer values that have a match. The fields are the arguments of [`Planner::matched_values`].
     Matches { query: Rel, on: Vec<Scalar>, mark: ColumnId },
@@ -153,7 +157,7 @@ impl Joiner<'_, '_> {
         Some(())
     }
 
-    /// The value of IN or NOT IN.
+    /// Converts an IN or NOT IN subquery to joins, and returns the expression that computes its result.
     fn membership(&mut self, subquery: &Subquery, is_condition: bool) -> Option<Scalar> {
         let Subquery { kind: SubqueryKind::Quantified { left, operators, all }, query, output, .. } = subquery else {
             return None;
@@ -194,8 +198,8 @@ impl Joiner<'_, '_> {
         Some(if *all { Scalar::Not(Box::new(found)) } else { found })
     }
 
-    /// Joins a query by the conditions `on` and by those that tie it to the rows around it. Returns the mark, which is false or NULL
-    /// for a row without a match.
+    /// Joins a subquery on the conditions `on` and on its correlation conditions. Returns a match flag, which is false
+    /// or NULL for an outer row without a match.
     fn mark(&mut self, query: Rel, mut on: Vec<Scalar>) -> Option<Scalar> {
         let defined = ColumnSet::defined(&query);
         let query = pull_up(query, &defined, &mut on);
@@ -214,7 +218,8 @@ impl Joiner<'_, '_> {
         Some(self.planner.columns.scalar(mark))
     }
 
-    /// The mark for conditions that the groups of an uncorrelated query decide.
+    /// Groups and joins an uncorrelated query, for conditions that can be tested on whole groups. Returns the flag that
+    /// is true for an outer row with a match.
     fn mark_by_groups(&mut self, query: Rel, correlation: Correlation) -> Option<Scalar> {
         let mut keys = Vec::new();
         let mut on = Vec::new();
@@ -240,7 +245,7 @@ impl Joiner<'_, '_> {
         if terms.len() == 1 { terms.pop() } else { Some(Scalar::And(terms)) }
     }
 
-    /// Joins the groups of an uncorrelated query. Returns the columns of the calls.
+    /// Groups an uncorrelated query by `keys` and joins the result. Returns the output columns of the aggregate calls.
     fn join_groups(
         &mut self,
         query: Rel,

@@ -14,12 +14,14 @@ use alluvium_catalog::{Catalog, Oid};
 use alluvium_storage::object::ForeignObject;
 use alluvium_storage::{Lsn, TreeId};
 
-/// The unfinished attempts after which a file is given up. The first may have ended for any reason, such as a failover.
+/// The number of unfinished attempts to load a file after which the file is given up. The first may have ended for any
+/// reason, such as a failover.
 const MAX_ATTEMPTS: u8 = 2;
 /// The maximum number of files in one record. A further file evicts the oldest.
 const MAX_FILES: usize = 64;
 
-/// See the module.
+/// The stored record of the files whose load into a table has begun but never ended, with the number of attempts for
+/// each file.
 pub(super) struct Attempts {
     store: Arc<dyn Store>,
     tree: TreeId,
@@ -39,7 +41,8 @@ struct File {
 }
 
 impl Attempts {
-    /// Reads the record of a table. The caller holds the lock of its ledger.
+    /// Reads a table's record of unfinished file loads. The caller must hold the lock of the table's ledger of loaded
+    /// files.
     pub(super) fn read(store: &Arc<dyn Store>, catalog: &Catalog, table: Oid) -> Result<Self> {
         let tree = catalog.counters();
         let key = [&b"file"[..], &catalog.database_oid().to_be_bytes(), &table.to_be_bytes()].concat();
@@ -66,15 +69,15 @@ impl Attempts {
         outcome.map(|()| true).inspect_err(|_| self.forget(url))
     }
 
-    /// Removes the count of a file. The next [`Attempts::begin`] or [`Attempts::finish`] stores that.
+    /// Removes a file's count of load attempts. The next [`Attempts::begin`] or [`Attempts::finish`] stores that.
     pub(super) fn forget(&mut self, url: &str) {
         let before = self.files.len();
         self.files.retain(|file| file.url != url);
         self.is_changed |= self.files.len() < before;
     }
 
-    /// Stores the changes. It must be called after an error too. An empty record is deleted if the transaction commits, so that a table
-    /// that is dropped leaves nothing behind.
+    /// Stores the changed counts of load attempts. It must be called after an error too. An empty record is deleted if
+    /// the transaction commits, so that a table that is dropped leaves nothing behind.
     pub(super) fn finish(mut self, transaction: &Arc<dyn Transaction>) -> Result<()> {
         if !self.is_changed {
             return Ok(());

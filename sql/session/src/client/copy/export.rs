@@ -18,7 +18,7 @@ use super::to::CopyTo;
 use crate::client::Session;
 use crate::context::SessionContext;
 
-/// Bytes that are written at a time.
+/// The size of the buffer in which COPY TO writes its output.
 const BUFFER_BYTES: usize = 256 << 10;
 
 /// A COPY whose query has begun, and where its data goes.
@@ -81,7 +81,8 @@ impl Session {
     }
 }
 
-/// The path of a file directly in `directory`, or of the null device. 42501 for any other name, whether it exists or not.
+/// Returns the path of a file directly in `directory`, or of the null device. Fails with 42501 for any other name,
+/// whether it exists or not.
 fn permitted(directory: Option<&Path>, name: &str) -> Result<PathBuf> {
     let path = Path::new(name);
     let hint = match (directory, path.file_name()) {

@@ -258,7 +258,7 @@ impl Session {
         })
     }
 
-    /// The table of a COPY `to` or `from`.
+    /// Looks up the table of a COPY. `direction` is `to` or `from`.
     pub(super) fn copied_table(&self, name: &QualifiedName, direction: &str) -> Result<Arc<Table>> {
         if name.database().is_some() {
             return Err(SqlError::unsupported("a table of another database"));
@@ -283,7 +283,7 @@ impl Session {
         }
     }
 
-    /// CopyData from the client.
+    /// Handles a CopyData message from the client.
     pub fn copy_data(&mut self, bytes: &[u8]) -> Result<()> {
         match &mut self.copy_in {
             Some(CopyInProgress::In(Load { copy, .. })) => {

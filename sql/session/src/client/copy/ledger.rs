@@ -17,7 +17,7 @@ use super::stores::STORE_SCHEME;
 use crate::context::SessionContext;
 use crate::runner::Runner;
 
-/// The longest URL of a file, which is the key of its entry.
+/// The longest URL of a file, which is the key of its entry in the table's ledger of loaded files.
 pub(super) const MAX_URL_BYTES: usize = 2048;
 
 fn ledger_transaction(context: &SessionContext) -> Result<Arc<dyn Transaction>> {
@@ -54,7 +54,8 @@ fn lock_own_ledger(context: &SessionContext, oid: Oid, command: &str) -> Result<
     lock_ledger(context, oid, command)
 }
 
-/// `alluvium_skip_files`: creates the ledger if it is missing, and adds the files that it lacks. Returns their number.
+/// Implements `alluvium_skip_files`. It creates the table's ledger of loaded files if it is missing, and adds the files
+/// that it lacks. Returns their number.
 pub(crate) fn skip_files(context: &SessionContext, oid: Oid, urls: &[Datum]) -> Result<i64> {
     let runner = Runner::for_routine(context.own.upgrade().expect("the session is running"))?;
     let table = lock_own_ledger(context, oid, "alluvium_skip_files()")?;
@@ -89,7 +90,8 @@ pub(crate) fn skip_files(context: &SessionContext, oid: Oid, urls: &[Datum]) -> 
     Ok(added)
 }
 
-/// `alluvium_forget_file`: removes an entry, so that the next run loads the file. False if there is none.
+/// Implements `alluvium_forget_file`. It removes an entry from the table's ledger of loaded files, so that the next run
+/// loads the file. Returns false if there is none.
 pub(crate) fn forget_file(context: &SessionContext, oid: Oid, url: &str) -> Result<bool> {
     let ledger = lock_own_ledger(context, oid, "alluvium_forget_file()")?.ledger;
     let mut attempts = Attempts::read(&context.server.store, &*context.catalog()?, oid)?;

@@ -24,7 +24,7 @@ use crate::client::Session;
 use crate::format::Severity;
 use crate::runner::Runner;
 
-/// The length at which each line of an entry's reason is cut.
+/// The maximum length of each line of the problem description that is recorded for a file. Longer lines are truncated.
 const MAX_REASON_BYTES: usize = 1024;
 /// The failure reason that is recorded for a file that has used up its attempts.
 const UNFINISHED: &str = "XX000: the server or the session has ended twice while this file was being loaded";
@@ -53,7 +53,7 @@ impl FailedFiles {
 }
 
 impl Session {
-    /// Runs the statement, and returns the number of rows.
+    /// Runs `COPY … (NEW_FILES)`, and returns the number of rows.
     pub(super) fn import_new_files(
         &mut self,
         url: &StoreUrl<'_>,
@@ -83,7 +83,8 @@ impl Session {
         outcome.and(finished).map(|()| run.rows)
     }
 
-    /// The table, with its ledger locked. Privileges are checked first, because a run without files plans no INSERT.
+    /// Looks up the table, and locks its ledger of loaded files. Privileges are checked first, because a run without
+    /// files plans no INSERT.
     fn lock_for_new_files(&self, name: &QualifiedName, columns: &[Ident]) -> Result<Arc<Table>> {
         let table = self.copied_table(name, "to")?;
         let catalog = self.context.catalog()?;
@@ -126,7 +127,7 @@ fn require_new(Runner { context, transaction }: &Runner, table: &Table) -> Resul
     Ok(())
 }
 
-/// One execution of the statement.
+/// One execution of `COPY … (NEW_FILES)`.
 struct Run<'a> {
     session: &'a mut Session,
     runner: Runner,
@@ -187,7 +188,8 @@ impl Run<'_> {
         Ok(candidates)
     }
 
-    /// Loads or marks a file. Returns whether its entry has changed.
+    /// Loads a file, or marks it as changed. Returns whether the file's entry in the ledger of loaded files has
+    /// changed.
     fn settle(&mut self, Candidate { url, object, known }: Candidate) -> Result<bool> {
         let unreadable = known.as_ref().filter(|entry| entry.state == FileState::Unreadable);
         let earlier_reason = unreadable.map(|entry| entry.reason.clone().unwrap_or_default());
@@ -273,7 +275,7 @@ impl Run<'_> {
     }
 }
 
-/// Whether a listed file needs work although it has an entry.
+/// Returns whether a listed file must be processed although the ledger of loaded files has an entry for it.
 fn is_outdated(entry: &LedgerEntry, object: &ForeignObject) -> bool {
     match entry.state {
         FileState::Changed | FileState::Skipped => false,

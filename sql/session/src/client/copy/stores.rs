@@ -11,7 +11,7 @@ use crate::client::Session;
 /// The prefix of names in object stores.
 pub(super) const STORE_SCHEME: &str = "store://";
 
-/// A URL that the current role may use.
+/// A `store://` URL that the current role may use.
 pub(super) struct StoreUrl<'a> {
     store: Option<ObjectStore>,
     /// The text before the path.
@@ -26,7 +26,7 @@ impl StoreUrl<'_> {
 }
 
 impl Session {
-    /// Resolves a URL that begins with [`STORE_SCHEME`]. 42501 without the privilege.
+    /// Resolves a URL that begins with [`STORE_SCHEME`]. Fails with 42501 without the privilege.
     pub(super) fn store_url<'a>(&self, url: &'a str, is_export: bool) -> Result<StoreUrl<'a>> {
         let rest = &url[STORE_SCHEME.len()..];
         let (name, path) = rest.split_once('/').unwrap_or((rest, ""));

@@ -26,7 +26,7 @@ pub(crate) struct Cursor {
     pub binary: bool,
     /// The table that the cursor reads, if WHERE CURRENT OF may use the cursor.
     pub table: Option<CursorTable>,
-    /// Its text, as `pg_cursors` shows it.
+    /// The text of the cursor's statement, as `pg_cursors` shows it.
     pub statement: String,
     /// The creation time, in microseconds since 2000-01-01 UTC.
     pub made_us: i64,
@@ -68,7 +68,7 @@ pub(crate) struct Cursors {
 }
 
 impl Cursors {
-    /// The number of the next cursor.
+    /// Returns the serial number that the next cursor will get, as a mark for a later rollback.
     pub fn mark(&self) -> u64 {
         self.opened.load(Ordering::Relaxed)
     }
@@ -98,7 +98,7 @@ impl Cursors {
         self.open.lock().insert(cursor.name.clone(), cursor);
     }
 
-    /// CLOSE.
+    /// Executes CLOSE.
     pub fn close(&self, name: &str) -> Result<()> {
         if self.require(name)?.is_pinned() {
             let message = format!("cannot drop pinned portal \"{name}\"");

@@ -73,7 +73,7 @@ impl CursorRows {
         self.scroll.finish().map(drop).inspect_err(|_| self.failed = true)
     }
 
-    /// Goes to the next row of a walk, and puts it into `row`; false at the end.
+    /// Advances to the next row of a FETCH or MOVE, and puts it into `row`; false at the end.
     pub fn step(&mut self, walk: &mut Walk, row: &mut Row) -> Result<bool> {
         let walked = self.walk(walk, &mut |found, _| {
             found.clone_into(row);

@@ -26,7 +26,7 @@ const TAKEN_BLOCKS: usize = 16;
 
 type Clock = Arc<dyn Fn() -> i64 + Send + Sync>;
 
-/// The backlog of a session, and the channels that it listens to.
+/// The notifications that a session has not sent to its client yet, and the channels that it listens to.
 pub(crate) struct Inbox {
     interrupt: Arc<Interrupt>,
     space: Arc<SpillSpace>,

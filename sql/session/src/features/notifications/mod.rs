@@ -46,7 +46,7 @@ pub struct Notification {
     pub payload: String,
 }
 
-/// The actions of a transaction on channels, which take effect when it commits.
+/// The LISTEN, UNLISTEN and NOTIFY actions of a transaction, which take effect when it commits.
 #[derive(Default)]
 pub(crate) struct Announcements {
     subscriptions: Vec<Subscription>,
@@ -61,7 +61,7 @@ enum Subscription {
     Unlisten(Option<String>),
 }
 
-/// A state of [`Announcements`].
+/// A position in a transaction's LISTEN and NOTIFY actions ([`Announcements`]), to which a rollback can return.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct AnnouncementsMark {
     subscriptions: usize,
@@ -74,7 +74,7 @@ impl Announcements {
         AnnouncementsMark { subscriptions: self.subscriptions.len(), notification_bytes: self.notifications.bytes() }
     }
 
-    /// ROLLBACK TO SAVEPOINT.
+    /// Discards the LISTEN, UNLISTEN and NOTIFY actions since `mark`, for ROLLBACK TO SAVEPOINT.
     pub fn rollback_to(&mut self, mark: AnnouncementsMark) {
         self.subscriptions.truncate(mark.subscriptions);
         self.notifications.truncate(mark.notification_bytes);
@@ -91,7 +91,7 @@ impl Announcements {
         self.subscriptions.push(Subscription::Unlisten(channel));
     }
 
-    /// NOTIFY and `pg_notify()`.
+    /// Executes NOTIFY and `pg_notify()`.
     pub(crate) fn announce(
         &mut self,
         process: u32,
@@ -134,7 +134,8 @@ pub(crate) struct Channels {
     /// The number of commits with notifications that are in progress or queued. It is usually 0, and other commits then
     /// need not lock the state.
     commits: AtomicUsize,
-    /// All commits spill to one file at a time, so that listeners keep few files open.
+    /// The current spill file for notifications. All commits spill to one file at a time, so that listeners keep few
+    /// files open.
     file: CurrentFile,
 }
 
@@ -153,7 +154,7 @@ struct ChannelsState {
 pub(crate) struct Announcing<'a> {
     listener: &'a Listener,
     number: u64,
-    /// LISTEN and UNLISTEN.
+    /// The transaction's LISTEN and UNLISTEN actions.
     listening: Vec<(String, bool)>,
     batch: Batch,
 }
@@ -198,7 +199,7 @@ impl Channels {
         }
     }
 
-    /// The part of its limit that the largest backlog of a listener takes, from 0 to 1.
+    /// Returns the size of the largest notification backlog of any listener, as a fraction of its limit from 0 to 1.
     pub(crate) fn usage(&self) -> f64 {
         self.state.lock().listeners.values().flatten().map(|inbox| inbox.usage()).fold(0.0, f64::max)
     }
@@ -221,7 +222,8 @@ impl ChannelsState {
     }
 }
 
-/// One session's end of the channels: it listens to them, and its commits announce through it.
+/// One session's handle for LISTEN and NOTIFY. The session receives notifications through it, and its commits publish
+/// through it.
 pub(crate) struct Listener {
     store: Arc<dyn Store>,
     channels: Arc<Channels>,
@@ -239,8 +241,8 @@ impl Listener {
         self.inbox.take()
     }
 
-    /// Begins the commit of a transaction that has something to announce.
-    /// Listeners may keep the files in `space` for long, so that space must not be the session's own.
+    /// Begins the commit of a transaction that has LISTEN, UNLISTEN or NOTIFY actions. Listeners may keep the files in
+    /// `space` for long, so that space must not be the session's own.
     pub(crate) fn begin_announcing(
         &self,
         announcements: Announcements,

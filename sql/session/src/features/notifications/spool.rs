@@ -11,13 +11,13 @@ use alluvium_base::error::{Result, SqlError};
 use alluvium_storage::spill::{BlockFile, BlockPlace, SpillSpace};
 use parking_lot::Mutex;
 
-/// The memory of a spool. Beyond it, the entries become a block on disk.
+/// The memory limit of a queue of notifications. Beyond it, the entries are written to disk as a block.
 const BLOCK_BYTES: usize = 64 << 10;
 /// The number of blocks in one file. A file is removed when all its blocks have been read.
 const FILE_BLOCKS: usize = if cfg!(test) { 8 } else { 256 };
 const HEADER_BYTES: usize = 8;
 
-/// One notification in a spool.
+/// One notification in a spool, which is a queue that spills to disk.
 #[derive(Clone, Copy, Hash)]
 pub(super) struct Entry<'a> {
     pub process: u32,
@@ -25,7 +25,7 @@ pub(super) struct Entry<'a> {
     pub payload: &'a str,
 }
 
-/// The entries in the bytes of a block.
+/// Decodes the notifications in the bytes of a block.
 fn entries(mut bytes: &[u8]) -> impl Iterator<Item = Entry<'_>> {
     std::iter::from_fn(move || {
         let (&[a, b, c, d, e, f, g, h], rest) = bytes.split_first_chunk::<HEADER_BYTES>()?;
@@ -37,7 +37,7 @@ fn entries(mut bytes: &[u8]) -> impl Iterator<Item = Entry<'_>> {
     })
 }
 
-/// Entries on disk. Several spools may share them.
+/// A block of notifications on disk. Several queues may share it.
 #[derive(Clone)]
 struct Block {
     file: Arc<BlockFile>,
@@ -54,7 +54,7 @@ struct Block {
 pub(super) struct CurrentFile(Arc<Mutex<(Weak<BlockFile>, usize)>>);
 
 impl CurrentFile {
-    /// The file for one more block.
+    /// Returns a temporary file that has room for one more block of notifications.
     fn with_room(&self, space: impl FnOnce() -> Arc<SpillSpace>) -> Result<Arc<BlockFile>> {
         let (current, blocks) = &mut *self.0.lock();
         let file = match current.upgrade().filter(|_| *blocks < FILE_BLOCKS) {
@@ -85,7 +85,7 @@ pub(super) struct Spool {
 }
 
 impl Spool {
-    /// An empty spool that shares its files with others.
+    /// Creates an empty queue of notifications that shares its temporary files with other queues.
     pub fn writing_to(file: &CurrentFile) -> Self {
         Self { file: Some(file.clone()), ..Self::default() }
     }
@@ -159,7 +159,7 @@ impl Spool {
         }
     }
 
-    /// Goes back to an earlier size.
+    /// Truncates the queue of notifications to an earlier size.
     pub fn truncate(&mut self, bytes: usize) {
         self.tail.truncate(bytes.saturating_sub(self.block_bytes));
         while self.block_bytes > bytes
@@ -174,7 +174,7 @@ impl Spool {
         }
     }
 
-    /// Removes the oldest entries, [`BLOCK_BYTES`] at most, and visits them. False if there were none.
+    /// Removes the oldest entries, [`BLOCK_BYTES`] at most, and visits them. Returns false if there were none.
     pub fn pop(&mut self, visit: impl FnMut(Entry<'_>) -> Result<()>) -> Result<bool> {
         let Some(block) = self.blocks.pop_front() else {
             let tail = std::mem::take(self).tail;

@@ -23,7 +23,7 @@ use parking_lot::{Mutex, MutexGuard};
 use self::relations::RelationTotals;
 use super::activity::{Activity, SessionActivity, TransactionCounts};
 
-/// A session as a source of counts.
+/// A session from which table, index and database statistics are collected.
 pub(crate) struct UsageSource {
     database: Oid,
     is_client: bool,
@@ -72,7 +72,7 @@ struct Totals {
     io: IoUsage,
 }
 
-/// The totals of a compute, and its sessions.
+/// The cumulative table, index and database statistics of a compute, and the sessions that contribute to them.
 #[derive(Default)]
 pub(crate) struct UsageStatistics {
     /// The registered sessions. They must be locked before the totals.
@@ -161,7 +161,7 @@ impl UsageStatistics {
     }
 }
 
-/// One session's access to the counters.
+/// One session's access to the cumulative statistics of tables, indexes and databases.
 pub(crate) struct SessionUsage<'a> {
     pub statistics: &'a UsageStatistics,
     pub catalogs: &'a CatalogManager,
@@ -218,7 +218,7 @@ impl SessionUsage<'_> {
         Datum::text("")
     }
 
-    /// Resets one relation, or the database with all of its relations.
+    /// Resets the counters of one relation. With `None`, resets those of the database and all its relations.
     pub(crate) fn reset_relations(&self, relation: Option<Oid>, now_us: i64) {
         let transactions = self.sessions.transactions(self.source.database);
         {

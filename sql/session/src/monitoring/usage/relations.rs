@@ -10,7 +10,8 @@ const MIN_GROWTH: usize = 32;
 #[derive(Default)]
 struct Entry {
     counters: Counters,
-    /// The last search has not found the relation, and it has not been used since.
+    /// Whether the last search for dropped relations did not find the relation in the catalog, and the relation has not
+    /// been used since.
     is_missing: bool,
 }
 
@@ -34,7 +35,7 @@ impl RelationTotals {
         self.entries.get(&relation).map(|entry| entry.counters).unwrap_or_default()
     }
 
-    /// Resets one relation, or all.
+    /// Resets the counters of one relation, or of all relations for `None`.
     pub(super) fn reset(&mut self, relation: Option<Oid>) {
         match relation {
             Some(relation) => drop(self.entries.remove(&relation)),
@@ -47,7 +48,8 @@ impl RelationTotals {
         self.entries.len() > self.limit + MIN_GROWTH
     }
 
-    /// Forgets the relations that two searches in a row have not found. One is not enough: the catalog may lack the newest commits.
+    /// Drops the counters of the relations that two searches in a row have not found. One is not enough: the catalog
+    /// may lack the newest commits.
     pub(super) fn prune(&mut self, exists: impl Fn(Oid) -> bool) {
         let mut found = 0;
         self.entries.retain(|relation, entry| {

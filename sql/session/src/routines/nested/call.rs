@@ -19,8 +19,9 @@ pub(crate) fn procedure_columns(call: &Routine) -> Option<Arc<[OutputColumn]>> {
 }
 
 impl Nested<'_> {
-    /// Runs a CALL. Returns the call, whose [`RoutineBody::Procedure`](alluvium_types::functions::RoutineBody::Procedure) tells the arguments of the output parameters, and the row of
-    /// those parameters if there are any.
+    /// Runs a CALL. Returns the call, whose
+    /// [`RoutineBody::Procedure`](alluvium_types::functions::RoutineBody::Procedure) identifies the arguments for the
+    /// output parameters, and the row of those parameters if there are any.
     pub fn call(&mut self, statement: &NestedStatement, values: Arc<[Datum]>) -> Result<(Arc<Routine>, NestedRows)> {
         let query = statement.arguments.as_deref().ok_or_else(|| SqlError::internal("the statement is not a CALL"))?;
         self.note_started()?;

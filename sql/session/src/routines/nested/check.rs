@@ -139,7 +139,7 @@ fn require_setting(context: &SessionContext, name: &str) -> Result<()> {
     if name.contains('.') { Ok(()) } else { context.settings().show(name).map(drop) }
 }
 
-/// The search for calls of built-in functions that can be planned, but fail whenever they run.
+/// A visitor that finds calls of built-in functions that can be planned, but fail whenever they run.
 struct Calls<'a>(&'a SessionContext);
 
 /// The name of a function, unless it is qualified by a schema of the user.

@@ -8,12 +8,14 @@ use crate::plans::nested_statement::Parameters;
 use crate::plans::prepared::NamedStatement;
 use crate::runner::Runner;
 
-/// The session as a routine uses it. The session stands above the routines, so `callbacks` implements this trait.
+/// The operations of the client's session that a routine uses. The session is in a higher layer than routines, so
+/// `callbacks` implements this trait.
 pub(crate) trait ClientSession: Send {
-    /// The runner of the transaction, which is begun if there is none. The modes of the transaction are fixed from then on.
+    /// Returns the statement runner of the transaction, which is begun if there is none. The modes of the transaction
+    /// are fixed from then on.
     fn runner(&mut self) -> Result<&Runner>;
 
-    /// The runner of the transaction, if statements can run in one.
+    /// Returns the statement runner of the transaction, if statements can run in one.
     fn current_runner(&self) -> Option<&Runner>;
 
     /// Whether a statement runs in a transaction block, explicit or implicit.
@@ -22,7 +24,7 @@ pub(crate) trait ClientSession: Send {
     /// The number of savepoints, including those of blocks with exception handlers.
     fn savepoints(&self) -> usize;
 
-    /// Notes that a block with exception handlers begins (1) or ends (-1).
+    /// Records that a PL/pgSQL block with exception handlers begins (1) or ends (-1).
     fn count_subtransaction(&mut self, change: isize);
 
     /// Commits or rolls back, and begins the next transaction, with the same modes if `chain`.

@@ -37,7 +37,7 @@ use crate::runner::Runner;
 use crate::runner::cursors::Fetching;
 use crate::runner::timing::NestedTiming;
 
-/// The data that nested statements see.
+/// The snapshot that the statements inside a routine see.
 #[derive(Clone)]
 pub(crate) enum Snapshot {
     /// Each statement takes its own snapshot, and may write. This applies to VOLATILE routines.
@@ -49,7 +49,7 @@ pub(crate) enum Snapshot {
 
 /// The result of a nested statement. A query runs as its rows are read; any other statement has finished.
 pub(crate) struct NestedRows {
-    /// `None` if the statement returns no rows.
+    /// The result columns, or `None` if the statement returns no rows.
     pub columns: Option<Arc<[OutputColumn]>>,
     rows: Rows,
     timing: Option<Box<NestedTiming>>,
@@ -129,7 +129,7 @@ pub(crate) struct Nested<'s> {
     forbids_commit: bool,
     /// The savepoints of the running blocks that have exception handlers, innermost last.
     subtransactions: Vec<Savepoint>,
-    /// The count of changes to the settings, and the catalog, that `eval` was made for.
+    /// The settings change counter and the catalog for which `eval` was created.
     seen: (u64, Option<Arc<Catalog>>),
     /// Counts the changes of `eval`.
     generation: u64,
@@ -204,7 +204,7 @@ impl<'s> Nested<'s> {
         }
     }
 
-    /// The statement as it was last prepared; `again` prepares it anew.
+    /// Returns the cached prepared form of a routine's statement. If `again` is true, the statement is prepared anew.
     fn prepare(&self, statement: &NestedStatement, again: bool) -> Result<Arc<Prepared>> {
         if let Some(prepared) = statement.prepared.lock().as_ref().filter(|_| !again) {
             return Ok(prepared.clone());
@@ -234,7 +234,7 @@ impl<'s> Nested<'s> {
         if is_plannable(&statement.parsed.ast) { Ok(self.generic_plan(statement)?.columns()) } else { Ok(None) }
     }
 
-    /// Starts any statement.
+    /// Starts a statement of a routine's body, of any kind.
     pub fn run(&mut self, statement: &NestedStatement, values: Arc<[Datum]>) -> Result<NestedRows> {
         self.timed(statement, |nested| nested.run_untimed(statement, values))
     }
@@ -278,7 +278,8 @@ impl<'s> Nested<'s> {
         Ok(NestedRows::new(prepared.columns.clone(), self.start(&plan, values)?))
     }
 
-    /// Notes the prepared statements and portals of the session, if a plan reads them.
+    /// Records the session's prepared statements and portals for `pg_prepared_statements` and `pg_cursors`, if the plan
+    /// reads these views.
     fn list_session(&self, plan: &CachedPlan) -> Result<()> {
         if plan.lists_session {
             match &self.session {

@@ -29,7 +29,7 @@ const MAX_INSTANCES: usize = 16;
 /// another role.
 type KeptInstance = (Arc<PlanEnvironment>, Arc<Instance>);
 
-/// The instances that a session has called, by routine and result type.
+/// The instances of PL/pgSQL routines that a session has called, by routine and result type.
 type InstanceMap = Mutex<HashMap<(Oid, DataType), Vec<KeptInstance>>>;
 
 fn is_trigger(function: &Function) -> bool {
@@ -110,7 +110,7 @@ impl Nested<'_> {
         Instance::new(program_of(function)?, signature, function.oid, types, self)
     }
 
-    /// The session's instance of a routine for these types.
+    /// Returns the session's instance of a PL/pgSQL routine, specialized for these parameter and result types.
     fn instance(
         &self,
         function: &Function,
@@ -159,7 +159,7 @@ impl Nested<'_> {
         instance.call(self, Call { arguments: args, row_type: call.row_type.as_ref(), ..Call::default() }, emit)
     }
 
-    /// Checks the syntax of a body and the types of its variables.
+    /// Checks the syntax of a PL/pgSQL body and the types of its variables.
     pub fn validate_plpgsql(&self, function: &Function) -> Result<()> {
         self.trial_instance(function, None)?.check_shadowing(self)
     }
@@ -201,7 +201,8 @@ impl Nested<'_> {
     }
 }
 
-/// Moves the position of an error in a body to the query string that has the body as a string constant.
+/// Converts the position of an error within a routine body to a position in the query string, which contains the body
+/// as a string constant.
 pub(crate) fn in_source(error: SqlError, source: &str) -> SqlError {
     let Some((body, position)) = &error.fields().internal_query else { return error };
     let before: String = body.chars().take(*position as usize - 1).collect();

@@ -50,7 +50,7 @@ impl<'a> Checks<'a> {
         }
     }
 
-    /// Begins a round. Its checks must see the commits that came before its writes.
+    /// Begins a round of constraint checks. The checks must see the commits that preceded the writes being checked.
     pub(crate) fn begin_round(&mut self) {
         self.unique.begin_round();
         self.actions.has_seen_newest = false;
@@ -84,7 +84,8 @@ impl<'a> Checks<'a> {
         self.unique.check(key)
     }
 
-    /// Locks the row that a written row refers to. 23503 if there is none. A row that has been deleted or updated since locks nothing.
+    /// Locks the row that a written row refers to. Fails with 23503 if there is none. A row that has been deleted or
+    /// updated since locks nothing.
     pub(crate) fn check_reference(&mut self, reference: &Reference) -> Result<()> {
         let Some(constraint) = self.present(&reference.constraint)? else { return Ok(()) };
         let runner = self.runner;
@@ -139,7 +140,8 @@ impl<'a> Checks<'a> {
         Ok(())
     }
 
-    /// A foreign key as it is now. `None` if it has been dropped, or validated for all rows.
+    /// Returns the current definition of a foreign key. Returns `None` if it has been dropped, or validated for all
+    /// rows.
     fn present(&self, known: &Arc<ForeignKeyAccess>) -> Result<Option<Arc<ForeignKeyAccess>>> {
         if !self.may_be_outdated {
             return Ok(Some(known.clone()));
@@ -171,7 +173,8 @@ fn is_immediate_action(event: &Event) -> bool {
 }
 
 impl Runner {
-    /// Runs the events of a statement that has written all its rows, or defers them. An error is an error of that statement.
+    /// Runs the queued constraint checks and triggers of a statement that has written all its rows, or defers them. An
+    /// error is an error of that statement.
     pub(crate) fn run_events(&self, events: Box<StatementEvents>) -> Result<()> {
         let mut queue = Some(events);
         let mut checks = Checks::new(self);

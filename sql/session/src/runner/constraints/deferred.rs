@@ -11,7 +11,7 @@ use crate::features::deferred::series_of;
 use crate::runner::Runner;
 
 impl Runner {
-    /// Keeps an event for the commit or for SET CONSTRAINTS.
+    /// Defers a constraint check or trigger until the commit or SET CONSTRAINTS.
     pub(crate) fn defer(&self, event: Event) -> Result<()> {
         // The commit has work to do.
         self.context.note_work(true, false);

@@ -80,7 +80,8 @@ impl Runner {
         Ok(lacking)
     }
 
-    /// Runs the statement of an action on the rows that have these values, of these types, in the referencing columns.
+    /// Runs the statement of a referential action on the rows that have these values, of these types, in the
+    /// referencing columns.
     fn act_on_referring(
         &self,
         key: &TakenKey,
@@ -157,13 +158,13 @@ impl Runner {
         self.context.catalog()
     }
 
-    /// The place of a key with these bytes.
+    /// Returns the location at which to look up the referenced key with these bytes.
     pub(super) fn place<'a>(&self, key: &TakenKey, bytes: &'a [u8], eval: &EvalContext) -> Result<KeyPlace<'a>> {
         let open = |table| self.open_referenced(table);
         key.constraint.place(bytes, || Some(key.old.clone()), open, eval)
     }
 
-    /// Whether a row has the key now. That row is locked.
+    /// Returns whether a row of the referenced table currently has the key. If so, that row is locked.
     fn has_row(&self, key: &TakenKey, eval: &EvalContext) -> Result<bool> {
         let transaction = &self.transaction;
         match key.constraint.key_of_values(&key.old)? {

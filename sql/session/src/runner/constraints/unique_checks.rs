@@ -17,7 +17,7 @@ pub(super) struct UniqueChecks<'a> {
     runner: &'a Runner,
     /// The statement through which the checks read, and whether its snapshot is valid for permanent tables.
     statement: Option<(OpenStatement, bool)>,
-    /// Whether a statement of this round has waited for all commits so far.
+    /// Whether a statement of this round of checks has waited for all commits so far.
     has_seen_newest: bool,
     /// The unique index that was checked last.
     index: Option<IndexAccess>,

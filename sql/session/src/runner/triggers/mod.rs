@@ -11,7 +11,8 @@ use alluvium_types::Row;
 use super::Runner;
 use crate::context::frames::{FrameKind, RunningTrigger};
 
-/// The calls of user-defined trigger functions. Routines stand above the runner, so `callbacks` implements this trait.
+/// The calls of user-defined trigger functions. Routines are in a higher layer than the statement runner, so
+/// `callbacks` implements this trait.
 pub(crate) trait TriggerFunctions {
     /// Calls the function of a trigger. Returns the row that a BEFORE or INSTEAD OF trigger has chosen.
     fn call_trigger_function(&self, call: &TriggerCall<'_>) -> Result<Option<Row>>;

@@ -111,7 +111,7 @@ pub enum TableAction {
 }
 
 phrases! {
-    /// The actions without an argument.
+    /// The ALTER TABLE actions that take no argument, such as SET LOGGED.
     TableSwitch {
         SetLogged = "SET LOGGED",
         SetUnlogged = "SET UNLOGGED",

@@ -51,14 +51,14 @@ pub enum TypeAction {
         to: Ident,
         cascade: bool,
     },
-    /// Changes of a composite type, each with whether it is CASCADE.
+    /// The changes to the attributes of a composite type. The flag is true if a change has CASCADE.
     Attributes(Vec<(AttributeAction, bool)>),
     /// `SET (…)` of a base type.
     Set(Vec<Definition>),
 }
 
 phrases! {
-    /// The place of a new label beside an existing one.
+    /// Whether a new enum label goes BEFORE or AFTER an existing one.
     Side {
         Before = "BEFORE",
         After = "AFTER",

@@ -47,7 +47,7 @@ pub struct CreateSchema {
     pub if_not_exists: bool,
     pub name: Option<Ident>,
     pub owner: Option<RoleSpec>,
-    /// CREATE TABLE, INDEX, SEQUENCE and VIEW, and GRANT.
+    /// The statements inside CREATE SCHEMA: CREATE TABLE, INDEX, SEQUENCE and VIEW, and GRANT.
     pub elements: Vec<Ddl>,
 }
 

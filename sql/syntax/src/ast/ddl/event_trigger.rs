@@ -7,7 +7,7 @@ use crate::ast::{FiringMode, FunctionName, Ident};
 pub struct CreateEventTrigger {
     pub name: Ident,
     pub event: Ident,
-    /// Each variable with its values.
+    /// The WHEN conditions: each filter variable with its list of values.
     pub filters: Vec<(Ident, Vec<String>)>,
     pub function: FunctionName,
 }

@@ -3,7 +3,7 @@
 //! The comment of each node shows its syntax. Fields that are named after a part of it have no comment of their own.
 #![allow(missing_docs)]
 
-/// An enum whose values are written as fixed sequences of words.
+/// Defines an enum whose variants correspond to fixed sequences of SQL keywords.
 macro_rules! phrases {
     ($(#[$doc:meta])* $name:ident { $($variant:ident = $sql:literal,)* }) => {
         $(#[$doc])*
@@ -13,7 +13,7 @@ macro_rules! phrases {
         }
 
         impl $name {
-            /// The words, in upper case.
+            /// Returns the SQL keywords of this variant, in upper case.
             pub fn sql(self) -> &'static str {
                 match self {
                     $(Self::$variant => $sql,)*
@@ -53,9 +53,9 @@ pub use statistics::*;
 pub use table::*;
 pub use text_search::*;
 
-/// A node that is a choice among fixed sequences of words.
+/// A syntax node whose variants correspond to fixed sequences of SQL keywords.
 pub trait Phrase: Copy + 'static {
-    /// Each value with its words.
+    /// All variants, each with its SQL keywords.
     const ALL: &'static [(Self, &'static str)];
 }
 

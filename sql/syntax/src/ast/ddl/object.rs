@@ -64,7 +64,7 @@ impl ObjectKind {
     }
 }
 
-/// The words that identify an object of a known kind.
+/// The syntax that identifies a database object of a known kind.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ObjectAddress {
     /// A name. It has one part for the kinds that belong to no schema.

@@ -44,7 +44,7 @@ pub enum PublicationAction {
 }
 
 phrases! {
-    /// The way in which a statement changes a list.
+    /// Whether a statement adds to a list (ADD), replaces it (SET) or removes from it (DROP).
     ListChange {
         Add = "ADD",
         Set = "SET",

@@ -15,7 +15,7 @@ pub enum RoleSpec {
 /// `CREATE { ROLE | USER | GROUP } name [WITH] options`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CreateRole {
-    /// `USER`: LOGIN is the default.
+    /// Whether the statement is CREATE USER, for which LOGIN is the default.
     pub is_user: bool,
     pub name: Ident,
     pub options: Vec<RoleOption>,
@@ -136,7 +136,7 @@ pub enum GrantTarget {
 }
 
 phrases! {
-    /// All objects of one or more kinds.
+    /// A class of objects that GRANT or REVOKE addresses as a whole, such as TABLES.
     ObjectClass {
         Tables = "TABLES",
         Sequences = "SEQUENCES",

@@ -8,7 +8,7 @@ pub struct CreateStatistics {
     pub if_not_exists: bool,
     pub name: Option<QualifiedName>,
     pub kinds: Vec<Ident>,
-    /// Columns and expressions.
+    /// The columns and expressions on which statistics are collected.
     pub keys: Vec<Expr>,
     pub table: QualifiedName,
 }

@@ -74,7 +74,7 @@ pub struct TableLike {
 }
 
 impl TableLike {
-    /// Whether an option holds: the last entry that names it or ALL decides.
+    /// Returns whether LIKE includes `option`. The last entry that names the option or ALL decides.
     pub fn includes(&self, option: LikeOption) -> bool {
         let last = self.options.iter().rev().find(|(named, _)| *named == option || *named == LikeOption::All);
         last.is_some_and(|(_, included)| *included)
@@ -196,7 +196,7 @@ pub struct CreateView {
 }
 
 phrases! {
-    /// The views whose conditions a written row must meet.
+    /// The scope of WITH CHECK OPTION: the views whose conditions a written row must meet.
     CheckOption {
         Local = "LOCAL",
         Cascaded = "CASCADED",

@@ -164,7 +164,7 @@ impl Parser<'_> {
         if self.eat(Kw::Always) { Ok(true) } else { self.expect([Kw::By, Kw::Default]).map(|()| false) }
     }
 
-    /// `AS IDENTITY [(options)]`.
+    /// Parses `AS IDENTITY [(options)]`.
     pub(super) fn as_identity(&mut self) -> Result<Vec<SequenceOption>> {
         self.expect([Kw::As, Kw::Identity])?;
         if self.at(Tk::LParen) { self.parenthesized(Self::some_sequence_options) } else { Ok(Vec::new()) }
@@ -247,7 +247,7 @@ impl Parser<'_> {
         self.expect([Kw::Primary, Kw::Key]).map(|()| (true, false))
     }
 
-    /// `[NULLS [NOT] DISTINCT]`.
+    /// Parses `[NULLS [NOT] DISTINCT]`.
     pub(super) fn nulls_not_distinct(&mut self) -> Result<bool> {
         if !self.eat(Kw::Nulls) {
             return Ok(false);

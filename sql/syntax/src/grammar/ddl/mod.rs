@@ -177,7 +177,7 @@ impl Parser<'_> {
         self.eat_one_of(&[(Kw::Cascade, true), (Kw::Restrict, false)]).unwrap_or(false)
     }
 
-    /// `(name [= value], …)`.
+    /// Parses `(name [= value], …)`.
     pub(crate) fn definitions(&mut self) -> Result<Vec<Definition>> {
         self.parenthesized_list(|parser| {
             let first = parser.label()?;
@@ -189,7 +189,7 @@ impl Parser<'_> {
         })
     }
 
-    /// `[WITH (name [= value], …)]`.
+    /// Parses `[WITH (name [= value], …)]`.
     fn with_definitions(&mut self) -> Result<Vec<Definition>> {
         if !self.at((Kw::With, Tk::LParen)) {
             return Ok(Vec::new());

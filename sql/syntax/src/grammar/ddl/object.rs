@@ -105,7 +105,7 @@ impl Parser<'_> {
         Ok(ObjectAddress::Operator { name, left, right })
     }
 
-    /// `name [(parameters)]`, with the forms that only aggregates have.
+    /// Parses `name [(parameters)]`, with the forms that only aggregates have.
     pub(crate) fn routine_signature(&mut self) -> Result<RoutineSignature> {
         let name = self.function_name()?;
         if !self.eat(Tk::LParen) {
@@ -118,7 +118,7 @@ impl Parser<'_> {
         Ok(RoutineSignature { name, parameters: Some(parameters), ordered: ordered.unwrap_or_default() })
     }
 
-    /// `[mode] [name] type` or `name mode type`.
+    /// Parses `[mode] [name] type` or `name mode type`.
     pub(crate) fn routine_parameter(&mut self) -> Result<RoutineParameter> {
         let mut mode = self.parameter_mode();
         let name = if self.at_parameter_name() { Some(self.type_function_name()?) } else { None };

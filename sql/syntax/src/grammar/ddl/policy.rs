@@ -7,7 +7,7 @@ use crate::keyword::Kw;
 use crate::parser::Parser;
 
 impl Parser<'_> {
-    /// `CREATE POLICY …`.
+    /// Parses `CREATE POLICY …`.
     pub(crate) fn create_policy(&mut self) -> Result<CreatePolicy> {
         let (name, table) = self.policy_head(Kw::Create)?;
         let restrictive = self.after(Kw::As, Self::policy_is_restrictive)?.unwrap_or(false);
@@ -22,7 +22,7 @@ impl Parser<'_> {
         Ok(CreatePolicy { name, table, restrictive, command, clauses: self.policy_clauses()? })
     }
 
-    /// `ALTER POLICY …`, other than RENAME.
+    /// Parses `ALTER POLICY …`, other than RENAME.
     pub(crate) fn alter_policy(&mut self) -> Result<AlterPolicy> {
         let (name, table) = self.policy_head(Kw::Alter)?;
         Ok(AlterPolicy { name, table, clauses: self.policy_clauses()? })

@@ -14,7 +14,7 @@ const KINDS: [(Kw, ObjectKind); 3] =
     [(Kw::Function, ObjectKind::Function), (Kw::Procedure, ObjectKind::Procedure), (Kw::Routine, ObjectKind::Routine)];
 
 impl Parser<'_> {
-    /// `CREATE [OR REPLACE] {FUNCTION | PROCEDURE} …`.
+    /// Parses `CREATE [OR REPLACE] {FUNCTION | PROCEDURE} …`.
     pub(crate) fn create_routine(&mut self) -> Result<CreateRoutine> {
         self.expect(Kw::Create)?;
         let or_replace = self.eat([Kw::Or, Kw::Replace]);
@@ -33,7 +33,7 @@ impl Parser<'_> {
         Ok(CreateRoutine { or_replace, kind, name, parameters, returns, options, body: self.routine_body()? })
     }
 
-    /// `ALTER {FUNCTION | PROCEDURE | ROUTINE} signature options [RESTRICT]`.
+    /// Parses `ALTER {FUNCTION | PROCEDURE | ROUTINE} signature options [RESTRICT]`.
     pub(crate) fn alter_routine(&mut self) -> Result<AlterRoutine> {
         self.expect(Kw::Alter)?;
         let kind = self.expect_one_of(&KINDS)?;

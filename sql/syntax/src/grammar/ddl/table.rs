@@ -86,7 +86,7 @@ impl Parser<'_> {
         Ok(TableStorage { access_method, options, on_commit, tablespace: self.after(Kw::Tablespace, Self::ident)? })
     }
 
-    /// `(element, …)`, which may be empty.
+    /// Parses `(element, …)`, which may be empty.
     pub(crate) fn table_elements(&mut self) -> Result<Vec<TableElement>> {
         if self.eat([Tk::LParen, Tk::RParen]) {
             return Ok(Vec::new());

@@ -10,7 +10,7 @@ use crate::parser::Parser;
 use crate::token::Tk;
 
 impl Parser<'_> {
-    /// `CREATE [OR REPLACE] [CONSTRAINT] TRIGGER …`.
+    /// Parses `CREATE [OR REPLACE] [CONSTRAINT] TRIGGER …`.
     pub(crate) fn create_trigger(&mut self) -> Result<CreateTrigger> {
         self.expect(Kw::Create)?;
         let or_replace = self.eat([Kw::Or, Kw::Replace]);
@@ -80,7 +80,7 @@ impl Parser<'_> {
         Ok(events)
     }
 
-    /// `[FROM table] [deferral] FOR EACH ROW`.
+    /// Parses `[FROM table] [deferral] FOR EACH ROW`.
     fn constraint_trigger(&mut self) -> Result<ConstraintTrigger> {
         let referenced = self.after(Kw::From, Self::qualified_name)?;
         let mut deferrable = None;
@@ -106,7 +106,7 @@ impl Parser<'_> {
         Ok(ConstraintTrigger { referenced, deferrable: deferrable.unwrap_or(initially_deferred), initially_deferred })
     }
 
-    /// `[REFERENCING {OLD | NEW} {TABLE | ROW} [AS] name …]`.
+    /// Parses `[REFERENCING {OLD | NEW} {TABLE | ROW} [AS] name …]`.
     fn trigger_transitions(&mut self) -> Result<Vec<Transition>> {
         let mut transitions = Vec::new();
         let mut more = self.eat(Kw::Referencing);
@@ -120,7 +120,7 @@ impl Parser<'_> {
         Ok(transitions)
     }
 
-    /// `[FOR [EACH] {ROW | STATEMENT}]`.
+    /// Parses `[FOR [EACH] {ROW | STATEMENT}]`.
     fn trigger_is_for_rows(&mut self) -> Result<bool> {
         if !self.eat(Kw::For) {
             return Ok(false);

@@ -28,7 +28,7 @@ impl Parser<'_> {
         Ok(Expr::new(ExprKind::Call(Box::new(self.call_after_name(name.0)?)), pos))
     }
 
-    /// `([ALL | DISTINCT] arguments [ORDER BY …])` or `(*)`.
+    /// Parses `([ALL | DISTINCT] arguments [ORDER BY …])` or `(*)`.
     pub(crate) fn call_after_name(&mut self, name: QualifiedName) -> Result<Call> {
         let mut call = Call::new(name, Vec::new());
         self.expect(Tk::LParen)?;
@@ -62,7 +62,7 @@ impl Parser<'_> {
         Ok(Argument { name, value: self.expr()? })
     }
 
-    /// `[WITHIN GROUP (ORDER BY …)] [FILTER (WHERE …)] [OVER …]`.
+    /// Parses `[WITHIN GROUP (ORDER BY …)] [FILTER (WHERE …)] [OVER …]`.
     pub(crate) fn call_clauses(&mut self, call: &mut Call) -> Result<()> {
         let pos = self.pos();
         if self.eat(Kw::Within) {

@@ -89,7 +89,7 @@ impl Parser<'_> {
         Ok(())
     }
 
-    /// `document, path [PASSING …]`, with the columns of JSON_TABLE.
+    /// Parses `document, path [PASSING …]`, with the columns of JSON_TABLE.
     fn json_query_arguments(&mut self, call: &mut JsonCall) -> Result<()> {
         call.args.push(self.json_value()?);
         self.expect(Tk::Comma)?;
@@ -149,7 +149,7 @@ impl Parser<'_> {
         Ok(JsonReturning { type_name: self.type_name()?, format_json: self.json_format()? })
     }
 
-    /// `[FORMAT JSON [ENCODING UTF8]]`.
+    /// Parses `[FORMAT JSON [ENCODING UTF8]]`.
     fn json_format(&mut self) -> Result<bool> {
         let found = self.eat([Kw::Format, Kw::Json]);
         if found && self.eat(Kw::Encoding) && !self.eat_word("utf8") {
@@ -158,7 +158,7 @@ impl Parser<'_> {
         Ok(found)
     }
 
-    /// `[{WITH | WITHOUT} UNIQUE [KEYS]]`.
+    /// Parses `[{WITH | WITHOUT} UNIQUE [KEYS]]`.
     pub(crate) fn json_uniqueness(&mut self) -> bool {
         let unique_keys = self.eat([Kw::With, Kw::Unique]);
         if unique_keys || self.eat([Kw::Without, Kw::Unique]) {

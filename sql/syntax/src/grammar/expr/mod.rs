@@ -65,7 +65,7 @@ impl Parser<'_> {
         self.expr_above(floor, operators).map(Box::new)
     }
 
-    /// The level of the infix or postfix operator that comes next.
+    /// Returns the precedence level of the infix or postfix operator that comes next.
     fn next_level(&self, operators: Operators) -> Option<Level> {
         Some(match self.peek() {
             Tk::Eq | Tk::NotEq | Tk::Lt | Tk::LtEq | Tk::Gt | Tk::GtEq => Level::Comparison,
@@ -122,7 +122,8 @@ impl Parser<'_> {
         })
     }
 
-    /// Reads the operator of this level that comes next, and what belongs to it.
+    /// Parses the next operator, which has the precedence `level`, with its remaining operands, and applies it to
+    /// `left`.
     fn apply_operator(&mut self, left: Expr, level: Level, operators: Operators) -> Result<Expr> {
         let pos = self.pos();
         let kind = match level {
@@ -151,7 +152,7 @@ impl Parser<'_> {
         Ok(ExprKind::Binary { left, op, right: self.boxed_above(level, operators)? })
     }
 
-    /// `a AND b AND c` or `a OR b OR c`, as one node.
+    /// Parses `a AND b AND c` or `a OR b OR c`, as one node.
     fn connective(&mut self, first: Expr, level: Level) -> Result<Expr> {
         let (mut terms, pos) = match (first, level) {
             (Expr { kind: ExprKind::And(terms), pos }, Level::And) => (terms, pos),
@@ -177,7 +178,7 @@ impl Parser<'_> {
         matches!(self.keyword(), Some(Kw::Any | Kw::SomeKw | Kw::All))
     }
 
-    /// `ANY (…)`, `SOME (…)` or `ALL (…)`.
+    /// Parses `ANY (…)`, `SOME (…)` or `ALL (…)`.
     fn quantified(&mut self, left: Box<Expr>, op: OperatorName) -> Result<ExprKind> {
         let all = self.advance().kind == Tk::Keyword(Kw::All);
         if self.at_subquery() {
@@ -186,7 +187,7 @@ impl Parser<'_> {
         Ok(ExprKind::QuantifiedArray { left, op, all, array: Box::new(self.parenthesized(Self::expr)?) })
     }
 
-    /// `IS …`, `ISNULL` or `NOTNULL`.
+    /// Parses `IS …`, `ISNULL` or `NOTNULL`.
     fn is_test(&mut self, operand: Expr, operators: Operators) -> Result<Expr> {
         const TESTS: &[(Kw, Test)] =
             &[(Kw::Null, Test::Null), (Kw::True, Test::True), (Kw::False, Test::False), (Kw::Unknown, Test::Unknown)];
@@ -224,7 +225,7 @@ impl Parser<'_> {
         Test::Json { kind, unique_keys: self.json_uniqueness() }
     }
 
-    /// `[NOT] IN`, `BETWEEN`, `LIKE`, `ILIKE` or `SIMILAR TO`.
+    /// Parses `[NOT] IN`, `BETWEEN`, `LIKE`, `ILIKE` or `SIMILAR TO`.
     fn membership(&mut self, operand: Box<Expr>) -> Result<ExprKind> {
         let pos = self.pos();
         let negated = self.eat(Kw::Not);

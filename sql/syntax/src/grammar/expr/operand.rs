@@ -169,7 +169,7 @@ impl Parser<'_> {
         })
     }
 
-    /// `(expression)`, `(a, b)` or `(query)`.
+    /// Parses `(expression)`, `(a, b)` or `(query)`.
     fn parenthesized_operand(&mut self) -> Result<Expr> {
         let pos = self.pos();
         if self.at_subquery() {
@@ -221,7 +221,7 @@ impl Parser<'_> {
         Ok(Expr::new(ExprKind::Case { operand, branches, otherwise }, pos))
     }
 
-    /// `ARRAY[…]` or `ARRAY(query)`.
+    /// Parses `ARRAY[…]` or `ARRAY(query)`.
     fn array_expr(&mut self) -> Result<Expr> {
         let pos = self.pos();
         self.advance();
@@ -231,7 +231,7 @@ impl Parser<'_> {
         Ok(Expr { pos, ..self.array_elements()? })
     }
 
-    /// `[a, b]` or `[[…], […]]`.
+    /// Parses `[a, b]` or `[[…], […]]`.
     fn array_elements(&mut self) -> Result<Expr> {
         let pos = self.pos();
         self.expect(Tk::LBracket)?;

@@ -145,7 +145,7 @@ impl Parser<'_> {
         self.expr()
     }
 
-    /// `value AS type`. TREAT calls the function that has the type's name.
+    /// Parses `value AS type`. TREAT calls the function that has the type's name.
     fn cast_arguments(&mut self, keyword: Kw, pos: Pos) -> Result<Expr> {
         let operand = self.expr()?;
         self.expect(Kw::As)?;
@@ -207,7 +207,7 @@ impl Parser<'_> {
         Ok(sql_call(keyword.as_str(), args, pos))
     }
 
-    /// `[BOTH | LEADING | TRAILING] [[characters] FROM] text, …`.
+    /// Parses `[BOTH | LEADING | TRAILING] [[characters] FROM] text, …`.
     fn trim_arguments(&mut self, pos: Pos) -> Result<Expr> {
         let name = self.eat_one_of(&[(Kw::Both, "btrim"), (Kw::Leading, "ltrim"), (Kw::Trailing, "rtrim")]);
         let has_from = self.eat(Kw::From);

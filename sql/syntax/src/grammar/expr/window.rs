@@ -8,7 +8,7 @@ use crate::parser::Parser;
 use crate::token::Tk;
 
 impl Parser<'_> {
-    /// `([name] [PARTITION BY …] [ORDER BY …] [frame])`.
+    /// Parses `([name] [PARTITION BY …] [ORDER BY …] [frame])`.
     pub(crate) fn window(&mut self) -> Result<Window> {
         let pos = self.pos();
         self.expect(Tk::LParen)?;

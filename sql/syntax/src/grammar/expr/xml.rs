@@ -103,7 +103,7 @@ impl Parser<'_> {
         self.expect_one_of(&[(Kw::Yes, true), (Kw::No, false)]).map(Some)
     }
 
-    /// `path PASSING [BY REF] document [BY REF]`. BY REF and BY VALUE mean nothing.
+    /// Parses `path PASSING [BY REF] document [BY REF]`. BY REF and BY VALUE mean nothing.
     fn xml_search(&mut self) -> Result<Vec<Expr>> {
         let mechanism = |parser: &mut Self| parser.eat([Kw::By, Kw::Ref]) || parser.eat([Kw::By, Kw::Value]);
         let path = self.restricted_expr()?;

@@ -165,7 +165,7 @@ impl PlParser<'_> {
         Ok(PlLoop::Elements { targets, slice, array: self.expression(&["loop"])? })
     }
 
-    /// `EXIT` or `CONTINUE`, `[label] [WHEN condition]`.
+    /// Parses `EXIT` or `CONTINUE`, followed by `[label] [WHEN condition]`.
     pub(super) fn exit(&mut self) -> Result<PlKind> {
         let pos = self.sql.pos();
         let continues = self.sql.at_word("continue");

@@ -8,7 +8,7 @@ use crate::ast::{FetchDirection, PlDirection, PlKind, PlQueryId, PlVariableId};
 use crate::keyword::Kw;
 use crate::token::Tk;
 
-/// The words of FETCH that stand for one row.
+/// The FETCH direction keywords that select a single row.
 const SINGLE_ROWS: [(&str, FetchDirection); 4] = [
     ("next", FetchDirection::Forward(1)),
     ("prior", FetchDirection::Backward(1)),

@@ -9,7 +9,7 @@ use crate::keyword::Kw;
 use crate::token::Tk;
 
 impl PlParser<'_> {
-    /// `[DECLARE declaration; …]`. Returns the variables to initialise.
+    /// Parses `[DECLARE declaration; …]`. Returns the variables to initialise.
     pub(super) fn declarations(&mut self) -> Result<Vec<PlVariableId>> {
         let mut variables = Vec::new();
         if !self.sql.eat(Kw::Declare) {
@@ -90,12 +90,12 @@ impl PlParser<'_> {
         Ok(Some(variable))
     }
 
-    /// `[[NO] SCROLL]`.
+    /// Parses `[[NO] SCROLL]`.
     pub(super) fn scroll(&mut self) -> Option<bool> {
         if self.sql.eat([Kw::No, Kw::Scroll]) { Some(false) } else { self.sql.eat(Kw::Scroll).then_some(true) }
     }
 
-    /// `CURSOR [(name type, …)] FOR query`.
+    /// Parses `CURSOR [(name type, …)] FOR query`.
     fn bound_cursor(&mut self, name: &str, scroll: Option<bool>) -> Result<PlCursor> {
         self.sql.expect(Kw::Cursor)?;
         self.scopes.push(Scope::new(Some(name.to_owned()), ScopeKind::Other));

@@ -88,7 +88,7 @@ impl PlParser<'_> {
         Ok(PlKind::Assert { condition, message })
     }
 
-    /// `GET [CURRENT | STACKED] DIAGNOSTICS target = item, …`.
+    /// Parses `GET [CURRENT | STACKED] DIAGNOSTICS target = item, …`.
     pub(super) fn diagnostics(&mut self) -> Result<PlKind> {
         let pos = self.sql.pos();
         self.sql.advance();

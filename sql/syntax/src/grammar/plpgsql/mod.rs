@@ -76,7 +76,7 @@ struct PlParser<'s> {
     /// The open scopes, with the innermost last.
     scopes: Vec<Scope>,
     shadowing: Vec<Ident>,
-    /// An offset that the parser has passed, and its line.
+    /// A byte offset that the parser has already passed, and the line number at that offset.
     line: (usize, u32),
 }
 
@@ -109,7 +109,7 @@ impl PlParser<'_> {
         if self.at_name() { self.sql.label() } else { self.sql.unexpected() }
     }
 
-    /// `#variable_conflict …` and `#print_strict_params …`.
+    /// Parses `#variable_conflict …` and `#print_strict_params …`.
     fn options(&mut self) -> Result<(Option<&'static str>, Option<bool>)> {
         let mut conflict = None;
         let mut print_strict_params = None;
@@ -135,7 +135,7 @@ impl PlParser<'_> {
         Ok((conflict, print_strict_params))
     }
 
-    /// `[<<label>>]`.
+    /// Parses `[<<label>>]`.
     fn label(&mut self) -> Result<Option<String>> {
         if self.sql.text() != "<<" {
             return Ok(None);

@@ -110,7 +110,7 @@ impl PlParser<'_> {
         variable
     }
 
-    /// `name[.name …]`, of which the first may be `$n`.
+    /// Parses `name[.name …]`, of which the first may be `$n`.
     pub(super) fn dotted_names(&mut self) -> Result<Vec<Ident>> {
         let first = if self.sql.at(Tk::Parameter) {
             let name = self.sql.text().to_owned();
@@ -145,7 +145,7 @@ impl PlParser<'_> {
         Err(self.sql.error(pos, SqlState::ERROR_IN_ASSIGNMENT, format!("variable \"{name}\" is declared CONSTANT")))
     }
 
-    /// The variable or field that names stand for, which must not be a constant.
+    /// Resolves dotted names to the variable or field that is assigned to. The variable must not be CONSTANT.
     pub(super) fn target_of(&self, names: &[Ident]) -> Result<PlTarget> {
         let (variable, fields) = self.variable_of(names)?;
         if fields.len() > 1 {
@@ -160,7 +160,7 @@ impl PlParser<'_> {
         self.target_of(&names)
     }
 
-    /// `target, …`.
+    /// Parses `target, …`.
     pub(super) fn targets(&mut self) -> Result<Vec<PlTarget>> {
         let mut targets = vec![self.target()?];
         while self.sql.eat(Tk::Comma) {

@@ -109,7 +109,7 @@ impl PlParser<'_> {
         Ok(self.queries.len() - 1)
     }
 
-    /// `variable[.field][subscript]… := value`.
+    /// Parses `variable[.field][subscript]… := value`.
     pub(super) fn assignment(&mut self) -> Result<PlKind> {
         let start = self.sql.pos();
         let first_query = self.queries.len();
@@ -160,7 +160,7 @@ impl PlParser<'_> {
             .map(PlKind::Perform)
     }
 
-    /// `INTO [STRICT] targets`, after INTO.
+    /// Parses `INTO [STRICT] targets`, after INTO.
     fn destination(&mut self) -> Result<PlInto> {
         let strict = self.sql.eat(Kw::Strict);
         Ok(PlInto { targets: self.targets()?, strict })
@@ -212,7 +212,7 @@ impl PlParser<'_> {
         Ok(PlKind::Sql { statement: self.add_query(ast, text, start, STATEMENT)?, into })
     }
 
-    /// `EXECUTE text [INTO targets] [USING values]`, with the clauses in either order.
+    /// Parses `EXECUTE text [INTO targets] [USING values]`, with the clauses in either order.
     pub(super) fn execute(&mut self) -> Result<PlKind> {
         self.sql.advance();
         let text = self.expression(&[";", "into", "using"])?;

@@ -7,7 +7,7 @@ use crate::ast::{
 use crate::print::{Print, Printer};
 
 impl Printer {
-    /// `[schema.]symbol`.
+    /// Prints `[schema.]symbol`.
     pub(crate) fn operator_symbol(&mut self, OperatorName(name): &OperatorName) -> &mut Self {
         name.qualifiers.iter().fold(self, |out, part| out.name(part).text(".")).text(&name.name)
     }

@@ -219,7 +219,7 @@ impl AggregateState for Intervals {
     }
 }
 
-/// min (`wanted` is Less) and max (Greater).
+/// The aggregate state of `min` (`wanted` is `Less`) and `max` (`wanted` is `Greater`).
 struct Extreme {
     best: Datum,
     wanted: Ordering,
@@ -249,7 +249,7 @@ impl AggregateState for Extreme {
     }
 }
 
-/// Folds values of one type; NULL when there was none.
+/// An aggregate state that folds values of one type into one. The result is NULL if there was no input.
 struct Fold {
     so_far: Datum,
     fold: fn(&Datum, &Datum) -> Option<Datum>,

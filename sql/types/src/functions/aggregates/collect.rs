@@ -53,7 +53,7 @@ impl AggregateState for Concatenation {
     }
 }
 
-/// array_agg; NULLs are kept.
+/// The aggregate state of `array_agg`. NULLs are kept.
 struct Elements {
     element: DataType,
     elements: Vec<Datum>,

@@ -88,7 +88,7 @@ fn name(context: &EvalContext, value: &Datum, data_type: DataType) -> Result<Str
     }
 }
 
-/// jsonb_agg.
+/// The aggregate state of `jsonb_agg`.
 struct Elements {
     data_type: DataType,
     items: Option<Vec<Jsonb>>,
@@ -117,7 +117,7 @@ impl AggregateState for Elements {
     }
 }
 
-/// jsonb_object_agg: the last of equal keys wins.
+/// The aggregate state of `jsonb_object_agg`. Of duplicate keys, the last one wins.
 struct Members {
     types: [DataType; 2],
     pairs: Option<Vec<(String, Jsonb)>>,
@@ -147,7 +147,8 @@ impl AggregateState for Members {
     }
 }
 
-/// The variants `_strict`, which leave out null values, and `_unique`, which refuse a key that comes twice.
+/// The state of the JSON aggregate variants `_strict`, which leave out null values, and `_unique`, which refuse a key
+/// that comes twice.
 struct Checked {
     inner: Box<dyn AggregateState>,
     skips_nulls: bool,

@@ -22,7 +22,7 @@ struct Percentile {
     element: DataType,
     fraction: Datum,
     expected: Option<usize>,
-    /// The ranks that are still to be kept, in descending order.
+    /// The ranks of the input values that are still to be kept, in descending order.
     wanted: Vec<usize>,
     count: usize,
     /// The kept values with their ranks, counted from 0.
@@ -137,7 +137,7 @@ impl AggregateState for Percentile {
 /// The state of `mode`, which finds the most frequent value in sorted input. The first value wins a tie.
 #[derive(Default)]
 struct Mode {
-    /// A value and how often it has occurred.
+    /// The most frequent value so far, and its number of occurrences.
     best: (Datum, usize),
     last: (Datum, usize),
 }

@@ -15,7 +15,7 @@ struct Wanted {
     root: bool,
 }
 
-/// Exact sums, for integers and numeric.
+/// The exact sums from which the variance is computed for integers and numeric.
 struct ExactSquares {
     wanted: Wanted,
     count: i64,
@@ -62,7 +62,7 @@ impl AggregateState for ExactSquares {
     }
 }
 
-/// Youngs and Cramer's updating sums, for floats.
+/// The running sums from which the variance of floats is computed, by the Youngs-Cramer algorithm.
 struct FloatSquares {
     wanted: Wanted,
     count: f64,
@@ -155,7 +155,7 @@ impl AggregateState for Pairs {
     }
 }
 
-/// regr_count.
+/// The aggregate state of `regr_count`.
 #[derive(Default)]
 struct PairCount(i64);
 

@@ -209,12 +209,12 @@ fn add(to: &Datum, element: &Datum, data_type: T, at_end: bool) -> Result<Datum>
     }
 }
 
-/// `array || element`. A NULL array counts as empty.
+/// Implements `array || element`. A NULL array counts as empty.
 pub(crate) fn append(_: &crate::functions::EvalContext, args: &[Datum], types: &[T]) -> Result<Datum> {
     add(&args[0], &args[1], types[1], true)
 }
 
-/// `element || array`. A NULL array counts as empty.
+/// Implements `element || array`. A NULL array counts as empty.
 pub(crate) fn prepend(_: &crate::functions::EvalContext, args: &[Datum], types: &[T]) -> Result<Datum> {
     add(&args[1], &args[0], types[0], false)
 }

@@ -21,7 +21,7 @@ fn datum(value: Ranges) -> Result<Datum> {
     Ok(Datum::Range(Arc::new(value)))
 }
 
-/// `int4range(1, 5, '[]')`; NULL is no bound.
+/// Implements a range constructor such as `int4range(1, 5, '[]')`. A NULL bound means unbounded.
 fn construct(range: T, subtype: T, args: &[Datum]) -> Result<Datum> {
     let flags = match args.get(2) {
         None => "[)",
@@ -50,7 +50,7 @@ fn construct(range: T, subtype: T, args: &[Datum]) -> Result<Datum> {
     datum(Ranges { subtype, spans: span.into_iter().collect() })
 }
 
-/// A multirange of ranges.
+/// Builds a multirange from ranges.
 fn collect(subtype: T, args: &[Datum]) -> Result<Datum> {
     let mut spans = Vec::new();
     for arg in args {
@@ -106,7 +106,7 @@ relations! {
     is_adjacent = |a, b| a.is_adjacent(b);
 }
 
-/// The outermost bounds, if there are any.
+/// Returns the outermost bounds of a range or multirange, if there are any.
 fn extent(args: &[Datum]) -> Result<Option<Span>> {
     Ok(ranges(&args[0])?.extent())
 }

@@ -22,7 +22,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     .volatile(),
 ];
 
-/// A piece of a template.
+/// A token of a date and time format template, as used by `to_char`.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Piece {
     /// A pattern by its upper-case name, with the case it was written in.
@@ -49,7 +49,7 @@ fn is_written(name: &str, text: &str) -> bool {
         && (capitalised || text == name || !text.bytes().any(|byte| byte.is_ascii_uppercase()))
 }
 
-/// Cuts a template into its pieces.
+/// Splits a date and time format template into tokens.
 pub(crate) fn pieces(template: &str) -> Result<Vec<Piece>> {
     let mut pieces = Vec::new();
     let mut rest = template;
@@ -139,7 +139,7 @@ struct Parts {
     year: i64,
     month: i64,
     day: i64,
-    /// Hours of an interval may exceed a day.
+    /// The hour. For an interval it may exceed 24.
     hour: i64,
     minute: i64,
     second: i64,

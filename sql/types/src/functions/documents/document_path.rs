@@ -23,7 +23,8 @@ enum Step {
 }
 
 impl DocumentPath {
-    /// The path of `self operator operand`; `None` for other functions and for operands with NULL.
+    /// Extends the path by a JSON access operator with a constant operand. Returns `None` for any other function, and
+    /// for an operand that contains NULL.
     pub fn followed_by(mut self, operator: &FunctionRef, operand: &Datum) -> Option<Self> {
         let Some(Intrinsic::Descend { as_text }) = operator.intrinsic() else { return None };
         if operator.args().first() != Some(&DataType::JSONB) {

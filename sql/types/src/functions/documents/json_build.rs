@@ -107,7 +107,7 @@ fn check_pairs(count: usize) -> Result<()> {
     Err(error.with_hint("The arguments of json_build_object() must consist of alternating keys and values."))
 }
 
-/// The value as a json.
+/// Converts a value to a json.
 pub(crate) fn to_json(context: &EvalContext, value: &Datum, data_type: T) -> Result<Datum> {
     let mut out = String::new();
     write_json(context, value, data_type, &mut out)?;
@@ -162,7 +162,7 @@ fn write_object(context: &EvalContext, record: &Record, separator: &str, out: &m
     Ok(())
 }
 
-/// Text of a value that becomes a JSON string; a `T` between date and time.
+/// Returns the text of a value that becomes a JSON string. A timestamp has a `T` between the date and the time.
 pub(crate) fn plain(context: &EvalContext, value: &Datum, data_type: T) -> Result<String> {
     let mut out = String::new();
     match value {
@@ -229,7 +229,7 @@ fn write_list(context: &EvalContext, array: &Array, separator: &str, out: &mut S
     Ok(())
 }
 
-/// The value as a jsonb.
+/// Converts a value to a jsonb.
 pub fn to_jsonb(context: &EvalContext, value: &Datum, data_type: T) -> Result<Jsonb> {
     match value {
         Datum::Jsonb(document) => Ok(document.clone()),
@@ -237,7 +237,7 @@ pub fn to_jsonb(context: &EvalContext, value: &Datum, data_type: T) -> Result<Js
     }
 }
 
-/// The value as a part of a jsonb, by the rules of [`write_json`].
+/// Converts a value to a part of a jsonb, by the rules of [`write_json`].
 fn draft<'a>(context: &EvalContext, value: &'a Datum, data_type: T) -> Result<Draft<'a>> {
     alluvium_base::supervision::poll()?;
     Ok(match value {

@@ -62,7 +62,7 @@ impl<'a> Node<'a> {
         })
     }
 
-    /// The object that a row is made of, or 22023.
+    /// Returns the JSON object from which a row is populated. Fails with 22023 if the node is not an object.
     fn row(self) -> Result<Object<'a>> {
         let kind = if self.is_array() { "an array" } else { "a scalar" };
         self.object()?.ok_or_else(|| invalid(format!("cannot call populate_composite on {kind}")))
@@ -127,7 +127,7 @@ pub fn member_function() -> FunctionRef {
     FunctionRef::builtin(&MEMBER)
 }
 
-/// The functions that make one row.
+/// The functions that convert a JSON object to one row.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     typed("json_populate_record", &[ELEMENT, T::JSON], ELEMENT, populate_record).nullable(),
     typed("jsonb_populate_record", &[ELEMENT, T::JSONB], ELEMENT, populate_record).nullable(),
@@ -218,12 +218,12 @@ fn populate(row: Record, object: &Object<'_>, context: &EvalContext) -> Result<D
     Parts::collect(fields)?.into_record(&row.row_type)
 }
 
-/// An item of a document as an array or a row.
+/// Converts a JSON item to an SQL array or row.
 pub(crate) fn convert_item(item: JsonRef<'_>, to: T, context: &EvalContext) -> Result<Datum> {
     convert(Node::Stored(item), to, &Datum::Null, "", context)
 }
 
-/// The member `key` as a value of a type. A row takes its other fields from `base`.
+/// Converts the JSON member `key` to the type `to`. A row takes its missing fields from `base`.
 fn convert(node: Node<'_>, to: T, base: &Datum, key: &str, context: &EvalContext) -> Result<Datum> {
     if node.is_null() {
         return Ok(Datum::Null);

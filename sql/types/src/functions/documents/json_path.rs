@@ -84,7 +84,7 @@ fn invalid(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
-/// A copy of a value, or NULL without one.
+/// Copies a JSON value into a datum. Returns NULL for `None`.
 pub(crate) fn found(value: Option<JsonRef<'_>>) -> Result<Datum> {
     value.map_or(Ok(Datum::Null), JsonRef::to_datum)
 }

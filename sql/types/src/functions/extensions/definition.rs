@@ -78,12 +78,12 @@ pub enum SettingValues {
 }
 
 impl SettingDefinition {
-    /// A setting that is checked and shown, and has no effect.
+    /// Defines a setting that is checked and shown, and has no effect.
     pub const fn hint(name: &'static str, values: SettingValues, default: &'static str) -> Self {
         Self { name, values, default, effect: None, changes_plans: false }
     }
 
-    /// A setting that is read when a statement runs.
+    /// Defines a setting that is read when a statement runs.
     pub const fn new(name: &'static str, values: SettingValues, default: &'static str, effect: &'static str) -> Self {
         Self { effect: Some(effect), ..Self::hint(name, values, default) }
     }
@@ -98,7 +98,7 @@ pub struct MapType {
     pub assignment: &'static ScalarFunction,
 }
 
-/// The databases that have the objects of an extension.
+/// The rule that determines in which databases an extension's objects exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Presence {
     /// The objects exist in the databases in which the extension has been created.
@@ -112,15 +112,15 @@ pub enum Presence {
 /// The scripts of extensions. `sql/ddl/src/databases/extension.rs` runs them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Script {
-    /// The schema `cron` with its tables and functions.
+    /// The script that creates the schema `cron` with its tables and functions.
     Jobs,
-    /// The text search dictionary `unaccent`.
+    /// The script that creates the text search dictionary `unaccent`.
     UnaccentDictionary,
-    /// The domain `earth` and its functions.
+    /// The script that creates the domain `earth` and its functions.
     Earth,
-    /// The domain `lo` and the trigger function `lo_manage`.
+    /// The script that creates the domain `lo` and the trigger function `lo_manage`.
     LargeObject,
-    /// The views of `hypopg`.
+    /// The script that creates the views of `hypopg`.
     HypotheticalViews,
 }
 
@@ -159,26 +159,26 @@ pub struct ClassDefinition {
 /// The entries that an index has for a value. The access methods of the catalog implement them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClassEntries {
-    /// The value, as the key of a B-tree.
+    /// The index stores the value, as the key of a B-tree.
     Ordered,
-    /// The value, as the one term of an inverted index.
+    /// The index stores the value, as the one term of an inverted index.
     Scalar,
-    /// The elements of an array.
+    /// The index stores the elements of an array.
     Elements,
-    /// The trigrams of a text.
+    /// The index stores the trigrams of a text.
     Trigrams,
-    /// The keys and the values of a map.
+    /// The index stores the keys and the values of a map.
     Keys,
     /// A label path, or each path in an array.
     Path,
-    /// The bounding box of a cube.
+    /// The index stores the bounding box of a cube.
     Extent,
-    /// A code in the cells of a vector index, from which this distance is estimated.
+    /// The index stores a quantized vector, from which this distance is estimated.
     Vector(super::vector::Metric),
 }
 
 impl ClassDefinition {
-    /// The default class of a type for an access method.
+    /// Defines the default operator class of a type for an access method.
     pub const fn new(method: &'static str, name: &'static str, input: DataType, entries: ClassEntries) -> Self {
         Self { method, name, input, is_default: true, entries }
     }
@@ -218,7 +218,7 @@ impl AvailableExtension {
         }
     }
 
-    /// The extension of a name.
+    /// Looks up an available extension by name.
     pub fn named(name: &str) -> Option<&'static Self> {
         super::EXTENSIONS.iter().copied().find(|extension| extension.name == name)
     }

@@ -141,7 +141,7 @@ fn as_json(value: &Datum) -> Result<Datum> {
     Ok(Datum::Json(text.into()))
 }
 
-/// The fields of a row as pairs.
+/// Converts the fields of a row to the key-value pairs of an `hstore`.
 fn of_row(context: &EvalContext, args: &[Datum], types: &[T]) -> Result<Datum> {
     let row = model_row("hstore", &args[0], types[0], context)?;
     let pair = |(field, (name, data_type)): (&Datum, &(String, T))| {

@@ -98,7 +98,7 @@ impl CaselessType {
         EXTENSIONS.iter().filter_map(|of| Some(Self { extension: of.name, base: of.caseless_type? }))
     }
 
-    /// `pg_type.typname`
+    /// Returns the value of `pg_type.typname`.
     pub fn name(self) -> &'static str {
         self.base.info().name
     }

@@ -60,7 +60,7 @@ fn known(uuid: uuid::Uuid) -> Datum {
     Datum::Uuid(Arc::new(uuid.into_bytes()))
 }
 
-/// Version 1: the time, and a random node instead of a network card's address.
+/// Generates a version 1 UUID from the time, with a random node instead of a network card's address.
 fn time_based(context: &EvalContext) -> Datum {
     /// The time from the UUID epoch, 1582-10-15, to 2000-01-01, in units of 100 ns.
     const TO_2000: u64 = 0x01B2_1DD2_1381_4000 + 946_684_800 * 10_000_000;
@@ -78,7 +78,7 @@ fn time_based(context: &EvalContext) -> Datum {
     known(uuid::Uuid::from_fields(low, middle, high, &rest))
 }
 
-/// The hash input of versions 3 and 5: the namespace and the name.
+/// Returns the hash input for UUIDs of versions 3 and 5: the namespace and the name.
 fn named(args: &[Datum]) -> Result<Vec<u8>> {
     let Datum::Uuid(space) = &args[0] else { return Err(unexpected(&args[0])) };
     Ok([&space[..], string(&args[1])?.as_bytes()].concat())

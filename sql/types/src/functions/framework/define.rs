@@ -9,7 +9,7 @@ use crate::{Array, BaseType, DataType, Datum, Interval, Numeric};
 /// The implementation of a scalar function.
 pub(crate) type Eval = fn(&EvalContext, &[Datum]) -> Result<Datum>;
 
-/// An immutable, strict function.
+/// Defines an immutable, strict function.
 pub const fn scalar(name: &'static str, args: &'static [DataType], result: DataType, eval: Eval) -> ScalarFunction {
     ScalarFunction {
         name,

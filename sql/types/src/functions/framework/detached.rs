@@ -36,13 +36,13 @@ impl EvalContext {
         Self::detached_with(None)
     }
 
-    /// A detached context that knows the same user-defined types as this one. Stored expressions are bound and evaluated in
-    /// it, so that their results do not depend on a session.
+    /// Returns a context without a session that knows the same user-defined types as this one. Stored expressions are
+    /// bound and evaluated in it, so that their results do not depend on a session.
     pub fn without_session(&self) -> Self {
         Self::detached_with(self.session.types_catalog())
     }
 
-    /// A detached context with the user-defined types of a catalog.
+    /// Creates a context that has no session, but knows the user-defined types of a catalog.
     pub fn detached_with(types: Option<Arc<dyn TypeLookup>>) -> Self {
         Self {
             transaction_timestamp_us: 0,

@@ -9,7 +9,8 @@ use crate::functions::system::information::SystemInformation;
 use crate::functions::{EvalContext, SessionFunction, SessionFunctions};
 use crate::{BaseType, Datum, TidAliases, TypeLookup};
 
-/// Passes on only the lookups of a session. The trait's defaults refuse to run code, also in methods that are added later.
+/// A wrapper around a session that forwards only lookups. The trait's defaults refuse to run code, also in methods that
+/// are added later.
 struct LookupsOnly {
     session: Arc<dyn SessionFunctions>,
     /// Whether the results become part of the statement. The session then gets the notices, and learns what the results depend on.

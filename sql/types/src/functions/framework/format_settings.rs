@@ -17,7 +17,7 @@ pub struct Formats {
     /// Output format of dates: the first word of DateStyle.
     pub date_format: DateFormat,
     pub interval_style: IntervalStyle,
-    /// `extra_float_digits`.
+    /// The setting `extra_float_digits`.
     pub extra_float_digits: i32,
     /// Whether `bytea_output` is `escape`.
     pub escapes_bytea: bool,
@@ -64,14 +64,14 @@ impl Clone for FormatSettings {
 }
 
 impl FormatSettings {
-    /// The values in force.
+    /// Returns the format settings that are currently in effect.
     #[inline]
     pub fn now(&self) -> Cow<'_, Formats> {
         let changed = self.changed.get().and_then(|shared| shared.get());
         changed.map_or(Cow::Borrowed(&self.at_start), |changed| Cow::Owned(changed.lock().clone()))
     }
 
-    /// Replaces the values for the rest of the statement.
+    /// Replaces the format settings for the rest of the statement.
     pub fn change(&self, formats: Formats) {
         if *self.now() != formats {
             let changed = self.changed.get_or_init(Arc::default).get_or_init(|| Mutex::new(formats.clone()));

@@ -77,8 +77,8 @@ pub enum Position {
     Same,
 }
 
-/// The meaning of a built-in function that is treated specially. All overloads of a name share a tag, so code that handles
-/// only some types checks the arguments too. Tagged operators have two operands.
+/// A tag for a built-in function that the planner or an execution engine treats specially. All overloads of a name
+/// share a tag, so code that handles only some types checks the arguments too. Tagged operators have two operands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum Intrinsic {
@@ -184,7 +184,7 @@ pub enum Intrinsic {
     OrderedSet,
 }
 
-/// Tags of the binary operators, by symbol.
+/// The `Intrinsic` tags of the binary operators, by symbol.
 const OPERATORS: &[(&str, Intrinsic)] = &[
     ("=", Intrinsic::EQUAL),
     ("<>", Intrinsic::NOT_EQUAL),
@@ -295,7 +295,7 @@ impl Intrinsic {
         }
     }
 
-    /// The tag of a built-in binary operator. `is_predicate`: its result is boolean.
+    /// Returns the `Intrinsic` tag of a built-in binary operator. `is_predicate`: its result is boolean.
     pub(crate) fn of_operator(symbol: &str, is_predicate: bool) -> Option<Self> {
         if matches!(symbol, "->" | "->>" | "#>" | "#>>") {
             return Some(Self::Descend { as_text: symbol.ends_with(">>") });
@@ -304,12 +304,12 @@ impl Intrinsic {
         Some(if *tag == Self::Modulo && is_predicate { Self::Similar } else { *tag })
     }
 
-    /// The tag of a binary operator of shapes.
+    /// Returns the `Intrinsic` tag of a binary operator of shapes.
     pub(crate) fn of_geometric_operator(symbol: &str) -> Option<Self> {
         GEOMETRIC_OPERATORS.iter().find(|(known, _)| *known == symbol).map(|(_, tag)| *tag)
     }
 
-    /// The tag of a built-in function or aggregate.
+    /// Returns the `Intrinsic` tag of a built-in function or aggregate.
     pub(crate) fn of_function(name: &str) -> Option<Self> {
         Some(match name {
             "ascii" => Self::Ascii,

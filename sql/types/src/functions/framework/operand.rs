@@ -19,11 +19,13 @@ pub static WITH_OPERAND: ScalarFunction =
 /// An internal function with the argument `(slot)`. It returns the value that was last stored in the slot.
 pub static OPERAND: ScalarFunction = scalar("operand", &[DataType::INT4], ANY, uncompiled).volatile().nullable();
 
-/// `(column, value)`: `value`, which the precheck of a security barrier also has in one of its columns.
+/// An internal function with the arguments `(column, value)` that stands for `value`. The precheck, which evaluates
+/// fallible operands before rows behind a security barrier are read, also has that value in one of its columns.
 pub static PRECHECKED_OPERAND: ScalarFunction =
     scalar("prechecked operand", &[DataType::INT8, ANY], ANY, |_, args| Ok(args[1].clone()));
 
-/// Whether a function is [`WITH_OPERAND`] or [`OPERAND`].
+/// Returns whether a function is one of the intrinsics that share an operand between several uses: [`WITH_OPERAND`] or
+/// [`OPERAND`].
 pub fn takes_slot(function: &FunctionRef) -> bool {
     function.is(&WITH_OPERAND) || function.is(&OPERAND)
 }

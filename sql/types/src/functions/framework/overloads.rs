@@ -53,7 +53,7 @@ impl<'a> Overloads<'a> {
         self.builtins_at.get_or_insert(self.routines.len());
     }
 
-    /// Appends a routine of the name.
+    /// Adds a user-defined routine to the candidates.
     pub fn push(&mut self, routine: &Arc<Routine>) {
         self.routines.push(Arc::clone(routine));
     }
@@ -63,7 +63,7 @@ impl<'a> Overloads<'a> {
         self.builtins_at.is_some()
     }
 
-    /// Whether a candidate is not built in.
+    /// Returns whether any candidate is a user-defined routine.
     pub fn has_routines(&self) -> bool {
         !self.routines.is_empty()
     }

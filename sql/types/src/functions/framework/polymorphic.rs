@@ -49,7 +49,8 @@ impl Domain {
     }
 }
 
-/// The types that belong to a range or multirange type; `None` for any other type.
+/// Returns the related range, multirange and bound types of a range or multirange type. Returns `None` for any other
+/// type.
 fn range_types(given: DataType, catalog: Option<&dyn TypeLookup>) -> Option<RangeTypes> {
     if given.array {
         return None;

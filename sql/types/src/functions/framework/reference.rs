@@ -304,7 +304,7 @@ impl FunctionRef {
 }
 
 impl AggregateRef {
-    /// An empty state.
+    /// Creates an empty aggregate state.
     #[inline]
     pub fn state(&self) -> Box<dyn AggregateState> {
         match &self.0 {

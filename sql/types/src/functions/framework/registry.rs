@@ -145,13 +145,13 @@ macro_rules! lookups {
 }
 
 lookups! {
-    /// Scalar functions of a name.
+    /// Scalar functions with the given name.
     functions: ScalarFunction = &SCALARS, callable_name;
-    /// Operators of a symbol.
+    /// The built-in operators with the given symbol.
     operators: ScalarFunction = &SCALARS, |function| function.operator.then_some(function.name);
-    /// Aggregates of a name.
+    /// Aggregates with the given name.
     aggregates: AggregateFunction = &AGGREGATES, |function| Some(function.name);
-    /// Set-returning functions of a name.
+    /// Set-returning functions with the given name.
     table_functions: TableFunction = &TABLE_FUNCTIONS, |function| Some(function.name);
 }
 

@@ -24,7 +24,7 @@ pub struct Resolved<F> {
 /// The source and target types of the user-defined casts that are implicit.
 type Casts<'a> = &'a [(DataType, DataType)];
 
-/// A candidate for selection.
+/// A candidate in overload resolution.
 pub(crate) trait Overload: Clone {
     fn signature(&self) -> Signature<'_>;
     fn is_builtin(&self) -> bool;
@@ -248,7 +248,7 @@ impl<F: Overload> Candidate<'_, F> {
     }
 }
 
-/// Postgres' `func_select_candidate`.
+/// Selects the best overload for the argument types, like PostgreSQL's `func_select_candidate`.
 fn select<F: Overload>(
     functions: &[F],
     given: &[DataType],

@@ -55,7 +55,7 @@ pub enum RoutineBody {
     Builtin(FunctionRef),
     /// A cast of an array: the function is called for each element, with the other arguments unchanged.
     EachElement(FunctionRef),
-    /// An aggregate. A candidate has no steps yet.
+    /// An aggregate. Its transition and final functions are `None` while it is only a candidate in overload resolution.
     Aggregate(Option<Arc<AggregateSteps>>),
     /// The procedure of a CALL. The call evaluates to the row of its arguments, and the session runs the procedure
     /// after the query that computes them has ended.
@@ -100,7 +100,8 @@ impl Routine {
     }
 }
 
-/// The call of a [`RoutineBody::EachElement`]. The result has the dimensions of the first argument.
+/// Calls a function for each element of an array, for [`RoutineBody::EachElement`]. The result has the dimensions of
+/// the first argument.
 pub(super) fn each_element(
     function: &FunctionRef,
     result: DataType,

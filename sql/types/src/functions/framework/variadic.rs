@@ -12,7 +12,7 @@ const SPREAD: ScalarFunction = typed("VARIADIC", &[ANY], ANY, spread).variadic()
 static STABLE: ScalarFunction = SPREAD;
 static IMMUTABLE: ScalarFunction = ScalarFunction { volatility: Volatility::Immutable, ..SPREAD };
 
-/// The built-in function of a name that takes any number of arguments.
+/// Returns the built-in function with this name that takes any number of arguments.
 pub fn variadic_function(name: &str) -> Option<&'static FunctionRef> {
     registry::functions(name).iter().find(|function| function.signature().variadic)
 }

@@ -58,7 +58,7 @@ fn hash(bytes: &[u8], seed: u64) -> u64 {
     u64::from(b) << 32 | u64::from(c)
 }
 
-/// For each type the 32-bit function, and the 64-bit one that takes a seed.
+/// Defines two hash functions for each type: the 32-bit one, and the 64-bit one that takes a seed.
 macro_rules! functions {
     ($($short:literal $extended:literal $of:ident;)*) => {
         &[$(

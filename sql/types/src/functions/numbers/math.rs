@@ -66,7 +66,7 @@ unsafe extern "C" {
     safe fn lgamma_r(x: f64, sign: &mut std::ffi::c_int) -> f64;
 }
 
-/// The value of a gamma function; 22003 at a pole, and for a value that is out of range.
+/// Returns the value of a gamma function. Fails with 22003 at a pole, and for a value that is out of range.
 fn gamma(x: f64, value: f64, may_be_zero: bool) -> Result<f64> {
     if x.is_nan() || x == f64::INFINITY {
         return Ok(x);
@@ -340,7 +340,7 @@ fn gcd_numeric(args: &[Datum]) -> Result<Numeric> {
     Ok(a.round(scale))
 }
 
-/// The number of the bucket that follows `count` others.
+/// Returns the number of the `width_bucket` bucket that follows `count` others.
 fn bucket_after(count: i32) -> Result<Datum> {
     count.checked_add(1).map(Datum::Int4).ok_or_else(|| integer_range("integer"))
 }

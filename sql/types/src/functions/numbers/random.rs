@@ -105,7 +105,7 @@ fn between_numerics(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
     low.add(&Numeric::from_big(BigInt::from(drawn % (width + 1u8)), scale)?).map(Datum::Numeric)
 }
 
-/// The Box-Muller transform.
+/// Draws a normally distributed random number with the Box-Muller transform.
 pub(crate) fn normal(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let mean = args.first().map_or(Ok(0.0), float8)?;
     let deviation = args.get(1).map_or(Ok(1.0), float8)?;

@@ -153,7 +153,7 @@ fn intervals(args: &[Datum]) -> Result<(&Interval, &Interval)> {
     }
 }
 
-/// Sum of two intervals, field by field. 22008 for opposite infinities.
+/// Adds two intervals, field by field. Fails with 22008 for opposite infinities.
 pub fn add_intervals(left: &Interval, right: &Interval) -> Result<Interval> {
     match (left.is_finite(), right.is_finite()) {
         (true, true) => {}

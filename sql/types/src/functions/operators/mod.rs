@@ -13,7 +13,7 @@ use super::ScalarFunction;
 use super::framework::define::{Eval, scalar};
 use crate::{DataType, Datum};
 
-/// A strict, immutable operator.
+/// Defines a strict, immutable operator.
 pub(super) const fn operator(
     name: &'static str,
     args: &'static [DataType],

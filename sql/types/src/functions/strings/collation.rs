@@ -13,12 +13,12 @@ use crate::{BaseType, DataType as T, Datum};
 
 const ANY: T = T::new(BaseType::Any);
 
-/// The sort key of a value under the rule of the second argument.
+/// The internal function that computes the sort key of a value under the collation in its second argument.
 pub static SORT_KEY: ScalarFunction = scalar("sort key", &[ANY, T::BYTEA], T::BYTEA, |_, args| {
     Rule::of(&args[1]).ok_or_else(|| unexpected(&args[1]))?.apply(&args[0])
 });
 
-/// The value that a [`SORT_KEY`] was made of.
+/// The internal function that recovers the original value from a result of [`SORT_KEY`].
 pub static KEY_VALUE: ScalarFunction = scalar("key value", &[T::BYTEA], ANY, |_, args| Ok(plain(&args[0])));
 
 /// The function that raises 42P22 for an operand without a collation. The second argument names the operation.
@@ -32,14 +32,15 @@ pub static NONDETERMINISTIC: ScalarFunction = scalar("nondeterministic collation
     Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
 });
 
-/// LIKE under the nondeterministic rule of the third argument.
+/// The internal function for LIKE under the nondeterministic collation in its third argument.
 pub static LIKE: ScalarFunction =
     scalar("like", &[T::TEXT, T::TEXT, T::BYTEA], T::BOOL, |_, args| match Rule::of(&args[2]) {
         Some(Rule::Text(collator)) => like::matches(collator, string(&args[0])?, string(&args[1])?).map(Datum::Bool),
         _ => Err(unexpected(&args[2])),
     });
 
-/// The pattern of a regular expression, or an array of them, under a collation that knows only ASCII characters.
+/// The internal function that marks a regular expression, or an array of them, for a collation that knows only ASCII
+/// characters.
 pub static ASCII_PATTERN: ScalarFunction = scalar("ascii pattern", &[ANY], ANY, |_, args| Ok(marked(&args[0])));
 
 fn marked(pattern: &Datum) -> Datum {
@@ -162,14 +163,14 @@ impl FunctionRef {
 }
 
 impl AggregateRef {
-    /// An empty state for arguments of which some are sort keys.
+    /// Creates an empty aggregate state that accepts collation sort keys as some of its arguments.
     pub fn state_over_keys(&self) -> Box<dyn AggregateState> {
         let compares = matches!(self.intrinsic(), Some(Intrinsic::Min | Intrinsic::Max | Intrinsic::OrderedSet));
         Box::new(OverKeys { state: self.state(), compares })
     }
 }
 
-/// An aggregate that is given sort keys.
+/// The state of an aggregate whose arguments include collation sort keys.
 struct OverKeys {
     state: Box<dyn AggregateState>,
     /// Whether the aggregate compares its input. Otherwise the sort keys were needed only for DISTINCT.

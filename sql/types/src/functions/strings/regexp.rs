@@ -228,7 +228,7 @@ fn group(text: &str, found: &Found, group: usize) -> Datum {
     found.get(group).copied().flatten().map_or(Datum::Null, |(from, to)| Datum::text(&text[from..to]))
 }
 
-/// The groups, or the whole match where there are none.
+/// Returns the texts of the capture groups, or the whole match if the pattern has no groups.
 fn groups(text: &str, found: &Found) -> Result<Datum> {
     let numbers = usize::from(found.len() > 1)..found.len();
     Ok(Parts::collect(numbers.map(|at| Ok(group(text, found, at))))?.into_list(T::TEXT))

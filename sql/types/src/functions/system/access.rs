@@ -47,7 +47,7 @@ pub struct ClientCertificate {
 }
 
 impl ClientCertificate {
-    /// `pg_stat_ssl.client_serial`. 22003 beyond the range of `numeric`.
+    /// Returns `pg_stat_ssl.client_serial`. Fails with 22003 beyond the range of `numeric`.
     pub fn serial_number(&self) -> Result<Numeric> {
         Numeric::from_big(BigInt::from_signed_bytes_be(&self.serial), 0)
     }

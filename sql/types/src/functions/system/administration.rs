@@ -284,7 +284,7 @@ fn privilege_word(letter: char) -> Option<&'static str> {
     })
 }
 
-/// `1.5 GB` → bytes.
+/// Parses a size such as `1.5 GB` into a number of bytes.
 fn size_bytes(text: &str) -> Result<i64> {
     let invalid = || SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid size: \"{text}\""));
     let trimmed = text.trim();

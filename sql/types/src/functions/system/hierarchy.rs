@@ -41,12 +41,14 @@ pub static MEMBER_POSITION: ScalarFunction = scalar("ctid", &[T::BYTEA], T::TID,
     super::locator::position(locator, flags & MARKED != 0, flags & INTEGER != 0)
 });
 
-/// The member locator of a row that has just been written: only its table is known.
+/// Returns the locator (row address within a table hierarchy) for a row that has just been written. Only the row's
+/// table is known.
 pub fn member_locator_of(table: u32) -> Datum {
     Datum::Bytea(Bytes::copy_from_slice(&table.to_be_bytes()))
 }
 
-/// The OID of a row's table, and its locator there.
+/// Splits the address of a row in a table hierarchy into the OID of its table and its locator (key and version) in that
+/// table.
 pub fn split_member_locator(locator: &Datum) -> Result<(u32, Datum)> {
     let bytes = bytea(locator)?;
     let table = bytes.first_chunk().ok_or_else(|| unexpected(locator))?;

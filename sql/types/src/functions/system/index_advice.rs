@@ -8,28 +8,28 @@ use crate::functions::system::service::ServiceRequest;
 use crate::functions::{EvalContext, FunctionRows, TableFunction};
 use crate::{BaseType, DataType as T, Datum, Row};
 
-/// A request that the advisor's service answers with rows.
+/// A request that the index advisor's service answers with rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AdviceCall {
-    /// `hypopg_create_index`
+    /// A call of `hypopg_create_index`.
     Create,
-    /// `hypopg_drop_index`
+    /// A call of `hypopg_drop_index`.
     Drop,
-    /// `hypopg_reset` and `hypopg_reset_index`
+    /// A call of `hypopg_reset` and `hypopg_reset_index`.
     Reset,
-    /// `hypopg`
+    /// A call of `hypopg`.
     List,
-    /// `hypopg_relation_size`
+    /// A call of `hypopg_relation_size`.
     Size,
-    /// `hypopg_get_indexdef`
+    /// A call of `hypopg_get_indexdef`.
     Definition,
-    /// `hypopg_hide_index`
+    /// A call of `hypopg_hide_index`.
     Hide,
-    /// `hypopg_unhide_index`
+    /// A call of `hypopg_unhide_index`.
     Unhide,
-    /// `hypopg_unhide_all_indexes`
+    /// A call of `hypopg_unhide_all_indexes`.
     UnhideAll,
-    /// `hypopg_hidden_indexes`
+    /// A call of `hypopg_hidden_indexes`.
     ListHidden,
     /// The view `alluvium_missing_indexes`.
     Missing,

@@ -26,7 +26,7 @@ pub trait SystemInformation: Send + Sync {
     fn index_builds(&self) -> Vec<IndexBuildEntry> {
         Vec::new()
     }
-    /// The named stores of the cluster.
+    /// Returns the named stores (object store locations for COPY) of the cluster.
     fn named_stores(&self) -> Result<Vec<super::ingest::StoreEntry>> {
         Ok(Vec::new())
     }
@@ -86,7 +86,7 @@ pub trait SystemInformation: Send + Sync {
     fn search_path(&self) -> Vec<String> {
         Vec::new()
     }
-    /// The role whose rights count.
+    /// Returns the role whose privileges currently apply.
     fn current_role(&self) -> Oid {
         BOOTSTRAP_ROLE_OID
     }
@@ -347,9 +347,9 @@ pub struct EngineTable {
     /// The live rows and the bytes of each part of the columnar copy. The segments come first, in row order, followed
     /// by the patches.
     pub segments: Vec<(usize, usize)>,
-    /// Rows of the copy.
+    /// The number of rows in the table's columnar copy.
     pub rows: usize,
-    /// Size of the copy.
+    /// The size of the table's columnar copy, in bytes.
     pub bytes: usize,
     /// The number of bytes of the columnar copy that are in memory. The rest is on local disk.
     pub memory_bytes: usize,
@@ -361,7 +361,7 @@ pub struct EngineTable {
     pub stored_lsn: Option<Lsn>,
     /// The bytes loaded from the object store when the copy was first requested. 0 if the copy was built from rows.
     pub loaded_bytes: usize,
-    /// Why there is no copy.
+    /// The reason why the table has no columnar copy.
     pub refusal: Option<String>,
 }
 

@@ -4,7 +4,7 @@ use crate::functions::framework::define::session;
 use crate::functions::{ScalarFunction, SessionFunction as F, TableFunction};
 use crate::{BaseType, DataType as T, Datum};
 
-/// A named store as SQL knows it, without its credentials.
+/// A named store (an object store location for COPY) as SQL knows it, without its credentials.
 #[derive(Clone, Debug)]
 pub struct StoreEntry {
     /// The name in `store://NAME/…`.

@@ -11,8 +11,8 @@ use crate::functions::ScalarFunction;
 use crate::functions::framework::define::{boolean, bytea, scalar};
 use crate::{DataType as T, Datum, tid_of_row};
 
-/// `ctid`, which cannot be called by name. Arguments: a row's locator, whether a byte follows the key in it, and whether the
-/// primary key is one integer.
+/// The internal function that computes `ctid`. It cannot be called by name. Its arguments are the row's locator (key
+/// and version), whether a byte follows the key in the locator, and whether the primary key is a single integer.
 pub static ROW_POSITION: ScalarFunction = scalar("ctid", &[T::BYTEA, T::BOOL, T::BOOL], T::TID, |_, args| {
     position(bytea(&args[0])?, boolean(&args[1])?, boolean(&args[2])?)
 });
@@ -21,7 +21,7 @@ pub static ROW_POSITION: ScalarFunction = scalar("ctid", &[T::BYTEA, T::BOOL, T:
 pub static ROW_WRITER: ScalarFunction =
     scalar("xmin", &[T::BYTEA], T::XID, |_, args| Ok(Datum::Oid(split_locator(bytea(&args[0])?)?.1.writer)));
 
-/// The bytes of a locator before the row's version, and that version.
+/// Splits a row locator into the leading bytes, which hold the row's key, and the row's version.
 #[inline]
 pub fn split_locator(locator: &[u8]) -> Result<(&[u8], RowVersion)> {
     RowVersion::split(locator).map_err(|_| SqlError::internal("a row locator has no version"))

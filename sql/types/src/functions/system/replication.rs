@@ -10,15 +10,15 @@ use crate::{BaseType, DataType as T};
 /// A function with a row type that the replication service answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicationFunction {
-    /// `pg_create_logical_replication_slot`
+    /// A call of `pg_create_logical_replication_slot`.
     CreateSlot,
-    /// `pg_replication_slot_advance`
+    /// A call of `pg_replication_slot_advance`.
     AdvanceSlot,
     /// `pg_logical_slot_get_changes` and its three variants.
     Changes { consumes: bool, is_binary: bool },
-    /// `pg_control_system`
+    /// A call of `pg_control_system`.
     ControlSystem,
-    /// `pg_control_checkpoint`
+    /// A call of `pg_control_checkpoint`.
     ControlCheckpoint,
 }
 
@@ -193,7 +193,7 @@ pub struct SenderProgress {
     pub reported_lsns: [u64; 3],
     /// The write, flush and apply lag: the time from sending a recent commit until the consumer reported each stage.
     pub lags_us: [Option<i64>; 3],
-    /// The time of the last report.
+    /// The time of the consumer's last status report.
     pub reply_us: Option<i64>,
 }
 
@@ -203,7 +203,7 @@ pub enum SenderState {
     /// No stream is open.
     #[default]
     Startup,
-    /// The stream has not reached the end of the feed yet.
+    /// The stream has not reached the end of the change feed yet.
     Catchup,
     /// The stream has reached the end of the change feed at least once.
     Streaming,

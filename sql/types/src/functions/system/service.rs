@@ -16,7 +16,7 @@ pub trait ServiceRequest: Any {
     /// The type of the answer.
     type Answer: Any;
 
-    /// The outcome where there is no session, or where the server does not have the service.
+    /// Returns the fallback result for when there is no session, or when the server does not have the service.
     fn without_service() -> Result<Self::Answer>;
 }
 

@@ -5,7 +5,7 @@ use alluvium_storage::Lsn;
 
 use crate::functions::system::service::ServiceRequest;
 
-/// One subscription. It does not contain the connection string.
+/// The status of one subscription. It does not contain the connection string.
 #[derive(Clone, Debug)]
 pub struct SubscriptionStatus {
     pub oid: u32,
@@ -27,7 +27,7 @@ pub enum SubscriptionState {
     Disabled,
     /// The subscription belongs to another branch, or to the database as it was before a restore.
     Detached,
-    /// Enabled, and seen from a replica.
+    /// The subscription is enabled, but this server is a replica.
     Standby,
     #[default]
     Connecting,
@@ -73,11 +73,11 @@ pub struct WorkerStatistics {
     pub apply_errors: u64,
     /// Errors of the initial copy, without transient ones.
     pub copy_errors: u64,
-    /// The error that the subscription has not got past, and its time.
+    /// The subscription's unresolved error, and the time at which it occurred.
     pub last_error: Option<(SubscriptionError, i64)>,
 }
 
-/// The arrival of a message.
+/// A record of the arrival of a message from the publisher.
 #[derive(Clone, Copy, Debug)]
 pub struct Receipt {
     pub lsn: Lsn,
@@ -86,7 +86,7 @@ pub struct Receipt {
     pub received_us: i64,
 }
 
-/// An error of a worker, and its place. It may quote rows, so only superusers may see it.
+/// An error of a subscription worker, and where it occurred. It may quote rows, so only superusers may see it.
 #[derive(Clone, Debug)]
 pub struct SubscriptionError {
     pub error: SqlError,
@@ -133,7 +133,8 @@ pub enum TableState {
     Waiting,
     /// The table is being copied by this session.
     Copying(u32),
-    /// The copy holds the commits below this position, which is zero for a table that was not to be copied.
+    /// The initial copy is complete. It holds the commits below this position, which is zero for a table that was not
+    /// to be copied.
     Ready(Lsn),
 }
 
@@ -148,7 +149,7 @@ impl ServiceRequest for ListSubscriptions {
     }
 }
 
-/// The question whether a subscription belongs to another branch or store.
+/// A service request that asks whether a subscription belongs to another branch or store.
 pub struct IsDetached {
     /// The OID of the subscription.
     pub subscription: u32,

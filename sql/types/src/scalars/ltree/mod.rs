@@ -23,7 +23,7 @@ fn labels(path: &[u8]) -> impl Iterator<Item = &str> {
     std::str::from_utf8(path).unwrap_or_default().split_terminator(char::from(TERMINATOR))
 }
 
-/// The stored path of some labels.
+/// Encodes labels as a stored `ltree` path.
 fn path<'a>(labels: impl IntoIterator<Item = &'a str>) -> Vec<u8> {
     labels.into_iter().flat_map(|label| label.bytes().chain([TERMINATOR])).collect()
 }
@@ -42,7 +42,7 @@ fn too_many(what: &str, count: usize) -> SqlError {
     SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
 }
 
-/// A position in the text of a value.
+/// A scanner over the text of an `ltree`, `lquery` or `ltxtquery`.
 struct Scanner<'a> {
     type_name: &'static str,
     text: &'a str,

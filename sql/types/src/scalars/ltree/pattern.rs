@@ -8,7 +8,7 @@ use alluvium_base::supervision::{Polled, poll};
 use super::{MAX_LEVELS, Scanner, labels, path};
 use crate::functions::strings::string::lower;
 
-/// A label with the marks after it.
+/// A label in a pattern, with the modifier characters that follow it.
 #[derive(Clone, Copy)]
 pub(super) struct Word<'a> {
     text: &'a str,
@@ -104,7 +104,7 @@ fn items(text: &str) -> Result<Vec<Item<'_>>> {
     Scanner::new("lquery", text).levels("lquery items", Item::read)
 }
 
-/// Text input.
+/// Parses an `lquery` from text into its stored form.
 pub(crate) fn parse(text: &str) -> Result<Vec<u8>> {
     let canonical = items(text)?.into_iter().map(|Item { is_negated, words, repeats }| {
         let repeats = match repeats {

@@ -7,7 +7,8 @@ use alluvium_base::supervision::{Polled, poll};
 use super::pattern::Word;
 use super::{Scanner, is_label_character, labels};
 
-/// The meaning of the parts of an expression. The parser folds it, and builds no tree.
+/// Callbacks that compute a result from the parts of an `ltxtquery`. The parser calls them directly, and builds no
+/// tree.
 trait Fold {
     type Value;
     fn word(&self, word: Word<'_>) -> Result<Self::Value>;
@@ -24,7 +25,7 @@ fn eat(scanner: &mut Scanner<'_>, symbol: char) -> bool {
     scanner.eat(symbol)
 }
 
-/// Operands that are joined by `|`, or by `&`, which binds more tightly.
+/// Parses operands that are joined by `|`, or by `&`, which binds more tightly.
 fn chain<F: Fold>(scanner: &mut Scanner<'_>, fold: &F, operator: char) -> Result<F::Value> {
     let part =
         |scanner: &mut Scanner<'_>| if operator == '|' { chain(scanner, fold, '&') } else { operand(scanner, fold) };
@@ -63,7 +64,7 @@ fn whole<F: Fold>(text: &str, fold: &F) -> Result<F::Value> {
     if scanner.rest.is_empty() { Ok(value) } else { Err(syntax_error("syntax error")) }
 }
 
-/// The canonical text of an expression, and its outermost operator.
+/// A fold that computes the canonical text of an expression, and its outermost operator.
 struct Canonical;
 
 impl Fold for Canonical {
@@ -85,7 +86,7 @@ impl Fold for Canonical {
     }
 }
 
-/// The truth of an expression for a stored path.
+/// A fold that evaluates an `ltxtquery` against a stored path.
 struct Truth<'a>(&'a [u8]);
 
 impl Fold for Truth<'_> {
@@ -104,7 +105,7 @@ impl Fold for Truth<'_> {
     }
 }
 
-/// Text input.
+/// Parses an `ltxtquery` from text into its stored form.
 pub(crate) fn parse(text: &str) -> Result<Vec<u8>> {
     Ok(whole(text, &Canonical)?.0.into_bytes())
 }

@@ -14,12 +14,13 @@ use parking_lot::Mutex;
 
 use super::{NARROW_BYTES, OFFSET_BITS};
 
-/// The offsets of aliases. They are positive as 16-bit integers, and 32767 remains an ordinary bound.
+/// The offset numbers that are reserved for aliases, the 6-byte substitutes for wide tids. They are positive as 16-bit
+/// integers, and 32767 remains an ordinary bound.
 const OFFSETS: Range<u16> = 0x6000..0x7000;
 const NUMBER_BITS_IN_OFFSET: u32 = OFFSET_BITS - 1;
-/// The number of aliases. Their blocks are positive as 32-bit integers.
+/// The number of possible aliases for wide tids. Their block numbers are positive as 32-bit integers.
 const NUMBERS: u64 = 1 << (31 + NUMBER_BITS_IN_OFFSET);
-/// The memory of one session's aliases. Beyond it the oldest are forgotten.
+/// The memory limit for one session's aliases of wide tids. Beyond it the oldest are forgotten.
 const MAX_BYTES: usize = 16 << 20;
 /// The memory of an alias beside the bytes of its tid.
 const ENTRY_BYTES: usize = 128;
@@ -29,7 +30,7 @@ pub struct TidAliases(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    /// The number of the first of `tids`.
+    /// The alias number of the first of `tids`.
     first: u64,
     tids: VecDeque<Bytes>,
     numbers: HashMap<Bytes, u64>,
@@ -50,7 +51,7 @@ impl TidAliases {
         Self(Mutex::new(State { first: random % NUMBERS, ..State::default() }))
     }
 
-    /// The alias of a tid, in the binary format.
+    /// Returns the 6-byte alias for a wide tid, in the binary format.
     pub(super) fn alias_of(&self, tid: &Bytes) -> [u8; NARROW_BYTES] {
         let State { first, tids, numbers, bytes } = &mut *self.0.lock();
         let number = numbers.get(tid).copied().unwrap_or_else(|| {

@@ -38,7 +38,7 @@ const KEYED_OFFSETS: Range<u16> = 0x4000..0x6000;
 const KEYED_PREFIX: [u8; NARROW_BYTES] = [0, 0, 0, 0, 0x40, 0];
 /// The greatest key whose tid is simply `(0,key)`. The next tid belongs to key 0.
 const LAST_PLAIN_KEY: u64 = KEYED_OFFSETS.start as u64 - 1;
-/// The bits of a key that the offset holds.
+/// The number of bits of a row's key that the offset part of its tid holds.
 const OFFSET_BITS: u32 = 13;
 
 /// The longest block number on input. A byte of a key takes fewer than three digits.
@@ -106,7 +106,8 @@ pub fn row_keys_between_tids(
     numbers.map(|(first, last)| KeyRange { lower: end(first), upper: end(last) }).collect()
 }
 
-/// The greatest key number whose tid does not sort after a tid, leaving key 0 aside. `None` for a tid beyond those of all rows.
+/// Returns the greatest row key, as a number, whose tid does not sort after `tid`. Key 0 is not considered. Returns
+/// `None` if `tid` is beyond the tids of all rows.
 fn place(tid: &[u8]) -> Option<u64> {
     let (tid, _) = revision::split(tid);
     let number = u64::try_from(&key_number(tid)?).unwrap_or(u64::MAX);

@@ -25,7 +25,7 @@ pub fn tid_with_revision(tid: &Bytes, revision: u32) -> Bytes {
     if revision == 0 { of_key } else { [&of_key[..], &revision.to_be_bytes()].concat().into() }
 }
 
-/// The tid of the key, and the revision.
+/// Splits a tid into the tid of the row's key and the revision number of the row.
 pub(super) fn split(tid: &[u8]) -> (&[u8], u32) {
     let key_bytes = match tid.strip_prefix(KEYED_PREFIX.as_slice()).and_then(|rest| rest.first_chunk::<2>()) {
         Some(length) => NARROW_BYTES + length.len() + usize::from(u16::from_be_bytes(*length)),

@@ -74,7 +74,7 @@ impl Table {
         Ok(Some((character.ok_or_else(|| no_equivalent(&bytes[..length], self.name, "UTF8"))?, length)))
     }
 
-    /// Appends the bytes of a character. False if it has none.
+    /// Appends the bytes of a character. Returns false if it has none.
     fn put(&self, character: char, out: &mut Vec<u8>) -> bool {
         let byte = match &self.mapping {
             _ if character.is_ascii() => Some(character as u8),
@@ -111,7 +111,7 @@ pub fn number_of(name: &str) -> Option<i32> {
 }
 
 impl Encoding {
-    /// The encoding of a name as PostgreSQL knows it, and its proper name.
+    /// Looks up an encoding by a name that PostgreSQL accepts. Returns the encoding and its canonical name.
     pub fn find(name: &str) -> Option<(Self, &'static str)> {
         let plain_name = plain(name);
         let known = match plain_name.as_str() {
@@ -153,7 +153,8 @@ impl Encoding {
         self.0.is_some()
     }
 
-    /// Converts client input to UTF-8; `None` if it is UTF-8 already. 22021 for malformed bytes, 22P05 for those without an equivalent.
+    /// Converts client input to UTF-8. Returns `None` if it is UTF-8 already. Fails with 22021 for malformed bytes,
+    /// 22P05 for those without an equivalent.
     pub fn decode(self, bytes: &[u8]) -> Result<Option<String>> {
         let Some(table) = self.0 else { return Ok(None) };
         let mut text = String::with_capacity(bytes.len());
@@ -181,7 +182,7 @@ impl Encoding {
         Ok(at)
     }
 
-    /// Converts text for a client. 22P05 for a character without an equivalent.
+    /// Converts text for a client. Fails with 22P05 for a character without an equivalent.
     #[inline]
     pub fn encode(self, text: &str) -> Result<Cow<'_, [u8]>> {
         match self.0.filter(|_| !text.is_ascii()) {

@@ -60,7 +60,7 @@ const FIRST_SUPPLEMENTARY_POSITION: u32 = 189_000;
 /// positions.
 const BASIC_POSITIONS: u32 = 39_420;
 
-/// The code of four bytes at a position.
+/// Returns the four-byte GB18030 code at a position.
 fn four_byte_code(position: u32) -> u32 {
     let digits = [position / 12_600, position / 1260 % 10, position / 10 % 126, position % 10];
     0x8130_8130 + digits.into_iter().fold(0, |code, digit| code << 8 | digit)
@@ -107,7 +107,7 @@ impl Multibyte {
         self.maps().characters.get(&bytes.iter().fold(0u32, |code, byte| code << 8 | u32::from(*byte))).copied()
     }
 
-    /// Appends the bytes of a character that is not ASCII. False if it has none.
+    /// Appends the bytes of a character that is not ASCII. Returns false if it has none.
     pub fn put(&self, character: char, out: &mut Vec<u8>) -> bool {
         let code = match u32::from(character).checked_sub(FIRST_SUPPLEMENTARY) {
             Some(beyond) if self.form == Form::Gb18030 => Some(four_byte_code(FIRST_SUPPLEMENTARY_POSITION + beyond)),

@@ -11,7 +11,7 @@ use super::nodes::{Node, NodeSet, push};
 use super::value::{Value, equate, order};
 use super::{INVALID_EXPRESSION, Prefixes};
 
-/// The context of an evaluation.
+/// The context of an XPath evaluation.
 #[derive(Clone, Copy)]
 pub(super) struct Context<'a> {
     pub tree: &'a Tree,
@@ -22,7 +22,7 @@ pub(super) struct Context<'a> {
     pub size: usize,
 }
 
-/// The error of an expression that is well-formed and cannot be evaluated.
+/// Returns the error of an XPath expression that is well-formed and cannot be evaluated.
 pub(super) fn failed(detail: impl Into<String>) -> SqlError {
     SqlError::new(INVALID_EXPRESSION, "could not create XPath object").with_detail(detail.into())
 }

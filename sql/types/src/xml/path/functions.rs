@@ -11,7 +11,7 @@ use super::evaluate::{Context, failed};
 use super::nodes::{Node, NodeSet};
 use super::value::{Value, is_space, number_of, strings};
 
-/// The bytes of a text that are read between two polls.
+/// The number of bytes of a text that are read between two interrupt checks.
 const PIECE_BYTES: usize = 1 << 16;
 
 impl Context<'_> {
@@ -107,7 +107,7 @@ fn copy(text: &str) -> Result<String> {
     Ok(text.to_owned())
 }
 
-/// A text in short pieces, with a poll before each.
+/// Splits a text into short pieces, and checks for an interrupt before each piece.
 fn pieces(mut text: &str) -> impl Iterator<Item = Result<&str>> {
     std::iter::from_fn(move || {
         let (piece, rest) = text.split_at(text.floor_char_boundary(PIECE_BYTES));

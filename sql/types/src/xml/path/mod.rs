@@ -19,7 +19,7 @@ pub(super) use self::nodes::Node;
 pub(super) use self::value::Value;
 use super::tree::Tree;
 
-/// The longest expression. The library parses it without a poll.
+/// The maximum length of an XPath expression. The library parses it without checking for interrupts.
 pub(super) const MAX_BYTES: usize = 1 << 20;
 /// The deepest nesting of parentheses and brackets in an expression.
 pub(super) const MAX_NESTING: usize = 100;
@@ -32,11 +32,11 @@ const INVALID_EXPRESSION: SqlState = SqlState::new("10608");
 /// The namespace of each prefix that an expression may use.
 pub(super) type Prefixes<'a> = HashMap<&'a str, &'a str>;
 
-/// A parsed expression.
+/// A parsed XPath expression.
 pub(super) struct Path(Expr);
 
 impl Path {
-    /// Parses an expression. 10608 if it is malformed, and 54001 if it is too complex.
+    /// Parses an XPath expression. Fails with 10608 if it is malformed, and 54001 if it is too complex.
     pub fn parse(text: &str) -> Result<Self> {
         check_size(text)?;
         let expr = xpath_eval::parse(text).map_err(|error| {
@@ -45,7 +45,7 @@ impl Path {
         Ok(Self(expr))
     }
 
-    /// The value at a context node.
+    /// Evaluates the XPath expression with `node` as the context node.
     pub fn evaluate(&self, tree: &Tree, node: Node, prefixes: &Prefixes<'_>) -> Result<Value> {
         Context { tree, prefixes, node, position: 1, size: 1 }.value(&self.0)
     }

@@ -21,7 +21,7 @@ pub(in crate::xml) struct Node {
 impl Node {
     pub const ROOT: Self = Self::at(0);
 
-    /// The node at a position that is not that of a declaration.
+    /// Returns the node at a position of the tree, which must not hold a namespace declaration.
     pub(super) const fn at(place: usize) -> Self {
         Self { place, declaration: 0 }
     }

@@ -8,7 +8,7 @@ use xpath_eval::{EqualityOp, RelationalOp};
 use super::super::tree::Tree;
 use super::nodes::Node;
 
-/// The value of an expression.
+/// The value of an XPath expression.
 pub(in crate::xml) enum Value {
     /// A node-set, in document order and without duplicates.
     NodeSet(Vec<Node>),
@@ -78,7 +78,7 @@ fn any(items: impl Iterator<Item = Result<String>>, mut test: impl FnMut(String)
     Ok(false)
 }
 
-/// `=` or `!=`. Two node-sets are compared in a time that is linear in their string-values.
+/// Implements `=` or `!=`. Two node-sets are compared in a time that is linear in their string-values.
 pub(super) fn equate(tree: &Tree, left: Value, operator: EqualityOp, right: Value) -> Result<bool> {
     let wanted = operator == EqualityOp::Eq;
     match (left, right) {
@@ -105,7 +105,8 @@ pub(super) fn equate(tree: &Tree, left: Value, operator: EqualityOp, right: Valu
     }
 }
 
-/// `<`, `<=`, `>` or `>=`. Some pair of nodes passes if the least number of one set and the greatest of the other do.
+/// Implements `<`, `<=`, `>` or `>=`. Some pair of nodes passes if the least number of one set and the greatest of the
+/// other do.
 pub(super) fn order(tree: &Tree, left: Value, operator: RelationalOp, right: Value) -> Result<bool> {
     let (lower, upper) = match operator {
         RelationalOp::Lt | RelationalOp::Le => (left, right),

@@ -18,7 +18,7 @@ pub(super) const MAX_PIECE_BYTES: usize = 16 << 20;
 pub(super) struct Budget {
     piece_rows: usize,
     chunks: Vec<OpenPage>,
-    /// The charges of the current piece.
+    /// The memory charged so far for decoding the current batch of rows.
     spent_bytes: usize,
     reserved: Option<Reserved>,
     /// The first error of a reader of pages.
@@ -47,7 +47,8 @@ impl Budget {
         self.chunks.len() - 1
     }
 
-    /// Begins the piece at a row of the group, and charges the open pages that reach into it.
+    /// Starts a batch of rows at `first_row` of the row group, and charges the memory of the open pages that extend
+    /// into it.
     pub(super) fn begin_piece(&mut self, first_row: u64) -> Result<()> {
         let open = self.chunks.iter().filter(|page| page.end_row > first_row);
         let bytes = open.map(|page| page.piece_bytes).fold(0, usize::saturating_add);
@@ -55,12 +56,13 @@ impl Budget {
         self.spend(bytes)
     }
 
-    /// Ends the reservation for a piece, whose arrays the allocator has charged by now.
+    /// Releases the memory reservation for a batch of rows. The allocator has accounted for the batch's arrays by now.
     pub(super) fn end_piece(&mut self) {
         self.reserved = None;
     }
 
-    /// Charges the next page of a chunk. 54000 if the piece is too large, and 53200 if there is no memory for it.
+    /// Charges the memory for decoding the next page of a column chunk. Fails with 54000 if the batch of rows becomes
+    /// too large, and with 53200 if memory is exhausted.
     pub(super) fn admit(&mut self, chunk: usize, page: &Expansion) -> Result<()> {
         let piece_bytes = page.bytes_of(self.piece_rows);
         self.chunks[chunk] = OpenPage { piece_bytes, end_row: self.chunks[chunk].end_row + page.rows as u64 };

@@ -23,7 +23,7 @@ pub(super) struct Expansion {
     strings: Strings,
 }
 
-/// The lengths of some strings.
+/// The maximum and total length of a set of Parquet strings.
 #[derive(Clone, Copy, Default)]
 struct Strings {
     longest_bytes: usize,
@@ -46,13 +46,14 @@ impl Expansion {
     }
 }
 
-/// The memory of one level of a column without its string: the slot of the value, and an offset or a mask for each group above it.
+/// Returns the decoded size of one entry of a Parquet column, excluding string data. It covers the value's slot, and an
+/// offset or null mask for each enclosing group.
 pub(super) fn level_bytes(column: &ColumnDescriptor) -> usize {
     let fixed_bytes = if column.physical_type() == Physical::FIXED_LEN_BYTE_ARRAY { column.type_length() } else { 0 };
     fixed_bytes.unsigned_abs() as usize + 16 + 4 * (usize::from(column.max_def_level().unsigned_abs()) + 1)
 }
 
-/// Measures the pages of one column chunk, in their order.
+/// The state for bounding the decoded size of each page of a Parquet column chunk. Pages are measured in order.
 pub(super) struct Meter {
     column: ColumnDescPtr,
     has_pages: bool,
@@ -66,7 +67,8 @@ impl Meter {
         Meter { column, has_pages: false, entries: Vec::new(), longest_entry_bytes: 0 }
     }
 
-    /// Checks the counts for which the library allocates, and returns the bounds of a data page.
+    /// Validates the counts from which the Parquet library sizes its allocations. For a data page, returns bounds on
+    /// its decoded size.
     pub(super) fn measure(&mut self, page: &Page) -> Result<Option<Expansion>> {
         let is_first = !std::mem::replace(&mut self.has_pages, true);
         let levels = page.num_values() as usize;
@@ -116,7 +118,7 @@ impl Meter {
         Ok(())
     }
 
-    /// The strings among the values of a page, of which there are `levels` at most.
+    /// Measures the lengths of the strings in a page, which has at most `levels` values.
     fn measure_strings(&self, mut encoded: &[u8], encoding: Encoding, levels: usize) -> Result<Strings> {
         let mut strings = Strings::default();
         match encoding {
@@ -166,7 +168,8 @@ fn take_length(encoded: &mut &[u8]) -> Result<u32> {
     Ok(u32::from_le_bytes(*length))
 }
 
-/// The rows that begin in a page, and the most levels of one row in it. A row begins with the repetition level 0.
+/// Returns the number of rows that start in a page, and the largest number of repetition levels that one row has there.
+/// A row starts at repetition level 0.
 fn measure_rows(repetitions: &[u8], max_level: i16, levels: usize) -> Result<(usize, usize)> {
     let mut rows = 0;
     let mut row_levels = 0;

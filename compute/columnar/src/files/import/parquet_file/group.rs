@@ -49,8 +49,9 @@ impl<'a> Group<'a> {
         Ok(Group { file, object, metadata, inputs, piece_rows: estimate_piece_rows(file, metadata)?, queued_rows: 0 })
     }
 
-    /// Queues all rows. The size of a piece is fixed while the library reads, and a footer need not tell the true size of the values.
-    /// So the group is read again with smaller pieces if one exceeds its budget.
+    /// Decodes and queues all rows of the row group in batches. If a batch exceeds its memory budget, the group is
+    /// reread with smaller batches. This is needed because the batch size is fixed during a read, and the footer may
+    /// misstate the size of the values.
     pub(super) fn read(mut self, queue: &Queue) -> Result<(), BadRow> {
         loop {
             let budget = Arc::new(Mutex::new(Budget::new(self.piece_rows)));
@@ -121,7 +122,7 @@ fn estimate_piece_rows(file: &File, group: &RowGroup) -> Result<usize> {
     Ok(1 << rows.clamp(1, PIECE_ROWS).ilog2())
 }
 
-/// Requests the first window of each chunk.
+/// Starts downloading each column chunk that the COPY reads.
 fn start_downloads(file: &File, object: &Arc<Object>, group: &RowGroup) -> Result<Vec<Vec<ChunkInput>>, BadRow> {
     let start = wanted(file, group).map(|chunk| chunk.range.start).min().unwrap_or(0);
     let end = wanted(file, group).map(|chunk| chunk.range.end).max().unwrap_or(0);
@@ -151,7 +152,7 @@ fn start_downloads(file: &File, object: &Arc<Object>, group: &RowGroup) -> Resul
     file.sources.iter().enumerate().map(inputs).collect()
 }
 
-/// The library's access to the chunks of one column of the COPY.
+/// The adapter through which the Parquet library reads the column chunks for one COPY column.
 struct Chunks<'a> {
     source: &'a Source,
     inputs: &'a [ChunkInput],
@@ -169,7 +170,7 @@ impl RowGroups for Chunks<'_> {
         Ok(Box::new(OneChunk(Some(Box::new(pages)))))
     }
 
-    /// The library needs row groups only for its virtual columns, such as the number of a row.
+    /// Returns row group metadata, which the Parquet library needs only for virtual columns such as the row number.
     fn row_groups(&self) -> Box<dyn Iterator<Item = &RowGroupMetaData> + '_> {
         Box::new(std::iter::empty())
     }

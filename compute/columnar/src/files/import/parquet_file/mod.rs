@@ -114,7 +114,8 @@ fn position_of(name: &str, names: &[&str]) -> Result<usize> {
 }
 
 impl Source {
-    /// The source of `column` in the top-level field `root`. `declared` has a type for each primitive column of `file`.
+    /// Maps a COPY column to the top-level Parquet field `root`. `declared` has a type for each primitive column of
+    /// `file`.
     fn new(column: &FieldColumn, root: usize, file: &SchemaDescriptor, declared: &[DataType]) -> Result<Source> {
         let field = guarded(|| as_bytes(&file.root_schema().get_fields()[root]))?;
         let alone = guarded(|| Type::group_type_builder("").with_fields(vec![field]).build())?;

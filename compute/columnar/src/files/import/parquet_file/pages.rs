@@ -42,7 +42,7 @@ pub(super) struct Pages {
     next: Option<Header>,
     meter: Meter,
     budget: Arc<Mutex<Budget>>,
-    /// The number of this chunk in the budget.
+    /// The index that identifies this column chunk in the memory budget.
     number: usize,
 }
 
@@ -60,7 +60,8 @@ struct Header {
     encoding: Option<Encoding>,
     definition_encoding: Option<Encoding>,
     repetition_encoding: Option<Encoding>,
-    /// This field and those below belong to version 2, whose levels are not compressed.
+    /// The number of nulls in the page. This and the following fields apply only to version 2 data pages, whose levels
+    /// are not compressed.
     nulls: u32,
     rows: u32,
     definition_bytes: u32,

@@ -59,7 +59,7 @@ pub(super) fn read(reader: &mut Reader<'_>, kind: Kind) -> Result<TypePtr> {
 
 struct Builder {
     elements: std::vec::IntoIter<Element>,
-    /// The memory of the paths of the elements so far.
+    /// The memory needed for the full column paths of the schema elements read so far.
     expanded_bytes: usize,
 }
 
@@ -210,7 +210,7 @@ pub(super) fn declared_types(schema: &SchemaDescriptor, arrow_schema: Option<Str
 /// Fails if the embedded Arrow schema would expand too far. It is a FlatBuffer, whose parts can be shared, and the
 /// library copies a part for each reference, up to 2 GB.
 fn check_arrow_schema(encoded: &str) -> Result<()> {
-    /// A marker and a length, which older writers leave out.
+    /// The size of the marker and length that precede an encoded Arrow schema. Older writers omit them.
     const PREFIX_BYTES: usize = 8;
     if encoded.len() > MAX_EXPANDED_BYTES {
         return Err(beyond_limit(format!(

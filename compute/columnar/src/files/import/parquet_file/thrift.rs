@@ -33,7 +33,7 @@ const UUID: u8 = 13;
 pub(super) struct Kind(u8);
 
 impl Kind {
-    /// The kind of a footer or a header.
+    /// The Thrift type of a Parquet footer or page header, which is a struct.
     pub(super) const MESSAGE: Kind = Kind(STRUCT);
 }
 

@@ -153,7 +153,7 @@ impl Binder<'_> {
         ))
     }
 
-    /// A value that becomes part of a document.
+    /// Binds a value that becomes part of a JSON document.
     fn json_value(&mut self, value: &JsonValue, scope: &Scope<'_>) -> Result<Scalar> {
         let bound = self.expr(&value.expr, scope)?;
         if value.format_json && !is_json(bound.data_type()) {
@@ -175,7 +175,8 @@ impl Binder<'_> {
         self.coerce(value, to, Context::Explicit)
     }
 
-    /// A call of a form. It is immutable unless the text of an argument or of the result depends on a setting or the catalog.
+    /// Builds a call of the SQL/JSON function `form`. The call is immutable unless the text form of an argument or of
+    /// the result depends on a setting or the catalog.
     fn json_form(&self, form: Form, args: Vec<Scalar>, data_type: DataType) -> Scalar {
         let varies = |of: DataType| {
             matches!(of.base, BaseType::Record | BaseType::Money | BaseType::Regclass | BaseType::Regtype)

@@ -107,7 +107,7 @@ impl Binder<'_> {
         self.coerce(value, result, Context::Assignment)
     }
 
-    /// The value that a behavior gives.
+    /// Binds the value that an ON EMPTY or ON ERROR clause returns.
     fn json_behavior(&mut self, behavior: &JsonBehavior, to: DataType, scope: &Scope<'_>) -> Result<Scalar> {
         let value = match behavior {
             JsonBehavior::Error | JsonBehavior::Null | JsonBehavior::Unknown => return Ok(Scalar::null(to)),

@@ -13,9 +13,9 @@ use crate::binder::names::{Clause, Level, Namespace, Scope};
 use crate::logical::rel::Rel;
 use crate::logical::scalar::Scalar;
 
-/// The paths and columns that have been bound.
+/// The paths and columns of a JSON_TABLE that have been bound so far.
 struct Layout {
-    /// The function's columns: items, ordinals and variables.
+    /// The output columns of the set-returning function that implements JSON_TABLE: items, ordinals and variables.
     row: [Scalar; 3],
     paths: Vec<Datum>,
     /// For each path, the position of the one that it is nested in; -1 for the first.

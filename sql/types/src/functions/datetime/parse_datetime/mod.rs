@@ -82,7 +82,8 @@ fn read(text: &str, template: &str) -> Result<Fields> {
     Ok(fields)
 }
 
-/// A date, a time or a timestamp as a template of standard SQL reads it: every character must match.
+/// A date, time or timestamp that was parsed with a template under the rules of standard SQL, where every character
+/// must match.
 pub(crate) struct Standard {
     /// Days since 2000-01-01, if the template has a field of a date.
     pub days: Option<i64>,

@@ -10,12 +10,12 @@ use super::moment::Moment;
 use crate::Numeric;
 use crate::json::{Draft, Json, JsonArray, JsonObject, JsonRef};
 
-/// A JSON value, or a date or time.
+/// An item that a JSON path yields: a JSON value, or a date or time.
 #[derive(Clone)]
 pub(super) enum Item<'a> {
     Null,
     Bool(bool),
-    /// The digits as numeric prints them.
+    /// A number, as the text that `numeric` prints.
     Number(Cow<'a, str>),
     String(Cow<'a, str>),
     Moment(Moment),
@@ -31,7 +31,7 @@ pub(super) enum Object<'a> {
 }
 
 impl<'a> Item<'a> {
-    /// A value of a document; XX001 if it is damaged.
+    /// Returns a value of a document. Fails with XX001 if it is damaged.
     pub fn of(value: JsonRef<'a>) -> Result<Self> {
         Ok(match value.read()? {
             Json::Null => Self::Null,

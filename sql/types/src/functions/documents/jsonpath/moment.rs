@@ -124,7 +124,7 @@ impl Moment {
         Ok(Self { value, east })
     }
 
-    /// The order of two moments; `None` for a time and a date or timestamp.
+    /// Compares two date or time values. Returns `None` if one is a time and the other is a date or timestamp.
     pub fn compare(&self, other: &Self, zone: Option<&EvalContext>) -> Result<Option<Ordering>> {
         let mine = self.parts();
         let theirs = other.parts();

@@ -345,7 +345,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// `.**`: the item and all that it holds, from one level to another.
+    /// Evaluates `.**`, which visits the item and its descendants within a range of nesting levels.
     fn any(
         &self,
         item: &Item<'a>,
@@ -425,7 +425,7 @@ impl<'a> Run<'a> {
         }])
     }
 
-    /// A condition's truth; `None` is unknown.
+    /// Evaluates a JSON path condition. `None` means unknown.
     fn condition(&self, expr: &'a PathExpr, place: Place<'_, 'a>) -> Result<Option<bool>> {
         descend()?;
         Ok(match expr {

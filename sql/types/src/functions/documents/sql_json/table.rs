@@ -26,7 +26,7 @@ pub fn table_rows() -> TableFunctionRef {
     TableFunctionRef::builtin(&ROWS)
 }
 
-/// A depth-first walk over the items of the paths.
+/// Produces the rows of JSON_TABLE by a depth-first walk over the items of its paths.
 struct Rows {
     variables: Datum,
     paths: Vec<Datum>,
@@ -37,7 +37,7 @@ struct Rows {
     stack: Vec<Level>,
 }
 
-/// An open path.
+/// The iteration state of one JSON_TABLE path.
 struct Level {
     path: usize,
     rest: std::vec::IntoIter<Jsonb>,
@@ -46,7 +46,7 @@ struct Level {
     ordinal: i32,
     /// Number of nested paths that have been opened for the item.
     opened: usize,
-    /// Whether a row has shown the item.
+    /// Whether a row has been produced for the current item.
     is_shown: bool,
 }
 

@@ -31,7 +31,8 @@ const SEARCHED_DAYS: i64 = 40 * 366;
 const MONTHS: &[&str] = &["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 const WEEKDAYS: &[&str] = &["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 
-/// The functions that the script uses. They are in `pg_catalog`, and no members of the extension.
+/// The functions that the installation script of `pg_cron` uses. They are in `pg_catalog`, and no members of the
+/// extension.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     session(F::AlluviumHome, &[], T::TEXT),
     session(F::AlluviumInvoker, &[], T::NAME),
@@ -137,7 +138,8 @@ fn has(set: u64, value: u32) -> bool {
     set & (1 << value) != 0
 }
 
-/// A list of values and of ranges with steps. `names` stand for the values from `least` on.
+/// Parses one cron field, a list of values and of ranges with steps, into a bit set. `names` stand for the values from
+/// `least` on.
 fn field(text: &str, least: usize, most: usize, names: &[&str]) -> Option<u64> {
     let value = |word: &str| {
         let named = names.iter().position(|name| *name == word).map(|position| least + position);

@@ -10,7 +10,7 @@ fn invalid(detail: String) -> SqlError {
     SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, "invalid input syntax for cube").with_detail(detail)
 }
 
-/// The rest of a text.
+/// A tokenizer over the remaining text of a `cube` literal.
 struct Tokens<'a>(&'a str);
 
 impl<'a> Tokens<'a> {
@@ -39,7 +39,7 @@ impl<'a> Tokens<'a> {
         if self.take(token) { Ok(()) } else { Err(self.unexpected()) }
     }
 
-    /// At least one number, with commas between them.
+    /// Parses one or more comma-separated numbers.
     fn numbers(&mut self) -> Result<Vec<&'a str>> {
         let mut numbers = Vec::new();
         while numbers.is_empty() || self.take(",") {

@@ -87,7 +87,8 @@ impl Cube {
         Extent::new(self.axes.iter().map(ordered), 0.0)
     }
 
-    /// The order of the low corners, then of the high corners, then of the numbers of dimensions. NaN is the greatest number.
+    /// Compares cubes by their low corners, then by their high corners, then by their numbers of dimensions. NaN is the
+    /// greatest number.
     pub(super) fn compare(&self, other: &Self) -> Ordering {
         self.key().cmp(&other.key())
     }

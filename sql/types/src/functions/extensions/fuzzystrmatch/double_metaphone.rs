@@ -17,7 +17,7 @@ const fn both(sound: &'static str, letters: usize) -> Sounds {
     (sound, sound, letters)
 }
 
-/// The primary and the alternate code.
+/// Returns the primary and the alternate Double Metaphone code of a text.
 pub(super) fn double_metaphone(text: &str) -> [String; 2] {
     let upper = text.to_ascii_uppercase();
     let is_slavic = upper.contains(['W', 'K']) || upper.contains("CZ");

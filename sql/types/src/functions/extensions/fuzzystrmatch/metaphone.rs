@@ -6,7 +6,7 @@ const VOWELS: &str = "AEIOU";
 /// The letters that make a preceding C or G soft.
 const FRONT_VOWELS: &str = "EIY";
 
-/// The code of a word. It ends with the sound that reaches `length` characters.
+/// Returns the Metaphone code of a word. It ends with the sound that reaches `length` characters.
 pub(super) fn metaphone(text: &str, length: usize) -> String {
     let mut word = Word::new(text);
     word.at = text.bytes().take_while(|byte| !byte.is_ascii_alphabetic()).count();

@@ -127,7 +127,8 @@ fn checked_metaphone(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     }
 }
 
-/// The first letter and the classes of the next three consonants; empty without a letter. Neighbours of one class count once.
+/// Returns the Soundex code: the first letter and the classes of the next three consonants. Adjacent consonants of one
+/// class count once. The code is empty if the text has no letter.
 fn soundex(text: &str) -> String {
     const CLASSES: [(&str, char); 6] =
         [("BFPV", '1'), ("CGJKQSXZ", '2'), ("DT", '3'), ("L", '4'), ("MN", '5'), ("R", '6')];

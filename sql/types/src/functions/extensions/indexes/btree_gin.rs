@@ -2,7 +2,7 @@
 
 use crate::functions::extensions::AvailableExtension;
 
-/// The classes of an access method that index the values of these types as they are.
+/// Defines the operator classes of an access method that index the values of these types as they are.
 macro_rules! scalar_classes {
     ($method:literal: $($base:ident $name:literal,)*) => {
         &[$(crate::functions::extensions::ClassDefinition::new($method, $name, crate::DataType::new(crate::BaseType::$base), crate::functions::extensions::ClassEntries::Scalar),)*]

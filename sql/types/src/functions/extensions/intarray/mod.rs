@@ -97,7 +97,7 @@ static FUNCTIONS: &[ScalarFunction] = &[
     scalar("uniq", &[A], A, |_, args| list(integers(&args[0])?.chunk_by(i32::eq).map(|run| run[0]))),
 ];
 
-/// The elements in storage order, or the one integer. 22004 for a NULL.
+/// Returns the elements in storage order, or the one integer. Fails with 22004 for a NULL.
 fn integers(value: &Datum) -> Result<Vec<i32>> {
     let Datum::Array(array) = value else { return Ok(vec![int4(value)?]) };
     if array.elements.iter().any(Datum::is_null) {

@@ -8,7 +8,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use crate::extension::{ExtensionType, Order};
 use crate::{BaseType, DataType, TypeInfo};
 
-/// The data type.
+/// The data type `query_int`.
 pub const TYPE: DataType = DataType::new(BaseType::QueryInt);
 
 const ITEM_BYTES: usize = 5;
@@ -33,7 +33,7 @@ fn items(stored: &[u8]) -> impl DoubleEndedIterator<Item = (u8, i32)> {
     stored.as_chunks::<ITEM_BYTES>().0.iter().map(|[kind, integer @ ..]| (*kind, i32::from_be_bytes(*integer)))
 }
 
-/// Evaluates a stored value from its leaves. `join` is told whether the operator is `|`.
+/// Evaluates a stored `query_int` bottom-up. The first argument of `join` is true if the operator is `|`.
 pub fn fold<T>(
     stored: &[u8],
     leaf: impl Fn(i32) -> Result<T>,
@@ -98,7 +98,7 @@ fn parse(text: &str) -> Result<Vec<u8>> {
     if wants_operand || !pending.is_empty() { Err(malformed()) } else { Ok(out) }
 }
 
-/// A number. As in PostgreSQL, a leading zero makes it octal.
+/// Parses an integer. As in PostgreSQL, a leading zero makes it octal.
 fn integer(text: &str) -> Option<i32> {
     i32::from_str_radix(text, if text.trim_start_matches('-').starts_with('0') { 8 } else { 10 }).ok()
 }

@@ -19,7 +19,7 @@ pub(super) static FUNCTIONS: &[ScalarFunction] = &[
     scalar("decrypt_iv", &[T::BYTEA, T::BYTEA, T::BYTEA, T::TEXT], T::BYTEA, |_, args| raw(Direction::Decrypt, args)),
 ];
 
-/// The bytes between two polls: a multiple of every block size.
+/// The number of bytes between two interrupt checks: a multiple of every block size.
 pub(super) const PIECE_BYTES: usize = 1 << 16;
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -74,7 +74,8 @@ fn blowfish(password: &str, setting: &str) -> Result<String> {
     Ok(format!("{version}{cost:02}${}{}", blowfish_digits(&salt), blowfish_digits(&hash[..23])))
 }
 
-/// The scheme of Provos and Mazières (1999). Its 2^cost rounds can take days, so they poll the interrupt.
+/// Hashes a password with bcrypt, the scheme of Provos and Mazières (1999). Its 2^cost rounds can take days, so they
+/// poll the interrupt.
 fn bcrypt(password: &[u8], cost: u32, salt: &[u8]) -> Result<Vec<u8>> {
     let key: Vec<u8> = password.iter().copied().chain([0]).take(72).collect();
     let mut cipher = Blowfish::bc_init_state();
@@ -99,7 +100,7 @@ fn blowfish_digits(bytes: &[u8]) -> String {
     out
 }
 
-/// FreeBSD's MD5-based scheme.
+/// Hashes a password with FreeBSD's MD5-based scheme.
 fn md5_crypt(password: &[u8], salt: &[u8]) -> Result<String> {
     let digest = |pieces: &[&[u8]]| -> [u8; 16] { Md5::digest(pieces.concat()).into() };
     let alternate: Vec<u8> = digest(&[password, salt, password]).into_iter().cycle().take(password.len()).collect();

@@ -9,7 +9,7 @@ use crate::functions::EvalContext;
 use crate::functions::framework::define::{int4, string};
 use crate::{DataType, Datum};
 
-/// The arguments of a call. Names are fragments of SQL, which the caller quotes.
+/// The arguments of a `connectby` call. Names are fragments of SQL, which the caller quotes.
 struct Walk<'a> {
     context: &'a EvalContext,
     relation: &'a str,
@@ -21,7 +21,7 @@ struct Walk<'a> {
     columns: &'a [DataType],
 }
 
-/// The rows: key, parent key, level, and perhaps branch and position.
+/// Returns the rows of `connectby`: key, parent key, level, and optionally branch and position.
 pub(super) fn rows(context: &EvalContext, args: &[Datum], columns: &[DataType]) -> Result<Vec<Texts>> {
     let has_order = !matches!(args[4], Datum::Int4(_));
     let rest = &args[3 + usize::from(has_order)..];
@@ -60,7 +60,7 @@ impl Walk<'_> {
         }))
     }
 
-    /// The walk from a key. A `max_depth` that is not positive is no limit.
+    /// Walks the hierarchy from the key `start`. A `max_depth` that is not positive is no limit.
     fn run(&self, start: &str, max_depth: i32) -> Result<Vec<Texts>> {
         let mut rows = Vec::new();
         let mut path = Vec::<String>::new();

@@ -100,13 +100,13 @@ fn run(context: &EvalContext, args: &[Datum], types: Vec<T>, body: Body) -> Resu
     Ok(Box::new(rows.into_iter().map(parse)))
 }
 
-/// A value from its text, with the checks of a domain.
+/// Parses a value from text, and checks the constraints if its type is a domain.
 fn input(text: Option<&str>, of: T, context: &EvalContext) -> Result<Datum> {
     let value = text.map_or(Ok(Datum::Null), |text| text::parse(text, of, context))?;
     context.check_domain(&value, of).map(|()| value)
 }
 
-/// The types and the rows of a query.
+/// Runs a query, and returns its column types and its rows as text.
 fn query(context: &EvalContext, sql: &str) -> Result<(Vec<T>, Vec<Texts>)> {
     let (types, rows) = Arc::clone(&context.session).open_query(sql, context)?;
     let print =

@@ -21,7 +21,7 @@ pub(super) static AGGREGATES: &[AggregateFunction] = &[
     AggregateFunction { name: "avg", args: &[HALF], result: HALF, state: || Box::new(Mean::new(Precision::Half)) },
 ];
 
-/// The sum so far, in the precision of its type.
+/// The aggregate state of `sum` over vectors: the running sum, in the precision of the vector type.
 struct Sum(Datum);
 
 impl AggregateState for Sum {
@@ -47,7 +47,8 @@ impl AggregateState for Sum {
     }
 }
 
-/// The number of values and their sums in double precision. As an array, it is the number followed by the sums.
+/// The aggregate state of `avg` over vectors: the number of values and their sums in double precision. As an array, it
+/// is the number followed by the sums.
 pub(super) struct Mean {
     precision: Precision,
     count: f64,

@@ -48,13 +48,13 @@ macro_rules! dense_type {
     };
 }
 
-/// `vector`
+/// The definition of the type `vector`.
 pub(crate) static VECTOR: ExtensionType = dense_type!(Precision::Single, SINGLE, "vector", 15_111, &[]);
 
-/// `halfvec`
+/// The definition of the type `halfvec`.
 pub(crate) static HALFVEC: ExtensionType = dense_type!(Precision::Half, HALF, "halfvec", 15_113, casts::OF_HALFVEC);
 
-/// The end of a key. The key of every finite element begins with greater bytes.
+/// The terminator of a vector in an index key. The key of every finite element begins with greater bytes.
 const KEY_END: [u8; 2] = [0, 0];
 
 const SIGN: u32 = 1 << 31;
@@ -97,7 +97,7 @@ impl Precision {
         }
     }
 
-    /// The value of a stored form.
+    /// Interprets stored bytes as a vector of this precision.
     pub fn view(self, bytes: &[u8]) -> Dense<'_> {
         Dense { precision: self, bytes }
     }

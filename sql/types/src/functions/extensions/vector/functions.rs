@@ -13,14 +13,14 @@ use crate::functions::framework::define::{int4, scalar, unexpected};
 use crate::functions::{EvalContext, ScalarFunction};
 use crate::{BitString, DataType as T, Datum};
 
-/// A function of two values of a type that gives a number.
+/// Defines a function of two values of a type that gives a number.
 macro_rules! measure {
     ($name:expr, $of:expr, $measure:expr) => {
         scalar($name, &[$of; 2], T::FLOAT8, |_, args| $measure(&args[0], &args[1]).map(Datum::Float8))
     };
 }
 
-/// The function and the operator of a metric.
+/// Defines the function and the operator of a metric.
 macro_rules! metric {
     ($name:expr, $of:expr, $metric:ident) => {
         &[
@@ -30,7 +30,7 @@ macro_rules! metric {
     };
 }
 
-/// The function of a cast. It takes the value, the modifier of the result, and whether the cast is explicit.
+/// Defines the function of a cast. It takes the value, the modifier of the result, and whether the cast is explicit.
 macro_rules! cast {
     ($name:expr, $from:expr, $to:expr, $convert:expr) => {
         scalar($name, &[$from, T::INT4, T::BOOL], $to, |_, args| {
@@ -60,7 +60,7 @@ macro_rules! common {
     };
 }
 
-/// The functions that `vector` and `halfvec` have.
+/// Defines the functions that `vector` and `halfvec` have.
 macro_rules! dense {
     ($name:literal, $of:expr, $precision:expr) => {
         &[
@@ -155,7 +155,8 @@ fn normalize(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     dense.precision.datum(&dense.elements().map(scale).collect::<Vec<_>>())
 }
 
-/// An operation on each pair of elements. 22000 for different dimensions, 22003 for a result beyond the range.
+/// Returns an operation on each pair of elements. Fails with 22000 for different dimensions, 22003 for a result beyond
+/// the range.
 pub(super) fn elementwise(a: &Datum, b: &Datum, operation: impl Fn(f32, f32) -> f32) -> Result<Datum> {
     let a = Dense::of(a)?;
     let b = Dense::of(b)?;

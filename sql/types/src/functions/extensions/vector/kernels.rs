@@ -74,7 +74,7 @@ pub(super) fn add_each<F: Terms<N>, const N: usize>(
     sums
 }
 
-/// The sums for two values of the same precision and dimensions.
+/// Computes the sums of the terms `F` over two vectors of the same precision and dimensions.
 #[inline]
 pub(super) fn sums<F: Terms<N>, const N: usize>(level: Level, a: Dense<'_>, b: Dense<'_>) -> [f32; N] {
     let whole_bytes = a.dimensions() / LANES * LANES * a.precision.element_bytes();

@@ -17,7 +17,7 @@ fn is_space(byte: u8) -> bool {
 }
 
 impl<'a> Scanner<'a> {
-    /// Starts after the opening bracket. 22P02 without one.
+    /// Starts after the opening bracket. Fails with 22P02 without one.
     pub fn open(type_name: &'static str, text: &'a str, bracket: char) -> Result<Self> {
         let mut scanner = Self { type_name, text, rest: text };
         if scanner.eat(bracket) {
@@ -42,13 +42,13 @@ impl<'a> Scanner<'a> {
         self.take_until(|byte| !is_space(byte));
     }
 
-    /// Takes a mark if it is next.
+    /// Consumes the character `mark` if it comes next.
     pub fn eat(&mut self, mark: char) -> bool {
         self.skip_spaces();
         self.rest.strip_prefix(mark).inspect(|rest| self.rest = rest).is_some()
     }
 
-    /// Takes a mark. 22P02 if something else is next.
+    /// Consumes the character `mark`. Fails with 22P02 if anything else comes next.
     pub fn expect(&mut self, mark: char) -> Result<()> {
         if self.eat(mark) { Ok(()) } else { Err(self.malformed()) }
     }

@@ -23,7 +23,7 @@ use crate::{Datum, TypeInfo};
 pub(super) const NAME: &str = "sparsevec";
 const MAX_DIMENSIONS: usize = 1_000_000_000;
 
-/// `sparsevec`
+/// The definition of the type `sparsevec`.
 pub(crate) static SPARSEVEC: ExtensionType = ExtensionType {
     info: TypeInfo::variable(SPARSE.base, NAME, 15_115),
     input: |text, _| parse(text),
@@ -132,7 +132,8 @@ fn check_count(count: usize) -> Result<()> {
     }
 }
 
-/// The stored form. 22000 unless the indexes ascend within the dimensions, and the elements are finite and not zero.
+/// Encodes a `sparsevec` in its stored form. Fails with 22000 unless the indexes ascend within the dimensions, and the
+/// elements are finite and not zero.
 fn stored(dimensions: usize, elements: &[(i64, f32)]) -> Result<Vec<u8>> {
     let mut bytes = Vec::with_capacity(4 + 8 * elements.len());
     bytes.extend((dimensions as u32).to_le_bytes());

@@ -13,7 +13,7 @@ use hashbrown::HashMap;
 use crate::DataType;
 use crate::functions::extensions::{EXTENSIONS, Oids};
 
-/// The tables of `pg_catalog`, then those of the extensions.
+/// Returns the OID tables of `pg_catalog`, then those of the extensions.
 fn tables() -> impl Iterator<Item = Oids> {
     let own = Oids {
         functions: include_str!("functions.txt"),
@@ -37,7 +37,7 @@ pub struct OperatorOids {
 /// A map keyed by name and argument types, as they are written in the OID tables.
 type Signatures<T> = HashMap<(&'static str, &'static str), T>;
 
-/// The entries of a table, each with the name before it.
+/// Returns the entries of an OID table, each with the name before it.
 fn entries(text: &'static str) -> impl Iterator<Item = (&'static str, &'static str)> {
     let mut name = "";
     text.split_ascii_whitespace().filter_map(move |word| {
@@ -49,7 +49,7 @@ fn entries(text: &'static str) -> impl Iterator<Item = (&'static str, &'static s
     })
 }
 
-/// `1394(float4)` → `1394`, `float4`
+/// Splits an OID table entry such as `1394(float4)` into `1394` and `float4`.
 fn signature(entry: &'static str) -> (&'static str, &'static str) {
     entry.strip_suffix(')').and_then(|entry| entry.split_once('(')).expect("an entry is a number and its arguments")
 }
@@ -78,7 +78,8 @@ static FUNCTIONS: LazyLock<Signatures<u32>> = LazyLock::new(|| tables().flat_map
 
 static OPERATORS: LazyLock<Signatures<OperatorOids>> = LazyLock::new(|| tables().flat_map(operators_of).collect());
 
-/// The name of the extension whose tables have a `pg_proc.oid`, for a function or behind an operator.
+/// Returns the name of the extension that defines the function with this `pg_proc.oid`, either directly or as the
+/// implementation of an operator.
 pub fn extension_of_oid(function: u32) -> Option<&'static str> {
     static OWNERS: LazyLock<HashMap<u32, &str>> = LazyLock::new(|| {
         let numbers = |table: Oids| {

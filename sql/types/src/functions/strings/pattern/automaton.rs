@@ -48,7 +48,7 @@ pub(super) struct Edge {
     pub states: Fragment,
 }
 
-/// A subexpression.
+/// A subexpression of a regular expression.
 pub(super) struct Part {
     pub fragment: Fragment,
     /// Whether the subexpression prefers its shortest match.
@@ -61,7 +61,7 @@ pub(super) enum Structure {
     /// The part has neither groups nor back references.
     Plain,
     Capture(usize, Box<Part>),
-    /// The exit of each part is the entry of the next.
+    /// A concatenation. The exit state of each part is the entry state of the next.
     Sequence(Vec<Part>),
     Alternatives(Vec<Part>),
     Repetition(Bounds, Box<Part>),
@@ -134,7 +134,7 @@ impl Graph {
         self.edge(Label::Empty, Fragment { entry, exit })
     }
 
-    /// Divides a fragment into `count` consecutive ones.
+    /// Divides a fragment of the automaton into `count` consecutive ones.
     fn divide(&mut self, whole: Fragment, count: usize) -> Vec<Fragment> {
         let mut entry = whole.entry;
         let next = |number| {

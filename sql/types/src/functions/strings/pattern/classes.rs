@@ -7,7 +7,7 @@ use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, HirKind};
 
 use super::Options;
 
-/// Each class in the syntax of the `regex-syntax` crate.
+/// The named character classes, in the syntax of the `regex-syntax` crate.
 const CLASSES: [(&str, &str); 14] = [
     ("alnum", r"[\p{Alphabetic}\p{Nd}]"),
     ("alpha", r"[\p{Alphabetic}\p{Nd}--0-9]"),
@@ -51,7 +51,7 @@ impl Set {
         self.class.ranges().binary_search_by(place).is_ok()
     }
 
-    /// The class of a name such as `alpha`.
+    /// Returns the character class with a name such as `alpha`.
     pub fn named(name: &str, options: Options) -> Option<&'static Arc<Self>> {
         static SETS: LazyLock<[[Arc<Set>; 2]; CLASSES.len()]> = LazyLock::new(|| {
             CLASSES.map(|(name, syntax)| {

@@ -66,7 +66,8 @@ impl Simulation<'_> {
         Ok(ends)
     }
 
-    /// Sets the groups of a part whose fragment matches exactly `span`. Returns whether its back references hold.
+    /// Sets the capture groups of a subexpression that matches exactly `span`. Returns whether its back references
+    /// match.
     fn assign(&mut self, part: &Part, span: Range<usize>, found: &mut Found) -> Result<bool> {
         descend()?;
         match &part.structure {
@@ -104,7 +105,8 @@ impl Simulation<'_> {
         })
     }
 
-    /// A depth-first search for the end of each repetition, which has the preference of the repeated part.
+    /// Divides `span` among the repetitions of a subexpression, by a depth-first search for the end of each one. The
+    /// search follows the greediness of the repeated subexpression.
     fn repetition(&mut self, once: &Part, bounds: Bounds, span: Range<usize>, found: &mut Found) -> Result<bool> {
         let may_be_absent = bounds.least == 0 && span.is_empty();
         if may_be_absent && once.is_lazy {

@@ -74,7 +74,7 @@ impl Equivalent<(String, Options)> for Key<'_> {
 }
 
 impl Pattern {
-    /// Compiles a pattern, or finds it in the cache of the process. 2201B if it is invalid or too large.
+    /// Compiles a pattern, or finds it in the cache of the process. Fails with 2201B if it is invalid or too large.
     pub fn new(pattern: &str, options: Options) -> Result<Arc<Pattern>> {
         static CACHE: Mutex<Option<Cache>> = Mutex::new(None);
         poll()?;

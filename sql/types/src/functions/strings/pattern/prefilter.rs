@@ -21,7 +21,8 @@ use smallvec::{SmallVec, smallvec};
 use super::Found;
 use super::tree::{Anchor, Kind, Node};
 
-/// The product of text bytes and states that is searched without polling: about 100 ms at worst.
+/// The largest product of text bytes and states that is searched without checking for interrupts: about 100 ms at
+/// worst.
 const UNPOLLED_STEPS: usize = 1 << 23;
 /// The maximum number of nodes and character ranges in the syntax tree. With the limits on its depth and on the
 /// compiled size, this keeps compilation by `regex-automata` to milliseconds.
@@ -47,7 +48,7 @@ struct Tail {
 }
 
 pub(super) struct Prefilter {
-    /// The pattern without its tail.
+    /// The pattern without a final part that matches all remaining text, such as `.*$`.
     expression: Hir,
     tail: Option<Tail>,
     regex: meta::Regex,

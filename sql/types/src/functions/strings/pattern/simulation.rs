@@ -12,7 +12,7 @@ use super::tree::{Anchor, Direction};
 
 type States = SmallVec<[StateId; 16]>;
 
-/// An automaton and a text. Positions are byte offsets.
+/// The simulation of a regular expression's automaton over a text. Positions are byte offsets.
 pub(super) struct Simulation<'a> {
     pub automaton: &'a Automaton,
     pub text: &'a str,
@@ -22,7 +22,7 @@ pub(super) struct Simulation<'a> {
     steps: u64,
 }
 
-/// The work at one position.
+/// The state of the simulation at one position of the text.
 struct Step {
     number: u64,
     at: usize,

@@ -26,7 +26,8 @@ pub(super) struct Parser<'p> {
     ranges: usize,
 }
 
-/// The tree of a pattern without prefixes, and its number of capturing groups.
+/// Parses a regular expression whose option prefixes have been removed. Returns its syntax tree and its number of
+/// capturing groups.
 pub(super) fn parse(pattern: &str, options: Options) -> Result<(Node, usize)> {
     let mut parser = Parser { rest: pattern, options, groups: Vec::new(), depth: 0, in_look_around: false, ranges: 0 };
     if options.literal {

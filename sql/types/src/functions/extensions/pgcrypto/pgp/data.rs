@@ -29,14 +29,14 @@ fn unsupported_compression() -> SqlError {
     failure("Unsupported compression algorithm")
 }
 
-/// The SHA-1 of data of any length, with polls.
+/// Returns the SHA-1 of data of any length, and checks for interrupts meanwhile.
 pub(super) fn sha1(data: &[u8]) -> Result<[u8; DIGEST_BYTES]> {
     let mut digest = Sha1::new();
     memory::pieces(data).try_for_each(|piece| piece.map(|piece| digest.update(piece)))?;
     Ok(digest.finalize().into())
 }
 
-/// The literal packet of a value, with a time in seconds since 1970.
+/// Builds the OpenPGP literal data packet for a value, with a time in seconds since 1970.
 pub(super) fn literal(content: &[u8], is_text: bool, time_s: u32, options: &Options) -> Result<Vec<u8>> {
     let format = if !is_text {
         b'b'
@@ -60,7 +60,7 @@ pub(super) fn literal(content: &[u8], is_text: bool, time_s: u32, options: &Opti
     packet::write(tag::LITERAL, &body, &mut out).map(|()| out)
 }
 
-/// The value in the body of a literal packet.
+/// Extracts the value from the body of an OpenPGP literal data packet.
 pub(super) fn content(mut body: Vec<u8>, is_text: bool, options: &Options, found: &mut Options) -> Result<Vec<u8>> {
     let mut reader = Reader(&body);
     let format = reader.byte()?;
@@ -112,7 +112,8 @@ pub(super) fn write(mut inner: Vec<u8>, key: &SessionKey, options: &Options, out
     packet::write(tag::PROTECTED_DATA, &body, out)
 }
 
-/// The literal packet within an encrypted one. Its parameters are noted in `found`.
+/// Decrypts an OpenPGP packet, and returns the literal data packet inside it. The message's parameters are recorded in
+/// `found`.
 pub(super) fn read(packet: Packet<'_>, key: &SessionKey, found: &mut Options) -> Result<Packet<'static>> {
     found.cipher = key.cipher.id;
     found.disables_mdc = packet.tag == tag::DATA;
@@ -162,7 +163,7 @@ fn inner_packet(bytes: &[u8], found: &mut Options) -> Result<Packet<'static>> {
     }
 }
 
-/// The body of a compressed packet.
+/// Compresses data into the body of an OpenPGP compressed packet.
 pub(super) fn compress(data: &[u8], algorithm: u8, level: Compression) -> Result<Vec<u8>> {
     let _reserved = memory::reserve(data.len())?;
     let failed = |_| failure("Compression error");
@@ -185,7 +186,7 @@ pub(super) fn compress(data: &[u8], algorithm: u8, level: Compression) -> Result
     }
 }
 
-/// The data of a compressed stream. 54000 beyond `most_bytes`.
+/// Decompresses a stream. Fails with 54000 if the result exceeds `most_bytes`.
 pub(super) fn decompress(stream: &[u8], algorithm: u8, most_bytes: usize) -> Result<Vec<u8>> {
     let stream = PolledInput(stream);
     let mut decoder: Box<dyn Read> =

@@ -39,9 +39,9 @@ fn corrupt_key() -> SqlError {
 pub(super) struct Key {
     id: [u8; 8],
     algorithm: u8,
-    /// n and e of RSA, or p, g and y of ElGamal.
+    /// The public key parameters: n and e of RSA, or p, g and y of ElGamal.
     public: Vec<Vec<u8>>,
-    /// d of RSA or x of ElGamal; empty for a public key.
+    /// The secret exponent: d of RSA or x of ElGamal; empty for a public key.
     secret: Vec<u8>,
 }
 
@@ -166,7 +166,8 @@ pub(super) fn is_for_anyone(body: &[u8]) -> Result<bool> {
     Ok(recipient(&mut Reader(body))? == ANY_KEY)
 }
 
-/// The subkey of a block that can encrypt, and the rest of its packet. `admit` sees the tag of each packet.
+/// Finds the encryption subkey in an OpenPGP key block, and returns it with the rest of its packet. `admit` is called
+/// with the tag of each packet.
 fn subkey(block: &[u8], admit: impl Fn(u8) -> Result<()>) -> Result<(Key, Vec<u8>)> {
     let mut packets = Reader(block);
     let mut has_primary = false;

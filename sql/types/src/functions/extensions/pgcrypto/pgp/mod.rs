@@ -91,7 +91,7 @@ impl SessionKey {
         Self { cipher, bytes }
     }
 
-    /// The number of the cipher, then the key.
+    /// Encodes the session key as the cipher's number followed by the key bytes.
     fn encode(&self) -> Vec<u8> {
         [&[self.cipher.id][..], &self.bytes].concat()
     }

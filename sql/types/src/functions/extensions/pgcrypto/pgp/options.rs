@@ -4,7 +4,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::{failure, password};
 
-/// The parameters of a message. Algorithms have their numbers of RFC 4880, section 9.
+/// The parameters of an OpenPGP message. Algorithms have their numbers of RFC 4880, section 9.
 pub(super) struct Options {
     pub cipher: u8,
     pub compression: u8,
@@ -14,7 +14,7 @@ pub(super) struct Options {
     pub has_session_key: bool,
     pub is_unicode: bool,
     pub s2k_mode: u8,
-    /// The bytes to hash; `None` for a random number.
+    /// The number of bytes that the string-to-key function hashes. `None` selects a random count.
     pub s2k_count: Option<usize>,
     pub s2k_digest: u8,
     /// The cipher that encrypts a separate session key. `None` selects the cipher of the data.

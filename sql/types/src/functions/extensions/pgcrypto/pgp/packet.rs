@@ -24,7 +24,7 @@ pub(super) mod tag {
     pub const PUBLIC_SUBKEY: u8 = 14;
     pub const USER_ATTRIBUTE: u8 = 17;
     pub const PROTECTED_DATA: u8 = 18;
-    /// The comments of GnuPG.
+    /// The private packet tag that GnuPG uses for comments.
     pub const PRIVATE: u8 = 61;
 }
 
@@ -33,7 +33,7 @@ pub(super) struct Packet<'a> {
     pub body: Cow<'a, [u8]>,
 }
 
-/// The bytes that are still to be read. Each method fails as [`corrupt`] at their end.
+/// A reader over the remaining bytes of OpenPGP data. Each method fails with [`corrupt`] if the data ends early.
 pub(super) struct Reader<'a>(pub &'a [u8]);
 
 impl<'a> Reader<'a> {
@@ -50,13 +50,13 @@ impl<'a> Reader<'a> {
         Ok(self.take(bytes)?.iter().fold(0, |number, byte| number << 8 | usize::from(*byte)))
     }
 
-    /// A multiprecision integer (section 3.2), big-endian and without leading zeros.
+    /// Reads a multiprecision integer (section 3.2), big-endian and without leading zeros.
     pub fn integer(&mut self) -> Result<&'a [u8]> {
         let bits = self.number(2)?;
         self.take(bits.div_ceil(8)).map(significant)
     }
 
-    /// The next packet, in the old or the new format.
+    /// Reads the next packet, in the old or the new format.
     pub fn packet(&mut self) -> Result<Option<Packet<'a>>> {
         supervision::poll()?;
         let Some(&first) = self.0.split_off_first() else { return Ok(None) };
@@ -70,7 +70,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A body in the new format, joined from its parts.
+    /// Reads a packet body in the new format, and joins its partial bodies.
     fn body(&mut self) -> Result<Cow<'a, [u8]>> {
         let mut joined = Vec::new();
         loop {
@@ -128,7 +128,7 @@ pub(super) fn write_integer(integer: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(integer);
 }
 
-/// The bits of an integer without leading zeros.
+/// Returns the bit length of an integer without leading zeros.
 pub(super) fn bits(integer: &[u8]) -> usize {
     integer.first().map_or(0, |first| 8 * integer.len() - first.leading_zeros() as usize)
 }

@@ -20,7 +20,7 @@ pub(super) struct Specifier<'a> {
     mode: u8,
     digest: u8,
     salt: &'a [u8],
-    /// The bytes to hash in the iterated mode.
+    /// The number of bytes to hash in the iterated mode.
     count: Option<usize>,
 }
 
