@@ -33,6 +33,9 @@ const MEMORY_BYTES: u64 = 96 << 20;
 const SEGMENT_BYTES: u64 = 32 << 20;
 /// The time that the page server has to attach a shard.
 const ATTACHED_WITHIN: Duration = Duration::from_secs(60);
+/// The further time for each shard of the backup. The page server attaches all shards side by side, so the first shard is ready
+/// only when nearly all of them are.
+const ATTACH_TIME_PER_SHARD: Duration = Duration::from_secs(1);
 /// The maximum number of problems that an error lists.
 const MAX_PROBLEMS: usize = 20;
 const CHECK: &str = "SELECT concat_ws(', ', database, relation, 'page ' || page, problem) FROM alluvium_check()";
@@ -103,13 +106,16 @@ async fn first_problem(pages: &alluvium_pageserver::PageHost) -> String {
 async fn check_branches(clients: &Clients, scratch: &Path) -> Result<Inspection, CommandError> {
     let snapshot = Directory::new(clients.metadata.clone()).load().await?;
     let mut inspection = Inspection { branches: 0, pages: 0 };
+    let shards: u32 = snapshot.branches.values().map(|record| record.layout.shards()).sum();
+    let patience = ATTACHED_WITHIN + ATTACH_TIME_PER_SHARD * shards;
     for record in snapshot.branches.values().filter(|record| record.is_live()) {
         let of_branch = format!("branch {}", record.name);
         for shard in record.layout.ids() {
-            let deadline = Instant::now() + ATTACHED_WITHIN;
+            let deadline = Instant::now() + patience;
             let report = loop {
                 match clients.pages.scrub(record.branch, shard, u64::MAX).await {
-                    Err(PageError::NotServed { .. }) if Instant::now() < deadline => {
+                    // The shard has not been attached yet, or it has become dormant while other branches were checked.
+                    Err(PageError::NotServed { .. } | PageError::Unavailable { .. }) if Instant::now() < deadline => {
                         sleep(Duration::from_millis(50)).await;
                     }
                     report => break report.context(&of_branch)?,
