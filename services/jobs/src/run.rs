@@ -128,10 +128,7 @@ impl JobRun {
         let database = literal(&self.job.database);
         let start = format!("SELECT * FROM cron._start_run('{id}'::bigint, {role}, {database}, {process}::integer)");
         let started = self.transact(|tables| {
-            if self.job.is_ahead_of_clock((self.server.clock)()) {
-                tables
-                    .query(&format!("UPDATE cron.job_state SET started_until = now() WHERE jobid = '{id}'::bigint"))?;
-            }
+            self.follow_clock_step(tables)?;
             let row = tables.query(&start)?.pop();
             let Some([Datum::Int8(number), command]) = row.as_deref() else { return Ok(None) };
             let receipt = Receipt::new(&*tables.session.context().catalog()?, *number);
@@ -152,6 +149,23 @@ impl JobRun {
             (None, _) => Err("server restarted".to_owned()),
         };
         Ok(Some(EndedRun { number, receipt, outcome }))
+    }
+
+    /// Moves the job's schedule after a large step of the clock.
+    fn follow_clock_step(&self, tables: &mut CronTables) -> Result<()> {
+        let now_us = (self.server.clock)();
+        let of_job = format!("jobid = '{}'::bigint", self.job.id);
+        let time = if self.job.is_ahead_of_clock(now_us) {
+            "now()".to_owned()
+        } else if self.job.is_behind_clock(now_us) {
+            // The schedule may have been set back under a clock that was wrong. The recorded runs must not be repeated.
+            format!(
+                "greatest(started_until, (SELECT max(start_time) FROM cron.job_run_details WHERE {of_job} AND start_time <= now()))"
+            )
+        } else {
+            return Ok(());
+        };
+        tables.query(&format!("UPDATE cron.job_state SET started_until = {time} WHERE {of_job}")).map(drop)
     }
 
     /// Logs in as a client would, without a password.

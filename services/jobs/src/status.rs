@@ -92,6 +92,11 @@ impl JobStatus {
     pub(crate) fn is_ahead_of_clock(&self, now_us: i64) -> bool {
         self.started_until_us.is_some_and(|until_us| until_us.saturating_sub(now_us) > CLOCK_CORRECTION_US)
     }
+
+    /// Whether the job's schedule was last advanced long ago, or under a clock that was far behind the present one.
+    pub(crate) fn is_behind_clock(&self, now_us: i64) -> bool {
+        self.started_until_us.is_some_and(|until_us| now_us.saturating_sub(until_us) > CLOCK_CORRECTION_US)
+    }
 }
 
 /// The jobs of all databases, as the scheduler has last read them. Empty on a replica. It never waits.

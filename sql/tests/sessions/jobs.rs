@@ -57,7 +57,7 @@ impl Bed {
     }
 
     fn fail_over_after(&mut self, seconds: i64) {
-        assert!(self.due_after(seconds)[0].attempt().unwrap().is_some());
+        assert!(self.due_after(seconds)[0].attempt().expect("the run is recorded").is_some());
         self.scheduler = Scheduler::new(self.session.context().server.clone());
     }
 }
@@ -94,6 +94,17 @@ fn a_job_waits_after_a_small_step_back_of_the_clock_and_goes_on_after_a_large_on
         bed.run("SELECT count(*) FROM t").concat()
     });
     assert_eq!(runs, ["1", "1", "1", "2", "2", "3"]);
+}
+
+#[test]
+fn a_monthly_job_is_not_repeated_after_a_clock_was_briefly_behind() {
+    let mut bed = Bed::new(INSERT);
+    bed.run("SELECT cron.alter_job(1, '0 0 1 * *')");
+    let runs = [35, -20, 20, 30].map(|days| {
+        bed.pass(days * 86_400);
+        bed.run("SELECT count(*) FROM t").concat()
+    });
+    assert_eq!(runs, ["1", "1", "1", "2"]);
 }
 
 #[test]
