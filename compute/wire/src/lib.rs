@@ -322,6 +322,8 @@ impl Front {
         let opening = self.opening.take();
         let mut stop = self.stop.clone();
         let opened = tokio::select! {
+            // A cancel request that has arrived is served even if the listener is stopping.
+            biased;
             opened = tokio::time::timeout(limits::AUTHENTICATION_TIMEOUT, self.open(&mut stream, &mut input, &mut attempt, reached)) => {
                 opened
             }
