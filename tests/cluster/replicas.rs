@@ -1,4 +1,4 @@
-//! Read replicas: they follow the primary's data and schema, refuse writes, and take over. The simulator checks their snapshots under load.
+//! Read replicas: they follow the primary's data and schema, refuse writes, and never show half a transaction.
 
 use std::time::Duration;
 
@@ -104,6 +104,75 @@ async fn replicas_follow_data_and_schema() {
     let error = replica.query("SELECT * FROM later", &[]).await.expect_err("it is gone");
     assert_eq!(state(&error), "42P01");
     program.stop();
+}
+
+/// Transfers under way: sums that readers see never change, whatever moves between rows, trees and pages.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn replicas_see_whole_transactions_only() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let program = Program::start_with(directory.path(), &["--replicas", "1", "--read-listen", "127.0.0.1:0"]);
+    let primary = program.connect().await;
+    let replica = reader(program.address_of("reads")).await;
+    let setup = "CREATE TABLE account (id int PRIMARY KEY, balance int, note text);
+        INSERT INTO account SELECT i, 100, repeat('x', i % 300) FROM generate_series(1, 2000) i;
+        CREATE INDEX ON account (balance)";
+    primary.batch_execute(setup).await.expect("setup");
+    catch_up(&primary, &replica).await;
+    let writing = tokio::spawn(async move {
+        for round in 0..300 {
+            let from = round * 7 % 2000 + 1;
+            let to = round * 13 % 2000 + 1;
+            let transfer = format!(
+                "BEGIN; UPDATE account SET balance = balance - 5 WHERE id = {from};
+                 UPDATE account SET balance = balance + 5, note = repeat('y', {round}) WHERE id = {to}; COMMIT"
+            );
+            primary.batch_execute(&transfer).await.expect("a transfer");
+        }
+        primary
+    });
+    let mut looks = 0;
+    while !writing.is_finished() || looks < 3 {
+        assert_eq!(number(&replica, "SELECT sum(balance) FROM account").await, 200_000);
+        assert_eq!(number(&replica, "SELECT count(*) FROM account WHERE balance > -1000000").await, 2000);
+        looks += 1;
+    }
+    let primary = writing.await.expect("the writer ends well");
+    catch_up(&primary, &replica).await;
+    let all = "SELECT sum(hashtext(account::text)) FROM account";
+    assert_eq!(number(&replica, all).await, number(&primary, all).await);
+    program.stop();
+}
+
+/// As processes of their own: a replica reads from page servers and the log, and outlives its primary.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replica_process_outlives_its_primary() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let log = TestLog::start(&directory.path().join("log")).await;
+    let log_address = log.address.to_string();
+    let store = format!("file://{}", directory.path().join("objects").display());
+    let path = |name: &str| directory.path().join(name).display().to_string();
+    let common =
+        ["--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--memory", "64MiB", "--log", &log_address];
+    let start = |tier: &str, own: &[&str]| Tier::start(&[&[tier][..], &common, own].concat());
+    let pages = start("pageserver", &["--store", &store, "--data-dir", &path("pages")]);
+    let primary = start("compute", &["--temp-dir", &path("primary")]);
+    let writer = reader(primary.address("psql")).await;
+    writer.batch_execute("CREATE TABLE t AS SELECT generate_series(1, 1000) a").await.expect("DDL");
+    let replica = start("compute", &["--replica", "--temp-dir", &path("replica")]);
+    let client = reader(replica.address("psql")).await;
+    catch_up(&writer, &client).await;
+    assert_eq!(number(&client, "SELECT count(*) FROM t").await, 1000);
+    primary.kill();
+    assert_eq!(number(&client, "SELECT count(*) FROM t").await, 1000);
+    let primary = start("compute", &["--temp-dir", &path("primary")]);
+    let writer = reader(primary.address("psql")).await;
+    writer.batch_execute("DELETE FROM t WHERE a > 10").await.expect("a write");
+    catch_up(&writer, &client).await;
+    assert_eq!(number(&client, "SELECT count(*) FROM t").await, 10);
+    replica.stop();
+    primary.stop();
+    pages.stop();
+    log.store.shutdown();
 }
 
 /// The primary dies, and no operator intervenes.
