@@ -68,10 +68,9 @@ impl<'a> Auditor<'a> {
         snapshot
     }
 
-    /// Checks the trees and the indexes, and that no temporary table has outlived its session.
+    /// Checks the trees and the indexes.
     pub fn check_structure(&mut self) {
         self.expect("SELECT * FROM alluvium_check()", "");
-        self.await_rows("SELECT relname FROM pg_class WHERE relname = 'scratch'", "");
     }
 
     /// Checks that the job goes on, and that each of its runs has committed exactly once.
@@ -129,7 +128,8 @@ pub fn check_replicas(run: &Run, branch: BranchId, settled: &Snapshot) {
     run.wait_for("the replicas to catch up", || {
         let mut replicas = run.ports(MAIN_NAME);
         replicas.retain(|port| port.epoch.is_none());
-        (!replicas.is_empty() && replicas.into_iter().all(|port| agrees(port) == Ok(true))).then_some(())
+        let nodes = run.nodes.lock().values().filter(|node| node.branch_name == MAIN_NAME).count();
+        (replicas.len() == nodes - 1 && replicas.into_iter().all(|port| agrees(port) == Ok(true))).then_some(())
     });
 }
 

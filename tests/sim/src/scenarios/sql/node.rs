@@ -37,7 +37,7 @@ pub struct Running {
     pub process: Arc<Process>,
     /// Makes the node stop in good order, as SIGTERM does.
     pub stop: Notify,
-    branch_name: &'static str,
+    pub branch_name: &'static str,
     port: Mutex<Option<Port>>,
 }
 
