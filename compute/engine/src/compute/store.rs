@@ -176,7 +176,8 @@ impl ReplicationStatus for Compute {
         if self.is_replica() {
             return Ok(Vec::new());
         }
-        let asked = timeout(REPLICAS_WITHIN, self.log.status(self.engine.config.branch));
+        // The timer is made within the runtime, which the calling thread need not have entered.
+        let asked = async { timeout(REPLICAS_WITHIN, self.log.status(self.engine.config.branch)).await };
         let unknown = |reason: String| {
             SqlError::new(
                 SqlState::CONNECTION_FAILURE,
