@@ -22,7 +22,7 @@ use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-pub use self::sql_store::{committed_rows, empty_store, store_on};
+pub use self::sql_store::{committed_rows, empty_store, store_on, store_without_provoked_misses};
 use crate::compute::Compute;
 use crate::sequencer::{Commit, CommitTree};
 use crate::writes::{TreeWrites, Write, Writes};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use alluvium_session::Session;
-use alluvium_session::testing::{connect, connect_as, query, rows_and_tag};
+use alluvium_session::testing::{connect_as, query, rows_and_tag};
 use alluvium_syntax::Disclosure;
 
 use super::server_with_clock;
@@ -19,7 +19,9 @@ const SETUP: &str = "CREATE TABLE parent (id int PRIMARY KEY, name text);
 
 fn prepared() -> Session {
     let now_us = AtomicI64::new(0);
-    let mut session = connect(&server_with_clock(Arc::new(move || now_us.fetch_add(1000, Ordering::Relaxed))));
+    let server = server_with_clock(Arc::new(move || now_us.fetch_add(1000, Ordering::Relaxed)));
+    // A test tells this session from those of the advisor by its client address.
+    let mut session = connect_as(&server, "postgres");
     run(&mut session, SETUP);
     run(&mut session, "SELECT pg_stat_statements_reset()");
     session

@@ -239,6 +239,8 @@ fn read_committed_rechecks_changed_rows() {
     assert_eq!(bed.contents(&table), "1 50; 2 102");
 
     let repeatable = bed.begin(IsolationLevel::RepeatableRead);
+    // The first statement takes the snapshot. It finds no row, and so locks none.
+    bed.run_in(&repeatable, delete(&table, Some(eq(col(0), int(3))), None), &[]).expect("delete");
     bed.run(update(&table, None, vec![(1, int(0))], None)).expect("update");
     let error = bed.run_in(&repeatable, update(&table, None, vec![(1, int(1))], None), &[]).expect_err("40001");
     assert_eq!(error.state(), SqlState::SERIALIZATION_FAILURE);

@@ -1,10 +1,20 @@
 //! The rows that index scans read ahead of a cursor: their memory, and their effect on SERIALIZABLE.
 
-use super::{connect, query, server};
+use std::sync::Arc;
+
+use alluvium_compute::testing::store_without_provoked_misses;
+
+use super::{connect, query};
+use crate::Server;
 
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, k int, body text); CREATE INDEX ON t (k);
     INSERT INTO t SELECT n, n, repeat('x', 200) FROM generate_series(1, 300) n;
     SET enable_seqscan = off; SET enable_bitmapscan = off";
+
+/// Returns a server whose pages are all in memory, because a cache miss ends a batch.
+fn server() -> Arc<Server> {
+    crate::testing::server(store_without_provoked_misses(), &std::env::temp_dir())
+}
 
 fn cursor(number: usize) -> String {
     format!("DECLARE c{number} NO SCROLL CURSOR FOR SELECT body FROM t ORDER BY k; FETCH 70 FROM c{number}")
@@ -37,7 +47,9 @@ fn only_fetched_rows_conflict_under_serializable() {
         let update = |id: i32| format!("UPDATE t SET body = '' WHERE id = {id}; COMMIT");
         assert_eq!(query(&mut reader, TABLE), "SET");
         assert!(query(&mut reader, &format!("{begin}; {}", cursor(0))).ends_with("FETCH 70"));
-        assert_eq!(query(&mut writer, &format!("{begin}; {}", update(changed))), "COMMIT");
+        // The writer reads the row that the reader will write, so a conflict on the changed row closes a cycle.
+        assert_eq!(query(&mut writer, &format!("{begin}; SELECT k FROM t WHERE id = 300")), "300 SELECT 1");
+        assert_eq!(query(&mut writer, &update(changed)), "COMMIT");
         assert_eq!(query(&mut reader, &update(300)), outcome);
     }
 }
