@@ -9,7 +9,7 @@ use super::tools::{POSTGRES_PROGRAMS, psql, succeeded};
 /// A running PostgreSQL; ends with the value.
 pub struct Postgres {
     server: Option<Child>,
-    /// The node's listen address.
+    /// The address at which the server listens.
     pub address: SocketAddr,
     programs: PathBuf,
     settings: Vec<String>,

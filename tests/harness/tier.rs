@@ -145,7 +145,7 @@ impl Drop for Tier {
 /// A log service of one node in the test's own process, reached over the network like any other.
 pub struct TestLog {
     pub store: LogStore,
-    /// The node's listen address.
+    /// The address at which the server listens.
     pub address: SocketAddr,
 }
 

@@ -53,9 +53,9 @@ pub struct AccessArguments {
 /// The values of `--audit-failure`.
 #[derive(Clone, Copy, ValueEnum)]
 enum AuditFailure {
-    /// Logins and DDL fail with SQLSTATE 58030.
+    /// They fail with SQLSTATE 58030.
     Refuse,
-    /// Logins and DDL succeed without an audit record.
+    /// They succeed without a record.
     Continue,
 }
 

@@ -53,7 +53,7 @@ struct Shared {
 
 /// A running server; ends when dropped.
 pub struct S3Server {
-    /// The node's listen address.
+    /// The address at which the server listens.
     pub address: SocketAddr,
     shared: Arc<Shared>,
     accepting: JoinHandle<()>,

@@ -25,7 +25,7 @@ pub const RESTORE_POINTS: Collection =
 /// The arguments of `delete`.
 #[derive(Args)]
 pub struct DeleteArguments {
-    /// The name of the index.
+    /// Its name.
     name: String,
     /// Delete it permanently, so that its space is freed and it cannot be brought back.
     #[arg(long)]

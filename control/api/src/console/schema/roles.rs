@@ -115,7 +115,7 @@ struct NewDatabase {
 #[serde(deny_unknown_fields)]
 struct Dropped {
     login: Login,
-    /// The name of the index.
+    /// Its name.
     name: String,
 }
 
