@@ -1,6 +1,7 @@
 //! Operations on shards: their placement, splits, moves and checks.
 
 use alluvium_pageserver::cluster::directory::DirectoryError;
+use alluvium_pageserver::cluster::handover::across_handover;
 use alluvium_pageserver::cluster::record::BranchRecord;
 use alluvium_pageserver::damage::scrub::ScrubReport;
 use alluvium_storage::ShardId;
@@ -84,7 +85,7 @@ impl Storage {
         let mut reports = Vec::new();
         let record = live(&found, branch)?;
         for shard in record.layout.ids().filter(|shard| only.is_none_or(|only| shard.0 == only)) {
-            let report = self.pages.scrub(record.branch, shard, pace).await;
+            let report = across_handover(|| self.pages.scrub(record.branch, shard, pace)).await;
             reports.push((shard.0, report.map_err(|error| Refusal::new(RefusalKind::Unavailable, error.to_string()))?));
         }
         match only.filter(|_| reports.is_empty()) {

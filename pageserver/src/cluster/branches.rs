@@ -10,9 +10,10 @@ use alluvium_logstore::time::{TwoClocks, WallTime};
 use alluvium_storage::commit::Moment;
 use alluvium_storage::layout::MAX_SHARDS;
 use alluvium_storage::{BranchId, Lsn};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout;
 
 use super::directory::{Directory, DirectoryError, Snapshot};
+use super::handover::across_handover;
 use super::record::{BranchRecord, LeaseRecord, MAIN_NAME, MAX_TEXT_BYTES, Placement};
 use super::times::{CLOCKS_DIFFER_US, Located, find_commit, state_at};
 use crate::client::{PageClient, PageError};
@@ -20,10 +21,6 @@ use crate::compaction::Retention;
 
 /// The timeout for looking up the commit time of a point that was given as an LSN. That time is only displayed.
 const COMMIT_TIME_WITHIN: Duration = Duration::from_secs(1);
-/// The time for which a request waits for a shard that is between two page servers.
-const SHARD_MOVES_WITHIN: Duration = Duration::from_secs(3);
-/// The pause between requests to a shard that is moving between page servers.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// Longest lease: a day. It can be renewed.
 const MAX_LEASE: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -109,15 +106,8 @@ impl Branches {
 
     /// Returns the LSN from which the page servers keep the history of a branch.
     async fn horizon_of(&self, branch: BranchId) -> Result<Lsn, DirectoryError> {
-        let deadline = Instant::now() + SHARD_MOVES_WITHIN;
-        loop {
-            match self.pages.status(branch).await {
-                Ok(status) => return Ok(status.horizon_lsn),
-                // The former server of a shard has released it, and the next server has not attached it yet.
-                Err(error) if error.is_transient() && Instant::now() < deadline => sleep(RETRY_PAUSE).await,
-                Err(error) => return Err(unanswered(error)),
-            }
-        }
+        let status = across_handover(|| self.pages.status(branch)).await.map_err(unanswered)?;
+        Ok(status.horizon_lsn)
     }
 
     /// Makes a branch. Page servers begin to serve it within a second.

@@ -23,6 +23,7 @@ pub mod branches;
 pub mod descendants;
 pub mod directory;
 pub mod dormancy;
+pub mod handover;
 mod hedging;
 mod mirror;
 mod names;

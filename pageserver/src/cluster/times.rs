@@ -7,6 +7,7 @@ use alluvium_storage::{BranchId, Lsn};
 use tokio::time::{Instant, sleep};
 
 use super::directory::DirectoryError;
+use super::handover::across_handover;
 use crate::client::{CommitAt, PageClient};
 pub use crate::commit_times::CLOCKS_DIFFER_US;
 
@@ -34,7 +35,7 @@ pub async fn find_commit(
 ) -> Result<CommitAt, DirectoryError> {
     let deadline = Instant::now() + READ_WITHIN;
     loop {
-        let found = pages.commit_at(branch, moment).await;
+        let found = across_handover(|| pages.commit_at(branch, moment)).await;
         let found =
             found.map_err(|error| DirectoryError::Refused(format!("the page servers do not answer: {error}")))?;
         if found.read_lsn >= end {
