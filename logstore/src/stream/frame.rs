@@ -13,7 +13,7 @@ const HEADER_BYTES: usize = 8;
 const READ_BYTES: usize = 64 << 10;
 /// The size up to which payloads are copied out of the read buffer. The log keeps recent groups in memory, and a small
 /// group would otherwise pin the whole buffer.
-const COPIED_BYTES: usize = 8 << 10;
+const COPIED_BYTES: usize = READ_BYTES / 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
@@ -194,7 +194,7 @@ mod tests {
     /// Small payloads are copied, so that keeping one does not keep the whole read buffer.
     #[tokio::test]
     async fn small_payloads_do_not_hold_the_buffer() {
-        let bytes = frame(Kind::Append, &[7; 300]);
+        let bytes = frame(Kind::Append, &[7; 20_000]);
         let mut reader = FrameReader::new(&bytes[..], MAX_PAYLOAD_BYTES);
         let kept = reader.next().await.expect("a whole frame").expect("a frame");
         assert!(reader.buffer.try_reclaim(READ_BYTES), "read into new memory while {} bytes are kept", kept.1.len());
