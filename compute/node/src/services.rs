@@ -22,7 +22,7 @@ impl Services {
     /// Starts the services of a server that `node` has opened. The call must be made within a tokio runtime.
     pub fn start(node: &Node, server: &Arc<Server>) -> Result<Services, HostError> {
         Ok(Services {
-            launcher: Launcher::start(server).map_err(HostError::context("cannot start subscriptions"))?,
+            launcher: Launcher::start(server).map_err(HostError::context("cannot start subscriptions or jobs"))?,
             _maintenance: MaintenanceTasks::start(&node.environment, server),
             _slots: SlotTask::start(&node.environment, server),
         })

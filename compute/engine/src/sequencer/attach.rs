@@ -48,7 +48,7 @@ impl Sequencer {
             let mut inner = self.enter()?;
             let outcome = self.validate(&inner, batch.commit).and_then(|()| {
                 self.batch(&mut inner, Some(batch.commit), &mut [], |writer| {
-                    // Leaves that are freed go there.
+                    // The meta page lists the freed leaves, so it must be in memory before the first change.
                     writer.latest(alluvium_storage::page::meta::META_PAGE)?;
                     for (tree, _) in batch.built {
                         let root = writer.latest(tree.0)?;
@@ -66,10 +66,12 @@ impl Sequencer {
                         }
                     }
                     if has_rows || !stale.is_empty() {
+                        // Another transaction has committed to these trees while the new leaves were being built.
                         return Err(SequencerError::Stale);
                     }
                     let log_bytes: usize = needs.iter().map(ReplacementNeeds::log_bytes_bound).sum();
                     if log_bytes > BATCH_LIMIT_BYTES {
+                        // The pointers to the new leaves must fit into one batch, because only a batch is atomic.
                         return Err(SequencerError::Refused(too_large(log_bytes)));
                     }
                     let prepared = batch
@@ -102,6 +104,7 @@ impl Sequencer {
                 self.commits.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
                 Ok(Attached::Done(lsn))
             }
+            // In the next four cases no page has changed. The caller removes the obstacle outside the sequencer, and tries again.
             Err(SequencerError::Stale) if has_rows => Ok(Attached::NotEmpty),
             Err(SequencerError::Stale) => Ok(Attached::Stale(stale)),
             Err(SequencerError::NotResident(page)) => Ok(Attached::NotResident(page)),

@@ -17,6 +17,9 @@ impl Sequencer {
     /// New pages of trees that this replica reads are kept, too. The log has their whole content, and during a load a page server
     /// has them later than the replica does.
     pub(crate) fn redo_batch(&self, batch: &Batch) -> Result<()> {
+        // The order is checked before any page changes, because a page cannot return to its former version.
+        let applied = self.positions.applied();
+        assert!(applied <= batch.end_lsn, "a batch that ends at {} is replayed after {applied}", batch.end_lsn);
         let mut replaced = Vec::new();
         {
             let mut inner = self.lock_inner();
@@ -30,6 +33,7 @@ impl Sequencer {
                 let page = unsafe { self.cache.change(record.page, is_kept, |_, _| None, changes, &guard) };
                 match page {
                     Some(page) => redo(page, &record.op).map_err(|error| damaged(batch.start_lsn, error.0))?,
+                    // The page is not in memory. Its next reader must fetch a version that includes this batch.
                     None => made.extend(self.cache.outdate(record.page, batch.end_lsn)),
                 }
             }

@@ -9,6 +9,7 @@ use alluvium_storage::Lsn;
 
 use super::{Commit, CommitMode, Inner, Sequencer};
 use crate::dependency::Observed;
+use crate::log::shipper::StopOnPanic;
 
 /// The part of the page cache (1/n) that undurable versions may take before only whole groups are sealed.
 const UNDURABLE_SHARE: u32 = 8;
@@ -20,6 +21,7 @@ impl Sequencer {
     /// that commit is durable.
     pub(crate) fn seal(&self, lsn: Lsn) -> Option<Observed<Lsn>> {
         self.shipper.check().ok()?;
+        let _stop_on_panic = StopOnPanic::new(&self.shipper);
         if lsn > self.positions.sealed() {
             // The commit is in the open group, whose pages are still changed in place. This is usual for a hot row.
             let _inner = self.enter().ok().filter(|_| self.has_room_for_seal())?;

@@ -37,6 +37,7 @@ use crate::engine::Engine;
 use crate::feed::Captured;
 use crate::lock::{LockModes, LockName, OwnerId};
 use crate::log::group_commit::LastWrite;
+use crate::log::shipper::StopOnPanic;
 use crate::private::moved_rows::Moves;
 use crate::private::overlay::Overlay;
 use crate::private::overlay::reservations::Reservations;
@@ -753,6 +754,8 @@ impl Transaction for EngineTransaction {
         }
         let moving = (!state.moves.is_empty()).then(|| self.engine.moved_rows.announce());
         let outcome = self.commit_assembled(&commit);
+        // After a panic, the locks would be released as those of a rollback, and their next holders would overlook this commit.
+        let stop_on_panic = StopOnPanic::new(&self.engine.shipper);
         if outcome.is_ok() {
             self.engine.write_counts.note(&commit);
             self.engine.write_counts.add(&loaded);
@@ -765,6 +768,7 @@ impl Transaction for EngineTransaction {
         // The release of the locks makes waiters test their rows, which they can do only while no commit is moving rows.
         drop(moving);
         self.finish(&mut state, committed);
+        drop(stop_on_panic);
         drop(state);
         // All locks are released: only its own client waits.
         self.engine.backpressure.pay_commit();
