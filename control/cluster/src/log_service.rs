@@ -108,8 +108,9 @@ impl Health {
     pub fn add_log_nodes(&mut self, log: ClusterStatus) {
         for node in log.nodes {
             // A live log node is taken for silent for an instant now and then. The status has asked twice.
-            let is_silent =
-                !node.is_active && self.problems.iter().any(|problem| problem.message.contains(&node.address));
+            let reports_silence =
+                |problem: &Problem| problem.kind == ProblemKind::LogNodeSilent && problem.subject == node.address;
+            let is_silent = !node.is_active && self.problems.iter().any(reports_silence);
             let id = node.node_id.to_string();
             if !is_silent && !matches!(node.role, "leader" | "voter") {
                 let message = format!("log node {id} has no vote yet: it is {} Raft entries behind", node.lag_entries);
