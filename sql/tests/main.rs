@@ -7,6 +7,7 @@ mod scripts;
 
 mod formats;
 mod golden;
+mod monitoring;
 mod planner;
 mod random_views;
 mod sessions;

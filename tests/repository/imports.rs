@@ -39,18 +39,7 @@ const MODULE_ORDERS: &[(&str, &[&str])] = &[
     ),
     (
         "sql/session",
-        &[
-            "format",
-            "monitoring",
-            "plans",
-            "features",
-            "context",
-            "runner",
-            "routines",
-            "client",
-            "functions",
-            "callbacks",
-        ],
+        &["format", "plans", "features", "context", "runner", "routines", "client", "functions", "callbacks"],
     ),
 ];
 

@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use alluvium_base::error::{SqlError, SqlState};
+use alluvium_monitoring::audit::{AuditEvent, AuditLog, AuditRecord};
 use alluvium_process::{CommandError, Context, shell};
-use alluvium_session::{AuditEvent, AuditLog, AuditRecord};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 

@@ -1,8 +1,9 @@
 //! Backend messages of protocol 3.0, appended to an output buffer.
 
 use alluvium_base::error::{ErrorFields, Result, SqlError};
+use alluvium_notifications::Notification;
 use alluvium_planner::plan::OutputColumn;
-use alluvium_session::{Format, Notification, Severity, TransactionStatus};
+use alluvium_session::{Format, Severity, TransactionStatus};
 use alluvium_types::DataType;
 use alluvium_types::text::encoding::Encoding;
 use bytes::BufMut;

@@ -57,7 +57,8 @@ use std::time::Duration;
 
 pub use access::{LoginLimit, RulesFile};
 use alluvium_base::error::{SqlError, SqlState};
-use alluvium_session::{AuditEvent, ConnectionRequest, Server, Severity};
+use alluvium_monitoring::audit::AuditEvent;
+use alluvium_session::{ConnectionRequest, Server, Severity};
 use alluvium_types::text::encoding::Encoding;
 use branches::{BRANCH_SETTING, Relay};
 pub use branches::{Destination, Hosted, OtherBranches};

@@ -3,7 +3,8 @@
 use std::net::SocketAddr;
 
 use alluvium_base::error::SqlError;
-use alluvium_session::{AuditEvent, AuditRecord, Server};
+use alluvium_monitoring::audit::{AuditEvent, AuditRecord};
+use alluvium_session::Server;
 
 /// The maximum logged length of a name from an unauthenticated client. Valid names are never longer.
 const MAX_NAME_BYTES: usize = 63;

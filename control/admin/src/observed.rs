@@ -15,8 +15,9 @@ use alluvium_control::console::{
     Tables, statement_text, time_text,
 };
 use alluvium_inspection::IndexSize;
+use alluvium_monitoring::activity::{ActivityState, SessionActivity};
 use alluvium_process::shell;
-use alluvium_session::{ActivityState, Server, SessionActivity};
+use alluvium_session::Server;
 use alluvium_storage::{PageNo, TreeId};
 use alluvium_syntax::{Disclosure, StatementText};
 use alluvium_transport::secret::Secret;

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use alluvium_base::store::{CacheStatus, Durability, ReplicationStatus};
 use alluvium_control::console::{Dimension, INTERVAL_SECONDS, Interval, Load, Share, StatementCost};
+use alluvium_monitoring::activity::{ActivityState, TransactionCounts};
 use alluvium_process::{load, memory, shell};
-use alluvium_session::{ActivityState, TransactionCounts};
 
 use crate::Observatory;
 use crate::observed::{Observed, listed_text, wait_name};

@@ -5,7 +5,9 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use alluvium_session::{EARLY_EXECUTIONS, EarlyExecution, Server, SessionContext, by_turns};
+use alluvium_monitoring::fair_share::by_turns;
+use alluvium_monitoring::statement_statistics::EARLY_EXECUTIONS;
+use alluvium_session::{EarlyExecution, Server, SessionContext};
 use alluvium_syntax::StatementText;
 use alluvium_types::{DataType, Datum};
 use hashbrown::HashMap;

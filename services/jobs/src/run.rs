@@ -1,13 +1,15 @@
 //! One attempt at a run of a job: its start, its command and its finish.
 
+use std::fmt;
 use std::sync::{Arc, OnceLock, Weak};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::{Interrupt, InterruptReason};
 use alluvium_base::supervision;
+use alluvium_monitoring::activity::ActivityState;
 use alluvium_planner::plan::OutputColumn;
 use alluvium_session::{
-    ActivityState, ConnectionRequest, Fetched, Format, RowSink, Server, Session, SessionContext, TransactionStatus,
+    ConnectionRequest, Fetched, Format, RowSink, Server, Session, SessionContext, TransactionStatus,
 };
 use alluvium_syntax::ast::{Statement, TransactionControl};
 use alluvium_types::Datum;
@@ -22,8 +24,31 @@ use crate::{RETRY_US, is_pausing};
 /// The length at which the message of a run is cut.
 const MAX_MESSAGE_BYTES: usize = 4096;
 
-/// The message of a run that has succeeded, or failed.
-type Outcome = Result<String, String>;
+/// The message of a run that has succeeded, or the reason for its failure.
+type Outcome = Result<String, RunFailure>;
+
+/// The reason why a run failed. Its text is recorded in `cron.job_run_details`.
+#[derive(Debug)]
+enum RunFailure {
+    /// The login or the command failed.
+    Command(SqlError),
+    /// An earlier attempt committed a part of the command, so the command cannot be repeated.
+    PartlyCommitted,
+    /// An earlier attempt was interrupted, and the command is not run again.
+    Interrupted,
+}
+
+impl fmt::Display for RunFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Command(error) => f.write_str(&describe(error)),
+            Self::PartlyCommitted => f.write_str("server restarted after a part of the command had committed"),
+            Self::Interrupted => f.write_str("server restarted"),
+        }
+    }
+}
+
+impl std::error::Error for RunFailure {}
 
 /// The state that a run shares with its scheduler.
 pub(crate) struct RunControl {
@@ -137,16 +162,14 @@ impl JobRun {
         let Some((number, command, committed, receipt)) = started.flatten() else { return Ok(None) };
         let outcome = match (committed, &command) {
             (Some(Progress::Complete(message)), _) => Ok(message),
-            (Some(Progress::Partial), _) => {
-                Err("server restarted after a part of the command had committed".to_owned())
-            }
+            (Some(Progress::Partial), _) => Err(RunFailure::PartlyCommitted),
             (None, Datum::Text(command)) => match session.and_then(|session| run_command(session, command, &receipt)) {
                 Ok(message) => Ok(message),
                 // The log does not answer, which is no failure of the command.
                 Err(error) if matches!(error.code(), "57P03" | "08007") => return Err(error),
-                Err(error) => Err(describe(&error)),
+                Err(error) => Err(RunFailure::Command(error)),
             },
-            (None, _) => Err("server restarted".to_owned()),
+            (None, _) => Err(RunFailure::Interrupted),
         };
         Ok(Some(EndedRun { number, receipt, outcome }))
     }
@@ -185,7 +208,7 @@ impl JobRun {
     /// Records the outcome of a job run. This commit follows the job's own commits in the log, so it is durable only if
     /// they are.
     pub fn finish(&self, EndedRun { number, receipt, outcome }: &EndedRun) -> Result<()> {
-        let (Ok(message) | Err(message)) = outcome;
+        let message = outcome.as_ref().map_or_else(RunFailure::to_string, String::clone);
         let message = literal(&message[..message.floor_char_boundary(MAX_MESSAGE_BYTES)]);
         let id = self.job.id;
         let is_success = outcome.is_ok();

@@ -59,18 +59,22 @@
 
 mod capture;
 mod compile;
+mod consistency;
 mod context;
 pub mod copy;
+mod cursor;
 pub mod engine;
 pub mod events;
 mod expr;
 mod hierarchy;
+pub mod large_objects;
 mod memory;
 mod operators;
 mod read_ahead;
 mod row_writer;
 mod runner;
 mod scroll;
+mod source;
 mod spill;
 pub mod table;
 mod tally;
@@ -90,7 +94,9 @@ use alluvium_storage::spill::SpillSpace;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{Datum, Row};
 pub use capture::TableCapture;
+pub use consistency::ConsistencyCheck;
 pub(crate) use context::Context;
+pub use cursor::{CursorRows, Walk, Walked};
 use events::StatementEvents;
 pub use expr::row_program::RowExpr;
 pub(crate) use expr::row_program::RowProgram;
@@ -103,9 +109,10 @@ pub use read_ahead::{Window, load_by_unique_keys};
 pub(crate) use row_writer::{InsertBuffer, RowWriter};
 pub use runner::StatementRunner;
 pub use scroll::{Keep, Scroll, Scrolled};
+pub use source::Source;
 use spill::{RowBuffer, RowPosition};
 pub use spill::{Spool, entry_sorter, read_tagged, write_tagged};
-pub use trigger::{RowLocators, SystemColumn, TriggerCall};
+pub use trigger::{RowLocators, SystemColumn, TriggerCall, call_builtin_trigger};
 
 use crate::table::RowIds;
 

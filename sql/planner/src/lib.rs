@@ -53,6 +53,7 @@ use alluvium_base::plan_options::ScanMethods;
 
 pub mod binder;
 mod context;
+pub mod dependencies;
 mod explain;
 pub mod logical;
 mod paths;
@@ -64,6 +65,7 @@ mod recheck;
 mod rewrite;
 mod statistics;
 pub mod stored;
+pub mod table_sizes;
 pub mod testing;
 pub mod what_if;
 

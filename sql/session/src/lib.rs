@@ -21,15 +21,17 @@
 //! | module | contents |
 //! |---|---|
 //! | `format` | the small enumerations of the protocol |
-//! | `monitoring` | the activity table, and the statistics of statements, plans and relations |
 //! | `plans` | prepared statements, their plans and the plan cache |
-//! | `features` | the types that hold a session's state: cursors, notifications, advisory locks, the audit and others |
+//! | `features` | the types that hold a session's state: cursors, notices, advisory locks and exported snapshots |
 //! | `context` | [`Server`], [`Service`], and [`SessionContext`], which holds the features by lifetime |
 //! | `runner` | [`Runner`], which plans and runs statements, checks constraints and fires triggers |
 //! | `routines` | the calls of routines, and the statements in their bodies |
 //! | `client` | [`Session`]: transaction blocks, portals, utility statements and COPY |
 //! | `functions` | the built-in functions that need a session |
 //! | `callbacks` | the implementations of the traits through which lower layers call higher ones |
+//!
+//! Sessions report their activity and statistics to [`alluvium_monitoring`], and exchange notifications through
+//! [`alluvium_notifications`].
 //!
 //! Replication, the index advisor and other background work are in the crates of `services/`. Each is a [`Service`], and works through
 //! [`Server::background_session`] and the public methods of [`Session`], [`SessionContext`] and [`Runner`].
@@ -53,12 +55,12 @@
 //!   an open query of the same session reads gets 55006.
 //! - Sessions share one plan cache. An entry is used only while its text, parameter types, role, search path, settings
 //!   and the version of each relation are unchanged (`sql/session/src/plans/cache.rs`).
-//! - A plan records the catalog lookups that made it (`sql/session/src/plans/dependencies.rs`), including statistics and
+//! - A plan records the catalog lookups that made it (`sql/planner/src/dependencies.rs`), including statistics and
 //!   names that were not found. It is checked against the catalog of the session that uses it, so uncommitted DDL,
 //!   rollback and replicas need no invalidation messages.
 //! - Deferred checks and triggers share one log, and run in its order. A check reads the tables as they are when it runs. ROLLBACK TO
 //!   SAVEPOINT cuts back the log, and the record of which events have run (`sql/session/src/runner/constraints/deferred.rs`).
-//! - Notifications are delivered in commit order, after their commit is durable (`sql/session/src/features/notifications/mod.rs`).
+//! - Notifications are delivered in commit order, after their commit is durable (`sql/notifications/src/lib.rs`).
 //!   They stay in the memory and the temporary files of one primary. A listener that falls too far behind is
 //!   terminated; no commit fails because of it.
 
@@ -71,7 +73,6 @@ mod context;
 mod features;
 mod format;
 mod functions;
-mod monitoring;
 mod plans;
 mod routines;
 mod runner;
@@ -93,17 +94,10 @@ pub use context::server::Server;
 pub use context::service::{
     DdlCall, EarlyExecution, Registry, Service, ServiceCall, ServiceWorker, SessionExtension, TransactionExtension,
 };
-pub use features::audit::{AuditEvent, AuditLog, AuditRecord};
 pub use features::exported_snapshots::SnapshotExports;
 pub use features::notices::Notice;
-pub use features::notifications::Notification;
 pub use format::{Format, Severity, TransactionStatus};
 pub use functions::sequences::setval;
-pub use monitoring::activity::{Activity, ActivityState, LAST_CLIENT_PROCESS, Now, SessionActivity, TransactionCounts};
-pub use monitoring::fair_share::by_turns;
-pub use monitoring::locks::lock_entry;
-pub use monitoring::statement_statistics::{CountedStatement, EARLY_EXECUTIONS};
 pub use plans::kinds::dml_of;
 pub use plans::prepared::{CachedPlan, Described, Prepared, hinted_types};
-pub use plans::source::Source;
 pub use runner::Runner;

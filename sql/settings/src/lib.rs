@@ -15,6 +15,7 @@ use alluvium_base::plan_options::{EngineUse, OperatorMethods, ScanMethods};
 mod accepted;
 pub mod assignment;
 pub mod definitions;
+mod entries;
 mod limited;
 mod logging;
 mod saved;

@@ -6,20 +6,28 @@ use super::{Settings, definitions};
 
 /// The saved state of a setting, which is used to undo a SET LOCAL.
 pub struct SavedSetting {
-    /// The position of the setting's definition, or the setting's name if it has no definition.
-    key: Result<usize, String>,
+    key: SettingKey,
     text: Arc<str>,
     /// Whether an earlier SET LOCAL was in effect.
     was_local: bool,
 }
 
+/// The identity of a setting.
+enum SettingKey {
+    /// The position of the setting's definition.
+    Defined(usize),
+    /// The lowercase name of a setting that has no definition.
+    Custom(String),
+}
+
 impl Settings {
     /// Saves the state of a setting that is about to be changed with [`super::Scope::Local`].
     pub fn save(&self, name: &str) -> SavedSetting {
-        let key = definitions::position(name).ok_or_else(|| name.to_ascii_lowercase());
+        let key = definitions::position(name)
+            .map_or_else(|| SettingKey::Custom(name.to_ascii_lowercase()), SettingKey::Defined);
         let (text, was_local) = match &key {
-            Ok(at) => (self.current.texts[*at].clone(), self.after_transaction.contains_key(at)),
-            Err(name) => (
+            SettingKey::Defined(at) => (self.current.texts[*at].clone(), self.after_transaction.contains_key(at)),
+            SettingKey::Custom(name) => (
                 self.current.custom.get(name).cloned().unwrap_or_default(),
                 self.custom_after_transaction.contains_key(name),
             ),
@@ -30,13 +38,13 @@ impl Settings {
     /// Restores a setting to its saved state. A SET without LOCAL that ran in the meantime stays in effect.
     pub fn restore_saved(&mut self, SavedSetting { key, text, was_local }: SavedSetting) {
         match key {
-            Ok(at) if self.after_transaction.contains_key(&at) => {
+            SettingKey::Defined(at) if self.after_transaction.contains_key(&at) => {
                 if !was_local {
                     self.after_transaction.remove(&at);
                 }
                 self.assign_checked(at, text);
             }
-            Err(name) if self.custom_after_transaction.contains_key(&name) => {
+            SettingKey::Custom(name) if self.custom_after_transaction.contains_key(&name) => {
                 if !was_local {
                     self.custom_after_transaction.remove(&name);
                 }

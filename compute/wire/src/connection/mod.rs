@@ -27,7 +27,8 @@ use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{Interrupt, InterruptReason};
-use alluvium_session::{ActivityState, Fetched, Request, SchedulingClass, Session, Severity, TransactionStatus};
+use alluvium_monitoring::activity::ActivityState;
+use alluvium_session::{Fetched, Request, SchedulingClass, Session, Severity, TransactionStatus};
 use alluvium_syntax::ast::ParsedStatement;
 use alluvium_types::MAX_ROW_BYTES;
 use alluvium_types::text::encoding::Encoding;

@@ -11,7 +11,8 @@ use alluvium_base::interrupt::{Interrupt, InterruptReason};
 use alluvium_base::supervision;
 use alluvium_catalog::Oid;
 use alluvium_ddl::{DdlContext, count_pending, run_vector_step};
-use alluvium_session::{LAST_CLIENT_PROCESS, Server, Session, SessionActivity};
+use alluvium_monitoring::activity::{LAST_CLIENT_PROCESS, SessionActivity};
+use alluvium_session::{Server, Session};
 use alluvium_vector::Step;
 use parking_lot::Mutex;
 

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_decoding::protocol::Value;
-use alluvium_session::{CachedPlan, Prepared, Runner, Source};
+use alluvium_executor::Source;
+use alluvium_session::{CachedPlan, Prepared, Runner};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{Datum, Row, text};
 use hashbrown::HashMap;

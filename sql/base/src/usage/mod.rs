@@ -4,7 +4,7 @@
 //! operator ── each row ──▶ execution ── at its end ──▶ session ── when they are read, or many ──▶ server
 //! ```
 //!
-//! Only the last step writes memory that sessions share (`sql/session/src/monitoring/usage/mod.rs`). A reader takes it for every
+//! Only the last step writes memory that sessions share (`sql/monitoring/src/usage/mod.rs`). A reader takes it for every
 //! session, so the counts of an idle one are visible.
 
 mod counters;

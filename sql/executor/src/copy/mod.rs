@@ -11,7 +11,9 @@
 //!
 //! Files are split ([`LineSplitter`]) and parsed ([`LineParser`]) ahead on other threads. Their rows take the same path from there, in order.
 
+mod attempts;
 mod binary;
+pub mod file_state;
 mod input;
 mod line_parser;
 mod options;
@@ -22,6 +24,7 @@ mod split;
 #[cfg(test)]
 mod tests;
 
+pub use attempts::Attempts;
 pub use input::{CopyIn, CopyTarget};
 pub use line_parser::{BadRow, FieldColumn, LineBlock, LineParser, LineSplitter, utf8};
 pub use options::{Columns, CopyFormat, CopyOptions, Header, IgnoreErrors, LogVerbosity};

@@ -11,14 +11,18 @@
 //! The executor records the events, and the [`StatementRunner`](crate::StatementRunner) runs them. A statement that has nothing but
 //! references to check does that by itself (`sql/executor/src/row_writer/references.rs`).
 
+mod actions;
 mod checks;
+mod deferred;
 mod log;
 mod statement;
 
+pub use actions::{action_statement, wanted_values};
 use alluvium_base::error::{Result, SqlError};
 use alluvium_catalog::{Oid, TriggerEvent};
 use alluvium_types::{Datum, Row};
 pub use checks::{Reference, ReferringRow, TakenKey, load_for_checks};
+pub use deferred::{Deferred, DeferredMark, series_of};
 pub use log::{EventLog, EventPosition};
 pub use statement::{StatementEvents, TransitionTables};
 

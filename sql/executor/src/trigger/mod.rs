@@ -3,6 +3,7 @@
 //! BEFORE and INSTEAD OF triggers run at once, nested in the statement. They see the rows that it has written so far. AFTER triggers
 //! are queued with their rows as [events](crate::events).
 
+mod builtin;
 mod system_columns;
 
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use alluvium_catalog::{Table, Trigger, TriggerEvent, TriggerTiming};
 use alluvium_planner::plan::PlannedTrigger;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{Datum, Row, RowType};
+pub use builtin::call_builtin_trigger;
 pub use system_columns::{RowLocators, SystemColumn};
 
 use super::{CompiledExpr, Context};

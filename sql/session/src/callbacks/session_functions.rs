@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::InterruptReason;
 use alluvium_catalog::{Privilege, TEMPORARY_SCHEMA_PREFIX};
+use alluvium_planner::dependencies::find_relation;
 use alluvium_settings::Scope;
 use alluvium_storage::row::RowVersion;
 use alluvium_storage::spill::SpillSpace;
@@ -20,7 +21,6 @@ use alluvium_types::functions::{
 };
 use alluvium_types::{BaseType, DataType, Datum, Inet, Parts, TypeLookup};
 
-use super::system_information::client_of;
 use crate::client::copy::ledger::{forget_file, skip_files};
 use crate::context::service::ServiceCall;
 use crate::context::{SessionContext, formats_of};
@@ -32,7 +32,6 @@ use crate::functions::locks::{blockers_of, call_advisory_function};
 use crate::functions::sequences::{nextval, require_on_sequence, sequence, setval};
 use crate::functions::signals::{signal, sleep, terminate, vacate};
 use crate::functions::transaction_numbers::transaction_information;
-use crate::plans::dependencies::find_relation;
 use crate::routines::{call_function, check_function, open_function, open_text};
 use crate::runner::Runner;
 use crate::runner::triggers::event::rewrite_of_event;
@@ -201,8 +200,8 @@ impl SessionFunctions for SessionContext {
             (F::PgSleepUntil, [Datum::Timestamptz(end)]) => {
                 sleep(self, end.saturating_sub((self.server.clock)()) as f64 / 1e6)
             }
-            (F::InetClientAddr, []) => Ok(client_of(&self.activity).0.map_or(Datum::Null, Datum::Inet)),
-            (F::InetClientPort, []) => Ok(client_of(&self.activity).1.map_or(Datum::Null, Datum::Int4)),
+            (F::InetClientAddr, []) => Ok(self.activity.client_address().0.map_or(Datum::Null, Datum::Inet)),
+            (F::InetClientPort, []) => Ok(self.activity.client_address().1.map_or(Datum::Null, Datum::Int4)),
             (F::InetServerAddr, []) => Ok(Inet::with_port(&self.activity.server).0.map_or(Datum::Null, Datum::Inet)),
             (F::InetServerPort, []) => Ok(Inet::with_port(&self.activity.server).1.map_or(Datum::Null, Datum::Int4)),
             (F::PgBlockingPids, [Datum::Int4(process)]) => {

@@ -6,22 +6,19 @@ use alluvium_base::error::Result;
 use alluvium_base::usage::{Counters, DatabaseUsage, IoUsage};
 use alluvium_catalog::Privilege;
 use alluvium_catalog::temporary::is_temporary_oid;
-use alluvium_settings::{DEFINITIONS, Kind, Settings};
+use alluvium_settings::Settings;
 use alluvium_storage::TreeId;
-use alluvium_syntax::Disclosure;
+use alluvium_types::TypeLookup;
 use alluvium_types::functions::system::information::{
     Activity, CursorEntry, EngineTable, LockEntry, PreparedStatementEntry, SequencePosition, Setting, StatementTotals,
     SystemInformation, TableAnalyses,
 };
 use alluvium_types::functions::{EvalContext, FunctionRows};
-use alluvium_types::{Inet, TypeLookup};
 
 use crate::client::copy::ledger::ledger_rows;
 use crate::context::SessionContext;
 use crate::functions::locks::lock_entries;
 use crate::functions::sequences::{position_of, sequence};
-use crate::monitoring::activity::{ActivityState, SessionActivity};
-use crate::monitoring::locks::wait_event;
 use crate::runner::triggers::event::{commands_of_event, drops_of_event};
 
 impl SystemInformation for SessionContext {
@@ -131,35 +128,7 @@ impl SystemInformation for SessionContext {
         let sessions = clients.iter().map(|session| (session, None));
         sessions
             .chain(workers.iter().map(|worker| (&worker.activity, Some(worker.backend_type))))
-            .map(|(session, worker)| {
-                let now = session.now.lock().clone();
-                let (address, port) = client_of(session);
-                Activity {
-                    pid: session.process as i32,
-                    database: session.database_oid,
-                    role: session.role_oid,
-                    application_name: now.application_name.to_string(),
-                    client_address: address,
-                    client_port: port,
-                    encryption: session.encryption.clone(),
-                    backend_start_us: session.started_us,
-                    transaction_start_us: now.transaction_started_us,
-                    query_start_us: Some(now.query_started_us),
-                    state_change_us: Some(now.query_started_us),
-                    state: now.state.as_str().to_owned(),
-                    wait_event: match locks.iter().find(|lock| !lock.granted && lock.process == session.process) {
-                        Some(lock) => Some(wait_event(lock)),
-                        None if now.state == ActivityState::Active => {
-                            let event = session.interrupt.wait().map(alluvium_base::interrupt::Wait::event);
-                            event.map(|(kind, name)| (kind.to_owned(), name.to_owned()))
-                        }
-                        None => Some(("Client".to_owned(), "ClientRead".to_owned())),
-                    },
-                    sender: now.sender,
-                    worker,
-                    query: now.query.show(Disclosure::WithoutPasswords).into_owned(),
-                }
-            })
+            .map(|(session, worker)| session.entry(worker, &locks))
             .collect()
     }
 
@@ -189,40 +158,7 @@ impl SystemInformation for SessionContext {
 
     fn settings(&self) -> Vec<Setting> {
         let settings: Settings = self.settings().clone();
-        DEFINITIONS
-            .iter()
-            .map(|definition| {
-                let (kind, unit, min, max, words) = match definition.kind {
-                    Kind::Bool => ("bool", None, None, None, Vec::new()),
-                    Kind::Integer { min, max, unit } => {
-                        ("integer", unit.as_str(), Some(min.to_string()), Some(max.to_string()), Vec::new())
-                    }
-                    Kind::Real => ("real", None, None, None, Vec::new()),
-                    Kind::Enum(words) => {
-                        ("enum", None, None, None, words.iter().map(|&word| word.to_owned()).collect())
-                    }
-                    Kind::Text | Kind::Lsn | Kind::Encoding | Kind::TimeZone | Kind::DateStyle | Kind::SearchPath => {
-                        ("string", None, None, None, Vec::new())
-                    }
-                };
-                let value = settings.raw(definition.name);
-                Setting {
-                    name: definition.name.to_owned(),
-                    source: settings.source(definition.name).as_str().to_owned(),
-                    value: value.to_owned(),
-                    unit: unit.map(str::to_owned),
-                    category: "Alluvium".to_owned(),
-                    description: definition.description.to_owned(),
-                    context: definition.context.as_str().to_owned(),
-                    kind: kind.to_owned(),
-                    min,
-                    max,
-                    enum_values: words,
-                    boot_value: definition.default.to_owned(),
-                    reset_value: settings.reset_value(definition.name).to_string(),
-                }
-            })
-            .collect()
+        settings.entries()
     }
 
     fn tree_rows(&self, tree: TreeId) -> Option<f64> {
@@ -254,9 +190,4 @@ impl SystemInformation for SessionContext {
     fn sequence_position(&self, sequence: u32) -> Option<SequencePosition> {
         position_of(self, self.catalog().ok()?.sequence(sequence)?).ok()
     }
-}
-
-/// Address and port of a session's client.
-pub(super) fn client_of(session: &SessionActivity) -> (Option<Arc<Inet>>, Option<i32>) {
-    Inet::with_port(&session.client)
 }

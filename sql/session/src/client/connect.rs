@@ -5,6 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::Interrupt;
 use alluvium_catalog::{Database, Oid, POSTGRES_DATABASE_OID, Privilege, denied};
+use alluvium_monitoring::activity::{ActivityState, Now, SessionActivity, TransactionCounts};
 use alluvium_settings::{Scope, SettingRole, Settings, Source, assignment};
 use alluvium_types::functions::system::access::Encryption;
 use hashbrown::HashMap;
@@ -15,7 +16,6 @@ use crate::context::SessionContext;
 use crate::context::identity::set_role;
 use crate::context::server::Server;
 use crate::format::Severity;
-use crate::monitoring::activity::{ActivityState, Now, SessionActivity, TransactionCounts};
 
 /// The startup parameters of an authenticated client.
 #[derive(Clone, Debug, Default)]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_executor::Keep;
+use alluvium_executor::{CursorRows, Keep};
 use alluvium_planner::plan::OutputColumn;
 use alluvium_syntax::ast::{DeclareCursor, FetchDirection, Ident, ParsedStatement};
 use alluvium_types::functions::system::information::{CursorEntry, PreparedStatementEntry};
@@ -13,7 +13,6 @@ use parking_lot::Mutex;
 use super::Session;
 use super::portal::State;
 use super::utility::{Utility, done};
-use crate::features::cursors::rows::CursorRows;
 use crate::features::cursors::{cannot_run, missing_cursor};
 use crate::plans::nested_statement::Parameters;
 use crate::runner::cursors::{Fetching, duplicate_cursor, walk};

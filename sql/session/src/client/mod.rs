@@ -21,6 +21,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use alluvium_base::error::SqlError;
+use alluvium_notifications::Notification;
 use alluvium_storage::Lsn;
 use hashbrown::HashMap;
 
@@ -32,7 +33,6 @@ use self::statement_log::LoggedRequest;
 use self::timing::Uncommitted;
 use crate::context::SessionContext;
 use crate::features::notices::Notice;
-use crate::features::notifications::Notification;
 use crate::format::{Severity, TransactionStatus};
 use crate::plans::prepared::NamedStatement;
 

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use alluvium_monitoring::plan_history::{RecordedPlan, TOO_LARGE, Uses, clipped};
+use alluvium_monitoring::statement_statistics::Call;
 use alluvium_settings::TrackedStatements;
 use alluvium_types::Datum;
 
 use super::Session;
 use crate::context::SessionContext;
 use crate::context::service::EarlyExecution;
-use crate::monitoring::plan_history::{RecordedPlan, TOO_LARGE, Uses, clipped};
-use crate::monitoring::statement_statistics::Call;
 use crate::plans::prepared::{CachedPlan, Prepared};
 
 /// A client's statement that has ended, and is counted in `pg_stat_statements` together with the commit that follows

@@ -111,7 +111,7 @@ impl Session {
                 }
                 None => Err(SqlError::internal("a planned statement was run as a utility statement")),
             },
-            Statement::Discard(target) => self.discard(*target),
+            Statement::Discard(target) => self.discard(*target, parsed),
             Statement::Lock(_) if !self.is_in_block(parsed) => Err(SqlError::new(
                 SqlState::NO_ACTIVE_SQL_TRANSACTION,
                 "LOCK TABLE can only be used in transaction blocks",
@@ -269,10 +269,10 @@ impl Session {
         })
     }
 
-    fn discard(&mut self, target: DiscardTarget) -> Result<Utility> {
+    fn discard(&mut self, target: DiscardTarget, parsed: &ParsedStatement) -> Result<Utility> {
         match target {
             DiscardTarget::All => {
-                if self.transaction_status() != TransactionStatus::Idle {
+                if self.is_in_block(parsed) {
                     return Err(SqlError::new(
                         SqlState::ACTIVE_SQL_TRANSACTION,
                         "DISCARD ALL cannot run inside a transaction block",

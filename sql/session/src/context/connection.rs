@@ -5,6 +5,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 
 use alluvium_catalog::{CatalogChanges, Derived, Oid, SequenceSession, TemporaryObjects};
+use alluvium_monitoring::activity::SessionActivity;
+use alluvium_monitoring::audit::SessionAudit;
+use alluvium_monitoring::usage::UsageSource;
+use alluvium_notifications::{Inbox, Listener};
 use alluvium_settings::Settings;
 use alluvium_storage::spill::SpillSpace;
 use alluvium_types::TidAliases;
@@ -16,13 +20,8 @@ use super::history::PastState;
 use super::server::Server;
 use super::service::SessionExtensions;
 use crate::features::advisory_locks::AdvisoryLocks;
-use crate::features::audit::SessionAudit;
 use crate::features::cursors::Cursors;
 use crate::features::notices::Notices;
-use crate::features::notifications::Listener;
-use crate::features::notifications::inbox::Inbox;
-use crate::monitoring::activity::SessionActivity;
-use crate::monitoring::usage::UsageSource;
 use crate::plans::prepared::NamedStatement;
 use crate::plans::validated::ValidatedPlans;
 
@@ -65,7 +64,8 @@ impl ConnectionState {
         let interrupt = &activity.interrupt;
         let database = activity.database_oid;
         let spill_space = server.new_spill_space();
-        let inbox = Inbox::new(interrupt.clone(), server.new_spill_space(), server.clock.clone());
+        let inbox =
+            Inbox::new(interrupt.clone(), server.new_spill_space(), server.clock.clone(), server.channels.limits());
         Self {
             past: PastState::new(&settings),
             settings: Mutex::new(settings),

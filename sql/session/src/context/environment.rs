@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use alluvium_catalog::{Catalog, Oid};
+use alluvium_planner::dependencies::PlanEnvironment;
 
 use super::SessionContext;
-use crate::plans::dependencies::PlanEnvironment;
 use crate::plans::prepared::{CachedPlan, Prepared};
 
 /// A plan environment, and the inputs that it was computed from.

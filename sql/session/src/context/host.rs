@@ -4,13 +4,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
+use alluvium_monitoring::audit::AuditLog;
 use alluvium_storage::Lsn;
 use alluvium_storage::object::ObjectStore;
 use alluvium_storage::spill::FreeBytes;
 use alluvium_types::functions::system::access::RuleEntry;
 use alluvium_types::functions::system::ingest::StoreEntry;
-
-use crate::features::audit::AuditLog;
 
 /// The resources that the host program provides to the SQL server. The `with_…` methods of the server set them.
 pub(crate) struct Host {

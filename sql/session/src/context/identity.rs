@@ -3,6 +3,7 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::{Catalog, Oid, Privilege};
+use alluvium_monitoring::audit::AuditEvent;
 use alluvium_settings::{
     AS_OF, Context as SettingContext, DDL_OWNER, Definition, Scope, SettingRole, Settings, assignment,
 };
@@ -12,7 +13,6 @@ use alluvium_types::text_search::objects::DEFAULT_SETTING;
 
 use super::SessionContext;
 use super::frames::{FrameKind, FrameRole};
-use crate::features::audit::AuditEvent;
 
 impl SessionContext {
     /// Returns the OID of the role whose privileges apply (`current_user`).

@@ -8,15 +8,15 @@ use std::sync::Arc;
 use alluvium_base::error::Result;
 use alluvium_base::store::{SavepointId, Transaction};
 use alluvium_catalog::CatalogChanges;
+use alluvium_executor::events::DeferredMark;
+use alluvium_executor::large_objects::Descriptors;
+use alluvium_notifications::{Announcements, AnnouncementsMark, Announcing};
 use alluvium_settings::{Scope, Settings};
 use alluvium_storage::Lsn;
 
 use super::SessionContext;
 use super::connection::ConnectionState;
 use super::transaction::TransactionState;
-use crate::features::deferred::DeferredMark;
-use crate::features::descriptors::Descriptors;
-use crate::features::notifications::{Announcements, AnnouncementsMark, Announcing};
 
 /// A point to which a transaction and the state of its session can return.
 pub struct Savepoint {

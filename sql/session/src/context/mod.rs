@@ -31,6 +31,8 @@ use std::sync::{Arc, OnceLock, Weak};
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::{Interrupt, Login};
 use alluvium_catalog::{Catalog, Oid};
+use alluvium_monitoring::activity::{ActivityState, SessionActivity};
+use alluvium_monitoring::usage::SessionUsage;
 use alluvium_settings::{SettingRole, Settings};
 use alluvium_storage::spill::SpillSpace;
 use alluvium_syntax::StatementText;
@@ -43,8 +45,6 @@ use self::server::Server;
 use self::service::SessionExtension;
 use self::statement::StatementState;
 use self::transaction::TransactionState;
-use crate::monitoring::activity::{ActivityState, SessionActivity};
-use crate::monitoring::usage::SessionUsage;
 use crate::plans::prepared::NamedStatement;
 
 /// The session state that is shared by everything that runs for the session.

@@ -10,19 +10,18 @@ use alluvium_catalog::{CatalogManager, Oid, POSTGRES_DATABASE_OID, PlanPeriod};
 use alluvium_executor::OperatorMemory;
 use alluvium_executor::engine::Engine;
 use alluvium_executor::table::RowIds;
+use alluvium_monitoring::activity::Activity;
+use alluvium_monitoring::audit::AuditLog;
+use alluvium_monitoring::copies::RunningCopies;
+use alluvium_monitoring::statement_statistics::{CountedStatement, StatementStatistics};
+use alluvium_monitoring::usage::UsageStatistics;
+use alluvium_notifications::Channels;
 use alluvium_storage::spill::{FreeBytes, SpillSpace};
-use alluvium_syntax::StatementText;
 use alluvium_types::functions::system::information::EngineTable;
 
 use super::host::{AccessFile, History, Host, NamedStores};
 use super::service::{Service, Services};
-use crate::features::audit::AuditLog;
 use crate::features::exported_snapshots::{ExportedSnapshots, SnapshotExports};
-use crate::features::notifications::Channels;
-use crate::monitoring::activity::Activity;
-use crate::monitoring::copies::RunningCopies;
-use crate::monitoring::statement_statistics::{CountedStatement, StatementStatistics};
-use crate::monitoring::usage::UsageStatistics;
 use crate::plans::cache::PlanCache;
 
 /// State shared by all sessions of one compute.
@@ -210,18 +209,7 @@ impl Server {
 
     /// The statistics of clients' statements since startup or the last reset.
     pub fn statement_totals(&self) -> Vec<CountedStatement> {
-        let of_clients = self.statements.all().into_iter().filter(|totals| !totals.is_nested);
-        let counted = of_clients.map(|totals| CountedStatement {
-            role: totals.role,
-            database: totals.database,
-            id: totals.id,
-            text: StatementText::new(totals.text),
-            calls: totals.calls,
-            rows: totals.rows,
-            total_ms: totals.total_ms,
-            mean_ms: totals.mean_ms,
-        });
-        counted.collect()
+        self.statements.of_clients()
     }
 
     /// Returns the OID of a database. Fails with 3D000 for an unknown one. May wait for pages.

@@ -17,6 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use alluvium_base::error::Result;
 use alluvium_catalog::Oid;
+use alluvium_monitoring::activity::SessionActivity;
 use alluvium_planner::ExplainOptions;
 use alluvium_syntax::ast::Ddl;
 use alluvium_types::Datum;
@@ -26,7 +27,6 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 
 use super::SessionContext;
-use crate::monitoring::activity::SessionActivity;
 use crate::plans::prepared::Prepared;
 
 /// A part of the server that another crate implements. The value holds the state that all sessions share.

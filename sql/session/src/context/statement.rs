@@ -4,11 +4,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Weak};
 
 use alluvium_catalog::Oid;
+use alluvium_planner::dependencies::PlanningReads;
 use alluvium_types::functions::system::information::{CursorEntry, PreparedStatementEntry};
 use parking_lot::Mutex;
 
 use super::frames::Frames;
-use crate::plans::dependencies::PlanningReads;
 
 /// The state of the running statements. Statements nest, and open queries overlap, so no single moment ends this state. Instead each
 /// value belongs to the call or the guard that has set it, and ends with that.

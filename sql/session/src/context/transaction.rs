@@ -6,16 +6,16 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::Transaction;
 use alluvium_catalog::persistence::transaction_number::{NumberSource, TransactionNumbers};
+use alluvium_executor::events::Deferred;
+use alluvium_executor::large_objects::Descriptors;
+use alluvium_notifications::Announcements;
 use alluvium_storage::row::RowVersion;
 use alluvium_types::Datum;
 use parking_lot::{MappedMutexGuard, MutexGuard};
 
 use super::SessionContext;
 use super::service::TransactionExtension;
-use crate::features::deferred::Deferred;
-use crate::features::descriptors::Descriptors;
 use crate::features::exported_snapshots::SnapshotExports;
-use crate::features::notifications::Announcements;
 
 /// The state of one transaction. It is made at BEGIN and dropped at the end, so no value can reach the next transaction.
 ///

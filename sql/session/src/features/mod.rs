@@ -3,10 +3,6 @@
 //! `sql/session/src/context/lifecycle.rs` tells them of commits, rollbacks, savepoints and the end of the session.
 
 pub(crate) mod advisory_locks;
-pub(crate) mod audit;
 pub(crate) mod cursors;
-pub(crate) mod deferred;
-pub(crate) mod descriptors;
 pub(crate) mod exported_snapshots;
 pub(crate) mod notices;
-pub(crate) mod notifications;

@@ -2,13 +2,13 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{AdvisoryKey, LockTarget, WaitPolicy};
+use alluvium_monitoring::locks::lock_entry;
 use alluvium_types::Datum;
 use alluvium_types::functions::SessionFunction as F;
 use alluvium_types::functions::system::information::LockEntry;
 
 use crate::context::SessionContext;
 use crate::format::Severity;
-use crate::monitoring::locks::lock_entry;
 
 /// Calls `pg_advisory_…` and `pg_try_advisory_…`; `None` when the function is none of them.
 pub(crate) fn call_advisory_function(context: &SessionContext, function: F, args: &[Datum]) -> Result<Option<Datum>> {

@@ -6,11 +6,11 @@ use alluvium_base::blocking;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::InterruptReason;
 use alluvium_catalog::{Oid, SIGNAL_BACKEND_OID};
+use alluvium_monitoring::activity::SessionActivity;
 use alluvium_types::Datum;
 
 use crate::context::SessionContext;
 use crate::format::Severity;
-use crate::monitoring::activity::SessionActivity;
 
 /// Time between two checks for the end of a session.
 const POLL_MS: u64 = 10;

@@ -7,7 +7,7 @@
 //! mere values of point work (`… WHERE id = 5`, `INSERT … VALUES (1, 'a')`) may the next statement differ in them: they
 //! become parameters, with the types that the literals have (`alluvium_syntax::shape`).
 //!
-//! **Invalidation:** an entry records every relation that it was planned with, by OID and version ([`PlanDependencies`]). It is
+//! **Invalidation:** an entry records every relation that it was planned with, by OID and version (`PlanDependencies`). It is
 //! used only if all of them are the same in the catalog of the session that asks; another table's DDL does not touch
 //! it.
 //!
@@ -25,9 +25,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use alluvium_base::read_mostly::ReadMostly;
+use alluvium_planner::dependencies::PlanEnvironment;
 use hashbrown::HashTable;
 
-use super::dependencies::PlanEnvironment;
 use super::prepared::Prepared;
 
 /// The number of shards. An update copies only one shard.

@@ -1,11 +1,8 @@
 //! Prepared statements, their plans, and the cache through which sessions share them. The runner makes the plans.
 
 pub(crate) mod cache;
-pub(crate) mod dependencies;
 pub(crate) mod kinds;
 pub(crate) mod nested_statement;
 pub(crate) mod prepared;
-pub(crate) mod source;
-pub(crate) mod table_sizes;
 pub(crate) mod validated;
 pub(crate) mod variants;

@@ -4,13 +4,13 @@ use std::sync::{Arc, OnceLock};
 
 use alluvium_base::store::CursorMark;
 use alluvium_catalog::Oid;
+use alluvium_monitoring::statement_statistics::Shaped;
 use alluvium_planner::binder::{CURSOR_LOCATOR, Variables, procedure_query};
 use alluvium_syntax::ast::ParsedStatement;
 use alluvium_types::{DataType, Datum};
 use parking_lot::Mutex;
 
 use super::prepared::Prepared;
-use crate::monitoring::statement_statistics::Shaped;
 
 /// A statement of a routine's body, with its plans.
 pub(crate) struct NestedStatement {

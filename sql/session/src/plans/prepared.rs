@@ -7,22 +7,21 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::Transaction;
 use alluvium_base::supervision::unsupervised;
 use alluvium_catalog::Catalog;
+use alluvium_monitoring::plan_history::RecordedPlan;
+use alluvium_monitoring::statement_statistics::Shaped;
 use alluvium_planner::binder::Variables;
+use alluvium_planner::dependencies::{PlanDependencies, PlanEnvironment};
 use alluvium_planner::plan::{Expr, OutputColumn};
-use alluvium_planner::{PlannedStatement, StatementKind};
+use alluvium_planner::{PlannedStatement, StatementKind, table_sizes};
 use alluvium_storage::TreeId;
 use alluvium_syntax::ast::ParsedStatement;
 use alluvium_types::functions::{EvalContext, Routine, RoutineBody};
 use alluvium_types::{DataType, Datum};
 use parking_lot::Mutex;
 
-use super::dependencies::{PlanDependencies, PlanEnvironment};
 use super::kinds::takes_values;
 use super::nested_statement::NestedStatement;
-use super::table_sizes;
 use super::variants::Variants;
-use crate::monitoring::plan_history::RecordedPlan;
-use crate::monitoring::statement_statistics::Shaped;
 
 /// The maximum number of generic plans of one statement. Sessions may run the statement with different search paths.
 const MAX_GENERIC_PLANS: usize = 4;

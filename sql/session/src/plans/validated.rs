@@ -5,9 +5,9 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use alluvium_catalog::Catalog;
+use alluvium_planner::dependencies::PlanEnvironment;
 use hashbrown::HashMap;
 
-use super::dependencies::PlanEnvironment;
 use super::prepared::{CachedPlan, Prepared};
 
 /// The maximum number of validated plans in one session. Beyond it, all plans are validated again.

@@ -10,17 +10,15 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_executor::{Execution, Keep};
+use alluvium_executor::{CursorRows, Execution, Keep, Source, Walk};
 use alluvium_syntax::ast::{DeclareCursor, Dml, FetchDirection, ParsedStatement, Statement};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{Datum, Row};
 use parking_lot::Mutex;
 
 use super::Runner;
-use crate::features::cursors::rows::{CursorRows, Walk};
 use crate::features::cursors::{Cursor, cannot_run};
 use crate::plans::nested_statement::{CursorQuery, CursorTable, Parameters};
-use crate::plans::source::Source;
 
 /// The name and the options of a new cursor.
 #[derive(Default)]

@@ -24,13 +24,12 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError};
 use alluvium_base::store::{Statement, StatementMode, Transaction};
 use alluvium_catalog::Oid;
-use alluvium_executor::{ExecContext, Execution};
+use alluvium_executor::{ExecContext, Execution, Source};
 use alluvium_types::Datum;
 use alluvium_types::functions::EvalContext;
 
 use crate::context::SessionContext;
 use crate::plans::prepared::CachedPlan;
-use crate::plans::source::Source;
 
 /// Plans and runs statements in the transaction of a session. It must not be used after that transaction has ended.
 #[derive(Clone)]

@@ -10,7 +10,9 @@ use alluvium_base::store::TableLockMode;
 use alluvium_catalog::Catalog;
 use alluvium_executor::engine::Engine;
 use alluvium_planner::binder::{VariableScope, Variables};
+use alluvium_planner::dependencies::PlanDependencies;
 use alluvium_planner::plan::OutputColumn;
+use alluvium_planner::table_sizes::TableSizes;
 use alluvium_planner::{OtherEngine, PlanContext, PlannedStatement};
 use alluvium_syntax::ast::{ParsedStatement, Statement, TransactionControl};
 use alluvium_types::{DataType, Datum};
@@ -18,11 +20,9 @@ use alluvium_types::{DataType, Datum};
 use super::Runner;
 use crate::context::SessionContext;
 use crate::plans::cache::KeyRef;
-use crate::plans::dependencies::PlanDependencies;
 use crate::plans::kinds::dml_of;
 use crate::plans::nested_statement::Parameters;
 use crate::plans::prepared::{CachedPlan, Prepared, hinted_types, oids};
-use crate::plans::table_sizes::TableSizes;
 use crate::plans::variants::Variants;
 
 impl Runner {

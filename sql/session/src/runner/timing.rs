@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_base::page_reads::PageReads;
+use alluvium_monitoring::statement_statistics::{Call, Shaped};
 use alluvium_settings::TrackedStatements;
 
 use crate::context::SessionContext;
-use crate::monitoring::statement_statistics::{Call, Shaped};
 
 /// The measurement of a nested statement. Dropping the measurement counts the statement, unless the statement has
 /// failed.

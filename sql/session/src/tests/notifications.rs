@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use alluvium_notifications::{Channels, Limits};
+
 use super::{connect, query, server, server_with_clock};
 use crate::Session;
 
@@ -38,7 +40,9 @@ fn notifications_follow_the_commit() {
 fn notifications_spill_and_only_a_listener_pays_for_its_backlog() {
     let now_us = Arc::new(AtomicI64::new(0));
     let clock = now_us.clone();
-    let server = server_with_clock(Arc::new(move || clock.load(Ordering::Relaxed)));
+    let mut server = server_with_clock(Arc::new(move || clock.load(Ordering::Relaxed)));
+    let limits = Limits { backlog_bytes: 4 << 20, file_blocks: 8 };
+    Arc::get_mut(&mut server).unwrap().channels = Arc::new(Channels::with_limits(limits));
     let mut sender = connect(&server);
     let mut reader = connect(&server);
     let mut idle = connect(&server);

@@ -30,8 +30,8 @@ pub use self::writes::StatementWrites;
 use crate::error::Result;
 use crate::store::Transaction;
 
-/// The identifier of a statement within its transaction: the position in the transaction's sequence at which the
-/// statement began.
+/// The identifier of a statement within its transaction. Statements and savepoints share one counter, and are numbered in
+/// the order in which they begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct StatementId(pub u64);
 

@@ -8,11 +8,11 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{Direction, KeyRange, TableLockMode, Transaction, WaitPolicy};
 use alluvium_catalog::persistence::ledger::{FileState, LedgerEntry};
 use alluvium_catalog::{Oid, Table, denied};
+use alluvium_executor::copy::Attempts;
 use alluvium_types::functions::FunctionRows;
 use alluvium_types::functions::system::information::SystemInformation;
 use alluvium_types::{Datum, Row};
 
-use super::attempts::Attempts;
 use super::stores::STORE_SCHEME;
 use crate::context::SessionContext;
 use crate::runner::Runner;

@@ -1,6 +1,5 @@
 //! The COPY statement.
 
-mod attempts;
 pub(crate) mod export;
 pub(crate) mod from;
 pub(crate) mod ledger;

@@ -10,13 +10,13 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{Direction, KeyRange, TableLockMode, WaitPolicy};
 use alluvium_catalog::persistence::ledger::{FileState, LedgerEntry};
 use alluvium_catalog::{Oid, Privilege, Table};
-use alluvium_executor::copy::CopyOptions;
+use alluvium_executor::copy::file_state::{is_outdated, reason, state_after};
+use alluvium_executor::copy::{Attempts, CopyOptions};
 use alluvium_executor::engine::Listing;
 use alluvium_storage::TreeId;
 use alluvium_storage::object::ForeignObject;
 use alluvium_syntax::ast::{CopyRelation, CopyStatement, Ident, QualifiedName};
 
-use super::attempts::Attempts;
 use super::from::column_positions;
 use super::ledger::{MAX_URL_BYTES, lock_ledger};
 use super::stores::StoreUrl;
@@ -24,8 +24,6 @@ use crate::client::Session;
 use crate::format::Severity;
 use crate::runner::Runner;
 
-/// The maximum length of each line of the problem description that is recorded for a file. Longer lines are truncated.
-const MAX_REASON_BYTES: usize = 1024;
 /// The failure reason that is recorded for a file that has used up its attempts.
 const UNFINISHED: &str = "XX000: the server or the session has ended twice while this file was being loaded";
 
@@ -273,40 +271,4 @@ impl Run<'_> {
     fn warn(&self, message: String, detail: &str) {
         self.session.notify(Severity::Warning, SqlError::new(SqlState::WARNING, message).with_detail(detail));
     }
-}
-
-/// Returns whether a listed file must be processed although the ledger of loaded files has an entry for it.
-fn is_outdated(entry: &LedgerEntry, object: &ForeignObject) -> bool {
-    match entry.state {
-        FileState::Changed | FileState::Skipped => false,
-        FileState::Unreadable => true,
-        FileState::Loaded | FileState::Failed => {
-            entry.bytes != object.bytes()
-                || entry.e_tag.as_deref().zip(object.e_tag()).is_some_and(|(old, new)| old != new)
-        }
-    }
-}
-
-/// The state of a file whose load has failed; `None` if the cause is not the file: an outage, a lock, a privilege, a cancellation.
-fn state_after(error: &SqlError, earlier_reason: Option<&str>) -> Option<FileState> {
-    match (&error.code()[..2], error.code()) {
-        (_, "58P01") => Some(FileState::Unreadable),
-        // The cause may be the file or the moment, so the next run tries once more.
-        (_, code @ ("53200" | "XX000")) => {
-            let is_repeated = earlier_reason.is_some_and(|reason| reason.starts_with(code));
-            Some(if is_repeated { FileState::Failed } else { FileState::Unreadable })
-        }
-        // Unsupported encodings, bad values, violations, limits, and the exceptions of triggers.
-        ("0A" | "21" | "22" | "23" | "44" | "54" | "P0", _) => Some(FileState::Failed),
-        // The columns of a Parquet file do not fit.
-        (_, "42702" | "42703" | "42804") => Some(FileState::Failed),
-        _ => None,
-    }
-}
-
-fn reason(error: &SqlError) -> String {
-    let fields = error.fields();
-    let lines = [Some(error.message()), fields.detail.as_deref(), fields.context.as_deref()];
-    let cut = lines.into_iter().flatten().map(|line| &line[..line.floor_char_boundary(MAX_REASON_BYTES)]);
-    format!("{}: {}", error.code(), cut.collect::<Vec<_>>().join("\n")).replace('\0', "")
 }

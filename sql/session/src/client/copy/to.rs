@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
+use alluvium_executor::Source;
 use alluvium_executor::copy::{CopyOut, CopyProgress};
 use alluvium_executor::engine::ParquetFile;
 use alluvium_types::Row;
 use alluvium_types::functions::EvalContext;
-
-use crate::plans::source::Source;
 
 /// The maximum size of a message that carries a piece of a file.
 const PIECE_BYTES: usize = 64 << 10;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::{Function, Oid};
 use alluvium_executor::TriggerCall;
+use alluvium_planner::dependencies::PlanEnvironment;
 use alluvium_plpgsql::{Call, Declaration, Emit, Host, Instance, Parameter, Program, RoutineKind, Types};
 use alluvium_syntax::ast::Do;
 use alluvium_types::functions::Volatility;
@@ -13,7 +14,6 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 
 use super::{Nested, Snapshot};
-use crate::plans::dependencies::PlanEnvironment;
 use crate::routines::Invocation;
 use crate::routines::frame::in_routine;
 use crate::runner::Runner;

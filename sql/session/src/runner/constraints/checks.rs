@@ -9,7 +9,7 @@ use alluvium_base::error::Result;
 use alluvium_catalog::{Deferral, ForeignKeyAction, Oid};
 use alluvium_executor::Window;
 use alluvium_executor::events::{
-    Event, EventPosition, Reference, ReferringRow, StatementEvents, TakenKey, load_for_checks,
+    Event, EventPosition, Reference, ReferringRow, StatementEvents, TakenKey, load_for_checks, series_of,
 };
 use alluvium_executor::table::{ForeignKeyAccess, WrittenKey};
 use alluvium_types::DataType;
@@ -17,7 +17,6 @@ use alluvium_types::functions::EvalContext;
 
 use super::foreign_keys::ActionState;
 use super::unique_checks::UniqueChecks;
-use crate::features::deferred::series_of;
 use crate::runner::Runner;
 
 /// The number of referenced keys that are remembered, so that each of them is locked only once.

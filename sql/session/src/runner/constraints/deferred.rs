@@ -1,13 +1,12 @@
-//! The execution of [`Deferred`](crate::features::deferred::Deferred) constraints and triggers, at commit or by SET CONSTRAINTS … IMMEDIATE.
+//! The execution of [`Deferred`](alluvium_executor::events::Deferred) constraints and triggers, at commit or by SET CONSTRAINTS … IMMEDIATE.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::Oid;
 use alluvium_executor::TriggerCall;
-use alluvium_executor::events::{Event, EventLog, QueuedTrigger};
+use alluvium_executor::events::{Event, EventLog, QueuedTrigger, series_of};
 use alluvium_syntax::ast::QualifiedName;
 
 use super::checks::Checks;
-use crate::features::deferred::series_of;
 use crate::runner::Runner;
 
 impl Runner {

@@ -13,13 +13,11 @@ use alluvium_base::error::Result;
 use alluvium_base::store::{StatementMode, TableLockMode, WaitPolicy};
 use alluvium_catalog::{Catalog, ForeignKeyAction, Oid};
 use alluvium_executor::Execution;
-use alluvium_executor::events::{StatementEvents, TakenKey};
-use alluvium_executor::table::{ForeignKeyAccess, KeyPlace, RunContext};
-use alluvium_types::cast::cast;
+use alluvium_executor::events::{StatementEvents, TakenKey, action_statement, wanted_values};
+use alluvium_executor::table::{KeyPlace, RunContext};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::range::Ranges;
-use alluvium_types::text::quote_identifier;
-use alluvium_types::{BaseType, DataType, Datum, Row};
+use alluvium_types::{DataType, Datum, Row};
 
 use crate::runner::timing::NestedTiming;
 use crate::runner::{Frame, Runner};
@@ -91,16 +89,10 @@ impl Runner {
         eval: &Arc<EvalContext>,
         state: &mut ActionState,
     ) -> Result<()> {
-        let constraint = key.constraint.constraint();
         // The table as it is called now; dropped meanwhile, it has no rows that refer to anything.
         let catalog = self.context.catalog()?;
         let Some(child) = catalog.table(key.constraint.child().oid) else { return Ok(()) };
-        // Children do not inherit a foreign key; partitions do.
-        let only = if catalog.is_parent(child) && !child.is_partitioned() { "ONLY " } else { "" };
-        let table = format!("{only}{}", catalog.qualified_name(child.schema, &child.name));
-        let names: Vec<String> =
-            constraint.columns.iter().map(|column| quote_identifier(&child.columns[*column].name)).collect();
-        let text = statement(&table, &names, key, action, &catalog);
+        let text = action_statement(child, key, action, &catalog);
         let missing = key.is_new_reference.then(|| old.clone());
         let mut values = old;
         let mut types = types;
@@ -170,90 +162,6 @@ impl Runner {
         match key.constraint.key_of_values(&key.old)? {
             Some(bytes) => self.place(key, &bytes, eval)?.lock_later(transaction),
             None => Ok(false),
-        }
-    }
-}
-
-/// The values to look for in the referencing columns, with their types; `None`: no row can have them.
-fn wanted_values(access: &ForeignKeyAccess, old: &[Datum], eval: &EvalContext) -> Option<(Vec<Datum>, Vec<DataType>)> {
-    let integer = |data_type: DataType| matches!(data_type.base, BaseType::Int2 | BaseType::Int4 | BaseType::Int8);
-    let pairs = access.parent_types().zip(access.child_types()).zip(old);
-    pairs
-        .map(|((parent, child), value)| {
-            let parent = parent.with_modifier(-1);
-            let child = child.with_modifier(-1);
-            // The column's own type, so that an index on it serves.
-            if integer(parent) && integer(child) {
-                return cast(value, parent, child, false, eval).ok().map(|value| (value, child));
-            }
-            Some((value.clone(), parent))
-        })
-        .collect::<Option<Vec<_>>>()
-        .map(|pairs| pairs.into_iter().unzip())
-}
-
-/// The cast that makes a referencing column compare as the referenced one does, which is how its value was looked up. Empty where
-/// plain equality means the same, so that an index on the column serves.
-fn cast_to_parent(types: (DataType, DataType)) -> String {
-    use BaseType::{Date, Int2, Int4, Int8, Text, Timestamp, Timestamptz, Varchar};
-    let (child, parent) = types;
-    let families: [&[BaseType]; 3] = [&[Int2, Int4, Int8], &[Text, Varchar], &[Date, Timestamp, Timestamptz]];
-    let related = families.iter().any(|family| family.contains(&child.base) && family.contains(&parent.base));
-    if child.same_type(parent) || related && !parent.array {
-        return String::new();
-    }
-    format!("::pg_catalog.{}", parent.beneath().builtin_internal_name())
-}
-
-/// Returns the COLLATE clause that gives a referencing column the same equality as the referenced key.
-fn collate_clause(access: &ForeignKeyAccess, at: usize, catalog: &Catalog) -> String {
-    if !catalog.has_collations() {
-        return String::new();
-    }
-    let key = access.constraint();
-    let own = catalog.column_collation(&access.child().columns[key.columns[at]]).and_then(|oid| catalog.collation(oid));
-    match access.nondeterministic_collation(key.parent_columns[at], catalog).and_then(|oid| catalog.collation(oid)) {
-        Some(found) => format!(" COLLATE {}", catalog.qualified_name(found.schema, &found.name)),
-        None if own.is_some_and(|own| !own.deterministic) => " COLLATE pg_catalog.\"C\"".to_owned(),
-        None => String::new(),
-    }
-}
-
-/// Returns the SQL text of a referential action. Its parameters are the old key, followed by the new key.
-fn statement(table: &str, names: &[String], key: &TakenKey, action: ForeignKeyAction, catalog: &Catalog) -> String {
-    let access = &*key.constraint;
-    let update = key.new.is_some();
-    let list = |between: &str, item: &dyn Fn(usize, &str) -> String| {
-        names.iter().enumerate().map(|(at, name)| item(at, name)).collect::<Vec<_>>().join(between)
-    };
-    let casts: Vec<String> = access.child_types().zip(access.parent_types()).map(cast_to_parent).collect();
-    let filter = list(" AND ", &|at, name| {
-        let is_gap = access.constraint().has_period && at + 1 == names.len() && !key.is_new_reference;
-        let operator = if is_gap { "&&" } else { "=" };
-        format!(
-            "{name}{} OPERATOR(pg_catalog.{operator}) ${}{}",
-            casts[at],
-            at + 1,
-            collate_clause(access, at, catalog)
-        )
-    });
-    let width = names.len();
-    match action {
-        ForeignKeyAction::NoAction | ForeignKeyAction::Restrict => {
-            format!("SELECT 1 FROM {table} WHERE {filter} FOR KEY SHARE")
-        }
-        ForeignKeyAction::Cascade if !update => format!("DELETE FROM {table} WHERE {filter}"),
-        ForeignKeyAction::Cascade => {
-            let set = list(", ", &|at, name| format!("{name} = ${}", width + at + 1));
-            format!("UPDATE {table} SET {set} WHERE {filter}")
-        }
-        ForeignKeyAction::SetNull | ForeignKeyAction::SetDefault => {
-            let key = access.constraint();
-            let value = if action == ForeignKeyAction::SetNull { "NULL" } else { "DEFAULT" };
-            let is_set = |column: &usize| update || key.set_columns.is_empty() || key.set_columns.contains(column);
-            let set = names.iter().zip(&key.columns).filter(|(_, column)| is_set(column));
-            let set = set.map(|(name, _)| format!("{name} = {value}")).collect::<Vec<_>>().join(", ");
-            format!("UPDATE {table} SET {set} WHERE {filter}")
         }
     }
 }

@@ -1,12 +1,13 @@
 //! Calls of trigger functions.
 
-mod builtin;
 pub(crate) mod event;
+
+use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_catalog::{BuiltinTrigger, Function, Oid};
-use alluvium_executor::TriggerCall;
-use alluvium_types::Row;
+use alluvium_executor::{TriggerCall, call_builtin_trigger};
+use alluvium_types::{DataType, Datum, Row};
 
 use super::Runner;
 use crate::context::frames::{FrameKind, RunningTrigger};
@@ -29,9 +30,22 @@ impl Runner {
         let running = RunningTrigger::new(call.trigger, call.table.oid, call.transition.cloned());
         let _frame = self.context.enter(FrameKind::Trigger(running));
         match BuiltinTrigger::of(call.trigger.function) {
-            Some(function) => self.call_builtin_trigger(function, call),
+            Some(function) => call_builtin_trigger(function, call, &|configuration, document| {
+                self.tsvector_of(configuration, document)
+            }),
             None => self.context.with_formats_followed(call.eval, || self.call_trigger_function(call)),
         }
+    }
+
+    /// Computes `to_tsvector` for a built-in trigger.
+    fn tsvector_of(&self, configuration: String, document: String) -> Result<Datum> {
+        let query = "SELECT pg_catalog.to_tsvector($1::pg_catalog.regconfig, $2)";
+        let prepared = self.prepare_unchecked(query, &[DataType::TEXT; 2])?;
+        let values: Arc<[Datum]> = Arc::from([Datum::text(configuration), Datum::text(document)]);
+        let plan = self.locked_plan(&prepared, &values)?;
+        let mut computed = Row::new();
+        self.start(&plan, values, self.context.eval_context())?.next(&mut computed)?;
+        Ok(computed.pop().unwrap_or(Datum::Null))
     }
 
     /// Runs a referential action on a table. PostgreSQL implements such actions as triggers, and applications detect

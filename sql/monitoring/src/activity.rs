@@ -1,0 +1,248 @@
+//! Session activity: the source of `pg_stat_activity`, and the target of cancel and terminate.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::interrupt::{Interrupt, InterruptReason};
+use alluvium_base::store::LockStatus;
+use alluvium_catalog::{Database, Role};
+use alluvium_syntax::{Disclosure, StatementText};
+use alluvium_types::Inet;
+use alluvium_types::functions::system::access::Encryption;
+use alluvium_types::functions::system::information;
+use alluvium_types::functions::system::replication::{SenderProgress, SenderState};
+use hashbrown::HashMap;
+use parking_lot::Mutex;
+
+use crate::locks::wait_event;
+
+/// The greatest process number of a client. Drivers read the numbers as signed, and the workers of services have the next ones.
+pub const LAST_CLIENT_PROCESS: u32 = 0x7FFF_0000;
+
+/// A session's `pg_stat_activity.state`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum ActivityState {
+    Active,
+    Idle,
+    IdleInTransaction,
+    IdleInTransactionAborted,
+}
+
+impl ActivityState {
+    /// Returns the value of `pg_stat_activity.state`.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            ActivityState::Active => "active",
+            ActivityState::Idle => "idle",
+            ActivityState::IdleInTransaction => "idle in transaction",
+            ActivityState::IdleInTransactionAborted => "idle in transaction (aborted)",
+        }
+    }
+}
+
+/// One connected session as others see it.
+pub struct SessionActivity {
+    /// The process number that is reported to the client.
+    pub process: u32,
+    /// Secret that a cancel request must bring.
+    pub secret: u32,
+    /// Role name.
+    pub user: String,
+    /// The OID of the role named by `user`.
+    pub role_oid: u32,
+    /// Database name.
+    pub database: String,
+    /// OID of the database.
+    pub database_oid: u32,
+    /// `address:port` of the client.
+    pub client: String,
+    /// `address:port` of the server that the client has reached.
+    pub server: String,
+    /// The TLS session, if the connection has one.
+    pub encryption: Option<Encryption>,
+    /// The connection time, in microseconds since 2000-01-01 UTC.
+    pub started_us: i64,
+    /// The interrupt that is raised to cancel the session's statement or to terminate the session.
+    pub interrupt: Arc<Interrupt>,
+    pub now: Mutex<Now>,
+}
+
+impl SessionActivity {
+    /// Returns the address and the port of the session's client.
+    pub fn client_address(&self) -> (Option<Arc<Inet>>, Option<i32>) {
+        Inet::with_port(&self.client)
+    }
+
+    /// Returns the session's row of `pg_stat_activity`. `worker` is the `backend_type` of a background session, and
+    /// `locks` has the locks of all sessions.
+    pub fn entry(&self, worker: Option<&'static str>, locks: &[LockStatus]) -> information::Activity {
+        let now = self.now.lock().clone();
+        let (address, port) = self.client_address();
+        information::Activity {
+            pid: self.process as i32,
+            database: self.database_oid,
+            role: self.role_oid,
+            application_name: now.application_name.to_string(),
+            client_address: address,
+            client_port: port,
+            encryption: self.encryption.clone(),
+            backend_start_us: self.started_us,
+            transaction_start_us: now.transaction_started_us,
+            query_start_us: Some(now.query_started_us),
+            state_change_us: Some(now.query_started_us),
+            state: now.state.as_str().to_owned(),
+            wait_event: match locks.iter().find(|lock| !lock.granted && lock.process == self.process) {
+                Some(lock) => Some(wait_event(lock)),
+                None if now.state == ActivityState::Active => {
+                    let event = self.interrupt.wait().map(alluvium_base::interrupt::Wait::event);
+                    event.map(|(kind, name)| (kind.to_owned(), name.to_owned()))
+                }
+                None => Some(("Client".to_owned(), "ClientRead".to_owned())),
+            },
+            sender: now.sender,
+            worker,
+            query: now.query.show(Disclosure::WithoutPasswords).into_owned(),
+        }
+    }
+}
+
+/// The changing part of [`SessionActivity`].
+#[derive(Clone, Debug)]
+#[allow(missing_docs)]
+pub struct Now {
+    pub state: ActivityState,
+    pub query: StatementText,
+    pub query_started_us: i64,
+    pub transaction_started_us: Option<i64>,
+    pub application_name: Arc<str>,
+    pub transactions: TransactionCounts,
+    /// The progress of a replication connection. It is `None` for other sessions.
+    pub sender: Option<SenderProgress>,
+}
+
+/// The counts of transactions that have ended.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub struct TransactionCounts {
+    pub committed: u64,
+    pub rolled_back: u64,
+}
+
+impl TransactionCounts {
+    fn add(&mut self, other: TransactionCounts) {
+        self.committed += other.committed;
+        self.rolled_back += other.rolled_back;
+    }
+}
+
+/// All sessions of a compute.
+#[derive(Default)]
+pub struct Activity {
+    /// The map is ordered, so that a stop ends the sessions in an order that a simulation can repeat.
+    sessions: Mutex<BTreeMap<u32, Arc<SessionActivity>>>,
+    last_process: AtomicU32,
+    /// The transaction counts of sessions that have ended, by database.
+    ended: Mutex<HashMap<u32, TransactionCounts>>,
+}
+
+impl Activity {
+    /// A process number that no connected session has.
+    pub fn next_process(&self) -> u32 {
+        self.last_process.fetch_add(1, Ordering::Relaxed) % LAST_CLIENT_PROCESS + 1
+    }
+
+    /// Registers a session. Fails with 53300 beyond the connection limit of its role or database. Superusers are
+    /// exempt.
+    pub fn enter(&self, session: Arc<SessionActivity>, role: &Role, database: &Database) -> Result<()> {
+        let mut sessions = self.sessions.lock();
+        let check = |kind: &str, name: &str, limit: i32, counts: &dyn Fn(&SessionActivity) -> bool| {
+            if usize::try_from(limit)
+                .is_ok_and(|limit| sessions.values().filter(|other| counts(other)).count() >= limit)
+            {
+                let message = format!("too many connections for {kind} \"{name}\"");
+                return Err(SqlError::new(SqlState::TOO_MANY_CONNECTIONS, message));
+            }
+            Ok(())
+        };
+        if !role.superuser {
+            check("role", &role.name, role.connection_limit, &|other| other.role_oid == role.oid)?;
+            check("database", &database.name, database.connection_limit, &|other| other.database_oid == database.oid)?;
+        }
+        sessions.insert(session.process, session);
+        Ok(())
+    }
+
+    /// Unregisters a session.
+    pub fn leave(&self, process: u32) {
+        let mut sessions = self.sessions.lock();
+        if let Some(session) = sessions.remove(&process) {
+            let counts = session.now.lock().transactions;
+            self.ended.lock().entry(session.database_oid).or_default().add(counts);
+        }
+    }
+
+    /// Returns the counts of transactions that have ended in a database since the server started.
+    pub fn transactions(&self, database: u32) -> TransactionCounts {
+        let sessions = self.sessions.lock();
+        let mut counts = self.ended.lock().get(&database).copied().unwrap_or_default();
+        let connected = sessions.values().filter(|session| session.database_oid == database);
+        connected.for_each(|session| counts.add(session.now.lock().transactions));
+        counts
+    }
+
+    /// Whether any client is connected, and how many have connected so far.
+    pub fn connections(&self) -> (bool, u32) {
+        (!self.sessions.lock().is_empty(), self.last_process.load(Ordering::Relaxed))
+    }
+
+    /// Returns the counts of transactions that have ended in any database.
+    pub fn all_transactions(&self) -> TransactionCounts {
+        let sessions = self.sessions.lock();
+        let mut counts = TransactionCounts::default();
+        self.ended.lock().values().for_each(|ended| counts.add(*ended));
+        sessions.values().for_each(|session| counts.add(session.now.lock().transactions));
+        counts
+    }
+
+    /// Sessions by process number.
+    pub fn sessions(&self) -> Vec<Arc<SessionActivity>> {
+        let mut sessions: Vec<_> = self.sessions.lock().values().cloned().collect();
+        sessions.sort_by_key(|session| session.process);
+        sessions
+    }
+
+    /// A session by its process number.
+    pub fn session(&self, process: u32) -> Option<Arc<SessionActivity>> {
+        self.sessions.lock().get(&process).cloned()
+    }
+
+    /// Handles a client's cancel request. A wrong secret is silently ignored, as in PostgreSQL.
+    pub fn cancel(&self, process: u32, secret: u32) {
+        if let Some(session) = self.session(process)
+            && session.secret == secret
+            && session.now.lock().state == ActivityState::Active
+        {
+            session.interrupt.raise(InterruptReason::UserCancel);
+        }
+    }
+
+    /// Asks the sessions that are not in a transaction to end. Returns the number of other sessions.
+    pub fn terminate_idle(&self) -> usize {
+        let sessions = self.sessions.lock();
+        let is_busy = |session: &&Arc<SessionActivity>| {
+            let now = session.now.lock();
+            now.state != ActivityState::Idle && now.sender.is_none_or(|sender| sender.state == SenderState::Startup)
+        };
+        let (busy, idle): (Vec<_>, Vec<_>) = sessions.values().partition(is_busy);
+        idle.iter().for_each(|session| session.interrupt.raise(InterruptReason::Shutdown));
+        busy.len()
+    }
+
+    /// Asks every session to end.
+    pub fn terminate_all(&self) {
+        self.sessions.lock().values().for_each(|session| session.interrupt.raise(InterruptReason::Shutdown));
+    }
+}
