@@ -68,7 +68,7 @@ impl Demand {
         std::mem::take(&mut self.used.lock())
     }
 
-    /// Changes the set of shards that requests wait for.
+    /// Updates the set of shards that were detached because they were idle. A request waits until no shard of its branch is in this set.
     pub fn change_detached(&self, change: impl FnOnce(&mut BTreeSet<ShardKey>)) {
         self.detached.send_modify(change);
     }

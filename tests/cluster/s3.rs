@@ -197,7 +197,7 @@ fn credentials_from_a_file() {
         ("[default]\nsecret", "default", "line 2"),
         ("", "default", "no section [default]"),
     ] {
-        let refused = S3Credentials::parse(text, profile).expect_err("incomplete");
+        let refused = S3Credentials::parse(text, profile).expect_err("incomplete").to_string();
         assert!(refused.contains(complaint), "{refused}");
     }
 }

@@ -84,10 +84,7 @@ use alluvium_storage::object::ObjectStore;
 use alluvium_types::functions::system::information::EngineTable;
 use copies::tables::{Storing, Tables};
 use execution::part::ColumnarPart;
-pub use fragments::{Fragment, Peer, Peers};
-
-/// The reason why the columnar engine does not run a subplan.
-pub(crate) type Refusal = String;
+pub use fragments::{Fragment, FragmentError, Peer, Peers};
 
 /// Resource limits of the engine.
 pub struct Limits {
@@ -147,7 +144,7 @@ impl Columnar {
 }
 
 impl PartPlanner for Columnar {
-    fn accept(&self, plan: &Arc<Plan>) -> Result<Arc<dyn PlannedPart>, String> {
+    fn accept(&self, plan: &Arc<Plan>) -> Result<Arc<dyn PlannedPart>, SqlError> {
         ColumnarPart::new(plan.clone(), self.clone()).map(alluvium_executor::engine::planned)
     }
 }

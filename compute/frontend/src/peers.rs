@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_cluster::Computes;
-use alluvium_columnar::{Fragment, Peer};
+use alluvium_columnar::{Fragment, FragmentError, Peer};
 use alluvium_process::shell;
 use alluvium_proto::analytics::analytics_service_client::AnalyticsServiceClient;
 use alluvium_proto::analytics::{RunFragmentRequest, RunFragmentResponse};
@@ -87,19 +87,20 @@ impl Peer for Replica {
         &self.name
     }
 
-    fn take(&self, request: Bytes) -> BoxFuture<'static, Result<Fragment, String>> {
+    fn take(&self, request: Bytes) -> BoxFuture<'static, Result<Fragment, FragmentError>> {
         let mut client = self.client.clone();
         let branch = self.branch.0;
         Box::pin(async move {
+            let reported = |status: tonic::Status| FragmentError::Reported(status.message().to_owned());
             let answer = client.run_fragment(RunFragmentRequest { branch, request }).await;
-            let batches = answer.map_err(|status| status.message().to_owned())?.into_inner();
-            let fragment = futures::stream::unfold(Some(batches), |batches| async {
+            let batches = answer.map_err(reported)?.into_inner();
+            let fragment = futures::stream::unfold(Some(batches), move |batches| async move {
                 let mut batches = batches?;
                 match batches.message().await {
                     Ok(Some(RunFragmentResponse { is_end: true, .. })) => None,
                     Ok(Some(RunFragmentResponse { batch, .. })) => Some((Ok(batch), Some(batches))),
-                    Ok(None) => Some((Err("the response of another compute node ended prematurely".to_owned()), None)),
-                    Err(status) => Some((Err(status.message().to_owned()), None)),
+                    Ok(None) => Some((Err(FragmentError::Truncated), None)),
+                    Err(status) => Some((Err(reported(status)), None)),
                 }
             });
             Ok(fragment.boxed())

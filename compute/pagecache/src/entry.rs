@@ -16,8 +16,8 @@ pub struct Validity {
 }
 
 impl Validity {
-    /// Returns whether this page version satisfies a request. It does if its interval without records touches or
-    /// overlaps that of the request.
+    /// Returns whether this page version satisfies a request. The version must not be newer than the requested LSN,
+    /// and must be valid up to the LSN since which the requester knows the page to be unchanged.
     pub fn answers(self, request: &GetPage) -> bool {
         self.page_lsn <= request.at && self.valid_through >= request.not_modified_since.min(request.at)
     }

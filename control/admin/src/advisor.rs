@@ -256,7 +256,7 @@ fn verify(keys: &Keys, advisor: &Advisor, workloads: &[String], ids: &[String]) 
             calls: own.calls.unsigned_abs(),
             before,
             after,
-            skipped: own.measured.err(),
+            skipped: own.measured.err().map(|reason| reason.to_string()),
         });
     }
     Ok(answer)

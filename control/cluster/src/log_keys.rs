@@ -133,7 +133,7 @@ impl Follower {
 
     async fn rotate(&self, master: &str) -> Result<(), Refusal> {
         let refuse = |reason: String| Refusal::new(RefusalKind::FailedPrecondition, reason);
-        self.masters.reload().await.map_err(refuse)?;
+        self.masters.reload().await.map_err(|error| refuse(error.to_string()))?;
         let first = self.masters.first().0.to_string();
         if first != master {
             return Err(refuse(format!("its first encryption key is {first}, not {master}")));

@@ -47,7 +47,7 @@ fn check(name: &str, bucket: &Bucket) -> Result<(), Refusal> {
     if encode(bucket).len() > MAX_BUCKET_BYTES {
         return Err(invalid(format!("the address and the credentials exceed {MAX_BUCKET_BYTES} bytes")));
     }
-    bucket.open_foreign(RetryPolicy::none()).map(drop).map_err(invalid)
+    bucket.open_foreign(RetryPolicy::none()).map(drop).map_err(|error| invalid(error.to_string()))
 }
 
 impl Storage {

@@ -36,7 +36,7 @@ pub struct KeyCheck {
 }
 
 impl KeyCheck {
-    /// The check of the store at `url`. It reads nothing yet.
+    /// Creates a check that the master key opens the backup store at `url`. It reads nothing yet.
     pub fn new(encryption: EncryptionArguments, url: &str, store: ObjectStore) -> KeyCheck {
         KeyCheck { encryption, url: url.to_owned(), store, last: Mutex::default() }
     }

@@ -116,15 +116,10 @@ impl EncryptionArguments {
         let given = |option: &Option<String>| option.clone().filter(|text| !text.is_empty());
         match (given(&self.encryption_key_file), given(&self.encryption_key_command)) {
             (None, None) => Ok(None),
-            (Some(path), None) => MasterKeys::load(move || read_file(&path).map_err(|error| error.to_string()), random)
-                .map(Some)
-                .map_err(CommandError::new),
-            (None, Some(command)) => MasterKeys::load(
-                move || run_command(&command, COMMAND_TIMEOUT).map_err(|error| error.to_string()),
-                random,
-            )
-            .map(Some)
-            .map_err(CommandError::new),
+            (Some(path), None) => Ok(Some(MasterKeys::load(move || read_file(&path).map_err(Into::into), random)?)),
+            (None, Some(command)) => {
+                Ok(Some(MasterKeys::load(move || run_command(&command, COMMAND_TIMEOUT).map_err(Into::into), random)?))
+            }
             _ => Err(command_error!("--encryption-key-file and --encryption-key-command exclude each other")),
         }
     }

@@ -80,17 +80,21 @@ impl StreamPiece {
     }
 }
 
+/// The error of a [`Filtering`] implementation. Its type belongs to the implementation, because the log knows neither
+/// the format of a filter nor that of a stream.
+pub type FilteringError = Box<dyn std::error::Error + Send + Sync>;
+
 /// An interpreter of stream contents and of subscribers' filters.
 pub trait Filtering: Send + Sync {
     /// Creates the filter of a subscription that begins at `from_lsn`. Returns `None` if this kind of filter is not
     /// supported, and an error if `filter` is malformed.
-    fn begin(&self, filter: &[u8], from_lsn: Lsn) -> Result<Option<Box<dyn ChunkFilter>>, String>;
+    fn begin(&self, filter: &[u8], from_lsn: Lsn) -> Result<Option<Box<dyn ChunkFilter>>, FilteringError>;
 }
 
 /// Filters the chunks of one subscription, in order.
 pub trait ChunkFilter: Send {
     /// Filters a chunk; `None` if the next chunk is needed first. An error: the chunk is damaged.
-    fn filter(&mut self, chunk: LogChunk) -> Result<Option<StreamPiece>, String>;
+    fn filter(&mut self, chunk: LogChunk) -> Result<Option<StreamPiece>, FilteringError>;
 }
 
 /// A subscription with a filter.
@@ -115,7 +119,7 @@ pub fn filtered(
         return Err(invalid(format!("{} bytes exceed the limit of {MAX_FILTER_BYTES}", filter.bytes.len())));
     }
     let from = from_lsn.0.checked_add(base.0).ok_or_else(|| invalid("its position overflows".to_owned()))?;
-    let Some(filter) = filtering.begin(&filter.bytes, Lsn(from)).map_err(invalid)? else {
+    let Some(filter) = filtering.begin(&filter.bytes, Lsn(from)).map_err(|error| invalid(error.to_string()))? else {
         return Ok(unfiltered(chunks));
     };
     let state = Some((chunks, filter));

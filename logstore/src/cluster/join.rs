@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use alluvium_storage::encryption::Fingerprint;
+
 use crate::client::LogError;
 use crate::cluster::identity::node_id;
 use crate::cluster::members::{Member, Members};
@@ -15,6 +17,17 @@ pub struct PeerAnswer {
     pub raft_id: u64,
     /// Whether the peer has neither a log nor a recorded vote.
     pub is_blank: bool,
+}
+
+/// The reason why a node has no usable answer from a peer.
+#[derive(Debug, thiserror::Error)]
+pub enum PeerError {
+    /// The peer could not be reached, or refused the request.
+    #[error(transparent)]
+    Request(LogError),
+    /// The peer uses a master key that this node does not have.
+    #[error("wrong encryption key: that node has the key {needed}; empty the directory of the node whose key is wrong")]
+    WrongKey { needed: Fingerprint },
 }
 
 /// The next step of a node without a log.
@@ -37,7 +50,7 @@ pub fn enter(
     cluster: &str,
     raft_id: u64,
     peers: &BTreeMap<u64, String>,
-    answers: &BTreeMap<u64, Result<PeerAnswer, String>>,
+    answers: &BTreeMap<u64, Result<PeerAnswer, PeerError>>,
 ) -> JoinAction {
     let own = node_id(raft_id);
     if answers.values().flatten().any(|answer| !answer.is_blank) {

@@ -33,7 +33,7 @@ use tokio::time::Instant;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 
-use self::join::{JoinAction, PeerAnswer};
+use self::join::{JoinAction, PeerAnswer, PeerError};
 use crate::archive::starting_state;
 use crate::client::LogError;
 use crate::client::filter::Filtering;
@@ -254,7 +254,7 @@ impl Joining {
     async fn enter(&self, store: &LogStore, view: &ClusterView) -> Result<(), LogError> {
         let others = self.peers.iter().filter(|(node, _)| **node != self.node);
         let asked = others.map(|(&node, address)| async move {
-            let answer = ask_view(address, &self.credentials).await.map_err(|error| error.to_string());
+            let answer = ask_view(address, &self.credentials).await.map_err(PeerError::Request);
             // A peer with another key counts as silent, so this node neither joins it nor begins a cluster with it.
             let answer = answer.and_then(|peer| self.credentials.check_master_key(peer.master_key).map(|()| peer));
             (node, answer.map(|peer| PeerAnswer { raft_id: peer.raft_id, is_blank: peer.is_blank }))

@@ -38,6 +38,17 @@ use crate::cluster::members::Step;
 /// elections rare.
 const HURRIED_TICKS: usize = 4;
 
+/// The reason why a committed membership entry cannot be applied.
+#[derive(Debug, thiserror::Error)]
+pub enum MembershipError {
+    /// The entry cannot be decoded.
+    #[error("membership entry {index}: {cause}")]
+    Malformed { index: u64, cause: protobuf::ProtobufError },
+    /// Raft rejects the change.
+    #[error("membership entry {index}: {cause}")]
+    Rejected { index: u64, cause: raft::Error },
+}
+
 /// Bounds and timing, in ticks.
 #[derive(Clone, Debug)]
 pub struct CoreConfig {
@@ -373,17 +384,19 @@ impl Core {
     }
 
     /// Applies a committed membership entry. Must be called for each of them.
-    pub fn apply_membership(&mut self, entry: &Entry) -> Result<(), String> {
+    pub fn apply_membership(&mut self, entry: &Entry) -> Result<(), MembershipError> {
+        let index = entry.index;
+        let malformed = |cause| MembershipError::Malformed { index, cause };
         let changed = match entry.get_entry_type() {
             EntryType::EntryNormal => return Ok(()),
-            EntryType::EntryConfChange => ConfChange::parse_from_bytes(&entry.data)
-                .map_err(|error| error.to_string())
-                .and_then(|change| self.node.apply_conf_change(&change).map_err(|error| error.to_string())),
-            EntryType::EntryConfChangeV2 => ConfChangeV2::parse_from_bytes(&entry.data)
-                .map_err(|error| error.to_string())
-                .and_then(|change| self.node.apply_conf_change(&change).map_err(|error| error.to_string())),
+            EntryType::EntryConfChange => {
+                self.node.apply_conf_change(&ConfChange::parse_from_bytes(&entry.data).map_err(malformed)?)
+            }
+            EntryType::EntryConfChangeV2 => {
+                self.node.apply_conf_change(&ConfChangeV2::parse_from_bytes(&entry.data).map_err(malformed)?)
+            }
         };
-        let conf_state = changed.map_err(|error| format!("membership entry {}: {error}", entry.index))?;
+        let conf_state = changed.map_err(|cause| MembershipError::Rejected { index, cause })?;
         self.node.mut_store().set_conf_state(conf_state);
         let raft = &mut self.node.raft;
         if raft.state == StateRole::Leader && raft.prs().get(raft.id).is_none() {

@@ -33,7 +33,7 @@ impl RaftServer {
         let Some(introduction) = introduction else {
             return Err(Status::unauthenticated("the sender of a Raft request did not give its log node ID"));
         };
-        self.credentials.check(introduction).map_err(Status::permission_denied)
+        self.credentials.check(introduction).map_err(|error| Status::permission_denied(error.to_string()))
     }
 }
 

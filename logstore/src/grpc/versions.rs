@@ -42,6 +42,6 @@ fn check(request: Request<()>) -> Result<Request<()>, Status> {
             Status::invalid_argument(format!("request header {HEADER} is not a valid range of protocol versions"))
         })?,
     };
-    CLIENT_VERSIONS.check(told, NODE_AND_CLIENT).map_err(Status::failed_precondition)?;
+    CLIENT_VERSIONS.check(told, NODE_AND_CLIENT)?;
     Ok(request)
 }

@@ -532,7 +532,7 @@ impl Node {
             source: std::io::Error::other(reason),
         };
         if entry.get_entry_type() != EntryType::EntryNormal {
-            self.core.apply_membership(entry).map_err(failed)?;
+            self.core.apply_membership(entry).map_err(|error| failed(error.to_string()))?;
             (self.membership_index, self.owes_entry) = (entry.index, self.core.is_leader());
             return Ok(None);
         }

@@ -469,7 +469,7 @@ impl Scan {
                     let checkpoint = Checkpoint::decode(index, term, record.payload)
                         .map_err(|error| corrupt(offset, error.to_string()))?;
                     if is_last {
-                        self.checkpoint(checkpoint).map_err(|reason| corrupt(offset, reason))?;
+                        self.checkpoint(checkpoint).map_err(|error| corrupt(offset, error.to_string()))?;
                     }
                     if offset > self.head_bytes {
                         self.since_checkpoint_bytes = 0;
@@ -482,21 +482,18 @@ impl Scan {
                     self.committed = self.hard_state.commit;
                     self.since_checkpoint_bytes += reader.offset() - offset;
                     let location = Location { index, sequence: segment.sequence(), offset };
-                    self.entry(entry, location, is_last).map_err(|reason| corrupt(offset, reason))?;
+                    self.entry(entry, location, is_last).map_err(|error| corrupt(offset, error.to_string()))?;
                 }
             }
         }
     }
 
-    fn checkpoint(&mut self, checkpoint: Checkpoint) -> Result<(), String> {
+    fn checkpoint(&mut self, checkpoint: Checkpoint) -> Result<(), SequenceError> {
         if checkpoint.index < self.checkpoint.index {
-            return Err(format!(
-                "corrupt Raft log: the checkpoint goes back from entry {} to {}",
-                self.checkpoint.index, checkpoint.index
-            ));
+            return Err(SequenceError::CheckpointGoesBack { from: self.checkpoint.index, to: checkpoint.index });
         }
         if self.terms.term(checkpoint.index) != Some(checkpoint.term) {
-            return Err(format!("corrupt Raft log: checkpoint refers to missing log entry {}", checkpoint.index));
+            return Err(SequenceError::CheckpointWithoutEntry { index: checkpoint.index });
         }
         while self.tail.front().is_some_and(|(entry, _)| entry.index <= checkpoint.index) {
             self.tail.pop_front();
@@ -508,7 +505,7 @@ impl Scan {
     /// Adds an entry to the scan. `is_last` means that it was written after the checkpoint at which the scan began. An
     /// entry in an earlier segment may conflict with that checkpoint if it had already been replaced. Its replacement
     /// then follows.
-    fn entry(&mut self, entry: Entry, location: Location, is_last: bool) -> Result<(), String> {
+    fn entry(&mut self, entry: Entry, location: Location, is_last: bool) -> Result<(), SequenceError> {
         let index = entry.index;
         let term = entry.term;
         if index <= self.checkpoint.index {
@@ -519,16 +516,12 @@ impl Scan {
         if !is_last && before.is_none_or(|before| term < before) {
             return Ok(());
         }
-        let before = before.ok_or_else(|| {
-            format!("corrupt Raft log: entry {index} does not follow the last entry, {}", self.terms.last_index())
-        })?;
+        let before = before.ok_or_else(|| SequenceError::Gap { index, last_index: self.terms.last_index() })?;
         if term < before {
-            return Err(format!(
-                "corrupt Raft log: the election term goes back from {before} to {term} at entry {index}"
-            ));
+            return Err(SequenceError::TermGoesBack { index, before, term });
         }
         if index <= self.terms.last_index() && self.terms.term(index) == Some(term) {
-            return Err(format!("corrupt Raft log: duplicate entry {index} in election term {term}"));
+            return Err(SequenceError::DuplicateEntry { index, term });
         }
         while self.tail.back().is_some_and(|(last, _)| last.index >= index) {
             self.tail.pop_back();
@@ -537,4 +530,19 @@ impl Scan {
         self.tail.push_back((entry, location));
         Ok(())
     }
+}
+
+/// A contradiction between a record of the Raft log and the records before it.
+#[derive(Debug, thiserror::Error)]
+enum SequenceError {
+    #[error("corrupt Raft log: the checkpoint goes back from entry {from} to {to}")]
+    CheckpointGoesBack { from: u64, to: u64 },
+    #[error("corrupt Raft log: checkpoint refers to missing log entry {index}")]
+    CheckpointWithoutEntry { index: u64 },
+    #[error("corrupt Raft log: entry {index} does not follow the last entry, {last_index}")]
+    Gap { index: u64, last_index: u64 },
+    #[error("corrupt Raft log: the election term goes back from {before} to {term} at entry {index}")]
+    TermGoesBack { index: u64, before: u64, term: u64 },
+    #[error("corrupt Raft log: duplicate entry {index} in election term {term}")]
+    DuplicateEntry { index: u64, term: u64 },
 }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use alluvium_proto::logstore as wire;
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use alluvium_transport::admission::Admission;
-use alluvium_transport::secret::MISMATCH;
 use alluvium_transport::tls::{Detached, ReadHalf, WriteHalf};
 use alluvium_transport::versions::Versions;
 use futures::FutureExt;
@@ -15,6 +14,7 @@ use raft::eraftpb::Message;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::frame::{FrameReader, Kind, MAX_HELLO_BYTES, MAX_PAYLOAD_BYTES, decode, put_frame, put_message};
+use super::handshake_error::HandshakeError;
 use super::versions::NODE_AND_CLIENT;
 use super::{CLIENT_VERSIONS, Credentials, HELLO_TIMEOUT, PEER_VERSIONS, PREFACE, prepare};
 use crate::client::local::LocalClient;
@@ -60,23 +60,23 @@ impl Connection {
         let (spoken, accepted) = match &hello.introduction {
             _ if preface != PREFACE => {
                 let spoken = PREFACE[PREFACE.len() - 1];
-                (CLIENT_VERSIONS, Err(format!("this log node speaks version {spoken} of the WAL stream protocol")))
+                (CLIENT_VERSIONS, Err(HandshakeError::WrongPreface { spoken }))
             }
             Some(shown) => {
-                let no_peers = || Err("this log node has no peers".to_owned());
+                let no_peers = || Err(HandshakeError::NoPeers);
                 (PEER_VERSIONS, self.credentials.as_ref().map_or_else(no_peers, |own| own.check(shown)))
             }
             None => {
                 let told = Versions::told(hello.version, hello.lowest_version);
                 let is_ours = self.credentials.as_ref().is_none_or(|own| own.token.accepts(hello.token.as_bytes()));
-                let versions = CLIENT_VERSIONS.check(told, NODE_AND_CLIENT);
-                (CLIENT_VERSIONS, if is_ours { versions } else { Err(MISMATCH.to_owned()) })
+                let versions = CLIENT_VERSIONS.check(told, NODE_AND_CLIENT).map_err(HandshakeError::Versions);
+                (CLIENT_VERSIONS, if is_ours { versions } else { Err(HandshakeError::WrongSecret) })
             }
         };
         if accepted.is_ok() {
             self.admission.grant();
         }
-        let refusal = accepted.err().unwrap_or_default();
+        let refusal = accepted.err().map(|error| error.to_string()).unwrap_or_default();
         let answer = wire::StreamWelcome { refusal, version: spoken.newest, lowest_version: spoken.lowest };
         let mut welcome = Vec::new();
         put_message(&mut welcome, Kind::Welcome, &answer);

@@ -19,6 +19,7 @@
 mod append;
 mod connection;
 mod frame;
+mod handshake_error;
 mod peers;
 mod send_buffer;
 #[cfg(test)]

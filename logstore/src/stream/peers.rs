@@ -11,7 +11,7 @@ use std::time::Duration;
 use alluvium_proto::logstore as wire;
 use alluvium_storage::encryption::{Fingerprint, MasterKeys};
 use alluvium_storage::object::KeyRing;
-use alluvium_transport::secret::{MISMATCH, Secret};
+use alluvium_transport::secret::Secret;
 use alluvium_transport::tls::{ReadHalf, TierStream, WriteHalf};
 use alluvium_transport::versions::{Parties, Versions};
 use metrics::{Counter, counter};
@@ -24,10 +24,12 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
 use super::frame::{FrameReader, Kind, MAX_HELLO_BYTES, decode, put_frame, put_message};
+use super::handshake_error::HandshakeError;
 use super::send_buffer::SendBuffer;
 use super::versions::{CLIENT_AND_NODE, CLIENT_VERSIONS, PEER_VERSIONS};
 use super::{CONNECT_TIMEOUT, HELLO_TIMEOUT, PREFACE, open};
 use crate::cluster::identity::node_id;
+use crate::cluster::join::PeerError;
 use crate::cluster::members::Members;
 use crate::cluster::transport::Transport;
 
@@ -82,22 +84,20 @@ impl Credentials {
 
     /// Checks that this node has the [`Credentials::master_key`] of a peer. This is required only of a blank node. A
     /// member has already opened its own ring, and may be one rotation behind.
-    pub(crate) fn check_master_key(&self, of_peer: Option<u64>) -> Result<(), String> {
+    pub(crate) fn check_master_key(&self, of_peer: Option<u64>) -> Result<(), PeerError> {
         match self.keys.as_ref().zip(of_peer.map(Fingerprint)) {
-            Some((own, needed)) if !own.masters.fingerprints().contains(&needed) => Err(format!(
-                "wrong encryption key: that node has the key {needed}; empty the directory of the node whose key is wrong"
-            )),
+            Some((own, needed)) if !own.masters.fingerprints().contains(&needed) => Err(PeerError::WrongKey { needed }),
             _ => Ok(()),
         }
     }
 
     /// Checks that a peer belongs to this cluster.
-    pub(crate) fn check(&self, shown: &wire::Introduction) -> Result<(), String> {
+    pub(crate) fn check(&self, shown: &wire::Introduction) -> Result<(), HandshakeError> {
         if !self.token.accepts(shown.token.as_bytes()) {
-            return Err(MISMATCH.to_owned());
+            return Err(HandshakeError::WrongSecret);
         }
         if shown.cluster != self.cluster {
-            return Err(format!("wrong cluster: this node belongs to log cluster {:?}", self.cluster));
+            return Err(HandshakeError::WrongCluster { cluster: self.cluster.clone() });
         }
         let other = match shown.node_id {
             0 => "the admin client".to_owned(),
@@ -106,10 +106,12 @@ impl Credentials {
         let own = format!("log node {}", self.node_id);
         if shown.node_id != 0 && shown.is_encrypted != self.keys.is_some() {
             let (with, without) = if shown.is_encrypted { (other, own) } else { (own, other) };
-            return Err(format!("{with} has an encryption key and {without} has none; all nodes need one, or none"));
+            return Err(HandshakeError::MixedEncryption { with, without });
         }
         let parties = Parties { own: &own, other: &other, protocol: PEER_PROTOCOL };
-        PEER_VERSIONS.check(Versions::told(shown.version, shown.lowest_version), parties)
+        PEER_VERSIONS
+            .check(Versions::told(shown.version, shown.lowest_version), parties)
+            .map_err(HandshakeError::Versions)
     }
 }
 

@@ -339,7 +339,7 @@ fn nodes_with_and_without_a_key_refuse_each_other() {
     let keys = NodeKeys { ring: Arc::new(KeyRing::new(&store, "memory", masters.clone())), masters };
     let encrypted = Credentials { node_id: 1, keys: Some(keys), ..plain.clone() };
     for (own, other) in [(&plain, &encrypted), (&encrypted, &plain)] {
-        let refusal = own.check(&other.introduction()).expect_err("they differ");
+        let refusal = own.check(&other.introduction()).expect_err("they differ").to_string();
         assert!(refusal.starts_with("log node 1 has an encryption key and log node 2 has none"), "{refusal}");
         assert_eq!(own.check(&own.introduction()), Ok(()));
     }

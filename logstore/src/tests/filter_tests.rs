@@ -10,7 +10,9 @@ use futures::StreamExt;
 use super::serve;
 use crate::archive::{ArchiveConfig, Archiver};
 use crate::client::branch_offset::ShiftedLog;
-use crate::client::filter::{ChunkFilter, FilteredChunk, Filtering, MAX_FILTER_BYTES, StreamFilter, StreamPiece};
+use crate::client::filter::{
+    ChunkFilter, FilteredChunk, Filtering, FilteringError, MAX_FILTER_BYTES, StreamFilter, StreamPiece,
+};
 use crate::client::{LogChunk, LogClient, LogError};
 use crate::grpc::RemoteLog;
 use crate::{LogStore, LogStoreConfig};
@@ -27,20 +29,20 @@ struct Keep {
 }
 
 impl Filtering for OneByte {
-    fn begin(&self, filter: &[u8], from_lsn: Lsn) -> Result<Option<Box<dyn ChunkFilter>>, String> {
+    fn begin(&self, filter: &[u8], from_lsn: Lsn) -> Result<Option<Box<dyn ChunkFilter>>, FilteringError> {
         match filter {
             [wanted] => Ok(Some(Box::new(Keep { wanted: *wanted, next: from_lsn, held: Vec::new() }))),
             [_, _] => Ok(None),
-            _ => Err("one byte is wanted".to_owned()),
+            _ => Err("one byte is wanted".into()),
         }
     }
 }
 
 impl ChunkFilter for Keep {
-    fn filter(&mut self, chunk: LogChunk) -> Result<Option<StreamPiece>, String> {
+    fn filter(&mut self, chunk: LogChunk) -> Result<Option<StreamPiece>, FilteringError> {
         let LogChunk { start_lsn, epoch, mut bytes } = chunk;
         if bytes.contains(&255) {
-            return Err("a byte that must not be there".to_owned());
+            return Err("a byte that must not be there".into());
         }
         assert!(start_lsn <= self.next, "{start_lsn} comes after {}", self.next);
         let end_lsn = start_lsn.advance(bytes.len() as u64);

@@ -45,7 +45,7 @@ pub use plan::{
     plan_merge, runs_of,
 };
 pub use remake::{fill_holes, remake_image};
-pub use sample::compare_samples;
+pub use sample::{SampleError, compare_samples};
 pub use throttle::Throttle;
 pub(crate) use throttle::{Demand, ThrottleBudget};
 pub use tiling::{Tile, Tiling};

@@ -10,14 +10,42 @@
 //! shard, a merge leaves out. A worker runs this program; one that means to deceive, page by page, is not kept from it. The
 //! scrubber later replays every page and finds records that do not fit each other.
 
-use alluvium_storage::layer::{LayerDescriptor, LayerKind};
+use alluvium_storage::layer::{LayerDescriptor, LayerError, LayerKind, LayerName};
+use alluvium_storage::{Lsn, PageNo};
 
-use super::Assignment;
-use crate::compaction::{Floor, JobKind};
+use super::{Assignment, LeaseId};
+use crate::compaction::{Floor, JobKind, SampleError};
+
+/// The reason why a page server refuses a compactor's output.
+#[derive(Debug, thiserror::Error)]
+pub enum OutputError {
+    #[error("invalid compaction output: file {name} is a duplicate, or is not from job {lease}")]
+    InvalidName { name: LayerName, lease: LeaseId },
+    #[error("invalid compaction output: file {} does not match its job: {layer:?}", .layer.name)]
+    WrongJob { layer: LayerDescriptor },
+    #[error("invalid compaction output: file {} does not match LSN range {lsns:?}: {layer:?}", .layer.name)]
+    WrongLsns { layer: LayerDescriptor, lsns: (Lsn, Lsn) },
+    #[error("invalid compaction output: file {} overlaps another file: {layer:?}", .layer.name)]
+    Overlap { layer: LayerDescriptor },
+    #[error("incomplete compaction output: pages are missing before file {}: {layer:?}", .layer.name)]
+    Gap { layer: LayerDescriptor },
+    #[error("invalid compaction output: last page is {last:?}, expected at most {expected}")]
+    EndsLate { last: Option<PageNo>, expected: PageNo },
+    #[error("incomplete compaction output: last page is {last:?}, expected {expected}")]
+    EndsEarly { last: Option<PageNo>, expected: PageNo },
+    #[error("invalid compaction output: {made} WAL records were written, but {read} were read")]
+    TooManyRecords { made: u64, read: u64 },
+    #[error("incomplete compaction output: {made} of {read} WAL records were kept, expected at least {least}")]
+    TooFewRecords { made: u64, read: u64, least: u64 },
+    #[error(transparent)]
+    Unreadable(#[from] LayerError),
+    #[error(transparent)]
+    Sample(#[from] SampleError),
+}
 
 /// Validates the descriptors of a compactor's output against its job. The objects themselves are checked separately, by
 /// their footers.
-pub fn check(assignment: &Assignment, layers: &[LayerDescriptor]) -> Result<(), String> {
+pub fn check(assignment: &Assignment, layers: &[LayerDescriptor]) -> Result<(), OutputError> {
     let job = &assignment.job;
     let lease = assignment.lease;
     let (kind, lsns) = match job.kind {
@@ -30,34 +58,34 @@ pub fn check(assignment: &Assignment, layers: &[LayerDescriptor]) -> Result<(), 
     for layer in layers {
         let name = layer.name;
         if !assignment.owns(name) || !names.insert(name) {
-            return Err(format!("invalid compaction output: file {name} is a duplicate, or is not from job {lease}"));
+            return Err(OutputError::InvalidName { name, lease });
         }
         if (layer.branch, layer.shard, layer.kind, layer.level) != (lease.branch, lease.shard, kind, job.level) {
-            return Err(format!("invalid compaction output: file {name} does not match its job: {layer:?}"));
+            return Err(OutputError::WrongJob { layer: layer.clone() });
         }
         if (layer.start_lsn, layer.end_lsn) != lsns || layer.visible_lsn != layer.end_lsn {
-            return Err(format!("invalid compaction output: file {name} does not match LSN range {lsns:?}: {layer:?}"));
+            return Err(OutputError::WrongLsns { layer: layer.clone(), lsns });
         }
         if layer.first_page > layer.last_page || next.is_none_or(|next| layer.first_page < next) {
-            return Err(format!("invalid compaction output: file {name} overlaps another file: {layer:?}"));
+            return Err(OutputError::Overlap { layer: layer.clone() });
         }
         if kind == LayerKind::Image && next != Some(layer.first_page) {
-            return Err(format!("incomplete compaction output: pages are missing before file {name}: {layer:?}"));
+            return Err(OutputError::Gap { layer: layer.clone() });
         }
-        next = layer.last_page.0.checked_add(1).map(alluvium_storage::PageNo);
+        next = layer.last_page.0.checked_add(1).map(PageNo);
     }
     let last = layers.last().map(|layer| layer.last_page);
     if last.is_some_and(|last| last > *job.pages.end()) {
-        return Err(format!("invalid compaction output: last page is {last:?}, expected at most {}", job.pages.end()));
+        return Err(OutputError::EndsLate { last, expected: *job.pages.end() });
     }
     if kind == LayerKind::Image && last != Some(*job.pages.end()) {
-        return Err(format!("incomplete compaction output: last page is {last:?}, expected {}", job.pages.end()));
+        return Err(OutputError::EndsEarly { last, expected: *job.pages.end() });
     }
     let entries = |layers: &mut dyn Iterator<Item = &LayerDescriptor>| layers.map(|layer| layer.entries).sum::<u64>();
     let read = entries(&mut job.runs.iter().flatten());
     let made = entries(&mut layers.iter());
     if kind == LayerKind::Delta && made > read {
-        return Err(format!("invalid compaction output: {made} WAL records were written, but {read} were read"));
+        return Err(OutputError::TooManyRecords { made, read });
     }
     // Nothing may be left out of a layer that lies above the floors, is seen as a whole and holds no other shard's pages: with several
     // shards, layers from before a split may.
@@ -67,9 +95,7 @@ pub fn check(assignment: &Assignment, layers: &[LayerDescriptor]) -> Result<(), 
     };
     let least = entries(&mut job.runs.iter().flatten().filter(|layer| above_floors(layer)));
     if kind == LayerKind::Delta && made < least {
-        return Err(format!(
-            "incomplete compaction output: {made} of {read} WAL records were kept, expected at least {least}"
-        ));
+        return Err(OutputError::TooFewRecords { made, read, least });
     }
     Ok(())
 }

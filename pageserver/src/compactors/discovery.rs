@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_storage::layer::LayerDescriptor;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::{Assignment, CompactorInfo, JobSource, JobSources, LeaseId, QueuedJobStatus, SourceError};
+use super::{Assignment, CompactorInfo, JobOutcome, JobSource, JobSources, LeaseId, QueuedJobStatus, SourceError};
 use crate::cluster::directory::{Directory, DirectoryError};
 
 /// The interval at which the directory is polled.
@@ -103,7 +102,7 @@ impl JobSource for Server {
         self.client.renew(lease).await
     }
 
-    async fn finish(&self, lease: LeaseId, outcome: Result<Vec<LayerDescriptor>, String>) -> Result<bool, SourceError> {
+    async fn finish(&self, lease: LeaseId, outcome: JobOutcome) -> Result<bool, SourceError> {
         self.client.finish(lease, outcome).await
     }
 

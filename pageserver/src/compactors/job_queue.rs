@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::{Assignment, CompactorInfo, JobSource, LeaseId, QueuedJobStatus, SourceError};
+use super::{Assignment, CompactorInfo, JobOutcome, JobSource, LeaseId, QueuedJobStatus, ReportedFailure, SourceError};
 use crate::compaction::JobKind;
 use crate::metrics as names;
 
@@ -29,7 +29,7 @@ pub enum Handed {
     /// The worker has produced these layers, and reports them as durable.
     Done(Vec<LayerDescriptor>),
     /// The worker could not complete the job.
-    Failed(String),
+    Failed(ReportedFailure),
     /// The worker has not been heard of for too long.
     Lost,
     /// No worker took the job.
@@ -39,7 +39,7 @@ pub enum Handed {
 enum Stage {
     Open,
     Leased { worker: String, until: Instant },
-    Ended(Result<Vec<LayerDescriptor>, String>),
+    Ended(JobOutcome),
 }
 
 struct Offer {
@@ -134,7 +134,7 @@ impl JobQueue {
                 let offer = state.offers.get_mut(&lease).expect("taken back by us only");
                 match &mut offer.stage {
                     Stage::Ended(Ok(layers)) => return Handed::Done(std::mem::take(layers)),
-                    Stage::Ended(Err(reason)) => return Handed::Failed(std::mem::take(reason)),
+                    Stage::Ended(Err(reason)) => return Handed::Failed(reason.clone()),
                     Stage::Leased { until, .. } if now >= *until => return Handed::Lost,
                     Stage::Leased { until, .. } => *until,
                     Stage::Open if about == 0 || now >= since + OFFERED_FOR => return Handed::Nobody,
@@ -197,7 +197,7 @@ impl JobSource for JobQueue {
         Ok(true)
     }
 
-    async fn finish(&self, lease: LeaseId, outcome: Result<Vec<LayerDescriptor>, String>) -> Result<bool, SourceError> {
+    async fn finish(&self, lease: LeaseId, outcome: JobOutcome) -> Result<bool, SourceError> {
         let mut state = self.state.lock();
         let now = Instant::now();
         let Some(offer) = state.offers.get_mut(&lease) else { return Ok(false) };

@@ -31,7 +31,7 @@ use std::fmt;
 use alluvium_storage::layer::{LayerDescriptor, LayerName};
 use alluvium_storage::{BranchId, ShardId};
 use async_trait::async_trait;
-pub(crate) use check::check;
+pub(crate) use check::{OutputError, check};
 pub use discovery::Discovery;
 pub use job_queue::{Handed, JobQueue};
 pub use worker::{JobSources, Worker};
@@ -118,6 +118,14 @@ pub struct QueuedJobStatus {
 #[error("{0}")]
 pub struct SourceError(pub String);
 
+/// The reason for the failure of a job, as the text that its worker sends to the page server.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct ReportedFailure(pub String);
+
+/// The result that a worker reports for a job: the durable layers that it wrote, or its failure.
+pub type JobOutcome = Result<Vec<LayerDescriptor>, ReportedFailure>;
+
 /// Where jobs come from: a page server, in process or over gRPC.
 #[async_trait]
 pub trait JobSource: Send + Sync {
@@ -127,7 +135,7 @@ pub trait JobSource: Send + Sync {
     async fn renew(&self, lease: LeaseId) -> Result<bool, SourceError>;
     /// Delivers a job's durable layers, or the reason for its failure. Returns false if the result is no longer
     /// awaited.
-    async fn finish(&self, lease: LeaseId, outcome: Result<Vec<LayerDescriptor>, String>) -> Result<bool, SourceError>;
+    async fn finish(&self, lease: LeaseId, outcome: JobOutcome) -> Result<bool, SourceError>;
     /// The workers, and the jobs.
     async fn list(&self) -> Result<(Vec<CompactorInfo>, Vec<QueuedJobStatus>), SourceError>;
 }

@@ -98,10 +98,10 @@ impl JobSource for Spoiled {
         self.offers.renew(lease).await
     }
 
-    async fn finish(&self, lease: LeaseId, outcome: Result<Vec<LayerDescriptor>, String>) -> Result<bool, SourceError> {
+    async fn finish(&self, lease: LeaseId, outcome: JobOutcome) -> Result<bool, SourceError> {
         let conduct = *self.now.lock();
         let outcome = match (conduct, outcome) {
-            (Conduct::Fails, _) => Err("out of patience".to_owned()),
+            (Conduct::Fails, _) => Err(ReportedFailure("out of patience".to_owned())),
             (Conduct::Withholds, Ok(mut layers)) => {
                 layers.pop_if(|layer| layer.kind == LayerKind::Image);
                 Ok(layers)
@@ -383,8 +383,8 @@ async fn leases() {
         outcome = waits => assert_eq!(outcome, Handed::Nobody),
     }
     assert!(begun.elapsed() > Duration::from_secs(4), "{:?}", begun.elapsed());
-    assert_eq!(offers.finish(lease(4), Err("no".to_owned())).await, Ok(true));
-    assert_eq!(busy.await.expect("ended"), Handed::Failed("no".to_owned()));
+    assert_eq!(offers.finish(lease(4), Err(ReportedFailure("no".to_owned()))).await, Ok(true));
+    assert_eq!(busy.await.expect("ended"), Handed::Failed(ReportedFailure("no".to_owned())));
     // Who no longer waits takes the job back.
     let dropped = offer(assigned(JobKind::Merge, 6));
     assert_eq!(take().await, None);
@@ -407,7 +407,9 @@ async fn jobs_travel_over_a_socket() {
     for kind in [JobKind::Merge, JobKind::Image] {
         let mut assignment = assigned(kind, 7);
         assignment.job.floors = vec![Floor { first_page: PageNo(0), last_page: PageNo(u64::MAX), lsn: Lsn(4) }];
-        for outcome in [Ok(vec![layer(LayerKind::Delta, 7, (1, 2), (3, 4))]), Err("no room".to_owned())] {
+        for outcome in
+            [Ok(vec![layer(LayerKind::Delta, 7, (1, 2), (3, 4))]), Err(ReportedFailure("no room".to_owned()))]
+        {
             let offers = offers.clone();
             let offered = assignment.clone();
             let handed = tokio::spawn(async move { offers.hand_over(offered).await });

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::job_queue::LEASE;
-use super::{Assignment, JobSource, LeaseId, SourceError};
+use super::{Assignment, JobOutcome, JobSource, LeaseId, ReportedFailure, SourceError};
 use crate::compaction::{JobContext, JobError, apart, run_job};
 use crate::metrics as names;
 
@@ -99,7 +99,7 @@ impl Worker {
             }
             Err(error) => {
                 tracing::warn!(%lease, %error, "a data file compaction job failed");
-                (Err(error.to_string()), "failed")
+                (Err(ReportedFailure(error.to_string())), "failed")
             }
         };
         let failed = outcome.is_err();
@@ -178,12 +178,7 @@ impl Worker {
         }
     }
 
-    async fn finish(
-        &self,
-        source: &dyn JobSource,
-        lease: LeaseId,
-        outcome: Result<Vec<LayerDescriptor>, String>,
-    ) -> Result<bool, SourceError> {
+    async fn finish(&self, source: &dyn JobSource, lease: LeaseId, outcome: JobOutcome) -> Result<bool, SourceError> {
         let mut trial = 1;
         loop {
             match source.finish(lease, outcome.clone()).await {

@@ -8,7 +8,7 @@ use alluvium_proto::compaction::compaction_service_client::CompactionServiceClie
 use alluvium_proto::compaction::compaction_service_server::{self, CompactionServiceServer};
 use alluvium_storage::layer::{LayerDescriptor, LayerName};
 use alluvium_storage::layout::ShardLayout;
-use alluvium_storage::manifest::{decode_layers, encode_layers};
+use alluvium_storage::manifest::{ManifestError, decode_layers, encode_layers};
 use alluvium_storage::{BranchId, Generation, Lsn, PageNo, ShardId};
 use alluvium_transport::secret::{Secret, SecretSender};
 use async_trait::async_trait;
@@ -18,7 +18,9 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 use crate::compaction::{Floor, Job, JobKind, Tile};
-use crate::compactors::{Assignment, CompactorInfo, JobSource, LeaseId, QueuedJobStatus, SourceError, VERSION};
+use crate::compactors::{
+    Assignment, CompactorInfo, JobOutcome, JobSource, LeaseId, QueuedJobStatus, ReportedFailure, SourceError, VERSION,
+};
 
 /// The maximum message size. A job lists every layer that it reads, and these cannot exceed what a manifest holds.
 const MAX_MESSAGE_BYTES: usize = 64 << 20;
@@ -26,7 +28,25 @@ const MAX_MESSAGE_BYTES: usize = 64 << 20;
 const MAX_TEXT_BYTES: usize = 1024;
 
 /// The reason why a message is invalid.
-type Nonsense = String;
+#[derive(Debug, thiserror::Error)]
+enum MessageError {
+    #[error("unknown kind of compaction job")]
+    UnknownJobKind,
+    #[error("the compaction job ID is missing")]
+    MissingLease,
+    #[error("the compaction job is missing")]
+    MissingJob,
+    #[error(transparent)]
+    Layers(ManifestError),
+    #[error("the compaction job has {count} page image files for one page range, expected one")]
+    ImageCount { count: usize },
+    #[error("invalid shard layout")]
+    InvalidLayout,
+    #[error("compaction level exceeds 255")]
+    LevelTooHigh,
+    #[error("a compactor name must have 1 to 1024 bytes")]
+    InvalidWorkerName,
+}
 
 fn wire_job_kind(kind: JobKind) -> i32 {
     match kind {
@@ -35,11 +55,11 @@ fn wire_job_kind(kind: JobKind) -> i32 {
     }
 }
 
-fn job_kind(number: i32) -> Result<JobKind, Nonsense> {
+fn job_kind(number: i32) -> Result<JobKind, MessageError> {
     match wire::JobKind::try_from(number) {
         Ok(wire::JobKind::Merge) => Ok(JobKind::Merge),
         Ok(wire::JobKind::Image) => Ok(JobKind::Image),
-        Ok(wire::JobKind::Unknown) | Err(_) => Err("unknown kind of compaction job".to_owned()),
+        Ok(wire::JobKind::Unknown) | Err(_) => Err(MessageError::UnknownJobKind),
     }
 }
 
@@ -50,20 +70,19 @@ fn wire_lease(lease: LeaseId) -> wire::Lease {
     wire::Lease { branch: branch.0, shard: shard.0, generation, first_sequence }
 }
 
-fn lease(lease: Option<wire::Lease>) -> Result<LeaseId, Nonsense> {
-    let wire::Lease { branch, shard, generation, first_sequence } = lease.ok_or("the compaction job ID is missing")?;
+fn lease(lease: Option<wire::Lease>) -> Result<LeaseId, MessageError> {
+    let wire::Lease { branch, shard, generation, first_sequence } = lease.ok_or(MessageError::MissingLease)?;
     let first_name = LayerName { generation: Generation(generation), sequence: first_sequence };
     Ok(LeaseId { branch: BranchId(branch), shard: ShardId(shard), first_name })
 }
 
-fn layers(bytes: &[u8]) -> Result<Vec<LayerDescriptor>, Nonsense> {
-    decode_layers(bytes).map_err(|error| error.to_string())
+fn layers(bytes: &[u8]) -> Result<Vec<LayerDescriptor>, MessageError> {
+    decode_layers(bytes).map_err(MessageError::Layers)
 }
 
-fn one_layer(bytes: &[u8]) -> Result<LayerDescriptor, Nonsense> {
-    let [layer] = layers(bytes)?.try_into().map_err(|layers: Vec<_>| {
-        format!("the compaction job has {} page image files for one page range, expected one", layers.len())
-    })?;
+fn one_layer(bytes: &[u8]) -> Result<LayerDescriptor, MessageError> {
+    let [layer] =
+        layers(bytes)?.try_into().map_err(|layers: Vec<_>| MessageError::ImageCount { count: layers.len() })?;
     Ok(layer)
 }
 
@@ -97,10 +116,10 @@ fn wire_assignment(assignment: &Assignment) -> wire::Assignment {
     }
 }
 
-fn assignment(assignment: wire::Assignment) -> Result<Assignment, Nonsense> {
+fn assignment(assignment: wire::Assignment) -> Result<Assignment, MessageError> {
     let wire::Assignment { lease: whose, job, layer_target_bytes, names } = assignment;
     let lease = lease(whose)?;
-    let job = job.ok_or("the compaction job is missing")?;
+    let job = job.ok_or(MessageError::MissingJob)?;
     let tile = |tile: &wire::Tile| {
         let image = tile.image.as_deref().map(one_layer).transpose()?;
         Ok(Tile { first_page: PageNo(tile.first_page), last_page: PageNo(tile.last_page), image })
@@ -110,17 +129,17 @@ fn assignment(assignment: wire::Assignment) -> Result<Assignment, Nonsense> {
         last_page: PageNo(floor.last_page),
         lsn: Lsn(floor.lsn),
     };
-    let layout = ShardLayout::new(job.shards, job.stripe_pages).ok_or("invalid shard layout")?;
+    let layout = ShardLayout::new(job.shards, job.stripe_pages).ok_or(MessageError::InvalidLayout)?;
     let job = Job {
         kind: job_kind(job.kind)?,
         pages: PageNo(job.first_page)..=PageNo(job.last_page),
         runs: job.runs.iter().map(|run| layers(run)).collect::<Result<_, _>>()?,
-        base: job.base.iter().map(tile).collect::<Result<_, Nonsense>>()?,
+        base: job.base.iter().map(tile).collect::<Result<_, MessageError>>()?,
         floors: job.floors.iter().map(floor).collect(),
         holds: (lease.shard, layout),
         start_lsn: Lsn(job.start_lsn),
         end_lsn: Lsn(job.end_lsn),
-        level: u8::try_from(job.level).map_err(|_| "compaction level exceeds 255")?,
+        level: u8::try_from(job.level).map_err(|_| MessageError::LevelTooHigh)?,
     };
     Ok(Assignment { lease, job, layer_target_bytes, names })
 }
@@ -137,8 +156,8 @@ impl JobService {
     }
 }
 
-fn refused(reason: Nonsense) -> Status {
-    Status::invalid_argument(reason)
+fn refused(reason: MessageError) -> Status {
+    Status::invalid_argument(reason.to_string())
 }
 
 fn failed(error: SourceError) -> Status {
@@ -159,7 +178,7 @@ impl compaction_service_server::CompactionService for JobService {
             return Err(Status::failed_precondition(message));
         }
         if worker.is_empty() || worker.len() > MAX_TEXT_BYTES {
-            return Err(refused("a compactor name must have 1 to 1024 bytes".to_owned()));
+            return Err(refused(MessageError::InvalidWorkerName));
         }
         let taken = self.jobs.take(&worker).await.map_err(failed)?;
         Ok(Response::new(wire::TakeJobResponse { assignment: taken.as_ref().map(wire_assignment) }))
@@ -184,7 +203,7 @@ impl compaction_service_server::CompactionService for JobService {
             Ok(layers(&made).map_err(refused)?)
         } else {
             failure.truncate(failure.floor_char_boundary(MAX_TEXT_BYTES));
-            Err(failure)
+            Err(ReportedFailure(failure))
         };
         let taken = self.jobs.finish(lease, outcome).await.map_err(failed)?;
         Ok(Response::new(wire::FinishJobResponse { taken }))
@@ -229,7 +248,7 @@ impl GrpcJobs {
     }
 }
 
-fn nonsense(reason: Nonsense) -> SourceError {
+fn invalid_response(reason: MessageError) -> SourceError {
     SourceError(format!("invalid response from the page server: {reason}"))
 }
 
@@ -238,7 +257,7 @@ impl JobSource for GrpcJobs {
     async fn take(&self, worker: &str) -> Result<Option<Assignment>, SourceError> {
         let request = wire::TakeJobRequest { worker: worker.to_owned(), version: VERSION };
         let answer = self.within(self.client.clone().take_job(request)).await?;
-        answer.assignment.map(assignment).transpose().map_err(nonsense)
+        answer.assignment.map(assignment).transpose().map_err(invalid_response)
     }
 
     async fn renew(&self, lease: LeaseId) -> Result<bool, SourceError> {
@@ -246,11 +265,13 @@ impl JobSource for GrpcJobs {
         Ok(self.within(self.client.clone().renew_lease(request)).await?.wanted)
     }
 
-    async fn finish(&self, lease: LeaseId, outcome: Result<Vec<LayerDescriptor>, String>) -> Result<bool, SourceError> {
+    async fn finish(&self, lease: LeaseId, outcome: JobOutcome) -> Result<bool, SourceError> {
         let (failure, layers) = match &outcome {
             Ok(layers) => (String::new(), encode_layers(layers)),
-            Err(reason) if reason.is_empty() => ("no reason given".to_owned(), Bytes::new()),
-            Err(reason) => (reason[..reason.floor_char_boundary(MAX_TEXT_BYTES)].to_owned(), Bytes::new()),
+            Err(ReportedFailure(reason)) if reason.is_empty() => ("no reason given".to_owned(), Bytes::new()),
+            Err(ReportedFailure(reason)) => {
+                (reason[..reason.floor_char_boundary(MAX_TEXT_BYTES)].to_owned(), Bytes::new())
+            }
         };
         let request = wire::FinishJobRequest { lease: Some(wire_lease(lease)), failure, layers };
         Ok(self.within(self.client.clone().finish_job(request)).await?.taken)
@@ -265,7 +286,7 @@ impl JobSource for GrpcJobs {
             Ok(QueuedJobStatus { lease, kind, input_bytes, age_ms, worker })
         };
         let worker = |wire::Worker { name, silent_ms }| CompactorInfo { name, silent_ms };
-        let jobs = answer.jobs.into_iter().map(job).collect::<Result<_, _>>().map_err(nonsense)?;
+        let jobs = answer.jobs.into_iter().map(job).collect::<Result<_, _>>().map_err(invalid_response)?;
         Ok((answer.workers.into_iter().map(worker).collect(), jobs))
     }
 }

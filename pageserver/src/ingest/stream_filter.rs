@@ -2,7 +2,9 @@
 //! page format.
 
 use alluvium_logstore::client::LogChunk;
-use alluvium_logstore::client::filter::{ChunkFilter, FilteredChunk, Filtering, StreamFilter, StreamPiece};
+use alluvium_logstore::client::filter::{
+    ChunkFilter, FilteredChunk, Filtering, FilteringError, StreamFilter, StreamPiece,
+};
 use alluvium_storage::batch::{BatchFilter, FilterError, FilteredLog, PageFilter};
 use alluvium_storage::layout::ShardLayout;
 use alluvium_storage::{Lsn, ShardId};
@@ -21,12 +23,12 @@ pub fn filter_of(layout: ShardLayout, shard: ShardId) -> Option<StreamFilter> {
 pub struct PageFiltering;
 
 impl Filtering for PageFiltering {
-    fn begin(&self, filter: &[u8], from_lsn: Lsn) -> Result<Option<Box<dyn ChunkFilter>>, String> {
+    fn begin(&self, filter: &[u8], from_lsn: Lsn) -> Result<Option<Box<dyn ChunkFilter>>, FilteringError> {
         match PageFilter::decode(filter) {
             Ok(filter) => Ok(Some(Box::new(Filter(BatchFilter::new(filter, from_lsn))))),
             // Of a page server that is newer than this node.
             Err(FilterError::Version(_)) => Ok(None),
-            Err(error @ FilterError::Malformed(_)) => Err(error.to_string()),
+            Err(error @ FilterError::Malformed(_)) => Err(error.into()),
         }
     }
 }
@@ -34,10 +36,9 @@ impl Filtering for PageFiltering {
 struct Filter(BatchFilter);
 
 impl ChunkFilter for Filter {
-    fn filter(&mut self, chunk: LogChunk) -> Result<Option<StreamPiece>, String> {
+    fn filter(&mut self, chunk: LogChunk) -> Result<Option<StreamPiece>, FilteringError> {
         let chunk_end = chunk.start_lsn.advance(chunk.bytes.len() as u64);
-        let found =
-            self.0.feed(chunk.start_lsn, chunk.epoch, chunk.bytes.clone()).map_err(|error| error.to_string())?;
+        let found = self.0.feed(chunk.start_lsn, chunk.epoch, chunk.bytes.clone())?;
         let Some(FilteredLog { start_lsn, end_lsn, epoch, bytes }) = found else { return Ok(None) };
         // Where nearly everything is wanted, saying what is costs more than it saves.
         let as_long = bytes.len() >= chunk.bytes.len() && start_lsn >= chunk.start_lsn && end_lsn == chunk_end;

@@ -12,7 +12,7 @@ use super::{AGING, after_failure, next_review};
 use crate::compaction::{
     Job, JobContext, JobError, JobKind, apart, compare_samples, plan_images, plan_merge, run_job, tile_loads,
 };
-use crate::compactors::{Assignment, Handed, check};
+use crate::compactors::{Assignment, Handed, OutputError, check};
 use crate::metrics as names;
 use crate::shard::{LayersInUse, Shard, layer_bytes};
 
@@ -169,13 +169,13 @@ async fn hand_over(shard: &Arc<Shard>, job: &Job) -> Result<Option<Vec<LayerDesc
         let (reason, outcome) = match handed {
             Handed::Nobody => return Ok(None),
             Handed::Lost => ("it did not report progress in time".to_owned(), "lost"),
-            Handed::Failed(reason) => (reason, "failed"),
+            Handed::Failed(failure) => (failure.to_string(), "failed"),
             Handed::Done(layers) => match checked(shard, &assignment, &layers).await {
                 Ok(()) => {
                     ended("compactor", "done");
                     return Ok(Some(layers));
                 }
-                Err(reason) => (reason, "refused"),
+                Err(error) => (error.to_string(), "refused"),
             },
         };
         ended("compactor", outcome);
@@ -191,13 +191,14 @@ async fn hand_over(shard: &Arc<Shard>, job: &Job) -> Result<Option<Vec<LayerDesc
 
 /// Verifies a compactor's output. The layers must match the job, the objects must match their descriptors, and a sample
 /// of pages must be correct.
-async fn checked(shard: &Shard, assignment: &Assignment, layers: &[LayerDescriptor]) -> Result<(), String> {
+async fn checked(shard: &Shard, assignment: &Assignment, layers: &[LayerDescriptor]) -> Result<(), OutputError> {
     check(assignment, layers)?;
     let stored = shard.reader.uncached();
     for layer in layers {
-        stored.index(layer).await.map_err(|error| error.to_string())?;
+        stored.index(layer).await?;
     }
     let first = assignment.lease.first_name;
     let seed = first.sequence ^ first.generation.0.rotate_left(32);
-    compare_samples(&shard.reader, shard.config.branch, &assignment.job, layers, seed).await
+    compare_samples(&shard.reader, shard.config.branch, &assignment.job, layers, seed).await?;
+    Ok(())
 }

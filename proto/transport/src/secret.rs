@@ -172,7 +172,7 @@ impl Interceptor for SecretVerifier {
                 "request header {VERSIONS_HEADER} is not a valid range of protocol versions"
             ))
         })?;
-        SERVICE_VERSIONS.check(told, SERVICE_AND_CALLER).map_err(Status::failed_precondition)?;
+        SERVICE_VERSIONS.check(told, SERVICE_AND_CALLER)?;
         Ok(request)
     }
 }

@@ -32,6 +32,34 @@ pub struct Parties<'a> {
     pub protocol: &'a str,
 }
 
+/// The error for two programs that have no version of a protocol in common.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub struct VersionMismatch {
+    own: Versions,
+    other: Versions,
+    own_name: String,
+    other_name: String,
+    protocol: String,
+}
+
+impl fmt::Display for VersionMismatch {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let VersionMismatch { own, other, own_name, other_name, protocol } = self;
+        let older = if other.newest < own.lowest { other_name } else { own_name };
+        write!(
+            formatter,
+            "{other_name} speaks versions {} to {} of the {protocol}, {own_name} {} to {}: upgrade {older} first",
+            other.lowest, other.newest, own.lowest, own.newest
+        )
+    }
+}
+
+impl From<VersionMismatch> for tonic::Status {
+    fn from(mismatch: VersionMismatch) -> Self {
+        Self::failed_precondition(mismatch.to_string())
+    }
+}
+
 impl Versions {
     /// Returns the versions that a peer has announced. Zero means that it announced none.
     pub fn told(newest: u32, lowest: u32) -> Versions {
@@ -47,15 +75,17 @@ impl Versions {
 
     /// Checks that the two sides have a version in common. The error lists the versions of each side, and says which
     /// side must be upgraded.
-    pub fn check(self, other: Versions, parties: Parties<'_>) -> Result<(), String> {
+    pub fn check(self, other: Versions, parties: Parties<'_>) -> Result<(), VersionMismatch> {
         if other.newest >= self.lowest && other.lowest <= self.newest {
             return Ok(());
         }
-        let older = if other.newest < self.lowest { parties.other } else { parties.own };
-        Err(format!(
-            "{} speaks versions {} to {} of the {}, {} {} to {}: upgrade {older} first",
-            parties.other, other.lowest, other.newest, parties.protocol, parties.own, self.lowest, self.newest
-        ))
+        Err(VersionMismatch {
+            own: self,
+            other,
+            own_name: parties.own.to_owned(),
+            other_name: parties.other.to_owned(),
+            protocol: parties.protocol.to_owned(),
+        })
     }
 }
 
@@ -89,7 +119,7 @@ mod tests {
             match refusal {
                 None => assert_eq!(outcome, Ok(()), "{lowest} to {newest}"),
                 Some(which) => {
-                    let told = outcome.expect_err("no version in common");
+                    let told = outcome.expect_err("no version in common").to_string();
                     let both = format!("versions {} to {} of", other.lowest, other.newest);
                     assert!(told.contains(&both) && told.contains("the log node 3 to 4"), "{told}");
                     assert!(told.ends_with(which), "{told}");

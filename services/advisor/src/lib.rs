@@ -32,5 +32,5 @@ pub use choice::{Advice, HelpedStatement, MissingIndex};
 pub use samples::sample_bytes;
 pub use service::AdvisorService;
 pub use unneeded::UnneededIndex;
-pub use verify::{Advisor, Measurement, Verification, VerifiedStatement};
+pub use verify::{Advisor, Measurement, SkipReason, Verification, VerifiedStatement};
 pub use workload::{Workload, workload};

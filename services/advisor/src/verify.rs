@@ -4,6 +4,7 @@
 //! are dropped, and of an error only the SQLSTATE is kept: a message may hold a value. A superuser's replay runs no query from a
 //! text, and of ordinary roles' routines only those that are inlined, which can do no more than a view.
 
+use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
@@ -57,6 +58,35 @@ pub struct Measurement {
     pub pages: f64,
 }
 
+/// The reason why a statement was not measured.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SkipReason {
+    /// The statement cannot run in a read-only transaction.
+    Writes,
+    /// The statement could have side effects.
+    Volatile,
+    /// No sample of the statement has its parameter values.
+    ValuesTooLarge,
+    /// The runs of a sample exceeded their time limit.
+    TimedOut,
+    /// A run failed. The message is not kept, because it may contain a value.
+    Failed(SqlState),
+}
+
+impl fmt::Display for SkipReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Writes => f.write_str("it writes or locks rows"),
+            Self::Volatile => f.write_str("it calls a volatile function"),
+            Self::ValuesTooLarge => f.write_str("its values were too large to keep"),
+            Self::TimedOut => write!(f, "its runs took more than {} s", SAMPLE_TIMEOUT_US / 1_000_000),
+            Self::Failed(state) => write!(f, "it failed with SQLSTATE {}", state.as_str()),
+        }
+    }
+}
+
+impl std::error::Error for SkipReason {}
+
 /// A statement that the indexes are expected to help.
 #[derive(Clone, Debug)]
 pub struct VerifiedStatement {
@@ -67,7 +97,7 @@ pub struct VerifiedStatement {
     /// The number of recorded executions.
     pub calls: i64,
     /// The measurements without and with the indexes, or the reason why the statement was not measured.
-    pub measured: std::result::Result<(Measurement, Measurement), String>,
+    pub measured: std::result::Result<(Measurement, Measurement), SkipReason>,
 }
 
 /// The result of [`Advisor::verify`].
@@ -147,7 +177,7 @@ impl Advisor {
         let mut before = Vec::new();
         for (at, refusal) in &helped {
             before.push(match refusal {
-                Some(reason) => Err((*reason).to_owned()),
+                Some(reason) => Err(*reason),
                 None => self.measure(&workload.statements[*at])?,
             });
         }
@@ -210,7 +240,7 @@ impl Advisor {
     }
 
     /// The measurement of a statement, or the reason why there is none. It fails only if the advisor has been stopped.
-    fn measure(&self, statement: &RecordedStatement) -> Result<std::result::Result<Measurement, String>> {
+    fn measure(&self, statement: &RecordedStatement) -> Result<std::result::Result<Measurement, SkipReason>> {
         let samples: Vec<_> =
             statement.samples.iter().filter_map(|sample| Some((sample, sample.values.as_ref()?))).collect();
         let mut mean = Measurement::default();
@@ -224,12 +254,12 @@ impl Advisor {
                     return Err(SqlError::new(error.state(), "the verification was cancelled"));
                 }
                 Err(error) if error.state() == SqlState::QUERY_CANCELED => {
-                    return Ok(Err(format!("its runs took more than {} s", SAMPLE_TIMEOUT_US / 1_000_000)));
+                    return Ok(Err(SkipReason::TimedOut));
                 }
-                Err(error) => return Ok(Err(format!("it failed with SQLSTATE {}", error.code()))),
+                Err(error) => return Ok(Err(SkipReason::Failed(error.state()))),
             }
         }
-        Ok(if samples.is_empty() { Err("its values were too large to keep".to_owned()) } else { Ok(mean) })
+        Ok(if samples.is_empty() { Err(SkipReason::ValuesTooLarge) } else { Ok(mean) })
     }
 
     /// The quickest run of a sample, after the columnar copies that it asks for have been built.
@@ -293,19 +323,15 @@ impl Advisor {
 }
 
 /// The positions of the statements whose plans would change for some proposals, each with the reason why it must not be replayed.
-fn helped_statements(analysis: &Analysis<'_>, indexes: &[usize]) -> Result<Vec<(usize, Option<&'static str>)>> {
+fn helped_statements(analysis: &Analysis<'_>, indexes: &[usize]) -> Result<Vec<(usize, Option<SkipReason>)>> {
     let mut helped = Vec::new();
     for query in &analysis.queries {
         let Some(after) = analysis.outcome(query, indexes)?.filter(|after| !after.used.is_empty()) else { continue };
         let before = analysis.outcome(query, &[])?.map_or(after.cost, |before| before.cost);
         let refusal = if query.is_of_foreign_key || query.samples.iter().any(|sample| sample.bound.writes) {
-            Some("it writes or locks rows")
+            Some(SkipReason::Writes)
         } else {
-            query
-                .samples
-                .iter()
-                .any(|sample| sample.bound.query.rel.is_volatile())
-                .then_some("it calls a volatile function")
+            query.samples.iter().any(|sample| sample.bound.query.rel.is_volatile()).then_some(SkipReason::Volatile)
         };
         helped.push((saving(before, after.cost) * query.ms_per_unit, query.statement, refusal));
     }

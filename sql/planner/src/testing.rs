@@ -1,6 +1,6 @@
 //! Internal functions that `sql/tests/planner` tests directly.
 
-pub use crate::logical::check::check;
+pub use crate::logical::check::{TreeFault, check};
 use crate::paths::cost::Estimate;
 use crate::paths::path::{Path, Step, prune};
 pub use crate::statistics::histogram::part_of_bucket;

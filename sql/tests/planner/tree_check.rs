@@ -22,7 +22,7 @@ fn faults_are_named() {
         (first().filtered(vec![Scalar::null(DataType::INT4)]), "not boolean"),
         (Rel::Values { rows: vec![Vec::new()], columns: vec![1] }, "another width"),
     ] {
-        let found = check(&rel, &[1]).unwrap_err();
+        let found = check(&rel, &[1]).unwrap_err().to_string();
         assert!(found.contains(fault), "{found}: {rel:?}");
     }
 }

@@ -31,10 +31,33 @@ impl Fingerprint {
     }
 }
 
+/// The error of the function that supplies the text of the master keys, for example by reading a file.
+pub type KeySourceError = Box<dyn std::error::Error + Send + Sync>;
+
+/// The reason why the master keys could not be loaded. It never quotes a key.
+#[derive(Debug, thiserror::Error)]
+pub enum MasterKeyError {
+    /// The source of the keys could not be read.
+    #[error("{0}")]
+    Source(KeySourceError),
+    /// A line is neither a key nor a comment.
+    #[error("line {number} is not an encryption key of 64 hexadecimal digits; `openssl rand -hex 32` makes one")]
+    InvalidLine { number: usize },
+    /// The text contains no key.
+    #[error("there is no encryption key")]
+    NoKey,
+    /// The text contains more than [`MAX_MASTER_KEYS`] keys.
+    #[error("there are more than {MAX_MASTER_KEYS} encryption keys")]
+    TooManyKeys,
+    /// The runtime stopped before the source was read.
+    #[error("the process is shutting down")]
+    ShuttingDown,
+}
+
 /// The keys and their source. Clones share them.
 #[derive(Clone)]
 pub struct MasterKeys {
-    source: Arc<dyn Fn() -> Result<String, String> + Send + Sync>,
+    source: Arc<dyn Fn() -> Result<String, KeySourceError> + Send + Sync>,
     /// The master keys. There is always at least one.
     keys: Arc<RwLock<Vec<Key>>>,
     /// Held while the source is read, so that one command runs at a time.
@@ -49,40 +72,41 @@ impl fmt::Debug for MasterKeys {
 }
 
 /// Parses master keys from text. Error messages never quote the text.
-fn parse(text: &str) -> Result<Vec<Key>, String> {
+fn parse(text: &str) -> Result<Vec<Key>, MasterKeyError> {
     let mut keys = Vec::new();
     for (number, line) in (1..).zip(text.lines().map(str::trim)) {
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
         let digits: Option<Vec<u32>> = line.chars().map(|digit| digit.to_digit(16)).collect();
-        let digits = digits.filter(|digits| digits.len() == 2 * KEY_BYTES).ok_or_else(|| {
-            format!("line {number} is not an encryption key of 64 hexadecimal digits; `openssl rand -hex 32` makes one")
-        })?;
+        let digits =
+            digits.filter(|digits| digits.len() == 2 * KEY_BYTES).ok_or(MasterKeyError::InvalidLine { number })?;
         keys.push(Key::new(std::array::from_fn(|at| (digits[2 * at] << 4 | digits[2 * at + 1]) as u8)));
     }
     match keys.len() {
-        0 => Err("there is no encryption key".to_owned()),
+        0 => Err(MasterKeyError::NoKey),
         1..=MAX_MASTER_KEYS => Ok(keys),
-        _ => Err(format!("there are more than {MAX_MASTER_KEYS} encryption keys")),
+        _ => Err(MasterKeyError::TooManyKeys),
     }
 }
 
 impl MasterKeys {
     /// Reads the text that `source` returns, which may block. It is called again for a rotation, and when a ring needs another key.
     pub fn load(
-        source: impl Fn() -> Result<String, String> + Send + Sync + 'static,
+        source: impl Fn() -> Result<String, KeySourceError> + Send + Sync + 'static,
         random: Random,
-    ) -> Result<MasterKeys, String> {
-        let keys = Arc::new(RwLock::new(parse(&source()?)?));
+    ) -> Result<MasterKeys, MasterKeyError> {
+        let text = source().map_err(MasterKeyError::Source)?;
+        let keys = Arc::new(RwLock::new(parse(&text)?));
         Ok(MasterKeys { source: Arc::new(source), keys, reading: Arc::default(), random })
     }
 
     /// Reads the source again. After an error the keys stay as they were.
-    pub async fn reload(&self) -> Result<(), String> {
+    pub async fn reload(&self) -> Result<(), MasterKeyError> {
         let _reading = self.reading.lock().await;
         let source = self.source.clone();
-        let text = blocking(move || source()).await.ok_or("the process is shutting down")??;
+        let text = blocking(move || source()).await.ok_or(MasterKeyError::ShuttingDown)?;
+        let text = text.map_err(MasterKeyError::Source)?;
         *self.keys.write() = parse(&text)?;
         Ok(())
     }

@@ -27,7 +27,7 @@ mod tests;
 pub use data_keys::{DataKeys, SEAL_BYTES, UnsealError};
 pub(crate) use key::{Cipher, Key, SALT_BYTES, TAG_BYTES};
 pub use key::{Purpose, Random};
-pub use master::{Fingerprint, MAX_MASTER_KEYS, MasterKeys};
+pub use master::{Fingerprint, KeySourceError, MAX_MASTER_KEYS, MasterKeyError, MasterKeys};
 pub use series::Series;
 
 /// The byte that replaces content which fails authentication. No stored format accepts a run of it.

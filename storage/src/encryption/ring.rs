@@ -17,6 +17,21 @@ const HEAD_BYTES: usize = 17;
 /// The maximum number of data keys in a key ring. It allows a daily rotation for 44 years.
 pub(crate) const MAX_DATA_KEYS: usize = 16_384;
 
+/// The reason why a key ring with a valid checksum cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RingError {
+    #[error("its key ring has format {version}, of a newer release")]
+    NewerFormat { version: u8 },
+    #[error("wrong encryption key: it needs the key {needed}, and was given {}", comma_separated(.given))]
+    WrongKey { needed: Fingerprint, given: Vec<Fingerprint> },
+    #[error("its key ring fails authentication")]
+    Authentication,
+}
+
+fn comma_separated(fingerprints: &[Fingerprint]) -> String {
+    fingerprints.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+}
+
 /// An encrypted key ring whose checksum has been verified.
 #[derive(Clone, Debug)]
 pub(crate) struct SealedRing {
@@ -38,7 +53,7 @@ impl SealedRing {
     }
 
     /// Decodes a stored key ring. Returns `None` if the bytes are corrupt, and an error if a newer release wrote them.
-    pub fn decode(bytes: &Bytes) -> Result<Option<SealedRing>, String> {
+    pub fn decode(bytes: &Bytes) -> Result<Option<SealedRing>, RingError> {
         let is_sound = |(body, crc): &(&[u8], &[u8; 4])| crc32fast::hash(body) == u32::from_le_bytes(**crc);
         let body = bytes.split_last_chunk().filter(is_sound).and_then(|(body, _)| body.strip_prefix(MAGIC));
         match body.and_then(<[u8]>::split_first) {
@@ -48,22 +63,17 @@ impl SealedRing {
                 let count = u32::from_le_bytes(*rest.first_chunk()?);
                 Some(SealedRing { bytes: bytes.clone(), master, count })
             })),
-            Some((version, _)) => Err(format!("its key ring has format {version}, of a newer release")),
+            Some((&version, _)) => Err(RingError::NewerFormat { version }),
         }
     }
 
     /// Decrypts the ring and returns its data keys.
-    pub fn open(&self, masters: &MasterKeys) -> Result<Vec<Key>, String> {
+    pub fn open(&self, masters: &MasterKeys) -> Result<Vec<Key>, RingError> {
         let Some(wrapping) = masters.find(self.master) else {
-            let given: Vec<String> = masters.fingerprints().iter().map(ToString::to_string).collect();
-            return Err(format!(
-                "wrong encryption key: it needs the key {}, and was given {}",
-                self.master,
-                given.join(", ")
-            ));
+            return Err(RingError::WrongKey { needed: self.master, given: masters.fingerprints() });
         };
         let (head, sealed) = self.bytes[..self.bytes.len() - 4].split_at(HEAD_BYTES);
-        let keys = wrapping.unseal(Purpose::KeyRing, head, sealed).map_err(|_| "its key ring fails authentication")?;
+        let keys = wrapping.unseal(Purpose::KeyRing, head, sealed).map_err(|_| RingError::Authentication)?;
         Ok(keys.as_chunks::<KEY_BYTES>().0.iter().copied().map(Key::new).collect())
     }
 }

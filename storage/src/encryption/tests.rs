@@ -18,7 +18,7 @@ fn the_text_of_master_keys_is_checked_and_never_quoted() {
     assert_eq!(commented.fingerprints(), master_keys(&[0xab, 2]).fingerprints());
     assert!(!format!("{commented:?}").contains("171, 171"));
     for wrong in ["", "# none", "abab", &"ab".repeat(33), &"+b".repeat(32), &"é".repeat(32), &"ab".repeat(32)[1..]] {
-        assert!(!load(wrong.to_owned()).unwrap_err().contains("abab"), "{wrong}");
+        assert!(!load(wrong.to_owned()).unwrap_err().to_string().contains("abab"), "{wrong}");
     }
     assert!(load(master_key_text(&[1; MAX_MASTER_KEYS])).is_ok());
     assert!(load(master_key_text(&[1; MAX_MASTER_KEYS + 1])).is_err());
@@ -104,7 +104,7 @@ fn a_series_ends_when_it_is_full_and_at_a_rotation() {
 fn damage_of_a_ring_is_told_from_a_wrong_key_and_a_newer_format() {
     let ring = SealedRing::seal(&[Key::generate(insecure_random)], &master_keys(&[1, 2]));
     assert_eq!(ring.open(&master_keys(&[3, 1])).unwrap().len(), 1);
-    assert!(ring.open(&master_keys(&[2])).unwrap_err().starts_with("wrong encryption key"));
+    assert!(ring.open(&master_keys(&[2])).unwrap_err().to_string().starts_with("wrong encryption key"));
     for at in 0..ring.bytes.len() {
         let mut changed = ring.bytes.to_vec();
         changed[at] ^= 2;
@@ -115,7 +115,7 @@ fn damage_of_a_ring_is_told_from_a_wrong_key_and_a_newer_format() {
         match SealedRing::decode(&Bytes::from(changed)) {
             Ok(Some(forged)) => assert!(forged.bytes == ring.bytes || forged.open(&master_keys(&[1])).is_err()),
             Ok(None) => assert!(at < 4),
-            Err(reason) => assert!(at == 4 && reason.contains("format 3")),
+            Err(reason) => assert!(at == 4 && reason.to_string().contains("format 3")),
         }
     }
 }

@@ -24,7 +24,9 @@ use bytes::{Buf, Bytes, BytesMut};
 use lz4_flex::block::CompressTable;
 
 use super::hole::HOLE_BYTES;
-use super::{Hole, LayerDescriptor, LayerEntry, LayerError, LayerKind, LayerName, PIECE_BYTES, PageEntries, xor};
+use super::{
+    FormatError, Hole, LayerDescriptor, LayerEntry, LayerError, LayerKind, LayerName, PIECE_BYTES, PageEntries, xor,
+};
 use crate::varint::put_varint;
 use crate::{BranchId, Lsn, PageNo};
 
@@ -276,31 +278,31 @@ pub fn decode_block(
     first_page: PageNo,
     mut stored: &[u8],
     mut memory: BytesMut,
-) -> Result<Bytes, String> {
+) -> Result<Bytes, FormatError> {
     if stored.len() < BLOCK_HEAD_BYTES {
-        return Err(format!("data block {number} is truncated: it has {} bytes", stored.len()));
+        return Err(FormatError::TruncatedBlock { number, length: stored.len() });
     }
     let crc = stored.get_u32_le();
     let form = stored.get_u32_le();
     if block_crc(identity, number, first_page, form, stored) != crc {
-        return Err(format!("data block {number} fails its checksum"));
+        return Err(FormatError::BlockChecksum { number });
     }
     let raw_bytes = (form & !SHORT_ENTRIES) as usize;
     if raw_bytes > MAX_BLOCK_BYTES {
-        return Err(format!("data block {number} has invalid uncompressed size {raw_bytes}"));
+        return Err(FormatError::OversizedBlock { number, raw_bytes });
     }
     // Filled here, and not by the allocator: jemalloc gives pages of such a length back to the kernel to have them zeroed.
     memory.resize(raw_bytes + xor::SPARE_BYTES, 0);
     if form & SHORT_ENTRIES > 0 {
-        xor::decode(stored, &mut memory).ok_or_else(|| format!("cannot decode the entries of data block {number}"))?;
+        xor::decode(stored, &mut memory).ok_or(FormatError::ShortEntries { number })?;
         memory.truncate(raw_bytes);
         return Ok(memory.freeze());
     }
     memory.truncate(raw_bytes);
     let length = lz4_flex::block::decompress_into(stored, &mut memory)
-        .map_err(|e| format!("cannot decompress data block {number}: {e}"))?;
+        .map_err(|cause| FormatError::Decompression { number, cause })?;
     if length != raw_bytes {
-        return Err(format!("data block {number} decompresses to {length} bytes, not {raw_bytes}"));
+        return Err(FormatError::BlockLength { number, length, raw_bytes });
     }
     Ok(memory.freeze())
 }
@@ -373,7 +375,7 @@ impl Entries {
     }
 
     /// The next entry; its bytes are `raw()[span]`.
-    pub fn next_span(&mut self) -> Option<Result<EntrySpan, String>> {
+    pub fn next_span(&mut self) -> Option<Result<EntrySpan, FormatError>> {
         if self.at >= self.raw.len() {
             return None;
         }
@@ -387,7 +389,7 @@ impl Entries {
             }
             None => {
                 self.at = self.raw.len();
-                Some(Err(format!("the data file entry after page {} at LSN {} is truncated", self.page, self.lsn)))
+                Some(Err(FormatError::TruncatedEntry { page: self.page, lsn: self.lsn }))
             }
         }
     }
@@ -415,7 +417,7 @@ impl Entries {
 }
 
 impl Iterator for Entries {
-    type Item = Result<LayerEntry, String>;
+    type Item = Result<LayerEntry, FormatError>;
 
     fn next(&mut self) -> Option<Self::Item> {
         let span = self.next_span()?;
@@ -469,14 +471,14 @@ pub fn decode_tail(layer: &LayerDescriptor, bytes: &[u8]) -> Result<Tail, LayerE
     let indexes = &bytes[usize::try_from(from).expect("within what was read")..bytes.len() - COPIES * FOOTER_BYTES];
     let (first, second) = indexes.split_at(indexes.len() / COPIES);
     let index = decode_index(&footer, first).or_else(|reason| decode_index(&footer, second).map_err(|_| reason));
-    let index = index.map_err(|reason| LayerError::Damaged { name: layer.name, reason })?;
+    let index = index.map_err(|error| LayerError::Damaged { name: layer.name, reason: error.to_string() })?;
     Ok(Tail::Index(index, first != second || last != before))
 }
 
 /// Checks an index, of the length that [`decode_footer`] has checked, against its footer.
-fn decode_index(footer: &Footer, mut bytes: &[u8]) -> Result<LayerIndex, String> {
+fn decode_index(footer: &Footer, mut bytes: &[u8]) -> Result<LayerIndex, FormatError> {
     if crc32fast::hash(bytes) != footer.index_crc {
-        return Err("the file's block index fails its checksum".to_owned());
+        return Err(FormatError::IndexChecksum);
     }
     let mut blocks = Vec::with_capacity(footer.blocks as usize);
     let mut offset = HEAD_BYTES as u64;
@@ -486,19 +488,14 @@ fn decode_index(footer: &Footer, mut bytes: &[u8]) -> Result<LayerIndex, String>
         let last_page = PageNo(bytes.get_u64_le());
         let stored_bytes = bytes.get_u32_le();
         if first_page < previous || last_page < first_page || last_page > footer.last_page {
-            return Err(format!(
-                "corrupt data file: block {number} (pages {first_page} to {last_page}) is out of order"
-            ));
+            return Err(FormatError::BlockOrder { number, first_page, last_page });
         }
         previous = last_page;
         blocks.push(BlockHandle { first_page, last_page, offset, stored_bytes });
         offset += u64::from(stored_bytes);
     }
     if offset != footer.index_offset {
-        return Err(format!(
-            "corrupt data file: its data ends at offset {offset}, but its block index begins at {}",
-            footer.index_offset
-        ));
+        return Err(FormatError::IndexOffset { offset, index_offset: footer.index_offset });
     }
     let holes = bytes.as_chunks::<HOLE_BYTES>().0.iter().map(Hole::decode).collect();
     Ok(LayerIndex { blocks, holes })

@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use futures::{StreamExt, TryStreamExt};
 
 use super::format::{self, Entries, LayerIdentity, LayerIndex, Tail};
-use super::{DiskCache, Hole, LayerCache, LayerDescriptor, LayerEntry, LayerError, Recovery};
+use super::{DiskCache, FormatError, Hole, LayerCache, LayerDescriptor, LayerEntry, LayerError, Recovery};
 use crate::object::{ObjectError, ObjectStore};
 use crate::{Lsn, PageNo};
 
@@ -99,7 +99,7 @@ impl LayerReader {
     }
 
     /// Returns the error for a corrupt layer object.
-    pub(super) fn damaged(&self, layer: &LayerDescriptor, reason: &str) -> LayerError {
+    pub(super) fn damaged(&self, layer: &LayerDescriptor, reason: impl std::fmt::Display) -> LayerError {
         LayerError::Damaged { name: layer.name, reason: format!("{reason}; it is object {}", layer.key()) }
     }
 
@@ -152,7 +152,7 @@ impl LayerReader {
     fn lacks(&self, layer: &LayerDescriptor, hole: &Hole) -> LayerError {
         let first = hole.first_page;
         let last = hole.last_page;
-        self.damaged(layer, &format!("pages {first} to {last} were lost with object {}", hole.source.key()))
+        self.damaged(layer, format!("pages {first} to {last} were lost with object {}", hole.source.key()))
     }
 
     pub(super) async fn stored_index(&self, layer: &LayerDescriptor) -> Result<Arc<LayerIndex>, LayerError> {
@@ -196,10 +196,10 @@ impl LayerReader {
     async fn fetch_index(&self, layer: &LayerDescriptor, guess_bytes: u64) -> Result<LayerIndex, LayerError> {
         let least = (format::HEAD_BYTES + format::FOOTER_BYTES) as u64;
         if layer.size_bytes < least {
-            return Err(self.damaged(layer, &format!("invalid data file size: {} bytes", layer.size_bytes)));
+            return Err(self.damaged(layer, format!("invalid data file size: {} bytes", layer.size_bytes)));
         }
         let decode = |bytes: &Bytes| match (format::decode_tail(layer, bytes), &self.recovery) {
-            (Err(LayerError::Damaged { reason, .. }), _) => Err(self.damaged(layer, &reason)),
+            (Err(LayerError::Damaged { reason, .. }), _) => Err(self.damaged(layer, reason)),
             (Ok(Tail::Index(_, true)), None) => Err(self.damaged(layer, "its index or footer fails its checksum")),
             (tail, _) => tail,
         };
@@ -227,7 +227,7 @@ impl LayerReader {
         let identity = identity_of(layer);
         let first_page = index.blocks[number].first_page;
         let raw = format::decode_block(&identity, block_number(number), first_page, stored, memory);
-        raw.map_err(|reason| self.damaged(layer, &reason))
+        raw.map_err(|reason| self.damaged(layer, reason))
     }
 
     /// Returns the decoded blocks with the given ascending numbers, with `None` for a block lost to corruption.
@@ -349,7 +349,7 @@ impl LayerReader {
                     };
                     let entries = Entries::new(raw, layer.start_lsn, index.blocks[number].first_page);
                     let entries = entries_of_page(entries, *page, (*up_to).min(layer.visible_lsn));
-                    let entries = entries.map_err(|reason| self.damaged(layer, &reason))?;
+                    let entries = entries.map_err(|reason| self.damaged(layer, reason))?;
                     unread.end = if entries.iter().any(&enough) { unread.start } else { number };
                     newest_first.push(entries);
                     if unread.start == unread.end {
@@ -401,7 +401,7 @@ fn coalesce<'a>(index: &'a LayerIndex, mut numbers: &'a [usize]) -> impl Iterato
     })
 }
 
-fn entries_of_page(mut entries: Entries, page: PageNo, up_to: Lsn) -> Result<Vec<LayerEntry>, String> {
+fn entries_of_page(mut entries: Entries, page: PageNo, up_to: Lsn) -> Result<Vec<LayerEntry>, FormatError> {
     let mut found = Vec::new();
     while let Some(entry) = entries.next_span() {
         let (entry_page, lsn, span) = entry?;

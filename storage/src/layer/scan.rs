@@ -108,7 +108,7 @@ impl LayerScan {
 
     /// Advances using only the blocks already fetched. Returns false if there is no current entry afterwards.
     pub fn step(&mut self) -> Result<bool, LayerError> {
-        let damaged = |reason: String| self.reader.damaged(&self.layer, &reason);
+        let damaged = |error| self.reader.damaged(&self.layer, error);
         loop {
             if let Some(entries) = &mut self.entries {
                 while let Some(next) = entries.next_span() {

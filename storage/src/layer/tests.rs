@@ -279,7 +279,7 @@ fn lying_lengths_are_refused_before_allocation() {
         |number, page, stored: &[u8]| format::decode_block(&identity, number, PageNo(page), stored, BytesMut::new());
     let long = vec![0; format::MAX_ENTRY_BYTES];
     let refused = decode(0, 0, &encoded(&[&long, &long])).expect_err("too long");
-    assert!(refused.contains("invalid uncompressed size"), "{refused}");
+    assert!(refused.to_string().contains("invalid uncompressed size"), "{refused}");
     for entries in [&[][..], &[&long[..5]], &[&long[..1000]]] {
         let stored = encoded(entries);
         assert!(decode(0, 0, &stored).is_ok());

@@ -55,7 +55,7 @@ impl LayerReader {
         let mut entries = Entries::new(raw, layer.start_lsn, index.blocks[block].first_page);
         let mut commits = Vec::new();
         while let Some(entry) = entries.next_span() {
-            let (time, lsn, _) = entry.map_err(|reason| self.damaged(layer, &reason))?;
+            let (time, lsn, _) = entry.map_err(|reason| self.damaged(layer, reason))?;
             if lsn > layer.visible_lsn {
                 break;
             }

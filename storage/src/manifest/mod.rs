@@ -304,8 +304,7 @@ impl Manifest {
                 body.len()
             )));
         }
-        let layers = (0..layers).map(|_| get_layer(&mut body)).collect::<Result<_, _>>();
-        let layers = layers.map_err(damaged)?;
+        let layers = (0..layers).map(|_| get_layer(&mut body)).collect::<Result<_, _>>()?;
         let garbage = (0..garbage).map(|_| get_name(&mut body)).collect();
         let commit = |_| Commit { lsn: Lsn(body.get_u64_le()), time_us: body.get_u64_le() };
         let recent_commits = (0..commits).map(commit).collect();
@@ -337,7 +336,7 @@ pub fn decode_layers(bytes: &[u8]) -> Result<Vec<LayerDescriptor>, ManifestError
         )));
     }
     let layers = (0..body.len() / LAYER_BYTES).map(|_| get_layer(&mut body));
-    layers.collect::<Result<_, _>>().map_err(ManifestError::Damaged)
+    layers.collect()
 }
 
 fn put_layer(body: &mut BytesMut, layer: &LayerDescriptor) {
@@ -368,13 +367,13 @@ fn get_name(body: &mut &[u8]) -> LayerName {
     LayerName { generation: Generation(body.get_u64_le()), sequence: body.get_u64_le() }
 }
 
-fn get_layer(body: &mut &[u8]) -> Result<LayerDescriptor, String> {
+fn get_layer(body: &mut &[u8]) -> Result<LayerDescriptor, ManifestError> {
     let name = get_name(body);
     let kind = match body.get_u8() {
         1 => LayerKind::Delta,
         2 => LayerKind::Image,
         3 => LayerKind::Times,
-        other => return Err(format!("data file {name} is of unknown kind {other}")),
+        other => return Err(ManifestError::Damaged(format!("data file {name} is of unknown kind {other}"))),
     };
     let level = body.get_u8();
     let first_page = PageNo(body.get_u64_le());
@@ -387,10 +386,10 @@ fn get_layer(body: &mut &[u8]) -> Result<LayerDescriptor, String> {
     let visible_lsn = Lsn(body.get_u64_le());
     let shard = ShardId(body.get_u64_le());
     if first_page > last_page || start_lsn > visible_lsn || visible_lsn > end_lsn {
-        return Err(format!(
+        return Err(ManifestError::Damaged(format!(
             "data file {name} has an invalid range: pages {first_page}..={last_page}, LSNs \
             {start_lsn}..{visible_lsn} of {end_lsn}"
-        ));
+        )));
     }
     Ok(LayerDescriptor {
         branch,

@@ -38,7 +38,7 @@ use futures::StreamExt;
 use object_store::path::{Path, PathPart};
 use object_store::{GetOptions, GetRange, ObjectStoreExt, PutMode, PutOptions, PutPayload};
 
-pub use bucket::{Bucket, is_bucket_url};
+pub use bucket::{Bucket, BucketError, is_bucket_url};
 pub use compare_and_swap::{SwapError, Versioned};
 pub use durable_local::DurableLocal;
 pub use encrypted::{KeyRing, RING_OBJECTS, RingStatus};
@@ -47,7 +47,7 @@ pub use finding::{Finding, FindingSink};
 pub use foreign::ForeignObject;
 pub use probe::ProbeError;
 pub use retry::RetryPolicy;
-pub use s3::{S3Credentials, S3Options, create_bucket};
+pub use s3::{CreateBucketError, S3Credentials, S3CredentialsError, S3Options, create_bucket};
 pub use scratch::Scratch;
 pub use upload::Upload;
 
@@ -150,7 +150,7 @@ impl ObjectStore {
             }
             "file" => Err(refuse("file:// needs an absolute path: file:///directory")),
             "s3" => {
-                let (bucket, prefix) = bucket::split(rest).map_err(|reason| refuse(&reason))?;
+                let (bucket, prefix) = bucket::split(rest).map_err(|error| refuse(&error.to_string()))?;
                 let s3 = s3::open(object_store::aws::AmazonS3Builder::from_env(), url, bucket, options)?;
                 Ok(ObjectStore::new(Arc::new(s3), prefix, retry))
             }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
-use object_store::client::{HttpConnector, HttpRequestBody, ReqwestConnector};
+use object_store::client::{HttpConnector, HttpError, HttpRequestBody, ReqwestConnector};
 use object_store::path::Path;
 use object_store::signer::Signer;
 use object_store::{ClientConfigKey, ClientOptions};
@@ -47,10 +47,27 @@ impl std::fmt::Debug for S3Credentials {
     }
 }
 
+/// A fault in a shared credentials file. It never quotes a value.
+#[derive(Debug, thiserror::Error)]
+pub enum S3CredentialsError {
+    /// A line is neither a section heading, a setting nor a comment.
+    #[error("line {number} is not of the form name = value")]
+    InvalidLine { number: usize },
+    /// The file lacks the requested profile.
+    #[error("the S3 credentials file has no section [{profile}]")]
+    MissingProfile { profile: String },
+    /// The profile lacks a required setting.
+    #[error("section [{profile}] has no {name}")]
+    MissingSetting { profile: String, name: &'static str },
+    /// A value of the profile contains a control character.
+    #[error("section [{profile}] has a control character")]
+    ControlCharacter { profile: String },
+}
+
 impl S3Credentials {
     /// Reads the text of a shared credentials file, as Amazon's tools use it: `[profile]` sections with
     /// `aws_access_key_id`, `aws_secret_access_key` and perhaps `aws_session_token`. The error says what is missing.
-    pub fn parse(text: &str, profile: &str) -> Result<S3Credentials, String> {
+    pub fn parse(text: &str, profile: &str) -> Result<S3Credentials, S3CredentialsError> {
         let mut inside = false;
         let mut seen = false;
         let mut key = None;
@@ -67,8 +84,7 @@ impl S3Credentials {
                 continue;
             }
             // The line itself may hold a secret: it is not shown.
-            let (name, value) =
-                line.split_once('=').ok_or_else(|| format!("line {} is not of the form name = value", number + 1))?;
+            let (name, value) = line.split_once('=').ok_or(S3CredentialsError::InvalidLine { number: number + 1 })?;
             let value = value.trim().to_owned();
             match name.trim() {
                 _ if !inside => {}
@@ -79,11 +95,11 @@ impl S3Credentials {
             }
         }
         if !seen {
-            return Err(format!("the S3 credentials file has no section [{profile}]"));
+            return Err(S3CredentialsError::MissingProfile { profile: profile.to_owned() });
         }
-        let missing = |name: &str| format!("section [{profile}] has no {name}");
+        let missing = |name| S3CredentialsError::MissingSetting { profile: profile.to_owned(), name };
         if [&key, &secret, &session_token].into_iter().flatten().any(|value| value.contains(char::is_control)) {
-            return Err(format!("section [{profile}] has a control character"));
+            return Err(S3CredentialsError::ControlCharacter { profile: profile.to_owned() });
         }
         Ok(S3Credentials {
             access_key_id: key.ok_or_else(|| missing("aws_access_key_id"))?,
@@ -134,20 +150,50 @@ pub(super) fn open(
     builder.build().map_err(|error| ObjectError::Url { url: url.to_owned(), reason: with_cause(&error) })
 }
 
+/// The reason why a bucket could not be created.
+#[derive(Debug, thiserror::Error)]
+pub enum CreateBucketError {
+    /// The URL is not that of an S3 bucket.
+    #[error("{url} names no bucket")]
+    NoBucket { url: String },
+    /// The store could not be opened.
+    #[error("{0}")]
+    Open(ObjectError),
+    /// The request could not be signed.
+    #[error("{0}")]
+    Signing(object_store::Error),
+    /// The HTTP client could not be built.
+    #[error("{0}")]
+    Client(object_store::Error),
+    /// The signed address does not form a valid request.
+    #[error("{0}")]
+    Request(http::Error),
+    /// The request received no response.
+    #[error("{0}")]
+    Transport(HttpError),
+    /// The store refused the request.
+    #[error("HTTP {status}")]
+    Refused { status: http::StatusCode },
+}
+
 /// Creates the bucket of a self-hosted store: one with its own endpoint.
-pub async fn create_bucket(url: &str, options: &S3Options) -> Result<(), String> {
+pub async fn create_bucket(url: &str, options: &S3Options) -> Result<(), CreateBucketError> {
     let bucket = url.strip_prefix("s3://").and_then(|rest| rest.split('/').next()).filter(|bucket| !bucket.is_empty());
-    let bucket = bucket.ok_or_else(|| format!("{url} names no bucket"))?;
-    let store = open(AmazonS3Builder::from_env(), url, bucket, options).map_err(|error| error.to_string())?;
+    let bucket = bucket.ok_or_else(|| CreateBucketError::NoBucket { url: url.to_owned() })?;
+    let store = open(AmazonS3Builder::from_env(), url, bucket, options).map_err(CreateBucketError::Open)?;
     // `object_store` knows objects only. The bucket itself is at the address of an object without a name.
     let signed = store.signed_url(http::Method::PUT, &Path::default(), SIGNED_FOR).await;
-    let signed = signed.map_err(|error| error.to_string())?;
+    let signed = signed.map_err(CreateBucketError::Signing)?;
     let options = ClientOptions::new().with_allow_http(true).with_no_system_certificates(signed.scheme() == "http");
     let client = ReqwestConnector::default().connect(&options);
-    let client = client.map_err(|error| error.to_string())?;
+    let client = client.map_err(CreateBucketError::Client)?;
     let request = http::Request::put(signed.as_str()).body(HttpRequestBody::empty());
-    let answer = client.execute(request.map_err(|error| error.to_string())?).await;
-    let status = answer.map_err(|error| error.to_string())?.status();
+    let answer = client.execute(request.map_err(CreateBucketError::Request)?).await;
+    let status = answer.map_err(CreateBucketError::Transport)?.status();
     // Another process may have been faster.
-    if status.is_success() || status == http::StatusCode::CONFLICT { Ok(()) } else { Err(format!("HTTP {status}")) }
+    if status.is_success() || status == http::StatusCode::CONFLICT {
+        Ok(())
+    } else {
+        Err(CreateBucketError::Refused { status })
+    }
 }

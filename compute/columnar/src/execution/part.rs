@@ -42,7 +42,7 @@ use crate::operators::join_filters::push_down;
 use crate::operators::streaming::FRUGAL_BATCH_ROWS;
 use crate::operators::window;
 use crate::translate::{Source, Translator};
-use crate::{Columnar, Limits, Refusal};
+use crate::{Columnar, Limits};
 
 /// The maximum number of batches that are buffered until they are fetched.
 const READY_BATCHES: usize = 2;
@@ -200,9 +200,9 @@ impl fmt::Debug for ColumnarPart {
 impl ColumnarPart {
     /// Creates a columnar subplan if everything in the plan has the same semantics in both engines. This is tested by
     /// translating the plan over empty tables.
-    pub(crate) fn new(plan: Arc<Plan>, engine: Columnar) -> Result<ColumnarPart, Refusal> {
+    pub(crate) fn new(plan: Arc<Plan>, engine: Columnar) -> Result<ColumnarPart> {
         let mut translator = Translator::new(Source::Nothing, engine.workers.partitions);
-        catching(|| translator.whole(&plan)).map_err(|error| error.fields().message.clone())?;
+        catching(|| translator.whole(&plan))?;
         let reads = translator.reads;
         let cost_by_rows = translator.cost_by_rows;
         Ok(ColumnarPart { plan, reads, cost_by_rows, engine, outcome: Arc::new(Mutex::new("not run yet".to_owned())) })

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use tokio::time::timeout;
 
-use super::{Divided, Peer, Request, Snapshot, divisible, ranges};
+use super::{Divided, FragmentError, Peer, Request, Snapshot, divisible, ranges};
 use crate::translate::{Source, Translator, has_one_value};
 
 /// The minimum number of segments for each compute, about a million rows. With less work, one compute would finish
@@ -95,9 +95,9 @@ fn reads_own_writes(plan: &Plan, statement: &Statement) -> Result<bool> {
     found
 }
 
-async fn ask(peer: &Arc<dyn Peer>, request: Bytes) -> std::result::Result<super::Fragment, String> {
+async fn ask(peer: &Arc<dyn Peer>, request: Bytes) -> std::result::Result<super::Fragment, FragmentError> {
     match timeout(BEGINS_WITHIN, peer.take(request)).await {
         Ok(answer) => answer,
-        Err(_) => Err("no answer".to_owned()),
+        Err(_) => Err(FragmentError::NoAnswer),
     }
 }

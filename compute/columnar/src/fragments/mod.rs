@@ -38,8 +38,22 @@ pub(crate) use serve::serve;
 
 use crate::copies::segment::Range;
 
-/// The stream of the groups that a fragment produces. An error is a human-readable message.
-pub type Fragment = BoxStream<'static, Result<Bytes, String>>;
+/// The stream of the groups that a fragment produces.
+pub type Fragment = BoxStream<'static, Result<Bytes, FragmentError>>;
+
+/// The reason why another compute did not start or finish a fragment.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum FragmentError {
+    /// The request failed with this text, which comes from the other compute or from the connection to it.
+    #[error("{0}")]
+    Reported(String),
+    /// The other compute did not start the fragment in time.
+    #[error("no answer")]
+    NoAnswer,
+    /// The response ended without its end marker.
+    #[error("the response of another compute node ended prematurely")]
+    Truncated,
+}
 
 /// A compute that may run a fragment of a query.
 pub trait Peer: Send + Sync {
@@ -48,7 +62,7 @@ pub trait Peer: Send + Sync {
 
     /// Asks the compute to run a fragment. Resolves once the fragment has started, or with the reason why it was
     /// refused.
-    fn take(&self, request: Bytes) -> BoxFuture<'static, Result<Fragment, String>>;
+    fn take(&self, request: Bytes) -> BoxFuture<'static, Result<Fragment, FragmentError>>;
 }
 
 /// The other computes of the branch.

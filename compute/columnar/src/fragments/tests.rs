@@ -28,24 +28,28 @@ impl Peer for Other {
         "other"
     }
 
-    fn take(&self, request: Bytes) -> BoxFuture<'static, std::result::Result<Fragment, String>> {
+    fn take(&self, request: Bytes) -> BoxFuture<'static, std::result::Result<Fragment, FragmentError>> {
         let server = self.server.clone();
         let does = self.does;
         assert_ne!(does, Does::Panic, "a deliberate panic");
         Box::pin(async move {
             if does == Does::Nothing {
-                return Err("it has no time".to_owned());
+                return Err(FragmentError::Reported("it has no time".to_owned()));
             }
             let work = move || {
                 let batches = server.run_fragment(&request, &Arc::new(Interrupt::default()));
-                batches.map(|batches| batches.collect::<Vec<_>>()).map_err(|error| error.to_string())
+                batches
+                    .map(|batches| batches.collect::<Vec<_>>())
+                    .map_err(|error| FragmentError::Reported(error.to_string()))
             };
             let mut batches: Vec<_> = tokio::task::spawn_blocking(work).await.expect("no panic")?;
             if let Does::Some(count) = does {
                 batches.truncate(count);
                 batches.push(Err(crate::copies::layout::refused("it has ended")));
             }
-            Ok(stream::iter(batches).map(|batch| batch.map_err(|error| error.to_string())).boxed())
+            Ok(stream::iter(batches)
+                .map(|batch| batch.map_err(|error| FragmentError::Reported(error.to_string())))
+                .boxed())
         })
     }
 }

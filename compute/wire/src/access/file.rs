@@ -52,7 +52,7 @@ impl AccessFile for RulesFile {
     fn entries(&self) -> Result<Vec<RuleEntry>> {
         let entries = rules::parse(&self.read()?).into_iter().map(|(line_number, rule)| match rule {
             Ok(rule) => rule.entry(line_number),
-            Err(error) => RuleEntry { line_number, error: Some(error), ..RuleEntry::default() },
+            Err(error) => RuleEntry { line_number, error: Some(error.to_string()), ..RuleEntry::default() },
         });
         Ok(entries.collect())
     }

@@ -8,6 +8,7 @@ pub(crate) mod certificate;
 mod file;
 mod limit;
 mod passwords;
+mod rule_error;
 mod rules;
 #[cfg(test)]
 mod tests;

@@ -8,6 +8,8 @@ use alluvium_base::error::SqlError;
 use alluvium_types::functions::system::access::RuleEntry;
 use ipnet::IpNet;
 
+use super::rule_error::RuleError;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Method {
     Trust,
@@ -123,7 +125,7 @@ pub(super) fn first_match<'r>(
 }
 
 /// Each rule of a file or its error, with the number of its first line.
-pub(super) fn parse(text: &str) -> Vec<(i32, Result<Rule, String>)> {
+pub(super) fn parse(text: &str) -> Vec<(i32, Result<Rule, RuleError>)> {
     let mut lines = text.lines().zip(1..);
     let mut found = Vec::new();
     while let Some((line, number)) = lines.next() {
@@ -141,7 +143,7 @@ pub(super) fn parse(text: &str) -> Vec<(i32, Result<Rule, String>)> {
 }
 
 /// The fields of a line, each a list of tokens.
-fn fields(line: &str) -> Result<Vec<Vec<Token>>, String> {
+fn fields(line: &str) -> Result<Vec<Vec<Token>>, RuleError> {
     let mut fields = Vec::<Vec<Token>>::new();
     let mut token = None::<Token>;
     let mut is_in_quotes = false;
@@ -171,37 +173,37 @@ fn fields(line: &str) -> Result<Vec<Vec<Token>>, String> {
             other => token.get_or_insert_default().text.push(other),
         }
     }
-    if is_in_quotes { Err("unterminated quoted string".to_owned()) } else { Ok(fields) }
+    if is_in_quotes { Err(RuleError::UnterminatedQuote) } else { Ok(fields) }
 }
 
 type Fields = std::vec::IntoIter<Vec<Token>>;
 
-fn single(fields: &mut Fields, what: &str) -> Result<String, String> {
-    let field = fields.next().ok_or_else(|| format!("end-of-line before {what}"))?;
-    let [token] = <[Token; 1]>::try_from(field).map_err(|_| format!("multiple values specified for {what}"))?;
+fn single(fields: &mut Fields, what: &'static str) -> Result<String, RuleError> {
+    let field = fields.next().ok_or(RuleError::MissingField { what })?;
+    let [token] = <[Token; 1]>::try_from(field).map_err(|_| RuleError::MultipleValues { what })?;
     Ok(token.text)
 }
 
-fn names(fields: &mut Fields, what: &str) -> Result<Vec<Token>, String> {
-    let field = fields.next().ok_or_else(|| format!("end-of-line before {what} specification"))?;
+fn names(fields: &mut Fields, what: &'static str) -> Result<Vec<Token>, RuleError> {
+    let field = fields.next().ok_or(RuleError::MissingField { what })?;
     match field.iter().find(|token| token.keyword().starts_with('@') || token.text.starts_with('/')) {
-        Some(token) => Err(format!("included files and regular expressions are not supported: \"{}\"", token.text)),
+        Some(token) => Err(RuleError::UnsupportedName { name: token.text.clone() }),
         None => Ok(field),
     }
 }
 
-fn network(fields: &mut Fields) -> Result<Option<IpNet>, String> {
+fn network(fields: &mut Fields) -> Result<Option<IpNet>, RuleError> {
     let text = single(fields, "IP address specification")?;
     let (address, length) = text.split_once('/').map_or((&*text, None), |(address, length)| (address, Some(length)));
     let address: IpAddr = match address.parse() {
         Ok(address) => address,
         Err(_) if text == "all" => return Ok(None),
         Err(_) => {
-            return Err(format!("invalid IP address \"{text}\": host names, samehost and samenet are not supported"));
+            return Err(RuleError::InvalidAddress { text });
         }
     };
     if address != address.to_canonical() {
-        return Err(format!("invalid IP address \"{text}\": write an IPv4 address in its own form"));
+        return Err(RuleError::MappedAddress { text });
     }
     let network = match length {
         Some(length) => length.parse().ok().and_then(|length| IpNet::new(address, length).ok()),
@@ -211,43 +213,43 @@ fn network(fields: &mut Fields) -> Result<Option<IpNet>, String> {
             mask.and_then(|mask| IpNet::with_netmask(address, mask).ok())
         }
     };
-    network.map(Some).ok_or_else(|| format!("invalid CIDR mask in address \"{text}\""))
+    network.map(Some).ok_or(RuleError::InvalidMask { text })
 }
 
-fn rule(fields: Vec<Vec<Token>>) -> Result<Rule, String> {
+fn rule(fields: Vec<Vec<Token>>) -> Result<Rule, RuleError> {
     let mut fields = fields.into_iter();
     let kind = single(&mut fields, "connection type")?;
     if !["local", "host", "hostssl", "hostnossl"].contains(&kind.as_str()) {
-        return Err(format!("invalid connection type \"{kind}\""));
+        return Err(RuleError::InvalidConnectionType { kind });
     }
     let is_local = kind == "local";
     let is_encrypted = kind == "hostssl";
-    let databases = names(&mut fields, "database")?;
-    let roles = names(&mut fields, "role")?;
+    let databases = names(&mut fields, "database specification")?;
+    let roles = names(&mut fields, "role specification")?;
     let network = if is_local { None } else { network(&mut fields)? };
     let method_name = single(&mut fields, "authentication method")?;
     let method = match Method::ALL.into_iter().find(|method| method.name() == method_name) {
         Some(Method::Certificate) if !is_encrypted => {
-            return Err("cert authentication is only supported on hostssl connections".to_owned());
+            return Err(RuleError::CertificateWithoutTls);
         }
         Some(Method::Password) if !is_encrypted && !is_local => {
-            return Err("password authentication is only supported on hostssl connections".to_owned());
+            return Err(RuleError::PasswordWithoutTls);
         }
         Some(method) => method,
         None if is_local && method_name == "peer" => Method::Reject,
-        None => return Err(format!("invalid authentication method \"{method_name}\"")),
+        None => return Err(RuleError::InvalidMethod { method_name }),
     };
     let mut client_check = (method == Method::Certificate).then_some(ClientCheck::Full);
     for option in fields.flatten() {
         client_check = Some(match option.text.split_once('=') {
             Some(("clientcert", _)) if !is_encrypted => {
-                return Err("clientcert can only be configured for \"hostssl\" rows".to_owned());
+                return Err(RuleError::ClientCheckWithoutTls);
             }
             Some(("clientcert", "verify-full")) => ClientCheck::Full,
             Some(("clientcert", "verify-ca")) if method != Method::Certificate => ClientCheck::Authority,
-            Some(("clientcert", value)) => return Err(format!("invalid value for clientcert: \"{value}\"")),
-            Some((name, _)) => return Err(format!("authentication option \"{name}\" is not supported")),
-            None => return Err(format!("authentication option not in name=value format: {}", option.text)),
+            Some(("clientcert", value)) => return Err(RuleError::InvalidClientCheck { value: value.to_owned() }),
+            Some((name, _)) => return Err(RuleError::UnsupportedOption { name: name.to_owned() }),
+            None => return Err(RuleError::MalformedOption { text: option.text }),
         });
     }
     Ok(Rule { kind, databases, roles, network, method, client_check, method_name })

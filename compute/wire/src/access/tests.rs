@@ -73,7 +73,7 @@ fn lines_that_cannot_be_followed_are_errors() {
         ("hostssl all all all trust clientcert", "name=value"),
     ] {
         let [(2, Err(error))] = &parse(&format!("# first\n{line}"))[..] else { panic!("{line} is accepted") };
-        assert!(error.contains(expected), "{line}: {error}");
+        assert!(error.to_string().contains(expected), "{line}: {error}");
     }
 }
 

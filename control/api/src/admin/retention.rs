@@ -149,7 +149,7 @@ pub(super) async fn get_policy(State(admin): Shared, Path(cluster): Path<String>
     Ok(json(&RetentionPolicy::of(&admin.storage.policy().await?)))
 }
 
-/// Changes the policy of the database or the retention of a branch, and returns what that removes.
+/// Changes how much history the database or one branch retains, and reports what the change discards.
 #[utoipa::path(patch, path = "/v1/clusters/{cluster}/retention", params(("cluster" = String, Path),
         ("validateOnly" = Option<bool>, Query, description = "Return the effect without making the change")),
     request_body = RetentionChange, responses((status = 200, body = RetentionEffect), openapi::Failures))]

@@ -19,6 +19,20 @@ const SAMPLES: u64 = 4;
 /// take too long to compare, and is skipped.
 const MAX_BLOCKS: usize = 64;
 
+/// The reason why the output of a compaction did not pass the spot check.
+#[derive(Debug, thiserror::Error)]
+pub enum SampleError {
+    /// The output is wrong for a sampled page.
+    #[error("page {page} differs between the compaction's input and output")]
+    Differs { page: PageNo },
+    /// A layer could not be read.
+    #[error(transparent)]
+    Unreadable(#[from] LayerError),
+    /// The images of a sampled page could not be produced for the comparison.
+    #[error(transparent)]
+    Reconstruction(#[from] JobError),
+}
+
 /// Compares pages of `made` with what the job's own layers give: the same records in the same order, or the image that the
 /// records make. Says what differs, or why that could not be found out. `seed` decides which pages.
 ///
@@ -29,17 +43,14 @@ pub async fn compare_samples(
     job: &Job,
     made: &[LayerDescriptor],
     seed: u64,
-) -> Result<(), String> {
-    let unreadable = |error: LayerError| error.to_string();
-    for page in sample_pages(reader, job, seed).await.map_err(unreadable)? {
+) -> Result<(), SampleError> {
+    for page in sample_pages(reader, job, seed).await? {
         let same = match job.kind {
-            JobKind::Merge => same_records(reader, job, made, page).await.map_err(unreadable)?,
-            JobKind::Image => {
-                same_image(reader, branch, job, made, page).await.map_err(|error: JobError| error.to_string())?
-            }
+            JobKind::Merge => same_records(reader, job, made, page).await?,
+            JobKind::Image => same_image(reader, branch, job, made, page).await?,
         };
         if !same {
-            return Err(format!("page {page} differs between the compaction's input and output"));
+            return Err(SampleError::Differs { page });
         }
     }
     Ok(())

@@ -206,7 +206,11 @@ fn a_verification_only_reads_and_has_the_rights_of_each_role() {
     assert_eq!(verify(owner, "CREATE INDEX ON public.t USING btree (a)").unwrap_err().code(), "42704");
     let verified = verify(owner, "CREATE INDEX ON public.t USING btree (b)").unwrap();
     let outcome = |own: &crate::VerifiedStatement| {
-        format!("{}: {:?}", &own.text.show(Disclosure::Whole)[..12], own.measured.as_ref().err())
+        format!(
+            "{}: {:?}",
+            &own.text.show(Disclosure::Whole)[..12],
+            own.measured.err().map(|reason| reason.to_string())
+        )
     };
     let mut outcomes: Vec<_> = verified.statements.iter().map(outcome).collect();
     outcomes.sort();
@@ -253,7 +257,7 @@ fn a_statement_that_does_not_end_is_given_up() {
         }
         running.join().unwrap()
     });
-    assert_eq!(verified.unwrap().statements[0].measured.as_ref().unwrap_err(), "its runs took more than 30 s");
+    assert_eq!(verified.unwrap().statements[0].measured.unwrap_err().to_string(), "its runs took more than 30 s");
     advisor.stop();
     assert_eq!(advisor.advise(&workload).unwrap_err().code(), "57014");
 }
@@ -265,7 +269,7 @@ fn a_superuser_replays_no_routine_of_another_role() {
         SELECT f() FROM t WHERE b = 7; ALTER FUNCTION f OWNER TO one";
     run(session, setup);
     let verified = verify(session, "CREATE INDEX ON public.t USING btree (b)").unwrap();
-    assert_eq!(verified.statements[0].measured.as_ref().unwrap_err(), "it failed with SQLSTATE 42501");
+    assert_eq!(verified.statements[0].measured.unwrap_err().to_string(), "it failed with SQLSTATE 42501");
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! The check of a logical tree between rewrites. It names a fault where it is made, also in a part that is never lowered.
 
+use std::fmt;
+
 use alluvium_types::DataType;
 
 use super::column_set::ColumnSet;
@@ -7,9 +9,38 @@ use super::rel::Rel;
 use super::scalar::{ColumnId, Scalar, SubqueryKind};
 use crate::plan::JoinKind;
 
+/// A broken invariant of a logical tree.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TreeFault {
+    /// An operator reads a column that none of its inputs produces.
+    UnavailableColumn(ColumnId),
+    /// A row of VALUES does not have one value for each column.
+    ValuesWidth,
+    /// Both sides of a join produce the same column.
+    SharedColumn,
+    /// An input of a set operation has a different number of columns than the result.
+    SetOperationWidth,
+    /// A filter or join condition has a type other than boolean.
+    NonBooleanCondition,
+}
+
+impl fmt::Display for TreeFault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::UnavailableColumn(id) => write!(f, "column {id} is not available where it is read"),
+            Self::ValuesWidth => f.write_str("a row of VALUES has another width"),
+            Self::SharedColumn => f.write_str("the sides of a join share a column"),
+            Self::SetOperationWidth => f.write_str("a side of a set operation has another width"),
+            Self::NonBooleanCondition => f.write_str("a condition is not boolean"),
+        }
+    }
+}
+
+impl std::error::Error for TreeFault {}
+
 /// Checks that every column is available where it is read, that the sides of a join share none, that lists of columns agree in
 /// length, and that conditions are boolean. The error describes the first fault.
-pub fn check(rel: &Rel, output: &[ColumnId]) -> Result<(), String> {
+pub fn check(rel: &Rel, output: &[ColumnId]) -> Result<(), TreeFault> {
     let mut checker = Checker { fault: None };
     checker.tree(rel, &ColumnSet::default());
     checker.puts_out(rel, output);
@@ -17,20 +48,18 @@ pub fn check(rel: &Rel, output: &[ColumnId]) -> Result<(), String> {
 }
 
 struct Checker {
-    fault: Option<String>,
+    fault: Option<TreeFault>,
 }
 
 impl Checker {
-    fn require(&mut self, holds: bool, fault: &str) {
+    fn require(&mut self, holds: bool, fault: TreeFault) {
         if !holds && self.fault.is_none() {
-            self.fault = Some(fault.to_owned());
+            self.fault = Some(fault);
         }
     }
 
     fn column(&mut self, id: ColumnId, available: &ColumnSet) {
-        if !available.contains(id) {
-            self.fault.get_or_insert_with(|| format!("column {id} is not available where it is read"));
-        }
+        self.require(available.contains(id), TreeFault::UnavailableColumn(id));
     }
 
     fn puts_out(&mut self, rel: &Rel, columns: &[ColumnId]) {
@@ -54,18 +83,18 @@ impl Checker {
     fn operator(&mut self, rel: &Rel) {
         match rel {
             Rel::Values { rows, columns } => {
-                self.require(rows.iter().all(|row| row.len() == columns.len()), "a row of VALUES has another width");
+                self.require(rows.iter().all(|row| row.len() == columns.len()), TreeFault::ValuesWidth);
             }
             Rel::Filter { predicates, .. } => self.conditions(predicates),
             Rel::Join { left, right, on, .. } => {
                 let is_disjoint = !ColumnSet::output(left).intersects(&ColumnSet::output(right));
-                self.require(is_disjoint, "the sides of a join share a column");
+                self.require(is_disjoint, TreeFault::SharedColumn);
                 self.conditions(on);
             }
             Rel::Distinct { input, columns, on: None } => self.puts_out(input, columns),
             Rel::SetOp { left, left_columns, right, right_columns, columns, .. } => {
                 for (side, own) in [(left, left_columns), (right, right_columns)] {
-                    self.require(own.len() == columns.len(), "a side of a set operation has another width");
+                    self.require(own.len() == columns.len(), TreeFault::SetOperationWidth);
                     self.puts_out(side, own);
                 }
             }
@@ -89,7 +118,7 @@ impl Checker {
 
     fn conditions(&mut self, conditions: &[Scalar]) {
         let is_boolean = |of: DataType| of.same_type(DataType::BOOL) || of.is_unknown();
-        self.require(conditions.iter().map(Scalar::data_type).all(is_boolean), "a condition is not boolean");
+        self.require(conditions.iter().map(Scalar::data_type).all(is_boolean), TreeFault::NonBooleanCondition);
     }
 
     fn scalar(&mut self, scalar: &Scalar, available: &ColumnSet) {

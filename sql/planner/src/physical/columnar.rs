@@ -9,7 +9,7 @@
 
 use std::sync::Arc;
 
-use alluvium_base::error::Result;
+use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::plan_options::{EngineUse, ScanMethods};
 use alluvium_types::functions::Volatility;
 
@@ -227,7 +227,7 @@ impl<'c> Planner<'c> {
             return None;
         }
         let accepted = match has_side_effects(&columns) {
-            true => Err("the query calls a volatile function".to_owned()),
+            true => Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "the query calls a volatile function")),
             false => engine.accept(&Arc::new(columns)),
         };
         match accepted {
@@ -237,8 +237,12 @@ impl<'c> Planner<'c> {
                 let options = PartOptions { waits: is_forced, is_limited };
                 return Some(Node::Columnar { part, fallback: Box::new(rows), order, options });
             }
-            Err(reason) if !self.columnar_refusals.contains(&reason) => self.columnar_refusals.push(reason),
-            Err(_) => {}
+            Err(refusal) => {
+                let reason = refusal.message().to_owned();
+                if !self.columnar_refusals.contains(&reason) {
+                    self.columnar_refusals.push(reason);
+                }
+            }
         }
         None
     }

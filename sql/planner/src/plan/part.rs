@@ -4,13 +4,15 @@ use std::any::Any;
 use std::fmt::Debug;
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+
 use super::Plan;
 
 /// The interface through which the planner offers subplans to a second engine, such as the columnar engine.
 pub trait PartPlanner: Send + Sync {
-    /// Accepts a subplan for execution by this engine. The subplan reads only the rows of its own tables. An error
-    /// gives the reason for a refusal, for EXPLAIN.
-    fn accept(&self, plan: &Arc<Plan>) -> Result<Arc<dyn PlannedPart>, String>;
+    /// Accepts a subplan for execution by this engine. The subplan reads only the rows of its own tables. The message
+    /// of an error gives the reason for a refusal, for EXPLAIN.
+    fn accept(&self, plan: &Arc<Plan>) -> Result<Arc<dyn PlannedPart>>;
 }
 
 /// A part of a plan that an engine has taken over. The executor knows how to run it.

@@ -2,6 +2,7 @@
 //!
 //! A client with credentials of its own takes no setting from the environment, and asks no metadata service. No error quotes them.
 
+mod error;
 pub(super) mod listing;
 #[cfg(test)]
 mod tests;
@@ -16,8 +17,8 @@ use object_store::path::Path;
 use object_store::{ClientOptions, RetryConfig};
 use serde::{Deserialize, Serialize};
 
+pub use self::error::BucketError;
 use self::listing::LenientListings;
-use super::error::with_cause;
 use super::{ObjectError, ObjectStore, RetryPolicy, S3Credentials, S3Options, s3};
 
 type Client = Arc<dyn object_store::ObjectStore>;
@@ -49,12 +50,12 @@ pub fn is_bucket_url(url: &str) -> bool {
 }
 
 /// The bucket and the prefix in a URL without its scheme.
-pub(super) fn split(rest: &str) -> Result<(&str, Path), String> {
+pub(super) fn split(rest: &str) -> Result<(&str, Path), BucketError> {
     let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
     if bucket.is_empty() {
-        return Err("the URL needs a bucket, as in s3://bucket/prefix".to_owned());
+        return Err(BucketError::NoBucket);
     }
-    Ok((bucket, Path::parse(prefix.trim_end_matches('/')).map_err(|error| error.to_string())?))
+    Ok((bucket, Path::parse(prefix.trim_end_matches('/')).map_err(BucketError::InvalidPrefix)?))
 }
 
 pub(super) fn install_tls() {
@@ -71,56 +72,57 @@ pub(super) fn client_retries() -> RetryConfig {
 impl Bucket {
     /// Opens the bucket as an object store of the database, without sending a request.
     pub fn open(&self, retry: RetryPolicy) -> Result<ObjectStore, ObjectError> {
-        let (client, prefix) = self.client().map_err(|reason| ObjectError::Url { url: self.url.clone(), reason })?;
+        let (client, prefix) =
+            self.client().map_err(|error| ObjectError::Url { url: self.url.clone(), reason: error.to_string() })?;
         Ok(ObjectStore::new(client, prefix, retry))
     }
 
     /// Opens the bucket to access the files of other programs. The bucket must have credentials. Its requests are not
     /// counted in the metrics of the database's store. An error gives the reason without the URL.
-    pub fn open_foreign(&self, retry: RetryPolicy) -> Result<ObjectStore, String> {
+    pub fn open_foreign(&self, retry: RetryPolicy) -> Result<ObjectStore, BucketError> {
         if self.credentials.is_none() {
-            return Err("the credentials are missing".to_owned());
+            return Err(BucketError::NoCredentials);
         }
         let (client, prefix) = self.client()?;
         Ok(ObjectStore { inner: client.clone(), ..ObjectStore::new(client, prefix, retry) })
     }
 
-    fn client(&self) -> Result<(Client, Path), String> {
+    fn client(&self) -> Result<(Client, Path), BucketError> {
         // Addresses are shown, so they must have no place for a password or a signature.
         if self.endpoint.iter().chain([&self.url]).any(|address| address.contains(['@', '?', '#'])) {
-            return Err("the URL and the endpoint must not contain @, ? or #".to_owned());
+            return Err(BucketError::UnsafeAddress);
         }
         let is_http = |uri: http::Uri| matches!(uri.scheme_str(), Some("http" | "https"));
         if self.endpoint.as_ref().is_some_and(|endpoint| !endpoint.parse::<http::Uri>().is_ok_and(is_http)) {
-            return Err("the endpoint must be an http:// or https:// URL".to_owned());
+            return Err(BucketError::InvalidEndpoint);
         }
         let parts = self.url.split_once("://").filter(|_| is_bucket_url(&self.url));
-        let (scheme, rest) = parts.ok_or("the URL must begin with s3://, gs:// or az://")?;
+        let (scheme, rest) = parts.ok_or(BucketError::UnknownScheme)?;
         let (name, prefix) = split(rest)?;
         let is_plain = |text: &str| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
         if !is_plain(name) || !self.region.as_deref().is_none_or(is_plain) {
-            return Err("the name of the bucket or region is invalid".to_owned());
+            return Err(BucketError::InvalidName);
         }
         install_tls();
         let client = match scheme {
             "s3" => self.amazon(name)?,
-            _ if self.region.is_some() => return Err("only s3:// has a region".to_owned()),
+            _ if self.region.is_some() => return Err(BucketError::UnexpectedRegion),
             "gs" => self.google(name)?,
             _ => self.azure(name)?,
         };
         Ok((client, prefix))
     }
 
-    fn amazon(&self, name: &str) -> Result<Client, String> {
+    fn amazon(&self, name: &str) -> Result<Client, BucketError> {
         let credentials = self.credentials.as_ref().map(|text| S3Credentials::parse(text, "default")).transpose()?;
         let base = if credentials.is_some() { AmazonS3Builder::new() } else { AmazonS3Builder::from_env() };
         let endpoint = self.endpoint.clone();
         let region = self.region.clone();
         let options = S3Options { endpoint, region, credentials, request_timeout: None };
-        Ok(Arc::new(s3::open(base, &self.url, name, &options).map_err(|error| error.to_string())?))
+        Ok(Arc::new(s3::open(base, &self.url, name, &options).map_err(BucketError::S3Client)?))
     }
 
-    fn google(&self, name: &str) -> Result<Client, String> {
+    fn google(&self, name: &str) -> Result<Client, BucketError> {
         let mut builder = match &self.credentials {
             Some(key) => GoogleCloudStorageBuilder::new().with_service_account_key(key),
             None => GoogleCloudStorageBuilder::from_env(),
@@ -130,16 +132,16 @@ impl Bucket {
         }
         let built =
             builder.with_bucket_name(name).with_http_connector(LenientListings).with_retry(client_retries()).build();
-        Ok(Arc::new(built.map_err(|error| self.reason(&error, "the JSON key of a service account"))?))
+        Ok(Arc::new(built.map_err(|error| self.safe_error(error, "the JSON key of a service account"))?))
     }
 
-    fn azure(&self, name: &str) -> Result<Client, String> {
+    fn azure(&self, name: &str) -> Result<Client, BucketError> {
         let mut builder = match &self.credentials {
             Some(text) => {
-                let field = |name: &str| {
+                let field = |name: &'static str| {
                     let mut fields = text.split([';', '\n']).filter_map(|field| field.split_once('='));
                     let found = fields.find(|(key, _)| key.trim() == name).map(|(_, value)| value.trim().to_owned());
-                    found.ok_or_else(|| format!("the credentials have no {name}"))
+                    found.ok_or(BucketError::MissingField { name })
                 };
                 MicrosoftAzureBuilder::new()
                     .with_credential_type("access_key")
@@ -153,7 +155,7 @@ impl Bucket {
         }
         let built =
             builder.with_container_name(name).with_http_connector(LenientListings).with_retry(client_retries()).build();
-        Ok(Arc::new(built.map_err(|error| self.reason(&error, "AccountName=…;AccountKey=…"))?))
+        Ok(Arc::new(built.map_err(|error| self.safe_error(error, "AccountName=…;AccountKey=…"))?))
     }
 
     fn client_options(&self, endpoint: &str) -> ClientOptions {
@@ -163,11 +165,11 @@ impl Bucket {
             .with_no_system_certificates(is_plain && self.credentials.is_some())
     }
 
-    /// Returns an error text that is safe to show. The client's own message may quote the credentials.
-    fn reason(&self, error: &object_store::Error, expected: &str) -> String {
+    /// Returns an error that is safe to show. The client's own message may quote the credentials.
+    fn safe_error(&self, error: object_store::Error, expected: &'static str) -> BucketError {
         match self.credentials {
-            Some(_) => format!("the credentials are not {expected}, or the system has no CA certificates"),
-            None => with_cause(error),
+            Some(_) => BucketError::UnusableCredentials { expected },
+            None => BucketError::Client(error),
         }
     }
 }

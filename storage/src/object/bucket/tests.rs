@@ -19,7 +19,7 @@ fn a_foreign_bucket_opens_only_with_its_own_credentials() {
         assert!(store.path("../a").is_err());
         assert!(!format!("{:?}", bucket(url, Some(good))).contains("hush"));
         for bad in [None, Some(""), Some("\"hush\""), Some("{}"), Some("AccountName=a;AccountKey=hush!")] {
-            let reason = bucket(url, bad).open_foreign(RetryPolicy::none()).unwrap_err();
+            let reason = bucket(url, bad).open_foreign(RetryPolicy::none()).unwrap_err().to_string();
             assert!(!reason.contains("hush"), "{reason}");
         }
     }
@@ -28,7 +28,7 @@ fn a_foreign_bucket_opens_only_with_its_own_credentials() {
 #[test]
 fn a_url_names_a_bucket_and_holds_no_secret() {
     for url in ["file:///etc", "memory://", "s3://", "s3://a b", "s3://b/../c", "s3://id:hush@b", "s3://b/c?sig=hush"] {
-        let reason = bucket(url, Some(AMAZON)).open_foreign(RetryPolicy::none()).unwrap_err();
+        let reason = bucket(url, Some(AMAZON)).open_foreign(RetryPolicy::none()).unwrap_err().to_string();
         assert!(!reason.contains("hush"), "{reason}");
     }
 }

@@ -95,8 +95,8 @@ impl KeyRing {
         self.open(&ring.ok_or_else(|| self.refusal("the local copy of its key ring is damaged"))?).await.map(drop)
     }
 
-    fn refusal(&self, reason: impl Into<String>) -> ObjectError {
-        ObjectError::Url { url: self.url.clone(), reason: reason.into() }
+    fn refusal(&self, reason: impl std::fmt::Display) -> ObjectError {
+        ObjectError::Url { url: self.url.clone(), reason: reason.to_string() }
     }
 
     pub(super) fn not_encrypted(&self) -> ObjectError {

@@ -8,9 +8,9 @@ use std::time::Duration;
 use alluvium_pageserver::client::PageError;
 use alluvium_pageserver::cluster::directory::Directory;
 use alluvium_pageserver::compactors::{
-    Assignment, CompactorInfo, Discovery, JobQueue, JobSource, LeaseId, QueuedJobStatus, SourceError, Worker,
+    Assignment, CompactorInfo, Discovery, JobOutcome, JobQueue, JobSource, LeaseId, QueuedJobStatus, SourceError,
+    Worker,
 };
-use alluvium_storage::layer::LayerDescriptor;
 use async_trait::async_trait;
 use tokio::sync::watch;
 
@@ -111,7 +111,7 @@ impl JobSource for Jobs {
         self.ask(move |offers| async move { offers.renew(lease).await }).await
     }
 
-    async fn finish(&self, lease: LeaseId, outcome: Result<Vec<LayerDescriptor>, String>) -> Result<bool, SourceError> {
+    async fn finish(&self, lease: LeaseId, outcome: JobOutcome) -> Result<bool, SourceError> {
         let done = outcome.is_ok();
         let taken = self.ask(move |offers| async move { offers.finish(lease, outcome).await }).await?;
         if taken && done {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use alluvium_logstore::client::{LogChunk, LogError};
 use alluvium_logstore::cluster::identity::node_id;
-use alluvium_logstore::cluster::join::{Admission, JoinAction, PeerAnswer, admit, enter};
+use alluvium_logstore::cluster::join::{Admission, JoinAction, PeerAnswer, PeerError, admit, enter};
 use alluvium_logstore::cluster::members::Member;
 use alluvium_logstore::node::ClusterView;
 use alluvium_logstore::state_machine::command::Command;
@@ -650,7 +650,8 @@ impl World {
         for &peer in peers.keys().filter(|peer| **peer != id) {
             let answer = self.call(id, peer);
             let answer = answer.map(|view| PeerAnswer { raft_id: view.raft_id, is_blank: view.is_blank });
-            answers.insert(peer, answer.ok_or_else(|| "does not answer".to_owned()));
+            let silent = || PeerError::Request(LogError::Unavailable { reason: "does not answer".to_owned() });
+            answers.insert(peer, answer.ok_or_else(silent));
         }
         match enter(CLUSTER, view.raft_id, &peers, &answers) {
             JoinAction::Begin(members) => self.deliver(id, Input::Begin(members)),
