@@ -89,15 +89,7 @@ async fn kill_a_page_server_under_load(places: &Places<'_>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_page_server_killed_under_load_comes_back_from_object_store_and_log() {
-    let directory = tempfile::tempdir().expect("a temporary directory");
-    let log = TestLog::start(&directory.path().join("log")).await;
-    kill_a_page_server_under_load(&Places::new(directory.path(), &log)).await;
-    log.store.shutdown();
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_same_on_a_faulty_s3() {
+async fn a_page_server_killed_under_load_comes_back_from_a_faulty_s3_and_the_log() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let log = TestLog::start(&directory.path().join("log")).await;
     let server = S3Server::start(Honesty::Honest, |number, _| match number % 60 {

@@ -242,7 +242,7 @@ async fn a_standby_takes_over() {
     log.store.shutdown();
 }
 
-/// FAULTS 18: the log that a paused replica would need next is trimmed. It goes on from the end, without its cache.
+/// Fault 18 of `faults.md`: the log that a paused replica would need next is trimmed. It goes on from the end, without its cache.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_that_the_log_has_left_behind_begins_anew() {
     let directory = tempfile::tempdir().expect("a temporary directory");

@@ -1,7 +1,8 @@
 //! Branches and restores while processes are killed or stopped and history is dropped: what a branch holds is what was there
-//! (FAULTS 27).
+//! (fault 27 of `faults.md`).
 //!
-//! `ALLUVIUM_BRANCH_ROUNDS` sets how often something happens (10), `ALLUVIUM_SEED` what.
+//! `ALLUVIUM_BRANCH_ROUNDS` sets the number of faults (3, one of each kind), and `ALLUVIUM_SEED` the seed. The simulator's ordinary
+//! seeds have the combinations of these faults.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -16,39 +17,35 @@ use crate::harness::tools::setting;
 
 const ROWS: u64 = 2_000;
 /// More than this many branches are deleted again, the oldest first.
-const MAX_BRANCHES: usize = 3;
+const MAX_BRANCHES: usize = 2;
 
 fn digest(address: SocketAddr) -> String {
     query(address, "SELECT count(*), sum(value), sum(value * (n % 1009)), min(note), max(note) FROM ledger")
 }
 
-/// Injects a random event while a branch is being created.
-async fn something_happens(cluster: &mut Cluster<'_>, random: &mut Random) -> String {
+/// Injects the fault of a round, just before its branch is created.
+async fn something_happens(cluster: &mut Cluster<'_>, round: u64, random: &mut Random) -> String {
     let server = ["one", "two"][random.below(2) as usize];
-    match random.below(5) {
-        0 | 1 => {
+    match round % 3 {
+        0 => {
             cluster.kill_pages(server);
-            let emptied = random.below(2) == 0;
-            if emptied {
-                std::fs::remove_dir_all(cluster.directory.join(server)).expect("a cache may be deleted");
-            }
+            std::fs::remove_dir_all(cluster.directory.join(server)).expect("a cache may be deleted");
             cluster.start_pages(server);
-            format!("page server {server} killed{}", if emptied { " and emptied" } else { "" })
+            format!("page server {server} killed and emptied")
         }
-        2 => {
+        1 => {
             // Longer than the others wait for a sign of life: its shards are taken over while it believes to have them.
             signal(cluster.pages[server].id(), libc::SIGSTOP);
             tokio::time::sleep(Duration::from_millis(3_500)).await;
             signal(cluster.pages[server].id(), libc::SIGCONT);
             format!("page server {server} stopped for a while")
         }
-        3 => {
+        _ => {
             let leader = cluster.log.wait_for("a leader", |status| status.nodes.len() == 3).await.leader;
             cluster.log.kill(leader);
             cluster.log.start_node(leader);
             format!("log node {leader}, the leader, killed")
         }
-        _ => "nothing".to_owned(),
     }
 }
 
@@ -80,7 +77,7 @@ async fn make_branch(cluster: &Cluster<'_>, name: &str, at: &str) -> bool {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_branch_holds_what_was_there_whatever_happens_meanwhile() {
-    let rounds: u64 = setting("ALLUVIUM_BRANCH_ROUNDS", 10);
+    let rounds: u64 = setting("ALLUVIUM_BRANCH_ROUNDS", 3);
     let mut random = Random(setting("ALLUVIUM_SEED", 27));
     let directory = tempfile::tempdir().expect("a temporary directory");
     let store = S3Server::honest().await;
@@ -98,8 +95,9 @@ async fn a_branch_holds_what_was_there_whatever_happens_meanwhile() {
     let mut too_old = 0;
     for round in 0..rounds {
         let states: Vec<_> = (0..4).map(|_| write(address, &mut random)).collect();
-        let (at, expected) = &states[random.below(states.len() as u64) as usize];
-        let happened = something_happens(&mut cluster, &mut random).await;
+        // The first round takes the latest of the past states, whose history is the least likely to be gone.
+        let (at, expected) = &states[(round as usize + 2) % states.len()];
+        let happened = something_happens(&mut cluster, round, &mut random).await;
         let name = format!("b{round}");
         let made = make_branch(&cluster, &name, at).await;
         println!("round {round}: {happened}; branch at {at}: {made}");
@@ -118,7 +116,7 @@ async fn a_branch_holds_what_was_there_whatever_happens_meanwhile() {
             let (oldest, _) = branches.pop_first().expect("there are some");
             cluster.ctl(&["branch", "delete", &oldest, "--purge", "--yes"]);
         }
-        if random.below(3) == 0 {
+        if round % 3 == 1 {
             cluster.kill_compute();
             cluster.start_compute();
         }

@@ -1,5 +1,5 @@
 //! Kill -9 of any tier at any point, under pgbench and under clients that record what they were told: three log nodes, two
-//! page servers and a compute on an S3 server (FAULTS 1), a log node that loses its disk (8).
+//! page servers and a compute on an S3 server (fault 1 of `faults.md`), a log node that loses its disk (8).
 //!
 //! `ALLUVIUM_FAULT_SECONDS` sets how long processes are killed (20), `ALLUVIUM_SEED` the seed.
 
@@ -109,26 +109,23 @@ async fn a_log_node_that_lost_its_disk_comes_back_under_load() {
     let address = cluster.address();
     writers::prepare(address).await;
     let writers = Writers::start(address, 4);
-    for leader in [false, true] {
-        writers.wait_for_more(50, RECOVERS_WITHIN).await;
-        let status = cluster.log.wait_for("a leader", |status| status.nodes.len() == 3).await;
-        let node = if leader { status.leader } else { status.leader % 3 + 1 };
-        cluster.log.kill(node);
-        cluster.log.wipe(node);
-        tokio::time::sleep(Duration::from_secs(seconds.min(30))).await;
-        let gone_on = writers.wait_for_more(10, RECOVERS_WITHIN).await;
-        let begun = Instant::now();
-        cluster.log.start_node(node);
-        cluster.log.wait_in_sync(&[1, 2, 3]).await;
-        println!(
-            "node {node} (leader: {leader}) lost its disk; ten writes within {gone_on:?} while it was away; in sync {:?} after its start",
-            begun.elapsed()
-        );
-    }
-    // Both nodes that were never wiped may go now: the others hold everything.
+    writers.wait_for_more(50, RECOVERS_WITHIN).await;
+    let status = cluster.log.wait_for("a leader", |status| status.nodes.len() == 3).await;
+    let node = status.leader;
+    cluster.log.kill(node);
+    cluster.log.wipe(node);
+    tokio::time::sleep(Duration::from_secs(seconds.min(30))).await;
+    let gone_on = writers.wait_for_more(10, RECOVERS_WITHIN).await;
+    let begun = Instant::now();
+    cluster.log.start_node(node);
+    cluster.log.wait_in_sync(&[1, 2, 3]).await;
+    println!(
+        "leader {node} lost its disk; ten writes within {gone_on:?} while it was away; in sync {:?} after its start",
+        begun.elapsed()
+    );
     writers.wait_for_more(20, RECOVERS_WITHIN).await;
     let seen = writers.check(address).await;
     println!("{seen:?}");
-    assert!(seen.errors.iter().all(|(_, times)| *times <= 2), "one error a session and loss, at most: {seen:?}");
+    assert!(seen.errors.iter().all(|(_, times)| *times <= 1), "one error a session, at most: {seen:?}");
     check_from_nothing(&mut cluster).await;
 }

@@ -10,7 +10,6 @@ pub(crate) mod disk;
 pub(crate) mod hostile;
 pub(crate) mod kill;
 pub(crate) mod log_doubt;
-pub(crate) mod log_failover;
 pub(crate) mod log_identity;
 pub(crate) mod namespaces;
 pub(crate) mod network;

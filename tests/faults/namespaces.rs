@@ -1,5 +1,6 @@
-//! Partitions of real networks: log nodes in network namespaces, which lose packets or their cable (FAULTS 9). What a
-//! cut wire keeps and sends on when it is mended (`tests/faults/network.rs`) is lost here.
+//! Partitions of real networks: log nodes in network namespaces, which lose packets or their cable (fault 9 of `faults.md`). What a
+//! cut wire keeps and sends on when it is mended (`tests/faults/network.rs`) is lost here. The simulator's `--log-minority` has the other
+//! direction, and the faults of a follower.
 
 use std::time::Duration;
 
@@ -31,16 +32,14 @@ async fn nodes_that_lose_packets_or_their_cable() {
     let address = cluster.address();
     writers::prepare(address).await;
     let writers = Writers::start(address, 4);
-    for case in ["leader unplugged", "follower unplugged", "leader cannot send", "leader cannot hear"] {
+    for case in ["leader unplugged", "leader cannot send"] {
         writers.wait_for_more(20, MAJORITY_WITHIN).await;
         let leader = cluster.log.wait_in_sync(&[1, 2, 3]).await.leader;
-        let alone = if case.starts_with("leader") { leader } else { leader % 3 + 1 };
         let change = |cut: bool| {
-            for other in (1..=3).filter(|node| *node != alone) {
+            for other in (1..=3).filter(|node| *node != leader) {
                 match case {
-                    "leader cannot send" => network.lose(alone, other, cut),
-                    "leader cannot hear" => network.lose(other, alone, cut),
-                    _ => network.plug(alone, !cut),
+                    "leader cannot send" => network.lose(leader, other, cut),
+                    _ => network.plug(leader, !cut),
                 }
             }
         };

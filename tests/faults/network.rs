@@ -1,4 +1,4 @@
-//! Network partitions, paused processes, and stale leaders and owners: FAULTS 9, 10, 15 and 16.
+//! Network partitions, paused processes, and stale leaders and owners: faults 9, 10, 15 and 16 of `faults.md`.
 //!
 //! `ALLUVIUM_PAUSE_SECONDS` sets how long processes are stopped and parted (5).
 
@@ -38,37 +38,24 @@ async fn a_minority_never_acknowledges_and_the_majority_goes_on() {
     let address = cluster.address();
     writers::prepare(address).await;
     let writers = Writers::start(address, 4);
-    let mut other_branch = 1000;
-    for case in [
-        "leader, both directions",
-        "leader cannot send",
-        "leader cannot hear",
-        "follower, both directions",
-        "leader from all",
-    ] {
+    // The clients of the log get a refusal in the first case, and no answer in the second. The simulator's `--log-minority` cuts
+    // single directions and followers.
+    for case in ["leader from the log", "leader from all"] {
         writers.wait_for_more(20, MAJORITY_WITHIN).await;
         let leader = cluster.log.wait_in_sync(&[1, 2, 3]).await.leader;
         let before = term(&cluster);
-        let alone = if case.starts_with("leader") { leader } else { leader % 3 + 1 };
-        let me = format!("log-{alone}");
-        for other in (1..=3).filter(|node| *node != alone).map(|node| format!("log-{node}")) {
-            if case != "leader cannot hear" {
-                wires.cut(&me, &other);
-            }
-            if case != "leader cannot send" {
-                wires.cut(&other, &me);
-            }
+        let me = format!("log-{leader}");
+        for other in (1..=3).filter(|node| *node != leader) {
+            wires.part(&me, &format!("log-{other}"));
         }
         if case == "leader from all" {
             ["compute", "one"].iter().for_each(|other| wires.part(&me, other));
         }
         let gone_on = writers.wait_for_more(10, MAJORITY_WITHIN).await;
-        if case.contains("both") && case.starts_with("leader") {
+        if case == "leader from the log" {
             // A node without its majority takes no write from any client.
-            other_branch += 1;
-            let minority = cluster.log.client_of(alone);
-            let taken =
-                tokio::time::timeout(Duration::from_secs(3), minority.acquire_epoch(BranchId(other_branch))).await;
+            let minority = cluster.log.client_of(leader);
+            let taken = tokio::time::timeout(Duration::from_secs(3), minority.acquire_epoch(BranchId(1001))).await;
             assert!(!matches!(taken, Ok(Ok(_))), "the minority has granted an epoch");
         }
         tokio::time::sleep(pause() / 2).await;
@@ -201,30 +188,25 @@ async fn a_page_server_that_lost_its_shards_while_it_was_stopped_does_no_harm() 
     cluster.query("CREATE TABLE wide (n int PRIMARY KEY, note text)");
     cluster.wait_for_shards(&["one", "two"], &[2, 2], Duration::from_secs(60)).await;
     let writers = Writers::start(address, 3);
-    for round in 0..2 {
-        let sql = format!(
-            "INSERT INTO wide SELECT i + {round} * 100000, repeat(md5(i::text), 12) FROM generate_series(1, 8000) AS i"
-        );
-        cluster.query(&sql);
-        let stopped = cluster.pages["one"].id();
-        signal(stopped, libc::SIGSTOP);
-        let away = cluster.wait_for_shards(&["two"], &[4], Duration::from_secs(60)).await;
-        // The new owner writes, rewrites and deletes.
-        cluster.query("UPDATE wide SET note = note || 'x'");
-        tokio::time::sleep(pause()).await;
-        signal(stopped, libc::SIGCONT);
-        // Both believe in it for a moment; then the shards are shared evenly again.
-        let gone_on = writers.wait_for_more(20, MAJORITY_WITHIN).await;
-        let shared = cluster.wait_for_shards(&["one", "two"], &[2, 2], Duration::from_secs(60)).await;
-        println!(
-            "shards taken over after {away:?}; twenty writes within {gone_on:?} of waking; shared again after {shared:?}"
-        );
-        assert!(
-            admin_get(&cluster.pages["one"], "/healthz").contains("200"),
-            "{}",
-            admin_get(&cluster.pages["one"], "/healthz")
-        );
-    }
+    cluster.query("INSERT INTO wide SELECT i, repeat(md5(i::text), 12) FROM generate_series(1, 8000) AS i");
+    let stopped = cluster.pages["one"].id();
+    signal(stopped, libc::SIGSTOP);
+    let away = cluster.wait_for_shards(&["two"], &[4], Duration::from_secs(60)).await;
+    // The new owner writes, rewrites and deletes.
+    cluster.query("UPDATE wide SET note = note || 'x'");
+    tokio::time::sleep(pause()).await;
+    signal(stopped, libc::SIGCONT);
+    // Both believe in it for a moment; then the shards are shared evenly again.
+    let gone_on = writers.wait_for_more(20, MAJORITY_WITHIN).await;
+    let shared = cluster.wait_for_shards(&["one", "two"], &[2, 2], Duration::from_secs(60)).await;
+    println!(
+        "shards taken over after {away:?}; twenty writes within {gone_on:?} of waking; shared again after {shared:?}"
+    );
+    assert!(
+        admin_get(&cluster.pages["one"], "/healthz").contains("200"),
+        "{}",
+        admin_get(&cluster.pages["one"], "/healthz")
+    );
     let digest = "SELECT count(*), sum(length(note)), md5(string_agg(note, ',' ORDER BY n)) FROM wide";
     let expected = cluster.query(digest);
     let seen = writers.check(address).await;

@@ -78,6 +78,11 @@ impl Links {
         }
     }
 
+    /// Cuts the link from one machine to another, and leaves the opposite direction as it is.
+    pub fn cut(&mut self, from: u64, to: u64) {
+        self.cut.insert((from, to));
+    }
+
     /// Cuts `machine` off.
     pub fn isolate(&mut self, machine: u64, machines: &[u64]) {
         for &other in machines {

@@ -43,6 +43,7 @@ pub use scenarios::ageing::{Ageing, age};
 pub use scenarios::histories::vectors::{Vectors, check_vectors};
 pub use scenarios::histories::{Histories, check_histories};
 pub use scenarios::latency::{Slow, with_a_slow_disk};
+pub use scenarios::log_minority::{LogMinority, lose_a_log_node};
 pub use scenarios::outage::{Outage, away_for_an_hour};
 pub use scenarios::outage_reads::read_without_the_store;
 pub use scenarios::restore::{Restores, lose_and_restore};

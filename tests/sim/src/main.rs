@@ -52,6 +52,11 @@ struct Arguments {
     #[arg(long, conflicts_with_all = ["outage", "failover", "zones", "branch_computes", "restore", "ageing", "histories", "vectors"])]
     takeovers: bool,
 
+    /// No random faults: one log node at a time is cut off, killed or wiped, and commits must go on without an error.
+    #[arg(long, conflicts_with_all = ["outage", "outage_reads", "failover", "zones", "takeovers", "branch_computes"])]
+    #[arg(conflicts_with_all = ["restore", "ageing", "histories", "vectors", "sql"])]
+    log_minority: bool,
+
     /// No random faults: computes of branches without an instance start, are taken over and stop.
     #[arg(long, conflicts_with_all = ["seeds", "outage", "failover", "zones", "restore", "ageing"])]
     branch_computes: bool,
@@ -110,6 +115,7 @@ fn run_one(seed: u64, mixture: Mixture, arguments: &Arguments) -> ExitCode {
         outage_reads,
         zones,
         takeovers,
+        log_minority,
         branch_computes,
         restore,
         ageing,
@@ -133,6 +139,7 @@ fn run_one(seed: u64, mixture: Mixture, arguments: &Arguments) -> ExitCode {
         false if outage_reads => format!("{:?}", alluvium_sim::read_without_the_store(seed)),
         false if zones => format!("{:?}", alluvium_sim::lose_a_zone(seed)),
         false if takeovers => format!("{:?}", alluvium_sim::break_connections(seed)),
+        false if log_minority => format!("{:?}", alluvium_sim::lose_a_log_node(seed)),
         false if branch_computes => format!("{:?}", alluvium_sim::host_branches(seed)),
         false if histories => format!("{:?}", alluvium_sim::check_histories(seed)),
         false if vectors => format!("{:?}", alluvium_sim::check_vectors(seed)),
@@ -167,6 +174,7 @@ impl Running {
             .args(arguments.outage_reads.then_some("--outage-reads"))
             .args(arguments.zones.then_some("--zones"))
             .args(arguments.takeovers.then_some("--takeovers"))
+            .args(arguments.log_minority.then_some("--log-minority"))
             .args(arguments.histories.then_some("--histories"))
             .args(arguments.vectors.then_some("--vectors"))
             .args(arguments.sql.then_some("--sql"))
@@ -248,6 +256,8 @@ fn run_many(arguments: &Arguments) -> ExitCode {
         "snapshots_checked",
         "archived_groups",
         "histories_checked",
+        "server_crashes",
+        "server_pauses",
         "jobs_handed_back",
         "promotions",
         "disk_hits",
@@ -271,6 +281,7 @@ fn run_many(arguments: &Arguments) -> ExitCode {
         Arguments { outage_reads: true, .. } => &["commits", "pages_compared"],
         Arguments { zones: true, .. } => &["commits", "promotions", "disk_hits", "cache_node_hits"],
         Arguments { takeovers: true, .. } => &["takeover_ms", "wrong_guesses", "commits", "snapshots_checked"],
+        Arguments { log_minority: true, .. } => &["elections", "commits", "snapshots_checked"],
         Arguments { restore: true, .. } => &of_restores,
         Arguments { ageing: Some(_), .. } => &of_ageing,
         Arguments { histories: true, .. } => Histories::SITUATIONS,

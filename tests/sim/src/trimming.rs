@@ -1,5 +1,5 @@
 //! Checks of the log archive: it equals the committed log without gaps, and no node trims past it or past its consumers
-//! (FAULTS 17).
+//! (fault 17 of `faults.md`).
 
 use std::collections::{BTreeMap, BTreeSet};
 

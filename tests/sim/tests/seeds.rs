@@ -38,7 +38,7 @@ fn a_seed_with_failover_repeats_itself() {
     assert!(reports.iter().any(|report| !report.contains("promotions: 0,")), "{reports:?}");
 }
 
-/// FAULTS 14. The assertions are in `outage.rs`.
+/// Fault 14 of `faults.md`. The assertions are in `outage.rs`.
 #[test]
 fn an_hour_without_the_object_store_is_made_good() {
     let (holds, report, failure) = simulate(&["--outage"]);
@@ -69,6 +69,14 @@ fn a_dead_primary_is_replaced_at_once_and_a_disconnected_one_is_not() {
     assert!(holds, "{report}\n{failure}");
     assert!(!report.contains(" 0 "), "{report}");
     println!("{report}");
+}
+
+/// The assertions are in `log_minority.rs`. Each seed has every fault of that scenario.
+#[test]
+fn commits_go_on_without_an_error_while_one_log_node_is_lost() {
+    let (holds, report, failure) = simulate(&["--log-minority", "--seeds", "2", "--jobs", "2"]);
+    assert!(holds, "{report}\n{failure}");
+    assert!(!report.contains(" 0 "), "{report}");
 }
 
 /// The assertions are in `pages/branch_computes.rs`.

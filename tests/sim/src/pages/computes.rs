@@ -52,6 +52,8 @@ pub struct Ledger {
     pub commits: u64,
     /// Transactions that were refused because the log was full.
     pub refused_as_full: u64,
+    /// The number of transactions that ended with an error other than a conflict. Unknown outcomes are among them.
+    failures: u64,
     pub snapshots_checked: u64,
     /// Transactions on lists.
     pub recorded: Recorded,
@@ -77,6 +79,11 @@ pub struct Origin {
 }
 
 impl Ledger {
+    /// Counts the error of a transaction, unless it is a serialization failure or a deadlock.
+    pub fn note_error(&mut self, error: &SqlError) {
+        self.failures += u64::from(!matches!(error.code(), "40001" | "40P01"));
+    }
+
     /// A primary is about to ask for its epoch.
     pub fn primary_begins(&mut self) -> Origin {
         self.lives += 1;
@@ -97,6 +104,8 @@ pub struct ToldSoFar {
     pub commits: u64,
     /// Transactions that were refused because the log was full.
     pub refused_as_full: u64,
+    /// The number of transactions that ended with an error other than a conflict. Unknown outcomes are among them.
+    pub failures: u64,
 }
 
 #[derive(Default)]
@@ -191,7 +200,7 @@ impl Plane {
     /// So far.
     pub fn told(&self) -> ToldSoFar {
         let ledger = self.ledger.lock();
-        ToldSoFar { commits: ledger.commits, refused_as_full: ledger.refused_as_full }
+        ToldSoFar { commits: ledger.commits, refused_as_full: ledger.refused_as_full, failures: ledger.failures }
     }
 
     /// Waits until the log's nodes show all that was acknowledged. A leader may have ended just after it said so, and the others
@@ -377,6 +386,9 @@ impl Life {
         };
         sim.note("transaction", &[self.process.id, tag, code]);
         let mut ledger = self.plane.ledger.lock();
+        if let Err(error) = &outcome {
+            ledger.note_error(error);
+        }
         match outcome {
             Ok(true) => {
                 ledger.commits += 1;

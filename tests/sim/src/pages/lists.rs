@@ -236,6 +236,7 @@ impl Running<'_> {
 
     fn failed(&self, error: &SqlError) {
         assert!(is_expected(error), "a transaction on lists: {error}");
+        self.life.plane.ledger.lock().note_error(error);
         if error.state() != SqlState::TRANSACTION_RESOLUTION_UNKNOWN {
             self.told(|told| told.outcome = Outcome::Aborted);
         }

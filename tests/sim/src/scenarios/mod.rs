@@ -3,6 +3,7 @@
 pub(crate) mod ageing;
 pub(crate) mod histories;
 pub(crate) mod latency;
+pub(crate) mod log_minority;
 pub(crate) mod outage;
 pub(crate) mod outage_reads;
 pub(crate) mod pauses;

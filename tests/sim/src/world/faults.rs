@@ -126,7 +126,7 @@ impl World {
     }
 
     /// Every node is a voter, runs and holds everything that is committed: the cluster can stand the loss of a disk.
-    fn is_whole(&self) -> bool {
+    pub fn is_whole(&self) -> bool {
         self.leader().is_some_and(|leader| self.all_hold(leader.committed_index))
     }
 
@@ -147,7 +147,8 @@ impl World {
         !members.is_empty() && voters && leader.learners.is_empty() && in_sync
     }
 
-    fn wipe(&mut self, id: u64) -> bool {
+    /// Replaces the disk of a node by an empty one if the cluster can stand the loss, and returns whether it has done so.
+    pub fn wipe(&mut self, id: u64) -> bool {
         // Of two members none can be lost, nor of three of which one is on its way out.
         let staying = self
             .leader()

@@ -98,6 +98,10 @@ pub struct Report {
     pub disk_hits: u64,
     /// The same from cache nodes.
     pub cache_node_hits: u64,
+    /// The number of page servers that random faults have killed.
+    pub server_crashes: u64,
+    /// The number of page servers that random faults have paused.
+    pub server_pauses: u64,
     pub faults: BTreeMap<String, u64>,
 }
 
@@ -793,6 +797,8 @@ impl World {
             promotions: of_pages.promotions,
             disk_hits: of_pages.cache_hits.0,
             cache_node_hits: of_pages.cache_hits.1,
+            server_crashes: self.counts.get("ServerCrash").copied().unwrap_or(0),
+            server_pauses: self.counts.get("ServerPause").copied().unwrap_or(0),
             faults: self.counts.clone(),
         }
     }

@@ -5,7 +5,7 @@ use alluvium_pageserver::cluster::record::MAIN_NAME;
 use alluvium_storage::BranchId;
 
 use super::ledger::{Ddl, Snapshot};
-use super::network::{Session, number};
+use super::network::{Port, Session, number};
 use super::reader::read_snapshot;
 use super::{Run, SUBSCRIBER};
 
@@ -138,4 +138,23 @@ pub fn check_flows(run: &Run, subscriber: &mut Auditor<'_>, settled: &Snapshot) 
     assert_eq!(subscriber.branch_name, SUBSCRIBER);
     run.wait_for("the consumer to catch up", || (run.ledger.lock().streamed == settled.transfers).then_some(()));
     subscriber.until("the subscriber to catch up", |session| Ok((read_snapshot(session)? == *settled).then_some(())));
+}
+
+/// Waits until the slots of the consumer and of the subscriber have confirmed the last transfer, which both must have received.
+///
+/// The node that serves a slot shows a position before it has stored it, so a second node must show the position too.
+pub fn check_slots(run: &Run) {
+    let last = run.ledger.lock().last_streamed.expect("a transfer has committed after the last fault");
+    for slot in ["consumer", "bank"] {
+        let sql =
+            format!("SELECT confirmed_flush_lsn >= '{last}' FROM pg_replication_slots WHERE slot_name = '{slot}'");
+        let has_advanced = |port: Port| {
+            Session::open(run, port, &[]).and_then(|mut session| session.text(&sql)).is_ok_and(|rows| rows == "t")
+        };
+        run.wait_for(&format!("the slot {slot} to advance to {last}"), || {
+            let ports = run.ports(MAIN_NAME);
+            (ports.len() >= 2 && ports.into_iter().all(has_advanced)).then_some(())
+        });
+        run.events().slots_advanced += 1;
+    }
 }

@@ -63,6 +63,7 @@ impl Consumer<'_> {
             let frame = session.client.poll_stream(STATUS_INTERVAL)?;
             let Some(SenderFrame::Data { end, payload, .. }) = frame.as_deref().map(SenderFrame::decode).transpose()?
             else {
+                let confirms = confirms || self.must_confirm();
                 Self::confirm(&mut session, if confirms { self.position } else { Lsn::ZERO })?;
                 continue;
             };
@@ -71,10 +72,18 @@ impl Consumer<'_> {
                 assert!(end > streamed_to, "the slot sends the commit at {end} after {streamed_to}");
                 streamed_to = end;
                 self.receive(&std::mem::take(&mut changes), end);
+                // The commits of the job may leave no pause that is long enough for a periodic report.
+                if self.must_confirm() {
+                    Self::confirm(&mut session, self.position)?;
+                }
             } else if line.starts_with("table public.transfer:") || line.starts_with("table public.account:") {
                 changes.push(line);
             }
         }
+    }
+
+    fn must_confirm(&self) -> bool {
+        self.run.ledger.lock().must_confirm
     }
 
     fn confirm(session: &mut Session, lsn: Lsn) -> Result<()> {
@@ -100,6 +109,7 @@ impl Consumer<'_> {
             ledger.events.streamed_again += 1;
             return;
         }
+        ledger.last_streamed = Some(end);
         ledger.events.streamed += 1;
         let expected = ledger.accounts_after(&ledger.streamed);
         for update in updates {

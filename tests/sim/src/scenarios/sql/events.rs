@@ -50,6 +50,8 @@ events! {
     streamed_again,
     /// Streams that a replica has served.
     replica_streams,
+    /// Slots whose stored position has reached the last transfer after the faults.
+    slots_advanced,
     /// Runs of the job that have committed.
     job_runs,
     /// Runs that committed in a later attempt than their first.

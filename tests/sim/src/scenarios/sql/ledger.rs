@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use alluvium_storage::BranchId;
+use alluvium_storage::{BranchId, Lsn};
 
 use super::SqlEvents;
 
@@ -81,6 +81,10 @@ pub struct Ledger {
     restore_point: Timeline,
     /// The transfers that the consumer of the slot has received.
     pub streamed: Transfers,
+    /// The end of the commit of the last transfer that the consumer has received.
+    pub last_streamed: Option<Lsn>,
+    /// Whether the consumer must confirm every commit. Before the last audit, half of its streams confirm nothing.
+    pub must_confirm: bool,
     pub events: SqlEvents,
 }
 

@@ -8,7 +8,7 @@ use alluvium_pageserver::cluster::branches::BranchPoint;
 use alluvium_pageserver::cluster::record::MAIN_NAME;
 use alluvium_storage::BranchId;
 
-use super::audit::{Auditor, check_flows, check_replicas};
+use super::audit::{Auditor, check_flows, check_replicas, check_slots};
 use super::faults::{self, JOB_MARK};
 use super::ledger::ACCOUNTS;
 use super::{BEGINNING_US, Run, SUBSCRIBER, consumer, reader, writer};
@@ -61,12 +61,14 @@ pub fn operate(run: &Arc<Run>, seed: u64) {
     let _no_writers = run.writing.write();
     let Operator { mut main, mut subscriber, .. } = operator;
     let settled = main.settle();
+    run.ledger.lock().must_confirm = true;
     main.check_job();
     main.check_structure();
     check_replicas(run, main.branch, &settled);
     if main.branch == MAIN {
         main.expect(IDENTITY, &identity);
         check_flows(run, &mut subscriber, &settled);
+        check_slots(run);
     } else {
         assert_ne!(main.text(IDENTITY), identity, "a restore must change the timeline");
         subscriber.await_rows("SELECT state, error_code FROM alluvium_subscriptions", "failed|55000");
