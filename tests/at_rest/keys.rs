@@ -9,6 +9,7 @@ use super::{assert_refused, files, key_file, run, words};
 use crate::faults::damage::largest_file;
 use crate::harness::cluster::{Cluster, query};
 use crate::harness::log_nodes::{CLUSTER, LogNodes};
+use crate::harness::tools::psql;
 use crate::harness::{Program, state, wait_for};
 
 const TABLE: &str = "CREATE TABLE t AS SELECT n, md5(n::text) AS v FROM generate_series(1, 8000) n";
@@ -174,6 +175,8 @@ async fn a_restore_encrypts_a_database_whose_damage_is_then_reported_and_repaire
     program.stop();
 
     let program = Program::start_with(&data, &words(&backed_up));
+    // A compaction in the last run may have recorded the pages as lost. They are then readable only after their repair.
+    wait_for("the damaged pages", || psql(program.address, &["-c", COUNT], "").status.success());
     assert_eq!(query(program.address, COUNT), "8000");
     wait_for("the repair", || std::fs::read(&layer).map_or(true, |bytes| bytes != flipped));
     program.stop();
