@@ -4,6 +4,7 @@
 //! A split that the point does not know is adopted. A shard without a manifest gets the one that a page server would give it.
 
 mod known;
+mod shards;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +23,6 @@ use uuid::Uuid;
 
 pub(crate) use self::known::KnownBranches;
 use self::known::{BranchState, StoredManifests};
-use crate::copy::{SMALL_REQUESTS, concurrently};
 use crate::error::BackupError;
 use crate::memory_metadata::MemoryMetadata;
 
@@ -128,8 +128,8 @@ impl Image {
                 directory.change_branch(branch, &|found| Ok(found.map(|found| unplaced(found, layout)))).await?;
                 continue;
             }
-            let (layout, found) =
-                read_shards(store, &known.stored, branch, least, point.lineage.timeline, reading).await?;
+            let read = |shard| read_shard(store, &known.stored, branch, shard, point.lineage.timeline, reading);
+            let (layout, found) = shards::read_shards(least, read).await?;
             layouts.insert(branch, layout);
             for manifest in found {
                 let key = key_of(branch, manifest.shard);
@@ -216,35 +216,6 @@ fn history_if_kept(snapshot: &Snapshot, record: &BranchRecord) -> Option<BranchH
 
 fn unplaced(record: BranchRecord, layout: ShardLayout) -> BranchRecord {
     BranchRecord { layout, placements: layout.ids().map(|_| Default::default()).collect(), ..record }
-}
-
-/// The manifests that a branch has, and the layout of the furthest split that they show.
-async fn read_shards(
-    store: &ObjectStore,
-    known: &StoredManifests,
-    branch: BranchId,
-    mut layout: ShardLayout,
-    timeline: u32,
-    reading: Reading,
-) -> Result<(ShardLayout, Vec<Manifest>), BackupError> {
-    let mut found = Vec::new();
-    let mut read = 0;
-    loop {
-        // The shards that are split off get their manifests first.
-        let shards = u64::from(layout.split().unwrap_or(layout).shards());
-        if shards <= read {
-            return Ok((layout, found));
-        }
-        let reads =
-            (read..shards).map(|shard| read_shard(store, known, branch, ShardId(shard), timeline, reading)).collect();
-        for manifest in concurrently(SMALL_REQUESTS, reads).await?.into_iter().flatten() {
-            if manifest.layout.is_split_of(layout) {
-                layout = manifest.layout;
-            }
-            found.push(manifest);
-        }
-        read = shards;
-    }
 }
 
 async fn read_shard(
