@@ -188,7 +188,9 @@ impl JobRun {
         } else {
             return Ok(());
         };
-        tables.query(&format!("UPDATE cron.job_state SET started_until = {time} WHERE {of_job}")).map(drop)
+        // A run that is attempted again keeps its scheduled time. The schedule moves when that run has finished.
+        let update = format!("UPDATE cron.job_state SET started_until = {time} WHERE {of_job} AND runid IS NULL");
+        tables.query(&update).map(drop)
     }
 
     /// Logs in as a client would, without a password.

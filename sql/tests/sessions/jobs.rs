@@ -108,6 +108,26 @@ fn a_monthly_job_is_not_repeated_after_a_clock_was_briefly_behind() {
 }
 
 #[test]
+fn a_sleep_ends_although_the_wall_clock_stands_still() {
+    let mut bed = Bed::new("SELECT pg_sleep(0.001)");
+    bed.pass(60);
+    assert_eq!(bed.run("SELECT status FROM cron.job_run_details"), ["succeeded"]);
+}
+
+#[test]
+fn a_run_keeps_its_scheduled_time_under_a_primary_with_another_clock() {
+    let mut bed = Bed::new("INSERT INTO later SELECT started_until FROM cron.job_state");
+    bed.fail_over_after(86_400);
+    let scheduled = bed.run("SELECT started_until FROM cron.job_state");
+    bed.run("CREATE TABLE later (due timestamptz)");
+    bed.pass(-86_400);
+    assert_eq!(bed.run("TABLE later"), scheduled);
+    bed.pass(1);
+    bed.pass(60);
+    assert_eq!(bed.run("SELECT count(*) FROM later"), ["2"]);
+}
+
+#[test]
 fn no_part_of_a_run_commits_twice() {
     for (command, status) in [
         (INSERT.to_owned(), "succeeded"),

@@ -1,6 +1,6 @@
 //! Cancelling and terminating other sessions, waiting for them to end, and `pg_sleep`.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use alluvium_base::blocking;
 use alluvium_base::error::{Result, SqlError, SqlState};
@@ -91,27 +91,29 @@ fn await_end(context: &SessionContext, wait_ms: u64, is_awaited: impl Fn(&Sessio
 }
 
 /// Sleeps on the waker of the session's interrupt: a cancel ends it at once.
+#[expect(clippy::disallowed_methods, reason = "a step of the wall clock must not change the length of a sleep")]
 pub(crate) fn sleep(context: &SessionContext, seconds: f64) -> Result<Datum> {
     /// The interval between polls during the sleep. The watchdog's request to hand over a worker takes effect only at a
     /// poll.
-    const POLL_US: u64 = 200_000;
+    const POLL_INTERVAL: Duration = Duration::from_millis(200);
     if seconds.is_nan() || seconds <= 0.0 {
         return Ok(Datum::text(""));
     }
     let _wait = context.interrupt.waiting(alluvium_base::interrupt::Wait::Sleep);
     let waker = blocking::waker();
     context.interrupt.set_waker(Some(Box::new(move || waker.wake_by_ref())));
-    let microseconds = |seconds: f64| (seconds * 1e6) as i64;
-    let end_us = (context.server.clock)().saturating_add(microseconds(seconds));
+    // The conversion fails only for a sleep that would never end.
+    let length = Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX);
+    let began = Instant::now();
     let result = loop {
         if let Err(error) = context.interrupt.check() {
             break Err(error);
         }
-        let left_us = end_us.saturating_sub((context.server.clock)());
-        match u64::try_from(left_us) {
-            Ok(left_us) if left_us > 0 => blocking::park(std::time::Duration::from_micros(left_us.min(POLL_US))),
-            _ => break Ok(Datum::text("")),
+        let left = length.saturating_sub(began.elapsed());
+        if left.is_zero() {
+            break Ok(Datum::text(""));
         }
+        blocking::park(left.min(POLL_INTERVAL));
     };
     context.interrupt.set_waker(None);
     result
