@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_types::functions::EvalContext;
-use alluvium_types::{DataType, Datum, text};
+use alluvium_types::{DataType, Datum, SqlString, text};
 use hashbrown::HashMap;
 
 /// An [`EvalContext`] in which a call of a routine, a query and the check of a domain fail with 0A000.
@@ -37,11 +37,11 @@ impl std::ops::Deref for PlanEval {
 ///
 /// A string is known by its address, which the copies of a scalar share. It is held, so that no other string gets that address.
 #[derive(Default)]
-pub(crate) struct WrittenStrings(HashMap<usize, Arc<str>>);
+pub(crate) struct WrittenStrings(HashMap<usize, SqlString>);
 
 impl WrittenStrings {
-    pub fn add(&mut self, text: &Arc<str>) {
-        self.0.insert(text.as_ptr().addr(), Arc::clone(text));
+    pub fn add(&mut self, text: &SqlString) {
+        self.0.insert(text.address().expect("the binder shares string constants"), text.clone());
     }
 
     /// Parses a string as a value of `data_type`. Fails with 0A000 if that requires a domain check and the string was

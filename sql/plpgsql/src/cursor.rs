@@ -1,16 +1,14 @@
 //! Cursors: OPEN, FETCH, MOVE and CLOSE. A cursor variable holds the name of one of the session's cursors.
 
-use std::sync::Arc;
-
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_syntax::ast::{PlDirection, PlQueryId, PlRows, PlTarget, PlVariableId};
-use alluvium_types::{DataType, Datum, Row};
+use alluvium_types::{DataType, Datum, Row, SqlString};
 
 use crate::interpreter::Interpreter;
 
 impl Interpreter<'_> {
     /// The value of a cursor variable.
-    fn cursor_name(&self, variable: PlVariableId) -> Result<Option<Arc<str>>> {
+    fn cursor_name(&self, variable: PlVariableId) -> Result<Option<SqlString>> {
         if !self.instance.slots[variable].data_type.same_type(DataType::REFCURSOR) {
             let message =
                 format!("variable \"{}\" must be of type cursor or refcursor", self.tree.variables[variable].name);
@@ -19,7 +17,7 @@ impl Interpreter<'_> {
         Ok(if let Datum::Text(name) = &self.values[variable] { Some(name.clone()) } else { None })
     }
 
-    fn open_cursor_name(&self, variable: PlVariableId) -> Result<Arc<str>> {
+    fn open_cursor_name(&self, variable: PlVariableId) -> Result<SqlString> {
         self.cursor_name(variable)?.ok_or_else(|| {
             let message = format!("cursor variable \"{}\" is null", self.tree.variables[variable].name);
             SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message)

@@ -71,3 +71,4 @@ pub use value::limit::check_wide_row;
 pub use value::order::{compare_floats, without_blanks};
 pub use value::parts::Parts;
 pub use value::search_key::{Place, SearchEnd, SearchFit, place, search_fit};
+pub use value::string::{SqlString, StringBuffers};

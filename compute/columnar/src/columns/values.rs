@@ -369,7 +369,7 @@ pub(crate) fn datum(array: &dyn Array, row: usize, to: alluvium_types::DataType)
             let value = array.as_primitive::<Decimal128Type>().value(row);
             match to.base {
                 BaseType::Numeric => Some(Datum::Numeric(Numeric::new(value, scale.unsigned_abs().into()))),
-                BaseType::Uuid => Some(Datum::Uuid(Arc::new((value ^ i128::MIN).to_be_bytes()))),
+                BaseType::Uuid => Some(Datum::Uuid((value ^ i128::MIN).to_be_bytes())),
                 _ if *scale == 0 => whole(value),
                 _ => None,
             }

@@ -254,7 +254,7 @@ impl Translator<'_> {
             (DataType::Date32, DataType::Date32) if sign < 0 => Some(time::days_between(both)),
             (DataType::Timestamp(..), _) => {
                 let Datum::Interval(interval) = self.known(second)? else { return None };
-                let days = length(&Interval { microseconds: 0, ..*interval })?.checked_mul(sign)?;
+                let days = length(&Interval { microseconds: 0, ..interval })?.checked_mul(sign)?;
                 let rest = interval.microseconds.checked_mul(sign)?;
                 let zone = self.zone_of(left);
                 // Days are added to the local time.

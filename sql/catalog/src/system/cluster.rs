@@ -432,7 +432,7 @@ fn pg_timezone_names(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()>
         let microseconds = i64::from(info.offset().seconds()) * 1_000_000;
         row!(rows,
             name: name.as_str(), abbrev: info.abbreviation(),
-            utc_offset: Datum::Interval(Arc::new(Interval { microseconds, ..Interval::default() })),
+            utc_offset: Datum::Interval(Interval { microseconds, ..Interval::default() }),
             is_dst: info.dst().is_dst());
     }
     Ok(())
@@ -457,7 +457,7 @@ fn pg_stat_replication(context: &SystemContext<'_>, rows: &mut Rows) -> Result<(
             client_addr: address.map_or(Datum::Null, Datum::Inet),
             client_port: port, state: "streaming", sent_lsn: sent.clone(),
             write_lsn: applied.clone(), flush_lsn: applied.clone(), replay_lsn: applied,
-            replay_lag: Datum::Interval(Arc::new(lag)), sync_priority: 0i32, sync_state: "async");
+            replay_lag: Datum::Interval(lag), sync_priority: 0i32, sync_state: "async");
     }
     Ok(())
 }

@@ -1,7 +1,5 @@
 //! Declaration of system views, and construction of their rows by column name.
 
-use std::sync::Arc;
-
 use alluvium_types::{Array, BaseType, DataType, Datum, Row};
 
 /// Column types of the declarations, besides those of [`DataType`].
@@ -180,7 +178,7 @@ macro_rules! to_datum {
 }
 
 to_datum! {
-    String => |text: String| Datum::Text(Arc::from(text)),
+    String => |text: String| Datum::Text(text.into()),
     &String => |text: &String| Datum::text(text),
     bool => Datum::Bool,
     i16 => Datum::Int2,

@@ -44,7 +44,7 @@ fn abbreviate(value: &Datum) -> (u128, bool) {
         Datum::Time(us) | Datum::Timestamp(us) | Datum::Timestamptz(us) => of_integer(*us),
         Datum::Float4(number) => of_integer(float_rank(f64::from(*number))),
         Datum::Float8(number) => of_integer(float_rank(*number)),
-        Datum::Uuid(bytes) => (u128::from_be_bytes(**bytes), true),
+        Datum::Uuid(bytes) => (u128::from_be_bytes(*bytes), true),
         Datum::Text(text) => abbreviate_bytes(text.as_bytes()),
         Datum::Bpchar(text) => abbreviate_bytes(text.trim_end_matches(' ').as_bytes()),
         Datum::Bytea(bytes) => abbreviate_bytes(bytes),

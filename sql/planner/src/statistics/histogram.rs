@@ -35,7 +35,7 @@ pub(super) fn may_rise(value: &Datum) -> bool {
 /// notion of distance.
 pub fn part_of_bucket(low: &Datum, high: &Datum, value: &Datum) -> f64 {
     let numbers = match (low, high, value) {
-        (Datum::Uuid(low), Datum::Uuid(high), Datum::Uuid(value)) => Some(of_bytes(&**low, &**high, &**value)),
+        (Datum::Uuid(low), Datum::Uuid(high), Datum::Uuid(value)) => Some(of_bytes(low, high, value)),
         (Datum::Bytea(low), Datum::Bytea(high), Datum::Bytea(value)) => Some(of_bytes(low, high, value)),
         _ => match (low.as_str(), high.as_str(), value.as_str()) {
             (Some(low), Some(high), Some(value)) => Some(of_bytes(low.as_bytes(), high.as_bytes(), value.as_bytes())),

@@ -74,9 +74,9 @@ fn decode_bare(bytes: &[u8], data_type: DataType, context: &EvalContext) -> Resu
             let microseconds = (wide >> 64) as i64;
             let days = (wide >> 32) as i32;
             let months = wide as i32;
-            Datum::Interval(Arc::new(self::Interval { months, days, microseconds }))
+            Datum::Interval(self::Interval { months, days, microseconds })
         }
-        Uuid => Datum::Uuid(Arc::new(fixed(bytes, data_type)?)),
+        Uuid => Datum::Uuid(fixed(bytes, data_type)?),
         Json => {
             let document = utf8(bytes)?;
             json::validate(document)?;

@@ -11,7 +11,7 @@ use crate::datetime::{
 };
 use crate::functions::EvalContext;
 use crate::json::Json;
-use crate::{BaseType, BitString, DataType, Datum, Interval, Numeric, Parts, json, text};
+use crate::{BaseType, BitString, DataType, Datum, Interval, Numeric, Parts, SqlString, json, text};
 
 /// Converts a value to another type and applies that type's modifier. `explicit` is set for CAST syntax, which
 /// truncates text that is too long. NULL stays NULL.
@@ -276,7 +276,7 @@ fn from_json_or_text(value: &Datum, from: DataType, to: DataType, context: &Eval
 }
 
 fn to_string(value: &Datum, from: DataType, to: DataType, context: &EvalContext) -> Result<Datum> {
-    let text: Arc<str> = match value {
+    let text: SqlString = match value {
         // char(n) loses its padding, but not on the way to char(n).
         Datum::Bpchar(text) if to.base != BaseType::Bpchar => text.trim_end_matches(' ').into(),
         Datum::Text(text) if from.base == BaseType::InternalChar && to.base != from.base && !text.is_ascii() => {
@@ -344,7 +344,7 @@ fn to_time(value: &Datum, from: DataType, to: DataType, context: &EvalContext) -
         (Datum::Timestamptz(us), B::Date) => Datum::Date(day_of(local(*us))),
         (Datum::Timestamptz(us), B::Time) if is_finite(*us) => Datum::Time(local(*us).rem_euclid(DAY_US)),
         (Datum::Timestamp(_) | Datum::Timestamptz(_), B::Time) => Datum::Null,
-        (Datum::Time(us), B::Interval) => Datum::Interval(Arc::new(Interval { months: 0, days: 0, microseconds: *us })),
+        (Datum::Time(us), B::Interval) => Datum::Interval(Interval { months: 0, days: 0, microseconds: *us }),
         (Datum::Timetz(us, _), B::Time) => Datum::Time(*us),
         (Datum::Interval(interval), B::Time) if !interval.is_finite() => {
             return Err(SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, "cannot convert infinite interval to time"));

@@ -6,7 +6,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::memory;
 
 use crate::datetime::round_to_digits;
-use crate::{BaseType, DataType, Datum, IntervalFields, Parts};
+use crate::{BaseType, DataType, Datum, IntervalFields, Parts, SqlString};
 
 /// Coerces a value to its type's modifier. An explicit cast truncates text that is too long. An assignment may truncate
 /// only blanks, and otherwise fails with 22001.
@@ -52,7 +52,7 @@ fn fit(value: Datum, data_type: DataType, explicit: bool) -> Result<Datum> {
             Ok(Datum::Timestamptz(round_to_digits(us, modifier)))
         }
         (Datum::Interval(interval), BaseType::Interval) => {
-            Ok(Datum::Interval(Arc::new(IntervalFields::of_modifier(modifier).fit(&interval))))
+            Ok(Datum::Interval(IntervalFields::of_modifier(modifier).fit(&interval)))
         }
         (value, _) => Ok(value),
     }
@@ -62,7 +62,7 @@ fn is_finite(timestamp_us: i64) -> bool {
     timestamp_us != i64::MIN && timestamp_us != i64::MAX
 }
 
-fn limit(text: Arc<str>, characters: i32, explicit: bool, type_name: &str) -> Result<Arc<str>> {
+fn limit(text: SqlString, characters: i32, explicit: bool, type_name: &str) -> Result<SqlString> {
     let limit = characters.max(0) as usize;
     if text.len() <= limit {
         return Ok(text);
@@ -78,7 +78,7 @@ fn limit(text: Arc<str>, characters: i32, explicit: bool, type_name: &str) -> Re
 /// A block of blanks for padding. Adding blanks one at a time would dominate the cost of loading `char(n)` values.
 const BLANKS: &str = "                                                                ";
 
-fn pad(text: Arc<str>, characters: i32) -> Result<Arc<str>> {
+fn pad(text: SqlString, characters: i32) -> Result<SqlString> {
     let wanted = characters.max(0) as usize;
     let present = if text.is_ascii() { text.len() } else { text.chars().count() };
     if present >= wanted {

@@ -23,6 +23,7 @@ use num_bigint::BigInt;
 
 use super::{corrupted, mismatch};
 use crate::numeric::MAX_SCALE;
+use crate::value::string::stored_str;
 use crate::{Array, BaseType, BitString, DataType, Datum, Inet, Interval, Numeric, json};
 
 const LONG_SCALE: u8 = 251;
@@ -221,9 +222,9 @@ pub fn decode_value(data_type: DataType, bytes: &[u8]) -> Result<Datum> {
             let bytes: [u8; 16] = fixed(bytes)?;
             let half = |at: usize| i32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
             let microseconds = i128::from_le_bytes(bytes) as i64;
-            Ok(Datum::Interval(Arc::new(Interval { months: half(12), days: half(8), microseconds })))
+            Ok(Datum::Interval(Interval { months: half(12), days: half(8), microseconds }))
         }
-        BaseType::Uuid => Ok(Datum::Uuid(Arc::new(fixed(bytes)?))),
+        BaseType::Uuid => Ok(Datum::Uuid(fixed(bytes)?)),
         BaseType::Oid
         | BaseType::Xid
         | BaseType::Regproc
@@ -267,7 +268,7 @@ fn fixed<const N: usize>(bytes: &[u8]) -> Result<[u8; N]> {
 }
 
 fn text(bytes: &[u8]) -> Result<&str> {
-    std::str::from_utf8(bytes).map_err(corrupted)
+    stored_str(bytes).ok_or_else(|| corrupted("text is not UTF-8"))
 }
 
 pub(super) fn decode_array(element: DataType, bytes: &[u8], decode: impl Fn(&[u8]) -> Result<Datum>) -> Result<Datum> {

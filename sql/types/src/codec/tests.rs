@@ -109,9 +109,8 @@ fn numeric() -> impl Strategy<Value = Datum> {
 }
 
 fn interval() -> impl Strategy<Value = Datum> {
-    (-100i32..100, -4_000i32..4_000, -400_000_000_000i64..400_000_000_000).prop_map(|(months, days, microseconds)| {
-        Datum::Interval(std::sync::Arc::new(crate::Interval { months, days, microseconds }))
-    })
+    (-100i32..100, -4_000i32..4_000, -400_000_000_000i64..400_000_000_000)
+        .prop_map(|(months, days, microseconds)| Datum::Interval(crate::Interval { months, days, microseconds }))
 }
 
 fn jsonb() -> impl Strategy<Value = Datum> {

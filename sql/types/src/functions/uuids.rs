@@ -1,6 +1,5 @@
 //! UUIDs of versions 4 and 7 (RFC 9562).
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
@@ -13,8 +12,8 @@ use crate::{DataType as T, Datum};
 
 /// The signatures of the UUID functions.
 pub static FUNCTIONS: &[ScalarFunction] = &[
-    scalar("gen_random_uuid", &[], T::UUID, |_, _| Ok(Datum::Uuid(Arc::new(version_4())))).volatile(),
-    scalar("uuidv4", &[], T::UUID, |_, _| Ok(Datum::Uuid(Arc::new(version_4())))).volatile(),
+    scalar("gen_random_uuid", &[], T::UUID, |_, _| Ok(Datum::Uuid(version_4()))).volatile(),
+    scalar("uuidv4", &[], T::UUID, |_, _| Ok(Datum::Uuid(version_4()))).volatile(),
     scalar("uuidv7", &[], T::UUID, version_7).volatile(),
     scalar("uuidv7", &[T::INTERVAL], T::UUID, version_7).volatile(),
     scalar("uuid_extract_version", &[T::UUID], T::INT2, |_, args| {
@@ -46,7 +45,7 @@ fn version_4() -> [u8; 16] {
 /// Returns the version and the first eight bytes of a UUID. Returns `None` for a variant that has no version.
 fn versioned(value: &Datum) -> Result<Option<(u8, u64)>> {
     let Datum::Uuid(bytes) = value else { return Err(unexpected(value)) };
-    Ok((bytes[8] >> 6 == 2).then(|| (bytes[6] >> 4, (u128::from_be_bytes(**bytes) >> 64) as u64)))
+    Ok((bytes[8] >> 6 == 2).then(|| (bytes[6] >> 4, (u128::from_be_bytes(*bytes) >> 64) as u64)))
 }
 
 /// Generates a version 7 UUID. The UUIDs of one process increase, even if the clock stands still or goes back.
@@ -65,5 +64,5 @@ fn version_7(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
     };
     let mut bytes = version_4();
     bytes[..8].copy_from_slice(&(step >> 12 << 16 | 0x7000 | step & 0xFFF).to_be_bytes());
-    Ok(Datum::Uuid(Arc::new(bytes)))
+    Ok(Datum::Uuid(bytes))
 }

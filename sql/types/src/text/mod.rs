@@ -87,12 +87,10 @@ fn parse_bare(text: &str, data_type: DataType, context: &EvalContext) -> Result<
         Time => Datum::Time(datetime::parse_time(text, context)?),
         Timestamp => Datum::Timestamp(datetime::parse_timestamp(text, context)?),
         Timestamptz => Datum::Timestamptz(datetime::parse_timestamptz(text, context)?),
-        Interval => Datum::Interval(Arc::new(datetime::parse_interval(
-            text,
-            context.formats.now().interval_style,
-            data_type.modifier,
-        )?)),
-        Uuid => Datum::Uuid(Arc::new(parse_uuid(text)?)),
+        Interval => {
+            Datum::Interval(datetime::parse_interval(text, context.formats.now().interval_style, data_type.modifier)?)
+        }
+        Uuid => Datum::Uuid(parse_uuid(text)?),
         Json => {
             json::validate(checked(text)?)?;
             Datum::Json(text.into())
@@ -233,7 +231,7 @@ pub fn format(value: &Datum, data_type: DataType, context: &EvalContext, out: &m
         Datum::Interval(value) => datetime::format_interval(value, context.formats.now().interval_style, out),
         Datum::Uuid(value) => {
             let mut buffer = uuid::Uuid::encode_buffer();
-            out.push_str(uuid::Uuid::from_bytes(**value).hyphenated().encode_lower(&mut buffer));
+            out.push_str(uuid::Uuid::from_bytes(*value).hyphenated().encode_lower(&mut buffer));
         }
         Datum::Jsonb(value) if data_type.base == BaseType::Hstore => super::scalars::hstore::format(value.root(), out)?,
         Datum::Jsonb(value) => json::format(value.root(), out)?,

@@ -8,7 +8,7 @@ use crate::extension::Extension;
 use crate::json::Jsonb;
 use crate::numeric::Numeric;
 use crate::range::Ranges;
-use crate::{BitString, DataType, Inet, Record};
+use crate::{BitString, DataType, Inet, Record, SqlString};
 
 /// A value. Its [`DataType`] is known from the plan; the variant is only the representation.
 #[derive(Clone, Debug, Default)]
@@ -25,11 +25,11 @@ pub enum Datum {
     /// numeric, exact, of any precision and scale
     Numeric(Numeric),
     /// text, varchar, name, "char", unknown
-    Text(Arc<str>),
+    Text(SqlString),
     /// char(n), blank-padded as stored; compares without its trailing blanks
-    Bpchar(Arc<str>),
+    Bpchar(SqlString),
     /// citext; compares in lower case
-    Citext(Arc<str>),
+    Citext(SqlString),
     Bytea(Bytes),
     /// date: days since 2000-01-01; `i32::MIN` and `i32::MAX` are the infinities
     Date(i32),
@@ -39,10 +39,10 @@ pub enum Datum {
     Timestamp(i64),
     /// timestamptz: microseconds since 2000-01-01 00:00 UTC; infinities as timestamp
     Timestamptz(i64),
-    Interval(Arc<Interval>),
-    Uuid(Arc<[u8; 16]>),
+    Interval(Interval),
+    Uuid([u8; 16]),
     /// json: the text as given
-    Json(Arc<str>),
+    Json(SqlString),
     /// jsonb, hstore: the stored bytes
     Jsonb(Jsonb),
     /// oid, regclass, regtype, regproc, xid …
@@ -117,7 +117,7 @@ pub type Row = Vec<Datum>;
 impl Datum {
     /// A text value.
     pub fn text(text: impl AsRef<str>) -> Self {
-        Datum::Text(Arc::from(text.as_ref()))
+        Datum::Text(text.as_ref().into())
     }
 
     /// Returns whether the value is SQL NULL.

@@ -9,3 +9,6 @@ pub(crate) mod parts;
 #[cfg(test)]
 mod parts_tests;
 pub(crate) mod search_key;
+pub(crate) mod string;
+#[cfg(test)]
+mod string_tests;

@@ -158,12 +158,13 @@ impl Datum {
         }
     }
 
-    /// Rough bytes held beyond the value itself, for memory limits.
+    /// Rough bytes held beyond the value itself, for memory limits. A string counts by its length even if it is inline,
+    /// because callers also use this size to bound work and output.
     pub fn heap_bytes(&self) -> usize {
         match self {
             Datum::Text(text) | Datum::Bpchar(text) | Datum::Citext(text) | Datum::Json(text) => text.len() + 16,
             Datum::Bytea(bytes) => bytes.len() + 32,
-            Datum::Interval(_) | Datum::Uuid(_) | Datum::Inet(_) => 32,
+            Datum::Inet(_) => 32,
             Datum::Extension(value) => value.bytes.len() + 16,
             Datum::Bits(bits) => 48 + bits.bytes().len(),
             Datum::Numeric(value) => value.heap_bytes(),

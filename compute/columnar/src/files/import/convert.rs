@@ -11,7 +11,6 @@
 //! String types, and types such as `vector`, take the JSON text of a nested value. Nanoseconds are rounded to microseconds.
 
 use std::ops::Range;
-use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::{memory, supervision};
@@ -250,10 +249,10 @@ fn primitive(leaf: Leaf, array: &dyn Array, row: usize, of: DataType) -> Result<
         let us = microseconds(value, unit).filter(|us| (0..=DAY_US).contains(us));
         us.map(Datum::Time).ok_or_else(|| out_of_range("time"))
     };
-    let interval = |months, days, microseconds| Datum::Interval(Arc::new(Interval { months, days, microseconds }));
+    let interval = |months, days, microseconds| Datum::Interval(Interval { months, days, microseconds });
     Ok(match (leaf, array.data_type()) {
         (Leaf::Bytes, _) => Datum::Bytea(bytes::Bytes::copy_from_slice(bytes(array, row))),
-        (Leaf::Uuid, _) => Datum::Uuid(Arc::new(part(array, row, 0))),
+        (Leaf::Uuid, _) => Datum::Uuid(part(array, row, 0)),
         (Leaf::Interval, _) => {
             let [months, days] = [0, 4].map(|at| i32::from_le_bytes(part(array, row, at)));
             interval(months, days, i64::from(u32::from_le_bytes(part(array, row, 8))) * 1_000)

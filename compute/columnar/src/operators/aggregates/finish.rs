@@ -54,9 +54,7 @@ pub(crate) fn mean_interval(both: [Physical; 2]) -> Physical {
         let mut means = Builder::new(&BYTES);
         for (row, count) in arrays[1].as_primitive::<Int64Type>().values().iter().enumerate() {
             let mean = match datum(&arrays[0], row, alluvium_types::DataType::INTERVAL).ok_or_else(no_result)? {
-                Datum::Interval(sum) => {
-                    Datum::Interval(divide_interval(&sum, *count as f64).map_err(|_| no_result())?.into())
-                }
+                Datum::Interval(sum) => Datum::Interval(divide_interval(&sum, *count as f64).map_err(|_| no_result())?),
                 null => null,
             };
             means.push(&mean).map_err(|_| no_result())?;

@@ -160,7 +160,7 @@ impl Semigroup for Datums {
             (Some(_), Datum::Bpchar(_), _) if earlier.compare(later).is_eq() => {}
             (Some(_), ..) => *earlier = later.clone(),
             (None, Datum::Interval(left), Datum::Interval(right)) => {
-                *earlier = Datum::Interval(Arc::new(add_intervals(left, right).map_err(|_| no_result())?));
+                *earlier = Datum::Interval(add_intervals(left, right).map_err(|_| no_result())?);
             }
             _ => return Err(no_result().into()),
         }

@@ -1,7 +1,5 @@
 //! The views of replication slots and of their consumers.
 
-use std::sync::Arc;
-
 use alluvium_base::error::Result;
 use alluvium_types::functions::system::replication::{ListSlots, SenderState};
 use alluvium_types::{Datum, Interval};
@@ -50,7 +48,7 @@ fn pg_stat_replication_slots(context: &SystemContext<'_>, rows: &mut Rows) -> Re
 /// Adds this compute's replication connections to `pg_stat_replication`.
 pub(in crate::system) fn add_senders(context: &SystemContext<'_>, rows: &mut Rows) {
     let position = |lsn: u64| (lsn > 0).then_some(Datum::PgLsn(lsn));
-    let interval = |microseconds: i64| Datum::Interval(Arc::new(Interval { microseconds, ..Interval::default() }));
+    let interval = |microseconds: i64| Datum::Interval(Interval { microseconds, ..Interval::default() });
     for session in context.information().activity() {
         let Some(sender) = session.sender else { continue };
         let user = context.role_name(session.role);

@@ -123,7 +123,7 @@ fn alluvium_subscriptions(context: &SystemContext<'_>, rows: &mut Rows) -> Resul
         let last = last.as_ref();
         row!(rows, subid: oid, subname: name, state: state.as_str(),
             received_lsn: worker.received.map(|receipt| lsn(receipt.lsn)), applied_lsn: applied_lsn.map(lsn),
-            lag: lag_us.map(|microseconds| Datum::Interval(Interval { months: 0, days: 0, microseconds }.into())),
+            lag: lag_us.map(|microseconds| Datum::Interval(Interval { months: 0, days: 0, microseconds })),
             transactions: worker.transactions.cast_signed(), missing_rows: worker.missing_rows.cast_signed(),
             errors: (worker.apply_errors + worker.copy_errors).cast_signed(),
             error_time: error_us.map(Datum::Timestamptz), error_code: last.map(|last| last.error.code()),

@@ -232,7 +232,7 @@ fn infinitely_far(key: Datum, is_above: bool, is_upper: bool) -> Datum {
         Datum::Date(days) => Datum::Timestamp(moment(days == opposite.days)),
         Datum::Timestamp(us) => Datum::Timestamp(moment(us == opposite.microseconds)),
         Datum::Timestamptz(us) => Datum::Timestamptz(moment(us == opposite.microseconds)),
-        Datum::Interval(length) => Datum::Interval(Interval::infinite(is_high(*length == opposite)).into()),
+        Datum::Interval(length) => Datum::Interval(Interval::infinite(is_high(length == opposite))),
         other => other,
     }
 }
@@ -262,7 +262,7 @@ fn is_negative(offset: &Datum) -> bool {
         Datum::Float4(number) => *number < 0.0,
         Datum::Float8(number) => *number < 0.0,
         Datum::Numeric(number) => number.signum() < 0,
-        Datum::Interval(_) => compare(offset, &Datum::Interval(Interval::default().into())).is_lt(),
+        Datum::Interval(_) => compare(offset, &Datum::Interval(Interval::default())).is_lt(),
         other => other.as_i64().is_some_and(|number| number < 0),
     }
 }

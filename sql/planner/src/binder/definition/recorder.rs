@@ -12,7 +12,7 @@ use alluvium_syntax::ast::{
     self, ColumnRef, Expr, ExprKind, FromItem, Ident, Identity, Pos, QualifiedName, Select, SpecialForm, Window,
 };
 use alluvium_syntax::{Visitor, Walk};
-use alluvium_types::{DataType, Datum, DomainScope};
+use alluvium_types::{DataType, Datum, DomainScope, SqlString};
 use hashbrown::{HashMap, HashSet};
 
 use super::{Definer, entry_number, number};
@@ -91,7 +91,7 @@ pub struct Recorder {
     populated: Option<Oid>,
     /// String constants by the address of their text, which the copies of a scalar share. The text is held so that the address
     /// stays unique.
-    strings: HashMap<usize, (usize, Arc<str>)>,
+    strings: HashMap<usize, (usize, SqlString)>,
     /// The types that string constants were read as, with their values.
     pub(super) constants: HashMap<usize, Vec<(DataType, Datum)>>,
     /// The types of expressions.
@@ -544,7 +544,9 @@ impl Binder<'_> {
         if let (Some(recorder), Some(number), Scalar::Literal { value: Datum::Text(text), .. }) =
             (&mut self.recorder, number(pos), scalar)
         {
-            recorder.strings.insert(text.as_ptr().addr(), (number, Arc::clone(text)));
+            recorder
+                .strings
+                .insert(text.address().expect("the binder shares string constants"), (number, text.clone()));
         }
     }
 

@@ -588,7 +588,7 @@ impl Binder<'_> {
             Literal::Integer(value) => Ok(integer(*value)),
             Literal::Numeric(digits) => parsed(digits, DataType::NUMERIC),
             Literal::String(text) => {
-                let text = std::sync::Arc::from(text.as_str());
+                let text = alluvium_types::SqlString::shared(text);
                 // A stored definition, and the body of a function that is being inlined, may be another role's.
                 if !self.in_stored() && !self.is_inlining() {
                     self.written_strings.add(&text);
@@ -597,6 +597,11 @@ impl Binder<'_> {
             }
             Literal::Value(value) => {
                 let (value, data_type) = stored::constant::load(value, self.stored_catalog())?;
+                // The recorder knows this string by its address too.
+                let value = match value {
+                    Datum::Text(text) => Datum::Text(alluvium_types::SqlString::shared(&text)),
+                    other => other,
+                };
                 Ok(Scalar::Literal { value, data_type })
             }
             Literal::Bits(digits) => parsed(digits, DataType::BIT),

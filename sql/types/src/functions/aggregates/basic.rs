@@ -1,7 +1,6 @@
 //! Basic aggregates: count, sum, avg, min, max, and the logical and bitwise ones.
 
 use std::cmp::Ordering;
-use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 
@@ -195,7 +194,7 @@ impl AggregateState for Intervals {
             Datum::Interval(value) => {
                 self.sum = Some(match &self.sum {
                     Some(sum) => add_intervals(sum, value)?,
-                    None => **value,
+                    None => *value,
                 });
             }
             _ => return Err(mistyped("an interval aggregate", args)),
@@ -207,10 +206,8 @@ impl AggregateState for Intervals {
     fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
         match self.sum {
             None => Ok(Datum::Null),
-            Some(sum) if self.average => {
-                divide_interval(&sum, self.count as f64).map(|value| Datum::Interval(Arc::new(value)))
-            }
-            Some(sum) => Ok(Datum::Interval(Arc::new(sum))),
+            Some(sum) if self.average => divide_interval(&sum, self.count as f64).map(Datum::Interval),
+            Some(sum) => Ok(Datum::Interval(sum)),
         }
     }
 

@@ -1,8 +1,6 @@
 //! Ordered-set aggregates: percentile_cont, percentile_disc, mode. The executor sorts; the value of WITHIN GROUP is the
 //! last argument, so the fraction stands before it.
 
-use std::sync::Arc;
-
 use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::super::operators::mistyped;
@@ -86,7 +84,7 @@ impl Percentile {
             }
             (Datum::Interval(below), Datum::Interval(above)) if low != high => {
                 let part = scale_interval(&add_intervals(above, &below.negated()?)?, between)?;
-                Ok(Datum::Interval(Arc::new(add_intervals(&part, below)?)))
+                Ok(Datum::Interval(add_intervals(&part, below)?))
             }
             (value, _) => Ok(value.clone()),
         }

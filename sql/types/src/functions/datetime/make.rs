@@ -1,7 +1,5 @@
 //! Date and time constructors: `make_date` and similar functions.
 
-use std::sync::Arc;
-
 use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::super::framework::define::{float8, int4, scalar, string};
@@ -94,9 +92,9 @@ fn make_interval(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let days = field(2)? * 7 + field(3)?;
     let whole_us = i128::from(field(4)? * HOUR_US + field(5)? * MINUTE_US);
     let time = whole_us.saturating_add((seconds * 1e6).round_ties_even() as i128);
-    Ok(Datum::Interval(Arc::new(Interval {
+    Ok(Datum::Interval(Interval {
         months: i32::try_from(months).map_err(|_| overflow())?,
         days: i32::try_from(days).map_err(|_| overflow())?,
         microseconds: i64::try_from(time).map_err(|_| overflow())?,
-    })))
+    }))
 }

@@ -192,7 +192,7 @@ fn zone_interval(value: &Datum) -> Result<i64> {
 /// Years, months, days and time between two timestamps, field by field.
 fn age(left: i64, right: i64) -> Result<Datum> {
     if let Some(difference) = datetime::infinite_difference(left, right) {
-        return Ok(Datum::Interval(difference?.into()));
+        return Ok(Datum::Interval(difference?));
     }
     let ((later, later_us), (earlier, earlier_us)) = match left >= right {
         true => (civil_from_timestamp(left), civil_from_timestamp(right)),
@@ -211,16 +211,16 @@ fn age(left: i64, right: i64) -> Result<Datum> {
         months -= 1;
     }
     let sign = if left >= right { 1 } else { -1 };
-    Ok(Datum::Interval(std::sync::Arc::new(Interval {
+    Ok(Datum::Interval(Interval {
         months: months * sign,
         days: days * sign,
         microseconds: microseconds * i64::from(sign),
-    })))
+    }))
 }
 
 fn justify(value: Interval, hours: bool, days: bool) -> Result<Datum> {
     if !value.is_finite() {
-        return Ok(Datum::Interval(value.into()));
+        return Ok(Datum::Interval(value));
     }
     let overflow = || SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, "interval out of range");
     let mut total_days = i64::from(value.days);
@@ -257,7 +257,7 @@ fn justify(value: Interval, hours: bool, days: bool) -> Result<Datum> {
     }
     let months = i32::try_from(months).map_err(|_| overflow())?;
     let days = i32::try_from(total_days).map_err(|_| overflow())?;
-    Ok(Datum::Interval(std::sync::Arc::new(Interval { months, days, microseconds })))
+    Ok(Datum::Interval(Interval { months, days, microseconds }))
 }
 
 /// (start, end) OVERLAPS (start, end); a NULL end makes the answer unknown where it matters.

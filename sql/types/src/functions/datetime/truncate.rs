@@ -1,7 +1,5 @@
 //! `date_trunc` and `date_bin`.
 
-use std::sync::Arc;
-
 use alluvium_base::error::{Result, SqlError, SqlState};
 use jiff::tz::TimeZone;
 
@@ -33,7 +31,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     .stable(),
     scalar("date_trunc", &[T::TEXT, T::INTERVAL], T::INTERVAL, |_, args| {
         let truncated = truncate_interval(string(&args[0])?, interval(&args[1])?)?;
-        Ok(Datum::Interval(Arc::new(truncated)))
+        Ok(Datum::Interval(truncated))
     }),
     scalar("date_bin", &[T::INTERVAL, T::TIMESTAMP, T::TIMESTAMP], T::TIMESTAMP, |_, args| {
         bin(interval(&args[0])?, moment(&args[1])?, moment(&args[2])?).map(Datum::Timestamp)

@@ -1,7 +1,5 @@
 //! The extension `uuid-ossp`: UUIDs of versions 1, 3, 4 and 5.
 
-use std::sync::Arc;
-
 use alluvium_base::error::Result;
 use sha2::Digest;
 
@@ -57,7 +55,7 @@ fn datum(builder: uuid::Builder) -> Datum {
 }
 
 fn known(uuid: uuid::Uuid) -> Datum {
-    Datum::Uuid(Arc::new(uuid.into_bytes()))
+    Datum::Uuid(uuid.into_bytes())
 }
 
 /// Generates a version 1 UUID from the time, with a random node instead of a network card's address.

@@ -1,7 +1,5 @@
 //! generate_series.
 
-use std::sync::Arc;
-
 use alluvium_base::error::{Result, SqlError, SqlState};
 
 use crate::functions::operators::mistyped;
@@ -81,9 +79,9 @@ fn timestamps(context: &EvalContext, args: &[Datum]) -> Result<Rows> {
         return empty();
     }
     let (start, stop, step, zone) = match args {
-        [Datum::Timestamp(start), Datum::Timestamp(stop), Datum::Interval(step)] => (*start, *stop, step.clone(), None),
+        [Datum::Timestamp(start), Datum::Timestamp(stop), Datum::Interval(step)] => (*start, *stop, *step, None),
         [Datum::Timestamptz(start), Datum::Timestamptz(stop), Datum::Interval(step)] => {
-            (*start, *stop, step.clone(), Some(context.time_zone().into_owned()))
+            (*start, *stop, *step, Some(context.time_zone().into_owned()))
         }
         _ => return Err(mistyped("generate_series", args)),
     };
@@ -103,7 +101,7 @@ fn timestamps(context: &EvalContext, args: &[Datum]) -> Result<Rows> {
         if if forward { value > stop } else { value < stop } {
             return None;
         }
-        let step: &Arc<Interval> = &step;
+        let step: &Interval = &step;
         next = Some(match &zone {
             Some(zone) => datetime::add_interval_in_zone(value, step, zone),
             None => datetime::add_interval(value, step),

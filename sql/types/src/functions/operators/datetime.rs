@@ -1,7 +1,5 @@
 //! Arithmetic on dates, times, timestamps and intervals.
 
-use std::sync::Arc;
-
 use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::super::{EvalContext, ScalarFunction};
@@ -20,7 +18,7 @@ fn infinite(what: &str) -> SqlError {
 }
 
 fn interval(value: Interval) -> Datum {
-    Datum::Interval(Arc::new(value))
+    Datum::Interval(value)
 }
 
 /// Midnight of a date as a `timestamp`; infinities stay.
