@@ -5,9 +5,9 @@ use std::ops::Bound;
 use bytes::Bytes;
 use smallvec::SmallVec;
 
-use super::PageReader;
 use super::read::{check_child, check_root, read_overflow};
 use super::read_ahead::ReadAhead;
+use super::{LeafRows, PageReader};
 use crate::ids::{PageNo, TreeId};
 use crate::page::{EntryValue, Page};
 
@@ -27,6 +27,8 @@ pub struct Cursor<R: PageReader> {
     leaf: Option<R::Owned>,
     slot: usize,
     key: Vec<u8>,
+    /// Whether `key` belongs to the current row. Only [`Cursor::step_in_leaf`] can leave it behind.
+    has_key: bool,
     /// The value, when it is out of line.
     assembled: Option<Vec<u8>>,
     read_ahead: ReadAhead,
@@ -42,6 +44,7 @@ impl<R: PageReader> Cursor<R> {
             leaf: None,
             slot: 0,
             key: Vec::new(),
+            has_key: false,
             assembled: None,
             read_ahead: ReadAhead::default(),
         }
@@ -57,10 +60,41 @@ impl<R: PageReader> Cursor<R> {
         self.leaf.is_some()
     }
 
-    /// The row's key. Panics when on no row.
+    /// The row's key. Panics when on no row, or if the last step did not ask for the key.
     pub fn key(&self) -> &[u8] {
         assert!(self.on_row(), "the cursor is not positioned on a row");
+        assert!(self.has_key, "the key of the row was not asked for");
         &self.key
+    }
+
+    /// Returns a copy of the row's key, whether or not the last step asked for the key. Returns `None` when on no row.
+    pub fn copy_key(&self) -> Option<Vec<u8>> {
+        let mut key = Vec::new();
+        self.leaf.as_ref()?.read_key(self.slot, &mut key);
+        Some(key)
+    }
+
+    /// Returns the rows of the current leaf that follow the current row, or `None` when on no row.
+    #[inline]
+    pub fn rows_ahead(&self, forward: bool) -> Option<LeafRows<'_>> {
+        Some(LeafRows::after(self.leaf.as_ref()?, self.slot, forward))
+    }
+
+    /// Moves by a number of [rows ahead](Cursor::rows_ahead), and returns the key and the value of the row that it reaches.
+    /// The key is empty unless `with_key` is true. Panics if the value is in overflow pages.
+    #[inline]
+    pub fn step_in_leaf(&mut self, rows: usize, forward: bool, with_key: bool) -> (&[u8], &[u8]) {
+        let leaf = self.leaf.as_ref().expect("the cursor is on a row");
+        self.slot = if forward { self.slot + rows } else { self.slot - rows };
+        self.assembled = None;
+        self.has_key = with_key;
+        self.key.clear();
+        if with_key {
+            leaf.read_key(self.slot, &mut self.key);
+        }
+        let (value, is_overflow) = leaf.raw_value(self.slot);
+        assert!(!is_overflow, "the value of slot {} is not in its leaf", self.slot);
+        (&self.key, value)
     }
 
     /// The row's value. Panics when on no row.
@@ -262,6 +296,7 @@ impl<R: PageReader> Cursor<R> {
     fn load_row(&mut self, forward: bool) -> Result<bool, R::Error> {
         let leaf = self.leaf.as_ref().expect("settled on a leaf");
         leaf.read_key(self.slot, &mut self.key);
+        self.has_key = true;
         let follows_overflow = self.assembled.take().is_some();
         if let EntryValue::Overflow(reference) = leaf.value(self.slot) {
             if follows_overflow {

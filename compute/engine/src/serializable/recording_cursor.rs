@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_base::store::{Cursor, Direction, KeyRange, PeekVisitor};
+use alluvium_storage::btree::LeafRows;
 use alluvium_storage::{Lsn, TreeId};
 
 use super::{Participant, Span, Target};
@@ -96,6 +97,15 @@ impl<C: Cursor> Cursor for RecordingCursor<C> {
 
     fn value(&self) -> &[u8] {
         self.cursor.value()
+    }
+
+    fn rows_ahead(&mut self, most: usize) -> Option<LeafRows<'_>> {
+        self.cursor.rows_ahead(most)
+    }
+
+    fn step_in_leaf(&mut self, rows: usize, _with_key: bool) -> (&[u8], &[u8]) {
+        // The scan may be dropped on this row. The recorded range then ends at its key.
+        self.cursor.step_in_leaf(rows, true)
     }
 
     fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<()> {

@@ -2,6 +2,7 @@
 
 use std::ops::Bound;
 
+use alluvium_storage::btree::LeafRows;
 use bytes::Bytes;
 
 use crate::error::Result;
@@ -17,6 +18,22 @@ pub trait Cursor: Send {
     /// Visits the rows after the current one for read-ahead, like [`Statement::peek`](super::Statement::peek). The
     /// cursor does not move.
     fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<()>;
+
+    /// Lends the next rows in place, as far as they are in the leaf of the current row, and at most `most` of them. They are
+    /// the rows that [`Cursor::advance`] would return. If there are none, the caller must use that function for the next row.
+    ///
+    /// The cursor does not move, and the rows do not count as read under SERIALIZABLE. So the caller must
+    /// [step](Cursor::step_in_leaf) to or over a row before any result depends on that row.
+    fn rows_ahead(&mut self, _most: usize) -> Option<LeafRows<'_>> {
+        None
+    }
+
+    /// Moves by a number of the rows that [`Cursor::rows_ahead`] has lent, and returns the key and the value of the row that it
+    /// reaches. That value must be in the leaf. Unless `with_key` is true, the returned key may be empty and [`Cursor::key`] may
+    /// panic. A step of 0 rows can ask for the key later.
+    fn step_in_leaf(&mut self, rows: usize, _with_key: bool) -> (&[u8], &[u8]) {
+        panic!("a step of {rows} rows with a cursor that lends none")
+    }
 }
 
 /// Receives the key and value of a row that is read ahead, and returns whether it wants the next one.

@@ -107,6 +107,11 @@ impl Runs {
         self.stored.peek(visit)
     }
 
+    /// Returns the cursor over the stored entries, unless the current entry belongs to a run.
+    pub fn outside_run(&mut self) -> Option<&mut dyn Cursor> {
+        if self.run.is_none() { Some(&mut *self.stored) } else { None }
+    }
+
     /// The current full key and its value.
     #[inline]
     pub fn entry(&self) -> (&[u8], &[u8]) {

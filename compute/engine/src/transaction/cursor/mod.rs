@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_base::store::{Cursor, Direction, Interrupt, KeyRange, PeekVisitor};
+use alluvium_storage::btree::LeafRows;
 use alluvium_storage::{Lsn, TreeId, btree};
 use bytes::Bytes;
 
@@ -229,11 +230,26 @@ impl Cursor for MergeCursor {
         }
     }
 
+    fn rows_ahead(&mut self, most: usize) -> Option<LeafRows<'_>> {
+        // On an own write, the committed rows are one row ahead of this cursor.
+        let base = self.base.as_ref().filter(|_| matches!(self.current, Current::Base))?;
+        let forward = self.direction == Direction::Forward;
+        let end = if forward { &self.range.upper } else { &self.range.lower };
+        let rows = base.cursor.rows_ahead(forward)?.take(most).until(end.as_ref().map(|key| &key[..]));
+        // The next own write adds, replaces or deletes a row, so the committed rows are valid only before its key.
+        let own = self.overlay.as_ref().and_then(WritesCursor::peek);
+        Some(own.map_or(rows, |(key, _)| rows.until(Bound::Excluded(key))))
+    }
+
+    fn step_in_leaf(&mut self, rows: usize, with_key: bool) -> (&[u8], &[u8]) {
+        let base = self.base.as_mut().filter(|_| matches!(self.current, Current::Base)).expect("on a committed row");
+        base.cursor.step_in_leaf(rows, self.direction == Direction::Forward, with_key)
+    }
+
     fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<()> {
         let Some(base) = &self.base else { return Ok(()) };
         let mut rest = self.range.clone();
-        if base.cursor.on_row() {
-            let key = Bytes::copy_from_slice(base.cursor.key());
+        if let Some(key) = base.cursor.copy_key().map(Bytes::from) {
             let start = if self.base_ready { Bound::Included(key) } else { Bound::Excluded(key) };
             match self.direction {
                 Direction::Forward => rest.lower = start,

@@ -8,6 +8,7 @@ mod feed;
 mod hinted_reads;
 mod interrupts;
 mod large;
+mod lent_rows;
 mod lone_commits;
 mod model;
 mod range_batches;

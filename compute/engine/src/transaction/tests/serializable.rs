@@ -80,6 +80,19 @@ fn pivots_are_refused_when_what_they_read_has_changed() {
 }
 
 #[test]
+fn lent_rows_count_as_read_once_the_cursor_has_reached_them() {
+    let world = World::new(256);
+    let read = |reader: &Sequential, tree| {
+        let mut cursor = reader.scan(tree, KeyRange::ALL, Direction::Forward).expect("scan");
+        assert!(cursor.advance().expect("advance"));
+        assert_eq!(cursor.rows_ahead(64).map(|rows| rows.count()), Some(2));
+        cursor.step_in_leaf(1, false);
+    };
+    assert!(!commits(&world, read, IsolationLevel::Serializable, "d", 1));
+    assert!(commits(&world, read, IsolationLevel::Serializable, "f", 1));
+}
+
+#[test]
 fn large_commits_are_validated_too() {
     let world = World::spilling(256, 64 << 10);
     let level = IsolationLevel::Serializable;
