@@ -8,7 +8,7 @@ use alluvium_base::store::Statement;
 use alluvium_planner::plan::{Actuals, NodeActuals};
 use alluvium_storage::spill::SpillSpace;
 use alluvium_types::functions::{EvalContext, Volatility};
-use alluvium_types::{Datum, Row};
+use alluvium_types::{Datum, Row, StringBuffers};
 use hashbrown::HashMap;
 
 use super::ExecContext;
@@ -95,6 +95,8 @@ pub(crate) struct Context {
     measured: Option<RefCell<HashMap<usize, NodeActuals>>>,
     pub(super) counters: Counters,
     pub(super) tally: Tally,
+    /// The buffers of the strings that scans decode.
+    pub(super) strings: StringBuffers,
     /// The row count and distance bound of the innermost top-N sort. The vector scans below that sort use it to stop
     /// early.
     pub(super) sort_bound: Cell<SortBound>,
@@ -105,7 +107,7 @@ pub(crate) struct Context {
     pub(super) last_capture: Cell<Option<(alluvium_catalog::Oid, crate::capture::Capture)>>,
     pub(super) change_order: RefCell<crate::capture::order::ChangeOrder>,
     pub(super) members: RefCell<Option<Box<super::hierarchy::OpenMembers>>>,
-    /// The rows that searches have read, up to one more than [`MAX_QUICK_ROWS`].
+    /// The rows that searches have read. Counting stops beyond [`MAX_QUICK_ROWS`].
     searched_rows: Cell<u32>,
     /// Whether the plan calls a VOLATILE routine, which may read and write any table.
     pub(super) calls_volatile_routine: bool,
@@ -139,6 +141,7 @@ impl Context {
             rows_affected: Cell::new(0),
             measured: instrumented.then(RefCell::default),
             counters: Counters::default(),
+            strings: StringBuffers::default(),
             sort_bound: Cell::new(SortBound::NONE),
             references: References::default(),
             postponed: Cell::new(None),
@@ -172,6 +175,7 @@ impl Context {
             rows_affected: Cell::new(0),
             measured: None,
             counters: Counters::default(),
+            strings: StringBuffers::default(),
             sort_bound: Cell::new(SortBound::NONE),
             references: References::default(),
             postponed: Cell::new(None),
@@ -239,12 +243,18 @@ impl Context {
     /// [`MAX_QUICK_ROWS`] signals long-running work.
     #[inline]
     pub(crate) fn count_searched_row(&self) {
+        self.count_searched_rows(1);
+    }
+
+    /// Counts several rows like [`Context::count_searched_row`].
+    #[inline]
+    pub(crate) fn count_searched_rows(&self, count: u32) {
         let rows = self.searched_rows.get();
         if rows > MAX_QUICK_ROWS {
             return;
         }
-        self.searched_rows.set(rows + 1);
-        if rows == MAX_QUICK_ROWS {
+        self.searched_rows.set(rows + count);
+        if rows + count > MAX_QUICK_ROWS {
             self.statement().interrupt().announce_long_work();
         }
     }

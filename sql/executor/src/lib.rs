@@ -10,6 +10,8 @@
 //! - Compiling turns expressions into `expr::CompiledExpr` and tables into [`crate::table::TableAccess`] once; opening
 //!   costs one allocation a node, so that a prepared point query pays for little but the lookup.
 //! - An operator fills a row of its caller's: no allocation per row on its own account.
+//! - A scan tests the first terms of its filter on batches of stored rows, and decodes only the rows that remain
+//!   (`sql/executor/src/expr/scan_filter/mod.rs`, `sql/executor/src/operators/scans/leaf_scan.rs`).
 //! - Expressions read the operator's input row. Rows of enclosing queries lie on a stack in `Context`: a
 //!   subquery or the right side of a lateral join runs with the row pushed.
 //! - Hash tables, sorts and buffers share one limit ([`OperatorMemory`]). Beyond it, and sorts and buffers also beyond `work_mem`, they

@@ -51,6 +51,12 @@ impl Window {
         is_due
     }
 
+    /// Counts rows that need no read-ahead themselves.
+    #[inline]
+    pub(crate) fn skip(&mut self, rows: usize) {
+        self.covered = self.covered.saturating_sub(u32::try_from(rows).unwrap_or(u32::MAX));
+    }
+
     /// Returns the number of rows to load now, if pages were missed since the last check. This is the second half of
     /// [`Window::advance`].
     pub(crate) fn check(&mut self, store: &dyn CacheStatus) -> Option<usize> {

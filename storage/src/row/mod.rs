@@ -14,10 +14,12 @@
 //! Integers are little endian. A row's length is exactly what its head implies. Integrity is the page's CRC;
 //! this codec only has to survive bytes that are wrong. In a table, a [`RowVersion`] follows the row.
 
+mod column;
 #[cfg(test)]
 mod tests;
 mod version;
 
+pub use column::ColumnReader;
 pub use version::RowVersion;
 pub(crate) use version::{COUNTER_BYTES, split_counters};
 

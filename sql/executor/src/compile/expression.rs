@@ -11,7 +11,7 @@ use alluvium_types::{BaseType, DataType, Datum};
 
 use super::{Compiler, Scope};
 use crate::expr::{
-    Arithmetic, CompiledExpr, CompiledSubqueryKind, ConstantList, IntegerTree, ListSource, SubqueryCode,
+    Arithmetic, CompiledExpr, CompiledSubqueryKind, ConstantList, IntegerTree, ListSource, Steps, SubqueryCode,
 };
 
 /// Lists of constants longer than this become hash sets.
@@ -169,7 +169,8 @@ impl Compiler {
             && !function.is_builtin()
             && function.volatility() == Volatility::Immutable
             && codes.iter().all(|code| matches!(code, CompiledExpr::Literal(_) | CompiledExpr::Once { .. }));
-        let call = CompiledExpr::Call { function: function.clone(), args: codes.into(), types };
+        let steps = Steps::for_call(function, &codes).map(Box::new);
+        let call = CompiledExpr::Call { function: function.clone(), args: codes.into(), types, steps };
         if !is_constant {
             return Ok(call);
         }
@@ -310,7 +311,7 @@ fn is_membership_test(operator: &FunctionRef, all: bool) -> bool {
 /// Whether values of the two types compare by [`crate::expr::compare`] as their operators do.
 fn is_ordered_alike(left: DataType, right: DataType) -> bool {
     use BaseType::{
-        Bool, Bpchar, Bytea, Date, Float4, Float8, Int2, Int4, Int8, Name, Numeric, Oid, Text, Time, Timestamp,
+        Bool, Bpchar, Bytea, Date, Enum, Float4, Float8, Int2, Int4, Int8, Name, Numeric, Oid, Text, Time, Timestamp,
         Timestamptz, Uuid, Varchar,
     };
     if left.array || right.array {
@@ -319,8 +320,9 @@ fn is_ordered_alike(left: DataType, right: DataType) -> bool {
     let integer = |base| matches!(base, Int2 | Int4 | Int8);
     let string = |base| matches!(base, Text | Varchar | Name);
     let float = |base| matches!(base, Float4 | Float8);
-    let single =
-        |base| matches!(base, Bool | Bpchar | Bytea | Date | Numeric | Oid | Time | Timestamp | Timestamptz | Uuid);
+    let single = |base| {
+        matches!(base, Bool | Bpchar | Bytea | Date | Enum | Numeric | Oid | Time | Timestamp | Timestamptz | Uuid)
+    };
     let left = left.base;
     let right = right.base;
     integer(left) && integer(right)

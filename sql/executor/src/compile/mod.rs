@@ -217,10 +217,14 @@ impl Compiler {
         output: &ScanOutput,
         filter: Option<&Expr>,
     ) -> Result<RowOutput> {
-        let reads = filter.map(expression::columns_read);
-        let filter = self.optional(filter)?;
-        let access = self.access(table);
-        Ok(RowOutput::new(access, output, filter, reads.flatten().as_deref(), start))
+        let terms = match filter {
+            Some(Expr::And(terms)) => terms.as_slice(),
+            Some(term) => std::slice::from_ref(term),
+            None => &[],
+        };
+        let reads: Vec<_> = terms.iter().map(expression::columns_read).collect();
+        let terms = self.exprs(terms)?;
+        Ok(RowOutput::new(self.access(table), output, terms, &reads, start))
     }
 
     fn boxed(&mut self, plan: &Plan) -> Result<Node> {

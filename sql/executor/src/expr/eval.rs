@@ -1,6 +1,7 @@
 //! Evaluation of [`CompiledExpr`].
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::supervision;
 use alluvium_types::functions::{FunctionRef, Intrinsic};
 use alluvium_types::{DataType, Datum, Parts, cast};
 use smallvec::SmallVec;
@@ -34,7 +35,10 @@ impl CompiledExpr {
                     None => function.call(cx.eval(), &[left.clone(), right.clone()], &[]),
                 }
             }
-            CompiledExpr::Call { function, args, types } => {
+            CompiledExpr::Call { function, args, types, steps } => {
+                if let Some(value) = steps.as_ref().and_then(|steps| steps.eval(row, cx)) {
+                    return supervision::poll().map(|()| value);
+                }
                 let mut values: SmallVec<[Datum; 4]> = SmallVec::new();
                 let mut null = false;
                 // All of them, also behind a NULL: their errors are the call's.
@@ -292,18 +296,23 @@ impl Arithmetic {
                 self.on_integers(i64::from(*a), i64::from(*b))?.try_into().ok().map(Datum::Int4)
             }
             (Datum::Int8(a), Datum::Int8(b)) => self.on_integers(*a, *b).map(Datum::Int8),
-            (Datum::Float8(a), Datum::Float8(b)) => {
-                let value = match self {
-                    Arithmetic::Add => a + b,
-                    Arithmetic::Subtract => a - b,
-                    Arithmetic::Multiply => a * b,
-                    Arithmetic::Divide | Arithmetic::Modulo => return None,
-                };
-                // Zero may be an underflow, which is an error too.
-                (value.is_finite() && (value != 0.0 || self != Arithmetic::Multiply)).then_some(Datum::Float8(value))
-            }
+            (Datum::Float8(a), Datum::Float8(b)) => self.on_floats(*a, *b).map(Datum::Float8),
             _ => None,
         }
+    }
+
+    /// Applies the operator to two doubles. Returns `None` if the result may be an error.
+    #[inline]
+    pub(super) fn on_floats(self, left: f64, right: f64) -> Option<f64> {
+        let value = match self {
+            Arithmetic::Add => left + right,
+            Arithmetic::Subtract => left - right,
+            Arithmetic::Multiply => left * right,
+            Arithmetic::Divide => left / right,
+            Arithmetic::Modulo => return None,
+        };
+        // Zero may be an underflow, which is an error too.
+        (value.is_finite() && (value != 0.0 || matches!(self, Arithmetic::Add | Arithmetic::Subtract))).then_some(value)
     }
 }
 

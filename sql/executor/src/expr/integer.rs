@@ -21,7 +21,7 @@ pub(crate) enum Width {
 }
 
 impl Width {
-    fn of(data_type: DataType) -> Option<Self> {
+    pub(super) fn of(data_type: DataType) -> Option<Self> {
         match data_type.base {
             _ if data_type.array => None,
             BaseType::Int2 => Some(Width::Int2),
@@ -32,7 +32,7 @@ impl Width {
     }
 
     #[inline]
-    fn holds(self, value: i64) -> bool {
+    pub(super) fn holds(self, value: i64) -> bool {
         match self {
             Width::Int2 => i16::try_from(value).is_ok(),
             Width::Int4 => i32::try_from(value).is_ok(),

@@ -3,23 +3,31 @@
 //! [`CompiledExpr`] is the bound expression with everything decided that can be: comparisons and arithmetic of the
 //! common types have nodes of their own, `IN` lists of constants are hash sets, subqueries have a place for
 //! what they remember. NULL is carried three-valued: `None` in [`CompiledExpr::logic`].
+//!
+//! Expressions of the common operators also have [`Steps`], which compute on borrowed values. A [`ScanFilter`] tests stored rows
+//! without decoding them.
 
 mod compare;
 mod eval;
 mod in_set;
 mod integer;
+mod like;
 mod list;
 pub(crate) mod row_program;
+mod scan_filter;
 pub(crate) mod simple_expr;
+mod steps;
 mod subquery;
 
 use std::sync::Arc;
 
 use alluvium_types::functions::{Comparison, FunctionRef};
-use alluvium_types::{DataType, Datum, RowType};
+use alluvium_types::{DataType, Datum, RowType, ValueKind};
 pub(crate) use compare::{compare, compare_polled};
 pub(crate) use integer::IntegerTree;
 pub(crate) use list::{ConstantList, ListSource};
+pub(crate) use scan_filter::{MAX_BATCH_ROWS, ScanFilter, Selection, Tested};
+pub(crate) use steps::Steps;
 pub(super) use subquery::{CompiledSubqueryKind, SubqueryCode, SubqueryState};
 
 /// One compiled expression.
@@ -50,6 +58,8 @@ pub(crate) enum CompiledExpr {
         args: Box<[CompiledExpr]>,
         /// Declared types of the arguments; empty unless the function reads them.
         types: Box<[DataType]>,
+        /// The steps that compute the call with its arguments. The function is called only if they give up.
+        steps: Option<Box<Steps>>,
     },
     Cast {
         inner: Box<CompiledExpr>,
@@ -134,6 +144,27 @@ pub(crate) enum CompiledExpr {
         row_type: Arc<RowType>,
     },
     Subquery(Box<SubqueryCode>),
+}
+
+impl CompiledExpr {
+    /// Returns the expression below any casts that cannot fail and do not change its borrowed value.
+    fn without_widening(&self) -> &Self {
+        let mut expr = self;
+        while let Self::Cast { inner, from, to, .. } = expr {
+            let wider: &[DataType] = match ValueKind::of(*from) {
+                Some(ValueKind::Int2 | ValueKind::Int4) => &[DataType::INT4, DataType::INT8],
+                Some(ValueKind::Float4) => &[DataType::FLOAT8],
+                Some(ValueKind::Numeric) => &[DataType::NUMERIC],
+                Some(ValueKind::Text) => &[DataType::TEXT],
+                _ => &[],
+            };
+            if !wider.contains(to) {
+                break;
+            }
+            expr = inner;
+        }
+        expr
+    }
 }
 
 /// An arithmetic operator with a fast path. Cases that the fast path cannot handle, such as overflow, go to the

@@ -10,9 +10,10 @@ use alluvium_storage::TreeId;
 use alluvium_storage::page::MAX_INLINE_VALUE_BYTES;
 use alluvium_storage::row::{Field, MalformedRow, RowEncoder, RowLayout, RowReader, RowVersion};
 use alluvium_types::codec::{Shape, column_width, decode_shaped, encode_shaped};
-use alluvium_types::{DataType, Datum, MAX_ROW_BYTES, Row};
+use alluvium_types::{DataType, Datum, MAX_ROW_BYTES, Row, ValueKind};
 
 use super::out_of_line::{self, OutOfLineSink, OutOfLineValues, UNREAD};
+use crate::Context;
 
 /// How one column is read.
 #[derive(Clone, Debug)]
@@ -21,7 +22,9 @@ pub struct ColumnDecoder {
     pub column: usize,
     data_type: DataType,
     shape: Option<Arc<Shape>>,
-    missing: Datum,
+    /// The stored form of the values, if they can be borrowed.
+    pub(super) kind: Option<ValueKind>,
+    pub(super) missing: Datum,
     dropped: bool,
     /// The B+tree that holds the table's out-of-line values, like a TOAST table.
     out_of_line: Option<TreeId>,
@@ -32,7 +35,7 @@ pub struct ColumnDecoder {
 /// Encodes and decodes the rows of one version of a table.
 #[derive(Debug)]
 pub struct RowCodec {
-    layout: RowLayout,
+    pub(super) layout: Arc<RowLayout>,
     columns: Vec<ColumnDecoder>,
     /// For each column, whether its long values are stored out of line. This is false for key and index columns, which
     /// every change of the row reads.
@@ -48,6 +51,7 @@ impl RowCodec {
             column: position,
             data_type: column.data_type,
             shape: column.shape.clone(),
+            kind: ValueKind::of(column.data_type),
             missing: column.missing.clone(),
             dropped: column.dropped,
             out_of_line: table.out_of_line,
@@ -57,7 +61,7 @@ impl RowCodec {
             table.out_of_line.is_some() && column.may_be_long() && !table.is_indexed(position)
         });
         Self {
-            layout: RowLayout::new(widths),
+            layout: Arc::new(RowLayout::new(widths)),
             columns: columns.collect(),
             apart: apart.collect(),
             out_of_line: table.out_of_line,
@@ -239,6 +243,20 @@ impl ColumnDecoder {
             Field::Long(_) if self.unread => Ok(UNREAD),
             Field::Long(stored) => self.read_stored(stored, statement),
         }
+    }
+
+    /// Writes the column's value to `out` like [`ColumnDecoder::read`], but reuses the execution's buffers for strings.
+    #[inline]
+    pub(crate) fn read_into(&self, reader: &RowReader<'_>, cx: &Context, out: &mut Datum) -> Result<()> {
+        if let Some(kind) = self.kind
+            && let Ok(Field::Value(bytes)) = reader.field(self.column)
+            && let Some(value) = kind.decode(bytes, &cx.strings)
+        {
+            *out = value;
+        } else {
+            *out = self.read(reader, cx.statement())?;
+        }
+        Ok(())
     }
 
     /// Returns the column's type and raw bytes, if they are stored inline and uncompressed.

@@ -1,9 +1,11 @@
 //! Operators over plans built by hand; the golden scripts test them from SQL.
 
+mod allocations;
 pub(crate) mod bed;
 mod dml;
 mod joins;
 mod queries;
 mod spilling;
+mod stored_rows;
 mod streaming;
 mod unread_rows;

@@ -15,6 +15,7 @@ mod tests;
 use alluvium_base::error::{SqlError, SqlState};
 pub use key::{decode_key, encode_key, key_is_exact, put_json, skip_key};
 pub use range::decode_row as decode_ranges;
+pub(crate) use row::decode_short_numeric;
 pub use row::{column_width, decode_value, encode_value};
 pub use shape::{Shape, ShapedField, decode_shaped, encode_shaped};
 

@@ -147,6 +147,7 @@ impl Numeric {
     pub const NEGATIVE_INFINITY: Numeric = Numeric(Repr::NegativeInfinity);
 
     /// `mantissa × 10^-scale`. The scale is at most [`MAX_SCALE`].
+    #[inline]
     pub const fn new(mantissa: i128, scale: u16) -> Self {
         assert!(scale <= MAX_SCALE, "scale above the limit");
         Self(Repr::Small { high: (mantissa >> 64) as i64, low: mantissa as u64, scale })
@@ -163,6 +164,7 @@ impl Numeric {
         Ok(Self(Repr::Big(Arc::new(Big { mantissa, scale }))))
     }
 
+    #[inline]
     fn parts(&self) -> Parts<'_> {
         match &self.0 {
             Repr::Small { high, low, scale } => Parts::Small(i128::from(*high) << 64 | i128::from(*low), *scale),
@@ -183,6 +185,7 @@ impl Numeric {
     }
 
     /// Mantissa and scale when the mantissa fits in 128 bits.
+    #[inline]
     pub fn small(&self) -> Option<(i128, u16)> {
         match self.parts() {
             Parts::Small(mantissa, scale) => Some((mantissa, scale)),

@@ -1,5 +1,6 @@
 //! Values in memory: their equality, order, hashes and limits.
 
+pub(crate) mod borrowed;
 pub(crate) mod datum;
 pub mod hash;
 pub(crate) mod identity;

@@ -80,13 +80,18 @@ impl Operator for IndexJoin {
                 cx.counters.lookups.update(|count| count + 1);
             }
             let left = &self.row;
-            let found = searched.next(output, cx, &mut self.search, |key, value| {
-                out.clear();
-                out.extend_from_slice(left);
-                let Some(entries) = entries else { return output.append(key, value, need, cx, out) };
-                entries.append(searched, key, value, cx, out)?;
-                output.passes(out, cx)
-            })?;
+            let found = if searched.scans_leaves() {
+                out.clone_from(left);
+                searched.append_next(output, &mut self.search, need, cx, out)?
+            } else {
+                searched.next(output, cx, &mut self.search, |key, value| {
+                    out.clear();
+                    out.extend_from_slice(left);
+                    let Some(entries) = entries else { return output.append(key, value, need, cx, out) };
+                    entries.append(searched, key, value, cx, out)?;
+                    output.passes(out, cx)
+                })?
+            };
             if found {
                 self.matched = true;
                 cx.counters.found.update(|count| count + 1);

@@ -5,13 +5,14 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_base::store::{Cursor, Direction, KeyBatch, KeyRange};
+use alluvium_base::store::{Direction, KeyBatch, KeyRange};
 use alluvium_base::usage::{AccessPath, Counter};
 use alluvium_catalog::access_method::KeyColumn;
 use alluvium_planner::plan::{IndexRange, KeyMatch};
 use alluvium_types::{Datum, Place, Row, SearchEnd, place};
 
 use super::key_prefixes::KeyPrefixes;
+use super::leaf_scan::{Counting, LeafScan};
 use super::range_ends::{Ends, SearchKey};
 use super::row_lookups::{Finder, LookupBatch};
 use super::scan::RowOutput;
@@ -61,7 +62,7 @@ enum Reading {
     /// The key that is still to be looked up.
     Point(Vec<u8>),
     /// A range of the primary key.
-    Rows(Box<dyn Cursor>, Window),
+    Rows(LeafScan),
     /// A range of a secondary index.
     Entries(EntryRange),
 }
@@ -279,7 +280,7 @@ impl Searched {
         let window = Window::new(self.is_limited);
         self.in_searched(cx, || {
             Ok(match &self.index {
-                None => Reading::Rows(scan_in_key_order(access, range, direction, cx)?, window),
+                None => Reading::Rows(LeafScan::new(scan_in_key_order(access, range, direction, cx)?, self.is_limited)),
                 Some(index) => {
                     let cursor = Some(IndexCursor::open(cx.statement(), index, range, direction)?);
                     Reading::Entries(EntryRange { cursor, window, batch: LookupBatch::default() })
@@ -331,6 +332,41 @@ impl Searched {
             }
         }
         Ok(true)
+    }
+
+    /// Returns whether the search reads rows in ranges of the table itself, which [`Searched::append_next`] does in batches.
+    #[inline]
+    pub(crate) fn scans_leaves(&self) -> bool {
+        self.index.is_none() && !self.point && !self.entries_only
+    }
+
+    /// Appends the next row that passes the filter to `out`, which is empty or holds the left row of a join. The search must
+    /// [scan leaves](Searched::scans_leaves), and must not also be read with [`Searched::next`].
+    pub(crate) fn append_next(
+        &self,
+        output: &RowOutput,
+        search: &mut Search,
+        need: Need<'_>,
+        cx: &Context,
+        out: &mut Row,
+    ) -> Result<bool> {
+        let counting = Counting { path: self.path, is_search: true };
+        loop {
+            match &mut search.current {
+                Reading::Rows(rows) => {
+                    if rows.append_next(output, counting, need, cx, out)? {
+                        return Ok(true);
+                    }
+                    search.current = Reading::Ended;
+                }
+                other => assert!(matches!(other, Reading::Ended), "the search does not scan leaves"),
+            }
+            let Some(later) = &mut search.later else { return Ok(false) };
+            match self.open_next(output, later, cx)? {
+                Some(next) => search.current = next,
+                None => search.later = None,
+            }
+        }
     }
 
     fn open_next(&self, output: &RowOutput, later: &mut LaterRanges, cx: &Context) -> Result<Option<Reading>> {
@@ -388,7 +424,7 @@ impl Searched {
                     }
                 };
             }
-            Reading::Rows(cursor, window) => {
+            Reading::Rows(LeafScan { cursor, window, .. }) => {
                 while tally.in_table(path, || cursor.advance())? {
                     cx.poll()?;
                     cx.count_searched_row();
@@ -534,6 +570,10 @@ impl Operator for IndexScan {
             Some(search) => search,
             empty => empty.insert(searched.start(&output.access, &[], cx)?),
         };
+        if searched.scans_leaves() {
+            out.clear();
+            return searched.append_next(output, search, need, cx, out);
+        }
         search.is_skipping = output.ignores_row(need);
         searched.next(output, cx, search, |key, value| output.put(key, value, need, cx, out))
     }

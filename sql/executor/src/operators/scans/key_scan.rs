@@ -4,12 +4,13 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use alluvium_base::store::{Cursor, Direction, KeyBatch};
+use alluvium_base::store::{Direction, KeyBatch};
 use alluvium_base::usage::Counter;
 use alluvium_catalog::access_method::RowKeys;
 use alluvium_types::{Row, tid_of_row};
 use bytes::Bytes;
 
+use super::leaf_scan::{Counting, LeafScan};
 use super::row_lookups::Finder;
 use super::row_search::{RowSearchCode, keys_of_tids, sorted_tids};
 use super::scan::RowOutput;
@@ -28,7 +29,7 @@ pub(crate) struct KeyScanCode {
 
 enum Search {
     /// The search gives no keys, but ranges of the table. Each is removed at its end.
-    Table(VecDeque<Box<dyn Cursor>>),
+    Table(VecDeque<LeafScan>),
     /// The row keys that the search returns. A search by `ctid` alone also has its values in ascending order, because
     /// no filter checks the row versions.
     Index(RowKeys, Option<Vec<Bytes>>),
@@ -45,7 +46,10 @@ impl Search {
             return Ok(Self::Index(keys, None));
         }
         let ranges = code.search.table_ranges(code.output.access.table(), cx)?;
-        let scan = |range| cx.statement().scan(code.output.access.tree(), range, Direction::Forward);
+        let scan = |range| {
+            let cursor = cx.statement().scan(code.output.access.tree(), range, Direction::Forward)?;
+            Ok(LeafScan::new(cursor, code.is_limited))
+        };
         code.output.begin_scan(cx, || ranges.into_iter().map(scan).collect::<Result<_>>()).map(Self::Table)
     }
 }
@@ -83,18 +87,13 @@ impl Operator for KeyScan {
             empty => empty.insert(Search::start(&self.code, cx)?),
         };
         match search {
-            Search::Table(cursors) => {
-                while let Some(cursor) = cursors.front_mut() {
-                    if !output.advance(&mut **cursor, cx)? {
-                        cursors.pop_front();
-                        continue;
-                    }
-                    cx.poll()?;
-                    cx.count_searched_row();
-                    output.pass(&**cursor, &mut self.window, cx)?;
-                    if output.put(cursor.key(), cursor.value(), need, cx, out)? {
+            Search::Table(ranges) => {
+                out.clear();
+                while let Some(rows) = ranges.front_mut() {
+                    if rows.append_next(output, Counting { path: output.path(), is_search: true }, need, cx, out)? {
                         return Ok(true);
                     }
+                    ranges.pop_front();
                 }
             }
             Search::Index(keys, tids) => loop {

@@ -5,6 +5,7 @@ pub(crate) mod index_only_scan;
 pub(crate) mod index_scan;
 mod key_prefixes;
 pub(crate) mod key_scan;
+mod leaf_scan;
 pub(crate) mod nearest_scan;
 pub(crate) mod range_ends;
 mod row_lookups;

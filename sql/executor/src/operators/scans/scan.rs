@@ -9,51 +9,78 @@ use alluvium_planner::plan::ScanOutput;
 use alluvium_storage::page::MAX_KEY_BYTES;
 use alluvium_types::{Datum, Row};
 
+use super::leaf_scan::{Counting, LeafScan};
+use crate::expr::{ScanFilter, Tested};
 use crate::operators::{Factory, Need, Operator, passes};
 use crate::read_ahead::{RowLoader, Window};
-use crate::table::{ColumnDecoder, TableAccess, decode_columns, scan_in_key_order, version_of};
+use crate::table::{ColumnDecoder, ScanColumns, TableAccess, scan_in_key_order, version_of};
 use crate::{CompiledExpr, Context};
 
 /// The number of rows that a scan reads between two checks for long values.
 const ROWS_BETWEEN_CHECKS: usize = 16;
 
-/// The output columns and the filter of a table scan. Columns that the filter does not read are decoded only after the
-/// row has passed it, and only if the consumer has a [`Need`] for them.
+/// The output columns and the filter of a table scan. A column is decoded before the filter only if a term needs its decoded
+/// value. The other columns are decoded after the row has passed, and only if the consumer has a [`Need`] for them.
 pub(crate) struct RowOutput {
     pub(crate) access: Arc<TableAccess>,
-    with_key: bool,
+    /// Whether the last output column is the row's locator, which contains its key.
+    pub(super) with_key: bool,
     /// The filter reads the key.
     key_first: bool,
-    filter: Option<CompiledExpr>,
-    /// Position in the output and decoder of the columns that the filter reads.
-    early: Vec<(usize, ColumnDecoder)>,
-    /// The output positions and decoders of the columns that the filter does not read.
-    late: Vec<(usize, ColumnDecoder)>,
-    all: Vec<ColumnDecoder>,
+    pub(super) filter: ScanFilter,
+    /// The output positions and decoders of the columns. First come the columns that the terms after the filter's conditions
+    /// read, then those that only the conditions read, and then all others.
+    columns: Vec<(usize, ColumnDecoder)>,
+    /// The number of columns that the terms after the conditions read.
+    read_after_conditions: usize,
+    /// The number of columns that the whole filter reads.
+    read_by_filter: usize,
     /// Table positions of the columns whose long values are read ahead for every row, whatever the filter says.
     long_columns: Vec<usize>,
 }
 
 impl RowOutput {
-    /// Creates the output of a scan. `reads` lists the columns that the filter reads, or is `None` if it may read any.
-    /// `start` is the number of columns in a join's left row, which precede the output columns.
+    /// Creates the output of a scan whose filter is the conjunction of `terms`. For each term, `reads` lists the columns that it
+    /// reads, or has `None` if it may read any. `start` is the number of columns in a join's left row, which precede the output columns.
     pub(crate) fn new(
         access: Arc<TableAccess>,
         output: &ScanOutput,
-        filter: Option<CompiledExpr>,
-        reads: Option<&[usize]>,
+        terms: Vec<CompiledExpr>,
+        reads: &[Option<Vec<usize>>],
         start: usize,
     ) -> Self {
         let all = access.codec().decoders(&output.columns, &output.unread);
-        let is_tested = |at: usize| filter.is_some() && reads.is_none_or(|reads| reads.contains(&(start + at)));
-        let numbered = all.iter().cloned().enumerate();
-        let (early, late): (Vec<_>, _) = numbered.partition(|(at, _)| is_tested(*at));
-        let key_first = output.with_key && is_tested(all.len());
+        let filter = ScanFilter::new(terms, ScanColumns { start, codec: access.codec(), decoders: &all });
+        let later_reads = &reads[reads.len() - filter.remaining(Tested::Conditions).len()..];
+        let is_read = |reads: &[Option<Vec<usize>>], at: usize| {
+            reads.iter().any(|columns| columns.as_ref().is_none_or(|columns| columns.contains(&(start + at))))
+        };
+        let key_first = output.with_key && is_read(reads, all.len());
         // Most rows that a join finds pass its filter.
-        let always = all.iter().enumerate().filter(|(at, _)| filter.is_none() || start > 0 || is_tested(*at));
+        let always = all.iter().enumerate().filter(|(at, _)| reads.is_empty() || start > 0 || is_read(reads, *at));
         let long = always.filter(|(_, decoder)| access.codec().reads_out_of_line(decoder));
         let long_columns = long.map(|(_, decoder)| decoder.column).collect();
-        Self { access, with_key: output.with_key, key_first, filter, early, late, all, long_columns }
+        let (mut columns, unread): (Vec<_>, Vec<_>) =
+            all.into_iter().enumerate().partition(|(at, _)| is_read(reads, *at));
+        let read_by_filter = columns.len();
+        let of_conditions: Vec<_> = columns.extract_if(.., |(at, _)| !is_read(later_reads, *at)).collect();
+        let read_after_conditions = columns.len();
+        columns.extend(of_conditions.into_iter().chain(unread));
+        Self {
+            access,
+            with_key: output.with_key,
+            key_first,
+            filter,
+            columns,
+            read_after_conditions,
+            read_by_filter,
+            long_columns,
+        }
+    }
+
+    #[inline]
+    fn has_filter(&self) -> bool {
+        !self.filter.remaining(Tested::Nothing).is_empty()
     }
 
     /// Whether long values are read ahead for every row.
@@ -103,8 +130,9 @@ impl RowOutput {
         if window.is_due() { self.load_out_of_line(cursor, window, cx) } else { Ok(()) }
     }
 
+    /// Reads the long values of the coming rows ahead. The check of the window must be due.
     #[cold]
-    fn load_out_of_line(&self, cursor: &dyn Cursor, window: &mut Window, cx: &Context) -> Result<()> {
+    pub(super) fn load_out_of_line(&self, cursor: &dyn Cursor, window: &mut Window, cx: &Context) -> Result<()> {
         if self.long_columns.is_empty() {
             window.cover(usize::MAX);
         } else if !self.access.codec().reader(cursor.value())?.has_long_fields() {
@@ -125,24 +153,34 @@ impl RowOutput {
 
     /// Returns whether there is no filter and the stored keys are in the table's key order.
     fn is_plain(&self) -> bool {
-        self.filter.is_none() && !self.access.table().may_have_long_keys()
+        !self.has_filter() && !self.access.table().may_have_long_keys()
     }
 
     /// Number of output columns.
     pub(crate) fn width(&self) -> usize {
-        self.all.len() + usize::from(self.with_key)
+        self.columns.len() + usize::from(self.with_key)
     }
 
     /// Whether neither the filter nor the consumer reads a row. [`RowOutput::put`] then takes any key and value.
     #[inline]
     pub(crate) fn ignores_row(&self, need: Need<'_>) -> bool {
-        matches!(need, Need::Nothing) && self.filter.is_none()
+        matches!(need, Need::Nothing) && !self.has_filter()
     }
 
     /// Whether a row that has been decoded elsewhere passes the filter.
     #[inline]
     pub(crate) fn passes(&self, row: &[Datum], cx: &Context) -> Result<bool> {
-        passes(self.filter.as_ref(), row, cx)
+        self.passes_remaining(Tested::Nothing, row, cx)
+    }
+
+    #[inline]
+    fn passes_remaining(&self, tested: Tested, row: &[Datum], cx: &Context) -> Result<bool> {
+        for term in self.filter.remaining(tested) {
+            if !passes(Some(term), row, cx)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Replaces `out` by the row if it passes the filter.
@@ -152,39 +190,53 @@ impl RowOutput {
         self.append(key, value, need, cx, out)
     }
 
-    /// Appends the output columns to `out`, and returns whether the whole passes the filter.
+    /// Appends the output columns of one stored row to `out`, and returns whether the whole passes the filter. A row that the
+    /// filter's conditions reject is not decoded.
     #[inline]
     pub(crate) fn append(&self, key: &[u8], value: &[u8], need: Need<'_>, cx: &Context, out: &mut Row) -> Result<bool> {
-        if self.ignores_row(need) {
+        let Some((_, tested)) = self.filter.select(&[value], out, cx)?.pop() else {
+            cx.counters.removed.update(|count| count + 1);
+            return Ok(false);
+        };
+        self.append_tested(key, value, tested, need, cx, out)
+    }
+
+    /// Continues [`RowOutput::append`] for a row that the conditions have not rejected.
+    pub(super) fn append_tested(
+        &self,
+        key: &[u8],
+        value: &[u8],
+        tested: Tested,
+        need: Need<'_>,
+        cx: &Context,
+        out: &mut Row,
+    ) -> Result<bool> {
+        if matches!(need, Need::Nothing) && self.filter.remaining(tested).is_empty() {
             return Ok(true);
         }
         let reader = self.access.codec().reader(value)?;
         let start = out.len();
-        out.reserve(self.width());
-        if self.filter.is_none() && matches!(need, Need::Row) {
-            decode_columns(&reader, &self.all, cx.statement(), out)?;
-            if self.with_key {
-                out.push(self.access.locator(key, version_of(value)?, reader.has_long_fields()));
-            }
-            return Ok(true);
-        }
         out.resize_with(start + self.width(), || Datum::Null);
-        for (at, decoder) in &self.early {
-            out[start + at] = decoder.read(&reader, cx.statement())?;
+        let (early, late) = self.columns.split_at(match tested {
+            Tested::Nothing => self.read_by_filter,
+            Tested::Conditions => self.read_after_conditions,
+        });
+        for (at, decoder) in early {
+            decoder.read_into(&reader, cx, &mut out[start + at])?;
         }
-        let key_at = start + self.all.len();
+        let key_at = start + self.columns.len();
         if self.key_first {
             out[key_at] = self.access.locator(key, version_of(value)?, reader.has_long_fields());
         }
-        if !self.passes(out, cx)? {
+        if !self.passes_remaining(tested, out, cx)? {
             return Ok(false);
         }
         let mut decoded = None;
         match need {
             Need::Nothing => return Ok(true),
             Need::UpTo(column, cutoff) if column < key_at => {
-                if let Some((at, decoder)) = self.late.iter().find(|(at, _)| start + at == column) {
-                    out[column] = decoder.read(&reader, cx.statement())?;
+                if let Some((at, decoder)) = late.iter().find(|(at, _)| start + at == column) {
+                    decoder.read_into(&reader, cx, &mut out[column])?;
                     decoded = Some(*at);
                 }
                 if cutoff.rejects(&out[column]) {
@@ -192,15 +244,15 @@ impl RowOutput {
                 }
             }
             Need::Within(column, within)
-                if let Some((_, decoder)) = self.late.iter().find(|(at, _)| start + at == column)
+                if let Some((_, decoder)) = late.iter().find(|(at, _)| start + at == column)
                     && decoder.stored(&reader).is_some_and(|(of, stored)| within.rejects(of, stored)) =>
             {
                 return Ok(true);
             }
             Need::Row | Need::UpTo(..) | Need::Within(..) => {}
         }
-        for (at, decoder) in self.late.iter().filter(|(at, _)| decoded != Some(*at)) {
-            out[start + at] = decoder.read(&reader, cx.statement())?;
+        for (at, decoder) in late.iter().filter(|(at, _)| decoded != Some(*at)) {
+            decoder.read_into(&reader, cx, &mut out[start + at])?;
         }
         if self.with_key && !self.key_first {
             out[key_at] = self.access.locator(key, version_of(value)?, reader.has_long_fields());
@@ -218,22 +270,15 @@ pub(crate) struct SeqScanCode {
 
 struct SeqScan {
     code: Arc<SeqScanCode>,
-    cursor: Option<Box<dyn Cursor>>,
+    rows: Option<LeafScan>,
     /// Whether the cursor is on a row and may be replaced with a cursor that prefetches whole rows.
     may_switch: bool,
     has_switched: bool,
-    window: Window,
 }
 
 impl Factory for SeqScanCode {
     fn open(self: Arc<Self>, _: &Context) -> Box<dyn Operator> {
-        Box::new(SeqScan {
-            window: Window::new(self.is_limited),
-            code: self,
-            cursor: None,
-            may_switch: false,
-            has_switched: false,
-        })
+        Box::new(SeqScan { code: self, rows: None, may_switch: false, has_switched: false })
     }
 }
 
@@ -244,27 +289,23 @@ impl Operator for SeqScan {
 
     fn next_for(&mut self, need: Need<'_>, cx: &Context, out: &mut Row) -> Result<bool> {
         let output = &self.code.output;
-        let cursor = match &mut self.cursor {
-            Some(cursor) => cursor,
-            empty => empty.insert(
-                output.begin_scan(cx, || scan_in_key_order(&output.access, KeyRange::ALL, Direction::Forward, cx))?,
-            ),
+        let rows = match &mut self.rows {
+            Some(rows) => rows,
+            empty => {
+                let open = || scan_in_key_order(&output.access, KeyRange::ALL, Direction::Forward, cx);
+                empty.insert(LeafScan::new(output.begin_scan(cx, open)?, self.code.is_limited))
+            }
         };
         // The sort will read the vector of every further row, so the scan would mostly wait for memory.
         if std::mem::take(&mut self.may_switch) && matches!(need, Need::Within(..)) && output.is_plain() {
             let mut rest = RangeBatch::default();
-            rest.push_range(&[cursor.key(), &[0]].concat(), &[u8::MAX; MAX_KEY_BYTES + 1]);
-            *cursor = cx.statement().scan_ranges(output.access.tree(), &Arc::new(rest))?;
+            rest.push_range(&[rows.key(), &[0]].concat(), &[u8::MAX; MAX_KEY_BYTES + 1]);
+            rows.continue_with(cx.statement().scan_ranges(output.access.tree(), &Arc::new(rest))?);
             self.has_switched = true;
         }
-        while output.advance(&mut **cursor, cx)? {
-            cx.poll()?;
-            output.pass(&**cursor, &mut self.window, cx)?;
-            if output.put(cursor.key(), cursor.value(), need, cx, out)? {
-                self.may_switch = !self.has_switched;
-                return Ok(true);
-            }
-        }
-        Ok(false)
+        out.clear();
+        let has_row = rows.append_next(output, Counting { path: output.path(), is_search: false }, need, cx, out)?;
+        self.may_switch = has_row && !self.has_switched;
+        Ok(has_row)
     }
 }
