@@ -106,7 +106,7 @@ impl Samples {
 
     /// Keeps an execution that has ended, if it has used a table and its statement lacks recent samples.
     pub(crate) fn offer(&self, context: &SessionContext, execution: &EarlyExecution<'_>) {
-        let &EarlyExecution { prepared, is_execute, values, statement_id, role, spent_us } = execution;
+        let &EarlyExecution { prepared, text, is_execute, values, statement_id, role, spent_us } = execution;
         let key = (role, context.database, statement_id);
         let taken_us = (context.server.clock)();
         // A statement that has changed the role is counted for the new one, which must not get its values.
@@ -118,7 +118,7 @@ impl Samples {
         let settings = context.settings().for_replay();
         let setting_bytes = |(name, value): &(String, String)| size_of::<(String, String)>() + name.len() + value.len();
         let bare_bytes = size_of::<(Key, Sample)>()
-            + prepared.text().len()
+            + text.len()
             + size_of_val(&prepared.parameters[..])
             + settings.iter().map(setting_bytes).sum::<usize>();
         let whole_bytes =
@@ -126,7 +126,7 @@ impl Samples {
         let (values, bytes) =
             if whole_bytes <= MAX_SAMPLE_BYTES { (Some(values.clone()), whole_bytes) } else { (None, bare_bytes) };
         if bytes <= MAX_SAMPLE_BYTES {
-            let text = StatementText::new(prepared.text());
+            let text = StatementText::new(text);
             let types = prepared.parameters.clone();
             self.add(key, Sample { text, types, values, settings, taken_us, spent_us, bytes });
         }

@@ -55,6 +55,7 @@ pub mod binder;
 mod context;
 pub mod dependencies;
 mod explain;
+pub mod literals;
 pub mod logical;
 mod paths;
 mod physical;
@@ -87,7 +88,7 @@ pub use physical::older_snapshot::plan_adapted;
 pub use physical::triggers::plan_triggers;
 pub use plan_eval::PlanEval;
 pub use proofs::keys::is_unique_column;
-pub use statistics::value_classes::{ValueClass, ValueClassifier};
+pub use statistics::value_classes::{CLASS_RATIO, ValueClass, ValueClassifier};
 
 use crate::binder::{Binder, Bound, Columns};
 use crate::logical::scalar::{ColumnId, Scalar};

@@ -36,5 +36,5 @@ pub use nonconforming::{with_doubled_backslashes, with_escape_strings};
 pub use parser::MAX_STATEMENT_BYTES;
 pub use print::{Print, Printer, Style};
 pub use redact::{Disclosure, StatementText, without_literals};
-pub use shape::{Shape, ShapeValue, has_parameters, shape, takes_values, without_semicolon};
+pub use shape::{Shape, has_parameters, shape, without_semicolon};
 pub use visit::{Visitor, VisitorMut, Walk};

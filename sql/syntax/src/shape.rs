@@ -1,39 +1,117 @@
-//! Auto-parameterisation of simple-protocol statements: their text with `$1`, `$2` … in place of literals.
+//! The *shape* of a statement: its text without the values of its literals. The plan cache finds a statement by it.
 //!
-//! [`shape`] reads the tokens and says nothing of what a literal means; [`takes_values`] looks at the syntax tree and tells
-//! whether each parameter stands where a value is compared with or assigned to something, so that a parameter of the
-//! literal's type means exactly what the literal does.
-
-use std::fmt::Write;
+//! This module reads only tokens, and says nothing about the meaning of a literal. The binder decides which literals of
+//! a shape may vary.
+//!
+//! A long IN list of literals is *padded*: its last item is repeated until the list has one of four lengths between two
+//! powers of two. Lists of similar lengths therefore have the same shape.
 
 use alluvium_base::error::Result;
 
-use crate::ast::{Assignment, Dml, Expr, ExprKind, Literal, OperatorName, QueryBody};
+use crate::ast::{Expr, ExprKind, Literal};
+use crate::grammar::negated;
+use crate::keyword::Kw;
 use crate::lexer::Lexer;
 use crate::parser::MAX_STATEMENT_BYTES;
-use crate::precedence::Level;
-use crate::token::Tk;
+use crate::token::{Tk, Token};
 use crate::unquote;
 use crate::visit::{Visitor, Walk};
 
-/// A literal taken out of a statement.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ShapeValue {
-    /// An integer that fits `integer`.
-    Int4(i32),
-    /// An integer that fits only `bigint`.
-    Int8(i64),
-    /// A string with its quoting removed. Its type depends on the context.
-    Text(String),
+/// The greatest length of an IN list that is never padded.
+const MAX_SHORT_LIST: usize = 8;
+
+/// A query or data change, divided into its shape and its literals. Literals are numbered from 0, padding included.
+#[derive(Debug)]
+pub struct Shape<'t> {
+    source: &'t str,
+    range: std::ops::Range<usize>,
+    key: String,
+    literals: Vec<LiteralToken>,
+    long_lists: Vec<usize>,
 }
 
-/// An auto-parameterised statement, in which parameters have replaced the literals.
-#[derive(Debug, PartialEq, Eq)]
-pub struct Shape {
-    /// The statement text with `$1` … in place of the literals.
-    pub text: String,
-    /// The extracted literals, in order.
-    pub literals: Vec<ShapeValue>,
+#[derive(Clone, Copy, Debug)]
+struct LiteralToken {
+    token: Token,
+    /// The offset of a minus sign directly before the literal.
+    minus: Option<u32>,
+}
+
+/// The beginning of an IN list, whose items so far are literals of one kind with equal separators.
+struct OpenList<'t> {
+    first: usize,
+    marker: &'static str,
+    separator: Option<&'t str>,
+}
+
+impl<'t> Shape<'t> {
+    /// Returns the place of the statement in its query string, from its first token to its last one.
+    pub fn range(&self) -> std::ops::Range<usize> {
+        self.range.clone()
+    }
+
+    /// Returns the statement with a marker in place of each literal. A marker has a zero byte, which no statement has.
+    pub fn key(&self) -> &str {
+        &self.key
+    }
+
+    /// Returns the number of literals.
+    pub fn literal_count(&self) -> usize {
+        self.literals.len()
+    }
+
+    /// Returns a literal as it is written.
+    pub fn spelling(&self, literal: usize) -> &'t str {
+        self.literals[literal].token.text(self.source)
+    }
+
+    /// Returns a literal as the parser reads it, or `None` if it is invalid. `is_negated` includes the sign before it.
+    pub fn value(&self, literal: usize, is_negated: bool) -> Option<Literal> {
+        let token = self.literals[literal].token;
+        let value = match token.kind {
+            Tk::String => Literal::String(unquote::string(token, self.source).ok()?),
+            _ => unquote::number(self.spelling(literal)).ok()?,
+        };
+        if is_negated { negated(&value) } else { Some(value) }
+    }
+
+    /// Returns the literal from which the parser has made a node, and whether the node includes the sign before it.
+    pub fn literal_of(&self, node: &Expr) -> Option<(usize, bool)> {
+        let value = node.as_literal()?;
+        let offset = node.pos.offset()? as u32;
+        let literal = self.literals.partition_point(|literal| literal.token.start < offset);
+        let found = self.literals.get(literal)?;
+        let is_negated = found.minus == Some(offset);
+        let is_there = is_negated || found.token.start == offset;
+        (is_there && self.value(literal, is_negated)? == *value).then_some((literal, is_negated))
+    }
+
+    /// Returns the first literal of each IN list that may have another length in other statements of this shape.
+    pub fn long_lists(&self) -> &[usize] {
+        &self.long_lists
+    }
+
+    /// Returns the statement with its padding written out. That text has the same shape and the same literals.
+    pub fn padded_text(&self) -> String {
+        let mut parts = self.key.split('\0');
+        let mut text = parts.next().unwrap_or_default().to_owned();
+        for (literal, part) in parts.enumerate() {
+            text.extend([self.spelling(literal), &part[1..]]);
+        }
+        text
+    }
+
+    /// Pads the list that ends with the last literal, if it is long.
+    fn pad(&mut self, list: &OpenList<'_>) {
+        let length = self.literals.len() - list.first;
+        let Some(separator) = list.separator.filter(|_| length > MAX_SHORT_LIST) else { return };
+        self.long_lists.push(list.first);
+        let last = self.literals[self.literals.len() - 1];
+        for _ in length..length.next_multiple_of(length.next_power_of_two() / 8) {
+            self.key.extend([separator, list.marker]);
+            self.literals.push(last);
+        }
+    }
 }
 
 /// Returns a query string without its trailing semicolons and white space. This text identifies a plain statement.
@@ -41,74 +119,77 @@ pub fn without_semicolon(text: &str) -> &str {
     text.trim_end_matches(|character: char| character == ';' || character.is_ascii_whitespace())
 }
 
-/// Replaces the literals of a statement with parameters. Returns `None` if the text is not a single, lexically valid
-/// statement, has no literals to extract, or already has parameters.
-pub fn shape(text: &str) -> Option<Shape> {
-    let text = without_semicolon(text);
-    if text.len() > MAX_STATEMENT_BYTES {
+/// Returns the shape of a query string. Returns `None` unless the string is a single, lexically valid query or data
+/// change that has literals and no parameters.
+pub fn shape(source: &str) -> Option<Shape<'_>> {
+    if source.len() > MAX_STATEMENT_BYTES || source.contains('\0') {
         return None;
     }
-    let mut shape = Shape { text: String::with_capacity(text.len() + 16), literals: Vec::new() };
-    let mut lexer = Lexer::new(text, 0);
-    let mut copied = 0;
+    let mut lexer = Lexer::new(without_semicolon(source), 0);
+    let mut previous = lexer.raw_token();
+    if !begins_dml(previous.kind) {
+        return None;
+    }
+    let mut copied = previous.start as usize;
+    let key = String::with_capacity(source.len() + 16);
+    let mut shape = Shape { source, range: copied..copied, key, literals: Vec::new(), long_lists: Vec::new() };
+    let mut before_previous = Tk::End;
+    let mut list: Option<OpenList<'_>> = None;
     loop {
         alluvium_base::supervision::poll().ok()?;
         let token = lexer.raw_token();
-        let literal = match token.kind {
-            Tk::Integer => match token.text(text).parse::<i64>() {
-                // With a minus before it, it is of the narrower type.
-                Ok(2_147_483_648) | Err(_) => continue,
-                Ok(number) => i32::try_from(number).map_or(ShapeValue::Int8(number), ShapeValue::Int4),
-            },
-            Tk::String if token.text(text).starts_with('\'') => ShapeValue::Text(unquote::string(token, text).ok()?),
-            Tk::Semicolon | Tk::Parameter | Tk::Error => return None,
-            Tk::End => break,
-            _ => continue,
-        };
-        shape.literals.push(literal);
-        shape.text.push_str(&text[copied..token.start as usize]);
-        write!(shape.text, "${}", shape.literals.len()).expect("writing to a String cannot fail");
-        copied = token.end as usize;
+        match (token.kind, marker(token, source)) {
+            (Tk::Semicolon | Tk::Parameter | Tk::Error, _) => return None,
+            (Tk::End, _) => break,
+            (_, Some(marker)) => {
+                let gap = &source[copied..token.start as usize];
+                list = match (before_previous, previous.kind) {
+                    (Tk::Keyword(Kw::In), Tk::LParen) => {
+                        Some(OpenList { first: shape.literals.len(), marker, separator: None })
+                    }
+                    (_, Tk::Comma) => list
+                        .filter(|list| list.marker == marker && list.separator.is_none_or(|known| known == gap))
+                        .map(|list| OpenList { separator: Some(gap), ..list }),
+                    _ => None,
+                };
+                shape.key.extend([gap, marker]);
+                let minus = (previous.kind == Tk::Minus).then_some(previous.start);
+                shape.literals.push(LiteralToken { token, minus });
+                copied = token.end as usize;
+            }
+            (Tk::Comma, None) => {}
+            (kind, None) => {
+                if let Some(list) = list.take().filter(|_| kind == Tk::RParen) {
+                    shape.pad(&list);
+                }
+            }
+        }
+        before_previous = previous.kind;
+        previous = token;
     }
-    shape.text.push_str(&text[copied..]);
+    shape.range.end = previous.end as usize;
+    shape.key.push_str(&source[copied..shape.range.end]);
     (!shape.literals.is_empty()).then_some(shape)
 }
 
-/// Returns whether each of the statement's `parameters` parameters, or as many literals, is used as a plain value. A
-/// plain value is compared with a column in a conjunct of WHERE, assigned to a column, or used as a LIMIT.
-pub fn takes_values(statement: &Dml, parameters: usize) -> bool {
-    let Ok(has_parameters) = has_parameters(statement) else { return false };
-    // Beside parameters, a literal is one that was not taken out, and must not make up for a parameter in another place.
-    let is_value: IsValue = match has_parameters {
-        true => |expr| matches!(expr.kind, ExprKind::Parameter(_)),
-        false => |expr| matches!(expr.as_literal(), Some(Literal::Integer(_) | Literal::String(_))),
-    };
-    let condition = |expr| condition(expr, is_value);
-    let found = match statement {
-        Dml::Query(query) => {
-            let QueryBody::Select(select) = &query.body else { return false };
-            let limits: usize = query.limit.iter().chain(&query.offset).map(|limit| parameter(limit, is_value)).sum();
-            select.filter.as_ref().map_or(0, condition) + limits
-        }
-        Dml::Insert(insert) => match insert.source.as_deref().map(|source| &source.body) {
-            // Rows beside each other decide each other's types.
-            Some(QueryBody::Values(rows)) if rows.len() == 1 => {
-                rows[0].iter().map(|value| parameter(value, is_value)).sum()
-            }
-            _ => 0,
-        },
-        Dml::Update(update) => {
-            update.assignments.iter().map(|assignment| assigned(assignment, is_value)).sum::<usize>()
-                + update.filter.as_ref().map_or(0, condition)
-        }
-        Dml::Delete(delete) => delete.filter.as_ref().map_or(0, condition),
-        Dml::Merge(_) => 0,
-    };
-    found == parameters
+fn begins_dml(kind: Tk) -> bool {
+    use Kw::{Delete, Insert, Merge, Select, Table, Update, Values, With};
+    matches!(kind, Tk::LParen | Tk::Keyword(Select | Insert | Update | Delete | Merge | With | Values | Table))
 }
 
-/// Whether an expression is a parameter, or a literal that would become one.
-type IsValue = fn(&Expr) -> bool;
+/// Returns the marker of a literal, which tells its type. Other tokens and rare spellings stay in the key.
+fn marker(token: Token, source: &str) -> Option<&'static str> {
+    match token.kind {
+        Tk::Integer => match token.text(source).parse::<i64>() {
+            Ok(number) if i32::try_from(number).is_ok() => Some("\0i"),
+            Ok(_) => Some("\0b"),
+            Err(_) => None,
+        },
+        Tk::Decimal => Some("\0n"),
+        Tk::String => token.text(source).starts_with(['\'', 'e', 'E', '$']).then_some("\0s"),
+        _ => None,
+    }
+}
 
 /// Whether a tree contains a parameter such as `$1`.
 pub fn has_parameters(tree: &dyn Walk) -> Result<bool> {
@@ -126,109 +207,41 @@ impl Visitor for HasParameters {
     }
 }
 
-/// Counts the parameters in the comparisons of a conjunction.
-fn condition(expr: &Expr, is_value: IsValue) -> usize {
-    match &expr.kind {
-        ExprKind::And(terms) => terms.iter().map(|term| condition(term, is_value)).sum(),
-        ExprKind::Binary { left, op, right } if Level::of(op) == Level::Comparison => {
-            match (is_column(left), is_column(right)) {
-                (true, _) => parameter(right, is_value),
-                (_, true) => parameter(left, is_value),
-                _ => 0,
-            }
-        }
-        _ => 0,
-    }
-}
-
-/// Counts the parameters in an assignment's value. A parameter counts if it is the whole value, or is added to or
-/// subtracted from a column.
-fn assigned(assignment: &Assignment, is_value: IsValue) -> usize {
-    let Assignment::Single(_, value) = assignment else { return 0 };
-    match &value.kind {
-        ExprKind::Binary { left, op, right } if Level::of(op) == Level::Addition && is_column(left) => {
-            parameter(right, is_value)
-        }
-        _ => parameter(value, is_value),
-    }
-}
-
-/// Returns 1 if the expression is a parameter or a literal that would become one, with or without a sign. Returns 0
-/// otherwise.
-fn parameter(expr: &Expr, is_value: IsValue) -> usize {
-    let value = match &expr.kind {
-        ExprKind::Unary { op: OperatorName(op), operand } if op.name == "-" && op.qualifiers.is_empty() => operand,
-        _ => expr,
-    };
-    usize::from(is_value(value))
-}
-
-fn is_column(expr: &Expr) -> bool {
-    matches!(&expr.kind, ExprKind::Column(column) if !column.star)
-}
-
 #[cfg(test)]
 mod tests {
-    use super::{Shape, ShapeValue, shape, takes_values};
-    use crate::parser::Parser;
-
-    fn fits(shape: &Shape) -> bool {
-        let statement = Parser::new(&shape.text).unwrap().dml();
-        statement.is_ok_and(|statement| takes_values(&statement, shape.literals.len()))
-    }
+    use super::shape;
 
     #[test]
-    fn values_become_parameters() {
-        let cases = [
-            ("SELECT a FROM t WHERE b = 5;", "SELECT a FROM t WHERE b = $1", vec![ShapeValue::Int4(5)]),
-            (
-                "UPDATE t SET a = a + -12\n, c = 'é' WHERE b = 'it''s' -- 'x'",
-                "UPDATE t SET a = a + -$1\n, c = $2 WHERE b = $3 -- 'x'",
-                vec![ShapeValue::Int4(12), ShapeValue::Text("é".to_owned()), ShapeValue::Text("it's".to_owned())],
-            ),
-            (
-                "INSERT INTO t VALUES (3000000000, 1)",
-                "INSERT INTO t VALUES ($1, $2)",
-                vec![ShapeValue::Int8(3_000_000_000), ShapeValue::Int4(1)],
-            ),
-            (
-                "SELECT \"a 1\" FROM t1 WHERE b = 1 AND c <= '2' LIMIT 21",
-                "SELECT \"a 1\" FROM t1 WHERE b = $1 AND c <= $2 LIMIT $3",
-                vec![ShapeValue::Int4(1), ShapeValue::Text("2".to_owned()), ShapeValue::Int4(21)],
-            ),
-        ];
-        for (statement, text, literals) in cases {
-            let shape = shape(statement).unwrap_or_else(|| panic!("{statement} has a shape"));
-            assert_eq!((shape.text.as_str(), &shape.literals), (text, &literals), "{statement}");
-            assert!(fits(&shape), "{statement}");
-        }
-    }
-
-    #[test]
-    fn what_is_more_than_a_value_is_left_alone() {
-        for statement in [
-            "SELECT a FROM t WHERE b = 1 ORDER BY 1",
-            "SELECT a FROM t WHERE b = E'x' ORDER BY 1",
-            "SELECT a, 1 FROM t WHERE b = 1",
-            "SELECT a FROM t WHERE at > interval '1 day'",
-            "SELECT a FROM t WHERE b = '5'::int",
-            "SELECT a FROM t WHERE b LIKE 'a%'",
-            "SELECT a FROM t WHERE b = 1 OR b = 2",
-            "SELECT a FROM t WHERE b IN (1, 2)",
-            "SELECT a FROM t WHERE f(1) = 1",
-            "SELECT a FROM t WHERE 1 = 1",
-            "SELECT 1 UNION SELECT 2",
-            "INSERT INTO t VALUES (1), (2.5)",
-            "INSERT INTO t VALUES (1 + 1)",
-            "INSERT INTO t VALUES (1) RETURNING 'x'",
-            "CREATE TABLE t (a varchar(5))",
-            "SELECT 1; SELECT 2",
-            "SELECT $1, 5",
-            "SELECT 'open",
-            "BEGIN",
+    fn literals_become_markers() {
+        for (statement, key) in [
+            ("/* a */ SELECT \"a 1\" FROM t1 WHERE b = 5; ", Some("SELECT \"a 1\" FROM t1 WHERE b = ?i")),
+            ("UPDATE t SET a = -1.5, c = E'é\\'' -- 'x'", Some("UPDATE t SET a = -?n, c = ?s")),
+            ("VALUES (3000000000, $a$b$a$, 0x1f, B'1')", Some("VALUES (?b, ?s, 0x1f, B'1')")),
+            ("SELECT a IN (1,2,3,4,5,6,7,8,9)", Some("SELECT a IN (?i,?i,?i,?i,?i,?i,?i,?i,?i,?i)")),
+            ("SELECT a IN (1,2,3,4,5,6,7,8,-9)", Some("SELECT a IN (?i,?i,?i,?i,?i,?i,?i,?i,-?i)")),
+            ("SELECT f(1,2,3,4,5,6,7,8,9)", Some("SELECT f(?i,?i,?i,?i,?i,?i,?i,?i,?i)")),
+            ("CREATE TABLE t (a varchar(5))", None),
+            ("SELECT 1; SELECT 2", None),
+            ("SELECT $1, 5", None),
+            ("SELECT 1, 'open", None),
+            ("SELECT a", None),
         ] {
-            let Some(shape) = shape(statement) else { continue };
-            assert!(!fits(&shape), "{statement} became {}", shape.text);
+            assert_eq!(shape(statement).map(|shape| shape.key().replace('\0', "?")).as_deref(), key, "{statement}");
         }
+    }
+
+    #[test]
+    fn lists_have_few_shapes_and_little_padding() {
+        let mut keys = std::collections::BTreeSet::new();
+        for length in 1..=128 {
+            let text = format!("SELECT a IN ({}2) OR b", "1, ".repeat(length - 1));
+            let written = shape(&text).unwrap();
+            let padding = written.literal_count() - length;
+            assert!(padding <= length / 4, "{length}");
+            assert_eq!(written.padded_text(), text.replace('2', &format!("2{}", ", 2".repeat(padding))));
+            assert_eq!(shape(&written.padded_text()).unwrap().key(), written.key());
+            keys.insert(written.key);
+        }
+        assert_eq!(keys.len(), 24);
     }
 }

@@ -10,6 +10,7 @@ pub(crate) mod calls;
 mod collation;
 mod definition;
 pub(crate) mod expressions;
+mod literal_uses;
 mod names;
 mod origin;
 pub(crate) mod queries;
@@ -214,6 +215,8 @@ pub struct Binder<'c> {
     /// The user-defined operators that the current expression of a stored definition applies without naming them.
     implied_operators: Vec<Oid>,
     written_strings: WrittenStrings,
+    /// The statement's shape and the uses of its literals. They are present only while literals are tried as parameters.
+    literal_uses: Option<(&'c alluvium_syntax::Shape<'c>, Box<literal_uses::LiteralUses>)>,
     /// The record of how each syntax node was resolved. It is present only while a definition is bound for storage in
     /// the catalog.
     recorder: Option<Box<definition::Recorder>>,
@@ -248,6 +251,7 @@ impl<'c> Binder<'c> {
             origin: Origin::Written,
             implied_operators: Vec::new(),
             written_strings: WrittenStrings::default(),
+            literal_uses: None,
             recorder: None,
             merge_action: None,
             has_collations: collation::catalog_of(context).has_collations(),
@@ -256,6 +260,11 @@ impl<'c> Binder<'c> {
 
     /// Binds a whole statement.
     pub fn statement(mut self, statement: &Dml) -> Result<Bound> {
+        let (query, kind) = self.top_level(statement)?;
+        self.finish(query, kind)
+    }
+
+    fn top_level(&mut self, statement: &Dml) -> Result<(Query, StatementKind)> {
         let kind = match statement {
             Dml::Query(_) => StatementKind::Select,
             Dml::Insert(_) => StatementKind::Insert,
@@ -265,8 +274,7 @@ impl<'c> Binder<'c> {
         };
         self.at_top_level = true;
         self.inlining.calls_left = calls::routine_inline::MAX_INLINED_CALLS;
-        let query = self.dml(statement, None)?;
-        self.finish(query, kind)
+        Ok((self.dml(statement, None)?, kind))
     }
 
     fn dml(&mut self, statement: &Dml, parent: Option<&names::Scope<'_>>) -> Result<Query> {

@@ -4,7 +4,7 @@ use super::{Node, Plan};
 
 /// The minimum cost of a large plan, in PostgreSQL's units. It corresponds to a few hundred thousand rows. A cheaper
 /// plan finishes before another thread or engine could start.
-pub(crate) const BULK_COST: f64 = 3_000.0;
+pub const BULK_COST: f64 = 3_000.0;
 
 impl Plan {
     /// Returns whether the plan is read-only and reads so much that transactions should have priority over it.

@@ -23,7 +23,7 @@ use alluvium_catalog::access_method::IndexCondition;
 use alluvium_catalog::{Index, Table};
 use alluvium_types::functions::TableFunctionRef;
 use alluvium_types::{DataType, Row, RowType};
-pub(crate) use bulk::BULK_COST;
+pub use bulk::BULK_COST;
 pub use constraint::{ForeignKeyLink, Members, PartitionLevel, PolicyCheck, RowCheck};
 pub use expr::{AggregateCall, Expr, HashedExists, RowNames, SortKey, Subquery, SubqueryKind, row_type};
 pub use frame::{FrameBound, FrameUnits, WindowFrame};

@@ -11,7 +11,7 @@ const UNKNOWN_ELEMENTS: f64 = 10.0;
 
 /// The context and parameter values with which estimates evaluate expressions that read no row.
 #[derive(Clone, Copy)]
-pub(super) struct KnownValues<'a> {
+pub(crate) struct KnownValues<'a> {
     /// An evaluation context without side effects, from [`EvalContext::without_effects`].
     pub eval: &'a EvalContext,
     /// The parameter values. The slice is empty for a generic plan.
@@ -79,7 +79,7 @@ impl KnownValues<'_> {
 }
 
 /// Whether an estimate may call a function.
-pub(super) fn is_callable(function: &FunctionRef) -> bool {
+pub(crate) fn is_callable(function: &FunctionRef) -> bool {
     function.is_builtin() && !function.is_session() && function.volatility() != Volatility::Volatile
 }
 

@@ -5,7 +5,7 @@ pub(crate) mod derived;
 pub(crate) mod estimate;
 pub(crate) mod function_rows;
 pub(crate) mod histogram;
-mod known_values;
+pub(crate) mod known_values;
 mod matching;
 mod range;
 mod selectivity;

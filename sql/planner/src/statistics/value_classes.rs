@@ -21,7 +21,7 @@ use crate::rewrite::simplify::equality;
 use crate::stored::BoundIndex;
 
 /// The estimates for parameter values that share a plan differ by less than this factor.
-const CLASS_RATIO: f64 = 4.0;
+pub const CLASS_RATIO: f64 = 4.0;
 /// The row estimate below which all values fall into one class.
 const FEW_ROWS: f64 = 16.0;
 /// The maximum number of conditions, and of measures, that are computed at each execution. Any further ones do not

@@ -64,6 +64,8 @@ impl Session {
             return Err(cannot_run(name));
         }
         if matches!(portal.state, State::New) {
+            self.leave_template(name)?;
+            let portal = self.portals.get(name).expect("still there");
             let prepared = portal.prepared.clone();
             let parameters = portal.parameters.clone();
             let keep = Keep::UpTo(self.context.settings().typed().work_mem_bytes);
@@ -102,7 +104,7 @@ impl Session {
             };
             Some(CursorEntry {
                 name: name.to_owned(),
-                statement: portal.prepared.text().to_owned(),
+                statement: portal.text().to_owned(),
                 holdable: false,
                 binary: false,
                 scrollable,

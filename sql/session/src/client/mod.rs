@@ -13,6 +13,7 @@ mod prepared;
 pub(crate) mod simple;
 pub(crate) mod statement_log;
 mod system_settings;
+mod templates;
 mod temporary;
 mod timing;
 pub(crate) mod utility;

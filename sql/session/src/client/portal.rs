@@ -26,12 +26,15 @@ use crate::features::cursors::{cannot_run, missing_portal};
 use crate::format::Format;
 use crate::plans::kinds::is_plannable;
 use crate::plans::prepared::{CachedPlan, NamedStatement, PlanRuns, Prepared, tag_of};
+use crate::plans::templates::Instance;
 use crate::routines::nested::Nested;
 use crate::runner::cursors::Fetching;
 
 /// A statement bound to its parameters.
 pub struct Portal {
     pub(crate) prepared: Arc<Prepared>,
+    /// The client's statement, if `prepared` is that of a template.
+    pub(crate) instance: Option<Arc<Instance>>,
     pub(crate) parameters: Arc<[Datum]>,
     pub(crate) columns: Option<Arc<[OutputColumn]>>,
     pub(crate) formats: Vec<Format>,
@@ -205,7 +208,7 @@ impl Session {
         parameters: &[Option<&[u8]>],
         result_formats: &[Format],
     ) -> Result<()> {
-        let NamedStatement { prepared, runs, .. } = self.named_statement(statement)?;
+        let NamedStatement { prepared, runs, instance, .. } = self.named_statement(statement)?;
         self.check_acceptable(prepared.parsed.as_ref().map(|parsed| &parsed.ast))?;
         if !portal.is_empty()
             && (self.portals.contains_key(portal) || self.context.connection.cursors.get(portal).is_some())
@@ -236,7 +239,7 @@ impl Session {
             ));
         }
         let (values, earlier_eval): (Arc<[Datum]>, _) = if parameters.is_empty() {
-            (Arc::from([]), None)
+            (instance.as_ref().map_or_else(|| Arc::from([]), |instance| instance.values.clone()), None)
         } else {
             if prepared.has_custom_parameters() {
                 self.transaction()?;
@@ -268,6 +271,7 @@ impl Session {
         // An empty list means text, and needs no allocation here or in Describe.
         let formats = if result_formats.contains(&Format::Binary) { result_formats.to_vec() } else { Vec::new() };
         let mut bound = self.new_portal(prepared, values, formats);
+        bound.instance = instance;
         bound.runs = Some(runs);
         bound.earlier_eval = earlier_eval;
         self.portals.insert(portal.to_owned(), bound);
@@ -310,7 +314,7 @@ impl Session {
 
     /// The portal's statement, for the log and the activity table.
     pub fn portal_text(&self, name: &str) -> &str {
-        self.portals.get(name).map_or("", |portal| portal.prepared.text())
+        self.portals.get(name).map_or("", Portal::text)
     }
 
     /// Returns the kind of thread on which the portal's next rows should be produced. The amount that its plan will
@@ -351,8 +355,8 @@ impl Session {
     }
 
     fn has_point_plan(&self, portal: &Portal) -> bool {
-        if let Some(plan) = &portal.plan {
-            return plan.point;
+        if let Some(plan) = portal.plan.as_ref().or(portal.instance.as_ref().map(|instance| &instance.plan)) {
+            return plan.point || portal.prepared.expects_short_ranges(plan);
         }
         let Some(catalog) = self.context.catalog_at_hand() else { return false };
         let Some(plan) = self.context.generic_plan(&portal.prepared, &catalog) else { return false };
@@ -427,7 +431,11 @@ impl Session {
             self.check_not_failed()?;
             self.portals.insert(name.to_owned(), self.portal_of_cursor(name)?);
         }
-        let portal = self.portals.get(name).ok_or_else(|| missing_portal(name))?;
+        let mut portal = self.portals.get(name).ok_or_else(|| missing_portal(name))?;
+        if matches!(portal, Portal { state: State::New, instance: Some(_), plan: None, .. }) {
+            self.lock_template_of(name)?;
+            portal = self.portals.get(name).expect("still there");
+        }
         if portal.of_cursor {
             let fetched = self.pull(name, limit, sink);
             if !matches!(fetched, Ok(Fetched::Paused)) {
@@ -517,7 +525,7 @@ impl Session {
             None => self.runner()?.locked_plan(prepared, &parameters)?,
         };
         if plan.recorded.get().is_none() {
-            let sent = &self.portals.get(name).expect("still there").prepared;
+            let sent = self.portals.get(name).expect("still there");
             record_plan(&self.context, sent, prepared, &plan);
         }
         let execution = self.open_portal(name, &plan, parameters)?;
@@ -726,6 +734,7 @@ impl Portal {
         let columns = prepared.columns.clone();
         Self {
             prepared,
+            instance: None,
             parameters,
             columns,
             formats,
@@ -744,6 +753,11 @@ impl Portal {
             of_cursor: false,
             made_us: None,
         }
+    }
+
+    /// Returns the statement as the client has written it.
+    pub(crate) fn text(&self) -> &str {
+        self.instance.as_deref().map_or_else(|| self.prepared.text(), Instance::text)
     }
 
     /// Returns whether the portal belongs to a plain statement, so that CLOSE cannot name it.

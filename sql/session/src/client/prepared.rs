@@ -65,8 +65,17 @@ impl Session {
         if self.is_taken(name) || !self.context.is_catalog_at_hand() {
             return Ok(false);
         }
-        let Some(prepared) = self.known(text, hints, false)? else { return Ok(false) };
-        self.statements.insert(name.to_owned(), name_statement(&self.context, prepared, false));
+        let named = if let Some(prepared) = self.known(text, hints, false)? {
+            name_statement(&self.context, prepared, false)
+        } else if may_use_template(name, hints)
+            && let Some(instance) = self.find_instance(text)?
+        {
+            let prepared = instance.template.prepared.clone();
+            NamedStatement { instance: Some(instance), ..name_statement(&self.context, prepared, false) }
+        } else {
+            return Ok(false);
+        };
+        self.statements.insert(name.to_owned(), named);
         Ok(true)
     }
 
@@ -92,7 +101,9 @@ impl Session {
         let parsed = parsed.pop();
         self.check_acceptable(parsed.as_ref().map(|parsed| &parsed.ast))?;
         let prepared = Arc::new(self.prepare_parsed(parsed, hints)?);
-        keep_known(&self.context, text, hints, false, &prepared);
+        if !keep_known(&self.context, text, hints, false, &prepared) && may_use_template(name, hints) {
+            self.keep_template(&prepared)?;
+        }
         self.statements.insert(name.to_owned(), name_statement(&self.context, prepared, false));
         Ok(())
     }
@@ -150,6 +161,11 @@ impl Session {
     pub fn parse_script(&self, text: &str) -> Result<Vec<ParsedStatement>> {
         alluvium_syntax::parse(text)
     }
+}
+
+/// Returns whether a template may serve a Parse message. A named statement runs many times, so it gets its own plan.
+fn may_use_template(name: &str, hints: &[u32]) -> bool {
+    name.is_empty() && hints.is_empty()
 }
 
 /// Returns the query or data change inside a utility statement, which determines the statement's parameters. For UPDATE

@@ -44,13 +44,13 @@ impl Session {
             && let Some(portal) = self.portals.get(name).filter(|portal| matches!(portal.state, State::New))
             && let Some(parsed) = &portal.prepared.parsed
         {
-            self.log_statement(&parsed.ast, &parsed.text);
+            self.log_statement(&parsed.ast, portal.text());
         }
         self.logged = (settings.durations || settings.errors || settings.min_duration_ms.is_some()).then(|| {
             let (phase, text) = match request {
                 Request::Query(text) => ("query", text),
                 Request::Parse(text) => ("parse", text),
-                Request::Bind(name) => ("bind", self.statements.get(name).map_or("", |named| named.prepared.text())),
+                Request::Bind(name) => ("bind", self.statements.get(name).map_or("", |named| named.text())),
                 Request::Execute(name) => ("execute", self.portal_text(name)),
             };
             LoggedRequest { phase, text: self.logged_text(text), started_us: (self.context.server.clock)() }

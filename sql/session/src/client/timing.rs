@@ -3,24 +3,48 @@
 use std::sync::Arc;
 
 use alluvium_monitoring::plan_history::{RecordedPlan, TOO_LARGE, Uses, clipped};
-use alluvium_monitoring::statement_statistics::Call;
+use alluvium_monitoring::statement_statistics::{Call, Shaped};
 use alluvium_settings::TrackedStatements;
 use alluvium_types::Datum;
 
 use super::Session;
+use super::portal::Portal;
 use crate::context::SessionContext;
 use crate::context::service::EarlyExecution;
 use crate::plans::prepared::{CachedPlan, Prepared};
+use crate::plans::templates::Instance;
 
 /// A client's statement that has ended, and is counted in `pg_stat_statements` together with the commit that follows
 /// it.
 pub(crate) struct Uncommitted {
-    prepared: Arc<Prepared>,
+    sent: Sent,
     plan: Option<Arc<CachedPlan>>,
     call: Call,
     execution: Option<Execution>,
     /// The beginning of the commit, or of the wait for its durability.
     committing_since_us: Option<i64>,
+}
+
+/// The statement that a client has sent.
+struct Sent {
+    prepared: Arc<Prepared>,
+    /// The statement with its own literals, if `prepared` is that of a template.
+    instance: Option<Arc<Instance>>,
+}
+
+impl Sent {
+    fn of(portal: &Portal) -> Self {
+        Self { prepared: portal.prepared.clone(), instance: portal.instance.clone() }
+    }
+
+    /// Returns the statement's identity in the statistics, if it may differ from that of its template.
+    fn own_shaped(&self) -> Option<&Shaped> {
+        self.instance.as_ref()?.own_shaped.as_ref()
+    }
+
+    fn shaped(&self) -> &Shaped {
+        self.own_shaped().unwrap_or_else(|| self.prepared.shaped())
+    }
 }
 
 impl Session {
@@ -39,13 +63,16 @@ impl Session {
             return;
         }
         let call = Call { role: context.role(), database: context.database, ..call };
+        // A portal that began with a template may have been given a statement of its own since.
+        let of_template = prepared.is_template.then(|| self.portals.get(portal)).flatten();
+        let sent = of_template.map_or(Sent { prepared, instance: None }, Sent::of);
         let has_committed = self.commit_lsn.is_some();
         if has_committed || self.has_implicit_transaction() && context.may_have_written() {
             let committing_since_us = has_committed.then(|| (context.server.clock)());
             let execution = self.execution_of(portal);
-            self.uncommitted = Some(Uncommitted { prepared, plan, call, execution, committing_since_us });
-        } else if count_execution(context, &prepared, plan.as_deref(), &call) {
-            self.report_early(&prepared, self.execution_of(portal), &call);
+            self.uncommitted = Some(Uncommitted { sent, plan, call, execution, committing_since_us });
+        } else if count_execution(context, &sent, plan.as_deref(), &call) {
+            self.report_early(&sent, self.execution_of(portal), &call);
         }
     }
 
@@ -72,10 +99,10 @@ impl Session {
     #[inline]
     pub(crate) fn count_without_commit(&mut self) {
         if self.uncommitted.is_some()
-            && let Some(Uncommitted { prepared, plan, call, execution, .. }) = self.uncommitted.take()
-            && count_execution(&self.context, &prepared, plan.as_deref(), &call)
+            && let Some(Uncommitted { sent, plan, call, execution, .. }) = self.uncommitted.take()
+            && count_execution(&self.context, &sent, plan.as_deref(), &call)
         {
-            self.report_early(&prepared, execution, &call);
+            self.report_early(&sent, execution, &call);
         }
     }
 
@@ -90,14 +117,20 @@ impl Session {
 
     /// Reports one of the first executions of a statement to the server's services, such as the index advisor.
     #[cold]
-    fn report_early(&self, counted: &Prepared, execution: Option<Execution>, call: &Call) {
+    fn report_early(&self, sent: &Sent, execution: Option<Execution>, call: &Call) {
         // COMMIT and ROLLBACK have closed their portals.
         let Some((executed, values)) = execution else { return };
+        let prepared = executed.as_deref().unwrap_or(&sent.prepared);
+        let (text, values) = match &sent.instance {
+            Some(instance) => (instance.text(), Arc::from([])),
+            None => (prepared.text(), values),
+        };
         let execution = EarlyExecution {
-            prepared: executed.as_deref().unwrap_or(counted),
+            prepared,
+            text,
             is_execute: executed.is_some(),
             values: &values,
-            statement_id: counted.shaped().id,
+            statement_id: sent.shaped().id,
             role: call.role,
             spent_us: call.spent_us,
         };
@@ -108,23 +141,31 @@ impl Session {
 /// Adds an execution to the statement statistics. Returns whether it is one of the statement's first executions, which
 /// are reported to the server's services.
 #[inline]
-fn count_execution(context: &SessionContext, prepared: &Prepared, plan: Option<&CachedPlan>, call: &Call) -> bool {
-    let plan = plan.and_then(|plan| plan.recorded.get());
-    context.server.statements.add(context.activity.process, prepared.shaped(), plan, call)
+fn count_execution(context: &SessionContext, sent: &Sent, plan: Option<&CachedPlan>, call: &Call) -> bool {
+    let recorded = plan.and_then(|plan| plan.recorded.get());
+    // Lists of different lengths share a plan, but the history numbers the plan separately for each of their statements.
+    let renumbered =
+        sent.own_shaped().and_then(|shaped| Some(RecordedPlan { id: plan_id(plan?, shaped), ..recorded?.clone() }));
+    context.server.statements.add(context.activity.process, sent.shaped(), renumbered.as_ref().or(recorded), call)
 }
 
-/// Records a plan of `planned` before the plan's first execution. `sent` is the client's statement, which is either
+fn plan_id(plan: &CachedPlan, statement: &Shaped) -> i64 {
+    alluvium_planner::fingerprint(&plan.planned.plan, statement.id.cast_unsigned()).cast_signed()
+}
+
+/// Records a plan of `planned` before the plan's first execution. `sent` has the client's statement, which is either
 /// `planned` itself or an EXECUTE of it.
 #[cold]
-pub(crate) fn record_plan(context: &Arc<SessionContext>, sent: &Prepared, planned: &Prepared, plan: &CachedPlan) {
+pub(crate) fn record_plan(context: &Arc<SessionContext>, sent: &Portal, planned: &Prepared, plan: &CachedPlan) {
     if planned.unchecked || context.settings().typed().tracked_statements == TrackedStatements::None {
         return;
     }
     let history = &context.server.statements.plans;
     let tree = &*plan.planned.plan;
+    let sent = Sent::of(sent);
+    let id = plan_id(plan, sent.own_shaped().unwrap_or_else(|| planned.shaped()));
     let sent = sent.shaped();
     let key = (context.role(), context.database, sent.id);
-    let id = alluvium_planner::fingerprint(tree, planned.shaped().id.cast_unsigned()).cast_signed();
     let text = history.text_of(key, id).unwrap_or_else(|| {
         let text = alluvium_planner::outline(tree, &context.eval_context());
         Arc::new(text.map_or_else(|| TOO_LARGE.to_owned(), clipped))

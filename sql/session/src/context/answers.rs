@@ -61,6 +61,7 @@ impl SessionContext {
 
     /// Sends a notice to the client, if its severity is asked for.
     pub fn notify(&self, severity: Severity, notice: SqlError) {
+        self.statement.raised_notices.fetch_add(1, Ordering::Relaxed);
         if !self.is_sent(severity) {
             return;
         }
@@ -79,6 +80,12 @@ impl SessionContext {
         let result = work();
         self.statement.discards_notices.store(earlier, Ordering::Relaxed);
         result
+    }
+
+    /// Runs work whose notices are discarded, and returns `None` if there were any.
+    pub(crate) fn unless_notifying<T>(&self, work: impl FnOnce() -> Option<T>) -> Option<T> {
+        let before = self.statement.raised_notices.load(Ordering::Relaxed);
+        self.without_notices(work).filter(|_| self.statement.raised_notices.load(Ordering::Relaxed) == before)
     }
 
     /// Removes and returns the notices that have been queued since the last call.

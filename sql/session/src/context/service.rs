@@ -102,6 +102,8 @@ pub struct ServiceWorker {
 pub struct EarlyExecution<'a> {
     /// The statement that has run. For an EXECUTE, it is the statement that PREPARE has made.
     pub prepared: &'a Prepared,
+    /// The text of that statement, with the literals of this execution.
+    pub text: &'a str,
     /// Whether the client has sent an EXECUTE.
     pub is_execute: bool,
     /// The values of the parameters.

@@ -26,6 +26,8 @@ pub(crate) struct StatementState {
     pub is_in_ddl: AtomicBool,
     /// Whether work is running whose notices the client does not get.
     pub(super) discards_notices: AtomicBool,
+    /// The number of notices that have been raised, whether or not they were sent.
+    pub(super) raised_notices: AtomicU64,
     /// The session state that the statement being planned has read.
     planning: Mutex<Option<PlanningReads>>,
     /// The tables of each query that stays open beside other statements.

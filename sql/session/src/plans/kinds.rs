@@ -23,12 +23,6 @@ pub fn dml_of(parsed: &ParsedStatement) -> Result<&Dml> {
     plannable(&parsed.ast).ok_or_else(|| SqlError::internal("a utility statement has no plan"))
 }
 
-/// Returns whether the statement has a plan, and uses each of its parameters only as a value. `parameters` is the
-/// number of parameters, or of literals in their place.
-pub(crate) fn takes_values(statement: &Statement, parameters: usize) -> bool {
-    plannable(statement).is_some_and(|dml| alluvium_syntax::takes_values(dml, parameters))
-}
-
 /// The cursor of an UPDATE or DELETE … WHERE CURRENT OF.
 pub(crate) fn current_of(dml: &Dml) -> Option<&Ident> {
     let filter = match dml {

@@ -4,5 +4,6 @@ pub(crate) mod cache;
 pub(crate) mod kinds;
 pub(crate) mod nested_statement;
 pub(crate) mod prepared;
+pub(crate) mod templates;
 pub(crate) mod validated;
 pub(crate) mod variants;

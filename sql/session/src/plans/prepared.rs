@@ -5,7 +5,6 @@ use std::sync::{Arc, OnceLock};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::Transaction;
-use alluvium_base::supervision::unsupervised;
 use alluvium_catalog::Catalog;
 use alluvium_monitoring::plan_history::RecordedPlan;
 use alluvium_monitoring::statement_statistics::Shaped;
@@ -19,8 +18,8 @@ use alluvium_types::functions::{EvalContext, Routine, RoutineBody};
 use alluvium_types::{DataType, Datum};
 use parking_lot::Mutex;
 
-use super::kinds::takes_values;
 use super::nested_statement::NestedStatement;
+use super::templates::Instance;
 use super::variants::Variants;
 
 /// The maximum number of generic plans of one statement. Sessions may run the statement with different search paths.
@@ -53,7 +52,8 @@ pub struct Prepared {
     /// The number of future executions that do not begin as point work, because an earlier execution read too many
     /// rows.
     pub(crate) long_executions: AtomicU32,
-    pub(crate) takes_values: OnceLock<bool>,
+    /// Whether the statement stands for all statements of a template, and so cannot be planned.
+    pub(crate) is_template: bool,
     pub(crate) shaped: OnceLock<Shaped>,
 }
 
@@ -187,6 +187,15 @@ pub(crate) struct NamedStatement {
     /// Whether the statement was created by PREPARE rather than by a Parse message.
     pub from_sql: bool,
     pub runs: Arc<PlanRuns>,
+    /// The client's statement, if `prepared` is that of a template. Only the unnamed statement can have one.
+    pub instance: Option<Arc<Instance>>,
+}
+
+impl NamedStatement {
+    /// Returns the statement as the client has written it.
+    pub fn text(&self) -> &str {
+        self.instance.as_deref().map_or_else(|| self.prepared.text(), Instance::text)
+    }
 }
 
 /// How often a named statement ran each kind of plan.
@@ -225,7 +234,7 @@ impl Prepared {
             plans: Mutex::default(),
             plans_version: AtomicU64::new(0),
             long_executions: AtomicU32::new(0),
-            takes_values: OnceLock::new(),
+            is_template: false,
             shaped: OnceLock::new(),
         }
     }
@@ -291,16 +300,6 @@ impl Prepared {
     /// Whether preparing the statement anew would give the same types and columns.
     pub(crate) fn still_means(&self, environment: &Arc<PlanEnvironment>, catalog: &Arc<Catalog>) -> bool {
         self.dependencies.as_ref().is_none_or(|dependencies| dependencies.holds(environment, catalog))
-    }
-
-    /// Returns whether the statement would mean the same with literals in place of its parameters, so that its plan
-    /// also serves that form.
-    pub(crate) fn takes_values(&self) -> bool {
-        *self.takes_values.get_or_init(|| {
-            let parsed = self.parsed.as_ref();
-            // The stack guard of a deep walk polls, and one session's cancel must not decide a shared result.
-            parsed.is_some_and(|parsed| unsupervised(|| takes_values(&parsed.ast, self.parameters.len())))
-        })
     }
 
     pub(crate) fn keep_plan(&self, plan: Arc<CachedPlan>) {

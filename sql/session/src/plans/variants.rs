@@ -56,6 +56,15 @@ impl Variants {
         self.classes.iter().map_while(|slot| slot.get().map(|class| &**class))
     }
 
+    /// Records the choice for a class, unless another session has added the class or filled the last slot meanwhile.
+    pub fn add(&self, class: &ValueClass, choice: &Choice) {
+        for slot in self.classes.iter() {
+            if slot.get_or_init(|| Box::new((class.clone(), choice.clone()))).0 == *class {
+                break;
+            }
+        }
+    }
+
     pub fn last(&self) -> Option<Choice> {
         match self.last.load(Ordering::Acquire) {
             NEVER_RUN => None,

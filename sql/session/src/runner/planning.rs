@@ -9,7 +9,7 @@ use alluvium_base::plan_options::{EngineUse, OperatorMethods, ScanMethods};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::Catalog;
 use alluvium_executor::engine::Engine;
-use alluvium_planner::binder::{VariableScope, Variables};
+use alluvium_planner::binder::{Bound, VariableScope, Variables};
 use alluvium_planner::dependencies::PlanDependencies;
 use alluvium_planner::plan::OutputColumn;
 use alluvium_planner::table_sizes::TableSizes;
@@ -118,6 +118,18 @@ impl Runner {
         variables: Option<&Variables>,
         unchecked: bool,
     ) -> Result<CachedPlan> {
+        let bind = if unchecked { alluvium_planner::bind_without_policies } else { alluvium_planner::bind };
+        self.make_generic_plan(&parsed.source, hints, variables, &mut |context| bind(dml_of(parsed)?, context))
+    }
+
+    /// Plans the statement that `bind` returns, and records what both steps depend on.
+    pub(super) fn make_generic_plan(
+        &self,
+        source: &str,
+        hints: &[Option<DataType>],
+        variables: Option<&Variables>,
+        bind: &mut dyn FnMut(&PlanContext<'_>) -> Result<Bound>,
+    ) -> Result<CachedPlan> {
         let catalog = self.repaired_catalog()?;
         let environment = self.context.environment();
         let sizes = TableSizes::new(self.transaction.clone());
@@ -129,7 +141,7 @@ impl Runner {
             eval: Arc::clone(&eval).into(),
             parameter_hints: hints,
             variables: variables.map_or(VariableScope::None, VariableScope::Parameters),
-            source: &parsed.source,
+            source,
             row_estimate: Some(&|table| sizes.rows(table)),
             cache_pages: Some(self.context.server.store.cache_pages()),
             other_engine: self.other_engine(&engine),
@@ -138,8 +150,7 @@ impl Runner {
         };
         let held_bytes = alluvium_base::memory::held_bytes();
         let (made, reads) = self.context.statement.observed(|| -> Result<_> {
-            let bind = if unchecked { alluvium_planner::bind_without_policies } else { alluvium_planner::bind };
-            let bound = bind(dml_of(parsed)?, &context)?;
+            let bound = bind(&context)?;
             let again = (!bound.parameters.is_empty()).then(|| bound.clone());
             Ok((alluvium_planner::plan_bound(bound, &context)?, again))
         });
@@ -160,6 +171,21 @@ impl Runner {
         generic: &CachedPlan,
         plan: impl FnOnce(&PlanContext<'_>) -> Result<PlannedStatement>,
     ) -> Result<CachedPlan> {
+        let held_bytes = alluvium_base::memory::held_bytes();
+        let planned = self.in_context_of(generic, prepared.source(), plan)?;
+        let mut variant = CachedPlan::new(planned, generic.dependencies.clone(), &self.context.eval_context())?;
+        variant.custom = true;
+        variant.bytes = alluvium_base::memory::held_bytes().saturating_sub(held_bytes);
+        Ok(variant)
+    }
+
+    /// Calls `work` with a context like the one in which a valid plan was made.
+    pub(super) fn in_context_of<T>(
+        &self,
+        generic: &CachedPlan,
+        source: &str,
+        work: impl FnOnce(&PlanContext<'_>) -> Result<T>,
+    ) -> Result<T> {
         let sizes = TableSizes::new(self.transaction.clone());
         let engine = self.context.server.engine.clone();
         let eval = self.context.eval_context();
@@ -169,18 +195,14 @@ impl Runner {
             eval: Arc::clone(&eval).into(),
             parameter_hints: &[],
             variables: Default::default(),
-            source: prepared.source(),
+            source,
             row_estimate: Some(&|table| sizes.rows(table)),
             cache_pages: Some(self.context.server.store.cache_pages()),
             other_engine: self.other_engine(&engine),
             scans: self.scan_methods(),
             operators: self.operator_methods(),
         };
-        let held_bytes = alluvium_base::memory::held_bytes();
-        let mut variant = CachedPlan::new(plan(&context)?, generic.dependencies.clone(), &eval)?;
-        variant.custom = true;
-        variant.bytes = alluvium_base::memory::held_bytes().saturating_sub(held_bytes);
-        Ok(variant)
+        work(&context)
     }
 
     /// Chooses the plan for these parameter values and the current catalog. Returns `None` if the statement's result
@@ -200,7 +222,7 @@ impl Runner {
                 let hints: Vec<_> = prepared.parameters.iter().copied().map(Some).collect();
                 let plan =
                     Arc::new(self.make_plan_as(parsed, &hints, prepared.variables.as_deref(), prepared.unchecked)?);
-                if plan.columns().as_deref().map(shape) != prepared.columns.as_deref().map(shape) {
+                if !have_same_description(plan.columns().as_deref(), prepared.columns.as_deref()) {
                     return Ok(None);
                 }
                 prepared.keep_plan(plan.clone());
@@ -218,13 +240,26 @@ impl Runner {
 
     /// Chooses the plan to run and locks its tables. Returns `None` if the types of the result have changed.
     pub(crate) fn locked_plan_if_same(&self, prepared: &Prepared, values: &[Datum]) -> Result<Option<Arc<CachedPlan>>> {
+        assert!(!prepared.is_template, "a template has no plan without an instance: {}", prepared.text());
+        let locked = self.lock_chosen_plan(prepared, values, |catalog| self.choose_plan(prepared, values, catalog))?;
+        locked.map(|(plan, catalog)| self.plan_for_snapshot(prepared, plan, &catalog)).transpose()
+    }
+
+    /// Checks the privileges of the plan that `choose` returns, and locks its tables. Returns the plan with the catalog
+    /// that was still current after the locking.
+    pub(super) fn lock_chosen_plan(
+        &self,
+        prepared: &Prepared,
+        values: &[Datum],
+        choose: impl Fn(&Arc<Catalog>) -> Result<Option<Arc<CachedPlan>>>,
+    ) -> Result<Option<(Arc<CachedPlan>, Arc<Catalog>)>> {
         let transaction = &self.transaction;
         self.context.pin_catalog(transaction)?;
         let read_only = transaction.options().read_only;
         loop {
             let version = self.context.server.store.catalog_version();
             let catalog = self.repaired_catalog()?;
-            let Some(plan) = self.choose_plan(prepared, values, &catalog)? else { return Ok(None) };
+            let Some(plan) = choose(&catalog)? else { return Ok(None) };
             if read_only && plan.planned.writes && !writes_only_temporary(&plan.planned, &catalog) {
                 let message = format!("cannot execute {} in a read-only transaction", plan.tag());
                 return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
@@ -252,7 +287,7 @@ impl Runner {
             }
             if self.context.server.store.catalog_version() == version || Arc::ptr_eq(&self.context.catalog()?, &catalog)
             {
-                return self.plan_for_snapshot(prepared, plan, &catalog).map(Some);
+                return Ok(Some((plan, catalog)));
             }
         }
     }
@@ -307,19 +342,24 @@ fn parse_internal(text: &str) -> Result<ParsedStatement> {
     alluvium_syntax::parse(text)?.pop().ok_or_else(|| SqlError::internal("an internal statement is empty"))
 }
 
+/// Returns whether two results have the same column names and types.
+pub(crate) fn have_same_description(left: Option<&[OutputColumn]>, right: Option<&[OutputColumn]>) -> bool {
+    left.map(shape) == right.map(shape)
+}
+
 /// The column names and types as described to the client.
 fn shape(columns: &[OutputColumn]) -> Vec<(&str, DataType)> {
     columns.iter().map(|column| (column.name.as_str(), column.data_type)).collect()
 }
 
-/// Puts a statement into the plan cache if it has been seen before.
+/// Puts a statement into the plan cache if it has been seen before. Returns whether it has done so.
 pub(crate) fn keep_known(
     context: &SessionContext,
     text: &str,
     types: &[u32],
     internal: bool,
     prepared: &Arc<Prepared>,
-) {
+) -> bool {
     let always_the_same = match (&prepared.dependencies, &prepared.parsed) {
         (Some(dependencies), _) => dependencies.may_be_shared() && !context.has_changed_catalog(),
         (None, Some(parsed)) => matches!(
@@ -335,9 +375,11 @@ pub(crate) fn keep_known(
     let environment = context.environment();
     let key = KeyRef { text, types, internal, environment: &environment };
     let plans = &context.server.plans;
-    if always_the_same && plans.comes_again(key) {
+    let is_kept = always_the_same && plans.comes_again(key);
+    if is_kept {
         plans.insert(key, prepared.clone());
     }
+    is_kept
 }
 
 /// Whether all rows that a statement writes or locks are in temporary tables, as a read-only transaction requires.

@@ -23,6 +23,15 @@ const LONG_RATIO: f64 = 400.0;
 /// Costs within this factor count as equal.
 const COST_TOLERANCE: f64 = 1.1;
 
+fn planning_cost(plan: &CachedPlan) -> f64 {
+    PLANNING_COST * (plan.planned.tables.len() + 1) as f64
+}
+
+/// Returns the cost up to which a kept plan is as good as making and running a custom plan.
+pub(super) fn highest_sufficient_cost(custom: &CachedPlan) -> f64 {
+    custom.cost() * COST_TOLERANCE + planning_cost(custom)
+}
+
 enum Lookup {
     Known(Choice),
     New(ValueClass),
@@ -65,13 +74,6 @@ impl CachedPlan {
             Choice::Custom => None,
         }
     }
-
-    /// Whether this generic plan, or a variant of it, can run with these values without planning.
-    pub(crate) fn is_ready_for(&self, values: &[Datum], context: &Arc<SessionContext>) -> bool {
-        self.variants.as_ref().is_none_or(|variants| {
-            matches!(variants.look_up(values, context), Lookup::Known(Choice::Generic | Choice::Class(_)))
-        })
-    }
 }
 
 impl Runner {
@@ -94,18 +96,6 @@ impl Runner {
         variants.set_last(&choice);
         Ok(plan)
     }
-
-    /// Creates a plan for the class to which these parameter values belong, if the class is new. The statement is not
-    /// run.
-    pub(crate) fn prepare_class(&self, prepared: &Prepared, generic: &CachedPlan, values: &[Datum]) -> Result<()> {
-        if let Some(variants) = &generic.variants
-            && let Lookup::New(class) = variants.look_up(values, &self.context)
-        {
-            let planning = Planning { runner: self, prepared, generic, variants, values };
-            self.context.without_notices(|| planning.add_class(class))?;
-        }
-        Ok(())
-    }
 }
 
 /// The state for planning alternatives to the generic plan, for the parameter values of one execution.
@@ -127,25 +117,19 @@ impl Planning<'_> {
     /// Decides which plan a class of parameter values uses from now on. Also returns the custom plan that was made for
     /// the decision.
     fn add_class(&self, class: ValueClass) -> Result<(Choice, Arc<CachedPlan>)> {
-        let Variants { bound, classifier, classes, .. } = self.variants;
+        let Variants { bound, classifier, .. } = self.variants;
         let custom = self.custom_plan()?;
-        let planning_cost = PLANNING_COST * (custom.planned.tables.len() + 1) as f64;
-        let suffices = |plan: &CachedPlan| plan.cost() <= custom.cost() * COST_TOLERANCE + planning_cost;
+        let suffices = |plan: &CachedPlan| plan.cost() <= highest_sufficient_cost(&custom);
         let choice = if classifier.is_trivial() {
             if suffices(self.generic) { Choice::Generic } else { Choice::Custom }
-        } else if custom.cost() > LONG_RATIO * planning_cost {
+        } else if custom.cost() > LONG_RATIO * planning_cost(&custom) {
             Choice::Custom
         } else {
             let plan = self.plan(|context| plan_for_class(bound, classifier, &class, self.values, context))?;
             self.runner.context.server.plans.note_plan(plan.bytes);
             if suffices(&plan) { Choice::Class(plan) } else { Choice::Custom }
         };
-        // Other sessions may have added classes meanwhile.
-        for slot in classes.iter() {
-            if slot.get_or_init(|| Box::new((class.clone(), choice.clone()))).0 == class {
-                break;
-            }
-        }
+        self.variants.add(&class, &choice);
         Ok((choice, custom))
     }
 

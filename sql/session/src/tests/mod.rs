@@ -12,6 +12,7 @@ mod plan_variants;
 mod planning_effort;
 mod services;
 mod statement_statistics;
+mod templates;
 mod usage;
 mod window_memory;
 

@@ -18,6 +18,7 @@ mod unsupported;
 mod utility;
 
 use alluvium_base::error::Result;
+pub(crate) use name::negated;
 pub use plpgsql::parse_plpgsql;
 pub use statement::parse;
 

@@ -175,7 +175,7 @@ impl Parser<'_> {
 }
 
 /// The negative of a constant, if it is a number.
-pub(super) fn negated(literal: &Literal) -> Option<Literal> {
+pub(crate) fn negated(literal: &Literal) -> Option<Literal> {
     let text = match literal {
         Literal::Integer(i64::MIN) => i64::MIN.unsigned_abs().to_string(),
         Literal::Integer(value) => return Some(Literal::Integer(-value)),

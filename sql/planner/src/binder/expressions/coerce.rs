@@ -156,6 +156,7 @@ impl Binder<'_> {
     /// The value of a string literal. Plans are shared between roles, so USAGE on the schema of a regclass literal is checked
     /// when the plan runs. Stored definitions need none: their names were resolved for the role that created them.
     fn literal_value(&mut self, text: &str, data_type: DataType) -> Result<Datum> {
+        self.note_reading(text, data_type);
         if let Some(value) = self.record_constant(text, data_type)? {
             return Ok(value);
         }

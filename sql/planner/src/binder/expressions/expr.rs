@@ -76,7 +76,10 @@ impl Binder<'_> {
     fn expr_inner(&mut self, expr: &Expr, scope: &Scope<'_>) -> Result<Scalar> {
         let pos = expr.pos;
         let bound = match &expr.kind {
-            ExprKind::Literal(literal) => self.literal(literal).inspect(|scalar| self.record_string(pos, scalar)),
+            ExprKind::Literal(literal) => self.literal(literal).inspect(|scalar| {
+                self.record_string(pos, scalar);
+                self.note_literal(expr, scalar);
+            }),
             ExprKind::Parameter(number) => self.parameter(*number as usize),
             ExprKind::Column(column) => self
                 .column_ref(column, scope)
@@ -467,6 +470,7 @@ impl Binder<'_> {
                     let item = self.coerce_common(item, common, "IN")?;
                     coerced.push(self.coerce_common(item, compared, "IN")?);
                 }
+                self.note_set(list);
                 return Ok(Scalar::InList { expr: Box::new(left), list: coerced, negated });
             }
         }
@@ -590,7 +594,7 @@ impl Binder<'_> {
             Literal::String(text) => {
                 let text = alluvium_types::SqlString::shared(text);
                 // A stored definition, and the body of a function that is being inlined, may be another role's.
-                if !self.in_stored() && !self.is_inlining() {
+                if !self.in_stored() && !self.is_inlining() && self.literal_uses.is_none() {
                     self.written_strings.add(&text);
                 }
                 Ok(Scalar::Literal { value: Datum::Text(text), data_type: DataType::UNKNOWN })

@@ -1,0 +1,116 @@
+//! [`LiteralParameters`]: the values of parameters, computed from the literals of a statement.
+//!
+//! The binder folds `5::numeric` or `to_tsquery('english', 'cat')` to a constant. Over parameters, such an expression would
+//! run for each row. It therefore becomes a further parameter, which is computed before the statement starts.
+
+use alluvium_syntax::Shape;
+use alluvium_syntax::ast::Literal;
+use alluvium_types::functions::{EvalContext, Intrinsic, Volatility};
+use alluvium_types::{BaseType, DataType, Datum, cast, text};
+use hashbrown::HashMap;
+
+use super::{for_each_part, is_parameter};
+use crate::binder::Bound;
+use crate::logical::scalar::Scalar;
+use crate::statistics::known_values::{KnownValues, is_callable};
+
+/// The way in which the binder reads a literal.
+#[derive(Clone, Copy)]
+pub(super) struct Reading {
+    /// The number of the literal in its shape.
+    pub literal: usize,
+    pub is_negated: bool,
+    pub is_string: bool,
+    pub data_type: DataType,
+}
+
+impl Reading {
+    fn read(&self, shape: &Shape<'_>, eval: &EvalContext) -> Option<Datum> {
+        match shape.value(self.literal, self.is_negated)? {
+            // The shape fixes the type of an integer, except that a minus sign makes 2147483648 narrower.
+            Literal::Integer(number) => match i32::try_from(number) {
+                Ok(number) => (self.data_type == DataType::INT4).then_some(Datum::Int4(number)),
+                Err(_) => (self.data_type == DataType::INT8).then_some(Datum::Int8(number)),
+            },
+            Literal::Numeric(written) | Literal::String(written) => text::parse(&written, self.data_type, eval).ok(),
+            _ => None,
+        }
+    }
+}
+
+/// The definitions of the parameters that stand for the literals of a shape.
+pub struct LiteralParameters {
+    /// The first parameters, one for each replaced literal.
+    readings: Vec<Reading>,
+    /// The further parameters. Each is one call or cast of constants and earlier parameters.
+    computed: Vec<Scalar>,
+}
+
+impl LiteralParameters {
+    /// Replaces the expressions of `bound` that the binder would have folded by further parameters.
+    pub(super) fn new(readings: Vec<Reading>, bound: &mut Bound) -> Self {
+        let mut computed: Vec<Scalar> = Vec::new();
+        // The positions in `computed` by the last parameter among their operands. Copies of an expression must stay equal.
+        let mut by_operand: HashMap<usize, Vec<usize>> = HashMap::new();
+        for_each_part(&mut bound.query.rel, &mut |part| {
+            if !would_be_folded(part) {
+                return;
+            }
+            let mut last = 0;
+            part.for_each_child(&mut |operand| {
+                if let Scalar::Parameter { index, .. } = operand {
+                    last = *index;
+                }
+            });
+            let data_type = part.data_type();
+            let similar = by_operand.entry(last).or_default();
+            let known = similar.iter().copied().find(|at| computed[*at].same(part));
+            let position = known.unwrap_or(computed.len());
+            if known.is_none() {
+                similar.push(position);
+                computed.push(part.clone());
+                bound.parameters.push(data_type);
+            }
+            *part = Scalar::Parameter { index: readings.len() + position, data_type };
+        });
+        Self { readings, computed }
+    }
+
+    /// Returns the values of the parameters for a statement of the shape. Returns `None` if a value fails or is NULL.
+    /// The statement must then be bound as it is written, which gives an error its position and simplifies a NULL.
+    pub fn values(&self, shape: &Shape<'_>, eval: &EvalContext) -> Option<Vec<Datum>> {
+        let mut values = Vec::with_capacity(self.readings.len() + self.computed.len());
+        for reading in &self.readings {
+            values.push(reading.read(shape, eval)?);
+        }
+        if !self.computed.is_empty() {
+            let eval = &eval.without_code();
+            for scalar in &self.computed {
+                if matches!(scalar, Scalar::Call { function, .. } if !function.is_quick()) {
+                    alluvium_base::supervision::announce_long_work();
+                }
+                values.push(KnownValues { eval, parameters: &values }.of(scalar)?);
+            }
+        }
+        (!values.iter().any(Datum::is_null)).then_some(values)
+    }
+}
+
+/// Returns whether a node has a parameter as an operand, and would be a constant with a literal in that place.
+fn would_be_folded(scalar: &Scalar) -> bool {
+    let operands = match scalar {
+        // The planner looks through a sort key at the value that it orders.
+        Scalar::Call { function, .. } if function.intrinsic() == Some(Intrinsic::SortKey) => return false,
+        Scalar::Call { function, args, .. }
+            if is_callable(function) && function.volatility() == Volatility::Immutable =>
+        {
+            args.as_slice()
+        }
+        Scalar::Cast { expr, to, .. } if cast::is_immutable(expr.data_type(), *to) => std::slice::from_ref(&**expr),
+        _ => return false,
+    };
+    // The type of a parameter does not describe the fields of a row.
+    scalar.data_type().base != BaseType::Record
+        && operands.iter().any(is_parameter)
+        && operands.iter().all(|operand| is_parameter(operand) || matches!(operand, Scalar::Literal { .. }))
+}

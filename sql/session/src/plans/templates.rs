@@ -1,0 +1,106 @@
+//! [`Template`]: the plans that statements of one shape share, although their literals differ.
+//!
+//! A template has parameters in place of some literals. The others are *fixed*: the binder or the planner has used their
+//! values, so the template serves only statements that repeat them. A shape can therefore have several templates.
+//!
+//! A template is never planned again. If it has no valid plan for a statement, the statement is planned as it is written.
+//! `sql/session/src/runner/templates.rs` makes templates from such statements.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+
+use alluvium_catalog::Catalog;
+use alluvium_monitoring::statement_statistics::Shaped;
+use alluvium_planner::ValueClass;
+use alluvium_planner::dependencies::PlanEnvironment;
+use alluvium_planner::literals::LiteralParameters;
+use alluvium_syntax::Shape;
+use alluvium_types::Datum;
+use alluvium_types::functions::EvalContext;
+
+use super::prepared::{CachedPlan, Prepared};
+use super::variants::{Choice, MAX_CLASSES};
+
+/// The maximum number of templates of one shape.
+pub(crate) const MAX_TEMPLATES: usize = 8;
+
+/// The entry of a shape in the plan cache.
+#[derive(Default)]
+pub(crate) struct Templates {
+    /// The templates, oldest first.
+    pub list: Vec<Arc<Template>>,
+    /// Whether the last attempt to add a template has failed.
+    pub has_failed: bool,
+    /// The number of statements that no template has served since that attempt.
+    pub misses: AtomicU32,
+}
+
+/// The plans for the statements of a shape that agree in its fixed literals.
+pub(crate) struct Template {
+    /// The statement as portals see it. It declares no parameters, and its text has no literals. It must not be planned,
+    /// because its syntax tree has the literals of the statement from which the template was made.
+    pub prepared: Arc<Prepared>,
+    /// The plan for all values, unless it has variants.
+    pub generic: Arc<CachedPlan>,
+    pub parameters: LiteralParameters,
+    /// The number and the spelling of each fixed literal.
+    pub fixed: Vec<(usize, Box<str>)>,
+    /// The length of the statement from which the template was made.
+    pub text_bytes: usize,
+    /// Whether the sizes of the tables have changed too much for the plans.
+    pub is_outgrown: AtomicBool,
+}
+
+/// The result of looking for the plan for some values.
+pub(crate) enum PlanForValues {
+    Ready(Arc<CachedPlan>),
+    /// The values are the first of their class.
+    NewClass(ValueClass),
+    /// The values need a plan of their own.
+    Unsuited,
+}
+
+impl Template {
+    /// Returns whether the template may be used in this environment and this catalog.
+    pub fn holds(&self, environment: &Arc<PlanEnvironment>, catalog: &Arc<Catalog>) -> bool {
+        !self.is_outgrown.load(Ordering::Relaxed) && self.generic.holds(environment, catalog)
+    }
+
+    /// Returns whether a statement of the template's shape has its fixed literals.
+    pub fn matches(&self, shape: &Shape<'_>) -> bool {
+        self.fixed.iter().all(|(literal, spelling)| shape.spelling(*literal) == &**spelling)
+    }
+
+    /// Looks for the plan for these values of the parameters.
+    pub fn plan_for(&self, values: &[Datum], eval: &EvalContext) -> PlanForValues {
+        let Some(variants) = &self.generic.variants else { return PlanForValues::Ready(self.generic.clone()) };
+        let class = variants.classifier.classify(values, eval);
+        match variants.classes().find(|(known, _)| *known == class) {
+            Some((_, Choice::Generic)) => PlanForValues::Ready(self.generic.clone()),
+            Some((_, Choice::Class(plan))) => PlanForValues::Ready(plan.clone()),
+            None if variants.classes().count() < MAX_CLASSES => PlanForValues::NewClass(class),
+            Some((_, Choice::Custom)) | None => PlanForValues::Unsuited,
+        }
+    }
+}
+
+/// A client's statement that a template serves.
+pub(crate) struct Instance {
+    pub template: Arc<Template>,
+    pub plan: Arc<CachedPlan>,
+    /// The values of the plan's parameters.
+    pub values: Arc<[Datum]>,
+    /// The query string as the client has sent it.
+    pub source: Box<str>,
+    /// The place of the statement in `source`.
+    pub range: std::ops::Range<usize>,
+    /// The statement's identity in the statistics, if the lengths of its lists may differ from the template's.
+    pub own_shaped: Option<Shaped>,
+}
+
+impl Instance {
+    /// Returns the statement as the client has written it.
+    pub fn text(&self) -> &str {
+        &self.source[self.range.clone()]
+    }
+}

@@ -1,0 +1,249 @@
+//! The making of templates, from statements that have just been planned as they are written.
+//!
+//! The planner checks that parameters preserve a statement's meaning ([`alluvium_planner::literals`]). This module checks that
+//! they preserve its plan: a plan with parameters is kept only if it agrees with the plan of the written statement. That
+//! check is repeated for each class of values. If either check fails, a bisection finds the literals that must stay fixed.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use alluvium_base::error::{Result, SqlError};
+use alluvium_planner::literals::{Example, Parameterized};
+use alluvium_planner::plan::{BULK_COST, Node};
+use alluvium_planner::{CLASS_RATIO, ValueClass, fingerprint, plan_for_class};
+use alluvium_syntax::Shape;
+use alluvium_syntax::ast::ParsedStatement;
+use alluvium_types::Datum;
+
+use super::Runner;
+use super::variants::highest_sufficient_cost;
+use crate::plans::cache::{KeyRef, MAX_TEXT_BYTES};
+use crate::plans::kinds::dml_of;
+use crate::plans::prepared::{CachedPlan, Prepared};
+use crate::plans::templates::{Instance, MAX_TEMPLATES, PlanForValues, Template, Templates};
+use crate::plans::variants::Choice;
+
+/// The maximum number of sets of literals that are tried as parameters for one template.
+const MAX_TRIALS: usize = 24;
+/// The number of misses after which a shape gets another attempt, because its earlier examples may have been untypical.
+const MISSES_BETWEEN_ATTEMPTS: u32 = 1024;
+/// The highest cost of a statement that gets a template. Other values of its class then stay below the cost from which
+/// the columnar engine is considered.
+const MAX_COST: f64 = BULK_COST / CLASS_RATIO;
+/// The maximum memory of a plan whose statement gets a template.
+const MAX_PLAN_BYTES: usize = 4 << 20;
+/// The factor by which the padding of a list may raise the cost of a plan.
+const PADDING_TOLERANCE: f64 = 1.25;
+
+/// A statement and the plan that was made for its literals.
+struct Written<'a> {
+    prepared: &'a Prepared,
+    shape: &'a Shape<'a>,
+    plan: &'a CachedPlan,
+}
+
+impl Written<'_> {
+    /// Returns whether a plan with parameters has the same result columns and operators, no further locks, and about the
+    /// same cost.
+    fn agrees_with(&self, plan: &CachedPlan) -> bool {
+        let own = &self.plan.planned;
+        let other = &plan.planned;
+        let tolerance = if self.shape.long_lists().is_empty() { 1.0 } else { PADDING_TOLERANCE };
+        let highest_cost = (highest_sufficient_cost(self.plan) + subquery_cost(self.plan)) * tolerance;
+        // Partitions may differ greatly in size, and a class does not tell which of them its values choose.
+        let is_cheap = other.partitions.is_empty() && plan.cost() + subquery_cost(plan) <= highest_cost;
+        (plan.small || is_cheap)
+            && own.plan.columns == other.plan.columns
+            && fingerprint(&own.plan, 0) == fingerprint(&other.plan, 0)
+            && other.tables.iter().all(|lock| own.tables.contains(lock))
+    }
+}
+
+/// Returns the cost of running each subquery once. The cost of a plan need not include its subqueries.
+fn subquery_cost(plan: &CachedPlan) -> f64 {
+    let mut cost = 0.0;
+    plan.planned.plan.for_each_node(&mut |part| part.for_each_subplan(&mut |subplan| cost += subplan.total_cost));
+    cost
+}
+
+/// Returns whether a plan is so short that sharing it saves a noticeable part of a statement's time.
+fn is_worth_sharing(plan: &CachedPlan) -> bool {
+    let mut is_columnar = false;
+    plan.planned.plan.for_each_node(&mut |part| is_columnar |= matches!(part.node, Node::Columnar { .. }));
+    !is_columnar && plan.cost() + subquery_cost(plan) <= MAX_COST && plan.bytes <= MAX_PLAN_BYTES
+}
+
+impl Runner {
+    /// Lets later statements share the plan of a statement that has just been prepared, if its shape has been seen before.
+    pub(crate) fn keep_template(&self, prepared: &Prepared, shape: &Shape<'_>) -> Result<()> {
+        let Some(plan) = prepared.plans.lock().first().cloned() else { return Ok(()) };
+        if self.context.has_changed_catalog() || !prepared.may_be_shared() || !is_worth_sharing(&plan) {
+            return Ok(());
+        }
+        let written = Written { prepared, shape, plan: &plan };
+        let catalog = self.context.catalog()?;
+        let environment = self.context.environment_in(&catalog);
+        // A plan for a past state of the database never holds, and neither would its template.
+        if catalog.is_past() || !plan.holds(&environment, &catalog) {
+            return Ok(());
+        }
+        let key = KeyRef::of_shape(shape, &environment);
+        let cache = &self.context.server.plans;
+        let known = cache.templates(key).filter(|known| known.list.iter().all(|own| own.holds(&environment, &catalog)));
+        let is_due = match &known {
+            Some(known) => !self.serves(known, &written) && self.is_attempt_due(known, key, shape),
+            None => cache.shape_comes_again(key, &[]),
+        };
+        if is_due {
+            let template = self.context.unless_notifying(|| self.make_template(&written));
+            let mut list = known.map_or_else(Vec::new, |known| known.list.clone());
+            let has_failed = template.is_none();
+            if let Some(template) = template {
+                list.truncate(MAX_TEMPLATES - 1);
+                list.push(Arc::new(template));
+            }
+            cache.insert_templates(key, Templates { list, has_failed, ..Templates::default() });
+        }
+        Ok(())
+    }
+
+    /// Returns whether a known template has a plan for the statement, after adding one if its values are of a new class.
+    fn serves(&self, known: &Templates, written: &Written<'_>) -> bool {
+        let eval = self.context.eval_context();
+        let serves = |template: &Template| {
+            let values = template.parameters.values(written.shape, &eval)?;
+            self.provide_plan(template, &values, written)
+        };
+        let mut matching = known.list.iter().filter(|template| template.matches(written.shape));
+        matching.any(|template| self.context.unless_notifying(|| serves(template)).is_some())
+    }
+
+    /// Counts a miss, and returns whether a further template is worth an attempt. It is if the literals that will probably
+    /// stay fixed have had the same values before.
+    fn is_attempt_due(&self, known: &Templates, key: KeyRef<'_>, shape: &Shape<'_>) -> bool {
+        if known.misses.fetch_add(1, Ordering::Relaxed) == MISSES_BETWEEN_ATTEMPTS {
+            return true;
+        }
+        let has_room = !known.has_failed && known.list.len() < MAX_TEMPLATES;
+        known.list.last().filter(|_| has_room).is_some_and(|newest| {
+            let fixed: Vec<_> = newest.fixed.iter().map(|(literal, _)| shape.spelling(*literal)).collect();
+            self.context.server.plans.shape_comes_again(key, &fixed)
+        })
+    }
+
+    /// Makes a template with as many parameters as the trials find. An error only means that there is no template.
+    fn make_template(&self, written: &Written<'_>) -> Option<Template> {
+        let text = written.shape.padded_text();
+        // Padding repeats the last item of a list, which may be much longer than the others.
+        if text.len() > MAX_TEXT_BYTES * 3 / 2 {
+            return None;
+        }
+        let shape = alluvium_syntax::shape(&text).filter(|padded| padded.key() == written.shape.key())?;
+        let parsed = alluvium_syntax::parse(&text).ok()?.pop()?;
+        let statement = dml_of(&parsed).ok()?;
+        let bound = self.in_context_of(written.plan, &text, |context| Ok(Example::bind(statement, &shape, context)));
+        let example = bound.ok()??;
+        let candidates = example.candidates();
+        let mut pending = vec![candidates.as_slice()];
+        let mut accepted = BTreeSet::new();
+        let mut best = None;
+        for _ in 0..MAX_TRIALS {
+            let Some(group) = pending.pop().filter(|group| !group.is_empty()) else { break };
+            alluvium_base::supervision::poll().ok()?;
+            let tried = accepted.iter().chain(group).copied().collect();
+            if let Some(template) = self.try_template(&parsed, &example, &tried, written) {
+                accepted = tried;
+                best = Some(template);
+            } else if group.len() > 1 {
+                // The second half is tried first, because literals vary more often in conditions than in a select list.
+                let (first, second) = group.split_at(group.len() / 2);
+                pending.extend([first, second]);
+            }
+        }
+        best
+    }
+
+    /// Makes the template in which these literals are parameters, if that changes neither the meaning nor the plan.
+    fn try_template(
+        &self,
+        parsed: &ParsedStatement,
+        example: &Example<'_>,
+        literals: &BTreeSet<usize>,
+        written: &Written<'_>,
+    ) -> Option<Template> {
+        let mut found = None;
+        let generic = self.make_generic_plan(&parsed.source, &[], None, &mut |context| {
+            let Parameterized { bound, parameters, values, may_match_index } = example
+                .with_parameters(literals, context)
+                .ok_or_else(|| SqlError::unsupported("a parameter in place of this literal"))?;
+            found = Some((parameters, values, may_match_index));
+            Ok(bound)
+        });
+        let generic = Arc::new(generic.ok()?);
+        let (parameters, values, may_match_index) = found?;
+        if may_match_index && !generic.small || generic.variants.is_none() && !written.agrees_with(&generic) {
+            return None;
+        }
+        let text_bytes = parsed.text.len();
+        let shaped = written.prepared.shaped().clone();
+        let text = shaped.text.to_string();
+        let parsed = ParsedStatement { ast: parsed.ast.clone(), text, source: shaped.text.clone(), ..*parsed };
+        let prepared = Prepared {
+            columns: written.prepared.columns.clone(),
+            dependencies: Some(generic.dependencies.clone()),
+            shaped: shaped.into(),
+            is_template: true,
+            ..Prepared::new(Some(parsed))
+        };
+        prepared.keep_plan(generic.clone());
+        let fixed = (0..written.shape.literal_count()).filter(|literal| !literals.contains(literal));
+        let fixed = fixed.map(|literal| (literal, written.shape.spelling(literal).into())).collect();
+        let is_outgrown = AtomicBool::new(false);
+        let template = Template { prepared: Arc::new(prepared), generic, parameters, fixed, text_bytes, is_outgrown };
+        self.provide_plan(&template, &values, written).map(|_| template)
+    }
+
+    /// Returns the template's plan for the values of the written statement. The plan is made if their class is new.
+    fn provide_plan(&self, template: &Template, values: &[Datum], written: &Written<'_>) -> Option<Arc<CachedPlan>> {
+        match template.plan_for(values, &self.context.eval_context()) {
+            PlanForValues::Ready(plan) => Some(plan),
+            PlanForValues::NewClass(class) => self.add_template_class(template, &class, values, written),
+            PlanForValues::Unsuited => None,
+        }
+    }
+
+    fn add_template_class(
+        &self,
+        template: &Template,
+        class: &ValueClass,
+        values: &[Datum],
+        written: &Written<'_>,
+    ) -> Option<Arc<CachedPlan>> {
+        let variants = template.generic.variants.as_ref().expect("only a plan with variants has classes");
+        let plan = self.make_variant(&template.prepared, &template.generic, |context| {
+            plan_for_class(&variants.bound, &variants.classifier, class, values, context)
+        });
+        let plan = plan.ok()?;
+        self.context.server.plans.note_plan(plan.bytes);
+        let plan = written.agrees_with(&plan).then(|| Arc::new(plan));
+        variants.add(class, &plan.clone().map_or(Choice::Custom, Choice::Class));
+        plan
+    }
+
+    /// Checks the privileges of a statement that a template serves, and locks its tables. Returns false if the plan is no
+    /// longer valid, or does not suit the transaction's snapshot.
+    pub(crate) fn lock_instance(&self, instance: &Instance) -> Result<bool> {
+        let Instance { template, plan, values, .. } = instance;
+        if !template.generic.still_fits_sizes(&*self.transaction) {
+            template.is_outgrown.store(true, Ordering::Relaxed);
+        }
+        let locked = self.lock_chosen_plan(&template.prepared, values, |catalog| {
+            Ok(template.holds(&self.context.environment_in(catalog), catalog).then(|| plan.clone()))
+        })?;
+        let Some((plan, catalog)) = locked else { return Ok(false) };
+        let catalogs = &self.context.server.catalogs;
+        let changes = &self.context.connection.changes;
+        Ok(plan.planned.adapt_to_snapshot(catalogs, &catalog, &*self.transaction, changes)?.is_none())
+    }
+}

@@ -1,0 +1,218 @@
+//! Statements that differ only in their literals share plans, and behave as if each had been planned by itself.
+
+use std::sync::atomic::Ordering;
+
+use alluvium_base::error::Result;
+
+use super::{connect, query, server};
+use crate::plans::templates::MAX_TEMPLATES;
+use crate::testing::Lines;
+use crate::{Fetched, SchedulingClass, Session};
+
+const SETUP: &str = "CREATE TYPE mood AS ENUM ('1', '2', '3'); CREATE DOMAIN small AS int CHECK (VALUE < 4);
+    CREATE TABLE t (id int PRIMARY KEY, a int, n numeric(8, 2), s varchar(6), d date, j jsonb);
+    INSERT INTO t SELECT i, i % 100, i, i || 'x', date '2020-01-01' + i, jsonb_build_object('1', i, '9', i)
+        FROM generate_series(1, 1000) i;
+    CREATE INDEX by_s ON t (s text_pattern_ops); CREATE INDEX high ON t (d) WHERE a > 97;
+    CREATE INDEX by_j ON t ((j ->> '9')); CREATE SEQUENCE q;
+    CREATE FUNCTION loud(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RAISE NOTICE ''called''; RETURN $1; END';
+    CREATE TABLE w (id bigint PRIMARY KEY, s varchar(3), n numeric(5, 1), k small, i interval day);
+    CREATE TABLE p (k int PRIMARY KEY) PARTITION BY RANGE (k); CREATE TABLE p1 PARTITION OF p FOR VALUES FROM (0) TO (3);
+    CREATE TABLE p2 PARTITION OF p DEFAULT; INSERT INTO p VALUES (1), (2), (3), (4); ANALYZE t";
+
+fn session() -> Session {
+    let mut session = connect(&server());
+    assert_eq!(query(&mut session, SETUP), "ANALYZE");
+    session
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Protocol {
+    Simple,
+    Extended,
+}
+
+/// Starts a statement in the unnamed portal as a connection does. Returns whether it was parsed.
+fn start(session: &mut Session, protocol: Protocol, text: &str) -> Result<bool> {
+    let is_known = match protocol {
+        Protocol::Simple => session.run_repeated(text)?.is_some(),
+        Protocol::Extended => session.prepare_known("", text, &[])?,
+    };
+    match protocol {
+        _ if is_known => {}
+        Protocol::Simple => _ = session.run_statement(session.parse_script(text)?.remove(0))?,
+        Protocol::Extended => session.prepare("", text, &[])?,
+    }
+    if let Protocol::Extended = protocol {
+        assert!(session.describe_statement("")?.parameters.is_empty());
+        session.bind("", "", &[], &[], &[])?;
+    }
+    assert_eq!(session.portal_text(""), text);
+    Ok(!is_known)
+}
+
+/// Runs the unnamed portal, and returns its rows and its tag.
+fn finish(session: &mut Session) -> Result<String> {
+    let mut lines = Lines::default();
+    let Fetched::Complete(tag) = session.fetch_simple(&mut lines)? else { panic!("the portal did not complete") };
+    session.end_statement_group()?;
+    lines.0.push(tag);
+    Ok(lines.0.join(" "))
+}
+
+/// Returns all that a client sees of a statement.
+fn answer(session: &mut Session, protocol: Protocol, text: &str) -> String {
+    let outcome = start(session, protocol, text).and_then(|_| Ok((session.describe_portal("")?, finish(session)?)));
+    let outcome = outcome.inspect_err(|_| session.statement_failed()).map_err(|error| error.fields().clone());
+    format!("{outcome:?} {:?}", session.take_notices())
+}
+
+fn plans_made(session: &Session) -> usize {
+    session.context().server.plans.plans_made.load(Ordering::Relaxed)
+}
+
+#[test]
+fn a_repeated_shape_is_neither_parsed_nor_planned() {
+    let mut session = session();
+    for (form, is_point) in [
+        ("SELECT a FROM t WHERE id IN (#, 7)", true),
+        ("SELECT s FROM t WHERE id BETWEEN #0 AND #5 ORDER BY 1", true),
+        ("SELECT n::numeric(9, 1) + #.5 FROM t WHERE id = '#'::int AND d > date '2019-01-#'", false),
+        ("SELECT id FROM t ORDER BY id LIMIT 5 OFFSET #", false),
+        ("SELECT u.s FROM t JOIN t u ON u.id = t.a WHERE t.id = #", true),
+        ("SELECT a + 1, count(*) FROM t WHERE id = # GROUP BY a + 1", false),
+        ("SELECT id FROM t WHERE j ->> '9' = '#'", false),
+        ("SELECT k FROM p WHERE k = #", false),
+        ("INSERT INTO t (id, s, n) VALUES (#00, '#', #.5), (-#, E'a', #)", false),
+        ("UPDATE t SET n = n + -# WHERE id = # RETURNING 'done'", false),
+        ("MERGE INTO t USING (VALUES (#)) v (id) ON t.id = v.id WHEN MATCHED THEN UPDATE SET n = #", false),
+        ("DELETE FROM t WHERE id IN (#00, -#)", false),
+    ] {
+        for number in 21..27 {
+            let text = form.replace('#', &number.to_string());
+            let protocol = [Protocol::Simple, Protocol::Extended][number % 2];
+            let before = plans_made(&session);
+            let was_parsed = start(&mut session, protocol, &text).unwrap();
+            let class = session.scheduling_class("");
+            finish(&mut session).unwrap();
+            let work = (was_parsed, plans_made(&session) - before);
+            match number {
+                21 => assert_eq!(work, (true, 1), "{text}"),
+                22 => {}
+                _ => {
+                    assert_eq!(work, (false, 0), "{text}");
+                    assert!(!is_point || class == SchedulingClass::Point, "{text}");
+                }
+            }
+        }
+    }
+}
+
+/// Statements in which `#` and `@` stand for two numbers.
+const TRICKY: &[&str] = &[
+    "SELECT #, -id, a FROM t WHERE id < 4 ORDER BY @, id",
+    "SELECT '#abc'::varchar(@), #.25::numeric(4, @)",
+    "SELECT a + #, count(*) FROM t WHERE id < 3 GROUP BY a + @ ORDER BY 1",
+    "SELECT a + # FROM t WHERE id < 3 GROUP BY ROLLUP (a, a + 3 * @) ORDER BY 1",
+    "SELECT DISTINCT ON (a % #) id FROM t WHERE id < 9 ORDER BY a % @, id",
+    "SELECT nextval('q') + # FROM t WHERE id < 3 ORDER BY nextval('q') + 3, id + @",
+    "SELECT -#, - -@, -(#), pg_typeof(-@), pg_typeof('#')",
+    "SELECT # / @, CASE WHEN # = 3 THEN 1 / @ END",
+    "SELECT # / @ + NULL",
+    "SELECT loud(#) + @ FROM t WHERE id < 4",
+    "SELECT interval '#' day, interval '@ hours', int4('#'), '@'::mood",
+    "SELECT '#'::small, '{@}'::small[], 'p#'::regclass",
+    "SELECT id FROM t WHERE id = '#' AND d > '2020-01-@'",
+    "SELECT '2020-01-02 #:00' BETWEEN d AND d + interval '@ hours' FROM t WHERE id = 1",
+    "SELECT id FROM t WHERE s LIKE '#@%' ORDER BY id",
+    "SELECT id FROM t WHERE # = @ AND id < 3 OR id = # ORDER BY id",
+    "SELECT id FROM t ORDER BY id LIMIT # - 1 OFFSET @ - 1",
+    "SELECT id FROM t WHERE id < 13 AND id NOT IN (#, 5, 6, 7, 8, 9, 10, 11, @) ORDER BY id",
+    "SELECT sum(a * #), sum(a * @) FROM t WHERE id IN (#, @)",
+    "SELECT sum(id) OVER (ORDER BY id ROWS # PRECEDING), lag(id, @) OVER (ORDER BY id) FROM t WHERE id < 5",
+    "SELECT '#' UNION SELECT @ ORDER BY 1",
+    "SELECT to_tsquery('english', substr('catthe', # + 1, 3)), '{\"1\": 5}'::jsonb ->> '@'",
+    "SELECT j -> '#', s COLLATE \"C\" < '@', ARRAY[#, @], ROW(#, '@') FROM t WHERE id = 2",
+    "SELECT k FROM p WHERE k = # OR k > @ ORDER BY k",
+    "INSERT INTO w VALUES (#@, 'a#', #.25, @, '#'), (-#@, '@', @, DEFAULT, NULL) RETURNING *",
+    "INSERT INTO w (id) VALUES (#) ON CONFLICT (id) DO UPDATE SET n = @ RETURNING *",
+    "WITH gone AS (DELETE FROM w WHERE id = #@ RETURNING id) SELECT id + @ FROM gone",
+];
+
+#[test]
+fn templates_change_nothing_that_a_client_sees() {
+    let pairs = "1 1,2 2,1 2,2 1,3 1,3 3,0 2,2 0,4 4,777 1,1 777,1.5 1,2147483649 1,2147483650 2,2147483648 1";
+    for protocol in [Protocol::Simple, Protocol::Extended] {
+        let mut cached = session();
+        let mut uncached = session();
+        query(&mut uncached, "SET plan_cache_mode = force_custom_plan");
+        let mut pairs: Vec<_> = pairs.split(',').filter_map(|pair| pair.split_once(' ')).collect();
+        // The example of a template has equal numbers in one order, and different numbers in the other.
+        if let Protocol::Extended = protocol {
+            pairs.rotate_left(2);
+        }
+        for form in TRICKY {
+            for (first, second) in &pairs {
+                let text = form.replace('#', first).replace('@', second);
+                assert_eq!(answer(&mut cached, protocol, &text), answer(&mut uncached, protocol, &text), "{text}");
+            }
+        }
+        let statistics = "SELECT query, queryid, calls, rows FROM pg_stat_statements WHERE query !~ '^SET' ORDER BY 1";
+        assert_eq!(query(&mut cached, statistics), query(&mut uncached, statistics));
+    }
+}
+
+#[test]
+fn values_that_match_an_index_get_it() {
+    for (form, matching, index) in [
+        ("SELECT id FROM t WHERE j ->> '#' = '5'", "9", "by_j"),
+        ("SELECT d FROM t WHERE a = # AND n > 0", "99", "high"),
+        ("SELECT id FROM t WHERE s LIKE replace('#77%', '1', '%') AND n > 0", "7", "by_s"),
+    ] {
+        let mut session = session();
+        let uses = format!("SELECT sum(calls) FROM alluvium_statement_plans WHERE plan ~ '{index}'");
+        for value in ["11", "12", "13", "14", matching] {
+            query(&mut session, &form.replace('#', value));
+        }
+        assert_eq!(query(&mut session, &uses), "1 SELECT 1", "{form}");
+    }
+}
+
+#[test]
+fn lists_of_similar_lengths_share_a_plan_but_not_their_statistics() {
+    let mut session = session();
+    for length in 17..=20 {
+        let items: Vec<_> = (1..=length).map(|item| item.to_string()).collect();
+        let text = format!("SELECT count(*) FROM t WHERE id IN ({})", items.join(", "));
+        assert_eq!(start(&mut session, Protocol::Simple, &text).unwrap(), length < 19);
+        assert_eq!(finish(&mut session).unwrap(), format!("{length} SELECT 1"));
+    }
+    let calls = "SELECT calls FROM pg_stat_statements WHERE query LIKE 'SELECT count%'";
+    assert_eq!(query(&mut session, calls), "1 1 1 1 SELECT 4");
+}
+
+#[test]
+fn a_shape_keeps_few_templates() {
+    let mut session = session();
+    let mut served = 0;
+    for length in 1..MAX_TEMPLATES + 4 {
+        for id in 1..=3 {
+            let text = format!("SELECT s::char({length}) FROM t WHERE id = {id}");
+            served += usize::from(!start(&mut session, Protocol::Simple, &text).unwrap());
+            finish(&mut session).unwrap();
+        }
+    }
+    assert_eq!(served, MAX_TEMPLATES);
+}
+
+#[test]
+fn a_portal_outlives_its_template() {
+    let mut session = session();
+    let mut other = connect(&session.context().server);
+    for id in 1..3 {
+        query(&mut session, &format!("SELECT a FROM t WHERE id = '{id}'"));
+    }
+    assert!(!start(&mut session, Protocol::Extended, "SELECT a FROM t WHERE id = '7'").unwrap());
+    assert_eq!(query(&mut other, "ALTER TABLE t ALTER id TYPE text USING id + 2"), "ALTER TABLE");
+    assert_eq!(finish(&mut session).unwrap(), "5 SELECT 1");
+}
