@@ -17,7 +17,7 @@ pub mod system_calls;
 
 use std::cell::RefCell;
 use std::pin::Pin;
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::{Arc, Barrier, Condvar, Mutex};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -140,8 +140,17 @@ fn start(process: &Arc<Process>, name: &'static str, body: Box<dyn FnOnce() + Se
     let baton = Baton::new(process);
     let of_thread = baton.clone();
     let builder = std::thread::Builder::new().name(name.into()).stack_size(STACK_BYTES);
+    let has_started = Arc::new(Barrier::new(2));
+    let own_start = has_started.clone();
+    let run = move || {
+        own_start.wait();
+        of_thread.run(body);
+    };
     #[expect(clippy::disallowed_methods, reason = "the task that drives the thread joins it")]
-    let thread = unsimulated(|| builder.spawn(move || of_thread.run(body))).expect("a thread can be started");
+    let thread = unsimulated(|| builder.spawn(run)).expect("a thread can be started");
+    // The standard library takes a global mutex while it starts a thread. If a simulated thread held that mutex meanwhile, its
+    // simulated wake-up would never reach the new thread.
+    unsimulated(|| has_started.wait());
     baton.drive(Box::new(move || thread.join().expect(NO_PANIC)));
 }
 
