@@ -2,6 +2,7 @@
 
 use std::cmp::Ordering;
 
+use super::compare::{common_prefix_len, strip_start};
 use super::slotted::{ENTRY_HEADER_BYTES, HEAD_BYTES, SLOT_BYTES};
 use super::{BODY_BYTES, PREFIX, Page};
 
@@ -14,11 +15,6 @@ pub enum Fit {
     AfterRebuild(usize),
     /// The entry does not fit.
     No,
-}
-
-/// Returns the length of the common prefix of two byte strings.
-pub fn common_prefix_len(left: &[u8], right: &[u8]) -> usize {
-    left.iter().zip(right).take_while(|(left, right)| left == right).count()
 }
 
 impl Page {
@@ -74,10 +70,9 @@ impl Page {
 
     /// Orders the key of a slot against another.
     pub fn compare_key(&self, slot: usize, key: &[u8]) -> Ordering {
-        let prefix = self.prefix();
-        match key.strip_prefix(prefix) {
-            Some(suffix) => self.compare_suffix(self.slot(slot), suffix),
-            None => prefix.cmp(key),
+        match strip_start(self.prefix(), key) {
+            Ok(suffix) => self.compare_suffix(self.slot(slot), suffix),
+            Err(order) => order,
         }
     }
 }

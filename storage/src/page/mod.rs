@@ -25,6 +25,7 @@
 //! [`Page::restore`] only takes back bytes that were a page in this process before.
 
 mod check;
+mod compare;
 mod edit;
 mod measure;
 pub mod meta;
@@ -39,8 +40,9 @@ mod tests;
 use std::fmt;
 
 use bytes::Bytes;
+pub use compare::{common_prefix_len, compare_keys};
 pub use edit::EntryBytes;
-pub use measure::{Fit, common_prefix_len};
+pub use measure::Fit;
 pub use overflow::{
     HEAD_FANOUT, OVERFLOW_CAPACITY_BYTES, OverflowRef, head_capacity_bytes, head_pages, overflow_pages,
 };

@@ -19,6 +19,7 @@
 
 use std::cmp::Ordering;
 
+use super::compare::{compare_keys, strip_start};
 use super::prefetch::prefetch;
 use super::{DEAD, HEADER_BYTES, HEAP, OverflowRef, PREFIX, Page, PageKind, SLOTS};
 use crate::ids::PageNo;
@@ -143,11 +144,10 @@ impl Page {
     /// Where `key` is, or the slot that it would be inserted at.
     #[inline]
     pub fn search(&self, key: &[u8]) -> Result<usize, usize> {
-        let prefix = self.prefix();
-        match key.strip_prefix(prefix) {
-            Some(suffix) => self.search_suffix(suffix),
-            None if key < prefix => Err(self.first_key_slot().min(self.slot_count())),
-            None => Err(self.slot_count()),
+        match strip_start(self.prefix(), key) {
+            Ok(suffix) => self.search_suffix(suffix),
+            Err(Ordering::Greater) => Err(self.first_key_slot().min(self.slot_count())),
+            Err(_) => Err(self.slot_count()),
         }
     }
 
@@ -180,7 +180,7 @@ impl Page {
         if slot.suffix_len <= HEAD_BYTES && suffix.len() <= HEAD_BYTES {
             return slot.suffix_len.cmp(&suffix.len());
         }
-        self.tail(slot).cmp(tail_of(suffix)).then(slot.suffix_len.cmp(&suffix.len()))
+        compare_keys(self.tail(slot), tail_of(suffix)).then(slot.suffix_len.cmp(&suffix.len()))
     }
 
     /// Orders a slot's suffix against another.

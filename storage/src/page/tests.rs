@@ -107,6 +107,24 @@ fn searches_find_heads_tails_and_short_keys() {
     }
 }
 
+#[test]
+fn keys_compare_like_slices_wherever_they_differ() {
+    let mut keys = Vec::new();
+    for len in 0..=25 {
+        keys.push(vec![0x80; len]);
+        for at in 0..len {
+            keys.extend([0, 0x81].map(|byte| [vec![0x80; at], vec![byte], vec![!byte; len - at - 1]].concat()));
+        }
+    }
+    for left in &keys {
+        for right in &keys {
+            assert_eq!(compare_keys(left, right), left.cmp(right));
+            let shared = left.iter().zip(right).take_while(|(left, right)| left == right).count();
+            assert_eq!(common_prefix_len(left, right), shared);
+        }
+    }
+}
+
 /// Everything that a reader or a writer may do with a page that has passed the check.
 fn touch_everything(page: &Page) {
     match page.kind() {
