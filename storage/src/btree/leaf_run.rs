@@ -43,7 +43,7 @@ pub fn put_within_leaf<'w>(leaf: &Page, key: &'w [u8], value: &'w [u8]) -> Optio
     match leaf.search(key) {
         Ok(slot) => {
             let EntryValue::Inline(old) = leaf.value(slot) else { return None };
-            (value.len() <= old.len() + leaf.free_bytes()).then(|| update_op(slot, old, value))
+            (leaf.value_growth_bytes(slot, value.len()) <= leaf.free_bytes()).then(|| update_op(slot, old, value))
         }
         Err(slot) if matches!(leaf.fit(key, value.len()), Fit::Yes) => {
             let entry = entry_for(leaf.prefix().len(), key, value, false).ok()?;

@@ -104,7 +104,7 @@ fn measure<W: PageWriter>(
     };
     check_child(left, tree, left_number, page.level())?;
     check_child(right, tree, right_number, page.level())?;
-    if left.slot_count() == 0 || right.slot_count() == 0 {
+    if left.slot_count() == 0 || right.slot_count() == 0 || left.used_bytes() + right.used_bytes() > MERGED_BYTES {
         return Ok(None);
     }
     let mut separator = Vec::new();
@@ -117,8 +117,11 @@ fn measure<W: PageWriter>(
     // Between internal pages the separator comes down as the key of the right page's first child.
     let pulled_down = if left.is_leaf() { 0 } else { separator.len() };
     let into_left = !left.is_leaf() || right.used_bytes() <= left.used_bytes();
-    let prefix_len = shared.min(if into_left { left } else { right }.prefix().len());
-    let bytes = left.size_with_prefix(prefix_len) + right.size_with_prefix(prefix_len) + pulled_down;
+    let (source, target) = if into_left { (right, left) } else { (left, right) };
+    let prefix_len = shared.min(target.prefix().len());
+    let is_rebuilt = prefix_len < target.prefix().len();
+    let kept = if is_rebuilt { target.size_with_prefix(prefix_len) } else { target.used_bytes() };
+    let bytes = kept + source.size_without_stems(prefix_len) + pulled_down;
     let pair = Pair { left: left_number, right: right_number, right_slot, into_left, prefix_len };
     Ok((bytes <= MERGED_BYTES).then_some(pair))
 }

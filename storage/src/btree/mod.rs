@@ -37,6 +37,8 @@ mod read;
 mod read_ahead;
 mod reclaim;
 mod replace;
+#[cfg(test)]
+mod size_tests;
 mod space;
 mod split;
 #[cfg(test)]

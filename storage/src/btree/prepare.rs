@@ -114,7 +114,7 @@ impl Growth {
         }
         let prefix = leaf.prefix();
         match found {
-            Some(slot) => self.added_bytes += stored.saturating_sub(leaf.raw_value(slot).0.len()),
+            Some(slot) => self.added_bytes += leaf.value_growth_bytes(slot, stored),
             None => {
                 self.added_bytes += leaf.new_entry_bytes(key.len(), stored);
                 self.strangers += usize::from(common_prefix_len(prefix, key) < prefix.len());

@@ -2,13 +2,18 @@
 //!
 //! Where an entry goes to a page's right edge, the page stays as it is and a new page begins with the
 //! entry; at a leaf's left edge the same, mirrored. So rows in ascending or descending order fill pages
-//! and log little. Elsewhere the right half moves to a new page, and the log carries it.
+//! and log little. Elsewhere the right half moves to a new page, and the log carries its image.
+//!
+//! A full page is first rebuilt, if storing the shared parts of its keys once makes enough room.
 
 use super::prepare::Path;
 use super::{PageWriter, TreeError};
 use crate::ids::{PageNo, TreeId};
-use crate::page::{BODY_BYTES, EntryBytes, Fit, Page, common_prefix_len};
-use crate::record::{EntryRun, RedoOp, put_entry};
+use crate::page::{BODY_BYTES, EntryBytes, Fit, Page, PageBuilder, common_prefix_len};
+use crate::record::RedoOp;
+
+/// The number of entries below which a page is not rebuilt only to make searches cheaper.
+const MIN_ENTRIES_TO_UNTIE: usize = 16;
 
 /// An entry that is about to be inserted.
 #[derive(Clone, Copy)]
@@ -54,10 +59,24 @@ pub(super) fn insert_entry<W: PageWriter>(
         Fit::Yes => {}
     }
     writer.apply(number, &RedoOp::insertion(slot as u16, new.bytes(prefix_len)?))?;
+    if has_ties_to_resolve(writer.latest(number)?, slot) {
+        writer.apply(number, &RedoOp::Rebuild { prefix_len: prefix_len as u16 })?;
+    }
     Ok(true)
 }
 
-/// Returns a longer key prefix length with which a full page has room for the new entry, and for more entries like it.
+/// Returns whether a page that is not full should be rebuilt because the head of its new key equals an adjacent head. A
+/// root may never fill, and yet every search reads it. The cost is bounded by examining a leaf only when its entries have doubled.
+fn has_ties_to_resolve(page: &Page, slot: usize) -> bool {
+    let count = page.slot_count();
+    let is_due = if page.is_leaf() { count.is_power_of_two() } else { count.is_multiple_of(MIN_ENTRIES_TO_UNTIE) };
+    is_due
+        && count >= MIN_ENTRIES_TO_UNTIE
+        && page.has_tied_head(slot)
+        && page.size_with_prefix(page.prefix().len()) < page.used_bytes()
+}
+
+/// Returns the prefix length for a rebuild that gives a full page room for the new entry, and for more entries like it.
 fn roomier_prefix(page: &Page, slot: usize, new: &NewEntry<'_>) -> Option<usize> {
     let first = page.first_key_slot();
     if slot < first || page.slot_count() <= first + 1 || !new.key.starts_with(page.prefix()) {
@@ -70,7 +89,7 @@ fn roomier_prefix(page: &Page, slot: usize, new: &NewEntry<'_>) -> Option<usize>
         shared = shared.min(common_prefix_len(&edge, new.key));
     }
     let room = page.new_entry_bytes(new.key.len(), new.value.len()).max(BODY_BYTES / 32);
-    (shared > page.prefix().len() && page.size_with_prefix(shared) + room <= BODY_BYTES).then_some(shared)
+    (page.size_with_prefix(shared) + room <= BODY_BYTES).then_some(shared)
 }
 
 /// Moves the root's contents to a new child page. Extends `path` to that page, and returns its number.
@@ -122,13 +141,11 @@ fn split_insert<W: PageWriter>(
         return split_left_edge(writer, tree, path, number, new);
     }
     let plan = SplitPlan::choose(page, slot, &new);
-    let level = page.level();
     let count = page.slot_count();
     let separator = plan.separator(page, &new);
-    let (prefix, run, entries) = plan.right_page(page, &new);
+    let right_page = plan.right_page(page, &new)?;
     let right = writer.allocate()?;
-    writer.apply(right, &RedoOp::Format { level, flags: 0, tree, prefix: &prefix })?;
-    writer.apply(right, &RedoOp::InsertRun { slot: 0, entries: EntryRun::new(entries, &run) })?;
+    writer.apply(right, &RedoOp::image_of(&right_page))?;
     let moved_from = plan.first_moved();
     if moved_from < count {
         let moved = (count - moved_from) as u16;
@@ -195,20 +212,9 @@ impl SplitPlan {
             // Below all others, and too unlike them to share a page: it stays with the first child.
             return Self { slot, cut: slot + 1 };
         }
-        let new_bytes = page.new_entry_bytes(new.key.len(), new.value.len());
-        let size = |index: usize| match index.cmp(&slot) {
-            std::cmp::Ordering::Less => page.entry_bytes(index),
-            std::cmp::Ordering::Equal => new_bytes,
-            std::cmp::Ordering::Greater => page.entry_bytes(index - 1),
-        };
-        let total: usize = (0..=count).map(size).sum();
-        let mut left = 0;
-        let mut best = (usize::MAX, 1);
-        for cut in 1..=count {
-            left += size(cut - 1);
-            best = best.min((left.abs_diff(total - left), cut));
-        }
-        Self { slot, cut: best.1 }
+        let sizes = page.split_sizes(slot, new.key, new.value.len());
+        let even = (1..=count).min_by_key(|cut| sizes[cut - 1].into_iter().max()).expect("a full page has entries");
+        Self { slot, cut: even }
     }
 
     fn new_goes_right(&self) -> bool {
@@ -242,8 +248,8 @@ impl SplitPlan {
         right
     }
 
-    /// The right page: its prefix, its entries encoded, and their number.
-    fn right_page(&self, page: &Page, new: &NewEntry<'_>) -> (Vec<u8>, Vec<u8>, usize) {
+    /// Builds the right page.
+    fn right_page(&self, page: &Page, new: &NewEntry<'_>) -> Result<Box<Page>, TreeError> {
         let total = page.slot_count() + 1;
         // The first entry of an internal page goes without its key.
         let first_key = self.cut + page.first_key_slot();
@@ -259,7 +265,7 @@ impl SplitPlan {
                 prefix.truncate(common_prefix_len(&prefix, new.key));
             }
         }
-        let mut run = Vec::with_capacity(BODY_BYTES);
+        let mut builder = PageBuilder::with_prefix(page.level(), prefix);
         for index in self.cut..total {
             let (value, out_of_line) = match index.cmp(&self.slot) {
                 std::cmp::Ordering::Less => page.raw_value(index),
@@ -267,10 +273,11 @@ impl SplitPlan {
                 std::cmp::Ordering::Greater => page.raw_value(index - 1),
             };
             self.key(page, new, index, &mut key);
-            let suffix = if index < first_key { &[][..] } else { &key[prefix.len()..] };
-            put_entry(&mut run, EntryBytes { suffix, value, out_of_line });
+            builder.push(&key, value, out_of_line);
         }
-        (prefix, run, total - self.cut)
+        let mut right = Page::unused();
+        builder.write_to(&mut right, 0, page.tree()).map_err(|error| TreeError::Inconsistent(error.0))?;
+        Ok(right)
     }
 }
 

@@ -86,6 +86,9 @@ fn key() -> impl Strategy<Value = Vec<u8>> {
     prop_oneof![
         6 => (0_u64..400).prop_map(|number| number.to_be_bytes().to_vec()),
         4 => prop::collection::vec(prop_oneof![Just(0_u8), Just(1), Just(b'a'), Just(255)], 0..7),
+        4 => (0_u8..6, 0_u16..300).prop_map(|(value, row)| {
+            [vec![value; [3, 17, 125, 600, 1500, 2498][usize::from(value)]], row.to_be_bytes().to_vec()].concat()
+        }),
         2 => (0_u8..3, 0_usize..40).prop_map(|(byte, len)| vec![byte; len * 8]),
         1 => (prop::collection::vec(0_u8..2, 0..4), 2000_usize..=MAX_KEY_BYTES - 4)
             .prop_map(|(end, len)| [vec![7; len], end].concat()),
@@ -94,6 +97,7 @@ fn key() -> impl Strategy<Value = Vec<u8>> {
 
 fn value() -> impl Strategy<Value = Vec<u8>> {
     let length = prop_oneof![
+        4 => Just(0_usize),
         6 => 0_usize..40,
         4 => 100_usize..600,
         2 => MAX_INLINE_VALUE_BYTES - 40..=MAX_INLINE_VALUE_BYTES + 40,
@@ -296,10 +300,11 @@ fn high_trees_grow_and_shrink() {
         // Mostly inserts at first, mostly deletions at the end.
         let writes: Writes = (0..40)
             .map(|_| {
-                let group = below(25) as u8;
-                let filler = 200 + 90 * usize::from(group);
-                let key = [vec![group / 2; filler], below(60).to_be_bytes().to_vec()].concat();
-                let value = (below(120) > round).then(|| vec![group; below(400) as usize]);
+                // A page stores the filler of a group once, so only many small groups make the tree high.
+                let group = below(250) as u8;
+                let filler = 200 + 9 * usize::from(group);
+                let key = [vec![group / 2; filler], below(8).to_be_bytes().to_vec()].concat();
+                let value = (below(120) > round).then(|| vec![group; below(2000) as usize]);
                 (key, value)
             })
             .collect();
@@ -315,6 +320,42 @@ fn high_trees_grow_and_shrink() {
     write(&mut pages, tree, &deletions);
     check(&pages, tree, &Model::new());
     assert_eq!(check_tree(&pages, tree).expect("readable").pages, [tree.0]);
+}
+
+/// Few long values with many row keys each: a page holds far more than its size in keys, which splits and merges must respect.
+#[test]
+fn trees_of_repeated_keys_grow_and_shrink() {
+    let mut random = 0x9E37_79B9_7F4A_7C15_u64;
+    let mut below = |bound: usize| {
+        random ^= random << 13;
+        random ^= random >> 7;
+        random ^= random << 17;
+        random as usize % bound
+    };
+    for longest in [12, 140, 900, MAX_KEY_BYTES - 20] {
+        let mut pages = MemoryPages::new();
+        let tree = pages.create_tree().expect("room");
+        let mut model = Model::new();
+        for round in 0..100 {
+            let mut writes = Writes::new();
+            for _ in 0..below(200) {
+                let group = below(12) * below(6);
+                let row = if group % 2 == 0 { below(400) } else { 8 * round + below(8) };
+                let start = vec![group as u8 / 3; longest - group * 37 % longest];
+                let key = [start, row.to_be_bytes().to_vec(), vec![1; row % 3 * 4]].concat();
+                let value_len = if below(60) == 0 { below(MAX_INLINE_VALUE_BYTES) } else { below(4) / 3 };
+                writes.insert(key, Some(vec![7; value_len]));
+            }
+            if round >= 70 {
+                writes.extend(model.keys().filter(|_| below(5) == 0).map(|key| (key.clone(), None)));
+            }
+            write(&mut pages, tree, &writes);
+            apply_to_model(&mut model, &writes);
+            if round == 69 || round == 99 {
+                check(&pages, tree, &model);
+            }
+        }
+    }
 }
 
 #[test]

@@ -130,7 +130,7 @@ impl<W: PageWriter> Run<'_, W> {
             Err(slot) => slot,
             Ok(slot) => {
                 let (old, _) = leaf.raw_value(slot);
-                let fits = value.len() <= old.len() + leaf.free_bytes();
+                let fits = leaf.value_growth_bytes(slot, value.len()) <= leaf.free_bytes();
                 let outdated = match leaf.value(slot) {
                     EntryValue::Overflow(reference) => Some(reference),
                     EntryValue::Inline(_) => None,

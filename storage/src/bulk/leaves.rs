@@ -1,6 +1,6 @@
 //! [`LeafBuilder`]: builds the leaves that replace an existing leaf.
 
-use super::{BulkSink, Level, entry_bytes};
+use super::{BulkSink, Level};
 use crate::btree::{TreeError, separator_len};
 use crate::ids::{PageNo, TreeId};
 use crate::page::BODY_BYTES;
@@ -36,11 +36,6 @@ pub struct LeafBuilder {
     leaves: Vec<NewLeaf>,
 }
 
-/// Returns the number of bytes that an entry occupies in a leaf.
-pub(super) fn entry_size(key_len: usize, stored_len: usize, prefix_len: usize) -> usize {
-    entry_bytes(key_len, stored_len, prefix_len)
-}
-
 impl LeafBuilder {
     /// Creates a builder for leaves of `tree`. The body of each leaf is filled to about `limit_bytes`.
     pub fn new(tree: TreeId, limit_bytes: usize) -> Self {
@@ -61,14 +56,14 @@ impl LeafBuilder {
         stored: &[u8],
         out_of_line: bool,
     ) -> Result<(), S::Error> {
-        if !self.level.entries.is_empty() && key <= self.last_key.as_slice() {
+        if !self.level.is_empty() && key <= self.last_key.as_slice() {
             return Err(TreeError::Inconsistent("rows of new leaves are out of order").into());
         }
         if !self.level.fits(key, stored.len(), self.limit_bytes) {
             let separator = key[..separator_len(&self.last_key, key)].to_vec();
             self.close(sink, separator)?;
         }
-        self.level.push(key, stored, out_of_line);
+        self.level.builder.push(key, stored, out_of_line);
         self.last_key.clear();
         self.last_key.extend_from_slice(key);
         Ok(())
@@ -76,7 +71,7 @@ impl LeafBuilder {
 
     /// Adds a finished leaf. Earlier rows lie below its separator, and later ones at or above its end.
     pub(super) fn push_leaf<S: BulkSink>(&mut self, sink: &mut S, spare: &SpareLeaf) -> Result<(), S::Error> {
-        if !self.level.entries.is_empty() {
+        if !self.level.is_empty() {
             self.close(sink, Vec::new())?;
         }
         self.level.restart(spare.end.to_vec());
@@ -95,7 +90,7 @@ impl LeafBuilder {
 
     /// Writes the last leaf and returns all leaves in order. The result is empty if there were no rows.
     pub fn finish<S: BulkSink>(mut self, sink: &mut S) -> Result<Vec<NewLeaf>, S::Error> {
-        if !self.level.entries.is_empty() {
+        if !self.level.is_empty() {
             self.close(sink, Vec::new())?;
         }
         Ok(self.leaves)

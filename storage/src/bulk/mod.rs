@@ -14,9 +14,7 @@ pub use rebuild::LeafRebuilder;
 
 use crate::btree::{TreeError, check_limits, separator_len, write_overflow_to};
 use crate::ids::{PageNo, TreeId};
-use crate::page::{
-    BODY_BYTES, EntryBytes, FLAG_OVERFLOW, MAX_INLINE_ENTRY_BYTES, MAX_INLINE_VALUE_BYTES, Page, common_prefix_len,
-};
+use crate::page::{BODY_BYTES, FLAG_OVERFLOW, MAX_INLINE_ENTRY_BYTES, MAX_INLINE_VALUE_BYTES, Page, PageBuilder};
 use crate::record::RedoOp;
 use crate::record::redo::redo;
 
@@ -68,24 +66,9 @@ impl BulkTree {
 /// The page of one level that is being filled.
 #[derive(Debug)]
 struct Level {
-    level: u8,
-    /// Whole keys, then values, entry by entry.
-    bytes: Vec<u8>,
-    entries: Vec<Pending>,
-    /// The length of the common prefix of all compared keys.
-    prefix_len: usize,
-    /// The bytes used in the page's body, given a key prefix of `prefix_len` bytes.
-    used_bytes: usize,
+    builder: PageBuilder,
     /// The page's key in its parent; meaningless for a level's first page.
     separator: Vec<u8>,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Pending {
-    start: usize,
-    key_len: usize,
-    value_len: usize,
-    out_of_line: bool,
 }
 
 impl BulkBuilder {
@@ -129,7 +112,7 @@ impl BulkBuilder {
             let separator = key[..separator_len(&self.last_key, key)].to_vec();
             self.close(sink, 0, separator)?;
         }
-        self.levels[0].push(key, stored, !inline);
+        self.levels[0].builder.push(key, stored, !inline);
         self.last_key.clear();
         self.last_key.extend_from_slice(key);
         self.rows += 1;
@@ -165,93 +148,38 @@ impl BulkBuilder {
             // The child opens its parent's next page, so its separator moves one level up.
             self.close(sink, level + 1, own.clone())?;
         }
-        self.levels[level + 1].push(&own, &child, false);
+        self.levels[level + 1].builder.push(&own, &child, false);
         Ok(())
     }
 }
 
 impl Level {
     fn new(level: u8) -> Self {
-        Self { level, bytes: Vec::new(), entries: Vec::new(), prefix_len: 0, used_bytes: 0, separator: Vec::new() }
+        Self { builder: PageBuilder::new(level), separator: Vec::new() }
     }
 
-    /// Returns the index of the first entry whose key is used in comparisons.
-    fn first_key(&self) -> usize {
-        usize::from(self.level > 0)
-    }
-
-    fn key(&self, entry: &Pending) -> &[u8] {
-        &self.bytes[entry.start..entry.start + entry.key_len]
-    }
-
-    /// Returns the common prefix length and the used bytes that the page would have with one more entry.
-    fn with(&self, key: &[u8], value_len: usize) -> (usize, usize) {
-        let keyless = self.entries.len() < self.first_key();
-        let key = if keyless { &[][..] } else { key };
-        let prefix_len = match self.entries.get(self.first_key()) {
-            // The very first key alone does not say what the next ones share with it.
-            Some(first) if self.entries.len() > self.first_key() + 1 => {
-                common_prefix_len(&self.key(first)[..self.prefix_len], key)
-            }
-            Some(first) => common_prefix_len(self.key(first), key),
-            None => 0,
-        };
-        let used = if prefix_len == self.prefix_len { self.used_bytes } else { self.size(prefix_len) };
-        (prefix_len, used.max(prefix_len.next_multiple_of(8)) + entry_bytes(key.len(), value_len, prefix_len))
-    }
-
-    fn size(&self, prefix_len: usize) -> usize {
-        let entries = self.entries.iter().enumerate().map(|(number, entry)| {
-            let key_len = if number < self.first_key() { 0 } else { entry.key_len };
-            entry_bytes(key_len, entry.value_len, prefix_len)
-        });
-        prefix_len.next_multiple_of(8) + entries.sum::<usize>()
+    fn is_empty(&self) -> bool {
+        self.builder.entry_count() == 0
     }
 
     /// Returns whether one more entry fits the page. Three entries always fit, so that even a tree of the longest keys
     /// fans out.
     fn fits(&self, key: &[u8], value_len: usize, limit_bytes: usize) -> bool {
-        let limit = if self.entries.len() < 3 { BODY_BYTES } else { limit_bytes };
-        self.with(key, value_len).1 <= limit
-    }
-
-    fn push(&mut self, key: &[u8], value: &[u8], out_of_line: bool) {
-        (self.prefix_len, self.used_bytes) = self.with(key, value.len());
-        let start = self.bytes.len();
-        self.bytes.extend_from_slice(key);
-        self.bytes.extend_from_slice(value);
-        self.entries.push(Pending { start, key_len: key.len(), value_len: value.len(), out_of_line });
+        self.builder.entry_count() < 3 || self.builder.fits(key, value_len, limit_bytes)
     }
 
     /// Builds a page from the current entries. Its structure is checked when its image is applied.
     fn page(&self, tree: TreeId) -> Result<Box<Page>, TreeError> {
-        let keys = self.entries.get(self.first_key()..).unwrap_or_default();
-        let prefix = keys.first().map_or(&[][..], |first| &self.key(first)[..self.prefix_len]);
-        assert!(self.used_bytes <= BODY_BYTES, "entries of {} bytes do not fit a page", self.used_bytes);
         let mut page = Page::unused();
-        redo(&mut page, &RedoOp::Format { level: self.level, flags: 0, tree, prefix }).map_err(unsuited)?;
-        for (number, entry) in self.entries.iter().enumerate() {
-            let suffix = if number < self.first_key() { &[][..] } else { &self.key(entry)[prefix.len()..] };
-            let value_start = entry.start + entry.key_len;
-            let value = &self.bytes[value_start..value_start + entry.value_len];
-            page.push_last(EntryBytes { suffix, value, out_of_line: entry.out_of_line });
-        }
+        self.builder.write_to(&mut page, 0, tree).map_err(unsuited)?;
         Ok(page)
     }
 
     /// Clears the level for a page that begins at `separator`. Returns the separator of the previous page.
     fn restart(&mut self, separator: Vec<u8>) -> Vec<u8> {
-        self.bytes.clear();
-        self.entries.clear();
-        self.prefix_len = 0;
-        self.used_bytes = 0;
+        self.builder.clear();
         std::mem::replace(&mut self.separator, separator)
     }
-}
-
-/// Bytes of an entry and its slot in a page with that prefix.
-fn entry_bytes(key_len: usize, value_len: usize, prefix_len: usize) -> usize {
-    10 + key_len.saturating_sub(prefix_len).saturating_sub(4) + value_len
 }
 
 fn unsuited(error: crate::record::redo::RedoError) -> TreeError {

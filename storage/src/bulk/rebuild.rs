@@ -2,27 +2,17 @@
 
 use std::ops::Deref;
 
-use super::leaves::entry_size;
 use super::{BulkSink, LeafBuilder, SpareLeaf};
 use crate::btree::write_overflow_to;
 use crate::btree::{LeafAt, PageReader, Replacement, collect_overflow, is_inline};
 use crate::ids::{PageNo, TreeId};
-use crate::page::{BODY_BYTES, EntryValue, Page, common_prefix_len};
+use crate::page::{BODY_BYTES, EntryValue, Page, PageBuilder};
 
-/// The maximum size of the rows that are buffered in order to distribute them evenly over leaves. Beyond it, leaves are
-/// simply filled in order.
+/// The maximum stored size of the rows that are buffered in order to distribute them evenly over leaves. Beyond it, leaves are
+/// simply filled in order. The buffer holds whole keys, so it reaches 10 MB if they are of the greatest length and nearly equal.
 const BALANCE_BYTES: usize = 4 * BODY_BYTES;
 /// The fill factor of the new leaves, if there is more than one.
 const FILL_PERCENT: usize = 90;
-
-/// A row in the rebuilder's memory.
-#[derive(Clone, Copy, Debug)]
-struct Row {
-    start: usize,
-    key_len: usize,
-    stored_len: usize,
-    out_of_line: bool,
-}
 
 /// Merges a leaf's rows with writes to it. The old leaf stays as it is.
 pub struct LeafRebuilder<P> {
@@ -33,8 +23,8 @@ pub struct LeafRebuilder<P> {
     next_slot: usize,
     first_key: Option<Box<[u8]>>,
     last_key: Vec<u8>,
-    bytes: Vec<u8>,
-    rows: Vec<Row>,
+    /// The rows that are buffered until there is a `builder`.
+    rows: PageBuilder,
     builder: Option<LeafBuilder>,
     outdated: Vec<PageNo>,
     has_overflow: bool,
@@ -52,8 +42,7 @@ impl<P: Deref<Target = Page>> LeafRebuilder<P> {
             next_slot: 0,
             first_key: None,
             last_key: Vec::new(),
-            bytes: Vec::new(),
-            rows: Vec::new(),
+            rows: PageBuilder::new(0),
             builder: None,
             outdated: Vec::new(),
             has_overflow: false,
@@ -137,14 +126,9 @@ impl<P: Deref<Target = Page>> LeafRebuilder<P> {
         let mut key = std::mem::take(&mut self.scratch);
         self.page.read_key(self.next_slot, &mut key);
         let (stored, out_of_line) = self.page.raw_value(self.next_slot);
-        let start = self.bytes.len();
         match &mut self.builder {
             Some(builder) => builder.push_stored(sink, &key, stored, out_of_line)?,
-            None => {
-                self.bytes.extend_from_slice(&key);
-                self.bytes.extend_from_slice(stored);
-                self.rows.push(Row { start, key_len: key.len(), stored_len: stored.len(), out_of_line });
-            }
+            None => self.rows.push(&key, stored, out_of_line),
         }
         self.scratch = key;
         self.next_slot += 1;
@@ -155,15 +139,12 @@ impl<P: Deref<Target = Page>> LeafRebuilder<P> {
         if let Some(builder) = &mut self.builder {
             return builder.push_stored(sink, key, stored, out_of_line);
         }
-        let start = self.bytes.len();
-        self.bytes.extend_from_slice(key);
-        self.bytes.extend_from_slice(stored);
-        self.rows.push(Row { start, key_len: key.len(), stored_len: stored.len(), out_of_line });
+        self.rows.push(key, stored, out_of_line);
         self.fill_if_many(sink)
     }
 
     fn fill_if_many<S: BulkSink>(&mut self, sink: &mut S) -> Result<(), S::Error> {
-        if self.builder.is_none() && self.bytes.len() > BALANCE_BYTES {
+        if self.builder.is_none() && self.rows.used_bytes() > BALANCE_BYTES {
             self.fill(sink, BODY_BYTES * FILL_PERCENT / 100)?;
         }
         Ok(())
@@ -172,11 +153,10 @@ impl<P: Deref<Target = Page>> LeafRebuilder<P> {
     /// Passes the buffered rows to a leaf builder.
     fn fill<S: BulkSink>(&mut self, sink: &mut S, limit_bytes: usize) -> Result<(), S::Error> {
         let mut builder = LeafBuilder::new(self.tree, limit_bytes);
-        for row in self.rows.drain(..) {
-            let (key, rest) = self.bytes[row.start..].split_at(row.key_len);
-            builder.push_stored(sink, key, &rest[..row.stored_len], row.out_of_line)?;
+        for (key, stored, out_of_line) in self.rows.entries() {
+            builder.push_stored(sink, key, stored, out_of_line)?;
         }
-        self.bytes.clear();
+        self.rows.clear();
         self.builder = Some(builder);
         Ok(())
     }
@@ -213,16 +193,11 @@ impl<P: Deref<Target = Page>> LeafRebuilder<P> {
     /// Returns the fill limit that distributes the rows about evenly over the leaves. This avoids a nearly empty last
     /// leaf when a leaf's rows have grown only a little.
     fn even_limit(&self) -> usize {
-        let key = |row: &Row| &self.bytes[row.start..row.start + row.key_len];
-        let (Some(first), Some(last)) = (self.rows.first(), self.rows.last()) else { return BODY_BYTES };
-        let prefix_len = if self.rows.len() > 1 { common_prefix_len(key(first), key(last)) } else { 0 };
-        let sizes = self.rows.iter().map(|row| entry_size(row.key_len, row.stored_len, prefix_len));
-        let (total, longest) = sizes.fold((0, 0), |(total, longest), size| (total + size, longest.max(size)));
-        let total = total + prefix_len.next_multiple_of(8);
+        let total = self.rows.used_bytes();
         if total <= BODY_BYTES {
             return BODY_BYTES;
         }
         let leaves = total.div_ceil(BODY_BYTES * FILL_PERCENT / 100);
-        total / leaves + longest.min(BODY_BYTES / 8)
+        total / leaves + self.rows.largest_entry_bytes().min(BODY_BYTES / 8)
     }
 }

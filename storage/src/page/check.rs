@@ -2,7 +2,9 @@
 
 use std::cmp::Ordering;
 
-use super::slotted::{ENTRY_HEADER_BYTES, HEAD_BYTES, OUT_OF_LINE, SLOT_BYTES};
+use super::compare::strip_start;
+use super::slot::{HEAD_BYTES, LENGTH_BYTES, SLOT_BYTES, key_heap_bytes};
+use super::stems::MAX_STEMS;
 use super::{
     CRC, FLAG_OVERFLOW, HEADER_BYTES, MAX_INLINE_VALUE_BYTES, MAX_KEY_BYTES, OverflowRef, PAGE_SIZE_BYTES,
     PAGE_VERSION, PREFIX, Page, PageDamage, PageKind, VERSION,
@@ -13,7 +15,7 @@ const fn broken<T>(reason: &'static str) -> Result<T, PageDamage> {
 }
 
 impl Page {
-    /// Checks the structural invariants that every accessor relies on. This takes one pass over the slots.
+    /// Checks the structural invariants that every accessor relies on. The time is linear in the page's size.
     pub fn check(&self) -> Result<(), PageDamage> {
         let bytes = self.bytes();
         if bytes[CRC..CRC + 4] != [0; 4] {
@@ -54,7 +56,7 @@ impl Page {
         if slots_end > heap || heap > PAGE_SIZE_BYTES {
             return broken("slots and heap overlap");
         }
-        debug_assert!(self.slots_start() >= HEADER_BYTES);
+        self.check_stems()?;
         let mut live = 0;
         for number in 0..count {
             live += self.check_entry(number)?;
@@ -62,52 +64,92 @@ impl Page {
         if live + self.dead_bytes() != PAGE_SIZE_BYTES - heap {
             return broken("heap space accounting is inconsistent");
         }
-        let mut suffix = Vec::new();
-        for number in self.first_key_slot() + 1..count {
-            // Heads decide the order where they differ.
-            if self.slot(number - 1).head < self.slot(number).head {
-                continue;
-            }
-            suffix.clear();
-            self.append_suffix(number, &mut suffix);
-            if self.compare_suffix(self.slot(number - 1), &suffix) != Ordering::Less {
-                return broken("keys are out of order");
-            }
+        self.check_order()
+    }
+
+    /// Checks that the stems fill the space before the slots, and that they ascend.
+    fn check_stems(&self) -> Result<(), PageDamage> {
+        let count = self.stem_count();
+        // The limits of the prefix and of the count keep the array of ends within the page.
+        if count > MAX_STEMS
+            || self.stem_start(count) != self.slots_start()
+            || (0..count).any(|number| self.stem_start(number) >= self.stem_start(number + 1))
+        {
+            return broken("lengths of shared key parts are inconsistent");
+        }
+        if (1..count).any(|number| strip_start(self.stem(number - 1), self.stem(number)) != Err(Ordering::Less)) {
+            return broken("shared key parts are out of order");
         }
         Ok(())
+    }
+
+    /// Checks that the keys ascend, that each has the rank under which a search looks for it, and that each stem has a key.
+    fn check_order(&self) -> Result<(), PageDamage> {
+        let count = self.slot_count();
+        let mut suffix = Vec::new();
+        let mut used_stems = 0;
+        let mut previous = None;
+        for number in self.first_key_slot()..count {
+            let slot = self.slot(number);
+            let before = previous.replace(slot);
+            if before.is_some_and(|before| before.order() > slot.order()) {
+                return broken("keys are out of order");
+            }
+            if let Some(before) = before.filter(|before| before.order() == slot.order())
+                && (self.tail(before), before.short_len) >= (self.tail(slot), slot.short_len)
+            {
+                return broken("keys are out of order");
+            }
+            let begins_rank = before.is_none_or(|before| before.rank != slot.rank);
+            if slot.rank % 2 == 1 {
+                used_stems += usize::from(begins_rank);
+            } else if self.stem_count() > 0
+                && (begins_rank || number + 1 == count || self.slot(number + 1).rank != slot.rank)
+            {
+                // The keys between two stems ascend, so the first and the last of them stand for all.
+                suffix.clear();
+                self.append_rest(slot, &mut suffix);
+                if self.rank_key(&suffix).rank != slot.rank {
+                    return broken("key is misplaced among the shared key parts");
+                }
+            }
+        }
+        if used_stems == self.stem_count() { Ok(()) } else { broken("shared key part has no key") }
     }
 
     /// Checks the bounds and format of one entry, and returns its length in the heap.
     fn check_entry(&self, number: usize) -> Result<usize, PageDamage> {
         let slot = self.slot(number);
-        if slot.offset < self.heap_start() || slot.offset + ENTRY_HEADER_BYTES > PAGE_SIZE_BYTES {
+        let length_bytes = if slot.has_value { LENGTH_BYTES } else { 0 };
+        if slot.offset < self.heap_start() || slot.offset + length_bytes > PAGE_SIZE_BYTES {
             return broken("entry lies outside the heap");
         }
-        if self.u16_at(PREFIX) + slot.suffix_len > MAX_KEY_BYTES {
+        if slot.rank > 2 * self.stem_count() {
+            return broken("shared key part does not exist");
+        }
+        let rest_len = self.rest_len(slot);
+        if self.u16_at(PREFIX) + self.stem_of(slot.rank).map_or(0, <[u8]>::len) + rest_len > MAX_KEY_BYTES {
             return broken("key exceeds the maximum key length");
         }
-        let padding = HEAD_BYTES.saturating_sub(slot.suffix_len);
-        if slot.head.to_be_bytes()[HEAD_BYTES - padding..].iter().any(|&byte| byte != 0) {
+        if slot.head.to_be_bytes()[rest_len.min(HEAD_BYTES)..].iter().any(|&byte| byte != 0) {
             return broken("short key has nonzero padding in its slot");
         }
-        let len = self.entry_len(slot);
-        if slot.offset + len > PAGE_SIZE_BYTES {
-            return broken("entry lies outside the page");
+        let (value, out_of_line) = self.value_place(slot);
+        if self.heap_start() + key_heap_bytes(rest_len) > slot.offset || value.end > PAGE_SIZE_BYTES {
+            return broken("entry lies outside the heap");
         }
-        let word = self.u16_at(slot.offset);
-        let value_len = word & !OUT_OF_LINE;
-        let out_of_line = word & OUT_OF_LINE != 0;
+        let value_len = value.len();
         let suits = match (self.is_leaf(), out_of_line) {
             (true, false) => value_len <= MAX_INLINE_VALUE_BYTES,
             (true, true) => value_len == OverflowRef::ENCODED_BYTES,
             (false, marked) => !marked && value_len == 8,
         };
-        if !suits {
+        if !suits || slot.has_value != (value_len > 0) {
             return broken("value is invalid for this page kind");
         }
-        if number < self.first_key_slot() && slot.suffix_len > 0 {
+        if number < self.first_key_slot() && (rest_len > 0 || slot.rank > 0) {
             return broken("first child has a key");
         }
-        Ok(len)
+        Ok(key_heap_bytes(rest_len) + length_bytes + value_len)
     }
 }

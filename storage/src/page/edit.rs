@@ -8,10 +8,14 @@
 use std::cmp::Ordering;
 use std::ops::Range;
 
-use super::slotted::{ENTRY_HEADER_BYTES, OUT_OF_LINE, SLOT_BYTES, Slot, head_of, tail_of};
+use super::slot::{
+    LENGTH_BYTES, LONG_REST_BYTES, OUT_OF_LINE, SLOT_BYTES, Slot, head_of, key_heap_bytes, stored_bytes, tail_of,
+    value_heap_bytes,
+};
+use super::stems::RankedKey;
 use super::{
-    DEAD, HEADER_BYTES, HEAP, MAX_INLINE_VALUE_BYTES, MAX_KEY_BYTES, OverflowRef, PAGE_SIZE_BYTES, PREFIX, Page,
-    PageKind, SLOTS,
+    DEAD, HEAP, MAX_INLINE_VALUE_BYTES, MAX_KEY_BYTES, OverflowRef, PAGE_SIZE_BYTES, PREFIX, PREFIX_START, Page,
+    PageBuilder, PageKind, SLOTS, SLOTS_START,
 };
 use crate::ids::TreeId;
 use crate::record::redo::RedoError;
@@ -28,14 +32,7 @@ pub struct EntryBytes<'a> {
     pub out_of_line: bool,
 }
 
-impl EntryBytes<'_> {
-    /// Bytes that the entry takes in a page, slot included.
-    pub fn page_bytes(&self) -> usize {
-        SLOT_BYTES + ENTRY_HEADER_BYTES + tail_of(self.suffix).len() + self.value.len()
-    }
-}
-
-const NO_ROOM: RedoError = RedoError("the page is full");
+pub(super) const NO_ROOM: RedoError = RedoError("the page is full");
 
 impl Page {
     /// Initializes an empty slotted page.
@@ -56,7 +53,8 @@ impl Page {
         self.reset(kind, level, flags, tree);
         self.put_u16(HEAP, PAGE_SIZE_BYTES);
         self.put_u16(PREFIX, prefix.len());
-        self.bytes_mut()[HEADER_BYTES..HEADER_BYTES + prefix.len()].copy_from_slice(prefix);
+        self.put_u16(SLOTS_START, PREFIX_START + prefix.len());
+        self.bytes_mut()[PREFIX_START..PREFIX_START + prefix.len()].copy_from_slice(prefix);
         Ok(())
     }
 
@@ -65,15 +63,13 @@ impl Page {
     }
 
     pub(crate) fn insert_entry(&mut self, slot: usize, entry: EntryBytes<'_>) -> Result<(), RedoError> {
-        self.check_new_entry(slot, entry)?;
-        self.make_room(entry.page_bytes(), SLOT_BYTES)?;
-        let offset = self.push_heap(entry);
+        let key = self.check_new_entry(slot, entry)?;
+        self.make_room(stored_bytes(key.rest.len(), entry.value.len()))?;
+        let new = self.push_heap(key, entry.value, entry.out_of_line);
         let at = self.slots_start() + SLOT_BYTES * slot;
         let end = self.slots_end();
-        let bytes = self.bytes_mut();
-        bytes.copy_within(at..end, at + SLOT_BYTES);
-        let slot = Slot { offset, suffix_len: entry.suffix.len(), head: head_of(entry.suffix) };
-        bytes[at..at + SLOT_BYTES].copy_from_slice(&slot.encode());
+        self.bytes_mut().copy_within(at..end, at + SLOT_BYTES);
+        self.put_slot(slot, new);
         self.put_u16(SLOTS, self.slot_count() + 1);
         Ok(())
     }
@@ -95,6 +91,9 @@ impl Page {
         self.put_u16(DEAD, self.dead_bytes() + dead);
         if slot == 0 && self.kind() == PageKind::Internal && self.slot_count() > 0 {
             self.forget_first_key();
+            self.erase_stems_before(1);
+        } else {
+            self.erase_stems_before(slot);
         }
         if self.slot_count() == 0 {
             self.empty_heap();
@@ -109,33 +108,29 @@ impl Page {
         }
         self.check_value(value, out_of_line)?;
         let old = self.slot(slot);
-        let old_len = self.raw_value(slot).0.len();
-        let new_len = value.len();
-        let mark = if out_of_line { OUT_OF_LINE } else { 0 };
-        if new_len <= old_len {
-            let start = old.offset + ENTRY_HEADER_BYTES + old.tail_len();
-            self.put_u16(old.offset, new_len | mark);
-            self.bytes_mut()[start..start + new_len].copy_from_slice(value);
-            self.bytes_mut()[start + new_len..start + old_len].fill(0);
-            self.put_u16(DEAD, self.dead_bytes() + old_len - new_len);
+        let old_bytes = value_heap_bytes(self.raw_value(slot).0.len());
+        let new_bytes = value_heap_bytes(value.len());
+        if new_bytes <= old_bytes {
+            self.put_value(old.offset, value, out_of_line);
+            self.bytes_mut()[old.offset + new_bytes..old.offset + old_bytes].fill(0);
+            self.put_slot(slot, Slot { has_value: !value.is_empty(), ..old });
+            self.put_u16(DEAD, self.dead_bytes() + old_bytes - new_bytes);
             return Ok(());
         }
-        if new_len - old_len > self.free_bytes() {
+        if new_bytes - old_bytes > self.free_bytes() {
             return Err(NO_ROOM);
         }
-        // The suffix is needed after its entry is gone: compaction drops what no slot points to.
-        let mut suffix = Vec::with_capacity(old.suffix_len);
-        self.append_suffix(slot, &mut suffix);
-        let entry = EntryBytes { suffix: &suffix, value, out_of_line };
-        let entry_bytes = entry.page_bytes() - SLOT_BYTES;
-        if entry_bytes > self.heap_start() - self.slots_end() {
+        // The key is needed after its entry is gone: compaction drops what no slot points to.
+        let mut rest = Vec::new();
+        self.append_rest(old, &mut rest);
+        if key_heap_bytes(rest.len()) + new_bytes > self.heap_start() - self.slots_end() {
             self.compact(Some(slot));
         } else {
             let dead = self.erase_entry(old);
             self.put_u16(DEAD, self.dead_bytes() + dead);
         }
-        let offset = self.push_heap(entry);
-        self.put_slot(slot, Slot { offset, ..old });
+        let new = self.push_heap(RankedKey { rank: old.rank, rest: &rest }, value, out_of_line);
+        self.put_slot(slot, new);
         Ok(())
     }
 
@@ -200,7 +195,7 @@ impl Page {
         self.replace_value(slot, &value, false)
     }
 
-    /// Rewrites the page without dead bytes and with a prefix of another length, taken from the present
+    /// Rewrites the page without dead bytes, with the best stems, and with a prefix of this length, taken from the present
     /// prefix and the first key.
     pub(crate) fn rebuild(&mut self, prefix_len: usize) -> Result<(), RedoError> {
         if !self.is_slotted() {
@@ -215,70 +210,66 @@ impl Page {
             key.extend_from_slice(self.prefix());
         }
         let prefix = key.get(..prefix_len).ok_or(RedoError("new prefix is longer than a key"))?.to_vec();
-        let old = self.clone();
-        let mut size = prefix_len.next_multiple_of(SLOT_BYTES);
+        if prefix_len > self.prefix().len() && first + 1 < count && prefix_len > self.shared_prefix_len(0..count) {
+            return Err(RedoError("a key lacks the new prefix"));
+        }
+        let mut builder = PageBuilder::with_prefix(self.level(), prefix);
         for slot in 0..count {
-            let mut len = 0;
-            if slot >= first {
-                old.read_key(slot, &mut key);
-                len = key.strip_prefix(&prefix[..]).ok_or(RedoError("a key lacks the new prefix"))?.len();
-            }
-            let tail = len.saturating_sub(super::slotted::HEAD_BYTES);
-            size += SLOT_BYTES + ENTRY_HEADER_BYTES + tail + old.raw_value(slot).0.len();
+            self.read_key(slot, &mut key);
+            let (value, out_of_line) = self.raw_value(slot);
+            builder.push(&key, value, out_of_line);
         }
-        if size > PAGE_SIZE_BYTES - HEADER_BYTES {
-            return Err(NO_ROOM);
-        }
-        self.format_slotted(old.kind(), old.level(), old.flags(), old.tree(), &prefix)?;
-        for slot in 0..count {
-            let (value, out_of_line) = old.raw_value(slot);
-            key.clear();
-            if slot >= first {
-                old.read_key(slot, &mut key);
-            }
-            let suffix = if slot >= first { &key[prefix_len..] } else { &[][..] };
-            self.push_last(EntryBytes { suffix, value, out_of_line });
-        }
-        Ok(())
+        let flags = self.flags();
+        let tree = self.tree();
+        builder.write_to(self, flags, tree)
     }
 
     /// Appends an entry that is known to fit and to be in order.
-    pub(crate) fn push_last(&mut self, entry: EntryBytes<'_>) {
-        let offset = self.push_heap(entry);
+    pub(super) fn push_last(&mut self, key: RankedKey<'_>, value: &[u8], out_of_line: bool) {
+        let new = self.push_heap(key, value, out_of_line);
         let count = self.slot_count();
         self.put_u16(SLOTS, count + 1);
-        self.put_slot(count, Slot { offset, suffix_len: entry.suffix.len(), head: head_of(entry.suffix) });
+        self.put_slot(count, new);
     }
 
     /// Zeroes an entry in the heap, and returns its length.
     fn erase_entry(&mut self, slot: Slot) -> usize {
-        let len = self.entry_len(slot);
-        self.bytes_mut()[slot.offset..slot.offset + len].fill(0);
-        len
+        let place = self.entry_place(slot);
+        self.bytes_mut()[place.clone()].fill(0);
+        place.len()
     }
 
-    fn put_slot(&mut self, slot: usize, content: Slot) {
+    pub(super) fn put_slot(&mut self, slot: usize, content: Slot) {
         let at = self.slots_start() + SLOT_BYTES * slot;
         self.bytes_mut()[at..at + SLOT_BYTES].copy_from_slice(&content.encode());
     }
 
-    /// Writes an entry below the heap and returns its offset.
-    fn push_heap(&mut self, entry: EntryBytes<'_>) -> usize {
-        let tail = tail_of(entry.suffix);
-        let offset = self.heap_start() - ENTRY_HEADER_BYTES - tail.len() - entry.value.len();
-        let mark = if entry.out_of_line { OUT_OF_LINE } else { 0 };
-        self.put_u16(offset, entry.value.len() | mark);
-        let start = offset + ENTRY_HEADER_BYTES;
-        let bytes = self.bytes_mut();
-        bytes[start..start + tail.len()].copy_from_slice(tail);
-        bytes[start + tail.len()..start + tail.len() + entry.value.len()].copy_from_slice(entry.value);
-        self.put_u16(HEAP, offset);
-        offset
+    /// Writes an entry below the heap and returns its slot.
+    fn push_heap(&mut self, key: RankedKey<'_>, value: &[u8], out_of_line: bool) -> Slot {
+        let RankedKey { rank, rest } = key;
+        let offset = self.heap_start() - value_heap_bytes(value.len());
+        let start = offset - key_heap_bytes(rest.len());
+        let tail = tail_of(rest);
+        self.bytes_mut()[start..start + tail.len()].copy_from_slice(tail);
+        if let Some(excess) = rest.len().checked_sub(LONG_REST_BYTES) {
+            self.put_u16(offset - LENGTH_BYTES, excess);
+        }
+        self.put_value(offset, value, out_of_line);
+        self.put_u16(HEAP, start);
+        let short_len = rest.len().min(LONG_REST_BYTES);
+        Slot { offset, has_value: !value.is_empty(), short_len, head: head_of(rest), rank }
     }
 
-    /// Makes room for `total` bytes, of which `slot` bytes are for the slot array.
-    fn make_room(&mut self, total: usize, slot: usize) -> Result<(), RedoError> {
-        debug_assert!(slot <= total);
+    /// Writes a value with its length. An empty value takes no bytes.
+    fn put_value(&mut self, offset: usize, value: &[u8], out_of_line: bool) {
+        if !value.is_empty() {
+            self.put_u16(offset, value.len() | if out_of_line { OUT_OF_LINE } else { 0 });
+            self.bytes_mut()[offset + LENGTH_BYTES..][..value.len()].copy_from_slice(value);
+        }
+    }
+
+    /// Makes room for `total` bytes between the slots and the heap.
+    fn make_room(&mut self, total: usize) -> Result<(), RedoError> {
         if total <= self.heap_start() - self.slots_end() {
             return Ok(());
         }
@@ -299,10 +290,11 @@ impl Page {
                 continue;
             }
             let slot = old.slot(number);
-            let len = old.entry_len(slot);
-            let offset = self.heap_start() - len;
-            self.bytes_mut()[offset..offset + len].copy_from_slice(&old.bytes()[slot.offset..slot.offset + len]);
-            self.put_u16(HEAP, offset);
+            let place = old.entry_place(slot);
+            let start = self.heap_start() - place.len();
+            let offset = start + slot.offset - place.start;
+            self.bytes_mut()[start..start + place.len()].copy_from_slice(&old.bytes()[place]);
+            self.put_u16(HEAP, start);
             self.put_slot(number, Slot { offset, ..slot });
         }
     }
@@ -318,12 +310,10 @@ impl Page {
     /// space.
     fn forget_first_key(&mut self) {
         let slot = self.slot(0);
-        let tail = slot.tail_len();
-        let word = self.u16_at(slot.offset);
-        let offset = slot.offset + tail;
-        self.put_u16(offset, word);
-        self.put_slot(0, Slot { offset, suffix_len: 0, head: 0 });
-        self.put_u16(DEAD, self.dead_bytes() + tail);
+        let key_bytes = key_heap_bytes(self.rest_len(slot));
+        self.bytes_mut()[slot.offset - key_bytes..slot.offset].fill(0);
+        self.put_slot(0, Slot { short_len: 0, head: 0, rank: 0, ..slot });
+        self.put_u16(DEAD, self.dead_bytes() + key_bytes);
     }
 
     fn check_value(&self, value: &[u8], out_of_line: bool) -> Result<(), RedoError> {
@@ -337,8 +327,8 @@ impl Page {
     }
 
     /// Validates a new entry, including its key order. A record that was meant for another page rarely sorts between
-    /// the adjacent keys.
-    fn check_new_entry(&self, slot: usize, entry: EntryBytes<'_>) -> Result<(), RedoError> {
+    /// the adjacent keys. Returns the key as the page would store it.
+    fn check_new_entry<'k>(&self, slot: usize, entry: EntryBytes<'k>) -> Result<RankedKey<'k>, RedoError> {
         let count = self.slot_count();
         if !self.is_slotted() || slot > count {
             return Err(RedoError("slot to insert at does not exist"));
@@ -348,12 +338,13 @@ impl Page {
         }
         self.check_value(entry.value, entry.out_of_line)?;
         let first = self.first_key_slot();
+        let key = self.rank_key(entry.suffix);
         if slot < first {
             let lonely = count == 0 && entry.suffix.is_empty();
-            return if lonely { Ok(()) } else { Err(RedoError("first child has a key or is not the first")) };
+            return if lonely { Ok(key) } else { Err(RedoError("first child has a key or is not the first")) };
         }
-        let above_left = slot == first || self.compare_suffix(self.slot(slot - 1), entry.suffix) == Ordering::Less;
-        let below_right = slot == count || self.compare_suffix(self.slot(slot), entry.suffix) == Ordering::Greater;
-        if above_left && below_right { Ok(()) } else { Err(RedoError("key is out of order")) }
+        let above_left = slot == first || self.compare_ranked(self.slot(slot - 1), key) == Ordering::Less;
+        let below_right = slot == count || self.compare_ranked(self.slot(slot), key) == Ordering::Greater;
+        if above_left && below_right { Ok(key) } else { Err(RedoError("key is out of order")) }
     }
 }

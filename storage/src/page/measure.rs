@@ -3,8 +3,9 @@
 use std::cmp::Ordering;
 
 use super::compare::{common_prefix_len, strip_start};
-use super::slotted::{ENTRY_HEADER_BYTES, HEAD_BYTES, SLOT_BYTES};
-use super::{BODY_BYTES, PREFIX, Page};
+use super::slot::{LENGTH_BYTES, SLOT_BYTES, stored_bytes, value_heap_bytes};
+use super::stem_plan::{EntryShape, StemPlan};
+use super::{BODY_BYTES, HEADER_BYTES, PREFIX, PREFIX_START, Page};
 
 /// Whether an entry fits a page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,39 +19,78 @@ pub enum Fit {
 }
 
 impl Page {
-    /// Bytes, slot included, that an entry of this page takes.
+    /// Bytes that an entry of this page takes, with its slot but without its stem.
     pub fn entry_bytes(&self, slot: usize) -> usize {
-        SLOT_BYTES + self.entry_len(self.slot(slot))
+        SLOT_BYTES + self.entry_place(self.slot(slot)).len()
     }
 
-    /// Bytes that an entry with a key of `key_len` (prefix included) would take in this page.
+    /// The most bytes that an entry with a key of `key_len` (prefix included) would take in this page. It takes fewer if
+    /// the page has a stem for it.
     pub fn new_entry_bytes(&self, key_len: usize, value_len: usize) -> usize {
-        let suffix_len = key_len.saturating_sub(self.u16_at(PREFIX));
-        SLOT_BYTES + ENTRY_HEADER_BYTES + suffix_len.saturating_sub(HEAD_BYTES) + value_len
+        stored_bytes(key_len.saturating_sub(self.u16_at(PREFIX)), value_len)
     }
 
-    /// Bytes of the body that the present entries would take under another prefix.
+    /// The free bytes that are needed to give a slot a value of this length.
+    pub fn value_growth_bytes(&self, slot: usize, value_len: usize) -> usize {
+        value_heap_bytes(value_len).saturating_sub(value_heap_bytes(self.raw_value(slot).0.len()))
+    }
+
+    /// Bytes of the body that the present entries would take after a rebuild with this prefix.
     pub fn size_with_prefix(&self, prefix_len: usize) -> usize {
-        let first = self.first_key_slot();
-        let present = self.u16_at(PREFIX);
-        let entry = |number: usize| {
+        let mut previous = Vec::new();
+        let mut key = Vec::new();
+        let shapes = (0..self.slot_count()).map(|slot| {
+            if slot >= self.first_key_slot() {
+                std::mem::swap(&mut previous, &mut key);
+                self.read_key(slot, &mut key);
+            }
+            let shared_len = common_prefix_len(&previous, &key);
+            EntryShape { key_len: key.len(), shared_len, value_len: self.raw_value(slot).0.len() }
+        });
+        StemPlan::of(prefix_len, shapes).used_bytes()
+    }
+
+    /// The most bytes that the present entries would take if they were inserted into a page with this prefix.
+    pub(crate) fn size_without_stems(&self, prefix_len: usize) -> usize {
+        let sizes = (0..self.slot_count()).map(|number| {
             let slot = self.slot(number);
-            let key_len = if number < first { 0 } else { present + slot.suffix_len };
-            let tail = key_len.saturating_sub(prefix_len).saturating_sub(HEAD_BYTES);
-            SLOT_BYTES + self.entry_len(slot) - slot.tail_len() + tail
+            let key_len = self.u16_at(PREFIX) + self.stem_of(slot.rank).map_or(0, <[u8]>::len) + self.rest_len(slot);
+            stored_bytes(key_len.saturating_sub(prefix_len), self.value_place(slot).0.len())
+        });
+        sizes.sum()
+    }
+
+    /// Returns the sizes of the two bodies for each way to split this page with a new entry at `slot`, whose key has the
+    /// page's prefix. Item `n` is the split that leaves `n + 1` entries on the left. Each side pays for the stems that it uses.
+    pub(crate) fn split_sizes(&self, slot: usize, key: &[u8], value_len: usize) -> Vec<[usize; 2]> {
+        let new = self.rank_key(&key[self.u16_at(PREFIX)..]);
+        let entry = |index: usize| match index.cmp(&slot) {
+            Ordering::Less => (self.slot(index).rank, self.entry_bytes(index)),
+            Ordering::Equal => (new.rank, stored_bytes(new.rest.len(), value_len)),
+            Ordering::Greater => (self.slot(index - 1).rank, self.entry_bytes(index - 1)),
         };
-        prefix_len.next_multiple_of(SLOT_BYTES) + (0..self.slot_count()).map(entry).sum::<usize>()
+        let mut left = PREFIX_START - HEADER_BYTES + self.u16_at(PREFIX);
+        let mut right = self.used_bytes() + entry(slot).1;
+        let mut previous_rank = None;
+        let sizes = (0..self.slot_count()).map(|index| {
+            let (rank, bytes) = entry(index);
+            let stem_bytes = self.stem_of(rank).map_or(0, |stem| LENGTH_BYTES + stem.len());
+            left += bytes + if previous_rank.replace(rank) == Some(rank) { 0 } else { stem_bytes };
+            right -= bytes + if entry(index + 1).0 == rank { 0 } else { stem_bytes };
+            [left, right]
+        });
+        sizes.collect()
     }
 
     /// Whether a new entry fits.
     pub fn fit(&self, key: &[u8], value_len: usize) -> Fit {
         let shared = common_prefix_len(self.prefix(), key);
         if shared == self.u16_at(PREFIX) {
-            let fits = self.new_entry_bytes(key.len(), value_len) <= self.free_bytes();
+            let fits = self.new_entry_bytes(key.len(), value_len) <= self.free_bytes()
+                || stored_bytes(self.rank_key(&key[shared..]).rest.len(), value_len) <= self.free_bytes();
             return if fits { Fit::Yes } else { Fit::No };
         }
-        let tail = (key.len() - shared).saturating_sub(HEAD_BYTES);
-        let new = SLOT_BYTES + ENTRY_HEADER_BYTES + tail + value_len;
+        let new = stored_bytes(key.len() - shared, value_len);
         if self.size_with_prefix(shared) + new <= BODY_BYTES { Fit::AfterRebuild(shared) } else { Fit::No }
     }
 

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   0  crc        u32   zero in memory; filled in by `seal`, checked and cleared by `load`
-//!   4  version    u8    1
+//!   4  version    u8    2
 //!   5  kind       u8    see `PageKind`
 //!   6  level      u8    0 in leaves, height above the leaves in internal pages
 //!   7  flags      u8    bit 0 (tree roots only): some value of the tree may be out of line
@@ -24,6 +24,7 @@
 //! the record says. So accessors may index freely: a bad index is a broken invariant and panics.
 //! [`Page::restore`] only takes back bytes that were a page in this process before.
 
+mod builder;
 mod check;
 mod compare;
 mod edit;
@@ -33,12 +34,18 @@ mod overflow;
 pub mod pending_frees;
 pub mod prefetch;
 pub mod safe_snapshot;
+mod slot;
 mod slotted;
+mod stem_plan;
+mod stems;
+#[cfg(test)]
+mod stems_tests;
 #[cfg(test)]
 mod tests;
 
 use std::fmt;
 
+pub(crate) use builder::PageBuilder;
 use bytes::Bytes;
 pub use compare::{common_prefix_len, compare_keys};
 pub use edit::EntryBytes;
@@ -55,8 +62,8 @@ use crate::ids::{BranchId, Lsn, PageNo, TreeId};
 pub const PAGE_SIZE_BYTES: usize = 8192;
 /// Bytes before the body.
 pub const HEADER_BYTES: usize = 32;
-/// The only format version so far.
-pub const PAGE_VERSION: u8 = 1;
+/// The format version of pages.
+pub const PAGE_VERSION: u8 = 2;
 /// Longest key. Three such keys fit a page, so a split always succeeds.
 pub const MAX_KEY_BYTES: usize = 2500;
 /// Longest value kept in a leaf, given that key and value together fit [`MAX_INLINE_ENTRY_BYTES`].
@@ -84,6 +91,9 @@ const SLOTS: usize = 24;
 const HEAP: usize = 26;
 const DEAD: usize = 28;
 const PREFIX: usize = 30;
+const SLOTS_START: usize = 32;
+const STEMS: usize = 34;
+const PREFIX_START: usize = 36;
 
 const _: () = assert!(3 * (MAX_INLINE_ENTRY_BYTES + 10) < PAGE_SIZE_BYTES - HEADER_BYTES);
 const _: () = assert!(3 * (MAX_KEY_BYTES + 18) + 18 < PAGE_SIZE_BYTES - HEADER_BYTES);
@@ -133,7 +143,7 @@ pub enum PageDamage {
     /// The checksum belongs to other bytes, or to another page.
     #[error("page {page} of branch {branch} has checksum {stored:08x}, but the computed checksum is {computed:08x}")]
     Checksum { branch: BranchId, page: PageNo, stored: u32, computed: u32 },
-    /// The page was written by a newer release.
+    /// The page was written by a release with another format.
     #[error("unsupported page format version {version}")]
     Version { version: u8 },
     /// The checksum is right and the structure is not: written by a faulty program.
@@ -272,6 +282,7 @@ impl Page {
         Some(TreeId(PageNo(u64::from_le_bytes(*start.get(TREE..)?.first_chunk()?))))
     }
 
+    #[inline]
     pub(crate) fn u16_at(&self, offset: usize) -> usize {
         usize::from(u16::from_le_bytes([self.bytes[offset], self.bytes[offset + 1]]))
     }

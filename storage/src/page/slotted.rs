@@ -1,18 +1,18 @@
 //! Slotted pages, reading: sorted slots with key heads in front, entries in a heap at the end.
 //!
 //! ```text
-//!  32                 prefix bytes, padded to a multiple of eight
-//!  slots_start        slot 0, slot 1, …            8 bytes each, in key order
+//!  32                 slots_start u16 · number of stems u16
+//!  36                 prefix bytes
+//!                     stems                        module `stems`
+//!  slots_start        slot 0, slot 1, …            8 bytes each, in key order; module `slot`
 //!                     (zeros)
 //!  heap               entries, in no order, with dead bytes between them
-//!
-//!  slot   offset u16 · suffix length u16 · head u32
-//!  entry  value length u16 (high bit: out of line) · tail · value
 //! ```
 //!
-//! A key is prefix + suffix. The *head* is the suffix's first four bytes as a big-endian number, short
-//! suffixes padded with zeros; the *tail* is what follows them. Heads are kept in the slots alone, so a
-//! search mostly stays within the slot array. Order of suffixes = order of (head, tail, length).
+//! A key is prefix + suffix, and a suffix is stem + head + tail. All keys of the page share the *prefix*. A *stem* is shared by
+//! some adjacent keys, and a key need not have one. The *head* is the next four bytes, and is kept in the slot alone. Only the
+//! *tail* is in the heap, so a search mostly stays within the stems and the slots. The order of keys is the order of
+//! (rank among the stems, head, tail, length).
 //!
 //! Internal pages hold in each entry the page number of a child; slot 0 stands for everything below slot
 //! 1, its suffix is empty and never compared.
@@ -21,16 +21,13 @@ use std::cmp::Ordering;
 
 use super::compare::{compare_keys, strip_start};
 use super::prefetch::prefetch;
-use super::{DEAD, HEADER_BYTES, HEAP, OverflowRef, PREFIX, Page, PageKind, SLOTS};
+use super::slot::{
+    HEAD_BYTES, LENGTH_BYTES, LONG_REST_BYTES, OUT_OF_LINE, SLOT_BYTES, Slot, head_of, key_heap_bytes, order,
+    order_of_slot, tail_of,
+};
+use super::stems::RankedKey;
+use super::{DEAD, HEADER_BYTES, HEAP, OverflowRef, PREFIX, PREFIX_START, Page, PageKind, SLOTS, SLOTS_START};
 use crate::ids::PageNo;
-
-pub(super) const SLOT_BYTES: usize = 8;
-/// The number of key bytes after the page's common prefix that are stored in the slot itself.
-pub(super) const HEAD_BYTES: usize = 4;
-/// The size of an entry's header, which precedes the tail of its key.
-pub(super) const ENTRY_HEADER_BYTES: usize = 2;
-/// Bit of the value length that marks an [`OverflowRef`].
-pub(super) const OUT_OF_LINE: usize = 0x8000;
 
 /// A leaf's value as it is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,43 +38,14 @@ pub enum EntryValue<'a> {
     Overflow(OverflowRef),
 }
 
-#[derive(Clone, Copy)]
-pub(super) struct Slot {
-    pub offset: usize,
-    pub suffix_len: usize,
-    pub head: u32,
-}
-
-impl Slot {
-    #[inline]
-    pub(super) fn decode(bytes: [u8; SLOT_BYTES]) -> Self {
-        let word = u64::from_le_bytes(bytes);
-        Self { offset: (word & 0xFFFF) as usize, suffix_len: (word >> 16 & 0xFFFF) as usize, head: (word >> 32) as u32 }
-    }
-
-    pub(super) fn encode(self) -> [u8; SLOT_BYTES] {
-        (self.offset as u64 | (self.suffix_len as u64) << 16 | u64::from(self.head) << 32).to_le_bytes()
-    }
-
-    #[inline]
-    pub(super) fn tail_len(self) -> usize {
-        self.suffix_len.saturating_sub(HEAD_BYTES)
-    }
-}
-
-#[inline]
-fn head_of_slot(slot: &[u8; SLOT_BYTES]) -> u32 {
-    (u64::from_le_bytes(*slot) >> 32) as u32
-}
-
-/// First slot whose head is `head` or above.
+/// First slot whose [`order`] is `wanted` or above.
 ///
 /// In a large page the first round looks at many slots that do not depend on each other, so that a cold
 /// page costs about two cache misses in a row here, where halving would cost one each time.
 #[inline]
-fn lower_bound(slots: &[[u8; SLOT_BYTES]], head: u32) -> usize {
+fn lower_bound(slots: &[[u8; SLOT_BYTES]], wanted: u64) -> usize {
     const ROUND: usize = 16;
-    let below = |slot: &[u8; SLOT_BYTES]| head_of_slot(slot) < head;
+    let below = |slot: &[u8; SLOT_BYTES]| order_of_slot(slot) < wanted;
     if slots.len() < 2 * ROUND {
         return slots.partition_point(below);
     }
@@ -87,24 +55,6 @@ fn lower_bound(slots: &[[u8; SLOT_BYTES]], head: u32) -> usize {
     let from = passed * step;
     let to = if passed == ROUND - 1 { slots.len() } else { from + step };
     from + slots[from..to].partition_point(below)
-}
-
-/// Returns the first four bytes of a key suffix as an integer with the same sort order.
-#[inline]
-pub(super) fn head_of(suffix: &[u8]) -> u32 {
-    match suffix.first_chunk::<HEAD_BYTES>() {
-        Some(first) => u32::from_be_bytes(*first),
-        None => {
-            let mut padded = [0; HEAD_BYTES];
-            padded[..suffix.len()].copy_from_slice(suffix);
-            u32::from_be_bytes(padded)
-        }
-    }
-}
-
-#[inline]
-pub(super) fn tail_of(suffix: &[u8]) -> &[u8] {
-    suffix.get(HEAD_BYTES..).unwrap_or_default()
 }
 
 impl Page {
@@ -117,7 +67,7 @@ impl Page {
     /// The common prefix of all keys.
     #[inline]
     pub fn prefix(&self) -> &[u8] {
-        &self.bytes()[HEADER_BYTES..HEADER_BYTES + self.u16_at(PREFIX)]
+        &self.bytes()[PREFIX_START..PREFIX_START + self.u16_at(PREFIX)]
     }
 
     /// True for pages with slots.
@@ -136,7 +86,7 @@ impl Page {
         self.heap_start() - self.slots_end() + self.dead_bytes()
     }
 
-    /// Bytes that entries, slots and the prefix take.
+    /// Bytes that entries, slots, stems and the prefix take.
     pub fn used_bytes(&self) -> usize {
         super::PAGE_SIZE_BYTES - HEADER_BYTES - self.free_bytes()
     }
@@ -156,36 +106,50 @@ impl Page {
         let first = self.first_key_slot();
         let slots = self.slots();
         let Some(slots) = slots.get(first..) else { return Err(0) };
-        let head = head_of(suffix);
-        let low = lower_bound(slots, head);
-        if slots.get(low).is_none_or(|slot| head_of_slot(slot) != head) {
+        let key = self.rank_key(suffix);
+        let wanted = order(key.rank, head_of(key.rest));
+        let low = lower_bound(slots, wanted);
+        if slots.get(low).is_none_or(|slot| order_of_slot(slot) != wanted) {
             return Err(first + low);
         }
         // Heads repeat seldom: settle the usual case with one comparison.
-        match self.compare_tail(slots[low], suffix) {
+        match self.compare_tail(Slot::decode(slots[low]), key.rest) {
             Ordering::Equal => return Ok(first + low),
             Ordering::Greater => return Err(first + low),
             Ordering::Less => {}
         }
-        let rest = &slots[low + 1..];
-        let same = rest.partition_point(|slot| head_of_slot(slot) == head);
-        let found = rest[..same].binary_search_by(|slot| self.compare_tail(*slot, suffix));
+        let later = &slots[low + 1..];
+        let same = later.partition_point(|slot| order_of_slot(slot) == wanted);
+        let found = later[..same].binary_search_by(|slot| self.compare_tail(Slot::decode(*slot), key.rest));
         found.map(|at| first + low + 1 + at).map_err(|at| first + low + 1 + at)
     }
 
-    /// Compares two key suffixes whose leading bytes, which are stored in the slot, are equal.
+    /// Orders a slot's key against the rest of a key that has the same stem and head.
     #[inline]
-    fn compare_tail(&self, slot: [u8; SLOT_BYTES], suffix: &[u8]) -> Ordering {
-        let slot = Slot::decode(slot);
-        if slot.suffix_len <= HEAD_BYTES && suffix.len() <= HEAD_BYTES {
-            return slot.suffix_len.cmp(&suffix.len());
+    fn compare_tail(&self, slot: Slot, rest: &[u8]) -> Ordering {
+        if slot.short_len <= HEAD_BYTES || rest.len() <= HEAD_BYTES {
+            return slot.short_len.cmp(&rest.len());
         }
-        compare_keys(self.tail(slot), tail_of(suffix)).then(slot.suffix_len.cmp(&suffix.len()))
+        compare_keys(self.tail(slot), tail_of(rest))
+    }
+
+    /// Orders a slot's key against a key whose rank is known.
+    pub(super) fn compare_ranked(&self, slot: Slot, key: RankedKey<'_>) -> Ordering {
+        slot.order().cmp(&order(key.rank, head_of(key.rest))).then_with(|| self.compare_tail(slot, key.rest))
     }
 
     /// Orders a slot's suffix against another.
     pub(super) fn compare_suffix(&self, slot: Slot, suffix: &[u8]) -> Ordering {
-        slot.head.cmp(&head_of(suffix)).then_with(|| self.compare_tail(slot.encode(), suffix))
+        match self.stem_of(slot.rank).map_or(Ok(suffix), |stem| strip_start(stem, suffix)) {
+            Ok(rest) => slot.head.cmp(&head_of(rest)).then_with(|| self.compare_tail(slot, rest)),
+            Err(order) => order,
+        }
+    }
+
+    /// Returns whether a search needs the heap to tell the key of a slot from an adjacent key.
+    pub(crate) fn has_tied_head(&self, slot: usize) -> bool {
+        let near = slot.saturating_sub(1).max(self.first_key_slot())..self.slot_count().min(slot + 2);
+        self.slots()[near].windows(2).any(|pair| order_of_slot(&pair[0]) == order_of_slot(&pair[1]))
     }
 
     /// The slot of the child that `key` belongs to. Internal pages only.
@@ -214,15 +178,34 @@ impl Page {
     /// Appends the key of a slot without the page's prefix.
     pub fn append_suffix(&self, slot: usize, out: &mut Vec<u8>) {
         let slot = self.slot(slot);
-        out.extend_from_slice(&slot.head.to_be_bytes()[..slot.suffix_len.min(HEAD_BYTES)]);
-        out.extend_from_slice(self.tail(slot));
+        if let Some(stem) = self.stem_of(slot.rank) {
+            out.extend_from_slice(stem);
+        }
+        self.append_rest(slot, out);
+    }
+
+    /// Appends the head and the tail of a slot's key.
+    #[inline]
+    pub(super) fn append_rest(&self, slot: Slot, out: &mut Vec<u8>) {
+        // A copy of a constant length needs no call.
+        out.extend_from_slice(&slot.head.to_be_bytes());
+        match HEAD_BYTES.checked_sub(slot.short_len) {
+            Some(padding) => out.truncate(out.len() - padding),
+            None => out.extend_from_slice(self.tail(slot)),
+        }
     }
 
     /// Tells the processor that all entries are about to be read, so that their cache misses overlap.
     pub(crate) fn prefetch_entries(&self) {
         for slot in self.slots() {
-            prefetch(&self.bytes()[Slot::decode(*slot).offset]);
+            self.prefetch_heap(Slot::decode(*slot));
         }
+    }
+
+    /// Prefetches the start of an entry's value, or the end of its key if it has no value.
+    #[inline]
+    fn prefetch_heap(&self, slot: Slot) {
+        prefetch(&self.bytes()[slot.offset - usize::from(!slot.has_value)]);
     }
 
     /// The value of a slot. Leaves only.
@@ -245,9 +228,16 @@ impl Page {
 
     #[inline]
     pub(super) fn raw_value_range(&self, slot: usize) -> (std::ops::Range<usize>, bool) {
-        let slot = self.slot(slot);
+        self.value_place(self.slot(slot))
+    }
+
+    #[inline]
+    pub(super) fn value_place(&self, slot: Slot) -> (std::ops::Range<usize>, bool) {
+        if !slot.has_value {
+            return (slot.offset..slot.offset, false);
+        }
         let word = self.u16_at(slot.offset);
-        let start = slot.offset + ENTRY_HEADER_BYTES + slot.tail_len();
+        let start = slot.offset + LENGTH_BYTES;
         (start..start + (word & !OUT_OF_LINE), word & OUT_OF_LINE != 0)
     }
 
@@ -258,7 +248,7 @@ impl Page {
 
     #[inline]
     pub(super) fn slots_start(&self) -> usize {
-        HEADER_BYTES + self.u16_at(PREFIX).next_multiple_of(SLOT_BYTES)
+        self.u16_at(SLOTS_START)
     }
 
     #[inline]
@@ -284,14 +274,21 @@ impl Page {
         Slot::decode(self.slots()[slot])
     }
 
+    /// The length of the head and the tail of a slot's key.
     #[inline]
-    pub(super) fn tail(&self, slot: Slot) -> &[u8] {
-        let start = slot.offset + ENTRY_HEADER_BYTES;
-        &self.bytes()[start..start + slot.tail_len()]
+    pub(super) fn rest_len(&self, slot: Slot) -> usize {
+        slot.short_len + if slot.short_len == LONG_REST_BYTES { self.u16_at(slot.offset - LENGTH_BYTES) } else { 0 }
     }
 
-    /// Bytes of a slot's entry in the heap.
-    pub(super) fn entry_len(&self, slot: Slot) -> usize {
-        ENTRY_HEADER_BYTES + slot.tail_len() + (self.u16_at(slot.offset) & !OUT_OF_LINE)
+    #[inline]
+    pub(super) fn tail(&self, slot: Slot) -> &[u8] {
+        let rest_len = self.rest_len(slot);
+        let start = slot.offset - key_heap_bytes(rest_len);
+        &self.bytes()[start..start + rest_len.saturating_sub(HEAD_BYTES)]
+    }
+
+    /// The place of a slot's entry in the heap. It is empty if the slot holds the whole entry.
+    pub(super) fn entry_place(&self, slot: Slot) -> std::ops::Range<usize> {
+        slot.offset - key_heap_bytes(self.rest_len(slot))..self.value_place(slot).0.end
     }
 }

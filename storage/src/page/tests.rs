@@ -77,9 +77,9 @@ fn every_single_bit_flip_is_noticed() {
 #[test]
 fn a_newer_version_is_named() {
     let mut page = leaf(3);
-    page.bytes_mut()[VERSION] = 2;
+    page.bytes_mut()[VERSION] = 3;
     let damage = Page::open(&page.seal(BRANCH, NUMBER), BRANCH, NUMBER).expect_err("newer");
-    assert_eq!(damage, PageDamage::Version { version: 2 });
+    assert_eq!(damage, PageDamage::Version { version: 3 });
 }
 
 #[test]
@@ -126,7 +126,7 @@ fn keys_compare_like_slices_wherever_they_differ() {
 }
 
 /// Everything that a reader or a writer may do with a page that has passed the check.
-fn touch_everything(page: &Page) {
+pub(super) fn touch_everything(page: &Page) {
     match page.kind() {
         PageKind::Leaf | PageKind::Internal => {
             let mut key = Vec::new();

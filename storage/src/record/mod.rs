@@ -45,7 +45,7 @@ pub enum RedoOp<'a> {
     Revise { slot: u16, offset: u16, removed: u16, middle: &'a [u8], steps: (i32, u16) },
     /// Removes `count` entries from `slot` on.
     Delete { slot: u16, count: u16 },
-    /// Rewrites the page with a prefix of this length.
+    /// Rewrites the page with a prefix of this length, and stores once what adjacent keys share beyond it.
     Rebuild { prefix_len: u16 },
     /// Sets a root's flags.
     SetFlags { flags: u8 },

@@ -121,6 +121,17 @@ fn pages() {
         RedoOp::Insert { slot: 3, entry: entry(b"d", b"") },
         RedoOp::Delete { slot: 3, count: 1 },
     ]);
+    let stems = page(&[
+        RedoOp::Format { level: 0, flags: 0, tree: TREE, prefix: b"" },
+        RedoOp::Insert { slot: 0, entry: entry(b"key/first value/row 1", b"") },
+        RedoOp::Insert { slot: 1, entry: entry(b"key/first value/row 3", b"") },
+        RedoOp::Insert { slot: 2, entry: entry(b"key/lone value/row 4", b"") },
+        RedoOp::Insert { slot: 3, entry: entry(b"key/second value/a long row key", b"included") },
+        RedoOp::Insert { slot: 4, entry: entry(b"key/second value/row 5", b"") },
+        RedoOp::Rebuild { prefix_len: 4 },
+        RedoOp::Insert { slot: 1, entry: entry(b"first value/row 2", b"") },
+        RedoOp::Insert { slot: 6, entry: entry(&[b'z'; 130], b"") },
+    ]);
     let children = [5_u64, 6, 7].map(u64::to_le_bytes);
     let internal = page(&[
         RedoOp::Format { level: 2, flags: 0, tree: TREE, prefix: b"" },
@@ -140,6 +151,7 @@ fn pages() {
     let free = page(&[RedoOp::FreeList { next: Some(PageNo(78)), pages: run() }]);
     for (name, page) in [
         ("page_leaf", leaf),
+        ("page_stems", stems),
         ("page_internal", internal),
         ("page_overflow", value),
         ("page_meta", meta),
@@ -149,13 +161,13 @@ fn pages() {
         assert_eq!(Page::open(&bytes, BRANCH, PAGE).expect(name), page, "{name}");
         refuses_damage(name, &bytes, |bytes| Page::open(bytes, BRANCH, PAGE).is_ok());
         let mut newer = bytes.clone();
-        newer[4] = 2;
+        newer[4] = 3;
         let mut crc = crc32fast::Hasher::new();
         crc.update(&BRANCH.0.to_le_bytes());
         crc.update(&PAGE.0.to_le_bytes());
         crc.update(&newer[4..]);
         newer[..4].copy_from_slice(&crc.finalize().to_le_bytes());
-        assert_eq!(Page::open(&newer, BRANCH, PAGE).err(), Some(PageDamage::Version { version: 2 }), "{name}");
+        assert_eq!(Page::open(&newer, BRANCH, PAGE).err(), Some(PageDamage::Version { version: 3 }), "{name}");
     }
 }
 
@@ -362,14 +374,14 @@ fn manifests_of_all_versions() {
     manifest.recent_commits = vec![Commit { lsn: Lsn(300), time_us: 1_700_000_000_000_000 }];
     manifest.dropped_time_us = 1_600_000_000_000_000;
     manifest.log_position = Some(alluvium_storage::LogPosition { term_id: 11, index: 12 });
-    let bytes = golden("manifest_8", &manifest.encode());
+    let bytes = golden("manifest_9", &manifest.encode());
     assert_eq!(Manifest::decode(&bytes), Ok(manifest));
-    refuses_damage("manifest_8", &bytes, |bytes| Manifest::decode(bytes).is_ok());
+    refuses_damage("manifest_9", &bytes, |bytes| Manifest::decode(bytes).is_ok());
     // The previous version, alone and as the head of a manifest with one part.
-    let rest = [&[1, 0, 0, 0][..], &[0; 18], &stored("manifest_7")].concat();
-    for bytes in [stored("manifest_7"), [&b"ALMH"[..], &crc32fast::hash(&rest).to_le_bytes(), &rest].concat()] {
+    let rest = [&[1, 0, 0, 0][..], &[0; 18], &stored("manifest_8")].concat();
+    for bytes in [stored("manifest_8"), [&b"ALMH"[..], &crc32fast::hash(&rest).to_le_bytes(), &rest].concat()] {
         let refused = alluvium_storage::manifest::Head::decode(&bytes).expect_err("it is outdated");
-        assert_eq!(refused, ManifestError::Outdated { version: 7 });
+        assert_eq!(refused, ManifestError::Outdated { version: 8 });
         assert!(refused.to_string().contains("dump the database"), "{refused}");
     }
 }
