@@ -95,3 +95,8 @@ fn a_page_that_never_fills_gets_heads_that_differ() {
     let root = pages.latest(tree.0).expect("resident");
     assert!((0..100).all(|slot| !root.has_tied_head(slot)));
 }
+
+#[test]
+fn runs_that_grow_at_their_ends_fill_their_pages() {
+    check(9.5, 9.5, |row| [text(row % 3), bigint(row)]);
+}

@@ -2,7 +2,8 @@
 //!
 //! Where an entry goes to a page's right edge, the page stays as it is and a new page begins with the
 //! entry; at a leaf's left edge the same, mirrored. So rows in ascending or descending order fill pages
-//! and log little. Elsewhere the right half moves to a new page, and the log carries its image.
+//! and log little. Elsewhere the right half moves to a new page, and the log carries its image. But if the entry
+//! extends a run of similar keys that fills most of the leaf, the leaf is split at the end of that run.
 //!
 //! A full page is first rebuilt, if storing the shared parts of its keys once makes enough room.
 
@@ -14,6 +15,8 @@ use crate::record::RedoOp;
 
 /// The number of entries below which a page is not rebuilt only to make searches cheaper.
 const MIN_ENTRIES_TO_UNTIE: usize = 16;
+/// The additional common bytes that mark keys as a run. The keys of a single column often share fewer bytes by chance.
+const MIN_RUN_BYTES: usize = 3;
 
 /// An entry that is about to be inserted.
 #[derive(Clone, Copy)]
@@ -214,6 +217,11 @@ impl SplitPlan {
         }
         let sizes = page.split_sizes(slot, new.key, new.value.len());
         let even = (1..=count).min_by_key(|cut| sizes[cut - 1].into_iter().max()).expect("a full page has entries");
+        if slot >= even && ends_run(page, slot, new.key) {
+            // The next entries of the run then go to a right edge, and fill their pages.
+            let [left_bytes, _] = sizes[slot];
+            return Self { slot, cut: if left_bytes <= BODY_BYTES { slot + 1 } else { slot } };
+        }
         Self { slot, cut: even }
     }
 
@@ -279,6 +287,17 @@ impl SplitPlan {
         builder.write_to(&mut right, 0, page.tree()).map_err(|error| TreeError::Inconsistent(error.0))?;
         Ok(right)
     }
+}
+
+/// Returns whether a new key at `slot` of a leaf has clearly more in common with all keys before it than with the key after it.
+/// That is the case for the newest row with some indexed value, if row keys ascend.
+fn ends_run(page: &Page, slot: usize, key: &[u8]) -> bool {
+    let mut other = Vec::new();
+    let mut shared_with = |slot: usize| {
+        page.read_key(slot, &mut other);
+        common_prefix_len(&other, key)
+    };
+    page.is_leaf() && shared_with(0) >= shared_with(slot) + MIN_RUN_BYTES
 }
 
 /// Returns the length of the shortest prefix of `right` that is greater than `left`. `left` must be less than `right`.
