@@ -12,13 +12,12 @@ use super::{backend, limits};
 /// Writes rows into the output buffer; asks for a pause when it is full.
 pub struct Rows<'a> {
     output: &'a mut Vec<u8>,
-    text: String,
 }
 
 impl<'a> Rows<'a> {
     /// Appends to `output`.
     pub fn new(output: &'a mut Vec<u8>) -> Self {
-        Self { output, text: String::new() }
+        Self { output }
     }
 }
 
@@ -42,7 +41,7 @@ impl RowSink for Rows<'_> {
             let length_at = out.len();
             out.put_u32(0);
             let written = match Format::of_column(formats, position) {
-                Format::Text => put_text(value, column, eval, &mut self.text, out),
+                Format::Text => alluvium_types::text::encode(value, column.data_type, eval.encoding, eval, out),
                 Format::Binary => alluvium_types::binary::encode(value, column.data_type, eval, out),
             };
             if let Err(error) = written.and_then(|()| alluvium_base::memory::check_output_row(out.len() - start)) {
@@ -55,27 +54,4 @@ impl RowSink for Rows<'_> {
         backend::finish(out, start);
         Ok(out.len() < limits::OUTPUT_FLUSH_BYTES)
     }
-}
-
-/// Appends a value's text in the client's encoding. `scratch` is reused between values, unless it has become large.
-#[inline]
-fn put_text(
-    value: &Datum,
-    column: &OutputColumn,
-    eval: &EvalContext,
-    scratch: &mut String,
-    out: &mut Vec<u8>,
-) -> Result<()> {
-    scratch.clear();
-    let text = match alluvium_types::text::long_text(value) {
-        Some(text) => text,
-        None => alluvium_types::text::format(value, column.data_type, eval, scratch).map(|()| &**scratch)?,
-    };
-    let text = eval.encoding.encode(text)?;
-    let _reserved = alluvium_base::memory::grow(out, text.len())?;
-    out.put_slice(&text);
-    if scratch.len() >= alluvium_base::memory::LARGE_BYTES {
-        *scratch = String::new();
-    }
-    Ok(())
 }

@@ -4,6 +4,7 @@ use alluvium_base::error::{Result, SqlError};
 use alluvium_base::memory::{grow_escaped, pieces};
 use alluvium_planner::plan::OutputColumn;
 use alluvium_types::functions::EvalContext;
+use alluvium_types::text::encoding::Encoding;
 use alluvium_types::{DataType, Datum, text};
 
 use super::binary::{write_end, write_header, write_tuple};
@@ -15,19 +16,25 @@ pub struct CopyOut {
     names: Vec<String>,
     types: Vec<DataType>,
     force_quote: Vec<bool>,
-    scratch: String,
+    /// For each byte, whether it must be escaped in the text format, or makes quotes necessary in CSV.
+    special: Box<[bool; 256]>,
 }
 
 impl CopyOut {
     /// Creates a writer for rows with these columns.
     pub fn new(columns: &[OutputColumn], options: CopyOptions) -> Result<Self> {
         let names: Vec<&str> = columns.iter().map(|column| &*column.name).collect();
+        let is_special = |byte: u8| match options.format {
+            CopyFormat::Csv => [options.delimiter, options.quote, b'\n', b'\r'].contains(&byte),
+            _ => text_escape(byte, options.delimiter).is_some(),
+        };
+        let special = Box::new(std::array::from_fn(|byte| is_special(byte as u8)));
         Ok(Self {
             force_quote: options.force_quote.resolve("FORCE_QUOTE", &names)?,
             names: names.into_iter().map(str::to_owned).collect(),
             types: columns.iter().map(|column| column.data_type).collect(),
             options,
-            scratch: String::new(),
+            special,
         })
     }
 
@@ -63,15 +70,7 @@ impl CopyOut {
                 out.extend_from_slice(self.options.null.as_bytes());
                 continue;
             }
-            let mut value = std::mem::take(&mut self.scratch);
-            value.clear();
-            let shown = match text::long_text(datum) {
-                Some(text) => text,
-                None => text::format(datum, self.types[position], eval, &mut value).map(|()| &*value)?,
-            };
-            self.write(shown, self.force_quote[position], out)?;
-            self.scratch =
-                Some(value).filter(|value| value.len() < alluvium_base::memory::LARGE_BYTES).unwrap_or_default();
+            self.write_value(datum, position, eval, out)?;
             alluvium_base::memory::check_output_row(out.len() - start)?;
         }
         out.push(b'\n');
@@ -101,6 +100,34 @@ impl CopyOut {
         }
     }
 
+    fn write_value(&self, value: &Datum, position: usize, eval: &EvalContext, out: &mut Vec<u8>) -> Result<()> {
+        let data_type = self.types[position];
+        let force_quote = self.force_quote[position];
+        if let Some(text) = text::verbatim(value, data_type) {
+            return self.write(text, force_quote, out);
+        }
+        // The text of a value of fixed size is short and seldom needs escapes, so it is written in place and checked there.
+        if !force_quote && value.heap_bytes() == 0 {
+            let start = out.len();
+            text::encode(value, data_type, Encoding::default(), eval, out)?;
+            if self.is_plain(&out[start..]) {
+                return Ok(());
+            }
+            out.truncate(start);
+        }
+        eval.scratch.lend(|text| {
+            text::format(value, data_type, eval, text)?;
+            self.write(text, force_quote, out)
+        })
+    }
+
+    /// Returns whether a text needs neither escapes nor quotes.
+    fn is_plain(&self, text: &[u8]) -> bool {
+        let is_marker = self.options.format == CopyFormat::Csv
+            && (text == self.options.null.as_bytes() || (self.types.len() == 1 && text == b"\\."));
+        !is_marker && !text.iter().any(|byte| self.special[usize::from(*byte)])
+    }
+
     fn write(&self, value: &str, force_quote: bool, out: &mut Vec<u8>) -> Result<()> {
         match self.options.format {
             CopyFormat::Csv => self.write_csv(value, force_quote, out),
@@ -109,18 +136,15 @@ impl CopyOut {
     }
 
     fn write_text(&self, value: &str, out: &mut Vec<u8>) -> Result<()> {
-        let escape = |byte| match byte {
-            0x08 => Some(b'b'),
-            0x0C => Some(b'f'),
-            b'\n' => Some(b'n'),
-            b'\r' => Some(b'r'),
-            b'\t' => Some(b't'),
-            0x0B => Some(b'v'),
-            byte => (byte == b'\\' || byte == self.options.delimiter).then_some(byte),
-        };
+        let escape = |byte| text_escape(byte, self.options.delimiter);
         let _reserved = grow_escaped(out, value.as_bytes(), |byte| 1 + usize::from(escape(byte).is_some()))?;
         for piece in pieces(value.as_bytes()) {
-            for &byte in piece? {
+            let piece = piece?;
+            if self.is_plain(piece) {
+                out.extend_from_slice(piece);
+                continue;
+            }
+            for &byte in piece {
                 match escape(byte) {
                     Some(escape) => out.extend_from_slice(&[b'\\', escape]),
                     None => out.push(byte),
@@ -131,13 +155,10 @@ impl CopyOut {
     }
 
     fn write_csv(&self, value: &str, force_quote: bool, out: &mut Vec<u8>) -> Result<()> {
-        let CopyOptions { delimiter, quote, escape, null, .. } = &self.options;
+        let CopyOptions { quote, escape, .. } = &self.options;
         let is_escaped = |byte: u8| byte == *quote || byte == *escape;
         let _reserved = grow_escaped(out, value.as_bytes(), |byte| 1 + usize::from(is_escaped(byte)))?;
-        let special = |byte: u8| byte == *delimiter || byte == *quote || matches!(byte, b'\n' | b'\r');
-        let quoted =
-            force_quote || value == null || (self.types.len() == 1 && value == "\\.") || value.bytes().any(special);
-        if !quoted {
+        if !force_quote && self.is_plain(value.as_bytes()) {
             out.extend_from_slice(value.as_bytes());
             return Ok(());
         }
@@ -152,5 +173,18 @@ impl CopyOut {
         }
         out.push(*quote);
         Ok(())
+    }
+}
+
+/// Returns the byte that follows the backslash, if the text format escapes `byte`.
+fn text_escape(byte: u8, delimiter: u8) -> Option<u8> {
+    match byte {
+        0x08 => Some(b'b'),
+        0x0C => Some(b'f'),
+        b'\n' => Some(b'n'),
+        b'\r' => Some(b'r'),
+        b'\t' => Some(b't'),
+        0x0B => Some(b'v'),
+        byte => (byte == b'\\' || byte == delimiter).then_some(byte),
     }
 }

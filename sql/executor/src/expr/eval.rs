@@ -39,7 +39,7 @@ impl CompiledExpr {
                 if let Some(value) = steps.as_ref().and_then(|steps| steps.eval(row, cx)) {
                     return supervision::poll().map(|()| value);
                 }
-                let mut values: SmallVec<[Datum; 4]> = SmallVec::new();
+                let mut values: SmallVec<[Datum; 4]> = SmallVec::with_capacity(args.len());
                 let mut null = false;
                 // All of them, also behind a NULL: their errors are the call's.
                 for arg in args {

@@ -42,6 +42,7 @@ pub(crate) fn eval_context() -> Arc<EvalContext> {
         formats: Default::default(),
         encoding: Default::default(),
         known_catalog: Default::default(),
+        scratch: Default::default(),
         statement: None,
         session: Arc::new(NoSession),
     })

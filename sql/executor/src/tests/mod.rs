@@ -4,6 +4,7 @@ mod allocations;
 pub(crate) mod bed;
 mod dml;
 mod joins;
+mod output;
 mod queries;
 mod spilling;
 mod stored_rows;

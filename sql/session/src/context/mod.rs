@@ -225,6 +225,7 @@ impl SessionContext {
             formats: formats_of(typed).into(),
             encoding: typed.client_encoding,
             known_catalog: OnceLock::new(),
+            scratch: Default::default(),
             statement: None,
             session: self.clone(),
         })

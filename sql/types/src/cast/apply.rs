@@ -296,7 +296,7 @@ fn to_string(value: &Datum, from: DataType, to: DataType, context: &EvalContext)
             address.format(true, &mut out);
             out.into()
         }
-        _ => text::to_string(value, from, context)?.into(),
+        _ => context.scratch.build(|out| text::format(value, from, context, out))?,
     };
     Ok(match to.base {
         BaseType::Bpchar => Datum::Bpchar(text),

@@ -1,12 +1,12 @@
 //! Printing dates and times, in the styles of the DateStyle setting.
 
-use std::fmt::Write;
-
 use jiff::tz::TimeZone;
 
 use super::calendar::{CivilDate, HOUR_US, MINUTE_US, SECOND_US, civil_from_days, civil_from_timestamp, day_of_week};
-use super::zone::{format_offset, offset_at, zone_abbreviation};
+use super::zone::{format_offset, offset_at, put_abbreviation};
 use crate::functions::DateOrder;
+use crate::text::TextSink;
+use crate::text::digits::{Digits, put_two_digits};
 
 /// The first word of DateStyle.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub struct DateStyle {
 }
 
 /// Appends a date as text: `2024-02-29`, `0044-03-15 BC` or an infinity.
-pub fn format_date(days: i32, style: DateStyle, out: &mut String) {
+pub fn format_date(days: i32, style: DateStyle, out: &mut impl TextSink) {
     match days {
         i32::MIN => return out.push_str("-infinity"),
         i32::MAX => return out.push_str("infinity"),
@@ -39,12 +39,15 @@ pub fn format_date(days: i32, style: DateStyle, out: &mut String) {
     put_era(date.year, out);
 }
 
-fn put_date(date: &CivilDate, style: DateStyle, out: &mut String) {
+fn put_date(date: &CivilDate, style: DateStyle, out: &mut impl TextSink) {
     let day_first = style.order == DateOrder::Dmy;
     let (separator, day_first) = match style.format {
         DateFormat::Iso => {
             put_year(date.year, out);
-            let _ = write!(out, "-{:02}-{:02}", date.month, date.day);
+            for field in [date.month, date.day] {
+                out.push('-');
+                put_two_digits(field.into(), out);
+            }
             return;
         }
         DateFormat::German => ('.', true),
@@ -52,44 +55,56 @@ fn put_date(date: &CivilDate, style: DateStyle, out: &mut String) {
         DateFormat::Postgres => ('-', day_first),
     };
     let (first, second) = if day_first { (date.day, date.month) } else { (date.month, date.day) };
-    let _ = write!(out, "{first:02}{separator}{second:02}{separator}");
+    for field in [first, second] {
+        put_two_digits(field.into(), out);
+        out.push(separator);
+    }
     put_year(date.year, out);
 }
 
-fn put_year(year: i32, out: &mut String) {
+fn put_year(year: i32, out: &mut impl TextSink) {
     let shown = if year > 0 { year } else { 1 - year };
-    let _ = write!(out, "{shown:04}");
+    put_two_digits((shown / 100).into(), out);
+    put_two_digits((shown % 100).into(), out);
 }
 
-fn put_era(year: i32, out: &mut String) {
+fn put_era(year: i32, out: &mut impl TextSink) {
     if year <= 0 {
         out.push_str(" BC");
     }
 }
 
 /// Appends a time as text, such as `04:05:06.789`.
-pub fn format_time(time_us: i64, out: &mut String) {
+pub fn format_time(time_us: i64, out: &mut impl TextSink) {
     let hours = time_us / HOUR_US;
     let minutes = time_us % HOUR_US / MINUTE_US;
-    let _ = write!(out, "{hours:02}:{minutes:02}:");
+    for field in [hours, minutes] {
+        put_two_digits(field, out);
+        out.push(':');
+    }
     put_seconds(time_us % MINUTE_US, out);
 }
 
 /// Appends seconds with two digits, and the fraction without trailing zeros.
-fn put_seconds(microseconds: i64, out: &mut String) {
-    let _ = write!(out, "{:02}", microseconds / SECOND_US);
+fn put_seconds(microseconds: i64, out: &mut impl TextSink) {
+    put_two_digits(microseconds / SECOND_US, out);
     put_fraction(microseconds % SECOND_US, out);
 }
 
-fn put_fraction(fraction: i64, out: &mut String) {
+fn put_fraction(fraction: i64, out: &mut impl TextSink) {
     if fraction != 0 {
-        let _ = write!(out, ".{fraction:06}");
-        out.truncate(out.trim_end_matches('0').len());
+        let digits = Digits::of(fraction.unsigned_abs().into());
+        let mut digits = digits.padded(6);
+        while let [rest @ .., b'0'] = digits {
+            digits = rest;
+        }
+        out.push('.');
+        out.push_ascii(digits);
     }
 }
 
 /// Appends a timestamp as text, such as `2024-02-29 04:05:06.789`.
-pub fn format_timestamp(timestamp_us: i64, style: DateStyle, out: &mut String) {
+pub fn format_timestamp(timestamp_us: i64, style: DateStyle, out: &mut impl TextSink) {
     if put_infinity(timestamp_us, out) {
         return;
     }
@@ -97,7 +112,7 @@ pub fn format_timestamp(timestamp_us: i64, style: DateStyle, out: &mut String) {
     put_era(year, out);
 }
 
-fn put_infinity(timestamp_us: i64, out: &mut String) -> bool {
+fn put_infinity(timestamp_us: i64, out: &mut impl TextSink) -> bool {
     match timestamp_us {
         i64::MIN => out.push_str("-infinity"),
         i64::MAX => out.push_str("infinity"),
@@ -106,7 +121,7 @@ fn put_infinity(timestamp_us: i64, out: &mut String) -> bool {
     true
 }
 
-fn put_timestamp(timestamp_us: i64, style: DateStyle, out: &mut String) -> i32 {
+fn put_timestamp(timestamp_us: i64, style: DateStyle, out: &mut impl TextSink) -> i32 {
     const DAYS: [&str; 7] = ["Sun", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat"];
     const MONTHS: [&str; 12] = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
     let (date, time_us) = civil_from_timestamp(timestamp_us);
@@ -119,10 +134,15 @@ fn put_timestamp(timestamp_us: i64, style: DateStyle, out: &mut String) -> i32 {
     let days = timestamp_us.div_euclid(super::DAY_US);
     let weekday = DAYS[day_of_week(days) as usize];
     let month = MONTHS[date.month as usize - 1];
-    let _ = match style.order {
-        DateOrder::Dmy => write!(out, "{weekday} {:02} {month} ", date.day),
-        _ => write!(out, "{weekday} {month} {:02} ", date.day),
-    };
+    let day = Digits::of(date.day.into());
+    let mut words = [weekday.as_bytes(), month.as_bytes(), day.padded(2)];
+    if style.order == DateOrder::Dmy {
+        words.swap(1, 2);
+    }
+    for word in words {
+        out.push_ascii(word);
+        out.push(' ');
+    }
     format_time(time_us, out);
     out.push(' ');
     put_year(date.year, out);
@@ -131,7 +151,7 @@ fn put_timestamp(timestamp_us: i64, style: DateStyle, out: &mut String) -> i32 {
 
 /// Appends a `timestamptz` such as `2024-02-29 04:05:06.789+01` in the zone; styles other than ISO name the zone by its
 /// abbreviation.
-pub fn format_timestamptz(utc_us: i64, zone: &TimeZone, style: DateStyle, out: &mut String) {
+pub fn format_timestamptz(utc_us: i64, zone: &TimeZone, style: DateStyle, out: &mut impl TextSink) {
     if put_infinity(utc_us, out) {
         return;
     }
@@ -141,13 +161,33 @@ pub fn format_timestamptz(utc_us: i64, zone: &TimeZone, style: DateStyle, out: &
         format_offset(offset, out);
     } else {
         out.push(' ');
-        out.push_str(&zone_abbreviation(zone, utc_us));
+        put_abbreviation(zone, utc_us, out);
     }
     put_era(year, out);
 }
 
+/// Appends a timestamp as JSON has it, such as `2024-02-29T04:05:06.789+01:00`. With a zone, it is a `timestamptz`.
+pub fn format_iso_8601(timestamp_us: i64, zone: Option<&TimeZone>, out: &mut String) {
+    if put_infinity(timestamp_us, out) {
+        return;
+    }
+    let offset = zone.map_or(0, |zone| offset_at(zone, timestamp_us));
+    let (date, time_us) = civil_from_timestamp(timestamp_us.saturating_add(i64::from(offset) * SECOND_US));
+    put_date(&date, DateStyle::default(), out);
+    out.push('T');
+    format_time(time_us, out);
+    if zone.is_some() {
+        format_offset(offset, out);
+        // The minutes of the offset are always written.
+        if offset % 3_600 == 0 {
+            out.push_str(":00");
+        }
+    }
+    put_era(date.year, out);
+}
+
 /// Appends a `timetz` such as `04:05:06.789+02`; the zone counts seconds west of Greenwich.
-pub fn format_timetz(time_us: i64, west_seconds: i32, out: &mut String) {
+pub fn format_timetz(time_us: i64, west_seconds: i32, out: &mut impl TextSink) {
     format_time(time_us, out);
     format_offset(-west_seconds, out);
 }

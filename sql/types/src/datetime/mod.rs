@@ -24,7 +24,8 @@ pub use calendar::{
     days_in_month, is_leap_year, iso_week, julian_day, round_to_digits, timestamp_from_parts,
 };
 pub use format::{
-    DateFormat, DateStyle, format_date, format_time, format_timestamp, format_timestamptz, format_timetz,
+    DateFormat, DateStyle, format_date, format_iso_8601, format_time, format_timestamp, format_timestamptz,
+    format_timetz,
 };
 pub use interval::parse_interval;
 pub use interval_format::{IntervalStyle, format_interval};

@@ -9,6 +9,8 @@ use jiff::civil::DateTime;
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 
 use super::calendar::{DAY_US, SECOND_US, civil_from_timestamp};
+use crate::text::TextSink;
+use crate::text::digits::put_two_digits;
 
 /// Seconds from the Unix epoch to 2000-01-01.
 const EPOCH_SECONDS: i64 = 946_684_800;
@@ -19,6 +21,10 @@ const CYCLE_US: i64 = 146_097 * DAY_US;
 
 /// Moves a timestamp by whole 400-year cycles into the years that the time zone database covers.
 fn into_covered_years(timestamp_us: i64) -> i64 {
+    // Most timestamps are within one cycle of the year 2000, which shows without the calendar.
+    if (-CYCLE_US..CYCLE_US).contains(&timestamp_us) {
+        return timestamp_us;
+    }
     let year = civil_from_timestamp(timestamp_us).0.year;
     if (FIRST_YEAR..LAST_YEAR).contains(&year) {
         return timestamp_us;
@@ -73,7 +79,17 @@ pub fn utc_from_local(zone: &TimeZone, local_us: i64) -> i64 {
 /// Returns the abbreviation in force at a UTC timestamp, such as `CEST`. Returns the offset for a zone without
 /// abbreviations.
 pub fn zone_abbreviation(zone: &TimeZone, utc_us: i64) -> String {
-    instant_of(utc_us).map_or("UTC".into(), |instant| zone.to_offset_info(instant).abbreviation().to_owned())
+    let mut name = String::new();
+    put_abbreviation(zone, utc_us, &mut name);
+    name
+}
+
+/// Appends the [`zone_abbreviation`].
+pub(super) fn put_abbreviation(zone: &TimeZone, utc_us: i64, out: &mut impl TextSink) {
+    match instant_of(utc_us) {
+        Some(instant) => out.push_str(zone.to_offset_info(instant).abbreviation()),
+        None => out.push_str("UTC"),
+    }
 }
 
 /// Returns a zone by its name in the time zone database, any case.
@@ -152,18 +168,20 @@ pub(super) fn unknown_zone(name: &str) -> SqlError {
 }
 
 /// Appends a UTC offset such as `+02`, `-03:30` or `+00:19:32`.
-pub(super) fn format_offset(seconds: i32, out: &mut String) {
-    use std::fmt::Write;
+pub(super) fn format_offset(seconds: i32, out: &mut impl TextSink) {
     let magnitude = i64::from(seconds.unsigned_abs());
     let hours = magnitude / 3_600;
     let minutes = magnitude / 60 % 60;
     let rest = magnitude % 60;
     let sign = if seconds < 0 { '-' } else { '+' };
-    let _ = write!(out, "{sign}{hours:02}");
+    out.push(sign);
+    put_two_digits(hours, out);
     if minutes != 0 || rest != 0 {
-        let _ = write!(out, ":{minutes:02}");
+        out.push(':');
+        put_two_digits(minutes, out);
     }
     if rest != 0 {
-        let _ = write!(out, ":{rest:02}");
+        out.push(':');
+        put_two_digits(rest, out);
     }
 }

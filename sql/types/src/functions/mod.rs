@@ -77,6 +77,8 @@ pub struct EvalContext {
     pub encoding: Encoding,
     /// The catalog, once it has been asked for: see [`EvalContext::types`].
     pub known_catalog: OnceLock<Option<Arc<dyn TypeLookup>>>,
+    /// The buffer for the intermediate text of output functions and casts.
+    pub scratch: crate::text::Scratch,
     /// Functions that need the session, the catalog or the store (nextval, current_user, pg_get_indexdef …).
     pub session: Arc<dyn SessionFunctions>,
     /// The running statement, if it calls routines: STABLE and IMMUTABLE ones read through it.

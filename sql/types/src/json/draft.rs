@@ -31,7 +31,7 @@ pub enum Draft<'a> {
 impl<'a> Draft<'a> {
     /// A finite number, with its scale.
     pub fn number(value: &Numeric) -> Self {
-        Self::Number(value.to_string().into())
+        Self::Number(value.text().into())
     }
 
     /// A string, or null for `None`.

@@ -5,9 +5,10 @@ use alluvium_base::memory::{grow_escaped, pieces};
 use alluvium_base::supervision::poll;
 
 use super::{Json, JsonRef};
+use crate::text::TextSink;
 
 /// Appends the document as jsonb prints it: `{"a": 1, "b": [1, 2]}`. Errors: XX001, and those of [`quote`].
-pub fn format(value: JsonRef<'_>, out: &mut String) -> Result<()> {
+pub fn format(value: JsonRef<'_>, out: &mut impl TextSink) -> Result<()> {
     poll()?;
     match value.read()? {
         Json::Null => out.push_str("null"),
@@ -81,7 +82,7 @@ pub fn format_pretty(value: JsonRef<'_>, indent: usize, out: &mut String) -> Res
 }
 
 /// Appends a JSON string literal. Errors: see [`alluvium_base::memory::grow`].
-pub fn quote(text: &str, out: &mut String) -> Result<()> {
+pub fn quote(text: &str, out: &mut impl TextSink) -> Result<()> {
     let short = |byte: u8| match byte {
         b'"' | b'\\' => Some(char::from(byte)),
         b'\n' => Some('n'),
@@ -103,7 +104,10 @@ pub fn quote(text: &str, out: &mut String) -> Result<()> {
             out.push_str(&text[written..at]);
             written = at + 1;
             match short(byte) {
-                Some(letter) => out.extend(['\\', letter]),
+                Some(letter) => {
+                    out.push('\\');
+                    out.push(letter);
+                }
                 None => {
                     out.push_str("\\u00");
                     crate::text::put_hex(&[byte], out);

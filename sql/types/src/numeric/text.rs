@@ -6,6 +6,8 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use num_bigint::BigInt;
 
 use super::{MAX_INTEGER_DIGITS, MAX_SCALE, Numeric, Parts, big_power_of_ten, overflow};
+use crate::text::TextSink;
+use crate::text::digits::{Digits, put_scaled};
 
 impl Numeric {
     /// Reads what PostgreSQL's numeric input accepts: digits with point and exponent, NaN, the infinities,
@@ -37,6 +39,34 @@ impl Numeric {
             return Err(invalid());
         }
         Self::assemble(negative, integer, fraction, exponent)
+    }
+
+    /// Appends the number as the output function prints it.
+    pub(crate) fn format(&self, out: &mut impl TextSink) {
+        match self.parts() {
+            Parts::NaN => out.push_str("NaN"),
+            Parts::Infinity(true) => out.push_str("Infinity"),
+            Parts::Infinity(false) => out.push_str("-Infinity"),
+            Parts::Small(mantissa, scale) => {
+                if mantissa < 0 {
+                    out.push('-');
+                }
+                put_scaled(Digits::of(mantissa.unsigned_abs()).padded(1), scale.into(), out);
+            }
+            Parts::Big(mantissa, scale) => {
+                if self.signum() < 0 {
+                    out.push('-');
+                }
+                put_scaled(mantissa.magnitude().to_str_radix(10).as_bytes(), scale.into(), out);
+            }
+        }
+    }
+
+    /// Returns the text that [`Numeric::format`] appends.
+    pub(crate) fn text(&self) -> String {
+        let mut text = String::with_capacity(16);
+        self.format(&mut text);
+        text
     }
 
     fn parse_special(negative: bool, text: &str, signed: bool) -> Option<Self> {
@@ -84,33 +114,6 @@ fn parse_exponent(text: &str) -> Option<i64> {
 
 impl fmt::Display for Numeric {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (negative, digits, scale) = match self.parts() {
-            Parts::NaN => return f.write_str("NaN"),
-            Parts::Infinity(true) => return f.write_str("Infinity"),
-            Parts::Infinity(false) => return f.write_str("-Infinity"),
-            Parts::Small(mantissa, 0) => return write!(f, "{mantissa}"),
-            Parts::Small(mantissa, scale) => {
-                // 18 digits and fewer need no allocation.
-                if let (Ok(mantissa), true) = (i64::try_from(mantissa), scale <= 18) {
-                    let power = 10u64.pow(scale.into());
-                    let magnitude = mantissa.unsigned_abs();
-                    let sign = if mantissa < 0 { "-" } else { "" };
-                    let width = usize::from(scale);
-                    return write!(f, "{sign}{}.{:0width$}", magnitude / power, magnitude % power);
-                }
-                (mantissa < 0, mantissa.unsigned_abs().to_string(), scale)
-            }
-            Parts::Big(mantissa, scale) => (self.signum() < 0, mantissa.magnitude().to_string(), scale),
-        };
-        let scale = usize::from(scale);
-        let sign = if negative { "-" } else { "" };
-        if scale == 0 {
-            write!(f, "{sign}{digits}")
-        } else if digits.len() > scale {
-            let (integer, fraction) = digits.split_at(digits.len() - scale);
-            write!(f, "{sign}{integer}.{fraction}")
-        } else {
-            write!(f, "{sign}0.{digits:0>scale$}")
-        }
+        f.write_str(&self.text())
     }
 }

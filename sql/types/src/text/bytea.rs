@@ -4,6 +4,8 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::memory::{grow, grow_escaped, pieces};
 use bytes::Bytes;
 
+use super::TextSink;
+
 /// Reads `\x0123`, or text with `\\` and `\ooo`.
 pub fn parse_bytea(text: &str) -> Result<Bytes> {
     match text.strip_prefix("\\x") {
@@ -57,16 +59,15 @@ pub(crate) fn parse_escape(text: &str) -> Result<Bytes> {
 }
 
 /// Appends `\x` and hexadecimal digits. Errors: see [`grow`].
-pub fn format_hex(bytes: &[u8], out: &mut String) -> Result<()> {
+pub fn format_hex(bytes: &[u8], out: &mut impl TextSink) -> Result<()> {
     let _reserved = grow(out, 2 + bytes.len() * 2)?;
-    out.reserve(2 + bytes.len() * 2);
     out.push_str("\\x");
     pieces(bytes).try_for_each(|piece| piece.map(|piece| put_hex(piece, out)))
 }
 
 /// Appends bytes in the escape format. A backslash is doubled, and bytes for which `is_plain` is false are written as
 /// `\ooo`. Fails with the errors of [`grow`].
-pub(crate) fn format_escape(bytes: &[u8], is_plain: impl Fn(u8) -> bool, out: &mut String) -> Result<()> {
+pub(crate) fn format_escape(bytes: &[u8], is_plain: impl Fn(u8) -> bool, out: &mut impl TextSink) -> Result<()> {
     let width = |byte| if is_plain(byte) { 1 + usize::from(byte == b'\\') } else { 4 };
     let _reserved = grow_escaped(out, bytes, width)?;
     for piece in pieces(bytes) {
@@ -74,9 +75,7 @@ pub(crate) fn format_escape(bytes: &[u8], is_plain: impl Fn(u8) -> bool, out: &m
             match byte {
                 b'\\' => out.push_str("\\\\"),
                 _ if is_plain(byte) => out.push(char::from(byte)),
-                _ => {
-                    out.extend([b'\\', b'0' + (byte >> 6), b'0' + ((byte >> 3) & 7), b'0' + (byte & 7)].map(char::from))
-                }
+                _ => out.push_ascii(&[b'\\', b'0' + (byte >> 6), b'0' + ((byte >> 3) & 7), b'0' + (byte & 7)]),
             }
         }
     }
@@ -84,10 +83,13 @@ pub(crate) fn format_escape(bytes: &[u8], is_plain: impl Fn(u8) -> bool, out: &m
 }
 
 /// Appends hexadecimal digits.
-pub(crate) fn put_hex(bytes: &[u8], out: &mut String) {
+pub(crate) fn put_hex(bytes: &[u8], out: &mut impl TextSink) {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    for byte in bytes {
-        out.push(DIGITS[usize::from(byte >> 4)] as char);
-        out.push(DIGITS[usize::from(byte & 15)] as char);
+    let mut pairs = [[0; 2]; 64];
+    for chunk in bytes.chunks(pairs.len()) {
+        for (pair, byte) in pairs.iter_mut().zip(chunk) {
+            *pair = [DIGITS[usize::from(byte >> 4)], DIGITS[usize::from(byte & 15)]];
+        }
+        out.push_ascii(pairs[..chunk.len()].as_flattened());
     }
 }

@@ -2,24 +2,31 @@
 
 mod array;
 mod bytea;
+pub(crate) mod digits;
 pub mod encoding;
+mod floats;
 pub mod keywords;
 mod names;
 mod numbers;
+mod output;
 mod range;
 mod record;
+mod sink;
 #[cfg(test)]
 mod tests;
 
-use std::fmt::Write;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 pub use array::{format_array, format_record, parse_array};
 pub(crate) use bytea::{format_escape, parse_escape, parse_hex, put_hex};
 pub use bytea::{format_hex, parse_bytea};
+pub use digits::put_integer;
+pub use floats::{format_float4, format_float8};
 pub use names::{format_type_oid, quote_identifier, split_qualified_name, type_by_name, type_of_oid};
-pub use numbers::{format_float4, format_float8, parse_float4, parse_float8, parse_integer};
+pub use numbers::{parse_float4, parse_float8, parse_integer};
+pub use output::{encode, format, to_string, verbatim};
+pub use sink::{Scratch, TextSink};
 
 use super::data_type::custom;
 use super::numeric::Numeric;
@@ -186,101 +193,4 @@ fn parse_uuid(text: &str) -> Result<[u8; 16]> {
         digits += 1;
     }
     if digits == 32 && !after_hyphen { Ok(uuid) } else { Err(invalid()) }
-}
-
-/// The text of a long value that [`format()`] would only copy.
-#[inline]
-pub fn long_text(value: &Datum) -> Option<&str> {
-    let (Datum::Text(text) | Datum::Bpchar(text) | Datum::Citext(text) | Datum::Json(text)) = value else {
-        return None;
-    };
-    (text.len() >= alluvium_base::memory::LARGE_BYTES).then_some(&**text)
-}
-
-/// Appends a value as the type's output function prints it. NULL appends nothing. Fails with 54000 where the text is
-/// too long, 53200 where there is no memory for it, and the error of an interrupt.
-pub fn format(value: &Datum, data_type: DataType, context: &EvalContext, out: &mut String) -> Result<()> {
-    match value {
-        Datum::Null => {}
-        Datum::Int4(value) => put_integer((*value).into(), out),
-        Datum::Int8(value) => put_integer(*value, out),
-        // A byte that is no ASCII character.
-        Datum::Text(text) if data_type.base == BaseType::InternalChar && !text.is_ascii() => {
-            text.chars().for_each(|byte| out.push_str(&format!("\\{:03o}", byte as u32 & 0xFF)));
-        }
-        Datum::Text(text) | Datum::Bpchar(text) | Datum::Citext(text) | Datum::Json(text) => {
-            let _reserved = alluvium_base::memory::grow(out, text.len())?;
-            out.push_str(text);
-        }
-        Datum::Bool(value) => out.push(if *value { 't' } else { 'f' }),
-        Datum::Int2(value) => put_integer((*value).into(), out),
-        Datum::Float4(value) => format_float4(*value, context.formats.now().extra_float_digits, out),
-        Datum::Float8(value) => format_float8(*value, context.formats.now().extra_float_digits, out),
-        Datum::Numeric(value) => {
-            let _ = write!(out, "{value}");
-        }
-        Datum::Bytea(key) if data_type.base == BaseType::Tid => super::scalars::tid::format(key, out),
-        Datum::Bytea(bytes) if context.formats.now().escapes_bytea => {
-            format_escape(bytes, |byte| matches!(byte, b' '..=b'~'), out)?
-        }
-        Datum::Bytea(bytes) => format_hex(bytes, out)?,
-        Datum::Date(days) => datetime::format_date(*days, context.date_style(), out),
-        Datum::Time(us) => datetime::format_time(*us, out),
-        Datum::Timestamp(us) => datetime::format_timestamp(*us, context.date_style(), out),
-        Datum::Timestamptz(us) => datetime::format_timestamptz(*us, &context.time_zone(), context.date_style(), out),
-        Datum::Interval(value) => datetime::format_interval(value, context.formats.now().interval_style, out),
-        Datum::Uuid(value) => {
-            let mut buffer = uuid::Uuid::encode_buffer();
-            out.push_str(uuid::Uuid::from_bytes(*value).hyphenated().encode_lower(&mut buffer));
-        }
-        Datum::Jsonb(value) if data_type.base == BaseType::Hstore => super::scalars::hstore::format(value.root(), out)?,
-        Datum::Jsonb(value) => json::format(value.root(), out)?,
-        Datum::Oid(oid) => names::format_object(*oid, data_type.base, context, out),
-        Datum::PgLsn(lsn) => {
-            let _ = write!(out, "{}", alluvium_storage::Lsn(*lsn));
-        }
-        Datum::Timetz(us, west) => datetime::format_timetz(*us, *west, out),
-        Datum::Inet(value) => value.format(data_type.base == BaseType::Cidr, out),
-        Datum::Extension(value) => (value.of.output)(&value.bytes, context, out),
-        Datum::Collated(collated) => out.push_str(collated.value.as_str().unwrap_or_default()),
-        Datum::Money(cents) => money::format(*cents, out),
-        Datum::Bits(value) => value.format(out)?,
-        Datum::Enum(position) => out.push_str(&custom::label(*position, data_type.base_oid(), context)),
-        Datum::Range(ranges) => range::format_ranges(ranges, data_type, context, out)?,
-        Datum::Array(array)
-            if matches!(data_type.base, BaseType::OidVector | BaseType::Int2Vector) && !data_type.array =>
-        {
-            array::format_vector(array, context, out)?;
-        }
-        Datum::Array(array) => format_array(array, data_type.element().unwrap_or(array.element), context, out)?,
-        Datum::Record(record) => format_record(record, context, out)?,
-    }
-    Ok(())
-}
-
-/// The value's text in a string of its own. Errors: see `format`.
-pub fn to_string(value: &Datum, data_type: DataType, context: &EvalContext) -> Result<String> {
-    let mut out = String::new();
-    format(value, data_type, context, &mut out)?;
-    Ok(out)
-}
-
-/// Appends an integer in decimal, faster than `write!` does.
-pub fn put_integer(value: i64, out: &mut String) {
-    let mut buffer = [0u8; 20];
-    let mut start = 20;
-    let mut rest = value.unsigned_abs();
-    loop {
-        start -= 1;
-        buffer[start] = b'0' + (rest % 10) as u8;
-        rest /= 10;
-        if rest == 0 {
-            break;
-        }
-    }
-    if value < 0 {
-        out.push('-');
-    }
-    // The mask tells the compiler that each character takes one byte.
-    out.extend(buffer[start..].iter().map(|digit| char::from(digit & 0x7f)));
 }

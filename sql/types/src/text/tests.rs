@@ -11,7 +11,11 @@ fn text_is_read_and_printed_as_postgres_does() {
         // A literal is read without modifier, then cast.
         let value = parse(fields[1], data_type.bare(), &context)?;
         let value = super::super::cast::apply_modifier(value, data_type, true)?;
-        to_string(&value, data_type, &context).map(Some)
+        let text = to_string(&value, data_type, &context)?;
+        let mut message = vec![0xFF];
+        encode(&value, data_type, context.encoding, &context, &mut message)?;
+        assert_eq!(&message[1..], text.as_bytes());
+        Ok(Some(text))
     });
 }
 
@@ -40,4 +44,35 @@ fn text_of_nested_rows_has_a_limit() {
     };
     assert_eq!(nested(3).as_deref(), Ok(r#"("(""()"")")"#));
     assert_eq!(nested(300).map_err(|error| error.state()), Err(SqlState::PROGRAM_LIMIT_EXCEEDED));
+}
+
+#[test]
+fn digits_agree_with_the_standard_library() {
+    let powers = (0..39).map(|exponent| 10u128.pow(exponent)).chain((0..128).map(|bits| 1 << bits));
+    for value in powers.flat_map(|power| [power - 1, power, power + 1]).chain([u128::MAX]) {
+        for width in [1, 6] {
+            assert_eq!(digits::Digits::of(value).padded(width), format!("{value:0width$}").as_bytes());
+        }
+    }
+}
+
+#[test]
+fn floats_read_back_exactly() {
+    for bits in (0..5000u64).map(|number| number.wrapping_mul(0x9E37_79B9_7F4A_7C15)) {
+        let mut text = String::new();
+        format_float8(f64::from_bits(bits), 1, &mut text);
+        assert_eq!(Datum::Float8(parse_float8(&text).unwrap()), Datum::Float8(f64::from_bits(bits)));
+        text.clear();
+        format_float4(f32::from_bits(bits as u32), 1, &mut text);
+        assert_eq!(Datum::Float4(parse_float4(&text).unwrap()), Datum::Float4(f32::from_bits(bits as u32)));
+    }
+}
+
+#[test]
+fn only_a_small_scratch_string_is_kept() {
+    let scratch = Scratch::default();
+    for (bytes, is_kept) in [(100, true), (sink::MAX_SCRATCH_BYTES + 1, false)] {
+        scratch.lend(|text| text.push_str(&"x".repeat(bytes)));
+        scratch.lend(|text| assert_eq!((text.len(), text.capacity() > 0), (0, is_kept)));
+    }
 }

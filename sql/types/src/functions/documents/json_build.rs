@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 
-use crate::datetime::{DateStyle, format_date, format_timestamp, format_timestamptz};
+use crate::datetime::{DateStyle, format_date, format_iso_8601};
 use crate::functions::framework::define::{array, boolean, scalar, string, typed};
 use crate::functions::{EvalContext, ScalarFunction};
 use crate::json::{Draft, Jsonb};
@@ -14,6 +14,8 @@ const ANY: T = T::new(BaseType::Any);
 const ANY_ARRAY: T = T::new(BaseType::AnyArray);
 const ELEMENT: T = T::new(BaseType::AnyElement);
 const TEXTS: T = T::array_of(BaseType::Text);
+/// An upper bound for the quoted text of a date, a time or a UUID.
+const MAX_UNESCAPED_BYTES: usize = 64;
 
 /// The signatures of the JSON constructors.
 pub static FUNCTIONS: &[ScalarFunction] = &[
@@ -33,15 +35,17 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     }),
     scalar("json_build_array", &[], T::JSON, |_, _| Ok(Datum::Json("[]".into()))).stable(),
     typed("json_build_array", &[ANY], T::JSON, |context, args, types| {
-        let mut out = String::from("[");
-        for (index, (item, data_type)) in args.iter().zip(types).enumerate() {
-            if index > 0 {
-                out.push_str(", ");
+        build_json(context, |out| {
+            out.push('[');
+            for (index, (item, data_type)) in args.iter().zip(types).enumerate() {
+                if index > 0 {
+                    out.push_str(", ");
+                }
+                write_json(context, item, *data_type, out)?;
             }
-            write_json(context, item, *data_type, &mut out)?;
-        }
-        out.push(']');
-        Ok(Datum::Json(out.into()))
+            out.push(']');
+            Ok(())
+        })
     })
     .variadic()
     .nullable(),
@@ -55,22 +59,24 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("json_build_object", &[], T::JSON, |_, _| Ok(Datum::Json("{}".into()))).stable(),
     typed("json_build_object", &[ANY], T::JSON, |context, args, types| {
         check_pairs(args.len())?;
-        let mut out = String::from("{");
-        for (index, (pair, types)) in args.chunks(2).zip(types.chunks(2)).enumerate() {
-            if index > 0 {
-                out.push_str(", ");
+        build_json(context, |out| {
+            out.push('{');
+            for (index, (pair, types)) in args.chunks(2).zip(types.chunks(2)).enumerate() {
+                if index > 0 {
+                    out.push_str(", ");
+                }
+                if pair[0].is_null() {
+                    let message = format!("argument {} cannot be null", index * 2 + 1);
+                    let error = SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message);
+                    return Err(error.with_hint("Object keys should be text."));
+                }
+                write_key(context, &pair[0], types[0], out)?;
+                out.push_str(" : ");
+                write_json(context, &pair[1], types[1], out)?;
             }
-            if pair[0].is_null() {
-                let message = format!("argument {} cannot be null", index * 2 + 1);
-                let error = SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message);
-                return Err(error.with_hint("Object keys should be text."));
-            }
-            json::quote(&key(context, &pair[0], types[0])?, &mut out)?;
-            out.push_str(" : ");
-            write_json(context, &pair[1], types[1], &mut out)?;
-        }
-        out.push('}');
-        Ok(Datum::Json(out.into()))
+            out.push('}');
+            Ok(())
+        })
     })
     .variadic()
     .nullable(),
@@ -109,9 +115,11 @@ fn check_pairs(count: usize) -> Result<()> {
 
 /// Converts a value to a json.
 pub(crate) fn to_json(context: &EvalContext, value: &Datum, data_type: T) -> Result<Datum> {
-    let mut out = String::new();
-    write_json(context, value, data_type, &mut out)?;
-    Ok(Datum::Json(out.into()))
+    build_json(context, |out| write_json(context, value, data_type, out))
+}
+
+fn build_json(context: &EvalContext, write: impl FnOnce(&mut String) -> Result<()>) -> Result<Datum> {
+    context.scratch.build(write).map(Datum::Json)
 }
 
 /// Appends the value as JSON text. Numbers and booleans are unquoted, dates and times use ISO 8601, and other values
@@ -125,13 +133,35 @@ pub(crate) fn write_json(context: &EvalContext, value: &Datum, data_type: T, out
         Datum::Jsonb(document) => json::format(document.root(), out)?,
         Datum::Int2(_) | Datum::Int4(_) | Datum::Int8(_) => text::format(value, data_type, context, out)?,
         Datum::Float4(_) | Datum::Float8(_) | Datum::Numeric(_) => {
-            let shown = text::to_string(value, data_type, context)?;
+            let start = out.len();
+            text::format(value, data_type, context, out)?;
             // NaN and the infinities are no JSON numbers.
-            if shown.ends_with(|c: char| c.is_ascii_digit()) { out.push_str(&shown) } else { json::quote(&shown, out)? }
+            if !out.ends_with(|c: char| c.is_ascii_digit()) {
+                out.insert(start, '"');
+                out.push('"');
+            }
+        }
+        // The text of these types never needs an escape.
+        Datum::Date(_)
+        | Datum::Time(_)
+        | Datum::Timetz(..)
+        | Datum::Timestamp(_)
+        | Datum::Timestamptz(_)
+        | Datum::Uuid(_) => {
+            let _reserved = alluvium_base::memory::grow(out, MAX_UNESCAPED_BYTES)?;
+            out.push('"');
+            write_plain(context, value, data_type, out)?;
+            out.push('"');
         }
         Datum::Array(array) => write_list(context, array, ",", out)?,
         Datum::Record(record) => write_object(context, record, ",", out)?,
-        _ => json::quote(&plain(context, value, data_type)?, out)?,
+        _ => match text::verbatim(value, data_type) {
+            Some(text) => json::quote(text, out)?,
+            None => context.scratch.lend(|text| {
+                write_plain(context, value, data_type, text)?;
+                json::quote(text, out)
+            })?,
+        },
     }
     Ok(())
 }
@@ -165,27 +195,26 @@ fn write_object(context: &EvalContext, record: &Record, separator: &str, out: &m
 /// Returns the text of a value that becomes a JSON string. A timestamp has a `T` between the date and the time.
 pub(crate) fn plain(context: &EvalContext, value: &Datum, data_type: T) -> Result<String> {
     let mut out = String::new();
+    write_plain(context, value, data_type, &mut out).map(|()| out)
+}
+
+/// Appends the text that [`plain`] returns.
+fn write_plain(context: &EvalContext, value: &Datum, data_type: T, out: &mut String) -> Result<()> {
     match value {
-        Datum::Date(days) => {
-            format_date(*days, DateStyle::default(), &mut out);
-            return Ok(out);
-        }
-        Datum::Timestamp(us) => format_timestamp(*us, DateStyle::default(), &mut out),
-        Datum::Timestamptz(us) => {
-            format_timestamptz(*us, &context.time_zone(), DateStyle::default(), &mut out);
-            // Minutes of the offset are always written.
-            let end = out.trim_end_matches(" BC").len();
-            let short = end >= 3 && matches!(out.as_bytes()[end - 3], b'+' | b'-');
-            if short && out.contains(':') {
-                out.insert_str(end, ":00");
-            }
-        }
-        _ => return text::to_string(value, data_type, context),
+        Datum::Date(days) => format_date(*days, DateStyle::default(), out),
+        Datum::Timestamp(us) => format_iso_8601(*us, None, out),
+        Datum::Timestamptz(us) => format_iso_8601(*us, Some(&context.time_zone()), out),
+        _ => text::format(value, data_type, context, out)?,
     }
-    Ok(match out.find(' ').filter(|at| out[at + 1..].starts_with(|c: char| c.is_ascii_digit())) {
-        Some(at) => format!("{}T{}", &out[..at], &out[at + 1..]),
-        None => out,
-    })
+    Ok(())
+}
+
+/// Appends a [`key`] in quotes.
+fn write_key(context: &EvalContext, value: &Datum, data_type: T, out: &mut String) -> Result<()> {
+    match value {
+        Datum::Text(_) => write_json(context, value, data_type, out),
+        _ => json::quote(&key(context, value, data_type)?, out),
+    }
 }
 
 /// Converts a value to the key of an object member.

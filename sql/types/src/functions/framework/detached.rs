@@ -51,6 +51,7 @@ impl EvalContext {
             formats: Default::default(),
             encoding: Encoding::default(),
             known_catalog: OnceLock::new(),
+            scratch: Default::default(),
             statement: None,
             session: Arc::new(NoSession { types }),
         }
