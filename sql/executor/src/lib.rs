@@ -14,6 +14,7 @@
 //!   (`sql/executor/src/expr/scan_filter/mod.rs`, `sql/executor/src/operators/scans/leaf_scan.rs`).
 //! - Expressions read the operator's input row. Rows of enclosing queries lie on a stack in `Context`: a
 //!   subquery or the right side of a lateral join runs with the row pushed.
+//! - Hash tables keep their rows, keys and aggregate states in arenas (`sql/types/src/value/arena.rs`).
 //! - Hash tables, sorts and buffers share one limit ([`OperatorMemory`]). Beyond it, and sorts and buffers also beyond `work_mem`, they
 //!   spill to temporary files (`spill`).
 //! - Every loop over rows polls the interrupt flag, through the cursor loops of the scans and in each loop

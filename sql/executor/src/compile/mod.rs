@@ -533,6 +533,7 @@ impl Compiler {
         });
         let order = order.collect::<Result<_>>()?;
         Ok(AggregateFunctionCode {
+            empty: Default::default(),
             function: self.called(&call.function),
             args: self.exprs(&call.args)?,
             types: call.args.iter().map(|arg| keyed(arg).unwrap_or(arg).data_type()).collect(),

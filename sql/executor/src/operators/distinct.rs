@@ -68,7 +68,7 @@ impl Operator for DistinctOn {
             cx.poll()?;
             eval_into(&self.code.on, out, cx, &mut self.key)?;
             if self.last.as_ref() != Some(&self.key) {
-                self.last = Some(std::mem::take(&mut self.key));
+                std::mem::swap(self.last.get_or_insert_default(), &mut self.key);
                 return Ok(true);
             }
         }

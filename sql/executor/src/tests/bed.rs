@@ -348,6 +348,12 @@ pub(crate) fn aggregate(function: &'static AggregateFunction, arg: Expr) -> Aggr
     AggregateCall { function, args: vec![arg], distinct: false, filter: None, order_by: Vec::new(), data_type }
 }
 
+/// A call of a built-in aggregate over integers.
+pub(crate) fn builtin_aggregate(name: &str, arg: Expr) -> AggregateCall {
+    let mut all = alluvium_types::functions::framework::registry::all_aggregates();
+    aggregate(all.find(|function| function.name == name && function.args == [DataType::INT4]).expect(name), arg)
+}
+
 pub(crate) fn values(rows: &[Row]) -> Plan {
     let width = rows.first().map_or(0, Row::len);
     plan(Node::Constant { rows: Arc::new(rows.to_vec()) }, width)

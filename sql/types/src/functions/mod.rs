@@ -26,6 +26,7 @@ use std::any::Any;
 use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
+pub use aggregates::basic::InlineState;
 use alluvium_base::error::Result;
 use alluvium_storage::row::RowVersion;
 pub use containers::range::construct_range;
@@ -349,6 +350,10 @@ pub trait AggregateState: Send {
     /// Whether more rows may be taken after `finish`: window frames that only grow are then folded once.
     fn resumable(&self) -> bool {
         false
+    }
+    /// Returns a copy of the state that needs no box, if the state has such a form.
+    fn to_inline(&self) -> Option<InlineState> {
+        None
     }
     /// Rough bytes held, for the memory limit.
     fn memory_bytes(&self) -> usize {

@@ -1,5 +1,6 @@
 //! Values in memory: their equality, order, hashes and limits.
 
+pub mod arena;
 pub(crate) mod borrowed;
 pub(crate) mod datum;
 pub mod hash;

@@ -4,11 +4,11 @@
 //! groups, and are folded when their group is put out. These are calls with DISTINCT or ORDER BY, and calls whose states grow with their
 //! input, such as `array_agg`, from the moment that memory runs out.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use alluvium_base::error::Result;
 use alluvium_storage::key::KeyOrder;
-use alluvium_types::functions::{AggregateRef, AggregateState};
+use alluvium_types::functions::{AggregateRef, AggregateState, InlineState};
 use alluvium_types::value::hash::{RowSet, hash_row};
 use alluvium_types::{DataType, Datum, Row};
 
@@ -16,6 +16,9 @@ use crate::memory::hashed_bytes;
 use crate::operators::{SortOrder, eval_into, passes};
 use crate::spill::{RowSorter, SortedRows};
 use crate::{CompiledExpr, Context, Reservation};
+
+/// The approximate memory of the box of a state that is not inline.
+const BOXED_STATE_BYTES: usize = 72;
 
 /// One compiled aggregate call.
 pub(crate) struct AggregateFunctionCode {
@@ -29,6 +32,8 @@ pub(crate) struct AggregateFunctionCode {
     pub(crate) filter: Option<CompiledExpr>,
     /// ORDER BY inside the call.
     pub(crate) order: Vec<(CompiledExpr, KeyOrder)>,
+    /// The state that each new group copies, if the function has an inline state. It is set on first use.
+    pub(crate) empty: OnceLock<Option<InlineState>>,
 }
 
 impl AggregateFunctionCode {
@@ -48,10 +53,22 @@ impl AggregateFunctionCode {
         eval_into(&self.args, row, cx, args).map(|()| true)
     }
 
+    fn inline_state(&self) -> Option<&InlineState> {
+        self.empty.get_or_init(|| self.state().to_inline()).as_ref()
+    }
+
+    /// Returns the approximate memory of the state of a new group.
+    pub(super) fn state_bytes(&self) -> usize {
+        size_of::<CallState>() + self.inline_state().map_or(BOXED_STATE_BYTES, |_| 0)
+    }
+
     /// The state of a new group.
     pub(super) fn group_state(&self) -> CallState {
         if self.distinct || !self.order.is_empty() {
             return CallState::Sorted { values: 0 };
+        }
+        if let Some(empty) = self.inline_state() {
+            return CallState::Inline(empty.clone());
         }
         let state = self.state();
         // A state that can give a result without being consumed is a summary of its input.
@@ -70,7 +87,13 @@ impl AggregateFunctionCode {
 }
 
 /// The state of one call over one group.
+#[derive(Default)]
 pub(super) enum CallState {
+    /// The group has been put out.
+    #[default]
+    Finished,
+    /// The state of a basic aggregate, which has at most one argument. Its rows are never deferred.
+    Inline(InlineState),
     Summary(Box<dyn AggregateState>),
     /// A state that can grow, so its memory is counted after each row.
     Growing(Box<dyn AggregateState>),
@@ -93,7 +116,11 @@ struct Deferred {
 
 impl Deferred {
     fn flush(&mut self, cx: &Context) -> Result<()> {
-        for mut row in std::mem::take(&mut self.recent).into_rows() {
+        let mut rows = std::mem::take(&mut self.recent).into_rows();
+        let mut row = Row::new();
+        for number in 0..rows.len() {
+            row.clear();
+            row.extend(rows.take(number));
             cx.poll()?;
             self.sorter.push(&mut row, cx)?;
         }
@@ -122,6 +149,16 @@ impl CallInput {
         memory: &mut Reservation,
         cx: &Context,
     ) -> Result<()> {
+        if let CallState::Inline(state) = state {
+            if !passes(call.filter.as_ref(), input.row, cx)? {
+                return Ok(());
+            }
+            return match call.args.first() {
+                None => state.update(cx.eval(), &[]),
+                Some(CompiledExpr::Column(index)) => state.update(cx.eval(), std::slice::from_ref(&input.row[*index])),
+                Some(argument) => state.update(cx.eval(), &[argument.eval(input.row, cx)?]),
+            };
+        }
         if !call.arguments(input.row, cx, args)? {
             return Ok(());
         }
@@ -138,6 +175,7 @@ impl CallInput {
                 return Ok(());
             }
             CallState::Growing(_) => {}
+            CallState::Inline(_) | CallState::Finished => unreachable!("the state takes no list of arguments"),
             CallState::Sorted { values } => *values += usize::from(args.last().is_some_and(|last| !last.is_null())),
         }
         self.defer(call, input, args, cx)
@@ -198,6 +236,8 @@ impl CallOutput {
         cx: &Context,
     ) -> Result<Datum> {
         let mut state = match state {
+            CallState::Finished => unreachable!("a group is put out once"),
+            CallState::Inline(mut state) => return state.finish(cx.eval()),
             CallState::Summary(state) | CallState::Growing(state) => state,
             CallState::Sorted { values } => {
                 let mut state = call.state();

@@ -6,6 +6,7 @@ mod sorted;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
+use alluvium_types::value::arena::RowArena;
 use alluvium_types::value::hash::{RowSet, hash_row};
 use alluvium_types::{Datum, Row};
 pub(crate) use call::AggregateFunctionCode;
@@ -16,9 +17,6 @@ use super::{Factory, Node, Operator, eval_into};
 use crate::memory::hashed_bytes;
 use crate::spill::{Partition, Partitions, Source};
 use crate::{CompiledExpr, Context, Reservation};
-
-/// Approximate memory of the state of a call.
-const STATE_BYTES: usize = 96;
 
 pub(crate) struct AggregateCode {
     pub(crate) input: Node,
@@ -65,16 +63,19 @@ struct Groups {
     set: usize,
     keys: RowSet,
     /// The aggregate states. Each group has one state for each call.
-    states: Vec<CallState>,
+    states: RowArena<CallState>,
+    /// The memory of the states of one group.
+    group_bytes: usize,
     spilled: Partitions,
 }
 
 /// The groups of one grouping set that have not been put out.
 struct CompleteGroups {
-    /// The [`group_number`] of the next group to output.
-    next: i64,
-    keys: std::vec::IntoIter<Row>,
-    states: std::vec::IntoIter<CallState>,
+    set: usize,
+    /// The position of the next group to output.
+    next: usize,
+    keys: RowArena<Datum>,
+    states: RowArena<CallState>,
 }
 
 /// A number that orders the groups of all sets. A hash table has fewer than 2³² groups.
@@ -85,10 +86,17 @@ fn group_number(set: usize, group: usize) -> i64 {
 
 impl Groups {
     fn new(code: &AggregateCode, set: usize, level: u32) -> Self {
-        let mut groups = Self { set, keys: RowSet::default(), states: Vec::new(), spilled: Partitions::new(level) };
+        let group_bytes = code.calls.iter().map(AggregateFunctionCode::state_bytes).sum();
+        let mut groups = Self {
+            set,
+            group_bytes,
+            keys: RowSet::default(),
+            states: RowArena::default(),
+            spilled: Partitions::new(level),
+        };
         // Without keys there is a group even without rows.
         if !code.sets[set].contains(&true) {
-            groups.states.extend(code.calls.iter().map(AggregateFunctionCode::group_state));
+            groups.states.push(code.calls.iter().map(AggregateFunctionCode::group_state));
         }
         groups
     }
@@ -121,11 +129,11 @@ impl Groups {
             return Ok(Some(group));
         }
         // Once a row was spilled, another of its group may come: no group is begun any more.
-        if !self.spilled.is_empty() || !memory.try_grow(hashed_bytes(key) + code.calls.len() * STATE_BYTES) {
+        if !self.spilled.is_empty() || !memory.try_grow(hashed_bytes(key) + self.group_bytes) {
             self.spilled.push(hash, row, cx)?;
             return Ok(None);
         }
-        self.states.extend(code.calls.iter().map(AggregateFunctionCode::group_state));
+        self.states.push(code.calls.iter().map(AggregateFunctionCode::group_state));
         Ok(Some(self.keys.insert_hashed(hash, key)))
     }
 }
@@ -158,7 +166,7 @@ impl Aggregate {
             for groups in &mut sets {
                 let Some(group) = groups.of(code, &row, &keys, &mut key, &mut self.memory, cx)? else { continue };
                 let input = GroupedRow { row: &row, group: group_number(groups.set, group) };
-                let states = &mut groups.states[group * code.calls.len()..];
+                let states = groups.states.row_mut(group);
                 for ((call, deferred), state) in code.calls.iter().zip(&mut calls).zip(states) {
                     deferred.update(call, state, input, &mut args, &mut self.memory, cx)?;
                 }
@@ -173,8 +181,11 @@ impl Aggregate {
         }
         self.sets.extend(sets.into_iter().rev().map(|Groups { set, keys, states, .. }| {
             let members = &code.sets[set];
-            let keys = if members.contains(&true) { keys.into_rows() } else { vec![vec![Datum::Null; members.len()]] };
-            CompleteGroups { next: group_number(set, 0), keys: keys.into_iter(), states: states.into_iter() }
+            let mut keys = keys.into_rows();
+            if !members.contains(&true) {
+                keys.push(members.iter().map(|_| Datum::Null));
+            }
+            CompleteGroups { set, next: 0, keys, states }
         }));
         Ok(())
     }
@@ -201,13 +212,16 @@ impl Operator for Aggregate {
                 }
                 return Ok(false);
             };
-            let Some(key) = groups.keys.next() else {
+            if groups.next == groups.keys.len() {
                 self.sets.pop();
                 continue;
-            };
-            *out = key;
-            for ((call, deferred), state) in self.code.calls.iter().zip(&mut self.calls).zip(&mut groups.states) {
-                out.push(deferred.result(call, state, groups.next, cx)?);
+            }
+            out.clear();
+            out.reserve(self.code.keys.len() + self.code.calls.len());
+            out.extend(groups.keys.take(groups.next));
+            let states = groups.states.take(groups.next);
+            for ((call, deferred), state) in self.code.calls.iter().zip(&mut self.calls).zip(states) {
+                out.push(deferred.result(call, state, group_number(groups.set, groups.next), cx)?);
             }
             groups.next += 1;
             return Ok(true);

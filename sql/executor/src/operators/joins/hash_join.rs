@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_planner::plan::JoinKind;
-use alluvium_types::value::hash::hash_row;
+use alluvium_types::value::arena::RowArena;
+use alluvium_types::value::hash::{RowSet, hash_row, row_bytes};
 use alluvium_types::{Datum, Row};
-use hashbrown::HashTable;
 
-use crate::memory::{hashed_bytes, owned_bytes};
+use crate::memory::hashed_bytes;
 use crate::operators::{Factory, Node, Operator, passes};
 use crate::spill::{PARTITIONS, Partition, Partitions, Source};
 use crate::{CompiledExpr, Context, Reservation};
@@ -35,47 +35,40 @@ const NONE: u32 = u32::MAX;
 
 /// The right side's rows by key. Rows of one key form a chain.
 struct Table {
-    rows: Vec<Row>,
+    rows: RowArena<Datum>,
     next: Vec<u32>,
-    keys: Vec<Row>,
+    keys: RowSet,
     /// First and last row of each key in `keys`.
     chains: Vec<(u32, u32)>,
-    index: HashTable<u32>,
     memory: Reservation,
 }
 
 impl Table {
     fn new(memory: Reservation) -> Self {
         let (rows, next, keys, chains) = Default::default();
-        Self { rows, next, keys, chains, index: HashTable::new(), memory }
+        Self { rows, next, keys, chains, memory }
     }
 
     fn find(&self, key: &[Datum]) -> u32 {
-        let found = self.index.find(hash_row(key), |chain| self.keys[*chain as usize] == key);
-        found.map_or(NONE, |chain| self.chains[*chain as usize].0)
+        self.keys.find(key).map_or(NONE, |chain| self.chains[chain].0)
     }
 
-    fn insert(&mut self, key: &Row, row: Row) {
+    /// Moves the values of `row` to the end of the chain of its key.
+    fn insert(&mut self, key: &[Datum], row: &mut Row) {
         let number = self.push(row);
-        let Self { keys, chains, index, next, .. } = self;
-        let hash = hash_row(key);
-        if let Some(chain) = index.find(hash, |chain| keys[*chain as usize] == *key) {
-            let (_, last) = &mut chains[*chain as usize];
-            next[*last as usize] = number;
-            *last = number;
-            return;
+        let (chain, is_new) = self.keys.insert(key);
+        if is_new {
+            self.chains.push((number, number));
+        } else {
+            let last = std::mem::replace(&mut self.chains[chain].1, number);
+            self.next[last as usize] = number;
         }
-        let chain = keys.len() as u32;
-        keys.push(key.clone());
-        chains.push((number, number));
-        index.insert_unique(hash, chain, |chain| hash_row(&keys[*chain as usize]));
     }
 
-    /// Stores a row without linking it to a key, and returns the row's number.
-    fn push(&mut self, row: Row) -> u32 {
-        self.rows.push(row);
+    /// Moves the values of `row` into the table without linking them to a key, and returns the row's number.
+    fn push(&mut self, row: &mut Row) -> u32 {
         self.next.push(NONE);
-        self.rows.len() as u32 - 1
+        self.rows.push(row.drain(..)) as u32
     }
 }
 
@@ -196,14 +189,13 @@ impl HashJoinCode {
             if !can_match && !self.keeps_right() {
                 continue;
             }
-            if !table.memory.try_grow(owned_bytes(&row) + hashed_bytes(&key)) {
+            if !table.memory.try_grow(row_bytes(&row) + hashed_bytes(&key)) {
                 return Ok((table, Some(row)));
             }
-            let row = std::mem::take(&mut row);
             if can_match {
-                table.insert(&key, row);
+                table.insert(&key, &mut row);
             } else {
-                table.push(row);
+                table.push(&mut row);
             }
         }
         Ok((table, None))
@@ -228,7 +220,7 @@ impl HashJoinCode {
             }
             Ok::<_, alluvium_base::error::SqlError>(())
         };
-        table.rows.iter().try_for_each(|row| spill(row))?;
+        (0..table.rows.len()).try_for_each(|number| spill(table.rows.row(number)))?;
         drop(table);
         spill(&row)?;
         while right.next(cx, &mut row)? {
@@ -254,12 +246,12 @@ impl HashJoinCode {
 impl HashJoin {
     fn next_unmatched_right(&mut self, out: &mut Row) -> bool {
         let (Some(next), Some(table)) = (&mut self.tail, &mut self.table) else { return false };
-        while let Some(row) = table.rows.get_mut(*next) {
+        while *next < table.rows.len() {
             *next += 1;
             if !self.right_matched[*next - 1] {
                 out.clear();
                 out.resize(self.code.left_width, Datum::Null);
-                out.append(row);
+                out.extend(table.rows.take(*next - 1));
                 return true;
             }
         }
@@ -321,7 +313,7 @@ impl HashJoin {
 
     /// Produces the next result row from the current hash table.
     fn next_of_table(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
-        let code = Arc::clone(&self.code);
+        let code = &*self.code;
         let kind = code.kind;
         if self.tail.is_some() {
             return Ok(self.next_unmatched_right(out));
@@ -355,7 +347,7 @@ impl HashJoin {
                 if code.filter.is_some() || !matches!(kind, JoinKind::Semi | JoinKind::Anti) {
                     out.clear();
                     out.extend_from_slice(&self.left_row);
-                    out.extend_from_slice(&table.rows[number]);
+                    out.extend_from_slice(table.rows.row(number));
                     if !passes(code.filter.as_ref(), out, cx)? {
                         continue;
                     }

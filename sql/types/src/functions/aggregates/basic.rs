@@ -11,11 +11,59 @@ use super::super::{AggregateFunction, AggregateState, EvalContext};
 use super::aggregate;
 use crate::{BaseType, DataType, Datum, Interval, Numeric};
 
+/// The state of a basic aggregate as a plain value. A hash table keeps it without an allocation, and updates it without an
+/// indirect call.
+#[derive(Clone)]
+pub struct InlineState(Inline);
+
+macro_rules! inline_states {
+    ($($name:ident),*) => {
+        #[derive(Clone)]
+        enum Inline {
+            $($name($name),)*
+        }
+
+        impl InlineState {
+            /// Takes one row's arguments, as [`AggregateState::update`] does.
+            pub fn update(&mut self, context: &EvalContext, args: &[Datum]) -> Result<()> {
+                match &mut self.0 {
+                    $(Inline::$name(state) => state.update(context, args),)*
+                }
+            }
+
+            /// Returns the result, as [`AggregateState::finish`] does.
+            pub fn finish(&mut self, context: &EvalContext) -> Result<Datum> {
+                match &mut self.0 {
+                    $(Inline::$name(state) => state.finish(context),)*
+                }
+            }
+        }
+    };
+}
+
+inline_states!(
+    Count,
+    SumToInt8,
+    SumToMoney,
+    SumToNumeric,
+    AverageOfIntegers,
+    Numerics,
+    Floats,
+    Intervals,
+    Extreme,
+    Fold
+);
+
 /// The state of `count`. It counts all rows or, with an argument, the rows where the argument is not NULL.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Count(i64);
 
 impl AggregateState for Count {
+    fn to_inline(&self) -> Option<InlineState> {
+        Some(InlineState(Inline::Count(self.clone())))
+    }
+
+    #[inline]
     fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
         if !args.first().is_some_and(Datum::is_null) {
             self.0 += 1;
@@ -33,7 +81,7 @@ impl AggregateState for Count {
 }
 
 /// Sum and count of integers, exact: the sum of 2^63 values of 64 bits fits into 128.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Integers {
     sum: i128,
     count: i64,
@@ -56,10 +104,15 @@ impl Integers {
 
 macro_rules! integer_states {
     ($($name:ident = |$state:ident| $result:expr;)*) => {
-        $(#[derive(Default)]
+        $(#[derive(Clone, Default)]
         struct $name(Integers);
 
         impl AggregateState for $name {
+            fn to_inline(&self) -> Option<InlineState> {
+                Some(InlineState(Inline::$name(self.clone())))
+            }
+
+            #[inline]
             fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
                 self.0.add(args)
             }
@@ -88,7 +141,7 @@ integer_states! {
     AverageOfIntegers = |state| Numeric::new(state.sum, 0).div(&Numeric::from(state.count)).map(Datum::Numeric);
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Numerics {
     sum: Option<Numeric>,
     count: i64,
@@ -96,6 +149,11 @@ struct Numerics {
 }
 
 impl AggregateState for Numerics {
+    fn to_inline(&self) -> Option<InlineState> {
+        Some(InlineState(Inline::Numerics(self.clone())))
+    }
+
+    #[inline]
     fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
         match &args[0] {
             Datum::Null => return Ok(()),
@@ -125,7 +183,7 @@ impl AggregateState for Numerics {
 }
 
 /// The aggregate state for floats. The result is `float4` only for `sum(float4)`.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Floats {
     sum: f64,
     single_sum: f32,
@@ -135,6 +193,11 @@ struct Floats {
 }
 
 impl AggregateState for Floats {
+    fn to_inline(&self) -> Option<InlineState> {
+        Some(InlineState(Inline::Floats(self.clone())))
+    }
+
+    #[inline]
     fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
         if self.count == 0 && !self.average {
             // The identity of addition: a sum of negative zeros keeps its sign, and an average does not.
@@ -180,7 +243,7 @@ pub(super) fn check_overflow(finite_before: bool, infinite_after: bool) -> Resul
     Ok(())
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Intervals {
     sum: Option<Interval>,
     count: i64,
@@ -188,6 +251,11 @@ struct Intervals {
 }
 
 impl AggregateState for Intervals {
+    fn to_inline(&self) -> Option<InlineState> {
+        Some(InlineState(Inline::Intervals(self.clone())))
+    }
+
+    #[inline]
     fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
         match &args[0] {
             Datum::Null => return Ok(()),
@@ -217,12 +285,18 @@ impl AggregateState for Intervals {
 }
 
 /// The aggregate state of `min` (`wanted` is `Less`) and `max` (`wanted` is `Greater`).
+#[derive(Clone)]
 struct Extreme {
     best: Datum,
     wanted: Ordering,
 }
 
 impl AggregateState for Extreme {
+    fn to_inline(&self) -> Option<InlineState> {
+        Some(InlineState(Inline::Extreme(self.clone())))
+    }
+
+    #[inline]
     fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
         let value = &args[0];
         // Of equal values the last, which matters where they look different: 0 and -0, 1.0 and 1.00. For char(n) the first.
@@ -247,12 +321,18 @@ impl AggregateState for Extreme {
 }
 
 /// An aggregate state that folds values of one type into one. The result is NULL if there was no input.
+#[derive(Clone)]
 struct Fold {
     so_far: Datum,
     fold: fn(&Datum, &Datum) -> Option<Datum>,
 }
 
 impl AggregateState for Fold {
+    fn to_inline(&self) -> Option<InlineState> {
+        Some(InlineState(Inline::Fold(self.clone())))
+    }
+
+    #[inline]
     fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
         if args[0].is_null() {
             return Ok(());
