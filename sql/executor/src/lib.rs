@@ -13,7 +13,8 @@
 //! - A scan tests the first terms of its filter on batches of stored rows, and decodes only the rows that remain
 //!   (`sql/executor/src/expr/scan_filter/mod.rs`, `sql/executor/src/operators/scans/leaf_scan.rs`).
 //! - Expressions read the operator's input row. Rows of enclosing queries lie on a stack in `Context`: a
-//!   subquery or the right side of a lateral join runs with the row pushed.
+//!   subquery or the right side of a lateral join runs with the row pushed. Its operators are then rewound for the next row
+//!   (`Operator::rewind`), and those that cannot rewind are opened again.
 //! - Hash tables keep their rows, keys and aggregate states in arenas (`sql/types/src/value/arena.rs`).
 //! - Hash tables, sorts and buffers share one limit ([`OperatorMemory`]). Beyond it, and sorts and buffers also beyond `work_mem`, they
 //!   spill to temporary files (`spill`).

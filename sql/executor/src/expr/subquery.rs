@@ -2,18 +2,19 @@
 //!
 //! One that depends on nothing outside is run once and its answer kept: a value, a boolean, or for `IN` a
 //! hash set. One that depends on enclosing rows is run for each, but not twice for identical values of the
-//! columns that it reads, as long as it calls nothing volatile.
+//! columns that it reads, as long as it calls nothing volatile. Its operators are rewound after each run, and serve the next.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_types::functions::FunctionRef;
 use alluvium_types::value::hash::{RowSet, hash_row, row_bytes};
 use alluvium_types::{DataType, Datum, Parts, Row};
+use smallvec::SmallVec;
 
 use super::CompiledExpr;
 use super::eval::{array_of, call_predicate};
 use super::in_set::{InSet, row_matches};
 use crate::Context;
-use crate::operators::Node;
+use crate::operators::{Node, Operator};
 use crate::spill::{RowBuffer, RowCursor};
 
 /// The maximum number of cached results of a correlated subquery.
@@ -70,7 +71,21 @@ pub(crate) struct SubqueryState {
     pub(crate) runs: usize,
     /// EXISTS: the set of all keys could not be made, and is not tried again.
     has_failed_set: bool,
+    /// The operators of the last run, unless that run has failed or is still in progress.
+    idle: Option<Runner>,
 }
+
+/// The operators and the buffers that the runs of a subquery reuse.
+struct Runner {
+    /// The origin of the operator. Copies of a subquery may share their state, but are compiled separately.
+    node: Node,
+    operator: Option<Box<dyn Operator>>,
+    outer: Row,
+    out: Row,
+}
+
+/// The values by which a set or a cache is searched.
+type Key = SmallVec<[Datum; 4]>;
 
 /// Whether an error has a class with which built-in functions, casts and subqueries reject their operands.
 fn is_caused_by_value(error: &SqlError) -> bool {
@@ -85,7 +100,7 @@ impl SubqueryCode {
     pub(super) fn eval(&self, row: &[Datum], cx: &Context) -> Result<Datum> {
         match &self.question {
             CompiledSubqueryKind::In { left, negated } => {
-                let key = left.iter().map(|code| code.eval(row, cx)).collect::<Result<Row>>()?;
+                let key = left.iter().map(|code| code.eval(row, cx)).collect::<Result<Key>>()?;
                 let found = if self.constant {
                     self.constant_set(cx)?;
                     let state = cx.subquery(self.slot).borrow();
@@ -139,7 +154,7 @@ impl SubqueryCode {
         let column = |&(depth, index): &(usize, usize)| {
             if depth == 1 { row[index].clone() } else { cx.outer(depth - 1, index) }
         };
-        let key: Row = reads.iter().map(column).collect();
+        let key: Key = reads.iter().map(column).collect();
         let hash = hash_row(&key);
         {
             let state = cx.subquery(self.slot).borrow();
@@ -158,20 +173,51 @@ impl SubqueryCode {
 
     /// Runs the subquery; `each` gets its rows until it gives false.
     fn run(&self, row: &[Datum], cx: &Context, mut each: impl FnMut(&mut Row) -> Result<bool>) -> Result<()> {
-        cx.subquery(self.slot).borrow_mut().runs += 1;
-        cx.push_outer(if self.constant { Row::new() } else { row.to_vec() });
-        let mut operator = self.node.open(cx);
-        let mut out = Row::new();
+        let state = cx.subquery(self.slot);
+        state.borrow_mut().runs += 1;
+        let idle = state.borrow_mut().idle.take().filter(|idle| idle.node.is(&self.node));
+        let mut runner = idle.unwrap_or_else(|| Runner {
+            node: self.node.clone(),
+            operator: None,
+            outer: Row::new(),
+            out: Row::new(),
+        });
+        self.copy_outer(row, &mut runner.outer);
+        cx.push_outer(runner.outer);
+        let operator = runner.operator.get_or_insert_with(|| self.node.open(cx));
+        let out = &mut runner.out;
         let result = (|| {
-            while operator.next(cx, &mut out)? {
-                if !each(&mut out)? {
+            while operator.next(cx, out)? {
+                if !each(out)? {
                     break;
                 }
             }
             Ok(())
         })();
-        cx.pop_outer();
+        runner.outer = cx.pop_outer();
+        if result.is_ok() && !self.constant {
+            self.node.rewind(operator);
+            runner.outer.clear();
+            runner.out.clear();
+            state.borrow_mut().idle = Some(runner);
+        }
         result
+    }
+
+    /// Copies the columns of the enclosing row that the subquery may read into the empty row `outer`. The others are NULL.
+    fn copy_outer(&self, row: &[Datum], outer: &mut Row) {
+        if self.constant {
+            return;
+        }
+        let Some(reads) = &self.reads else { return outer.extend_from_slice(row) };
+        for &(depth, index) in reads {
+            if depth == 1
+                && let Some(value) = row.get(index)
+            {
+                outer.resize_with(outer.len().max(index + 1), Datum::default);
+                outer[index] = value.clone();
+            }
+        }
     }
 
     /// Evaluates a scalar, EXISTS or ARRAY subquery.

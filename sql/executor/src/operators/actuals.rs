@@ -71,4 +71,10 @@ impl Operator for Measured {
         self.got_row |= matches!(result, Ok(true));
         result
     }
+
+    fn rewind(&mut self) -> bool {
+        self.begun = false;
+        self.got_row = false;
+        self.inner.rewind()
+    }
 }

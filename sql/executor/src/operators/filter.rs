@@ -35,6 +35,11 @@ impl Operator for Filter {
         }
         Ok(false)
     }
+
+    fn rewind(&mut self) -> bool {
+        self.code.input.rewind(&mut self.input);
+        true
+    }
 }
 
 /// Computes expressions over each row.
@@ -108,5 +113,11 @@ impl Operator for Project {
             return Ok(false);
         }
         eval_into(exprs, &self.row, cx, out).map(|()| true)
+    }
+
+    fn rewind(&mut self) -> bool {
+        self.code.input.rewind(&mut self.input);
+        self.row.clear();
+        true
     }
 }

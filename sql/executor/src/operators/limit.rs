@@ -68,6 +68,13 @@ impl Operator for Limit {
         }
         Ok(true)
     }
+
+    fn rewind(&mut self) -> bool {
+        self.code.input.rewind(&mut self.input);
+        self.left = None;
+        self.last = None;
+        true
+    }
 }
 
 impl Limit {

@@ -1,7 +1,7 @@
 //! Memoize: a cache of the right side of a lateral join, by the outer values that it reads.
 //!
-//! The operator is opened for each left row, so the cache is in the [`Context`] and ends with the execution. Only the operator that was
-//! opened last is read. The cache has up to `work_mem`, and is emptied when it is full.
+//! The operator may be opened many times, so the cache is in the [`Context`] and ends with the execution. Only the operator that was
+//! started last is read. The cache has up to `work_mem`, and is emptied when it is full.
 
 use std::sync::Arc;
 
@@ -102,8 +102,10 @@ struct Memoize {
     entry: Option<usize>,
     /// The next row of the entry; `None` before the key has been looked up.
     next: Option<usize>,
-    /// The running input, which is opened after a cache miss.
+    /// The input, which is opened at the first cache miss.
     input: Option<Box<dyn Operator>>,
+    /// Whether the rows of this run come from the input.
+    is_running: bool,
 }
 
 impl Factory for MemoizeCode {
@@ -111,14 +113,14 @@ impl Factory for MemoizeCode {
         if cx.memoized(self.slot).is_disabled {
             return self.input.open(cx);
         }
-        Box::new(Memoize { code: self, entry: None, next: None, input: None })
+        Box::new(Memoize { code: self, entry: None, next: None, input: None, is_running: false })
     }
 }
 
 impl Memoize {
     /// The answer of [`Operator::next`], if the cache has it.
     fn next_cached(&mut self, cx: &Context, out: &mut Row) -> Result<Option<bool>> {
-        if self.next.is_none() {
+        if self.next.is_none() && !cx.memoized(self.code.slot).is_disabled {
             eval_into(&self.code.keys, &[], cx, out)?;
             self.entry = cx.memoized(self.code.slot).entry(out);
         }
@@ -142,11 +144,12 @@ impl Memoize {
 impl Operator for Memoize {
     fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
         cx.poll()?;
-        if self.input.is_none()
+        if !self.is_running
             && let Some(has_row) = self.next_cached(cx, out)?
         {
             return Ok(has_row);
         }
+        self.is_running = true;
         let has_row = self.input.get_or_insert_with(|| self.code.input.open(cx)).next(cx, out)?;
         if let Some(entry) = self.entry {
             let mut cache = cx.memoized(self.code.slot);
@@ -157,5 +160,16 @@ impl Operator for Memoize {
             }
         }
         Ok(has_row)
+    }
+
+    fn rewind(&mut self) -> bool {
+        if std::mem::take(&mut self.is_running)
+            && let Some(input) = &mut self.input
+        {
+            self.code.input.rewind(input);
+        }
+        self.entry = None;
+        self.next = None;
+        true
     }
 }

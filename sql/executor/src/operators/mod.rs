@@ -16,6 +16,7 @@ mod memoize;
 mod nearest_page;
 mod precheck;
 mod project_set;
+mod reopened;
 pub(crate) mod scans;
 mod set_operation;
 mod sort;
@@ -66,6 +67,7 @@ pub(super) use writes::update::UpdateCode;
 pub(super) use self::actuals::Counters;
 use self::actuals::Measured;
 use self::distance_cutoff::DistanceCutoff;
+use self::reopened::Reopened;
 use self::sort::Cutoff;
 use super::{CompiledExpr, Context};
 
@@ -78,6 +80,15 @@ pub(super) trait Operator: Send {
     /// expression errors and side effects are the same.
     fn next_for(&mut self, _need: Need<'_>, cx: &Context, out: &mut Row) -> Result<bool> {
         self.next(cx, out)
+    }
+
+    /// Returns to the state before the first row, so that the next run sees new outer rows. The operator keeps its small
+    /// buffers, but no cursor, value or reserved memory, because it may never run again.
+    ///
+    /// Returns false if the operator cannot rewind. [`Node::rewind`] then replaces it.
+    #[must_use]
+    fn rewind(&mut self) -> bool {
+        false
     }
 }
 
@@ -101,6 +112,7 @@ pub(super) trait Factory: Send + Sync {
 }
 
 /// A compiled operator and which plan node it came from.
+#[derive(Clone)]
 pub(crate) struct Node {
     factory: Arc<dyn Factory>,
     /// The identity of the plan node. It is `None` for an operator that does part of another node's work and that
@@ -116,6 +128,18 @@ impl Node {
     /// An operator that stands for no node of the plan.
     pub(super) fn hidden(factory: Arc<dyn Factory>) -> Self {
         Self { factory, identity: None }
+    }
+
+    /// Returns whether both nodes are the same compiled operator.
+    pub(super) fn is(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.factory, &other.factory)
+    }
+
+    /// Ends the run of an operator that this node has opened. Its next row is the first row of a new run.
+    pub(super) fn rewind(&self, operator: &mut Box<dyn Operator>) {
+        if !operator.rewind() {
+            *operator = Box::new(Reopened::new(self.clone()));
+        }
     }
 
     /// Starts the operator.

@@ -239,6 +239,12 @@ impl Operator for Sort {
         }
         Ok(more)
     }
+
+    fn rewind(&mut self) -> bool {
+        self.code.input.rewind(&mut self.input);
+        self.sorted = None;
+        true
+    }
 }
 
 /// Sorts the rows that `read` produces, which include their computed sort keys. Rows beyond `limit` may be omitted. For

@@ -7,6 +7,7 @@ mod hash_tables;
 mod joins;
 mod output;
 mod queries;
+mod rewinding;
 mod spilling;
 mod stored_rows;
 mod streaming;

@@ -2,6 +2,7 @@
 
 mod call;
 mod sorted;
+mod total;
 
 use std::sync::Arc;
 
@@ -52,6 +53,9 @@ struct Aggregate {
 
 impl Factory for AggregateCode {
     fn open(self: Arc<Self>, cx: &Context) -> Box<dyn Operator> {
+        if self.keys.is_empty() && self.sets.len() == 1 {
+            return Box::new(total::Total::new(self, cx));
+        }
         let input = self.input.open(cx);
         Box::new(Aggregate::new(self, Some(input), cx))
     }

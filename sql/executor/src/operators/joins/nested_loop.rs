@@ -28,7 +28,7 @@ struct NestedLoop {
     active: bool,
     matched: bool,
     right_row: Row,
-    /// The right side while it runs: for this left row if the join is lateral, and otherwise once.
+    /// The right side. It is rewound for each left row if the join is lateral, and otherwise runs once.
     right: Option<Box<dyn Operator>>,
     /// The right rows read so far, if the join is not lateral. The following fields hold the position in these rows
     /// and, for RIGHT and FULL joins, which rows have matched.
@@ -68,12 +68,9 @@ impl NestedLoop {
         self.active = true;
         self.matched = false;
         if self.code.lateral {
-            // Its memory serves the next one.
-            self.right = None;
-            // Opened with the left row in place: an operator may evaluate when it is made.
-            cx.push_outer(std::mem::take(&mut self.left_row));
-            self.right = Some(self.code.right.open(cx));
-            self.left_row = cx.pop_outer();
+            if let Some(right) = &mut self.right {
+                self.code.right.rewind(right);
+            }
         } else {
             self.position = RowPosition::default();
             self.number = 0;
@@ -84,9 +81,8 @@ impl NestedLoop {
     /// Takes the next right row for the left row; false at their end.
     fn next_right(&mut self, cx: &Context) -> Result<bool> {
         let Some(buffer) = &mut self.buffer else {
-            let right = self.right.as_mut().expect("a lateral side is opened with its left row");
             cx.push_outer(std::mem::take(&mut self.left_row));
-            let more = right.next(cx, &mut self.right_row);
+            let more = self.right.get_or_insert_with(|| self.code.right.open(cx)).next(cx, &mut self.right_row);
             self.left_row = cx.pop_outer();
             return more;
         };
@@ -126,7 +122,8 @@ impl Operator for NestedLoop {
             return self.next_unmatched_right(cx, out);
         }
         if self.buffer.is_none() && !self.code.lateral {
-            (self.buffer, self.right) = (Some(RowBuffer::of(cx)), Some(self.code.right.open(cx)));
+            self.buffer = Some(RowBuffer::of(cx));
+            self.right.get_or_insert_with(|| self.code.right.open(cx));
         }
         loop {
             if !self.active && !self.next_left(cx)? {
@@ -171,5 +168,20 @@ impl Operator for NestedLoop {
                 return Ok(true);
             }
         }
+    }
+
+    fn rewind(&mut self) -> bool {
+        self.code.left.rewind(&mut self.left);
+        if let Some(right) = &mut self.right {
+            self.code.right.rewind(right);
+        }
+        self.left_row.clear();
+        self.right_row.clear();
+        self.active = false;
+        self.buffer = None;
+        self.position = RowPosition::default();
+        self.right_matched = Vec::new();
+        self.is_in_tail = false;
+        true
     }
 }

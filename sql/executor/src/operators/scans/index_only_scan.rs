@@ -109,12 +109,13 @@ pub(crate) struct IndexOnlyScanCode {
 
 struct IndexOnlyScan {
     code: Arc<IndexOnlyScanCode>,
-    search: Option<Search>,
+    search: Search,
+    has_begun: bool,
 }
 
 impl Factory for IndexOnlyScanCode {
     fn open(self: Arc<Self>, _: &Context) -> Box<dyn Operator> {
-        Box::new(IndexOnlyScan { code: self, search: None })
+        Box::new(IndexOnlyScan { code: self, search: Search::default(), has_begun: false })
     }
 }
 
@@ -125,10 +126,11 @@ impl Operator for IndexOnlyScan {
 
     fn next_for(&mut self, need: Need<'_>, cx: &Context, out: &mut Row) -> Result<bool> {
         let IndexOnlyScanCode { output, searched, entries } = &*self.code;
-        let search = match &mut self.search {
-            Some(search) => search,
-            empty => empty.insert(searched.start(&output.access, &[], cx)?),
-        };
+        let search = &mut self.search;
+        if !self.has_begun {
+            searched.restart(search, &output.access, &[], cx)?;
+            self.has_begun = true;
+        }
         searched.next(output, cx, search, |key, value| {
             if output.ignores_row(need) {
                 return Ok(true);
@@ -137,5 +139,11 @@ impl Operator for IndexOnlyScan {
             entries.append(searched, key, value, cx, out)?;
             output.passes(out, cx)
         })
+    }
+
+    fn rewind(&mut self) -> bool {
+        self.code.searched.end(&mut self.search);
+        self.has_begun = false;
+        true
     }
 }

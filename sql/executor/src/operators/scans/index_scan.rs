@@ -52,6 +52,8 @@ pub(crate) struct Search {
     entries: Finder,
     /// The next row is only counted, so its entry is enough.
     is_skipping: bool,
+    /// The buffer of the key that was looked up last, which the next restart reuses.
+    spare_key: Vec<u8>,
 }
 
 /// The read state of the current key range of an index search.
@@ -240,6 +242,15 @@ impl Searched {
         Ok(search)
     }
 
+    /// Ends a search, and releases its cursors and batches. A search of a single range remembers the leaves of its lookups.
+    pub(super) fn end(&self, search: &mut Search) {
+        if self.range.is_single() {
+            search.current = Reading::Ended;
+        } else {
+            *search = Search::default();
+        }
+    }
+
     /// Restarts an index search, evaluating its search values against `row`.
     #[inline]
     pub(crate) fn restart(
@@ -264,7 +275,11 @@ impl Searched {
             search.later = later.map(Box::new);
             return Ok(());
         }
-        search.current = match self.prefix(row, cx)? {
+        let mut key = std::mem::take(&mut search.spare_key);
+        key.clear();
+        key.reserve(32);
+        let can_match = self.put_leading(0..self.range.leading.len(), 0, row, cx, &mut key)?;
+        search.current = match can_match.then_some(key) {
             None => Reading::Ended,
             Some(key) if self.point => Reading::Point(key),
             Some(prefix) => match self.ends(row, cx)? {
@@ -402,23 +417,25 @@ impl Searched {
     ) -> Result<bool> {
         let table = output.access.tree();
         let reads_rows = !self.entries_only && !search.is_skipping;
-        let Search { current: reading, rows, entries, .. } = search;
+        let Search { current: reading, rows, entries, spare_key, .. } = search;
         let path = self.path;
         let tally = &cx.tally;
         match reading {
             Reading::Ended => return Ok(false),
             Reading::Point(_) => {
                 let Reading::Point(key) = std::mem::take(reading) else { return Ok(false) };
-                let stored = stored_key(&key);
+                *spare_key = key;
+                let key = &spare_key[..];
+                let stored = stored_key(key);
                 let Some(index) = &self.index else {
                     let row = tally.in_table(path, || rows.find(table, &stored, cx))?;
                     return row.map_or(Ok(false), |row| each(&stored, row));
                 };
                 return match tally.in_index(path, || entries.find(index.tree(), &stored, cx))? {
                     None => Ok(false),
-                    Some(value) if !reads_rows => each(&key, value),
+                    Some(value) if !reads_rows => each(key, value),
                     Some(value) => {
-                        let row_key = index.row_key(&key, value)?;
+                        let row_key = index.row_key(key, value)?;
                         let row = tally.in_table(path, || rows.find(table, row_key, cx))?;
                         each(row_key, row.ok_or_else(|| index.dangling_entry())?)
                     }
@@ -550,12 +567,13 @@ pub(crate) struct IndexScanCode {
 
 struct IndexScan {
     code: Arc<IndexScanCode>,
-    search: Option<Search>,
+    search: Search,
+    has_begun: bool,
 }
 
 impl Factory for IndexScanCode {
     fn open(self: Arc<Self>, _: &Context) -> Box<dyn Operator> {
-        Box::new(IndexScan { code: self, search: None })
+        Box::new(IndexScan { code: self, search: Search::default(), has_begun: false })
     }
 }
 
@@ -566,15 +584,22 @@ impl Operator for IndexScan {
 
     fn next_for(&mut self, need: Need<'_>, cx: &Context, out: &mut Row) -> Result<bool> {
         let IndexScanCode { output, searched } = &*self.code;
-        let search = match &mut self.search {
-            Some(search) => search,
-            empty => empty.insert(searched.start(&output.access, &[], cx)?),
-        };
+        let search = &mut self.search;
+        if !self.has_begun {
+            searched.restart(search, &output.access, &[], cx)?;
+            self.has_begun = true;
+        }
         if searched.scans_leaves() {
             out.clear();
             return searched.append_next(output, search, need, cx, out);
         }
         search.is_skipping = output.ignores_row(need);
         searched.next(output, cx, search, |key, value| output.put(key, value, need, cx, out))
+    }
+
+    fn rewind(&mut self) -> bool {
+        self.code.searched.end(&mut self.search);
+        self.has_begun = false;
+        true
     }
 }

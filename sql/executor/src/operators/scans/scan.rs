@@ -308,4 +308,11 @@ impl Operator for SeqScan {
         self.may_switch = has_row && !self.has_switched;
         Ok(has_row)
     }
+
+    fn rewind(&mut self) -> bool {
+        self.rows = None;
+        self.may_switch = false;
+        self.has_switched = false;
+        true
+    }
 }

@@ -35,6 +35,11 @@ impl Operator for Values {
         eval_into(row, &[], cx, out)?;
         Ok(true)
     }
+
+    fn rewind(&mut self) -> bool {
+        self.next = 0;
+        true
+    }
 }
 
 /// Rows computed when the plan was made.
@@ -60,6 +65,11 @@ impl Operator for Constant {
         self.next += 1;
         out.clone_from(row);
         Ok(true)
+    }
+
+    fn rewind(&mut self) -> bool {
+        self.next = 0;
+        true
     }
 }
 

@@ -1,0 +1,75 @@
+//! Rewound operators return what new operators return, and need no allocation for a run.
+
+use std::sync::Arc;
+
+use alluvium_planner::plan::{Expr, JoinKind, Node, Plan, Subquery, SubqueryKind};
+use alluvium_types::{DataType, Datum, Row};
+
+use super::allocations::check_few_allocations;
+use super::bed::*;
+
+/// Returns two plans that append the single value of `inner` to each key: by a subquery, and by a lateral join.
+fn for_each_key(keys: &[Row], inner: &dyn Fn() -> Plan) -> [Plan; 2] {
+    let keys = || Box::new(values(keys));
+    let subquery = Subquery {
+        kind: SubqueryKind::Scalar,
+        plan: Arc::new(inner()),
+        correlated: true,
+        hashed: None,
+        data_type: DataType::INT4,
+    };
+    let project = Node::Project { input: keys(), exprs: vec![col(0), Expr::Subquery(Box::new(subquery))] };
+    let join =
+        Node::NestedLoopJoin { kind: JoinKind::Left, left: keys(), right: Box::new(inner()), on: None, lateral: true };
+    [plan(project, 2), plan(join, 2)]
+}
+
+/// Returns the maximum of the second column in the first rows of `input`.
+fn maximum_of_first(rows: i32, input: Plan) -> Plan {
+    let width = input.columns.len();
+    let limit = Node::Limit { input: Box::new(input), limit: Some(int(rows)), offset: None, ties: Vec::new() };
+    let aggregates = vec![builtin_aggregate("max", col(1))];
+    plan(Node::Aggregate { input: Box::new(plan(limit, width)), keys: Vec::new(), aggregates, sets: None }, 1)
+}
+
+#[test]
+fn a_correlated_lookup_needs_no_allocation() {
+    let bed = Bed::new();
+    let table = bed.table("t", 2, &[0], &[]);
+    let rows: Vec<_> = (0..2000).map(|key| ints(&[key, -key])).collect();
+    bed.fill(&table, &rows);
+    let keys: Vec<_> = rows.iter().map(|row| row[..1].to_vec()).collect();
+    let inner = || maximum_of_first(1, index_scan(&table, None, range(vec![outer(1, 0)]), false));
+    for plan in for_each_key(&keys, &inner) {
+        check_few_allocations(&bed, plan, &rows);
+    }
+}
+
+#[test]
+fn a_run_that_stops_early_leaves_nothing_to_the_next() {
+    let bed = Bed::new();
+    let table = bed.table("t", 2, &[0], &[(&[1], false)]);
+    bed.fill(&table, &(0..20).map(|key| ints(&[key, key / 3])).collect::<Vec<_>>());
+    let keys = [ints(&[5]), ints(&[1]), vec![Datum::Null], ints(&[17]), ints(&[30]), ints(&[3])];
+    let scan = || seq_scan(&table, Some(less(outer(1, 0), col(0))));
+    let search = || index_scan(&table, Some(0), range(vec![outer(1, 0)]), false);
+    let distinct = || plan(Node::Distinct { input: Box::new(scan()), on: None }, 2);
+    let join = || {
+        let on = Some(eq(col(0), col(2)));
+        plan(
+            Node::NestedLoopJoin {
+                kind: JoinKind::Right,
+                left: Box::new(scan()),
+                right: Box::new(search()),
+                on,
+                lateral: false,
+            },
+            4,
+        )
+    };
+    for input in [&scan as &dyn Fn() -> Plan, &search, &distinct, &join] {
+        let run = |keys: &[Row]| for_each_key(keys, &|| maximum_of_first(2, input())).map(|plan| bed.rows(plan));
+        let singly: Vec<_> = keys.chunks(1).flat_map(|key| run(key)[0].clone()).collect();
+        assert_eq!(run(&keys), [singly.clone(), singly]);
+    }
+}
