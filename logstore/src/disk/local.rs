@@ -207,6 +207,10 @@ impl DiskFile for LocalFile {
         self.sync()
     }
 
+    fn has_other_names(&self) -> bool {
+        !self.file.metadata().is_ok_and(|metadata| metadata.nlink() == 1)
+    }
+
     fn release(&self) {
         // A hard link that an operator has made keeps the content.
         let Some(metadata) = self.file.metadata().ok().filter(|metadata| metadata.nlink() == 0) else { return };

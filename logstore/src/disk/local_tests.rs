@@ -47,6 +47,7 @@ fn only_a_file_without_a_name_is_released() {
     let file = disk.create("file", RELEASE_STEP_BYTES + 4096).expect("there is room");
     std::fs::hard_link(directory.path().join("file"), directory.path().join("link")).expect("a link");
     for (name, left_bytes) in [("file", RELEASE_STEP_BYTES + 4096), ("link", 0)] {
+        assert_eq!(file.has_other_names(), name == "file");
         disk.remove(name).expect("it is there");
         file.release();
         assert_eq!(file.length_bytes().expect("it is open"), left_bytes);

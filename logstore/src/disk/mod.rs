@@ -59,6 +59,10 @@ pub trait DiskFile: Send + Sync {
         self.write_at(offset, bytes)?;
         self.sync()
     }
+    /// Returns whether the file may have a second name, such as a hard link that an operator has made to keep its contents.
+    fn has_other_names(&self) -> bool {
+        false
+    }
     /// Frees the space of a file in small steps, so that syncs of other files do not wait for all of it. Its removal must be durable,
     /// and the file must have no readers. Closing it frees the remaining blocks.
     fn release(&self) {}

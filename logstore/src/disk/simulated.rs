@@ -28,6 +28,7 @@ struct State {
     pending_names: Vec<NameOperation>,
     operations: u64,
     syncs: u64,
+    reused_files: u64,
     crash_at_operation: Option<u64>,
     crashed: bool,
     fail_next_sync: bool,
@@ -106,6 +107,16 @@ impl SimulatedDisk {
     /// Returns the memory that the disk's files use. The memory of removed files is never freed.
     pub fn memory_bytes(&self) -> usize {
         self.state.lock().files.iter().map(|file| file.durable.capacity() + file.current.capacity()).sum()
+    }
+
+    /// Returns the total size of the files that were created, and so filled with zeros, across all restarts.
+    pub fn created_bytes(&self) -> u64 {
+        self.state.lock().files.iter().map(|file| file.current.len() as u64).sum()
+    }
+
+    /// Returns how often the durable beginning of a file was overwritten, as it is when a recycled segment begins.
+    pub fn reused_files(&self) -> u64 {
+        self.state.lock().reused_files
     }
 
     /// Returns the number of file syncs so far, across all restarts.
@@ -321,6 +332,8 @@ impl DiskFile for SimulatedFile {
         }
         file.current[start..end].copy_from_slice(bytes);
         file.pending.push((start, end));
+        let is_reused = start == 0 && file.durable.first().is_some_and(|byte| *byte != 0);
+        state.reused_files += u64::from(is_reused);
         crashing
     }
 

@@ -5,7 +5,7 @@
 //! the last sectors of the same file, written in turns:
 //!
 //! ```text
-//!  [head][entry] … [entry]          zeros, at least 1/16 of the file or 1 MiB          [mark][mark]
+//!  [head][entry] … [entry]         unused, at least 1/16 of the file or 1 MiB          [mark][mark]
 //!                         └ the log ends here                              "all up to there was durable" ┘
 //! ```
 //!

@@ -3,7 +3,7 @@
 //! A segment `<sequence>.log` is created at full size, so that writing into it changes no metadata. It begins with a
 //! header, a checkpoint of the state machine and Raft's hard state; then come entries as they were appended, and
 //! more checkpoints; a seal ends it before the next segment begins. So a reader can start at any segment, and
-//! the log is trimmed by removing whole files.
+//! the log is trimmed by whole files, some of which are recycled as later segments (`spare.rs`).
 //!
 //! ```text
 //!  7.log  [header][checkpoint A=90][hard state] [entry 91] [entry 92] … [checkpoint A=140] … [seal]
@@ -16,7 +16,7 @@
 //! A segment may begin before the end of the one before it is durable, so that a change of segments waits for no
 //! sync. Invariant: nothing in a segment counts as durable before *all* of the one before it is, and `synced` of
 //! a record is above zero only then. So a machine that stops leaves at most the last two segments undurable; the last is
-//! forgotten if the one before it turns out to be incomplete, and a third file behind them, prepared, holds zeros.
+//! forgotten if the one before it turns out to be incomplete, and a third file behind them, prepared, holds no record of its own.
 
 mod checkpoint;
 mod end_marks;
@@ -25,6 +25,7 @@ mod end_marks_tests;
 pub mod format;
 #[cfg(test)]
 mod golden_tests;
+mod leftovers;
 mod open;
 mod reader;
 mod set;

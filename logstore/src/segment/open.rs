@@ -11,9 +11,10 @@ use raft::eraftpb::{ConfState, Entry, HardState};
 
 use super::checkpoint::Checkpoint;
 use super::format::{Damage, RECORD_ALIGNMENT_BYTES, RecordKind};
+use super::leftovers::end_of_records;
 use super::reader::to_entry;
 use super::set::{Segment, SegmentSet};
-use super::spare::{SPARE_NAME, Spare};
+use super::spare::{Spare, is_spare_name};
 use super::writer::{FLAG_RESTARTED, Location, SegmentConfig, SegmentLog, new_segment};
 use super::{MIN_SEGMENT_BYTES, ReadStop, SEGMENT_ALIGNMENT_BYTES, StoreError, end_marks, file_name, parse_file_name};
 use crate::cluster::identity::node_id;
@@ -111,8 +112,8 @@ impl SegmentLog {
         if let Some(version) = versions.find(|version| *version != state_machine::VERSION) {
             return Err(StoreError::Version { location: disk.location(), version });
         }
-        if names.iter().any(|name| name == SPARE_NAME) {
-            disk.remove(SPARE_NAME).map_err(io("removing the spare segment"))?;
+        for name in names.iter().filter(|name| is_spare_name(name)) {
+            disk.remove(name).map_err(io("removing a spare segment"))?;
         }
         // The one that was prepared, and the one that had just begun.
         let _ = drop_unfinished(&disk, &mut segments)? && drop_unfinished(&disk, &mut segments)?;
@@ -174,10 +175,11 @@ fn drop_unsettled(disk: &Arc<dyn Disk>, segments: &mut Vec<Arc<Segment>>) -> Res
         before.file().sync().map_err(io("syncing a segment"))?;
         return Ok(0);
     }
-    let bytes = last.reader_at(0).end_of_written(last.length_bytes()).map_err(io("reading a segment"))?;
+    let end =
+        end_of_records(&**last.file(), last.sequence(), 0..last.length_bytes()).map_err(io("reading a segment"))?;
     disk.remove(&file_name(last.sequence())).map_err(io("removing the segment of an interrupted rollover"))?;
     segments.pop();
-    Ok(bytes)
+    Ok(end.unwrap_or(0))
 }
 
 /// Returns whether a segment has all its records, up to the seal record.
@@ -383,18 +385,23 @@ fn recover(
 
 /// Erases the bytes after the last valid record, so that they can never follow a new record. Also syncs everything that
 /// was read, because the process may have died between a write and its fsync.
+///
+/// Returns the size of the torn write. The old contents of a recycled file do not count, but they are erased too, because they cannot
+/// be told from the payload of a record whose header was lost.
 fn erase_tail(disk: &Arc<dyn Disk>, segment: &Segment, scan: &Scan) -> Result<u64, StoreError> {
     let io = |doing| StoreError::io(&**disk, doing);
     // The end mark stays: what it says is still true.
     let limit = end_marks::begin(segment.length_bytes());
     let end = segment.reader_at(scan.end_offset).end_of_written(limit).map_err(io("reading a segment"))?;
+    let torn_end =
+        end_of_records(&**segment.file(), segment.sequence(), scan.end_offset..end).map_err(io("reading a segment"))?;
     if end > scan.end_offset && !scan.sealed {
         let zeros = vec![0; (end - scan.end_offset) as usize];
         segment.file().write_at(scan.end_offset, &zeros).map_err(io("truncating a torn write"))?;
     }
     segment.file().sync().map_err(io("syncing a segment"))?;
     disk.sync_directory().map_err(io("syncing the log directory"))?;
-    Ok(end.saturating_sub(scan.end_offset))
+    Ok(torn_end.map_or(0, |torn_end| torn_end - scan.end_offset))
 }
 
 /// The oldest checkpoint from which every later entry is in the files and has a known term.

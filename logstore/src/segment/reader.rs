@@ -98,7 +98,7 @@ impl RecordReader {
         while self.offset + (RECORD_HEADER_BYTES as u64) <= self.length_bytes {
             let length = (self.length_bytes - self.offset).min(PROBE_BYTES as u64) as usize;
             let probe = self.bytes(0, length)?;
-            // Almost always what lies behind the end was never written.
+            // Unless the file is recycled, only zeros usually follow the end.
             let candidate = if probe[..] == ZEROS[..length] {
                 None
             } else {

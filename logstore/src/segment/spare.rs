@@ -1,20 +1,53 @@
 //! Preallocation of the next segment: zero-filling is slow, and detects a full disk before anything is acknowledged.
 //!
 //! It is durable, and so is its name, before it is written to: a change of segments needs no sync of the directory.
-//! A segment of zeros is one that was never begun.
+//! A segment without a record of its own is one that was never begun.
+//!
+//! The files of a few removed segments are kept, and are *recycled* as later segments without any write. A log that is trimmed as fast
+//! as it grows therefore writes no zeros. `leftovers.rs` explains why the old contents do no harm. Encryption is not affected, because
+//! its nonces do not depend on the file or the offset.
 //!
 //! The same thread frees the space of removed segments, which can take as long.
 
+use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
+use super::leftovers::end_of_records;
 use super::{SEGMENT_ALIGNMENT_BYTES, StoreError, end_marks, file_name};
 use crate::disk::{Disk, DiskFile};
 
 /// Name of the file while it is made.
-pub(super) const SPARE_NAME: &str = "spare";
+const SPARE_NAME: &str = "spare";
+/// The beginning of the name of a file that waits to be recycled.
+const KEPT_PREFIX: &str = "spare-";
+/// The maximum number of files that wait to be recycled.
+const MAX_KEPT_FILES: usize = 2;
+
+/// Returns whether a file belongs to the preallocator. Such a file is not part of the log.
+pub(super) fn is_spare_name(name: &str) -> bool {
+    name == SPARE_NAME || name.starts_with(KEPT_PREFIX)
+}
+
+/// The file of a removed segment that waits to be recycled.
+struct Kept {
+    name: String,
+    /// The handle that the segment's remaining readers share.
+    file: Arc<dyn DiskFile>,
+}
+
+impl Kept {
+    /// Returns whether the file may be overwritten as the segment `next`.
+    fn suits(&self, next: Next) -> bool {
+        // A file that cannot be read is not worth keeping, but it is no reason to stop the node.
+        Arc::strong_count(&self.file) == 1
+            && !self.file.has_other_names()
+            && self.file.length_bytes().is_ok_and(|length_bytes| length_bytes == next.length_bytes)
+            && matches!(end_of_records(&*self.file, next.sequence, 0..next.length_bytes), Ok(None))
+    }
+}
 
 /// A segment file that is being preallocated, or is about to be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,6 +73,8 @@ struct Shared {
     failed: Option<String>,
     /// Whether the last attempt failed for lack of space. An exceeded quota cannot be detected in any other way.
     was_refused: bool,
+    /// The files that wait to be recycled, oldest first.
+    kept: VecDeque<Kept>,
     /// Removed segments whose space is not free yet, oldest first. No file is made while there are any, so the log's size bounds them.
     retired: Vec<Arc<dyn DiskFile>>,
     /// The space of segments taken from `retired` is being freed.
@@ -67,13 +102,25 @@ impl Spare {
             closed: !background,
             failed: None,
             was_refused: false,
+            kept: VecDeque::new(),
             retired: Vec::new(),
             is_releasing: false,
         });
         Arc::new(Spare { disk, length_bytes, shared, changed: Condvar::new() })
     }
 
-    fn make(&self, next: Next) -> io::Result<()> {
+    /// Prepares the file of a segment, by recycling `kept` if possible.
+    fn make(&self, next: Next, kept: Option<Kept>) -> io::Result<()> {
+        if let Some(kept) = kept {
+            if kept.suits(next) {
+                // The new name is durable before the first write. So a crash never brings the old segment back with other contents.
+                self.disk.rename(&kept.name, &file_name(next.sequence))?;
+                return self.disk.sync_directory();
+            }
+            // Usually a slow subscriber is still reading the old segment, or an oversized segment is needed.
+            self.disk.remove(&kept.name)?;
+            self.release(vec![kept.file])?;
+        }
         let file = self.disk.create(SPARE_NAME, next.length_bytes)?;
         // The space of a file that is given up must count as free again.
         file.sync().inspect_err(|error| {
@@ -93,8 +140,28 @@ impl Spare {
         Ok(())
     }
 
+    /// Takes the file of a segment that has left the log. The file is kept for recycling, unless enough files are kept, its length is
+    /// unusual, or the disk is short of space.
+    pub(super) fn recycle_or_remove(&self, sequence: u64, file: Arc<dyn DiskFile>) -> io::Result<()> {
+        let mut shared = self.shared.lock();
+        let has_space = !shared.was_refused && self.disk.free_bytes().is_none_or(|free| free >= self.length_bytes);
+        if has_space && shared.kept.len() < MAX_KEPT_FILES && file.length_bytes()? == self.length_bytes {
+            let name = format!("{KEPT_PREFIX}{sequence:016x}");
+            match self.disk.rename(&file_name(sequence), &name) {
+                // A quota leaves no room for the new name.
+                Err(error) if is_full(&error) => {}
+                renamed => return renamed.map(|()| shared.kept.push_back(Kept { name, file })),
+            }
+        }
+        drop(shared);
+        // While the file is open, removing it frees no blocks and is quick.
+        self.disk.remove(&file_name(sequence))?;
+        self.retire(file);
+        Ok(())
+    }
+
     /// Takes the file of a removed segment, to free its space in the background.
-    pub(super) fn retire(&self, file: Arc<dyn DiskFile>) {
+    fn retire(&self, file: Arc<dyn DiskFile>) {
         let mut shared = self.shared.lock();
         if !shared.closed {
             shared.retired.push(file);
@@ -122,8 +189,9 @@ impl Spare {
                 continue;
             };
             shared.state = State::Making;
+            let kept = shared.kept.pop_front();
             drop(shared);
-            let made = self.make(next);
+            let made = self.make(next, kept);
             shared = self.shared.lock();
             shared.state = if made.is_ok() { State::Ready(next) } else { State::Absent };
             shared.was_refused = made.as_ref().is_err_and(is_full);
@@ -147,7 +215,8 @@ impl Spare {
     /// Returns whether the disk has no space for the next segment file, or almost none in addition to it.
     pub(super) fn disk_is_full(&self) -> bool {
         let shared = self.shared.lock();
-        let needed_bytes = if shared.state == State::Absent { self.length_bytes } else { self.length_bytes / 64 };
+        let needs_file = shared.state == State::Absent && shared.kept.is_empty();
+        let needed_bytes = if needs_file { self.length_bytes } else { self.length_bytes / 64 };
         shared.was_refused || self.disk.free_bytes().is_some_and(|free| free < needed_bytes)
     }
 
@@ -191,7 +260,7 @@ impl Spare {
             self.length_bytes.max(end_marks::length_with_room(needed_bytes)).next_multiple_of(SEGMENT_ALIGNMENT_BYTES);
         let next = Next { sequence, length_bytes };
         // One that is too short stays until the longer one takes its name.
-        self.make(next).map_err(|source| match is_full(&source) {
+        self.make(next, shared.kept.pop_front()).map_err(|source| match is_full(&source) {
             true => StoreError::NoSpace { location: self.disk.location(), source },
             false => StoreError::io(&*self.disk, "preparing a segment")(source),
         })?;

@@ -320,11 +320,9 @@ impl SegmentLog {
     }
 
     fn remove_segment(&self, sequence: u64) -> Result<(), StoreError> {
-        // While the file is open, removing it frees no blocks and is quick.
-        let file = self.set.remove(sequence).map(|segment| segment.file().clone());
-        self.disk.remove(&file_name(sequence)).map_err(StoreError::io(&*self.disk, "removing a segment"))?;
-        file.into_iter().for_each(|file| self.spare.retire(file));
-        Ok(())
+        let segment = self.set.remove(sequence).expect("only the writer removes segments");
+        let file = segment.file().clone();
+        self.spare.recycle_or_remove(sequence, file).map_err(StoreError::io(&*self.disk, "removing a segment"))
     }
 
     /// Records that the entries up to `index` are applied, and returns the file location of the last of them.

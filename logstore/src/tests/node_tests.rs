@@ -17,6 +17,7 @@ use crate::disk::Disk;
 use crate::disk::simulated::SimulatedDisk;
 use crate::node::shared::{Running, SharedNode};
 use crate::node::{Node, NodeConfig};
+use crate::segment::format::{RECORD_ALIGNMENT_BYTES, decode_header, looks_like_record, record_bytes};
 use crate::segment::{BranchCursor, Spare, StoreError, file_name, parse_file_name};
 use crate::state_machine::Outcome;
 use crate::state_machine::command::Command;
@@ -137,7 +138,7 @@ impl Client {
     }
 
     /// Everything acknowledged is there, and everything that is there was sent.
-    fn check(&self, node: &Node) {
+    pub(super) fn check(&self, node: &Node) {
         let first = node.committed_tail().branch(BRANCH).first_lsn();
         let chunks = read_all(node, BRANCH, first);
         let mut position = first;
@@ -218,18 +219,30 @@ pub(super) fn closed_log(disk: &SimulatedDisk, client: &mut Client) {
     disk.restart(0);
 }
 
+/// The end of the last record of a segment, apart from its end marks. The old records of a recycled file do not count.
+fn end_of_records(name: &str, contents: &[u8]) -> Option<usize> {
+    let sequence = parse_file_name(name)?;
+    let offsets = (0..contents.len() - 1024).step_by(RECORD_ALIGNMENT_BYTES).rev();
+    offsets.filter(|at| looks_like_record(&contents[*at..])).find_map(|at| {
+        let header = decode_header(sequence, contents[at..].first_chunk()?, u64::MAX).ok()?;
+        Some(at + record_bytes(header.length_bytes))
+    })
+}
+
 /// Names of the segments into which anything was written, oldest first.
 pub(super) fn begun_segments(disk: &SimulatedDisk) -> Vec<String> {
     let mut names = disk.list().expect("list");
-    let is_begun = |name: &String| disk.contents(name).expect("exists").iter().any(|byte| *byte != 0);
-    names.retain(|name| parse_file_name(name).is_some() && is_begun(name));
+    names.retain(|name| end_of_records(name, &disk.contents(name).expect("exists")).is_some());
     names
 }
 
 /// Where a segment's records end: the marks in its last two sectors aside.
 pub(super) fn written_bytes(disk: &SimulatedDisk, name: &str) -> usize {
     let contents = disk.contents(name).expect("exists");
-    contents[..contents.len() - 1024].iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
+    contents[..end_of_records(name, &contents).unwrap_or(0)]
+        .iter()
+        .rposition(|byte| *byte != 0)
+        .map_or(0, |last| last + 1)
 }
 
 /// After a clean stop every bit of what was written matters: a flipped one is reported, or changes nothing that a

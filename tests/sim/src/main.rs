@@ -258,6 +258,7 @@ fn run_many(arguments: &Arguments) -> ExitCode {
         "histories_checked",
         "server_crashes",
         "server_pauses",
+        "recycled_segments",
         "jobs_handed_back",
         "promotions",
         "disk_hits",

@@ -22,6 +22,7 @@ fn a_seed_repeats_itself_event_by_event() {
     }
     let with_pages = reports.iter().filter(|report| !report.contains("pages_compared: 0,")).count();
     assert!((1..reports.len()).contains(&with_pages), "{with_pages} of {} had page servers", reports.len());
+    assert!(reports.iter().any(|report| !report.contains("recycled_segments: 0,")), "{reports:?}");
     assert_ne!(reports[0], reports[1]);
 }
 

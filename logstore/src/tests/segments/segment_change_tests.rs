@@ -157,6 +157,7 @@ fn a_crash_at_every_operation_while_another_syncs_loses_nothing_acknowledged() {
     let mut crashes = 0;
     let mut forgotten = 0;
     let mut completed = 0;
+    let mut recycled = 0;
     for crash_at in 0.. {
         let mut reached = false;
         for seed in 0..6 {
@@ -188,11 +189,13 @@ fn a_crash_at_every_operation_while_another_syncs_loses_nothing_acknowledged() {
                 }
             }
             writer.check(&open(&disk).unwrap_or_else(|error| panic!("{case}: {error}")), &case);
+            recycled += disk.reused_files();
         }
         if !reached {
             break;
         }
     }
+    assert!(recycled > 0, "no segment was recycled");
     assert!(crashes > 1000 && completed > 100 && forgotten > 10, "{crashes}, {completed}, {forgotten}");
 }
 

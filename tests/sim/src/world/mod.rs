@@ -102,6 +102,8 @@ pub struct Report {
     pub server_crashes: u64,
     /// The number of page servers that random faults have paused.
     pub server_pauses: u64,
+    /// The number of log segments that began in a recycled file, on the disks that exist at the end.
+    pub recycled_segments: u64,
     pub faults: BTreeMap<String, u64>,
 }
 
@@ -799,6 +801,7 @@ impl World {
             cache_node_hits: of_pages.cache_hits.1,
             server_crashes: self.counts.get("ServerCrash").copied().unwrap_or(0),
             server_pauses: self.counts.get("ServerPause").copied().unwrap_or(0),
+            recycled_segments: self.machines.values().map(|machine| machine.disk.reused_files()).sum(),
             faults: self.counts.clone(),
         }
     }
