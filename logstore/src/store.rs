@@ -45,6 +45,8 @@ pub(crate) const PERMIT_BYTES: usize = 1024;
 const MESSAGE_QUEUE_BYTES: usize = 64 << 20;
 /// The overhead charged for each message in addition to its entries.
 const MESSAGE_OVERHEAD_BYTES: usize = 1024;
+/// The size of the first segment of a new log, unless the configured size is smaller.
+const FIRST_SEGMENT_BYTES: u64 = 1 << 20;
 /// A write that takes this long is slow, whatever the disk.
 const SLOW_WRITE_MS: u64 = 200;
 /// The delay after which followers are sent the commit index if no append carries it. It is also the delay of appends
@@ -80,7 +82,7 @@ pub struct LogStoreConfig {
     pub incarnation: u64,
     /// The seed of election timeouts and of the ids of terms ([`crate::history`]): drawn at random for each start of each node.
     pub election_seed: u64,
-    /// Size of a segment file. At least 16 KiB.
+    /// Size of a segment file. At least 16 KiB. The first segments of a log may be smaller.
     pub segment_bytes: u64,
     /// A checkpoint is written this often; a start reads about this much.
     pub checkpoint_every_bytes: u64,
@@ -365,7 +367,7 @@ impl LogStore {
     ) -> Result<LogStore, OpenError> {
         config.check()?;
         let disk = with_keys(disk, config.keys.clone());
-        let spare = Spare::new(disk.clone(), config.segment_bytes, true);
+        let spare = Spare::growing(disk.clone(), FIRST_SEGMENT_BYTES, config.segment_bytes, true);
         let maker = {
             let spare = spare.clone();
             spawn("log-segments", move || spare.serve()).map_err(|source| directory_error(&config, source))?

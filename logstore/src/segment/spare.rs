@@ -88,6 +88,8 @@ fn is_full(error: &io::Error) -> bool {
 /// The preallocator of segment files. It holds at most one prepared file.
 pub struct Spare {
     disk: Arc<dyn Disk>,
+    /// The length of the log's first segment. Each further segment is twice as long, up to `length_bytes`.
+    first_bytes: u64,
     length_bytes: u64,
     shared: Mutex<Shared>,
     changed: Condvar,
@@ -97,6 +99,12 @@ impl Spare {
     /// Creates a preallocator for files of `length_bytes`, or longer files if a write needs them. With `background`, a
     /// thread must run [`Spare::serve`]. Otherwise the writer creates the files itself.
     pub fn new(disk: Arc<dyn Disk>, length_bytes: u64, background: bool) -> Arc<Spare> {
+        Spare::growing(disk, length_bytes, length_bytes, background)
+    }
+
+    /// Creates a preallocator like [`Spare::new`], but the log's first segment has only `first_bytes`, and each further segment is
+    /// twice as long until `length_bytes` is reached. A log that stays small then costs little time and space.
+    pub fn growing(disk: Arc<dyn Disk>, first_bytes: u64, length_bytes: u64, background: bool) -> Arc<Spare> {
         let shared = Mutex::new(Shared {
             state: State::Absent,
             closed: !background,
@@ -106,7 +114,16 @@ impl Spare {
             retired: Vec::new(),
             is_releasing: false,
         });
-        Arc::new(Spare { disk, length_bytes, shared, changed: Condvar::new() })
+        Arc::new(Spare { disk, first_bytes, length_bytes, shared, changed: Condvar::new() })
+    }
+
+    /// Chooses the length of the segment `sequence`, which must have room for `needed_bytes`.
+    fn plan(&self, sequence: u64, needed_bytes: u64) -> Next {
+        let least_bytes = end_marks::length_with_room(needed_bytes);
+        let grown_bytes = self.first_bytes.saturating_mul(1 << sequence.saturating_sub(1).min(63));
+        // The need grows with each append of a group. Rounding it up avoids making the file again for each of them.
+        let usual_bytes = grown_bytes.max(least_bytes.next_power_of_two()).min(self.length_bytes);
+        Next { sequence, length_bytes: usual_bytes.max(least_bytes).next_multiple_of(SEGMENT_ALIGNMENT_BYTES) }
     }
 
     /// Prepares the file of a segment, by recycling `kept` if possible.
@@ -207,7 +224,7 @@ impl Spare {
     pub(super) fn request(&self, sequence: u64) {
         let mut shared = self.shared.lock();
         if !shared.closed && shared.failed.is_none() && shared.state == State::Absent {
-            shared.state = State::Wanted(Next { sequence, length_bytes: self.length_bytes });
+            shared.state = State::Wanted(self.plan(sequence, 0));
             self.changed.notify_all();
         }
     }
@@ -256,9 +273,7 @@ impl Spare {
             self.changed.wait(&mut shared);
         }
         self.check(&shared)?;
-        let length_bytes =
-            self.length_bytes.max(end_marks::length_with_room(needed_bytes)).next_multiple_of(SEGMENT_ALIGNMENT_BYTES);
-        let next = Next { sequence, length_bytes };
+        let next = self.plan(sequence, needed_bytes);
         // One that is too short stays until the longer one takes its name.
         self.make(next, shared.kept.pop_front()).map_err(|source| match is_full(&source) {
             true => StoreError::NoSpace { location: self.disk.location(), source },
@@ -266,7 +281,7 @@ impl Spare {
         })?;
         shared.state = State::Ready(next);
         shared.was_refused = false;
-        Ok(length_bytes)
+        Ok(next.length_bytes)
     }
 
     /// Hands the prepared file over to the caller, and returns its length.
@@ -281,6 +296,14 @@ impl Spare {
 mod tests {
     use super::*;
     use crate::disk::local::LocalDisk;
+
+    #[test]
+    fn segments_double_up_to_the_usual_length_and_hold_what_is_needed() {
+        let spare = Spare::growing(Arc::new(crate::disk::simulated::SimulatedDisk::new()), 1 << 20, 48 << 20, false);
+        let mebibytes = |sequence, needed_bytes| spare.plan(sequence, needed_bytes).length_bytes >> 20;
+        assert_eq!([1, 2, 6, 7, u64::MAX].map(|sequence| mebibytes(sequence, 0)), [1, 2, 32, 48, 48]);
+        assert_eq!([5 << 20, 6 << 20, 40 << 20, 60 << 20].map(|bytes| mebibytes(2, bytes)), [8, 8, 48, 61]);
+    }
 
     #[test]
     fn retired_segments_are_freed_before_a_new_one_is_made_unless_they_are_read() {

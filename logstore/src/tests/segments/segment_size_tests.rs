@@ -131,3 +131,11 @@ fn followers_take_what_does_not_fit_into_their_usual_segment() {
     check_cluster([256 * KIB, 16 * KIB, 16 * KIB]);
     check_cluster([16 * KIB, 64 * KIB, 256 * KIB]);
 }
+
+#[test]
+fn a_new_log_writes_few_zeros() {
+    let disk = SimulatedDisk::new();
+    let config = crate::LogStoreConfig::new("unused");
+    drop(crate::LogStore::open_on(config, Arc::new(disk.clone()), Box::new(NoPeers)).expect("an empty disk"));
+    assert!(disk.created_bytes() <= 3 << 20, "{} bytes", disk.created_bytes());
+}
