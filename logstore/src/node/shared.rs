@@ -61,13 +61,8 @@ impl Node {
             && !self.log.has_unsynced_mark()
     }
 
-    /// Whether a proposal needs only one quick sync: no peer, no earlier proposal and no other thread.
+    /// Whether a proposal needs only one sync: no peer, no earlier proposal and no other thread.
     fn commits_at_once(&self) -> bool {
-        let members = self.core.index().conf_state();
-        members.get_voters() == [self.raft_id()]
-            && members.get_learners().is_empty()
-            && self.proposals.is_empty()
-            && self.syncs.are_quick()
-            && !self.log.is_changing()
+        self.has_no_peers() && self.proposals.is_empty() && self.syncs_in_place()
     }
 }

@@ -18,8 +18,8 @@ use crate::segment::{StoreError, Unsynced};
 
 /// The duration of a single sync after which the next sync is moved off the node's thread.
 const SLOW_SYNC_US: u64 = 10_000;
-/// The duration that many consecutive syncs must reach before syncs are moved off the node's thread. A busy machine
-/// makes some syncs slow on any disk, and offloading those costs more than it saves.
+/// The duration that many consecutive syncs must reach before a leader with peers moves them off its thread. A busy
+/// machine makes some syncs slow on any disk, and offloading those costs more than it saves.
 const QUICK_SYNC_US: u64 = 1_000;
 const SYNCS_IN_A_ROW: u32 = 16;
 /// The size from which a write is always synced off the node's thread, so that heartbeats do not wait for a bulk load.
@@ -57,7 +57,7 @@ pub(super) struct Syncs {
     is_under_way: bool,
     /// The number of consecutive syncs that took at least `QUICK_SYNC_US`.
     not_quick: u32,
-    /// The disk counts as slow.
+    /// Whether the last sync took at least `SLOW_SYNC_US`.
     is_slow: bool,
     /// For how many ticks the end mark has been waiting for a sync.
     end_mark_ticks: u32,
@@ -67,7 +67,7 @@ pub(super) struct Syncs {
 impl Syncs {
     /// Whether syncs are currently fast.
     pub(super) fn are_quick(&self) -> bool {
-        !self.is_slow && !self.is_under_way
+        !self.is_slow && self.not_quick < SYNCS_IN_A_ROW && !self.is_under_way
     }
 }
 
@@ -88,7 +88,25 @@ impl Node {
     pub(super) fn took(&mut self, us: u64) {
         let syncs = &mut self.syncs;
         syncs.not_quick = if us < QUICK_SYNC_US { 0 } else { syncs.not_quick.saturating_add(1) };
-        syncs.is_slow = us >= SLOW_SYNC_US || syncs.not_quick >= SYNCS_IN_A_ROW;
+        syncs.is_slow = us >= SLOW_SYNC_US;
+    }
+
+    /// Returns whether this node is the only member of its cluster.
+    pub(super) fn has_no_peers(&self) -> bool {
+        let members = self.core.index().conf_state();
+        members.get_voters() == [self.raft_id()] && members.get_learners().is_empty()
+    }
+
+    /// Returns whether the thread that runs the node should sync a small write itself, which saves two changes of threads.
+    ///
+    /// A leader with peers has useful work during a sync: it replicates further entries, and commits those that its followers hold.
+    /// Any other node can acknowledge nothing before the sync ends, so it hands over only syncs that would delay heartbeats and reads.
+    pub(super) fn syncs_in_place(&self) -> bool {
+        if self.syncs.is_slow || self.syncs.is_under_way {
+            return false;
+        }
+        // At a change of segments two files are synced, of which one is new: slower than usual on any disk.
+        !self.log.is_changing() && (self.syncs.are_quick() || !self.core.is_leader() || self.has_no_peers())
     }
 
     /// Records that a unit of work has appended data, which must be durable before the work is acknowledged.
@@ -99,8 +117,7 @@ impl Node {
         transport: &mut dyn Transport,
     ) -> Result<(), StoreError> {
         let syncs = &self.syncs;
-        // At a change of segments two files are synced, of which one is new: slower than usual on any disk.
-        let is_slow = syncs.is_slow || self.log.is_changing() || self.unwritten_bytes >= LARGE_WRITE_BYTES;
+        let is_slow = !self.syncs_in_place() || self.unwritten_bytes >= LARGE_WRITE_BYTES;
         let elsewhere = syncs.is_under_way || is_slow && syncs.syncer.is_some();
         if elsewhere {
             // A slow sync on this thread would delay heartbeats, and the followers would elect another leader.

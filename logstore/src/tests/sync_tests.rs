@@ -6,8 +6,11 @@ use std::sync::mpsc::{Receiver, sync_channel};
 use alluvium_storage::{Epoch, Lsn};
 use raft::eraftpb::{Message, MessageType};
 
-use super::node_tests::{Answer, BRANCH, Cluster, content};
-use crate::node::SyncRequest;
+use super::node_tests::{Answer, BRANCH, Cluster, content, open, propose};
+use crate::cluster::transport::NoPeers;
+use crate::disk::simulated::SimulatedDisk;
+use crate::node::shared::{Running, SharedNode};
+use crate::node::{Node, SyncRequest};
 use crate::state_machine::Outcome;
 use crate::state_machine::command::Command;
 
@@ -151,4 +154,41 @@ fn a_sync_that_fails_beside_the_node_ends_it() {
     let node = cluster.nodes.get_mut(&leader).expect("it runs");
     let failed = node.synced(&request, Err(std::io::Error::other("failed")), SLOW_US, &mut cluster.wire);
     assert!(failed.is_err() && answer.try_recv().is_err(), "the node stops and acknowledges nothing");
+}
+
+/// Tells a node that many syncs have taken `us` each. Returns the queue of the syncs that it hands to another thread.
+fn after_syncs_of(node: &mut Node, us: u64) -> Receiver<SyncRequest> {
+    let (requests, to_sync) = sync_channel(1);
+    node.set_syncer(requests);
+    (0..100).for_each(|_| node.synced_in(us));
+    to_sync
+}
+
+#[test]
+fn only_the_leader_hands_over_syncs_of_a_few_milliseconds() {
+    let mut cluster = Cluster::new();
+    let leader = cluster.leader();
+    let (epoch, end) = cluster.acquire(leader);
+    let queues: Vec<_> = cluster.nodes.iter_mut().map(|(id, node)| (*id, after_syncs_of(node, 3_000))).collect();
+    let mut answer = append(&mut cluster, leader, epoch, end);
+    cluster.settle();
+    assert!(matches!(answer.try_recv(), Ok(Ok(Outcome::Appended { .. }))));
+    for (id, to_sync) in queues {
+        assert_eq!(to_sync.try_recv().is_ok(), id == leader, "node {id}");
+    }
+}
+
+#[test]
+fn a_single_node_commits_on_the_callers_thread_unless_its_disk_stalls() {
+    for (us, is_in_place) in [(3_000, true), (SLOW_US, false)] {
+        let mut node = open(&SimulatedDisk::new()).expect("an empty disk");
+        propose(&mut node, &Command::AcquireEpoch { branch: BRANCH });
+        node.run(&mut NoPeers).expect("no fault");
+        let _to_sync = after_syncs_of(&mut node, us);
+        let shared = SharedNode::default();
+        *shared.0.lock() = Some(Box::new(Running { node, transport: Box::new(NoPeers), failure: None }));
+        let bytes = content(Lsn::ZERO, 100, 1);
+        let append = Command::Append { branch: BRANCH, epoch: Epoch(1), start_lsn: Lsn::ZERO, bytes };
+        assert_eq!(shared.append(&append).is_some(), is_in_place, "{us} us");
+    }
 }
