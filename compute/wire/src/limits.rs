@@ -28,7 +28,7 @@ const _: () = assert!(STARTUP_PACKET_BYTES < AUTHENTICATION_MESSAGE_BYTES);
 const _: () = assert!(OUTPUT_FLUSH_BYTES < LARGE_MESSAGE_BYTES);
 /// The length up to which a query string is parsed in well under a millisecond.
 pub const QUICK_TEXT_BYTES: usize = 2 << 10;
-/// The number of messages that a connection processes before it yields to others.
+/// The number of messages that a connection processes without a wait for its client before it yields to others.
 pub const MESSAGES_BEFORE_YIELD: u32 = 16;
 
 /// The interval at which a blocked write checks whether its session has been terminated.

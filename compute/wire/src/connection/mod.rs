@@ -236,8 +236,27 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                 }
             }
             self.flush().await?;
-            self.read_some().await?;
+            self.read_more().await?;
         }
+    }
+
+    /// Reads more input. A wait for the client counts as a yield, because other tasks run meanwhile. An explicit yield would wake
+    /// another worker of the runtime.
+    async fn read_more(&mut self) -> Result<(), End> {
+        let mut has_waited = false;
+        {
+            let mut read = std::pin::pin!(self.read_some());
+            std::future::poll_fn(|task| {
+                let polled = read.as_mut().poll(task);
+                has_waited |= polled.is_pending();
+                polled
+            })
+            .await?;
+        }
+        if has_waited {
+            self.unyielding = 0;
+        }
+        Ok(())
     }
 
     /// Passes over the rest of a message with a value that no row can hold, and fails its statement.
