@@ -19,6 +19,8 @@
 //! Cost: each byte of records is written once by its flush, at most `w` times by merges (see [`plan_merge`]), and
 //! causes at most `image_ratio` bytes of images.
 //!
+//! A layer of loaded pages is as good as their image, so it stays as it was flushed (`loads.rs`).
+//!
 //! Planning is pure; a job is a function from layers to layers, which any node can run. Damage does not end a job on the
 //! shard's owner: the result has holes there ([`crate::damage`]).
 
@@ -62,6 +64,9 @@ pub struct CompactionSettings {
     pub image_ratio: u64,
     /// The size up to which adjacent tiles are combined in one image job. Other tiles wait while the job runs.
     pub image_job_bytes: u64,
+    /// The number of layers of loaded pages that may stand in for images. Older ones are rewritten, because each read checks the
+    /// page range of every such layer, and an expiry job opens all of them at once.
+    pub max_loaded_layers: usize,
     /// The read amplification, in runs of delta layers, at which flushes wait.
     pub max_depth: usize,
     /// Pages with this many records in one buffer get an image along with them.
@@ -99,6 +104,7 @@ impl Default for CompactionSettings {
             run_trigger: 2,
             image_ratio: 1,
             image_job_bytes: 256 << 20,
+            max_loaded_layers: 64,
             // With the image, eight layers at most are read for a page.
             max_depth: 7,
             hot_page_records: 512,

@@ -98,6 +98,17 @@ pub struct TileLoad {
     pub record_bytes: u64,
     /// The number of runs that hold records above the tile's image.
     pub runs: usize,
+    /// The approximate stored size of the loaded pages that stand in for an image. They do not count as records or runs.
+    pub loaded_bytes: u64,
+    /// Whether the tile needs an image because the shard has too many layers of loaded pages.
+    pub is_overdue: bool,
+}
+
+impl TileLoad {
+    /// Returns the stored size of the pages to which the records apply.
+    fn base_bytes(&self) -> u64 {
+        self.tile.image_bytes() + self.loaded_bytes
+    }
 }
 
 /// Groups delta layers into runs, oldest first, each in page order.
@@ -185,7 +196,7 @@ const MERGE_RATIO: u64 = 8;
 pub fn plan_images(manifest: &Manifest, settings: &CompactionSettings, loads: &[TileLoad]) -> Option<Job> {
     let due = |load: &TileLoad| {
         let enough = load.runs >= settings.run_trigger || load.record_bytes >= settings.layer_target_bytes;
-        enough && load.record_bytes.saturating_mul(settings.image_ratio) >= load.tile.image_bytes()
+        load.is_overdue || (enough && load.record_bytes.saturating_mul(settings.image_ratio) >= load.base_bytes())
     };
     // Neighbours together, but not so many that others wait long for their turn.
     let mut groups: Vec<(&[TileLoad], u64, u64)> = Vec::new();
@@ -193,7 +204,7 @@ pub fn plan_images(manifest: &Manifest, settings: &CompactionSettings, loads: &[
     let mut records = 0;
     let mut all = 0;
     for (number, load) in loads.iter().enumerate() {
-        let bytes = load.record_bytes + load.tile.image_bytes();
+        let bytes = load.record_bytes + load.base_bytes();
         if !due(load) || (number > first && all + bytes > settings.image_job_bytes) {
             groups.push((&loads[first..number], records, all));
             first = number + usize::from(!due(load));

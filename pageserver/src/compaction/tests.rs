@@ -16,6 +16,7 @@ const SETTINGS: CompactionSettings = CompactionSettings {
     run_trigger: 2,
     image_ratio: 1,
     image_job_bytes: 100,
+    max_loaded_layers: 2,
     max_depth: 7,
     hot_page_records: 512,
     layer_target_bytes: 1000,
@@ -142,8 +143,13 @@ fn images() {
         let manifest = manifest(layers);
         let tiling = Tiling::new(&manifest.layers, Lsn::MAX);
         assert_eq!(tiling.tiles().len(), loads.len(), "{:?}", tiling.tiles());
-        let load =
-            |(tile, &(record_bytes, runs)): (&Tile, &(u64, usize))| TileLoad { tile: tile.clone(), record_bytes, runs };
+        let load = |(tile, &(record_bytes, runs)): (&Tile, &(u64, usize))| TileLoad {
+            tile: tile.clone(),
+            record_bytes,
+            runs,
+            loaded_bytes: 0,
+            is_overdue: false,
+        };
         let loads: Vec<_> = tiling.tiles().iter().zip(loads).map(load).collect();
         assert_eq!(describe(plan_images(&manifest, &SETTINGS, &loads)), expected, "{layers:?}");
     }

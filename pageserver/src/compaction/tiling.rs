@@ -68,6 +68,17 @@ impl Tiling {
         Tiling { tiles: parts.iter().zip(ends).map(tile).collect() }
     }
 
+    /// Makes a tile begin at the first page of a delta layer, unless an image has replaced the layer there.
+    pub(super) fn split_before(&mut self, records: &LayerDescriptor) {
+        let position = self.position(records.first_page);
+        let tile = &mut self.tiles[position];
+        if tile.first_page < records.first_page && tile.needs(records) {
+            let upper = Tile { first_page: records.first_page, ..tile.clone() };
+            tile.last_page = PageNo(records.first_page.0 - 1);
+            self.tiles.insert(position + 1, upper);
+        }
+    }
+
     /// All tiles, in page order.
     pub fn tiles(&self) -> &[Tile] {
         &self.tiles

@@ -53,7 +53,7 @@ impl ShardUsage {
 /// The size of a shard's own pages, which decides about a split.
 ///
 /// Images from before a split also hold other shards' pages, and page numbers also count free pages. So each of the two overstates
-/// it, and a split lowers both.
+/// it, and a split lowers both. Loaded pages count only once they are in images, which holds for all but a bounded number of layers.
 pub(crate) fn size_for_split(map: &LayerMap) -> u64 {
     let images = map.tiling().tiles().iter().filter_map(|tile| tile.image.as_ref());
     let by_images = images.map(|image| image.size_bytes >> u32::from(image.level == UNSPLIT_LEVEL)).sum::<u64>();

@@ -138,9 +138,10 @@ async fn pages_equal_replay_while_the_window_moves() {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_load_is_written_as_records_and_as_images_but_not_merged() {
+/// Loads 1,500 pages with 1,500 bytes each, and lets the background work come to rest.
+async fn loaded(max_loaded_layers: usize) -> (Aging, PageServer) {
     let mut aging = Aging::new(4, 1500);
+    aging.config.compaction.max_loaded_layers = max_loaded_layers;
     aging.config.buffer_bytes = 400 << 10;
     aging.config.frozen_bytes = 400 << 10;
     aging.config.compaction.layer_target_bytes = 300 << 10;
@@ -151,6 +152,27 @@ async fn a_load_is_written_as_records_and_as_images_but_not_merged() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     tokio::time::sleep(Duration::from_secs(100)).await;
+    (aging, server)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_load_is_written_once_and_its_freed_pages_never_again() {
+    let (mut aging, server) = loaded(64).await;
+    assert!(aging.bytes().await < 1500 * 1500 * 13 / 10, "{:#?}", server.manifest().await.layers);
+    aging.fixture.check(server.client().as_ref(), 300).await;
+    aging.fixture.workload.commit(&aging.fixture.log, 100..1501, &[RedoOp::Free]);
+    aging.rest(0).await;
+    aging.rest(2 * WINDOW_US).await;
+    assert!(aging.bytes().await < 1500 * 1500 / 5, "{:#?}", server.manifest().await.layers);
+    aging.fixture.check(server.client().as_ref(), 300).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn loaded_layers_beyond_the_limit_become_images_but_are_not_merged() {
+    let (mut aging, server) = loaded(2).await;
+    let map = crate::layer_map::LayerMap::new(&server.manifest().await);
+    let kept = map.live_runs().iter().filter(|run| run.level == APPENDED_LEVEL).count();
+    assert!((1..=2).contains(&kept), "{:#?}", map.live_runs());
     let layers = server.manifest().await.layers;
     let deltas = || layers.iter().filter(|layer| layer.kind == LayerKind::Delta);
     let appended: u64 = deltas().filter(|layer| layer.level == APPENDED_LEVEL).map(|layer| layer.size_bytes).sum();

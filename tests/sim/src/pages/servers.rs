@@ -86,6 +86,7 @@ impl Plane {
                 ),
                 compaction: CompactionSettings {
                     hot_page_records: 24,
+                    max_loaded_layers: 2,
                     image_job_bytes: options.layer_target_bytes * 3,
                     layer_target_bytes: options.layer_target_bytes,
                     ..defaults.compaction
