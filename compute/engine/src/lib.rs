@@ -44,8 +44,9 @@
 //! - A reader depends on every undurable commit that it learns of (`compute/engine/src/dependency/mod.rs`).
 //! - Nothing waits inside the sequencer. A missing page ends the attempt and is fetched outside, and the commit
 //!   retries.
-//! - A page version newer than the durable LSN is never evicted, because no page server has it.
-//! - A large transaction spills its writes to sorted runs. Its commit rebuilds the leaves on new pages outside the
+//! - A page version newer than the durable LSN is never evicted, because no page server has it. A large commit may not create
+//!   such a version at all. Its readers then wait until the commit is durable (`compute/engine/src/cache/unapplied.rs`).
+//! - A large transaction spills its writes to sorted runs. Its commit prepares records or new pages for each leaf outside the
 //!   sequencer, and only attaches them inside (`compute/engine/src/transaction/large.rs`). Bulk loads and index builds are
 //!   attached in the same way.
 //! - Write conflicts are detected by key and row version. Changes of primary keys are tracked in memory and on local disk

@@ -138,6 +138,17 @@ impl BatchEncoder {
         self.open.last_mut().expect("a batch is open").1 += 1;
     }
 
+    /// Adds `count` encoded records to the open batch. Together they must be shorter than a part.
+    pub fn push_encoded(&mut self, records: &[u8], count: u32) {
+        assert!(HEADER_BYTES + records.len() <= self.part_limit_bytes, "{} bytes exceed a part", records.len());
+        let &(start, earlier) = self.open.last().expect("a batch is open");
+        if self.buffer.len() + records.len() - start > self.part_limit_bytes && earlier > 0 && count > 0 {
+            self.open_part();
+        }
+        self.buffer.extend_from_slice(records);
+        self.open.last_mut().expect("a batch is open").1 += count;
+    }
+
     /// Marks the open batch as one that changes the SQL catalog.
     pub fn mark_catalog(&mut self, change: CatalogChange) {
         self.catalog_flags = match change {

@@ -14,7 +14,7 @@
 //! | find out, outside the sequencer, which pages a change will touch | [`locate`] |
 //! | make sure, inside it, that a change cannot fail half way | [`prepare`] |
 //! | change a tree | [`apply_sorted`] |
-//! | change a private copy of one leaf | [`leaf_run()`], [`put_within_leaf`] |
+//! | change a private copy of one leaf | [`LeafEdit`] |
 //! | put leaves built elsewhere in place of present ones | [`LeafFinder`], [`measure_replacement`], [`replace_leaf`] |
 //! | build one from sorted rows | [`crate::bulk`] |
 //! | give a dropped one's pages back | [`reclaim_step`] |
@@ -25,6 +25,7 @@
 mod access;
 mod check;
 mod cursor;
+mod leaf_edit;
 mod leaf_finder;
 mod leaf_rows;
 mod leaf_run;
@@ -48,6 +49,7 @@ mod write;
 pub use access::{PageReader, PageWriter, TreeError};
 pub use check::{TreeReport, TreeSummary, TreeVisitor, check_tree, visit_tree};
 pub use cursor::Cursor;
+pub use leaf_edit::{LeafEdit, LeafRecords};
 pub use leaf_finder::{LeafAt, LeafFinder};
 pub use leaf_rows::LeafRows;
 pub use leaf_run::{leaf_run, put_within_leaf};

@@ -5,6 +5,8 @@
 //! old leaf's place in its parent is taken by the first new one, the others follow it, and the old page is
 //! free. The leaf itself need not be in memory.
 //!
+//! A leaf with few changes keeps its page instead, and the commit logs the [records](Replacement::records) of these changes.
+//!
 //! That is right only if the leaf still is what it was, and still stands for all keys that were written to it.
 //! The former is the caller's to know (by the page's LSN), the latter is found by [`measure_replacement`].
 
@@ -12,7 +14,7 @@ use super::merge::lower_root;
 use super::prepare::Path;
 use super::read::{check_child, check_root};
 use super::split::{NewEntry, insert_entry};
-use super::{PageReader, PageWriter, TreeError};
+use super::{LeafRecords, PageReader, PageWriter, TreeError};
 use crate::bulk::NewLeaf;
 use crate::ids::{PageNo, TreeId};
 use crate::page::{BODY_BYTES, EntryBytes, FLAG_OVERFLOW};
@@ -67,7 +69,9 @@ pub struct Replacement {
     pub first_key: Box<[u8]>,
     /// The highest key written to the leaf.
     pub last_key: Box<[u8]>,
-    /// The new leaves; empty if no row is left.
+    /// The records that change the old leaf, if it stays in the tree. The caller of [`replace_leaf`] logs them.
+    pub records: Option<LeafRecords>,
+    /// The new leaves. There are none if the old leaf stays, or if no row is left.
     pub leaves: Vec<NewLeaf>,
     /// The overflow pages of the values that the replacement removes.
     pub outdated: Vec<PageNo>,
@@ -83,6 +87,7 @@ pub struct ReplacementNeeds {
     /// The most recently visited parent of a leaf.
     last_parent: Option<PageNo>,
     separator_bytes: usize,
+    record_bytes: usize,
     freed_pages: usize,
     height: usize,
     leaves: usize,
@@ -103,6 +108,7 @@ impl ReplacementNeeds {
     /// Returns an approximate upper bound on the number of log bytes.
     pub fn log_bytes_bound(&self) -> usize {
         4 * self.separator_bytes
+            + self.record_bytes
             + 64 * self.leaves
             + 24 * self.freed_pages
             + 2 * BODY_BYTES * self.inner_pages.min(1 << 20) / 8
@@ -141,6 +147,11 @@ pub fn measure_replacement<W: PageWriter>(
     if leaf != replacement.leaf || !reaches(writer, &path, &replacement.last_key)? {
         return Ok(false);
     }
+    if let Some(records) = &replacement.records {
+        needs.record_bytes += records.encoded.len();
+        needs.freed_pages += replacement.outdated.len();
+        return Ok(true);
+    }
     let parent = path.last().map(|(number, _)| *number);
     if parent != needs.last_parent || parent.is_none() {
         // Those above are counted with each of their children, of which they have at least two on average.
@@ -170,15 +181,18 @@ fn reaches<W: PageWriter>(writer: &W, path: &Path, key: &[u8]) -> Result<bool, W
 /// Replaces the old leaf with the new leaves. The caller must have called `measure_replacement` with the same writer,
 /// and may only have replaced other leaves since.
 pub fn replace_leaf<W: PageWriter>(writer: &mut W, tree: TreeId, replacement: &Replacement) -> Result<(), W::Error> {
-    let (path, leaf) = locate_above_leaf(writer, tree, &replacement.first_key)?;
-    if leaf != replacement.leaf {
-        return Err(TreeError::Inconsistent("a leaf to be replaced is not at the expected position").into());
-    }
     if replacement.has_overflow {
         let flags = writer.latest(tree.0)?.flags();
         if flags & FLAG_OVERFLOW == 0 {
             writer.apply(tree.0, &RedoOp::SetFlags { flags: flags | FLAG_OVERFLOW })?;
         }
+    }
+    if replacement.records.is_some() {
+        return writer.free(&replacement.outdated);
+    }
+    let (path, leaf) = locate_above_leaf(writer, tree, &replacement.first_key)?;
+    if leaf != replacement.leaf {
+        return Err(TreeError::Inconsistent("a leaf to be replaced is not at the expected position").into());
     }
     let Some((first, others)) = replacement.leaves.split_first() else {
         remove_leaf(writer, tree, path, leaf)?;
@@ -243,6 +257,9 @@ fn remove_leaf<W: PageWriter>(writer: &mut W, tree: TreeId, mut path: Path, leaf
 
 /// Lowers a root that is left with at most one child. Must be called after the last leaf replacement in a tree, before
 /// any other operation on the tree.
+///
+/// It must not be called while a leaf lacks its [records](Replacement::records), because the root could take over the old rows of
+/// that leaf. The call is not needed then, since the root still has a child.
 pub fn finish_replacing<W: PageWriter>(writer: &mut W, tree: TreeId) -> Result<(), W::Error> {
     lower_root(writer, tree)
 }

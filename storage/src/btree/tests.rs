@@ -440,7 +440,7 @@ fn replace(pages: &mut MemoryPages, tree: TreeId, writes: &Writes) {
             while let Some((key, _)) = rest.peek() {
                 let leaf = finder.find(&seen, tree, key)?;
                 let upper = leaf.upper.clone();
-                let mut rebuilder = crate::bulk::LeafRebuilder::new(tree, leaf);
+                let mut rebuilder = crate::bulk::LeafRebuilder::new(tree, leaf, [1.0, 0.1, 0.0][writes.len() % 3]);
                 let own = |key: &Vec<u8>| upper.as_ref().is_none_or(|upper| key < upper);
                 while let Some((key, value)) = rest.next_if(|(key, _)| own(key)) {
                     rebuilder.push::<_, _, TreeError>(&seen, &mut Pages(pages), key, value.as_deref())?;
@@ -454,7 +454,7 @@ fn replace(pages: &mut MemoryPages, tree: TreeId, writes: &Writes) {
     assert_eq!(count_leaves(&seen, tree, keys, usize::MAX), Ok(replacements.len()));
     for replacement in &replacements {
         // Leaves may be in memory, and need not be.
-        if replacement.leaf != tree.0 && is_even {
+        if replacement.leaf != tree.0 && is_even && replacement.records.is_none() {
             pages.set_resident(replacement.leaf, false);
         }
     }
@@ -466,6 +466,9 @@ fn replace(pages: &mut MemoryPages, tree: TreeId, writes: &Writes) {
     pages
         .commit(|pages| {
             replacements.iter().try_for_each(|replacement| replace_leaf(pages, tree, replacement))?;
+            for record in replacements.iter().flat_map(|replacement| &replacement.records).flat_map(LeafRecords::iter) {
+                pages.apply(record.page, &record.op)?;
+            }
             finish_replacing(pages, tree)
         })
         .expect("leaves are replaced");
@@ -534,6 +537,7 @@ fn a_leaf_that_lost_keys_to_a_neighbour_is_not_replaced() {
         leaf: number,
         first_key: key(first).into(),
         last_key: key(last).into(),
+        records: None,
         leaves: Vec::new(),
         outdated: Vec::new(),
         has_overflow: false,

@@ -1,10 +1,13 @@
-//! [`LeafRebuilder`]: applies a run of writes to one leaf, on new pages.
+//! [`LeafRebuilder`]: applies a run of writes to one leaf, in the way that costs the least log.
+//!
+//! The writes are first made to a copy of the leaf, which yields their redo records. If the leaf has no room for them, or the records
+//! cost more than the leaf itself, the rows of the copy and the remaining writes are merged on new pages.
 
 use std::ops::Deref;
 
-use super::{BulkSink, LeafBuilder, SpareLeaf};
+use super::{BulkSink, LeafBuilder, NewLeaf, SpareLeaf};
 use crate::btree::write_overflow_to;
-use crate::btree::{LeafAt, PageReader, Replacement, collect_overflow, is_inline};
+use crate::btree::{LeafAt, LeafEdit, PageReader, Replacement, TreeError, collect_overflow, is_inline};
 use crate::ids::{PageNo, TreeId};
 use crate::page::{BODY_BYTES, EntryValue, Page, PageBuilder};
 
@@ -14,11 +17,18 @@ const BALANCE_BYTES: usize = 4 * BODY_BYTES;
 /// The fill factor of the new leaves, if there is more than one.
 const FILL_PERCENT: usize = 90;
 
+/// The approximate size of the log that a new leaf takes besides its rows: its header, the pointer to it, and the freeing of the old leaf.
+const NEW_LEAF_BYTES: usize = 64;
+
 /// Merges a leaf's rows with writes to it. The old leaf stays as it is.
-pub struct LeafRebuilder<P> {
+pub struct LeafRebuilder {
     tree: TreeId,
     leaf: PageNo,
-    page: P,
+    /// A copy of the old leaf, with the writes that `edit` has made.
+    page: Box<Page>,
+    /// The records of all writes so far, until the rebuilder decides on new pages.
+    edit: Option<LeafEdit>,
+    record_share: f64,
     upper: Option<Vec<u8>>,
     next_slot: usize,
     first_key: Option<Box<[u8]>>,
@@ -31,13 +41,16 @@ pub struct LeafRebuilder<P> {
     scratch: Vec<u8>,
 }
 
-impl<P: Deref<Target = Page>> LeafRebuilder<P> {
-    /// Creates a rebuilder for a leaf of `tree`.
-    pub fn new(tree: TreeId, leaf: LeafAt<P>) -> Self {
+impl LeafRebuilder {
+    /// Creates a rebuilder for a leaf of `tree`. The leaf is changed by records if they cost at most `record_share` (0 to 1) of
+    /// its image. A root always gets new pages, because the commit may have to change it in memory.
+    pub fn new(tree: TreeId, leaf: LeafAt<impl Deref<Target = Page>>, record_share: f64) -> Self {
         Self {
             tree,
             leaf: leaf.number,
-            page: leaf.page,
+            page: Box::new(Page::clone(&leaf.page)),
+            edit: (leaf.number != tree.0).then(|| LeafEdit::new(tree, leaf.number)),
+            record_share,
             upper: leaf.upper,
             next_slot: 0,
             first_key: None,
@@ -56,8 +69,35 @@ impl<P: Deref<Target = Page>> LeafRebuilder<P> {
     where
         R: PageReader,
         S: BulkSink,
-        E: From<R::Error> + From<S::Error>,
+        E: From<R::Error> + From<S::Error> + From<TreeError>,
     {
+        if self.first_key.is_none() {
+            self.first_key = Some(key.into());
+        }
+        self.last_key.clear();
+        self.last_key.extend_from_slice(key);
+        let long_value = value.filter(|value| !is_inline(key, value));
+        let reference = long_value.map(|value| write_overflow_to(sink, self.tree, value)).transpose()?;
+        let reference = reference.map(|reference| reference.encode());
+        let stored = reference.as_ref().map(|reference| &reference[..]).or(value);
+        let out_of_line = reference.is_some();
+        self.has_overflow |= out_of_line;
+        if let Some(edit) = &mut self.edit {
+            let is_written = match stored {
+                Some(stored) => edit.put(&mut self.page, key, stored, out_of_line)?,
+                None => edit.delete(&mut self.page, key).map(|()| true)?,
+            };
+            while let Some(reference) = edit.take_released() {
+                collect_overflow(|head| reader.page(head), self.tree, reference, &mut self.outdated)?;
+            }
+            let cost_bytes = edit.cost_bytes();
+            if !is_written || !self.prefers_records(cost_bytes, BODY_BYTES) {
+                self.give_up_records()?;
+            }
+            if is_written {
+                return Ok(());
+            }
+        }
         while self.next_slot < self.page.slot_count() && self.page.compare_key(self.next_slot, key).is_lt() {
             self.keep_row(sink)?;
         }
@@ -67,21 +107,17 @@ impl<P: Deref<Target = Page>> LeafRebuilder<P> {
             }
             self.next_slot += 1;
         }
-        if self.first_key.is_none() {
-            self.first_key = Some(key.into());
-        }
-        self.last_key.clear();
-        self.last_key.extend_from_slice(key);
-        match value {
-            None => {}
-            Some(value) if is_inline(key, value) => self.add(sink, key, value, false)?,
-            Some(value) => {
-                self.has_overflow = true;
-                let reference = write_overflow_to(sink, self.tree, value)?.encode();
-                self.add(sink, key, &reference, true)?;
-            }
-        }
-        Ok(())
+        Ok(stored.map_or(Ok(()), |stored| self.add(sink, key, stored, out_of_line))?)
+    }
+
+    /// Returns whether records of this cost are preferred to a new leaf with so many bytes of rows.
+    fn prefers_records(&self, cost_bytes: usize, leaf_bytes: usize) -> bool {
+        cost_bytes as f64 <= self.record_share * (leaf_bytes + NEW_LEAF_BYTES) as f64
+    }
+
+    /// Decides on new pages. The writes so far are in the copy, and are merged like the old rows.
+    fn give_up_records(&mut self) -> Result<(), TreeError> {
+        self.edit.take().map_or(Ok(()), |edit| edit.finish(&mut self.page).map(drop))
     }
 
     /// Returns how many leading `spares` can be used in place of the next writes. These leaves must be consecutive,
@@ -104,6 +140,7 @@ impl<P: Deref<Target = Page>> LeafRebuilder<P> {
 
     /// Takes [reusable](LeafRebuilder::reusable) leaves in place of the writes in their range, of which `last_key` is the last.
     pub fn reuse<S: BulkSink>(&mut self, sink: &mut S, spares: &[SpareLeaf], last_key: &[u8]) -> Result<(), S::Error> {
+        self.give_up_records()?;
         while self.next_slot < self.page.slot_count() && self.page.compare_key(self.next_slot, last_key).is_lt() {
             self.keep_row(sink)?;
         }
@@ -163,6 +200,12 @@ impl<P: Deref<Target = Page>> LeafRebuilder<P> {
 
     /// Returns the replacement for the old leaf. At least one write must have been pushed.
     pub fn finish<S: BulkSink>(mut self, sink: &mut S) -> Result<Replacement, S::Error> {
+        if let Some(edit) = self.edit.take() {
+            let records = edit.finish(&mut self.page)?;
+            if self.page.slot_count() > 0 && self.prefers_records(records.cost_bytes(), self.page.used_bytes()) {
+                return Ok(Replacement { records: Some(records), ..self.into_replacement(Vec::new()) });
+            }
+        }
         while self.next_slot < self.page.slot_count() {
             self.keep_row(sink)?;
         }
@@ -180,14 +223,19 @@ impl<P: Deref<Target = Page>> LeafRebuilder<P> {
             let is_reusable = is_inside && !self.has_overflow && !self.has_row_between(from, end);
             leaves[next - 1].is_reusable = is_reusable;
         }
-        Ok(Replacement {
+        Ok(self.into_replacement(leaves))
+    }
+
+    fn into_replacement(self, leaves: Vec<NewLeaf>) -> Replacement {
+        Replacement {
             leaf: self.leaf,
+            records: None,
             first_key: self.first_key.unwrap_or_default(),
             last_key: self.last_key.into(),
             leaves,
             outdated: self.outdated,
             has_overflow: self.has_overflow,
-        })
+        }
     }
 
     /// Returns the fill limit that distributes the rows about evenly over the leaves. This avoids a nearly empty last

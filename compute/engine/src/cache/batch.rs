@@ -112,6 +112,7 @@ impl PageCache {
     }
 
     fn load_missing(self: &Arc<Self>, mut pages: Vec<PageNo>, at: Lsn) -> Result<(), CacheError> {
+        pages.iter().try_for_each(|page| self.wait_until_fetchable(*page, at))?;
         if (self.pool.available() as usize) < 2 * pages.len() {
             self.wake_upkeep();
         }
@@ -152,6 +153,7 @@ impl PageCache {
     /// Asks for pages that a scan will soon need, without waiting for the network.
     pub(crate) fn prefetch(self: &Arc<Self>, pages: &mut dyn Iterator<Item = PageNo>, at: Lsn) {
         let mut pages = self.missing(&mut pages.take(MAX_LEAVES_AHEAD), at);
+        pages.retain(|page| !self.awaits_log(*page, at));
         if pages.is_empty() {
             return;
         }

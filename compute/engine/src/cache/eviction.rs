@@ -137,6 +137,23 @@ impl PageCache {
         (self.pool.limit() / 8).min(2048)
     }
 
+    /// Returns the number of free frames beyond those that must remain for cache misses.
+    pub(crate) fn spare_frames(&self) -> usize {
+        self.pool.available().saturating_sub(self.free_target() / 2) as usize
+    }
+
+    /// Evicts pages so that about `frames` frames are [spare](PageCache::spare_frames), as far as that needs no wait.
+    pub(crate) fn try_to_spare(&self, frames: usize) {
+        let wanted = frames as u32 + self.free_target() / 2;
+        // Evicted frames become free two epochs later.
+        for _ in 0..frames.div_ceil(EVICT_BATCH) + 2 {
+            if self.spare_frames() >= frames || !self.evict_towards(wanted) {
+                break;
+            }
+            reclamation::pin().flush();
+        }
+    }
+
     /// Moves the cache's frame limit towards the requested size. The limit is lowered only by the number of free
     /// frames, so that cache misses and commits always find room.
     fn resize(&self) {

@@ -23,7 +23,7 @@ use crate::cache::reclamation;
 use crate::threads;
 
 /// How long a page server may be away, or make no progress through the log, before a statement fails.
-const FETCH_DEADLINE: Duration = Duration::from_secs(30);
+pub(super) const FETCH_DEADLINE: Duration = Duration::from_secs(30);
 const FIRST_RETRY: Duration = Duration::from_millis(2);
 const LAST_RETRY: Duration = Duration::from_millis(250);
 /// The time that a cache miss waits for memory, which is freed when commits become durable or pins are released.
@@ -79,6 +79,7 @@ impl PageCache {
             if let Some(found) = self.pin_version(page, at) {
                 return Ok(found);
             }
+            self.wait_until_fetchable(page, at)?;
             if let Some(found) = self.load_from_disk(page, at, &take)? {
                 return Ok(found);
             }
@@ -265,7 +266,7 @@ impl PageCache {
 
     /// Builds the request for a page version that is not in memory. Such a version is durable, so the request uses a
     /// durable LSN. No tier has a later LSN yet, and after a failover that LSN would refer to other records. Freeing a
-    /// page is the only change that leaves no version in memory.
+    /// page is the only undurable change that leaves no version in memory, once [`PageCache::awaits_log`] is false.
     pub(super) fn request_for(&self, page: PageNo, at: Lsn, priority: Priority) -> GetPage {
         let absent_change = Lsn(self.directory.slot(page).evicted_lsn.load(Ordering::Acquire));
         let durable = self.positions.durable();
@@ -367,7 +368,7 @@ impl PageCache {
     }
 
     /// Makes sure that the current version of a page is in memory, and pins it there for a commit. What is newer than the
-    /// durable LSN is in memory by rule; so a miss can be asked for at the durable LSN.
+    /// durable LSN is in memory, or is [waited for](super::unapplied); so a miss can be asked for at the durable LSN.
     ///
     /// The exception is a page that was freed meanwhile. Its last version is returned, and the commit's next attempt does not reach it.
     pub(crate) fn load_current(self: &Arc<Self>, page: PageNo) -> Result<PinnedPage, CacheError> {
@@ -380,6 +381,7 @@ impl PageCache {
                     return Ok(PinnedPage::new(self.pool.clone(), frame));
                 }
             }
+            self.wait_until_fetchable(page, Lsn(u64::MAX))?;
             let loaded = self.load_into(page, self.positions.durable(), Self::take_frame_for_commit)?;
             let guard = reclamation::pin();
             if self.current(page, &guard).is_none() && self.last_change(page) > self.positions.durable() {

@@ -12,6 +12,7 @@
 //!   the sequencer's holder reads or changes it.
 //! - A version newer than the durable LSN is never dropped: no page server has it yet. Anything else may be
 //!   dropped at any time; readers and snapshots do not prevent it, they only make it a bad choice.
+//! - A large commit may leave the new version of a leaf out of memory altogether (`unapplied.rs`).
 //!
 //! Readers walk chains under an epoch guard, pinned per page. Chains change under the page's `chain` lock.
 //! A frame that leaves a chain is reused an epoch later, or when its last pin is gone.
@@ -35,6 +36,7 @@ mod statistics;
 mod tests;
 pub(crate) mod tiers;
 pub(crate) mod tree_reads;
+mod unapplied;
 mod uncached;
 mod warm_up;
 mod working_set;
@@ -78,6 +80,8 @@ pub(crate) struct PageCache {
     branch: BranchId,
     /// The end of the log when this compute started. A page that the compute has not changed has no later record.
     opened_at: Lsn,
+    /// The end of the last batch that has logged records of leaves without applying them.
+    last_unapplied: AtomicU64,
     pub(crate) lower: Arc<LowerTiers>,
     runtime: Handle,
     flights: Flights,
@@ -162,6 +166,7 @@ impl PageCache {
             snapshots,
             branch: config.branch,
             opened_at: grant.end_lsn,
+            last_unapplied: AtomicU64::new(0),
             lower,
             runtime: config.runtime,
             flights: Flights::default(),
@@ -512,7 +517,7 @@ impl PageCache {
     /// Returns whether a replica should cache a new page of `tree`. The tree's root must be in memory, and half of the
     /// frames that are kept free must remain available for cache misses.
     pub(crate) fn admits(&self, tree: TreeId, guard: &Guard) -> bool {
-        tree.0.0 < MAX_PAGES && self.pool.available() > self.free_target() / 2 && self.current(tree.0, guard).is_some()
+        tree.0.0 < MAX_PAGES && self.spare_frames() > 0 && self.current(tree.0, guard).is_some()
     }
 
     /// Records that a page changes at `lsn`, without applying the change. Any cached version is then no longer current.

@@ -117,7 +117,7 @@ impl Engine {
     }
 
     /// Ships the commits up to `lsn` without the delay of group commit, because a session that may hold locks waits for them.
-    fn hurry(&self, lsn: Lsn) {
+    pub(crate) fn hurry(&self, lsn: Lsn) {
         self.shipper.group_commit.hurry(lsn);
         if lsn > self.positions.shipped() {
             self.sequencer.ship_more();

@@ -1,7 +1,7 @@
 //! The critical section of a large commit: attaching prebuilt leaves.
 //!
-//! The remaining work is a pointer for each leaf, so memory is bounded by the tree's inner pages and the time
-//! by the number of leaves, however much was written. A leaf that another commit changed meanwhile is reported:
+//! The remaining work is a pointer or some records for each leaf, so the frames are bounded by the tree's inner pages and the time
+//! by the number of leaves and the budget for records. A leaf that another commit changed meanwhile is reported:
 //! its writes must be built into its current version.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
@@ -88,12 +88,22 @@ impl Sequencer {
                     for tree in batch.rebuilt {
                         tree.iter()
                             .try_for_each(|(_, leaf)| btree::replace_leaf(writer, tree.tree, &leaf.replacement))?;
-                        btree::finish_replacing(writer, tree.tree)?;
+                        if tree.edited_leaves() == 0 {
+                            btree::finish_replacing(writer, tree.tree)?;
+                        }
                     }
                     for (tree, prepared) in batch.direct.iter().zip(&prepared) {
                         btree::apply_sorted_afresh(writer, prepared, tree.pairs())?;
                     }
-                    alluvium_storage::page::meta::free(writer, batch.unused)
+                    alluvium_storage::page::meta::free(writer, batch.unused)?;
+                    // The records come last, because their leaves may take only the frames that are left over.
+                    let edited = batch.rebuilt.iter().filter(|tree| tree.edited_leaves() > 0);
+                    for (_, leaf) in edited.flat_map(RebuiltLeaves::iter) {
+                        if let Some(records) = &leaf.replacement.records {
+                            writer.log_records(leaf.replacement.leaf, records)?;
+                        }
+                    }
+                    Ok(())
                 })
             });
             self.leave(inner);

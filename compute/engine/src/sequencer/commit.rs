@@ -393,9 +393,15 @@ impl Sequencer {
             }
         }
         let outcome = {
-            let Inner { encoder, changes, freed, applying, .. } = inner;
-            let mut writer =
-                BatchWriter::new(&self.cache, encoder, ChangedPages { changes, freed }, applying, copies, &guard);
+            let Inner { encoder, changes, freed, unapplied, applying, .. } = inner;
+            let mut writer = BatchWriter::new(
+                &self.cache,
+                encoder,
+                ChangedPages { changes, freed, unapplied },
+                applying,
+                copies,
+                &guard,
+            );
             match captured {
                 None => change(&mut writer),
                 Some(captured) => self.with_changes(&mut writer, captured, commit_time_us, change),
@@ -433,6 +439,9 @@ impl Sequencer {
             if !self.cache.changes_in_place(page, &guard) {
                 inner.replaced.extend(self.cache.outdate(page, lsn));
             }
+        }
+        for leaf in std::mem::take(&mut inner.unapplied) {
+            inner.replaced.extend(self.cache.note_unapplied(leaf, lsn));
         }
         inner.applying = false;
         crate::backpressure::charge(lsn.since(self.positions.applied()));

@@ -115,6 +115,8 @@ pub(crate) struct Inner {
     changes: Vec<Change>,
     /// Pages that the open batch frees without a new version in memory.
     freed: Vec<PageNo>,
+    /// Leaves whose records the open batch logs without a new version in memory.
+    unapplied: Vec<PageNo>,
     replaced: Vec<ReplacedVersion>,
     last_commit_time_us: u64,
     /// End of the newest commit that must be durable before it is visible.
@@ -205,6 +207,7 @@ impl Sequencer {
             gathered: 0,
             changes: Vec::new(),
             freed: Vec::new(),
+            unapplied: Vec::new(),
             replaced: Vec::new(),
             last_commit_time_us: 0,
             last_synchronous: end,

@@ -1,9 +1,9 @@
 //! [`RebuiltLeaves`]: a large commit's new leaves for one tree, and the leaves that they replace.
 //!
 //! A commit of a gigabyte rebuilds more than a hundred thousand leaves; kept encoded they take some fifty bytes
-//! each.
+//! each. A leaf that stays in its tree also takes the bytes of its records.
 
-use alluvium_storage::btree::Replacement;
+use alluvium_storage::btree::{LeafRecords, Replacement};
 use alluvium_storage::bulk::NewLeaf;
 use alluvium_storage::varint::{DecodeError, Input, put_bytes, put_varint};
 use alluvium_storage::{Lsn, PageNo, TreeId};
@@ -23,11 +23,17 @@ pub(crate) struct RebuiltLeaves {
     pub(crate) tree: TreeId,
     encoded: Vec<u8>,
     count: usize,
+    edited_leaves: usize,
 }
 
 impl RebuiltLeaves {
     pub(crate) fn new(tree: TreeId) -> Self {
-        Self { tree, encoded: Vec::new(), count: 0 }
+        Self { tree, encoded: Vec::new(), count: 0, edited_leaves: 0 }
+    }
+
+    /// Returns the number of leaves that stay in the tree, and are changed by records.
+    pub(crate) fn edited_leaves(&self) -> usize {
+        self.edited_leaves
     }
 
     pub(crate) fn push(&mut self, leaf: &RebuiltLeaf) {
@@ -48,6 +54,12 @@ impl RebuiltLeaves {
         }
         put_varint(out, replacement.outdated.len() as u64);
         replacement.outdated.iter().for_each(|page| put_varint(out, page.0));
+        put_varint(out, u64::from(replacement.records.is_some()));
+        if let Some(records) = &replacement.records {
+            put_varint(out, records.count.into());
+            put_bytes(out, &records.encoded);
+            self.edited_leaves += 1;
+        }
         self.count += 1;
     }
 
@@ -74,6 +86,10 @@ fn decode(input: &mut Input<'_>) -> Result<RebuiltLeaf, DecodeError> {
     let leaves = leaves.collect::<Result<_, DecodeError>>()?;
     let count = input.varint()?;
     let outdated = (0..count).map(|_| Ok(PageNo(input.varint()?))).collect::<Result<_, DecodeError>>()?;
-    let replacement = Replacement { leaf, first_key, last_key, leaves, outdated, has_overflow };
+    let records = match input.varint()? {
+        0 => None,
+        _ => Some(LeafRecords { count: input.varint()? as u32, encoded: input.bytes()?.to_vec() }),
+    };
+    let replacement = Replacement { leaf, first_key, last_key, records, leaves, outdated, has_overflow };
     Ok(RebuiltLeaf { replacement, at, numbers })
 }

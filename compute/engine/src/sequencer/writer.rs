@@ -3,7 +3,7 @@
 
 use alluvium_base::error::SqlError;
 use alluvium_storage::batch::BatchEncoder;
-use alluvium_storage::btree::{PageReader, PageWriter, TreeError};
+use alluvium_storage::btree::{LeafRecords, PageReader, PageWriter, TreeError};
 use alluvium_storage::page::{Page, meta};
 use alluvium_storage::record::RedoOp;
 use alluvium_storage::{PageNo, TreeId};
@@ -17,6 +17,8 @@ pub(super) struct ChangedPages<'a> {
     pub(super) changes: &'a mut Vec<Change>,
     /// Pages that are freed without a new version in memory.
     pub(super) freed: &'a mut Vec<PageNo>,
+    /// Leaves whose records are logged without a new version in memory.
+    pub(super) unapplied: &'a mut Vec<PageNo>,
 }
 
 /// The page writer of one batch. It may exist only while its creator holds the sequencer lock.
@@ -26,6 +28,7 @@ pub(super) struct BatchWriter<'a> {
     changes: &'a mut Vec<Change>,
     /// Pages that are freed without a new version in memory.
     freed: &'a mut Vec<PageNo>,
+    unapplied: &'a mut Vec<PageNo>,
     applying: &'a mut bool,
     /// The leaves that were copied in advance, sorted by page number.
     copies: &'a mut [CopiedPage],
@@ -46,8 +49,8 @@ impl<'a> BatchWriter<'a> {
         copies: &'a mut [CopiedPage],
         guard: &'a Guard,
     ) -> Self {
-        let ChangedPages { changes, freed } = pages;
-        Self { cache, encoder, changes, freed, applying, copies, guard, feed_pages: 0, segment: None }
+        let ChangedPages { changes, freed, unapplied } = pages;
+        Self { cache, encoder, changes, freed, unapplied, applying, copies, guard, feed_pages: 0, segment: None }
     }
 
     /// Reserves buffer space for `bytes` of records.
@@ -58,6 +61,22 @@ impl<'a> BatchWriter<'a> {
     /// Pads the batch to at least `bytes`, in order to advance the LSN. No record may follow.
     pub(super) fn pad(&mut self, bytes: usize) {
         self.encoder.pad(bytes);
+    }
+
+    /// Logs records that were made for the current version of a leaf. They are also applied if the leaf is in memory and a frame
+    /// can be spared. Otherwise its next reader fetches the leaf. The rest of the batch must not read or change the leaf.
+    pub(super) fn log_records(&mut self, leaf: PageNo, records: &LeafRecords) -> Result<(), SequencerError> {
+        assert!(!self.cache.changes_in_place(leaf, self.guard), "leaf {leaf} has changed since its records were made");
+        if self.cache.spare_frames() > self.feed_pages && self.resident(leaf).is_some() {
+            return records.iter().try_for_each(|record| self.apply(leaf, &record.op));
+        }
+        // There are no records if the commit only deletes keys that the leaf does not have.
+        if records.count > 0 {
+            *self.applying = true;
+            self.encoder.push_encoded(&records.encoded, records.count);
+            self.unapplied.push(leaf);
+        }
+        Ok(())
     }
 
     /// Makes a copy of a page's current version the new one, and logs the records that were applied to it.

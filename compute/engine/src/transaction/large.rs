@@ -1,11 +1,16 @@
-//! Commits of large transactions: leaves are rebuilt outside the sequencer, and attached inside.
+//! Commits of large transactions: the changes of their leaves are prepared outside the sequencer, and attached inside.
 //!
 //! ```text
-//!   outside   for each leaf that was written to: its rows as of an LSN and the writes become new leaves, on
-//!             pages of their own, logged in bounded batches and evictable like those of a bulk load
-//!   inside    each old leaf unchanged since? its place in its parent goes to the new ones; it is free
+//!   outside   for each leaf that was written to: its rows as of an LSN and the writes become either
+//!             redo records, which stay in memory, or
+//!             new leaves, on pages of their own, logged in bounded batches and evictable like those of a bulk load
+//!   inside    each old leaf unchanged since? its records are logged, or its place in its parent goes to the new leaves
 //!   else      the leaves that changed meanwhile are rebuilt in another round
 //! ```
+//!
+//! Each leaf takes the way that costs less log. So only the leaves that split, become empty or are mostly rewritten get new pages.
+//! In neither way does the leaf have to stay in memory. The records of all leaves go into one batch, and therefore have a budget. The less
+//! of it remains, the more log the records of a leaf must save. This keeps the end of the budget for the leaves with the fewest changes.
 //!
 //! Row locks keep the written rows themselves as they are meanwhile; what may change is the rest of a leaf.
 //! Busy writers change some leaf during every round. So their commits to these trees are paused for the last rounds, once the
@@ -24,7 +29,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::Interrupt;
-use alluvium_storage::btree::{self, Depth, LeafFinder, PageReader};
+use alluvium_storage::btree::{self, Depth, LeafFinder, LeafRecords, PageReader};
 use alluvium_storage::bulk::{BulkBuilder, BulkTree, LeafRebuilder, Pushed, SpareLeaf};
 use alluvium_storage::page::pending_frees::PendingFree;
 use alluvium_storage::page::{FLAG_OVERFLOW, MAX_INLINE_VALUE_BYTES, PAGE_SIZE_BYTES};
@@ -40,15 +45,9 @@ use crate::writes::{TreeWrites, Write, Writes};
 /// The maximum total size of out-of-line values that a commit writes inside the sequencer.
 const OUT_OF_LINE_LIMIT_BYTES: usize = 1 << 20;
 /// The maximum size of the writes that are applied one by one inside the sequencer, regardless of the available memory.
-const INSIDE_LIMIT_BYTES: usize = 32 << 20;
-/// The size from which densely clustered writes are applied by rebuilding their leaves, regardless of the available
-/// memory. That holds the sequencer only briefly, and costs less.
-const DENSE_BYTES: usize = 4 << 20;
-/// The average number of bytes written per leaf from which logging the whole leaf costs little more.
-const DENSE_LEAF_BYTES: usize = PAGE_SIZE_BYTES / 2;
-/// The number of a tree's leading writes that are sampled first. Writes that are dense at the start are usually dense
-/// throughout.
-const SAMPLED_WRITES: usize = 2048;
+const INSIDE_LIMIT_BYTES: usize = 4 << 20;
+/// The bounds of the budget for the records of a large commit. Within them, the budget is a quarter of the page cache.
+const RECORD_BUDGET_BYTES: (usize, usize) = (256 << 10, 32 << 20);
 /// The maximum number of writes to a tree that even a large commit applies inside the sequencer. `DIRECT_BYTES` limits
 /// their size.
 const DIRECT_WRITES: usize = 256;
@@ -67,26 +66,12 @@ const LEAVES_PER_SNAPSHOT: usize = 64;
 const KEYS_PER_LEAF: usize = 4;
 
 /// Returns whether a commit should rebuild its leaves outside the sequencer. It should if it is partly on disk, touches
-/// too many leaves for the cache, largely rewrites them, or would hold the sequencer for long.
+/// too many leaves for the cache, or would hold the sequencer for long.
 pub(super) fn is_large(engine: &Engine, commit: &Commit) -> Result<bool> {
     let mut writes: usize = 0;
-    let mut widest: Option<(TreeId, &TreeWrites)> = None;
     for tree in &commit.trees {
         let Some(memory) = tree.writes.in_memory() else { return Ok(true) };
         writes += memory.len();
-        if widest.is_none_or(|(_, widest)| memory.len() > widest.len()) {
-            widest = Some((tree.tree, memory));
-        }
-    }
-    if let Some((tree, memory)) = widest
-        && memory.len() >= 4 * SAMPLED_WRITES
-    {
-        let front = || memory.iter().take(SAMPLED_WRITES);
-        let bytes: usize = front().map(|(key, write)| key.len() + write.bytes()).sum();
-        let leaves = count_leaves(engine, tree, front().map(|(key, _)| &**key), SAMPLED_WRITES);
-        if bytes / SAMPLED_WRITES * memory.len() >= DENSE_BYTES && bytes >= leaves * DENSE_LEAF_BYTES {
-            return Ok(true);
-        }
     }
     let pages = engine.cache.capacity_pages() as usize;
     let mut bytes = 0;
@@ -100,7 +85,7 @@ pub(super) fn is_large(engine: &Engine, commit: &Commit) -> Result<bool> {
     if out_of_line > OUT_OF_LINE_LIMIT_BYTES || bytes > INSIDE_LIMIT_BYTES.min(pages * PAGE_SIZE_BYTES / 4) {
         return Ok(true);
     }
-    if writes <= pages / 8 && bytes < DENSE_BYTES {
+    if writes <= pages / 4 {
         return Ok(false);
     }
     engine.sequencer.load_written(&commit.trees, Depth::InnerPages)?;
@@ -110,7 +95,7 @@ pub(super) fn is_large(engine: &Engine, commit: &Commit) -> Result<bool> {
         let keys = tree.writes.in_memory().into_iter().flatten().map(|(key, _)| &**key);
         leaves += count_leaves(engine, tree.tree, keys, most + 1 - leaves.min(most));
     }
-    Ok(leaves > most || bytes >= DENSE_BYTES.max(leaves * DENSE_LEAF_BYTES))
+    Ok(leaves > most)
 }
 
 /// Leaves that keys belong to, as far as is known outside the sequencer, counted no further than `most`.
@@ -155,6 +140,7 @@ fn try_commit(
         built: Vec::new(),
         direct: Vec::new(),
         unused: BTreeSet::new(),
+        record_bytes: 0,
         attempts: 0,
         waits: thread_reads().waits(),
     };
@@ -176,6 +162,8 @@ struct Work<'a> {
     direct: Vec<(TreeId, TreeWrites)>,
     /// The pages of rebuilt leaves that were discarded.
     unused: BTreeSet<PageNo>,
+    /// The cost of the records in `rebuilt`.
+    record_bytes: usize,
     /// How often leaves were found changed.
     attempts: u32,
     /// The thread's waits for pages before the last load. Leaves are loaded ahead when there have been more since.
@@ -213,10 +201,19 @@ impl<'a> Work<'a> {
         }
         self.sink.flush()?;
         let lsn = self.attach(commit)?;
-        if lsn.is_some() {
+        if let Some(lsn) = lsn {
+            // Other writers of the leaves that are no longer in memory wait until the commit is durable.
+            self.engine.hurry(lsn);
             self.engine.write_counts.add(&spilled);
         }
         Ok(lsn)
+    }
+
+    /// Returns the part (0 to 1) of the budget for records that is not used yet.
+    fn remaining_budget(&self) -> f64 {
+        let cache_bytes = self.engine.cache.capacity_pages() as usize * PAGE_SIZE_BYTES;
+        let budget_bytes = (cache_bytes / 4).clamp(RECORD_BUDGET_BYTES.0, RECORD_BUDGET_BYTES.1);
+        budget_bytes.saturating_sub(self.record_bytes) as f64 / budget_bytes as f64
     }
 
     /// Whether the writes exceed the cache, and their tree is empty.
@@ -277,7 +274,7 @@ impl<'a> Work<'a> {
                 let leaf = leaves.find(&reader, tree, key)?;
                 let end = leaf.upper.clone();
                 let from = self.sink.allocated();
-                let mut rebuilder = LeafRebuilder::new(tree, leaf);
+                let mut rebuilder = LeafRebuilder::new(tree, leaf, self.remaining_budget());
                 while let Some((key, _)) = writes.peek()
                     && end.as_ref().is_none_or(|end| key < &end[..])
                 {
@@ -304,6 +301,7 @@ impl<'a> Work<'a> {
                     rows += 1;
                 }
                 let replacement = rebuilder.finish(&mut self.sink)?;
+                self.record_bytes += replacement.records.as_ref().map_or(0, LeafRecords::cost_bytes);
                 let numbers = (from, self.sink.allocated());
                 self.rebuilt[number].push(&RebuiltLeaf { replacement, at, numbers });
             }
@@ -399,6 +397,13 @@ impl<'a> Work<'a> {
             }
             let direct = self.direct_with_upkeep();
             let gathered = sequencer.pin_for(&direct)?;
+            // A leaf that gets its records in memory need not be fetched again. This is worth evictions only while the leaves are
+            // so few that most of them are still in memory.
+            let edited: usize = self.rebuilt.iter().map(RebuiltLeaves::edited_leaves).sum();
+            let cache_pages = self.engine.cache.capacity_pages() as usize;
+            if edited <= cache_pages / 2 {
+                self.engine.cache.try_to_spare(edited.min(cache_pages / 4));
+            }
             let batch =
                 LargeBatch { commit, rebuilt: &self.rebuilt, built: &self.built, direct: &direct, unused: &unused };
             match sequencer.attach_rebuilt(&batch)? {
@@ -446,6 +451,7 @@ impl<'a> Work<'a> {
                     continue;
                 }
                 let RebuiltLeaf { replacement, numbers, .. } = leaf;
+                self.record_bytes -= replacement.records.as_ref().map_or(0, LeafRecords::cost_bytes);
                 self.unused.extend(self.sink.numbers(numbers.0, numbers.1));
                 // Those that it has reused are not among its numbers.
                 self.unused.extend(replacement.leaves.iter().map(|leaf| leaf.page));

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use super::{World, begin};
 use crate::transaction::locks::ROW_LOCKS;
 
-type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
+pub(super) type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
 
 fn key(row: u32) -> Vec<u8> {
     // Neighbours are written far apart in time.
@@ -44,13 +44,13 @@ fn contents(transaction: &Sequential, tree: TreeId) -> Rows {
 }
 
 #[track_caller]
-fn assert_rows(transaction: &Sequential, tree: TreeId, expected: &Rows) {
+pub(super) fn assert_rows(transaction: &Sequential, tree: TreeId, expected: &Rows) {
     let found = contents(transaction, tree);
     assert!(found == *expected, "{} rows instead of {}, or others", found.len(), expected.len());
 }
 
 /// Rows, structure, page numbers, and every page against the log replayed.
-fn check(world: &World, trees: &[TreeId], models: &[&Rows]) {
+pub(super) fn check(world: &World, trees: &[TreeId], models: &[&Rows]) {
     let transaction = world.begin();
     transaction.begin_statement().expect("statement");
     trees.iter().zip(models).for_each(|(tree, model)| assert_rows(&transaction, *tree, model));
@@ -333,7 +333,7 @@ fn row_locks_beyond_the_bound_leave_memory() {
 }
 
 /// Writes the rows of some numbers in a new transaction; an empty value deletes them.
-fn write_numbers(
+pub(super) fn write_numbers(
     world: &World,
     tree: TreeId,
     model: &mut Rows,

@@ -15,6 +15,7 @@ mod range_batches;
 mod record;
 mod retired_trees;
 mod round_trips;
+mod scattered;
 mod serializable;
 mod temporary;
 mod undurable;
