@@ -1,37 +1,41 @@
 //! Writes that change one leaf and no other page, and so can be applied to a private copy of it.
 
+use super::merge::LOW_BYTES;
 use super::prepare::{check_limits, is_inline};
-use super::read::{check_child, check_root};
+use super::read::check_child;
 use super::split::entry_for;
 use super::write::update_op;
-use super::{LocatedPages, PageReader};
-use crate::ids::TreeId;
+use super::{LeafEdit, LeafRecords};
+use crate::ids::{PageNo, TreeId};
 use crate::page::{EntryValue, Fit, Page};
 use crate::record::RedoOp;
 
-/// The pages from the root to the leaf of the first key, and the number of keys that belong to that leaf. The keys ascend, and there
-/// is at least one. A leaf below the root is not read.
-pub fn leaf_run<R: PageReader>(reader: &R, tree: TreeId, keys: &[&[u8]]) -> Result<(LocatedPages, usize), R::Error> {
-    let mut path = LocatedPages::new();
-    let mut count = keys.len();
-    path.push(tree.0);
-    let mut page = reader.page(tree.0)?;
-    check_root(&page, tree)?;
-    while !page.is_leaf() {
-        let slot = page.child_slot(keys[0]);
-        let level = page.level();
-        if slot + 1 < page.slot_count() {
-            count = 1 + keys[1..count].partition_point(|key| page.compare_key(slot + 1, key).is_gt());
+/// Applies the ascending writes of one leaf to a private copy of it, and returns their records. A value of `None` deletes.
+///
+/// The result is `None` if other pages must change too, because the leaf splits, is due for a merge, or has a written value out of line.
+/// The same holds for a write that fails. The copy is then spoilt, and [`super::apply_sorted`] must handle the writes.
+pub fn write_within_leaf(
+    tree: TreeId,
+    leaf: PageNo,
+    copy: &mut Page,
+    keys: &[&[u8]],
+    values: &[Option<&[u8]>],
+) -> Option<LeafRecords> {
+    check_child(copy, tree, leaf, 1).ok()?;
+    let mut edit = LeafEdit::new(tree, leaf);
+    for (key, value) in keys.iter().zip(values) {
+        check_limits(key, *value).ok()?;
+        let is_written = match value {
+            Some(value) => is_inline(key, value) && edit.put(copy, key, value, false).ok()?,
+            None => edit.delete(copy, key).is_ok(),
+        };
+        if !is_written || edit.take_released().is_some() {
+            return None;
         }
-        let child = page.child(slot);
-        path.push(child);
-        if level == 1 {
-            break;
-        }
-        page = reader.page(child)?;
-        check_child(&page, tree, child, level)?;
     }
-    Ok((path, count))
+    let records = edit.finish(copy).ok()?;
+    let is_underfull = copy.slot_count() == 0 || copy.used_bytes() < LOW_BYTES;
+    (!is_underfull || leaf == tree.0 || !values.contains(&None)).then_some(records)
 }
 
 /// Returns the single redo record that writes a row to its leaf. Returns `None` if the write needs more records or

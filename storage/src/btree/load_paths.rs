@@ -1,6 +1,7 @@
 //! Batched descent: the paths of many keys are read level by level, so that each level costs one round trip.
 
 use super::PageReader;
+use super::locate::first_child;
 use super::read::{check_child, check_overflow, check_root};
 use crate::ids::{PageNo, TreeId};
 use crate::page::{EntryValue, Page};
@@ -74,11 +75,9 @@ pub fn load_paths<R: PageReader>(reader: &R, trees: &[(TreeId, Vec<&[u8]>)], dep
 /// Divides the keys of an inner page among its children.
 fn push_children<'a>(page: &Page, node: &Node<'a>, children: &mut Vec<Node<'a>>) {
     let mut rest = node.keys;
-    while let Some(first) = rest.first() {
-        let slot = page.child_slot(first);
-        let is_last = slot + 1 == page.slot_count();
-        let others = rest[1..].partition_point(|key| is_last || page.compare_key(slot + 1, key).is_gt());
-        let (keys, later) = rest.split_at(1 + others);
+    while !rest.is_empty() {
+        let (slot, count) = first_child(page, rest);
+        let (keys, later) = rest.split_at(count);
         children.push(Node { tree: node.tree, page: page.child(slot), parent_level: Some(page.level()), keys });
         rest = later;
     }

@@ -10,7 +10,7 @@ use crate::page::{BODY_BYTES, Page, common_prefix_len};
 use crate::record::{EntryRun, RedoOp, put_entry};
 
 /// The used size below which a page is merged with a sibling.
-const LOW_BYTES: usize = BODY_BYTES / 4;
+pub(super) const LOW_BYTES: usize = BODY_BYTES / 4;
 /// The maximum used size of a merged page. A fuller page might be split again by the next insert.
 const MERGED_BYTES: usize = BODY_BYTES * 7 / 10;
 

@@ -11,10 +11,10 @@
 //! | bring the pages of many keys into memory together | [`load_paths`] |
 //! | scan | [`Cursor`] |
 //! | guess how many rows there are | [`estimate_rows`] |
-//! | find out, outside the sequencer, which pages a change will touch | [`locate`] |
+//! | find out, outside the sequencer, which pages a change will touch | [`locate()`] |
 //! | make sure, inside it, that a change cannot fail half way | [`prepare`] |
 //! | change a tree | [`apply_sorted`] |
-//! | change a private copy of one leaf | [`LeafEdit`] |
+//! | change a private copy of one leaf | [`write_within_leaf`], [`LeafEdit`] |
 //! | put leaves built elsewhere in place of present ones | [`LeafFinder`], [`measure_replacement`], [`replace_leaf`] |
 //! | build one from sorted rows | [`crate::bulk`] |
 //! | give a dropped one's pages back | [`reclaim_step`] |
@@ -31,6 +31,7 @@ mod leaf_rows;
 mod leaf_run;
 mod leaves;
 mod load_paths;
+mod locate;
 mod merge;
 mod overflow;
 mod prepare;
@@ -52,14 +53,15 @@ pub use cursor::Cursor;
 pub use leaf_edit::{LeafEdit, LeafRecords};
 pub use leaf_finder::{LeafAt, LeafFinder};
 pub use leaf_rows::LeafRows;
-pub use leaf_run::{leaf_run, put_within_leaf};
+pub use leaf_run::{put_within_leaf, write_within_leaf};
 pub use leaves::leaves;
 pub use load_paths::{Depth, load_paths};
+pub use locate::{LeafRun, Location, locate};
 pub(crate) use overflow::collect_overflow;
 pub use overflow::{free_overflow, write_overflow, write_overflow_to};
 pub(crate) use prepare::is_inline;
-pub use prepare::{Prepared, check_limits, prepare};
-pub use read::{LocatedPages, Value, estimate_pages, estimate_rows, get, get_many, locate, read_overflow};
+pub use prepare::{Located, Prepared, check_limits, prepare, prepare_located};
+pub use read::{Value, estimate_pages, estimate_rows, get, get_many, read_overflow};
 pub use read_ahead::MAX_LEAVES_AHEAD;
 pub use reclaim::{Reclaimed, reclaim_step};
 pub use replace::{Replacement, ReplacementNeeds, count_leaves, finish_replacing, measure_replacement, replace_leaf};

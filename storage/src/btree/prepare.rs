@@ -4,11 +4,11 @@ use smallvec::SmallVec;
 
 use super::overflow::collect_overflow;
 use super::read::{check_child, check_root};
-use super::{MAX_VALUE_BYTES, PageWriter, TreeError};
+use super::{MAX_VALUE_BYTES, PageReader, PageWriter, TreeError};
 use crate::ids::{PageNo, TreeId};
 use crate::page::meta::META_CAPACITY;
 use crate::page::{
-    BODY_BYTES, EntryValue, MAX_INLINE_ENTRY_BYTES, MAX_INLINE_VALUE_BYTES, MAX_KEY_BYTES, OverflowRef,
+    BODY_BYTES, EntryValue, FLAG_OVERFLOW, MAX_INLINE_ENTRY_BYTES, MAX_INLINE_VALUE_BYTES, MAX_KEY_BYTES, OverflowRef,
     common_prefix_len, overflow_pages,
 };
 
@@ -17,9 +17,25 @@ pub(super) type Path = SmallVec<[(PageNo, usize); 4]>;
 
 /// A leaf and how it is reached.
 #[derive(Clone, Debug)]
-pub(super) struct Located {
-    pub path: Path,
+pub struct Located {
+    pub(super) path: Path,
+    /// The leaf's page number.
     pub leaf: PageNo,
+}
+
+impl Located {
+    /// Returns the pages above the leaf, from the root down. While none of them changes, the same keys belong to the leaf. The leaf
+    /// alone does not tell that, because a split at its edge changes only its parent.
+    pub fn inner_pages(&self) -> impl Iterator<Item = PageNo> {
+        self.path.iter().map(|(page, _)| *page)
+    }
+
+    /// Reads the leaf, through a reader at the LSN at which it was located.
+    pub fn read_leaf<'r, R: PageReader>(&self, reader: &'r R, tree: TreeId) -> Result<R::Ref<'r>, R::Error> {
+        let leaf = reader.page(self.leaf)?;
+        check_child(&leaf, tree, self.leaf, 1)?;
+        Ok(leaf)
+    }
 }
 
 /// A validated change, which can no longer fail because of a missing page or an invalid key or value. It remains valid
@@ -63,20 +79,42 @@ pub fn prepare<'w, W: PageWriter>(
     tree: TreeId,
     writes: impl IntoIterator<Item = (&'w [u8], Option<&'w [u8]>)>,
 ) -> Result<Prepared, W::Error> {
+    prepare_located(writer, tree, writes.into_iter().map(|(key, value)| (key, value, None)))
+}
+
+/// Checks writes like [`prepare`], but does not descend for a write that comes with its leaf. The caller guarantees that the
+/// [pages above that leaf](Located::inner_pages) have not changed since it was located.
+pub fn prepare_located<'w, W: PageWriter>(
+    writer: &W,
+    tree: TreeId,
+    writes: impl IntoIterator<Item = (&'w [u8], Option<&'w [u8]>, Option<&'w Located>)>,
+) -> Result<Prepared, W::Error> {
     // Every batch may take page numbers.
     writer.latest(crate::page::meta::META_PAGE)?;
     let mut prepared = Prepared { tree, leaves: SmallVec::new(), new_pages: 0 };
     let mut growth = Growth::default();
     let mut height = 0;
-    for (number, (key, value)) in writes.into_iter().enumerate() {
+    let has_overflow = writer.latest(tree.0)?.flags() & FLAG_OVERFLOW != 0;
+    for (number, (key, value, known)) in writes.into_iter().enumerate() {
         check_limits(key, value)?;
         let current = prepared.leaves.last().map(|(_, located)| located);
-        if !current.is_some_and(|located| covers(writer, located, key)) {
+        // A root has no page above it that would show its split.
+        let known = known.filter(|known| !known.path.is_empty());
+        let is_covered =
+            |current: &Located| known.map_or_else(|| covers(writer, current, key), |known| known.leaf == current.leaf);
+        if !current.is_some_and(is_covered) {
             prepared.new_pages += growth.new_pages(height);
-            let located = locate_leaf(writer, tree, key)?;
+            let located = match known {
+                Some(known) => check_child(writer.latest(known.leaf)?, tree, known.leaf, 1).map(|()| known.clone())?,
+                None => locate_leaf(writer, tree, key)?,
+            };
             height = located.path.len();
             growth = Growth::default();
             prepared.leaves.push((number, located));
+        }
+        if value.is_none() && !has_overflow {
+            // The deletion needs no room, and frees no overflow pages.
+            continue;
         }
         let leaf_number = prepared.leaves.last().map(|(_, located)| located.leaf).expect("just located");
         let leaf = writer.latest(leaf_number)?;

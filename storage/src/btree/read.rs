@@ -2,8 +2,6 @@
 
 use std::ops::{Deref, Range};
 
-use smallvec::SmallVec;
-
 use super::{PageReader, TreeError};
 use crate::ids::{PageNo, TreeId};
 use crate::page::{EntryValue, OverflowRef, Page, PageKind};
@@ -125,52 +123,6 @@ pub(super) fn find_leaf<'r, R: PageReader>(reader: &'r R, tree: TreeId, key: &[u
         check_child(&page, tree, child, level)?;
     }
     Ok(page)
-}
-
-/// Pages that a writer will touch: few, for most commits.
-pub type LocatedPages = SmallVec<[PageNo; 8]>;
-
-/// Returns the pages that writes to the sorted `keys` will touch: inner pages, leaves and overflow head pages. Each
-/// appears once, in the order visited. Reading them loads them into memory, so a writer calls this before the
-/// serialized part of its commit.
-pub fn locate<'k, R: PageReader>(
-    reader: &R,
-    tree: TreeId,
-    keys: impl IntoIterator<Item = &'k [u8]>,
-) -> Result<LocatedPages, R::Error> {
-    let mut pages = LocatedPages::new();
-    let mut path: SmallVec<[PageNo; 8]> = SmallVec::new();
-    for key in keys {
-        let mut number = tree.0;
-        let mut page = reader.page(number)?;
-        check_root(&page, tree)?;
-        for depth in 0.. {
-            if path.get(depth) != Some(&number) {
-                path.truncate(depth);
-                path.push(number);
-                pages.push(number);
-            }
-            if page.is_leaf() {
-                break;
-            }
-            let level = page.level();
-            number = page.child(page.child_slot(key));
-            page = reader.page(number)?;
-            check_child(&page, tree, number, level)?;
-        }
-        if let Ok(slot) = page.search(key)
-            && let EntryValue::Overflow(reference) = page.value(slot)
-        {
-            let mut head = Some(reference.first);
-            while let Some(number) = head {
-                let page = reader.page(number)?;
-                check_overflow(&page, tree, number)?;
-                pages.push(number);
-                head = page.overflow_next();
-            }
-        }
-    }
-    Ok(pages)
 }
 
 /// Appends a large value to `out`.

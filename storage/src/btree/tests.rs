@@ -265,7 +265,8 @@ fn a_page_that_is_not_in_memory_stops_a_change_before_its_first_record() {
     let tree = pages.create_tree().expect("room");
     write(&mut pages, tree, &numbered(0..2000, 100));
     let keys: Vec<[u8; 8]> = [3_u64, 4, 900, 1999].map(u64::to_be_bytes).to_vec();
-    let touched = locate(&pages, tree, keys.iter().map(|key| &key[..])).expect("readable");
+    let slices: Vec<&[u8]> = keys.iter().map(|key| &key[..]).collect();
+    let touched = locate(&pages, tree, &slices, Depth::Leaves).expect("readable").pages();
     assert!(touched.contains(&tree.0) && touched.len() == 4, "{touched:?}");
     let writes: Writes = keys.iter().map(|key| (key.to_vec(), None)).collect();
     for &page in &touched {

@@ -1,6 +1,7 @@
 //! Changing trees: rows put and deleted in key order.
 
 use super::PageWriter;
+use super::leaf_edit::Deletions;
 use super::merge::settle_leaf;
 use super::overflow::{free_overflow, write_overflow};
 use super::prepare::{Located, Prepared, covers, is_inline, locate_leaf, prepare};
@@ -39,7 +40,8 @@ fn apply<'w, W: PageWriter>(
     writes: impl IntoIterator<Item = (&'w [u8], Option<&'w [u8]>)>,
     intact: bool,
 ) -> Result<(), W::Error> {
-    let mut run = Run { writer, tree: prepared.tree, at: None, deleted: false, intact };
+    let mut run =
+        Run { writer, tree: prepared.tree, at: None, deleted: false, deletions: Deletions::default(), intact };
     let mut leaves = prepared.leaves.iter().peekable();
     for (number, (key, value)) in writes.into_iter().enumerate() {
         if let Some((_, located)) = leaves.next_if(|&&(first, _)| first == number) {
@@ -77,6 +79,8 @@ struct Run<'a, W: PageWriter> {
     at: Option<Located>,
     /// Whether a row of the current leaf was deleted. If so, the leaf is checked for underflow when the run leaves it.
     deleted: bool,
+    /// The entries of the current leaf whose deletion is not applied yet.
+    deletions: Deletions,
     /// The tree's shape (everything above the leaves' rows) is as it was when the run was prepared.
     intact: bool,
 }
@@ -95,10 +99,16 @@ impl<W: PageWriter> Run<'_, W> {
     /// Merges or frees the current leaf if deletions have left it underfull. This is not done after each row, so that a
     /// run of deletions does not move rows that it is about to delete.
     fn leave_leaf(&mut self) -> Result<(), W::Error> {
+        self.apply_deletions()?;
         if let Some(located) = self.at.take().filter(|_| std::mem::take(&mut self.deleted)) {
             self.intact &= settle_leaf(self.writer, self.tree, located)?;
         }
         Ok(())
+    }
+
+    fn apply_deletions(&mut self) -> Result<(), W::Error> {
+        let Some(op) = self.deletions.take() else { return Ok(()) };
+        self.writer.apply(self.at.as_ref().expect("deletions belong to the current leaf").leaf, &op)
     }
 
     fn leaf(&self) -> Result<(&Located, &Page), W::Error> {
@@ -107,6 +117,7 @@ impl<W: PageWriter> Run<'_, W> {
     }
 
     fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), W::Error> {
+        self.apply_deletions()?;
         if is_inline(key, value) {
             return self.put_stored(key, value, false);
         }
@@ -168,14 +179,16 @@ impl<W: PageWriter> Run<'_, W> {
 
     fn delete(&mut self, key: &[u8]) -> Result<(), W::Error> {
         let (located, leaf) = self.leaf()?;
-        let Ok(slot) = leaf.search(key) else { return Ok(()) };
+        let Some(slot) = self.deletions.find(leaf, key) else { return Ok(()) };
         let number = located.leaf;
         let value = leaf.value(slot);
         let reference = match value {
             EntryValue::Overflow(reference) => Some(reference),
             EntryValue::Inline(_) => None,
         };
-        self.writer.apply(number, &RedoOp::Delete { slot: slot as u16, count: 1 })?;
+        if let Some(earlier) = self.deletions.add(slot) {
+            self.writer.apply(number, &earlier)?;
+        }
         if let Some(reference) = reference {
             free_overflow(self.writer, self.tree, reference)?;
         }

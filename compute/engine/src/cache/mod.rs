@@ -555,7 +555,7 @@ impl PageCache {
     /// a leaf, which rarely changes.
     pub(crate) fn copy_ahead(&self, page: PageNo) -> Option<CopiedPage> {
         // Copies are a matter of speed: they must not drive out pages.
-        if self.pool.available() < self.pool.limit() / 16 {
+        if self.spare_frames() == 0 {
             return None;
         }
         let guard = reclamation::pin();

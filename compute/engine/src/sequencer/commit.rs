@@ -6,9 +6,9 @@ use std::sync::{Arc, OnceLock};
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::supervision::check_interrupt;
 use alluvium_storage::batch::{CatalogChange, CatalogKeys};
-use alluvium_storage::btree::{self, Depth, LocatedPages, Prepared};
+use alluvium_storage::btree::{self, Depth, Location, Prepared};
 use alluvium_storage::page::PAGE_SIZE_BYTES;
-use alluvium_storage::{Lsn, PageNo, TreeId};
+use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
 use parking_lot::MutexGuard;
 use smallvec::SmallVec;
@@ -27,9 +27,6 @@ use crate::writes::{TreeWrites, Writes};
 /// The largest backward jump of the wall clock that commit timestamps ignore, in microseconds.
 const SMOOTHED_STEP_US: u64 = 1_000_000;
 
-/// The maximum number of leaves that a commit copies before it enters the sequencer. Larger commits copy the rest
-/// inside, since they do not determine the commit rate.
-const COPY_AHEAD_LIMIT: usize = 256;
 /// The bounds of the limit on applied log that has not been shipped. Within them, the limit is an eighth of the page
 /// cache. Beyond the limit, commits wait outside the sequencer.
 const UNSHIPPED_LIMITS_BYTES: (u64, u64) = (4 << 20, 32 << 20);
@@ -56,7 +53,7 @@ impl CommitTree {
 
     /// Returns the keys and values of the writes. All writes must be in memory, which holds for writes that are applied
     /// one by one.
-    pub(super) fn pairs(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> + Clone {
+    pub(super) fn pairs(&self) -> impl ExactSizeIterator<Item = (&[u8], Option<&[u8]>)> + Clone {
         let writes = self.writes.in_memory().expect("writes on disk go the way of large commits");
         writes.iter().map(|(key, write)| (&**key, write.value().map(|value| &**value)))
     }
@@ -105,32 +102,30 @@ pub(crate) struct Commit {
 /// Copies of leaves, sorted by page.
 pub(super) type Copies = SmallVec<[CopiedPage; 4]>;
 
-/// Resources that a commit gathers before it enters the sequencer.
-#[derive(Default)]
-struct Supplies {
-    copies: Copies,
-    /// Pages that were missing, kept in memory until the commit is through.
-    pins: Vec<PinnedPage>,
-}
-
 impl Sequencer {
     /// Applies and logs a commit, and returns the end LSN of its batch. Returns `None` and does nothing if the cache
     /// has no room for all pages that it would change. Blocks on missing pages and on a lagging log.
     pub(crate) fn commit(&self, commit: &Commit) -> Result<Option<Lsn>> {
         self.check_size(commit)?;
         self.wait_for_log()?;
-        let mut supplies = Supplies::default();
+        // The pages that were missing stay in memory until the commit is through.
+        let mut pins = Vec::new();
+        let mut staged = Staged::new(commit);
+        self.gather(commit, &mut staged, &mut pins, false)?;
         for attempt in 0.. {
-            if attempt % 8 == 0 {
-                // The first attempt gathers all pages. A later attempt usually lacks only one page, unless other
-                // commits have changed the trees so much that the pages are worth locating again.
-                self.gather(commit, &mut supplies, attempt)?;
+            if attempt > 0 && attempt % 8 == 0 {
+                // A later attempt usually lacks only one page, unless other commits have changed the trees so much that the pages
+                // are worth locating again.
+                staged = Staged::new(commit);
+                self.gather(commit, &mut staged, &mut pins, true)?;
             }
-            let mut staged = Staged::new(self, commit, &mut supplies.copies);
+            let mut copies = if attempt == 0 { staged.stage(&self.cache) } else { Copies::new() };
             let mut inner = self.enter()?;
-            let outcome = self.commit_inside(&mut inner, commit, &mut supplies.copies, staged.as_mut());
+            let outcome = self.commit_inside(&mut inner, commit, &mut copies, &mut staged);
             self.leave_as(inner, commit.mode);
-            drop(staged);
+            // Unused copies take room that another attempt may need.
+            staged.unstage();
+            drop(copies);
             match outcome {
                 Ok(lsn) => {
                     self.commits.fetch_add(1, Ordering::Relaxed);
@@ -138,9 +133,7 @@ impl Sequencer {
                 }
                 Err(SequencerError::NotResident(page)) => {
                     // The page was evicted after it was located, or a concurrent split has moved a key to it.
-                    // The copies are dropped first, because they take room that the page may need.
-                    supplies.copies.clear();
-                    supplies.pins.push(self.cache.load_current(page)?);
+                    pins.push(self.cache.load_current(page)?);
                 }
                 // The cache has too few free frames, because eviction lags or other commits have taken them.
                 Err(SequencerError::NoRoom(pages)) if attempt < 4 => self.cache.make_room_for(pages)?,
@@ -182,38 +175,41 @@ impl Sequencer {
         })
     }
 
-    /// Prepares a commit outside the sequencer. It finds the pages to change, loads the missing ones, and copies leaves
-    /// in advance.
-    fn gather(&self, commit: &Commit, supplies: &mut Supplies, attempt: u32) -> Result<()> {
-        supplies.copies.clear();
+    /// Finds the leaves of a commit outside the sequencer, and loads the missing pages. `pins_all` says that the pages which are in
+    /// memory are pinned too.
+    pub(super) fn gather(
+        &self,
+        commit: &Commit,
+        staged: &mut Staged<'_>,
+        pins: &mut Vec<PinnedPage>,
+        pins_all: bool,
+    ) -> Result<()> {
         let mut is_loaded = false;
-        let mut located = SmallVec::<[PageNo; 64]>::new();
         for (number, tree) in commit.trees.iter().enumerate() {
-            let pages = match self.locate_in_memory(tree) {
-                Ok(pages) if attempt == 0 => pages,
+            let count = tree.pairs().len();
+            let keys = staged.next_keys(count);
+            let (location, at) = match self.locate_in_memory(tree.tree, keys) {
+                Ok(found) if !pins_all => found,
                 // A page is not in memory, or an earlier attempt has lost pages to eviction. The pages are now pinned.
                 Ok(_) | Err(CacheError::Missing { .. }) => {
                     if !std::mem::replace(&mut is_loaded, true) {
                         // The load would evict pages of the earlier trees, and each would take a round trip of its own.
-                        for page in &located {
-                            supplies.pins.push(self.cache.load_current(*page)?);
+                        for page in staged.pages() {
+                            pins.push(self.cache.load_current(page)?);
                         }
                         self.load_written(&commit.trees[number..], Depth::Leaves)?;
                     }
-                    self.gather_slowly(tree, supplies)?
+                    self.gather_slowly(tree.tree, keys, pins)?
                 }
                 Err(error) => {
                     // The tree was created after the sealed LSN, or it is damaged. The sequencer reads the newest
                     // pages, so it finds a new tree and reports a damaged one.
                     tracing::trace!(%error, tree = %tree.tree, "cannot locate leaf pages before the commit");
-                    continue;
+                    (Location::default(), Lsn::ZERO)
                 }
             };
-            located.extend_from_slice(&pages);
-            let room = COPY_AHEAD_LIMIT.saturating_sub(supplies.copies.len());
-            supplies.copies.extend(pages.into_iter().filter_map(|page| self.cache.copy_ahead(page)).take(room));
+            staged.add_tree(tree.tree, count, location, at);
         }
-        supplies.copies.sort_unstable_by_key(|copy| copy.page);
         Ok(())
     }
 
@@ -232,32 +228,32 @@ impl Sequencer {
     /// Returns the pages that a tree's writes will touch, if they are in memory. No snapshot protects the sealed LSN at
     /// which they are read. If its versions are dropped during a pause, a newer LSN is available, so fetching them
     /// would be wasted.
-    fn locate_in_memory(&self, tree: &CommitTree) -> Result<LocatedPages, CacheError> {
+    fn locate_in_memory(&self, tree: TreeId, keys: &[&[u8]]) -> Result<(Location, Lsn), CacheError> {
         let mut at = self.positions.sealed();
         loop {
-            let located = btree::locate(&GuardedReader::new(&self.cache, at), tree.tree, tree.keys());
+            let located = btree::locate(&GuardedReader::new(&self.cache, at), tree, keys, Depth::Leaves);
             let now = self.positions.sealed();
             if now == at || !matches!(located, Err(CacheError::Missing { .. })) {
-                return located;
+                return located.map(|location| (location, at));
             }
             at = now;
         }
     }
 
     /// Loads and pins the pages that a tree's writes will touch, when they are not all in memory.
-    fn gather_slowly(&self, tree: &CommitTree, supplies: &mut Supplies) -> Result<LocatedPages> {
+    fn gather_slowly(&self, tree: TreeId, keys: &[&[u8]], pins: &mut Vec<PinnedPage>) -> Result<(Location, Lsn)> {
         let at = self.positions.sealed();
         let _protected = self.cache.protect(at);
         let reader = SnapshotReader::new(self.cache.clone(), at);
-        let pages = match btree::locate(&reader, tree.tree, tree.keys()) {
-            Ok(pages) => pages,
-            Err(CacheError::Tree(_) | CacheError::Page(_)) => return Ok(LocatedPages::new()),
+        let location = match btree::locate(&reader, tree, keys, Depth::Leaves) {
+            Ok(location) => location,
+            Err(CacheError::Tree(_) | CacheError::Page(_)) => Location::default(),
             Err(error) => return Err(error.into()),
         };
-        for page in &pages {
-            supplies.pins.push(self.cache.load_current(*page)?);
+        for page in location.pages() {
+            pins.push(self.cache.load_current(page)?);
         }
-        Ok(pages)
+        Ok((location, at))
     }
 
     pub(super) fn commit_inside(
@@ -265,25 +261,10 @@ impl Sequencer {
         inner: &mut MutexGuard<'_, Inner>,
         commit: &Commit,
         copies: &mut [CopiedPage],
-        staged: Option<&mut Staged<'_>>,
+        staged: &mut Staged<'_>,
     ) -> Result<Lsn, SequencerError> {
         self.validate(inner, commit)?;
-        self.batch(inner, Some(commit), copies, |writer| {
-            if let Some(staged) = staged {
-                // Writes of this commit were applied to copies of their leaves before it entered the sequencer.
-                return staged.apply(self, writer);
-            }
-            let mut prepared: SmallVec<[Prepared; 8]> = SmallVec::new();
-            for tree in &commit.trees {
-                prepared.push(btree::prepare(writer, tree.tree, tree.pairs()).map_err(refused)?);
-            }
-            let deletes = commit.trees.iter().any(|tree| tree.pairs().any(|(_, value)| value.is_none()));
-            self.check_room_with(&prepared, deletes, writer.feed_pages)?;
-            for (tree, prepared) in commit.trees.iter().zip(&prepared) {
-                btree::apply_sorted(writer, prepared, tree.pairs())?;
-            }
-            Ok(())
-        })
+        self.batch(inner, Some(commit), copies, |writer| staged.apply(self, writer))
     }
 
     /// A commit's change to the catalog, if any.
@@ -327,12 +308,12 @@ impl Sequencer {
 
     /// Loads and pins the pages that the writes will touch. Called outside the sequencer.
     pub(crate) fn pin_for(&self, trees: &[CommitTree]) -> Result<Vec<PinnedPage>> {
-        let mut supplies = Supplies::default();
+        let mut pins = Vec::new();
         self.load_written(trees, Depth::Leaves)?;
         for tree in trees {
-            self.gather_slowly(tree, &mut supplies)?;
+            self.gather_slowly(tree.tree, &tree.keys().collect::<Vec<_>>(), &mut pins)?;
         }
-        Ok(supplies.pins)
+        Ok(pins)
     }
 
     /// Memory for every page that may be copied or made must be there before the first record.

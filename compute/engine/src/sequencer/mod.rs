@@ -232,7 +232,7 @@ impl Sequencer {
             catalog_tree: alluvium_storage::page::meta::CATALOG_TREE,
             pending_frees_tree: alluvium_storage::page::meta::PENDING_FREES_TREE,
             commits: AtomicU64::new(0),
-            recent_writes: RecentWrites::new(),
+            recent_writes: RecentWrites::new(end),
             attached: Mutex::new(HashMap::new()),
             last_attached: AtomicU64::new(end.0),
             changed_keys: ChangedKeys::default(),

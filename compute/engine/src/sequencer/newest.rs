@@ -18,6 +18,9 @@ use crate::cache::tree_reads::{existing, get};
 use crate::cache::{CacheError, GuardedReader, PageCache, SnapshotReader, reclamation};
 use crate::dependency::Observed;
 
+/// The number of leaves whose misses in the processor's cache overlap.
+const PREFETCHED_LEAVES: usize = 8;
+
 /// The change of a row since a snapshot.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Since {
@@ -48,6 +51,10 @@ impl Sequencer {
     /// A table's row includes its [version](alluvium_storage::row::RowVersion), so every write of it is a change, whatever its columns
     /// hold.
     pub(crate) fn changed_since(&self, tree: TreeId, key: &[u8], at: Lsn) -> Result<Observed<Since>> {
+        // No commit has written the key since the snapshot. This is the usual case, and it needs no page.
+        if self.recent_writes.is_unchanged(tree, key, at) {
+            return Ok(Observed::under_lock(Since::Unchanged, Lsn::ZERO));
+        }
         let then = if self.attached_after(tree, at) {
             Seen { value: None, is_newest: false }
         } else {
@@ -127,47 +134,50 @@ impl Sequencer {
         })
     }
 
-    /// Returns whether none of the ascending keys has a value in the newest state. It descends once for all keys of a
-    /// leaf.
+    /// Returns whether none of the ascending keys has a value in the newest state. The keys of a batch share one descent.
     fn are_absent(&self, tree: TreeId, mut keys: &[&[u8]]) -> Result<bool> {
-        // The number of keys after those whose pages have been loaded.
-        let mut not_loaded = keys.len();
-        while let Some(first) = keys.first() {
-            let passed = match absent_in_leaf(self, tree, keys) {
-                Err(CacheError::Missing { .. }) if (2..=not_loaded).contains(&keys.len()) => {
-                    let batch = &keys[..keys.len().min(self.cache.batch_pages())];
-                    self.load_paths(&[(tree, batch.to_vec())], Depth::Leaves)?;
-                    not_loaded = keys.len() - batch.len();
-                    0
+        while !keys.is_empty() {
+            let (batch, later) = keys.split_at(keys.len().min(self.cache.batch_pages()));
+            keys = later;
+            let mut outcome = self.possibly_present(tree, batch);
+            if batch.len() > 1 && matches!(outcome, Err(CacheError::Missing { .. })) {
+                self.load_paths(&[(tree, batch.to_vec())], Depth::Leaves)?;
+                outcome = self.possibly_present(tree, batch);
+            }
+            // After an error a page is missing, or the tree is new or damaged. The read of a single key handles each of these cases.
+            for key in outcome.as_deref().unwrap_or(batch) {
+                if self.newest_value(tree, key)?.is_some() {
+                    return Ok(false);
                 }
-                Ok(Absent::Keys(keys)) => keys,
-                Ok(Absent::NotAll) => return Ok(false),
-                // The leaf is not in memory, or not as it was when it was sealed.
-                Ok(Absent::Unknown) | Err(CacheError::Missing { .. } | CacheError::Page(_) | CacheError::Tree(_)) => {
-                    if self.newest_value(tree, first)?.is_some() {
-                        return Ok(false);
-                    }
-                    1
-                }
-                Err(error) => return Err(error.into()),
-            };
-            keys = &keys[passed..];
+            }
         }
         Ok(true)
+    }
+
+    /// Returns those of the ascending keys that the sealed pages have, or that a later commit may have written.
+    fn possibly_present<'k>(&self, tree: TreeId, keys: &[&'k [u8]]) -> Result<Vec<&'k [u8]>, CacheError> {
+        let at = self.positions.sealed();
+        let reader = GuardedReader::new(&self.cache, at);
+        let mut present = Vec::new();
+        for runs in btree::locate(&reader, tree, keys, Depth::InnerPages)?.runs.chunks(PREFETCHED_LEAVES) {
+            self.cache.glance(runs.iter().map(|run| (run.located.leaf, ())), at, |(), leaf| leaf.prefetch());
+            for run in runs {
+                let leaf = run.located.read_leaf(&reader, tree)?;
+                let mut path = run.located.inner_pages().chain([run.located.leaf]);
+                let is_newest = path.all(|page| self.cache.unchanged_since(page, at));
+                let is_known = |key: &[u8]| is_newest || self.recent_writes.is_unchanged(tree, key, at);
+                present.extend(keys[run.keys.clone()].iter().filter(|key| !is_known(key) || leaf.search(key).is_ok()));
+            }
+        }
+        Ok(present)
     }
 }
 
 /// Pages from the root to a leaf.
 type Path = SmallVec<[PageNo; 6]>;
 
-/// Returns the leaf of a key and the path to it, or `None` if the tree did not exist. `passing` is called with each
-/// inner page and the slot followed.
-fn descend<'r, R: PageReader>(
-    reader: &'r R,
-    tree: TreeId,
-    key: &[u8],
-    mut passing: impl FnMut(&Page, usize),
-) -> Result<Option<(Path, R::Ref<'r>)>, R::Error> {
+/// Returns the leaf of a key and the path to it, or `None` if the tree did not exist.
+fn descend<'r, R: PageReader>(reader: &'r R, tree: TreeId, key: &[u8]) -> Result<Option<(Path, R::Ref<'r>)>, R::Error> {
     let mut path = Path::new();
     path.push(tree.0);
     let mut page = reader.page(tree.0)?;
@@ -181,7 +191,6 @@ fn descend<'r, R: PageReader>(
             return Err(damaged("inner page without children").into());
         }
         let slot = page.child_slot(key);
-        passing(&page, slot);
         let child = page.child(slot);
         let level = page.level();
         path.push(child);
@@ -202,7 +211,7 @@ struct Seen {
 
 /// Tells whether a row at `at` is the newest there is, and reads it if it may not be.
 ///
-/// The *whole path* must be unchanged: a leaf that was merged away keeps its bytes, and only its parent tells.
+/// The *whole path* must be unchanged: a leaf that was split at its edge keeps its bytes, and only its parent tells.
 /// The caller holds the row's lock, so the row does not change between the reading and the answer.
 fn see(cache: &Arc<PageCache>, tree: TreeId, key: &[u8], at: Lsn) -> Result<Seen> {
     let outcome = match look(&GuardedReader::new(cache, at), cache, tree, key, at, Value::UnlessNewest) {
@@ -229,7 +238,7 @@ fn look<R: PageReader<Error = CacheError>>(
     at: Lsn,
     wanted: Value,
 ) -> Result<Seen, CacheError> {
-    let Some((path, leaf)) = descend(reader, tree, key, |_, _| {})? else {
+    let Some((path, leaf)) = descend(reader, tree, key)? else {
         return Ok(Seen { value: None, is_newest: cache.unchanged_since(tree.0, at) });
     };
     let is_newest = path.iter().all(|page| cache.unchanged_since(*page, at));
@@ -246,39 +255,4 @@ fn look<R: PageReader<Error = CacheError>>(
         }
     };
     Ok(Seen { value, is_newest })
-}
-
-/// The result of checking keys against one leaf.
-enum Absent {
-    /// This many leading keys belong to the leaf, and are absent from it.
-    Keys(usize),
-    NotAll,
-    /// The first key may have changed after the sealed LSN.
-    Unknown,
-}
-
-fn absent_in_leaf(sequencer: &Sequencer, tree: TreeId, keys: &[&[u8]]) -> Result<Absent, CacheError> {
-    let cache = &sequencer.cache;
-    let at = sequencer.positions.sealed();
-    let reader = GuardedReader::new(cache, at);
-    let mut upper: Option<Vec<u8>> = None;
-    let found = descend(&reader, tree, keys[0], |page, slot| {
-        if slot + 1 < page.slot_count() {
-            let upper = upper.get_or_insert_default();
-            upper.clear();
-            page.read_key(slot + 1, upper);
-        }
-    })?;
-    let Some((path, leaf)) = found else { return Ok(Absent::Unknown) };
-    let is_newest = path.iter().all(|page| cache.unchanged_since(*page, at));
-    let is_known = |key: &[u8]| is_newest || sequencer.recent_writes.is_unchanged(tree, key, at);
-    let belongs = |key: &[u8]| upper.as_ref().is_none_or(|upper| key < &upper[..]);
-    let mut passed = 0;
-    for key in keys.iter().take_while(|key| belongs(key) && is_known(key)) {
-        if leaf.search(key).is_ok() {
-            return Ok(Absent::NotAll);
-        }
-        passed += 1;
-    }
-    Ok(if passed == 0 { Absent::Unknown } else { Absent::Keys(passed) })
 }

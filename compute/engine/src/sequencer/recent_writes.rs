@@ -1,7 +1,8 @@
 //! [`RecentWrites`]: for each key, an upper bound on the LSN of the last commit that has written it.
 //!
-//! The bound has two uses. A reader of the newest state [depends](crate::dependency) on that commit. And if that commit is sealed, the
-//! reader finds the key's value in the sealed pages, and need not enter the sequencer.
+//! The bound has three uses. A reader of the newest state [depends](crate::dependency) on that commit. If that commit is sealed, the
+//! reader finds the key's value in the sealed pages, and need not enter the sequencer. And if that commit is in the snapshot of a
+//! statement, the statement knows without a descent that a row which it has locked is unchanged.
 //!
 //! Keys share slots by hash. As in a Bloom filter, a commit notes its LSN in two slots for each key, and the smaller of the two is the
 //! bound. A collision in both causes a needless dependency or a read inside the sequencer, and never a wrong result.
@@ -28,13 +29,15 @@ pub(super) struct RecentWrites {
     /// The end of the last commit that may have changed any key of a tree.
     trees: Box<[AtomicU64]>,
     /// The end LSN of the last internal batch. Such a batch fills or frees trees, and is not a transaction's commit.
+    /// The batches that another compute has written count too, because their keys are unknown.
     upkeep: AtomicU64,
 }
 
 impl RecentWrites {
-    pub(super) fn new() -> Self {
+    /// Creates the slots of a compute that starts when the log ends at `end`.
+    pub(super) fn new(end: Lsn) -> Self {
         let slots = |count| (0..count).map(|_| AtomicU64::new(0)).collect();
-        Self { keys: slots(KEY_SLOTS), trees: slots(TREE_SLOTS), upkeep: AtomicU64::new(0) }
+        Self { keys: slots(KEY_SLOTS), trees: slots(TREE_SLOTS), upkeep: AtomicU64::new(end.0) }
     }
 
     #[inline]

@@ -1,164 +1,197 @@
-//! [`Staged`]: a commit's writes, applied to private copies of their leaves before it enters the sequencer.
+//! [`Staged`]: a commit's writes with their leaves, as they were found before the commit enters the sequencer.
 //!
-//! Inside, a staged leaf is only validated, logged and linked. It is valid if no other commit has changed it, and the tree still leads
-//! its keys there. All other writes are applied inside as usual: deletes, splits, long values, and those of invalid leaves.
+//! Each tree is descended once, for all its keys. The writes of a leaf are then applied to a private copy of it, if they change no other
+//! page. Inside the sequencer, such a *staged* leaf is only validated, logged and linked. The other writes are applied inside: those that
+//! split or merge their leaf, long values, and those whose leaf another commit has changed. They too need no descent, unless a page
+//! above their leaf has changed.
 
-use std::ops::{Range, RangeInclusive};
+use std::ops::Range;
 
-use alluvium_storage::btree::{self, LocatedPages, Prepared};
-use alluvium_storage::record::RedoOp;
-use alluvium_storage::record::redo::redo;
+use alluvium_storage::btree::{self, Depth, LeafRecords, LeafRun, Located, Location, Prepared};
 use alluvium_storage::{Lsn, PageNo, TreeId};
 use smallvec::SmallVec;
 
 use super::commit::{Copies, refused};
 use super::writer::{BatchWriter, NewestReader};
 use super::{Commit, Sequencer, SequencerError};
-use crate::cache::{CopiedPage, GuardedReader, PageCache, reclamation};
+use crate::cache::{CopiedPage, PageCache, reclamation};
 
-/// The range of write counts for which a commit is staged on private leaf copies. Fewer writes do not justify the
-/// bookkeeping, and more would need too much memory for it.
-const STAGED_WRITES: RangeInclusive<usize> = 8..=16_384;
+/// The number of writes from which a commit applies them to its copies. Fewer writes do not justify the bookkeeping.
+const MIN_STAGED_WRITES: usize = 8;
+/// The part of the page cache (1/n) that the copies of one commit may take, if that is more than [`MIN_COPIES`]. Further leaves are
+/// copied inside the sequencer.
+const COPIES_SHARE: usize = 16;
+const MIN_COPIES: usize = 256;
 
-/// A commit's writes, applied to private copies of their leaves before the commit enters the sequencer.
+/// A commit's writes, divided among their leaves.
 pub(super) struct Staged<'c> {
-    /// The LSN at which the paths were read.
-    at: Lsn,
-    /// Each tree with its part of the next three lists, which have an element for each write.
-    trees: Vec<(TreeId, Range<usize>)>,
-    keys: Vec<&'c [u8]>,
-    values: Vec<Option<&'c [u8]>>,
-    is_staged: Vec<bool>,
-    ops: Vec<RedoOp<'c>>,
-    /// The staged leaves, sorted by page number.
-    leaves: Vec<StagedLeaf>,
+    /// The keys of all trees. `values` has an element for each.
+    keys: SmallVec<[&'c [u8]; MIN_STAGED_WRITES]>,
+    values: SmallVec<[Option<&'c [u8]>; MIN_STAGED_WRITES]>,
+    /// The parts of the trees that have been added, in the order of the writes.
+    parts: SmallVec<[Part; 4]>,
 }
 
-struct StagedLeaf {
+/// The writes that belonged to one leaf at an LSN, or all writes of a tree that could not be read then.
+struct Part {
     tree: TreeId,
-    /// The inner pages above the leaf.
-    path: LocatedPages,
-    copy: CopiedPage,
     writes: Range<usize>,
-    ops: Range<usize>,
+    at: Lsn,
+    /// The leaf, unless it is unknown or its path has changed.
+    located: Option<Located>,
+    /// The copy to which the writes have been applied, with their records.
+    staged: Option<(CopiedPage, LeafRecords)>,
 }
 
 impl<'c> Staged<'c> {
-    /// Applies a commit's writes to the private leaf `copies` that can hold all their writes, and removes those from
-    /// `copies`. Returns `None` if no write could be staged this way.
-    #[inline]
-    pub(super) fn new(sequencer: &Sequencer, commit: &'c Commit, copies: &mut Copies) -> Option<Self> {
-        let count: usize = commit.trees.iter().filter_map(|tree| tree.writes.in_memory()).map(|all| all.len()).sum();
-        if !STAGED_WRITES.contains(&count) || copies.is_empty() {
-            return None;
-        }
-        let mut staged = Self {
-            at: sequencer.positions.sealed(),
-            trees: Vec::with_capacity(commit.trees.len()),
-            keys: Vec::with_capacity(count),
-            values: Vec::with_capacity(count),
-            is_staged: vec![false; count],
-            ops: Vec::with_capacity(count),
-            leaves: Vec::with_capacity(copies.len()),
-        };
+    /// Lists the writes of a commit. Each of its trees must then be [added](Staged::add_tree), in order.
+    pub(super) fn new(commit: &'c Commit) -> Self {
+        let mut staged = Self { keys: SmallVec::new(), values: SmallVec::new(), parts: SmallVec::new() };
         for tree in &commit.trees {
-            let first = staged.keys.len();
-            for (key, value) in tree.pairs() {
-                staged.keys.push(key);
-                staged.values.push(value);
-            }
-            staged.trees.push((tree.tree, first..staged.keys.len()));
-            staged.stage_tree(&sequencer.cache, tree.tree, first, copies);
+            staged.keys.extend(tree.pairs().map(|(key, _)| key));
+            staged.values.extend(tree.pairs().map(|(_, value)| value));
         }
-        staged.leaves.sort_unstable_by_key(|leaf| leaf.copy.page);
-        (!staged.leaves.is_empty()).then_some(staged)
+        staged
     }
 
-    /// Stages a tree's writes from index `next` on. Missing and damaged pages are detected again inside the sequencer.
-    fn stage_tree(&mut self, cache: &PageCache, tree: TreeId, mut next: usize, copies: &mut Copies) {
-        let reader = GuardedReader::new(cache, self.at);
-        while next < self.keys.len()
-            && let Ok((mut path, count)) = btree::leaf_run(&reader, tree, &self.keys[next..])
-        {
-            let page = path.pop().expect("a path ends with its leaf");
-            let writes = next..next + count;
-            next += count;
-            let Ok(position) = copies.binary_search_by_key(&page, |copy| copy.page) else { continue };
-            let content = copies[position].content();
-            let first_op = self.ops.len();
-            if content.tree() != tree || self.values[writes.clone()].contains(&None) {
+    /// Returns the keys of the next tree, which has `count` writes.
+    pub(super) fn next_keys(&self, count: usize) -> &[&'c [u8]] {
+        &self.keys[self.added_writes()..][..count]
+    }
+
+    fn added_writes(&self) -> usize {
+        self.parts.last().map_or(0, |part| part.writes.end)
+    }
+
+    /// Adds the next tree, which has `count` writes, with their location as of `at`. An empty location leaves the descent to the sequencer.
+    pub(super) fn add_tree(&mut self, tree: TreeId, count: usize, location: Location, at: Lsn) {
+        let first = self.added_writes();
+        let part = |keys: Range<usize>, located| Part {
+            tree,
+            writes: first + keys.start..first + keys.end,
+            at,
+            located,
+            staged: None,
+        };
+        if location.runs.is_empty() {
+            self.parts.push(part(0..count, None));
+        }
+        self.parts.extend(location.runs.into_iter().map(|LeafRun { located, keys }| part(keys, Some(located))));
+        assert_eq!(self.added_writes(), first + count, "every write of tree {tree} is in a part");
+    }
+
+    /// Returns the inner pages and leaves of the trees that have been added.
+    pub(super) fn pages(&self) -> Vec<PageNo> {
+        let located = self.parts.iter().flat_map(|part| &part.located);
+        let mut pages: Vec<PageNo> = located.flat_map(|located| located.inner_pages().chain([located.leaf])).collect();
+        pages.sort_unstable();
+        pages.dedup();
+        pages
+    }
+
+    /// Copies the leaves, and stages the writes of each while the copy is in the processor's cache. Returns the unchanged copies of
+    /// the leaves that are not staged.
+    pub(super) fn stage(&mut self, cache: &PageCache) -> Copies {
+        let mut copies = Copies::new();
+        let most = (cache.capacity_pages() as usize / COPIES_SHARE).max(MIN_COPIES);
+        for part in self.parts.iter_mut().take(most) {
+            let Some(mut copy) = part.located.as_ref().and_then(|located| cache.copy_ahead(located.leaf)) else {
                 continue;
-            }
-            let is_applied = writes.clone().all(|write| {
-                let op = self.values[write].and_then(|value| btree::put_within_leaf(content, self.keys[write], value));
-                self.ops.extend(op);
-                op.is_some_and(|op| redo(content, &op).is_ok())
-            });
-            if is_applied {
-                self.is_staged[writes.clone()].fill(true);
-                let ops = first_op..self.ops.len();
-                self.leaves.push(StagedLeaf { tree, path, copy: copies.remove(position), writes, ops });
-            } else if self.ops.len() > first_op {
-                // The sequencer needs an unchanged copy.
-                self.ops.truncate(first_op);
-                copies.remove(position);
-                if let Some(copy) = cache.copy_ahead(page) {
-                    copies.insert(position, copy);
-                }
+            };
+            let leaf = copy.page;
+            let keys = &self.keys[part.writes.clone()];
+            let values = &self.values[part.writes.clone()];
+            let may_become_empty = values.len() == copy.content().slot_count() && values.iter().all(Option::is_none);
+            if self.keys.len() < MIN_STAGED_WRITES || may_become_empty {
+                copies.push(copy);
+            } else if let Some(records) = btree::write_within_leaf(part.tree, leaf, copy.content(), keys, values) {
+                part.staged = Some((copy, records));
+            } else {
+                drop(copy);
+                copies.extend(cache.copy_ahead(leaf));
             }
         }
+        copies.sort_unstable_by_key(|copy| copy.page);
+        copies
+    }
+
+    /// Gives up all staged leaves, which frees their frames.
+    pub(super) fn unstage(&mut self) {
+        self.parts.iter_mut().for_each(|part| part.staged = None);
     }
 
     /// Applies the whole commit. Nothing has changed after an error of the preparation.
     pub(super) fn apply(&mut self, sequencer: &Sequencer, writer: &mut BatchWriter<'_>) -> Result<(), SequencerError> {
+        assert_eq!(self.added_writes(), self.keys.len(), "every tree of the commit has been added");
         self.validate(&sequencer.cache);
         let mut prepared = self.prepare_rest(writer)?;
-        // A leaf that has taken over a neighbour's range was prepared without its staged rows, and may need more pages.
-        if prepared.iter().flat_map(Prepared::leaf_pages).any(|page| self.installs(page)) {
-            self.is_staged.fill(false);
+        if self.reaches_staged_leaf(&prepared) {
+            // A leaf that has taken over a neighbour's range was prepared without its staged rows, and may need more pages.
+            self.unstage();
             prepared = self.prepare_rest(writer)?;
         }
         sequencer.check_room_with(&prepared, self.values.contains(&None), writer.feed_pages)?;
-        for leaf in &mut self.leaves {
-            if self.is_staged[leaf.writes.start] {
-                writer.install(&mut leaf.copy, &self.ops[leaf.ops.clone()]);
-            }
+        for (copy, records) in self.parts.iter_mut().flat_map(|part| &mut part.staged) {
+            writer.install(copy, records);
         }
-        for ((_, writes), prepared) in self.trees.iter().zip(&prepared) {
-            btree::apply_sorted(writer, prepared, self.rest(writes.clone()))?;
+        for (parts, prepared) in self.unfinished_trees().zip(&prepared) {
+            btree::apply_sorted(writer, prepared, self.rest(parts).map(|(key, value, _)| (key, value)))?;
         }
         Ok(())
     }
 
-    /// Gives up the invalid leaves. A split at a leaf's edge, or its removal, changes only the pages above it.
+    /// Forgets the paths that have changed. Gives up a staged leaf if it has changed, or if the tree no longer leads all its keys there.
     fn validate(&mut self, cache: &PageCache) {
         let guard = reclamation::pin();
         let reader = NewestReader::new(cache, &guard);
-        for leaf in &self.leaves {
-            let keys = &self.keys[leaf.writes.clone()];
-            let is_valid = leaf.copy.is_of_current(cache, &guard)
-                && (leaf.path.iter().all(|page| cache.unchanged_since(*page, self.at))
-                    || btree::leaf_run(&reader, leaf.tree, keys)
-                        .is_ok_and(|(path, count)| path.last() == Some(&leaf.copy.page) && count == keys.len()));
-            if !is_valid {
-                self.is_staged[leaf.writes.clone()].fill(false);
+        for part in &mut self.parts {
+            part.located.take_if(|located| !located.inner_pages().all(|page| cache.unchanged_since(page, part.at)));
+            part.staged.take_if(|(copy, _)| !copy.is_of_current(cache, &guard));
+            if part.located.is_none() {
+                // A leaf has been split, merged or freed below one of the inner pages. Usually it was another leaf.
+                part.staged.take_if(|(copy, _)| {
+                    let now = btree::locate(&reader, part.tree, &self.keys[part.writes.clone()], Depth::InnerPages);
+                    !now.is_ok_and(|now| matches!(&now.runs[..], [run] if run.located.leaf == copy.page))
+                });
             }
         }
     }
 
-    fn installs(&self, page: PageNo) -> bool {
-        let found = self.leaves.binary_search_by_key(&page, |leaf| leaf.copy.page);
-        found.is_ok_and(|position| self.is_staged[self.leaves[position].writes.start])
+    /// Returns whether a write that has lost its leaf now belongs to a staged one.
+    fn reaches_staged_leaf(&self, prepared: &[Prepared]) -> bool {
+        if self.parts.iter().all(|part| part.located.is_some() || part.staged.is_some()) {
+            return false;
+        }
+        let mut staged: Vec<PageNo> =
+            self.parts.iter().flat_map(|part| &part.staged).map(|(copy, _)| copy.page).collect();
+        staged.sort_unstable();
+        prepared.iter().flat_map(Prepared::leaf_pages).any(|leaf| staged.binary_search(&leaf).is_ok())
     }
 
     fn prepare_rest(&self, writer: &BatchWriter<'_>) -> Result<SmallVec<[Prepared; 8]>, SequencerError> {
-        let trees = self.trees.iter();
-        trees.map(|(tree, writes)| btree::prepare(writer, *tree, self.rest(writes.clone())).map_err(refused)).collect()
+        let mut prepared = SmallVec::new();
+        for parts in self.unfinished_trees() {
+            prepared.push(btree::prepare_located(writer, parts[0].tree, self.rest(parts)).map_err(refused)?);
+        }
+        Ok(prepared)
     }
 
-    /// Returns the unstaged writes, which are applied inside the sequencer.
-    fn rest(&self, writes: Range<usize>) -> impl Iterator<Item = (&'c [u8], Option<&'c [u8]>)> {
-        writes.filter(move |write| !self.is_staged[*write]).map(move |write| (self.keys[write], self.values[write]))
+    /// Returns the parts of each tree that has writes which are not staged.
+    fn unfinished_trees(&self) -> impl Iterator<Item = &[Part]> {
+        self.parts.chunk_by(|a, b| a.tree == b.tree).filter(|parts| parts.iter().any(|part| part.staged.is_none()))
+    }
+
+    /// Returns the writes that are applied inside the sequencer, each with its leaf if that is known.
+    fn rest<'s>(
+        &'s self,
+        parts: &'s [Part],
+    ) -> impl Iterator<Item = (&'s [u8], Option<&'s [u8]>, Option<&'s Located>)> {
+        let keys: &[&[u8]] = &self.keys;
+        let values: &[Option<&[u8]>] = &self.values;
+        let parts = parts.iter().filter(|part| part.staged.is_none());
+        parts.flat_map(move |part| {
+            part.writes.clone().map(move |write| (keys[write], values[write], part.located.as_ref()))
+        })
     }
 }
 
@@ -199,13 +232,12 @@ mod tests {
         engine.block_durable(at).unwrap();
 
         let commit = commit_of(tree, own);
-        let keys = commit.trees[0].pairs().map(|(key, _)| key);
-        let mut located = btree::locate(&GuardedReader::new(&engine.cache, at), tree, keys).unwrap();
-        located.sort_unstable();
-        let mut copies: Copies = located.iter().filter_map(|page| engine.cache.copy_ahead(*page)).collect();
-        let mut staged = Staged::new(sequencer, &commit, &mut copies);
+        let mut staged = Staged::new(&commit);
+        sequencer.gather(&commit, &mut staged, &mut Vec::new(), false).unwrap();
+        let located = staged.pages();
+        let mut copies = staged.stage(&engine.cache);
         sequencer.commit(&commit_of(tree, other)).unwrap();
-        let outcome = sequencer.commit_inside(&mut sequencer.enter().unwrap(), &commit, &mut copies, staged.as_mut());
+        let outcome = sequencer.commit_inside(&mut sequencer.enter().unwrap(), &commit, &mut copies, &mut staged);
         let lsn = outcome.unwrap();
         engine.block_durable(lsn).unwrap();
 
@@ -218,7 +250,7 @@ mod tests {
             let replayed = pages.page_at(page, lsn).unwrap();
             assert_ne!(engine.cache.resident_bytes_are(page, lsn, &replayed), Some(false), "page {page}");
         }
-        staged.map_or(0, |staged| staged.is_staged.iter().filter(|is_staged| **is_staged).count())
+        staged.parts.iter().filter(|part| part.staged.is_some()).map(|part| part.writes.len()).sum()
     }
 
     #[test]
@@ -237,10 +269,28 @@ mod tests {
     }
 
     #[test]
-    fn very_small_and_very_large_commits_are_not_staged() {
-        let least = *STAGED_WRITES.start();
-        let most = *STAGED_WRITES.end();
-        for (count, staged) in [(least - 1, 0), (least, 1), (most, 1), (most + 1, 0)] {
+    fn deletions_are_staged_unless_their_leaf_may_merge() {
+        let every = |step| (0..64).step_by(step).map(|row| (row * 100, None)).collect();
+        assert_eq!(check(&every(2), &vec![(9000, None)]), 32);
+        assert_eq!(check(&every(1), &vec![(9000, None)]), 0);
+        let all_but_one = (0..64).filter(|row| row % 8 != 0).map(|row| (row * 100, None)).collect();
+        assert_eq!(check(&all_but_one, &vec![(9000, None)]), 0);
+    }
+
+    #[test]
+    fn a_located_leaf_may_be_merged_freed_and_used_again() {
+        for step in [1, 13] {
+            let own: Rows = (0..64).step_by(step).map(|row| (row * 100 + 2, Some(1))).collect();
+            for kept in [7, 64] {
+                let deleted = (1..48).filter(|row| row % kept != 0).map(|row| (row * 100, None));
+                check(&own, &deleted.chain((7000..7064).map(|key| (key, Some(950)))).collect());
+            }
+        }
+    }
+
+    #[test]
+    fn very_small_commits_are_not_staged() {
+        for (count, staged) in [(MIN_STAGED_WRITES - 1, 0), (MIN_STAGED_WRITES, MIN_STAGED_WRITES)] {
             let own = std::iter::once((0, Some(10))).chain((10_000..).map(|key| (key, None))).take(count).collect();
             assert_eq!(check(&own, &vec![(9000, None)]), staged, "{count}");
         }

@@ -45,6 +45,7 @@ impl Sequencer {
                 inner.catalog_history.record(batch.end_lsn, batch.catalog_keys.as_ref().map(CatalogKeys::to_vec));
             }
         }
+        self.recent_writes.note_upkeep(batch.end_lsn);
         self.positions.set_applied(batch.end_lsn);
         self.commits.fetch_add(1, Ordering::Relaxed);
         self.cache.collect_later(&mut replaced);

@@ -80,11 +80,15 @@ impl<'a> BatchWriter<'a> {
     }
 
     /// Makes a copy of a page's current version the new one, and logs the records that were applied to it.
-    pub(super) fn install(&mut self, copy: &mut CopiedPage, ops: &[RedoOp<'_>]) {
+    pub(super) fn install(&mut self, copy: &mut CopiedPage, records: &LeafRecords) {
+        if records.count == 0 {
+            // The commit only deletes keys that the leaf does not have. A page gets no new LSN without a record.
+            return;
+        }
         let page = copy.page;
         *self.applying = true;
         assert!(copy.is_of_current(self.cache, self.guard), "page {page} has changed since it was copied");
-        ops.iter().for_each(|op| self.encoder.push(page, op));
+        self.encoder.push_encoded(&records.encoded, records.count);
         // SAFETY: the maker holds the sequencer, and the exclusive borrow has ended all references to pages.
         unsafe { self.cache.change(page, false, |source, lsn| copy.of(source, lsn), self.changes, self.guard) };
     }
