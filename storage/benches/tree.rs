@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use alluvium_storage::batch::{BatchDecoder, BatchEncoder, DEFAULT_PART_BYTES};
 use alluvium_storage::btree::{
-    Cursor, PageReader, PageWriter, TreeError, apply_sorted, check_tree, get, get_many, prepare, write_sorted,
+    Cursor, PageReader, PageWriter, TreeError, apply_sorted, check_tree, get, prepare, seek_many, write_sorted,
 };
 use alluvium_storage::bulk::{BulkBuilder, BulkSink};
 use alluvium_storage::page::{Page, meta};
@@ -183,9 +183,13 @@ fn main() {
             let first = random.below(rows - 1000);
             let keys: Vec<[u8; 9]> = (0..100).map(|step| key(first + step * 10)).collect();
             let mut sum = 0;
-            get_many(&pages, tree, keys.iter().map(|key| &key[..]), |_, value| sum += value.map_or(0, <[u8]>::len))
-                .expect("readable");
-            assert_eq!(sum, 3600);
+            let keys: Vec<&[u8]> = keys.iter().map(|key| &key[..]).collect();
+            seek_many(&pages, tree, &keys, &mut |_, value| {
+                sum += usize::from(value.is_some());
+                std::ops::ControlFlow::Continue(())
+            })
+            .expect("readable");
+            assert_eq!(sum, 100);
         }
     });
     report("scan", rows, "rows", || {

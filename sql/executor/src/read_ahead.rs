@@ -86,6 +86,8 @@ impl Window {
 pub(crate) struct LookAheadBuffer {
     window: Window,
     rows: VecDeque<Row>,
+    /// The emptied buffers of rows that have been returned.
+    spare: Vec<Row>,
     is_at_end: bool,
     /// The input's error, which is raised after the rows before it.
     error: Option<SqlError>,
@@ -94,7 +96,13 @@ pub(crate) struct LookAheadBuffer {
 impl LookAheadBuffer {
     #[inline]
     pub(crate) fn new(is_limited: bool) -> Self {
-        Self { window: Window::new(is_limited), rows: VecDeque::new(), is_at_end: false, error: None }
+        Self {
+            window: Window::new(is_limited),
+            rows: VecDeque::new(),
+            spare: Vec::new(),
+            is_at_end: false,
+            error: None,
+        }
     }
 
     /// Produces the next row of `input`. `load` loads the pages for a prefix of the rows that it is given, and returns
@@ -114,17 +122,34 @@ impl LookAheadBuffer {
             }
         }
         if let Some(row) = self.rows.pop_front() {
-            *out = row;
+            out.clear();
+            self.spare.push(std::mem::replace(out, row));
             return Ok(true);
         }
         if self.is_at_end { self.error.take().map_or(Ok(false), Err) } else { input(out) }
     }
 
-    #[cold]
+    /// Returns whether rows have been taken from the input, and not returned yet.
+    #[inline]
+    pub(crate) fn has_rows(&self) -> bool {
+        !self.rows.is_empty()
+    }
+
+    /// Takes up to `wanted` rows from `input`, and shows the rows that [`LookAheadBuffer::next`] will return first.
+    pub(crate) fn peek(
+        &mut self,
+        wanted: usize,
+        cx: &Context,
+        input: &mut dyn FnMut(&mut Row) -> Result<bool>,
+    ) -> &VecDeque<Row> {
+        self.fill(wanted, cx.exec().work_mem_bytes, input);
+        &self.rows
+    }
+
     fn fill(&mut self, wanted: usize, limit_bytes: usize, input: &mut dyn FnMut(&mut Row) -> Result<bool>) {
         let mut bytes: usize = self.rows.iter().map(|row| row_bytes(row)).sum();
         while !self.is_at_end && self.rows.len() < wanted && bytes < limit_bytes {
-            let mut row = Row::new();
+            let mut row = self.spare.pop().unwrap_or_default();
             match input(&mut row) {
                 Ok(true) => {
                     bytes += row_bytes(&row);

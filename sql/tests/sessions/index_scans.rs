@@ -246,6 +246,22 @@ fn batches_of_lookups_keep_the_order_of_the_index() {
 }
 
 #[test]
+fn lists_and_joins_look_up_their_keys_in_batches() {
+    let own = "begin; update t set s = repeat('own', 600) where id % 3 = 0; delete from t where id % 11 = 0";
+    let mut queries = Vec::new();
+    for (column, key) in [("id", "nullif(g * 37 % 4100, 740)"), ("n", "nullif(g * 37 % 4100, 740) / 8.0")] {
+        let series = "generate_series(1, 120) g";
+        queries.push(format!(
+            "select id, length(s) from t where {column} = any (array(select {key} from {series})) order by id"
+        ));
+        queries.push(format!("select g, id, length(s) from {series} left join t on {column} = {key} order by g"));
+    }
+    let cases: Vec<_> = queries.iter().map(|query| (query.as_str(), &["Index Cond"][..])).collect();
+    let settings = "set work_mem = '64kB'; set enable_hashjoin = off; set enable_mergejoin = off";
+    check(&[TABLE, "create unique index on t (n)", own, settings], &cases);
+}
+
+#[test]
 fn a_bound_on_a_rank_limits_the_input_of_its_window() {
     let temporary = tempfile::tempdir().expect("a temporary directory");
     let mut session = connect(&server(empty_store(), temporary.path()));

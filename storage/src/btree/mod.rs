@@ -7,7 +7,7 @@
 //!
 //! | to … | use |
 //! |---|---|
-//! | read one row, or many sorted ones | [`get`], [`get_many`] |
+//! | read one row, or many | [`get`], [`seek_many`] |
 //! | bring the pages of many keys into memory together | [`load_paths`] |
 //! | scan | [`Cursor`] |
 //! | guess how many rows there are | [`estimate_rows`] |
@@ -39,6 +39,7 @@ mod read;
 mod read_ahead;
 mod reclaim;
 mod replace;
+mod seek;
 #[cfg(test)]
 mod size_tests;
 mod space;
@@ -61,10 +62,11 @@ pub(crate) use overflow::collect_overflow;
 pub use overflow::{free_overflow, write_overflow, write_overflow_to};
 pub(crate) use prepare::is_inline;
 pub use prepare::{Located, Prepared, check_limits, prepare, prepare_located};
-pub use read::{Value, estimate_pages, estimate_rows, get, get_many, read_overflow};
+pub use read::{Value, estimate_pages, estimate_rows, get, read_overflow};
 pub use read_ahead::MAX_LEAVES_AHEAD;
 pub use reclaim::{Reclaimed, reclaim_step};
 pub use replace::{Replacement, ReplacementNeeds, count_leaves, finish_replacing, measure_replacement, replace_leaf};
+pub use seek::{SeekVisitor, encloses, seek_many};
 pub use space::{PageSet, SpaceCheck, check_space};
 pub(crate) use split::separator_len;
 pub use write::{apply_sorted, apply_sorted_afresh, write_sorted};

@@ -42,38 +42,6 @@ pub fn get<'r, R: PageReader>(reader: &'r R, tree: TreeId, key: &[u8]) -> Result
     }
 }
 
-/// Looks up many keys, sorted ascending, going back to the root only where a key lies beyond the leaf at
-/// hand. `found` is called for every key with its number and value.
-pub fn get_many<'k, R: PageReader>(
-    reader: &R,
-    tree: TreeId,
-    keys: impl IntoIterator<Item = &'k [u8]>,
-    mut found: impl FnMut(usize, Option<&[u8]>),
-) -> Result<(), R::Error> {
-    let mut leaf: Option<R::Ref<'_>> = None;
-    let mut assembled = Vec::new();
-    for (number, key) in keys.into_iter().enumerate() {
-        // Keys ascend, so a key not above the leaf's last belongs to this leaf.
-        let covered =
-            |leaf: &Page| leaf.slot_count().checked_sub(1).is_some_and(|last| leaf.compare_key(last, key).is_ge());
-        let page = match leaf.take() {
-            Some(leaf) if covered(&leaf) => leaf,
-            _ => find_leaf(reader, tree, key)?,
-        };
-        match page.search(key).map(|slot| page.value(slot)) {
-            Err(_) => found(number, None),
-            Ok(EntryValue::Inline(value)) => found(number, Some(value)),
-            Ok(EntryValue::Overflow(reference)) => {
-                assembled.clear();
-                read_overflow(reader, tree, reference, &mut assembled)?;
-                found(number, Some(&assembled));
-            }
-        }
-        leaf = Some(page);
-    }
-    Ok(())
-}
-
 /// Estimates the number of rows in a tree, assuming that all pages have as many entries as the pages on the path to its
 /// middle. The last page of a level may be almost empty, so it is sampled only if the level has no other page.
 pub fn estimate_rows<R: PageReader>(reader: &R, tree: TreeId) -> Result<f64, R::Error> {

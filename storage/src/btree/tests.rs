@@ -132,8 +132,20 @@ proptest! {
             }
         }
         let mut found = Vec::new();
-        let keys: std::collections::BTreeSet<&[u8]> = batches.iter().flat_map(BTreeMap::keys).map(Vec::as_slice).collect();
-        get_many(&pages, tree, keys.iter().copied(), |_, value| found.push(value.map(<[u8]>::to_vec))).expect("readable");
+        let keys: Vec<&[u8]> = batches.iter().flat_map(BTreeMap::keys).map(Vec::as_slice).collect();
+        let assemble = |value: crate::page::EntryValue<'_>| {
+            let mut bytes = Vec::new();
+            match value {
+                crate::page::EntryValue::Inline(value) => bytes.extend_from_slice(value),
+                crate::page::EntryValue::Overflow(long) => read_overflow(&pages, tree, long, &mut bytes).expect("readable"),
+            }
+            bytes
+        };
+        seek_many(&pages, tree, &keys, &mut |_, value| {
+            found.push(value.map(assemble));
+            std::ops::ControlFlow::Continue(())
+        })
+        .expect("readable");
         let expected: Vec<_> = keys.iter().map(|&key| model.get(key).cloned()).collect();
         prop_assert_eq!(found, expected);
     }

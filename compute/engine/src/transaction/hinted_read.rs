@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_base::store::LeafHint;
-use alluvium_storage::btree::PageReader;
-use alluvium_storage::page::{EntryValue, Page};
+use alluvium_storage::btree::{PageReader, encloses};
+use alluvium_storage::page::EntryValue;
 use alluvium_storage::{Lsn, TreeId};
 
 use super::read::get_at;
@@ -57,11 +57,4 @@ fn find_leaf<'r, R: PageReader>(reader: &'r R, key: &[u8], hint: &mut LeafHint) 
     }
     hint.pages[0] = Some(number);
     Some(page)
-}
-
-/// Whether a key lies between the first and the last key of a page.
-fn encloses(page: &Page, key: &[u8]) -> bool {
-    let first = page.first_key_slot();
-    let count = page.slot_count();
-    first < count && page.compare_key(count - 1, key).is_ge() && page.compare_key(first, key).is_le()
 }

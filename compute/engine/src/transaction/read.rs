@@ -1,12 +1,13 @@
 //! Point reads and estimates of committed rows at a snapshot.
 
 use std::hash::BuildHasher;
-use std::ops::Bound;
+use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_base::store::{KeyRange, Leaf, LeafSample};
 use alluvium_storage::btree;
+use alluvium_storage::page::EntryValue;
 use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
 use foldhash::quality::FixedState;
@@ -24,6 +25,26 @@ pub(crate) fn get_at(cache: &Arc<PageCache>, tree: TreeId, key: &[u8], at: Lsn) 
     }
     let outcome = get(&SnapshotReader::new(cache.clone(), at), tree, key);
     existing(cache, tree, at, outcome).map(Option::flatten)
+}
+
+/// Calls `found` with the position and the value of each key, until it returns false or a page is not in memory. Keys whose values
+/// are out of line are left out. `found` must not block.
+pub(super) fn seek_in_memory(
+    cache: &PageCache,
+    tree: TreeId,
+    at: Lsn,
+    keys: &[&[u8]],
+    mut found: impl FnMut(usize, Option<&[u8]>) -> bool,
+) {
+    // After an error the remaining keys are read one by one. That read fetches a missing page, and reports a damaged one.
+    _ = btree::seek_many(&GuardedReader::new(cache, at), tree, keys, &mut |position, value| {
+        let goes_on = match value {
+            None => found(position, None),
+            Some(EntryValue::Inline(value)) => found(position, Some(value)),
+            Some(EntryValue::Overflow(_)) => true,
+        };
+        if goes_on { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    });
 }
 
 /// Roughly how many rows a tree has at an LSN. `None`: it did not exist then.

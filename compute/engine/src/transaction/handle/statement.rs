@@ -6,9 +6,9 @@ use std::sync::atomic::Ordering;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{
-    Cursor, CursorMark, Direction, KeyBatch, KeyRange, Leaf, LeafHint, LeafSample, LockedRow, PageProblem, PeekVisitor,
-    RangeBatch, RowLockMode, SavepointId, StatementId, StatementLocks, StatementMode, StatementOutcome, StatementPages,
-    StatementReads, StatementWrites, Statements, WaitPolicy,
+    Cursor, CursorMark, Direction, KeyBatch, KeyRange, Leaf, LeafHint, LeafSample, LockedRow, Lookups, PageProblem,
+    PeekVisitor, RangeBatch, RowLockMode, SavepointId, StatementId, StatementLocks, StatementMode, StatementOutcome,
+    StatementPages, StatementReads, StatementWrites, Statements, WaitPolicy,
 };
 use alluvium_storage::btree::Depth;
 use alluvium_storage::{Lsn, TreeId};
@@ -274,6 +274,40 @@ impl StatementReads for EngineTransaction {
             Source::Known(value) => Ok(value.inspect(|value| out.extend_from_slice(value)).is_some()),
             Source::Pages(at) => get_near(&self.engine.cache, tree, at, key, hint, out),
         }
+    }
+
+    fn seek_many(&self, id: StatementId, tree: TreeId, lookups: &mut Lookups) -> Result<()> {
+        if tree.is_temporary() {
+            return Ok(());
+        }
+        self.settle()?;
+        let (keys, answers) = lookups.split();
+        // The keys that the transaction has not written, and their positions among all keys.
+        let mut unwritten = Vec::with_capacity(keys.len());
+        let mut positions = Vec::with_capacity(keys.len());
+        let state = self.shared.state.lock();
+        let at = self.base_of(&state, id, tree)?;
+        let has_written = state.overlay.has_written_to(tree);
+        for (position, key) in keys.enumerate() {
+            self.note_read(&state, id, tree, Span::Key(key))?;
+            if has_written && let Some(write) = state.overlay.visible(id, tree, key)? {
+                if !answers.set(position, write.value().map(|value| &**value)) {
+                    break;
+                }
+            } else if at.is_none() {
+                answers.set(position, None);
+            } else {
+                unwritten.push(key);
+                positions.push(position);
+            }
+        }
+        drop(state);
+        if let Some(at) = at {
+            read::seek_in_memory(&self.engine.cache, tree, at, &unwritten, |number, value| {
+                answers.set(positions[number], value)
+            });
+        }
+        Ok(())
     }
 
     fn scan(&self, id: StatementId, tree: TreeId, range: KeyRange, direction: Direction) -> Result<Box<dyn Cursor>> {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use crate::error::Result;
 use crate::store::range_batch::RangeByRange;
-use crate::store::{Cursor, Direction, KeyRange, RangeBatch, Statement, StatementId};
+use crate::store::{Cursor, Direction, KeyRange, Lookups, RangeBatch, Statement, StatementId};
 
 /// The reads of a statement. The engine implements this trait, and other code calls it through [`Statement`].
 #[allow(missing_docs)]
@@ -21,6 +21,7 @@ pub trait StatementReads {
         hint: &mut LeafHint,
         out: &mut Vec<u8>,
     ) -> Result<bool>;
+    fn seek_many(&self, id: StatementId, tree: TreeId, lookups: &mut Lookups) -> Result<()>;
     fn scan(&self, id: StatementId, tree: TreeId, range: KeyRange, direction: Direction) -> Result<Box<dyn Cursor>>;
     /// Opens one cursor over a batch of ranges. Returns `None` if the ranges must be read one by one.
     fn scan_ranges(&self, id: StatementId, tree: TreeId, ranges: &Arc<RangeBatch>) -> Result<Option<Box<dyn Cursor>>>;
@@ -40,6 +41,15 @@ impl Statement {
     #[inline]
     pub fn get_near(&self, tree: TreeId, key: &[u8], hint: &mut LeafHint, out: &mut Vec<u8>) -> Result<bool> {
         self.transaction.get_near(self.id, tree, key, hint, out)
+    }
+
+    /// Looks up many keys together, which costs less than one by one. Each answer is that of [`Statement::get`].
+    ///
+    /// No page is fetched. The answers stay [unknown](crate::store::Answer::Unknown) from about the first key on whose pages are not in
+    /// memory, or whose value exceeds the limit of `lookups`. So do those for values in overflow pages, and for temporary trees.
+    /// Under SERIALIZABLE, all keys count as read.
+    pub fn seek_many(&self, tree: TreeId, lookups: &mut Lookups) -> Result<()> {
+        self.transaction.seek_many(self.id, tree, lookups)
     }
 
     /// Rows of a range, in key order. A tree that did not exist at the snapshot reads as empty

@@ -1,5 +1,6 @@
 //! Index nested-loop joins: an index lookup for each left row.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
@@ -9,9 +10,13 @@ use alluvium_types::{Datum, Row};
 use crate::Context;
 use crate::operators::scans::index_only_scan::EntryOutput;
 use crate::operators::scans::index_scan::{Search, Searched};
+use crate::operators::scans::row_lookups::BatchPace;
 use crate::operators::scans::scan::RowOutput;
 use crate::operators::{Factory, Need, Node, Operator};
 use crate::read_ahead::{FIRST_ROWS_IF_LIMITED, LookAheadBuffer};
+
+/// The maximum number of left rows whose keys are looked up together.
+const MAX_SOUGHT_ROWS: usize = 64;
 
 /// The compiled join. The filter of `output` reads the left row followed by the table's columns.
 pub(crate) struct IndexJoinCode {
@@ -31,6 +36,9 @@ struct IndexJoin {
     code: Arc<IndexJoinCode>,
     left: Box<dyn Operator>,
     ahead: LookAheadBuffer,
+    pace: BatchPace,
+    /// The keys of the first rows in `ahead`, which have been looked up. A key is `None` if no row can have it.
+    keys: VecDeque<Option<Vec<u8>>>,
     row: Row,
     /// The left row has a search under way.
     searching: bool,
@@ -45,6 +53,8 @@ impl Factory for IndexJoinCode {
             ahead: LookAheadBuffer::new(self.is_limited),
             code: self,
             left,
+            pace: BatchPace::default(),
+            keys: VecDeque::new(),
             row: Row::new(),
             searching: false,
             matched: false,
@@ -59,7 +69,7 @@ impl Operator for IndexJoin {
     }
 
     fn next_for(&mut self, need: Need<'_>, cx: &Context, out: &mut Row) -> Result<bool> {
-        let IndexJoinCode { kind, output, searched, entries, may_read_ahead, .. } = &*self.code;
+        let IndexJoinCode { kind, output, searched, entries, may_read_ahead, is_limited, .. } = &*self.code;
         loop {
             if !self.searching {
                 let mut left = |row: &mut Row| self.left.next(cx, row);
@@ -67,14 +77,31 @@ impl Operator for IndexJoin {
                     let stops = matches!(kind, JoinKind::Semi | JoinKind::Anti);
                     searched.load(output, rows, if stops { FIRST_ROWS_IF_LIMITED as usize } else { usize::MAX }, cx)
                 };
-                let has_row = match *may_read_ahead && cx.allows_read_ahead {
+                let reads_ahead = *may_read_ahead && cx.allows_read_ahead;
+                // Below a LIMIT, a further left row may cost more than all lookups.
+                if reads_ahead
+                    && !is_limited
+                    && searched.point
+                    && searched.range.is_single()
+                    && let Some(count) = self.pace.advance(self.ahead.has_rows(), false, cx)
+                {
+                    assert!(self.keys.is_empty(), "{} keys have no left row", self.keys.len());
+                    let rows = self.ahead.peek(count.min(MAX_SOUGHT_ROWS), cx, &mut left);
+                    // The error of a key is raised when its row is reached.
+                    self.keys.extend(rows.iter().map_while(|row| searched.prefix(row, cx).ok()));
+                    searched.seek_points(&output.access, &mut self.search, &mut self.keys.iter().flatten(), cx)?;
+                }
+                let has_row = match reads_ahead {
                     true => self.ahead.next(cx, &mut self.row, left, load)?,
                     false => left(&mut self.row)?,
                 };
                 if !has_row {
                     return Ok(false);
                 }
-                searched.restart(&mut self.search, &output.access, &self.row, cx)?;
+                match self.keys.pop_front() {
+                    Some(key) => searched.restart_at(&mut self.search, key, cx),
+                    None => searched.restart(&mut self.search, &output.access, &self.row, cx)?,
+                }
                 self.searching = true;
                 self.matched = false;
                 cx.counters.lookups.update(|count| count + 1);

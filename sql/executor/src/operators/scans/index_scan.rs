@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_base::store::{Direction, KeyBatch, KeyRange};
+use alluvium_base::store::{Answer, Direction, KeyBatch, KeyRange};
 use alluvium_base::usage::{AccessPath, Counter};
 use alluvium_catalog::access_method::KeyColumn;
 use alluvium_planner::plan::{IndexRange, KeyMatch};
@@ -14,7 +14,7 @@ use alluvium_types::{Datum, Place, Row, SearchEnd, place};
 use super::key_prefixes::KeyPrefixes;
 use super::leaf_scan::{Counting, LeafScan};
 use super::range_ends::{Ends, SearchKey};
-use super::row_lookups::{Finder, LookupBatch};
+use super::row_lookups::{BatchPace, Finder, LookupBatch};
 use super::scan::RowOutput;
 use crate::Context;
 use crate::operators::{Factory, Need, Operator};
@@ -83,6 +83,7 @@ struct LaterRanges {
     window: Window,
     /// Prefixes that have been taken for read-ahead.
     ahead: VecDeque<Vec<u8>>,
+    pace: BatchPace,
     /// A range has been opened. Each further one counts as a scan of its own.
     has_begun: bool,
 }
@@ -152,7 +153,7 @@ impl Searched {
 
     /// Encodes the key prefix of a single-range index search. Returns `None` if nothing can match.
     #[inline]
-    pub(super) fn prefix(&self, row: &[Datum], cx: &Context) -> Result<Option<Vec<u8>>> {
+    pub(crate) fn prefix(&self, row: &[Datum], cx: &Context) -> Result<Option<Vec<u8>>> {
         let mut key = Vec::with_capacity(32);
         Ok(self.put_leading(0..self.range.leading.len(), 0, row, cx, &mut key)?.then_some(key))
     }
@@ -269,6 +270,7 @@ impl Searched {
                 ends,
                 window,
                 ahead: VecDeque::new(),
+                pace: BatchPace::default(),
                 has_begun: false,
             });
             search.current = Reading::Ended;
@@ -287,6 +289,56 @@ impl Searched {
                 None => Reading::Ended,
             },
         };
+        Ok(())
+    }
+
+    /// Restarts the search for a single key, which [`Searched::prefix`] has encoded.
+    #[inline]
+    pub(crate) fn restart_at(&self, search: &mut Search, key: Option<Vec<u8>>, cx: &Context) {
+        assert!(self.point && search.later.is_none(), "the search is not for a single key");
+        cx.tally.count(self.path, Counter::Scans);
+        search.current = key.map_or(Reading::Ended, Reading::Point);
+    }
+
+    /// Looks up the keys that a search for points will be given next, and the rows of the entries that it finds.
+    pub(crate) fn seek_points(
+        &self,
+        access: &TableAccess,
+        search: &mut Search,
+        keys: &mut dyn Iterator<Item = &Vec<u8>>,
+        cx: &Context,
+    ) -> Result<()> {
+        let Search { rows, entries, is_skipping, .. } = search;
+        let stored = keys.map(|key| stored_key(key));
+        let Some(index) = &self.index else {
+            return cx.tally.in_table(self.path, || rows.seek_ahead(access.tree(), stored, cx).map(drop));
+        };
+        let entries = cx.tally.in_index(self.path, || entries.seek_ahead(index.tree(), stored, cx))?;
+        if self.entries_only || *is_skipping {
+            return Ok(());
+        }
+        // A damaged entry is reported when the search reaches it.
+        let row_keys = entries.pending().filter_map(|(key, answer)| match answer {
+            Answer::Value(value) => index.row_key(key, value).ok(),
+            Answer::Absent | Answer::Unknown => None,
+        });
+        cx.tally.in_table(self.path, || rows.seek_ahead(access.tree(), row_keys, cx).map(drop))
+    }
+
+    /// To be called before each key of a list: looks up the coming keys together, when a batch is due.
+    fn seek_listed(&self, access: &Arc<TableAccess>, search: &mut Search, cx: &Context) -> Result<()> {
+        let Some(mut later) = search.later.take_if(|later| !later.prefixes.has_probes()) else { return Ok(()) };
+        if let Some(count) = later.pace.advance(!later.ahead.is_empty(), self.is_limited, cx) {
+            // After a miss, the pages of all these keys are loaded at once.
+            let count = count.min(cx.exec().store.batch_pages());
+            while later.ahead.len() < count
+                && let Some(key) = later.prefixes.next(self, access, cx)?
+            {
+                later.ahead.push_back(key);
+            }
+            self.seek_points(access, search, &mut later.ahead.iter(), cx)?;
+        }
+        search.later = Some(later);
         Ok(())
     }
 
@@ -340,6 +392,9 @@ impl Searched {
             each(key, value)
         };
         while !self.next_in_range(output, cx, search, &mut each)? {
+            if self.point && search.later.is_some() {
+                self.seek_listed(&output.access, search, cx)?;
+            }
             let Some(later) = &mut search.later else { return Ok(false) };
             match self.open_next(output, later, cx)? {
                 Some(next) => search.current = next,
@@ -385,7 +440,7 @@ impl Searched {
     }
 
     fn open_next(&self, output: &RowOutput, later: &mut LaterRanges, cx: &Context) -> Result<Option<Reading>> {
-        let LaterRanges { prefixes, ends, window, ahead, has_begun } = later;
+        let LaterRanges { prefixes, ends, window, ahead, has_begun, .. } = later;
         let loaded = window.advance(&*cx.exec().store);
         while ahead.len() < loaded.unwrap_or(0).max(1)
             && let Some(prefix) = prefixes.next(self, &output.access, cx)?
@@ -458,7 +513,7 @@ impl Searched {
                 loop {
                     cx.poll()?;
                     if reads_rows {
-                        range.read_ahead(index, output, self.is_limited, rows, cx)?;
+                        range.read_ahead(index, output, self.is_limited, cx)?;
                     }
                     let (key, value) = match (range.batch.pop(), &mut range.cursor) {
                         (Some(taken), _) => taken,
@@ -490,14 +545,7 @@ impl Searched {
 impl EntryRange {
     /// To be called before each row: loads the pages of the coming rows after a miss, and otherwise reads a batch when one is due.
     #[inline]
-    fn read_ahead(
-        &mut self,
-        index: &IndexAccess,
-        output: &RowOutput,
-        is_limited: bool,
-        finder: &mut Finder,
-        cx: &Context,
-    ) -> Result<()> {
+    fn read_ahead(&mut self, index: &IndexAccess, output: &RowOutput, is_limited: bool, cx: &Context) -> Result<()> {
         if !self.window.is_due() {
             return Ok(());
         }
@@ -507,14 +555,14 @@ impl EntryRange {
         let (Some(cursor), Some(rows)) = (&mut self.cursor, self.batch.advance(is_limited, cx)) else { return Ok(()) };
         let has_more = self.batch.take_keys(rows, cx, |keys| {
             let Some((key, value)) = next_entry(cursor, index, &output.access, cx)? else { return Ok(false) };
-            keys.extend_from_slice(index.row_key(key, value)?);
+            keys.push(index.row_key(key, value)?);
             Ok(true)
         })?;
         if !has_more {
             self.cursor = None;
         }
         let path = index_path(output.access.table(), Some(index.index()));
-        cx.tally.in_table(path, || self.batch.read_rows(output.access.tree(), finder, cx))
+        cx.tally.in_table(path, || self.batch.read_rows(output.access.tree(), cx))
     }
 
     #[cold]
@@ -522,7 +570,7 @@ impl EntryRange {
         let tree = output.access.tree();
         let mut keys = KeyBatch::default();
         let path = index_path(output.access.table(), Some(index.index()));
-        self.batch.pending_keys().take(rows).for_each(|key| keys.push(tree, key));
+        self.batch.pending().take(rows).for_each(|(key, _)| keys.push(tree, key));
         if let Some(cursor) = &self.cursor
             && keys.len() < rows
         {

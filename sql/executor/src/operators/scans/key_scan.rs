@@ -11,7 +11,7 @@ use alluvium_types::{Row, tid_of_row};
 use bytes::Bytes;
 
 use super::leaf_scan::{Counting, LeafScan};
-use super::row_lookups::Finder;
+use super::row_lookups::{BatchPace, Finder};
 use super::row_search::{RowSearchCode, keys_of_tids, sorted_tids};
 use super::scan::RowOutput;
 use crate::Context;
@@ -59,6 +59,7 @@ struct KeyScan {
     search: Option<Search>,
     window: Window,
     rows: Finder,
+    pace: BatchPace,
     /// Keys that have been taken from the search, and whose rows have been loaded.
     ahead: VecDeque<Vec<u8>>,
 }
@@ -70,6 +71,7 @@ impl Factory for KeyScanCode {
             code: self,
             search: None,
             rows: Finder::default(),
+            pace: BatchPace::default(),
             ahead: VecDeque::new(),
         })
     }
@@ -97,15 +99,23 @@ impl Operator for KeyScan {
                 }
             }
             Search::Index(keys, tids) => loop {
-                if let Some(rows) = self.window.advance(&*cx.exec().store) {
+                let loaded = self.window.advance(&*cx.exec().store);
+                let sought = self.pace.advance(!self.ahead.is_empty(), self.code.is_limited, cx);
+                if let Some(rows) = loaded.or(sought.map(|rows| rows.min(cx.exec().store.batch_pages()))) {
                     while self.ahead.len() < rows
                         && let Some(key) = keys.next_key(cx.statement())?
                     {
                         self.ahead.push_back(key.to_vec());
                     }
+                }
+                if loaded.is_some() {
                     let mut batch = KeyBatch::default();
                     self.ahead.iter().for_each(|key| batch.push(output.access.tree(), key));
                     self.window.cover(output.load_rows(&batch, cx)?);
+                } else if sought.is_some() {
+                    cx.tally.in_table(output.path(), || {
+                        self.rows.seek_ahead(output.access.tree(), self.ahead.iter(), cx).map(drop)
+                    })?;
                 }
                 let taken = self.ahead.pop_front();
                 let key = if taken.is_some() { taken.as_deref() } else { keys.next_key(cx.statement())? };

@@ -8,7 +8,7 @@ pub(crate) mod key_scan;
 mod leaf_scan;
 pub(crate) mod nearest_scan;
 pub(crate) mod range_ends;
-mod row_lookups;
+pub(crate) mod row_lookups;
 pub(crate) mod row_search;
 pub(crate) mod scan;
 pub(crate) mod values;

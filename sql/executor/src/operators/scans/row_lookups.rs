@@ -1,13 +1,11 @@
-//! Lookups of the rows that an index names. Each begins at the leaf of the last one.
+//! Lookups of rows and index entries by their keys. A single lookup begins at the leaf of the last one.
 //!
-//! A long range takes its entries in batches, reads their rows in the order of the table, and returns them in that of the index.
+//! A long series of lookups takes its keys in batches, which the store [looks up together](alluvium_base::store::Statement::seek_many).
 //! Batches are for pages in memory. After a miss, [read-ahead](crate::read_ahead) takes over until it finds none missing.
 //! They use only spare operator memory, and are not taken under SERIALIZABLE.
 
-use std::ops::Range;
-
 use alluvium_base::error::Result;
-use alluvium_base::store::{IsolationLevel, LeafHint};
+use alluvium_base::store::{Answer, IsolationLevel, LeafHint, Lookups};
 use alluvium_storage::TreeId;
 
 use crate::Context;
@@ -26,34 +24,71 @@ const ROWS_PER_ROW_AHEAD: usize = 4;
 pub(super) struct Finder {
     hint: LeafHint,
     value: Vec<u8>,
+    /// The keys that are expected next, with their answers.
+    expected: Option<Box<LookupBatch>>,
 }
 
 impl Finder {
     /// The value of a stored key.
     #[inline]
     pub(super) fn find(&mut self, tree: TreeId, key: &[u8], cx: &Context) -> Result<Option<&[u8]>> {
+        match self.expected.as_mut().map_or(Answer::Unknown, |expected| expected.pop_if_next(key)) {
+            Answer::Value(value) => return Ok(Some(value)),
+            Answer::Absent => return Ok(None),
+            Answer::Unknown => {}
+        }
         self.value.clear();
         let is_found = cx.statement().get_near(tree, key, &mut self.hint, &mut self.value)?;
         Ok(is_found.then_some(&self.value[..]))
     }
+
+    /// Looks up stored keys together, which [`Finder::find`] will be asked for in this order. It remains correct for any other key.
+    pub(super) fn seek_ahead(
+        &mut self,
+        tree: TreeId,
+        mut keys: impl Iterator<Item: AsRef<[u8]>>,
+        cx: &Context,
+    ) -> Result<&LookupBatch> {
+        let batch = self.expected.get_or_insert_default();
+        batch
+            .take_keys(MAX_BATCH_ROWS, cx, |lookups| Ok(keys.next().map(|key| lookups.push(key.as_ref())).is_some()))?;
+        batch.read_rows(tree, cx)?;
+        Ok(batch)
+    }
 }
 
-/// The positions of one row's data in the buffers of a `LookupBatch`.
-struct Slot {
-    key: Range<usize>,
-    value: Option<Range<usize>>,
+/// Decides the sizes of the batches of a series of lookups.
+#[derive(Default)]
+pub(crate) struct BatchPace {
+    /// The lookups since memory was last short.
+    requested: usize,
 }
 
-/// A batch of table rows fetched ahead of time for the entries of one index range.
+impl BatchPace {
+    /// Counts a lookup, and returns the size of the batch to take now. `has_pending` says that keys which were taken earlier
+    /// remain, and `is_limited` that the consumer may stop early.
+    #[inline]
+    pub(crate) fn advance(&mut self, has_pending: bool, is_limited: bool, cx: &Context) -> Option<usize> {
+        self.requested += 1;
+        let rows = batch_rows(self.requested, is_limited).filter(|_| !has_pending)?;
+        let memory = &cx.exec().operator_memory;
+        if memory.taken_bytes() >= memory.spill_threshold_bytes() {
+            self.requested = 0;
+            return None;
+        }
+        // Any plan may stop early, as that of a cursor does. A change to a row that it never returned would refuse the commit.
+        let is_recorded = cx.statement().options().isolation == IsolationLevel::Serializable;
+        (!is_recorded).then_some(rows)
+    }
+}
+
+/// A batch of keys whose rows are read ahead of time.
 #[derive(Default)]
 pub(super) struct LookupBatch {
-    keys: Vec<u8>,
-    values: Vec<u8>,
-    slots: Vec<Slot>,
-    /// The position of the next slot to return.
+    lookups: Lookups,
+    /// The position of the next key to return.
     next: usize,
-    /// The rows of the range that have been asked for since memory was last short.
-    requested: usize,
+    pace: BatchPace,
     /// The capacity of the buffers, from the first batch on.
     memory: Option<Reservation>,
 }
@@ -62,76 +97,60 @@ impl LookupBatch {
     /// To be called before each row that read-ahead does not cover. Returns the size of the batch to take now. `is_limited`: the consumer may stop early.
     #[inline]
     pub(super) fn advance(&mut self, is_limited: bool, cx: &Context) -> Option<usize> {
-        self.requested += 1;
-        let rows = batch_rows(self.requested, is_limited).filter(|_| self.next == self.slots.len())?;
-        let memory = &cx.exec().operator_memory;
-        if memory.taken_bytes() >= memory.spill_threshold_bytes() {
+        let rows = self.pace.advance(self.next < self.lookups.count(), is_limited, cx);
+        if self.pace.requested == 0 {
+            // Memory is short, and all keys have been returned.
             *self = Self::default();
-            return None;
         }
-        // Any plan may stop early, as that of a cursor does. A change to a row that it never returned would refuse the commit.
-        let is_recorded = cx.statement().options().isolation == IsolationLevel::Serializable;
-        (!is_recorded).then_some(rows)
+        rows
     }
 
-    /// Collects the keys of at most `rows` rows. `next_key` appends one key. Both `next_key` and this function return
-    /// false at the end of the range.
+    /// Collects the keys of at most `rows` rows. `next_key` adds one key. Both `next_key` and this function return
+    /// false after the last key.
     pub(super) fn take_keys(
         &mut self,
         rows: usize,
         cx: &Context,
-        mut next_key: impl FnMut(&mut Vec<u8>) -> Result<bool>,
+        mut next_key: impl FnMut(&mut Lookups) -> Result<bool>,
     ) -> Result<bool> {
-        self.keys.clear();
-        self.values.clear();
-        self.slots.clear();
+        self.lookups.reset(cx.exec().work_mem_bytes.min(MAX_BATCH_BYTES));
         self.next = 0;
-        while self.slots.len() < rows && !self.is_full(cx.exec().work_mem_bytes) {
-            let start = self.keys.len();
-            if !next_key(&mut self.keys)? {
+        while self.lookups.count() < rows && !self.lookups.is_full() {
+            if !next_key(&mut self.lookups)? {
                 return Ok(false);
             }
-            self.slots.push(Slot { key: start..self.keys.len(), value: None });
         }
         Ok(true)
     }
 
-    /// Reads the rows of the keys in key order, until the batch is full or a page is missed.
-    pub(super) fn read_rows(&mut self, tree: TreeId, finder: &mut Finder, cx: &Context) -> Result<()> {
-        let mut order: Vec<_> = self.slots.iter().map(|slot| &self.keys[slot.key.clone()]).zip(0_usize..).collect();
-        order.sort_unstable_by_key(|(key, _)| *key);
-        let waits = cx.exec().store.page_reads().waits();
-        for (key, at) in order {
-            if self.is_full(cx.exec().work_mem_bytes) || cx.exec().store.page_reads().waits() != waits {
-                break;
-            }
-            let start = self.values.len();
-            if cx.statement().get_near(tree, key, &mut finder.hint, &mut self.values)? {
-                self.slots[at].value = Some(start..self.values.len());
-            }
-        }
+    /// Reads the rows of the keys, until the batch is full or a page is not in memory.
+    pub(super) fn read_rows(&mut self, tree: TreeId, cx: &Context) -> Result<()> {
+        cx.statement().seek_many(tree, &mut self.lookups)?;
         let memory = self.memory.get_or_insert_with(|| Reservation::new(&cx.exec().operator_memory, MAX_BATCH_BYTES));
         memory.reuse();
-        memory.grow(self.keys.capacity() + self.values.capacity() + self.slots.capacity() * size_of::<Slot>());
+        memory.grow(self.lookups.allocated_bytes());
         Ok(())
     }
 
-    fn is_full(&self, work_mem_bytes: usize) -> bool {
-        self.keys.len() + self.values.len() >= work_mem_bytes.min(MAX_BATCH_BYTES)
+    /// The keys that have not been returned, with their answers.
+    pub(super) fn pending(&self) -> impl Iterator<Item = (&[u8], Answer<&[u8]>)> {
+        (self.next..).map_while(|position| self.lookups.get(position))
     }
 
-    /// The keys that have not been returned.
-    pub(super) fn pending_keys(&self) -> impl Iterator<Item = &[u8]> {
-        self.slots[self.next..].iter().map(|slot| &self.keys[slot.key.clone()])
-    }
-
-    /// The next key in the order of the index, with its row if that has been read.
+    /// The next key, with its row if that has been found.
     #[inline]
     pub(super) fn pop(&mut self) -> Option<(&[u8], Option<&[u8]>)> {
-        let Slot { key, value } = self.slots.get(self.next)?;
+        let (key, answer) = self.lookups.get(self.next)?;
         self.next += 1;
-        let values = &self.values;
-        Some((&self.keys[key.clone()], value.clone().map(|value| &values[value])))
+        Some((key, if let Answer::Value(value) = answer { Some(value) } else { None }))
+    }
+
+    /// Takes the answer for `key`, if that is the next key.
+    #[inline]
+    fn pop_if_next(&mut self, key: &[u8]) -> Answer<&[u8]> {
+        let next = self.lookups.get(self.next).filter(|(next, _)| *next == key);
+        self.next += usize::from(next.is_some());
+        next.map_or(Answer::Unknown, |(_, answer)| answer)
     }
 }
 
@@ -149,9 +168,5 @@ mod tests {
     fn batches_start_small_and_are_bounded() {
         assert_eq!([15, 16, 5000].map(|rows| batch_rows(rows, false)), [None, Some(16), Some(1024)]);
         assert_eq!([63, 64, 5000].map(|rows| batch_rows(rows, true)), [None, Some(16), Some(1024)]);
-        let mut batch = LookupBatch { values: vec![0; MAX_BATCH_BYTES - 1], ..LookupBatch::default() };
-        assert!(batch.is_full(64 << 10) && !batch.is_full(usize::MAX));
-        batch.keys.push(0);
-        assert!(batch.is_full(usize::MAX));
     }
 }
