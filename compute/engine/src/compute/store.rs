@@ -76,7 +76,7 @@ impl ImmediateRows for Compute {
             return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, "cannot write during recovery"));
         }
         alluvium_storage::btree::check_limits(key, Some(&value)).map_err(crate::cache::tree_error)?;
-        let writes = TreeWrites::from([(Box::from(key), Write::Put(value))]);
+        let writes = TreeWrites::from_iter([(key, Write::Put(value))]);
         let trees = vec![CommitTree::new(Writes::of_memory(tree, writes))];
         let commit = Commit { trees, ..Commit::default() };
         let lsn = self.engine.sequencer.commit(&commit)?.ok_or(crate::cache::CacheError::NoRoom)?;

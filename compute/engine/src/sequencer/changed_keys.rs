@@ -119,7 +119,7 @@ impl ChangedKeys {
             let commits = changes.commits.range(first..).take_while(|(lsn, ..)| *lsn <= until);
             commits.map(|(_, writes, _)| writes.clone()).collect()
         };
-        writes.iter().flat_map(|writes| writes.keys()).for_each(|key| found(key));
+        writes.iter().flat_map(|writes| writes.keys()).for_each(found);
         true
     }
 
@@ -139,7 +139,7 @@ mod tests {
     const TREE: TreeId = TreeId(alluvium_storage::PageNo(7));
 
     fn commit(keys: &[&[u8]], value_bytes: usize) -> Commit {
-        let write = |key: &&[u8]| (Box::from(*key), Write::Put(vec![0; value_bytes].into()));
+        let write = |key: &&[u8]| (key.to_vec(), Write::Put(vec![0; value_bytes].into()));
         let writes = Writes::of_memory(TREE, keys.iter().map(write).collect());
         Commit { trees: vec![CommitTree::new(writes)], ..Commit::default() }
     }

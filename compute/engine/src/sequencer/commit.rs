@@ -46,16 +46,19 @@ const WRITE_BYTES: usize = 32;
 
 impl CommitTree {
     pub(crate) fn new(writes: Writes) -> Self {
-        let each = writes.in_memory().into_iter().flatten();
+        let each = writes.in_memory().into_iter().flat_map(TreeWrites::iter);
         let bytes = each.map(|(key, write)| key.len() + write.bytes() + WRITE_BYTES).sum();
         Self { tree: writes.tree(), writes, bytes }
     }
 
-    /// Returns the keys and values of the writes. All writes must be in memory, which holds for writes that are applied
-    /// one by one.
-    pub(super) fn pairs(&self) -> impl ExactSizeIterator<Item = (&[u8], Option<&[u8]>)> + Clone {
-        let writes = self.writes.in_memory().expect("writes on disk go the way of large commits");
-        writes.iter().map(|(key, write)| (&**key, write.value().map(|value| &**value)))
+    /// Returns the writes, which must all be in memory. That holds for writes that are applied one by one.
+    pub(super) fn in_memory(&self) -> &TreeWrites {
+        self.writes.in_memory().expect("writes on disk go the way of large commits")
+    }
+
+    /// Returns the keys and values of the writes, which must all be in memory.
+    pub(super) fn pairs(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> + Clone {
+        self.in_memory().iter().map(|(key, write)| (key, write.value().map(|value| &**value)))
     }
 
     fn keys(&self) -> impl Iterator<Item = &[u8]> {
@@ -186,7 +189,7 @@ impl Sequencer {
     ) -> Result<()> {
         let mut is_loaded = false;
         for (number, tree) in commit.trees.iter().enumerate() {
-            let count = tree.pairs().len();
+            let count = tree.in_memory().len();
             let keys = staged.next_keys(count);
             let (location, at) = match self.locate_in_memory(tree.tree, keys) {
                 Ok(found) if !pins_all => found,
@@ -296,7 +299,7 @@ impl Sequencer {
         self.changed_keys.note(commit, lsn);
         self.serializable.committed(commit.validation, commit.dropped.iter().chain(&commit.retired), lsn);
         if let Some(catalog) = commit.trees.iter().find(|tree| tree.tree == self.catalog_tree) {
-            let keys = |writes: &TreeWrites| writes.keys().map(|key| Bytes::copy_from_slice(key)).collect();
+            let keys = |writes: &TreeWrites| writes.keys().map(Bytes::copy_from_slice).collect();
             let listed = || commit.catalog_keys.as_ref().map(CatalogKeys::to_vec);
             inner.catalog_history.record(lsn, catalog.writes.in_memory().map(keys).or_else(listed));
             if !commit.keeps_schema {

@@ -46,7 +46,12 @@ struct Part {
 impl<'c> Staged<'c> {
     /// Lists the writes of a commit. Each of its trees must then be [added](Staged::add_tree), in order.
     pub(super) fn new(commit: &'c Commit) -> Self {
-        let mut staged = Self { keys: SmallVec::new(), values: SmallVec::new(), parts: SmallVec::new() };
+        let count = commit.trees.iter().map(|tree| tree.in_memory().len()).sum();
+        let mut staged = Self {
+            keys: SmallVec::with_capacity(count),
+            values: SmallVec::with_capacity(count),
+            parts: SmallVec::new(),
+        };
         for tree in &commit.trees {
             staged.keys.extend(tree.pairs().map(|(key, _)| key));
             staged.values.extend(tree.pairs().map(|(_, value)| value));
@@ -213,7 +218,7 @@ mod tests {
 
     fn commit_of(tree: TreeId, rows: &Rows) -> Commit {
         let write = |bytes: Option<usize>| bytes.map_or(Write::Delete, |bytes| Write::Put(vec![7; bytes].into()));
-        let writes = rows.iter().map(|(key, bytes)| (Box::from(&key.to_be_bytes()[..]), write(*bytes))).collect();
+        let writes = rows.iter().map(|(key, bytes)| (key.to_be_bytes(), write(*bytes))).collect();
         Commit { trees: vec![CommitTree::new(Writes::of_memory(tree, writes))], ..Commit::default() }
     }
 

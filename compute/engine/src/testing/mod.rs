@@ -231,7 +231,7 @@ impl BareCommit {
                 trees.push((tree, TreeWrites::new()));
             }
             let (_, writes) = trees.last_mut().expect("pushed above");
-            writes.insert(key.into(), Write::Put(value));
+            writes.insert(&key, Write::Put(value));
         }
         assert!(trees.is_sorted_by_key(|(tree, _)| *tree), "trees of a commit ascend");
         let trees = trees.into_iter().map(|(tree, writes)| CommitTree::new(Writes::of_memory(tree, writes))).collect();

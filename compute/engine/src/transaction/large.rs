@@ -76,7 +76,7 @@ pub(super) fn is_large(engine: &Engine, commit: &Commit) -> Result<bool> {
     let pages = engine.cache.capacity_pages() as usize;
     let mut bytes = 0;
     let mut out_of_line = 0;
-    for (key, write) in commit.trees.iter().filter_map(|tree| tree.writes.in_memory()).flatten() {
+    for (key, write) in commit.trees.iter().filter_map(|tree| tree.writes.in_memory()).flat_map(TreeWrites::iter) {
         bytes += key.len() + write.bytes();
         if write.bytes() > MAX_INLINE_VALUE_BYTES {
             out_of_line += write.bytes();
@@ -92,7 +92,7 @@ pub(super) fn is_large(engine: &Engine, commit: &Commit) -> Result<bool> {
     let most = pages / 4;
     let mut leaves = 0;
     for tree in &commit.trees {
-        let keys = tree.writes.in_memory().into_iter().flatten().map(|(key, _)| &**key);
+        let keys = tree.writes.in_memory().into_iter().flat_map(TreeWrites::keys);
         leaves += count_leaves(engine, tree.tree, keys, most + 1 - leaves.min(most));
     }
     Ok(leaves > most)
@@ -474,7 +474,7 @@ impl<'a> Work<'a> {
     fn direct_with_upkeep(&self) -> Vec<CommitTree> {
         let pending_frees = self.engine.sequencer.pending_frees_tree;
         let runs = self.sink.runs().iter().map(|run: &PageRun| run.pending_free());
-        let rows = runs.map(|row: PendingFree| (Box::from(&row.key()[..]), Write::Delete));
+        let rows = runs.map(|row: PendingFree| (row.key(), Write::Delete));
         let mut direct = self.direct.clone();
         match direct.iter_mut().find(|(tree, _)| *tree == pending_frees) {
             Some((_, writes)) => writes.extend(rows),

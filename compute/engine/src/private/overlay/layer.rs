@@ -11,7 +11,7 @@ use hashbrown::HashMap;
 use crate::private::runs::{Sequence, SpilledRun};
 use crate::writes::{TreeWrites, Write};
 
-/// The cost of an entry besides its key and value: its part of map nodes, allocation, hash of its row lock.
+/// The cost of an entry besides its key and value: its place in the map, the allocation of its value, the hash of its row lock.
 const ENTRY_OVERHEAD_BYTES: usize = 120;
 
 /// The memory of an entry of a map or of the undo log.
@@ -72,7 +72,7 @@ impl Layer {
     #[inline]
     pub(super) fn insert(&mut self, tree: TreeId, key: &[u8], write: Write) -> usize {
         self.bytes += entry_bytes(key, Some(&write));
-        let before = Arc::make_mut(self.trees.entry(tree).or_default()).insert(key.into(), write);
+        let before = Arc::make_mut(self.trees.entry(tree).or_default()).insert(key, write);
         let replaced = before.map_or(0, |before| entry_bytes(key, Some(&before)));
         self.bytes -= replaced;
         replaced
@@ -93,9 +93,9 @@ impl Layer {
                 continue;
             }
             let target = Arc::make_mut(self.trees.entry(tree).or_default());
-            for (key, write) in Arc::unwrap_or_clone(writes) {
-                let key_bytes = entry_bytes(&key, None);
-                let undo_key = undoable.then(|| key.clone());
+            Arc::unwrap_or_clone(writes).consume(|key, write| {
+                let key_bytes = entry_bytes(key, None);
+                let undo_key = undoable.then(|| Box::from(key));
                 match (target.insert(key, write), undo_key) {
                     (before, Some(key)) => {
                         // A replaced entry's memory passes to the undo log.
@@ -105,7 +105,7 @@ impl Layer {
                     (Some(before), None) => self.bytes -= key_bytes + before.bytes(),
                     (None, None) => {}
                 }
-            }
+            });
         }
         self.undo.append(&mut newer.undo);
         newer.trees
@@ -117,7 +117,7 @@ impl Layer {
             let writes = Arc::make_mut(self.trees.entry(tree).or_default());
             let key_bytes = entry_bytes(&key, None);
             let after = match before {
-                Some(before) => writes.insert(key, before),
+                Some(before) => writes.insert(&key, before),
                 None => {
                     self.bytes -= key_bytes;
                     writes.remove(&key)
@@ -159,7 +159,7 @@ impl Layer {
         let count = trees.iter().map(|(_, writes)| writes.len()).sum();
         let entries = trees.into_iter().flat_map(|(tree, writes)| writes.iter().map(move |entry| (*tree, entry)));
         let entries = entries.filter_map(|(tree, (key, write))| {
-            Some((tree, &**key, earlier.get(&(tree, &**key)).copied().unwrap_or(Some(write))?))
+            Some((tree, key, earlier.get(&(tree, key)).copied().unwrap_or(Some(write))?))
         });
         runs.extend(SpilledRun::write(self.start, count, entries, space)?);
         runs.reverse();

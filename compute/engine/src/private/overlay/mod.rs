@@ -280,8 +280,8 @@ impl Overlay {
 
     /// True when nothing was written to a tree from this key on.
     pub(crate) fn ends_before(&self, tree: TreeId, key: &[u8]) -> bool {
-        let mut last_keys = self.layers.iter().filter_map(|layer| layer.tree(tree)?.last_key_value());
-        last_keys.all(|(last, _)| **last < *key) && self.runs.end_before(tree, key)
+        let mut last_keys = self.layers.iter().filter_map(|layer| layer.tree(tree)?.last_key());
+        last_keys.all(|last| last < key) && self.runs.end_before(tree, key)
     }
 }
 

@@ -201,11 +201,11 @@ impl SessionTrees {
         let tree = self.trees.get_mut(&writes.tree()).expect("a session writes only to its own temporary trees");
         self.memory_bytes -= tree.memory_bytes;
         let memory = Arc::make_mut(&mut tree.memory);
-        for (key, write) in writes.in_memory().expect("other writes are flushed") {
+        for (key, write) in writes.in_memory().expect("other writes are flushed").iter() {
             let replaced = if keeps_deletions || *write != Write::Delete {
                 tree.memory_bytes += entry_bytes(key, Some(write));
                 // A copy, because the value may be a slice of a larger buffer.
-                memory.insert(key.clone(), Write::of_spilled(write.value().map(|value| &value[..])))
+                memory.insert(key, Write::of_spilled(write.value().map(|value| &value[..])))
             } else {
                 memory.remove(key)
             };

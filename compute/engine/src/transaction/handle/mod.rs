@@ -244,20 +244,20 @@ impl EngineTransaction {
                 reclaim.extend(own.runs.split_off(1).into_iter().map(PageRun::pending_free));
             }
             attached.push(own.tree);
-            rows.extend(own.pending_free().map(|row| (Box::from(&row.key()[..]), Write::Delete)));
+            rows.extend(own.pending_free().map(|row| (row.key(), Write::Delete)));
             if own.is_provisional {
                 // The tree is that of an unfinished concurrent build. It is freed unless a later commit adopts it.
                 let row = PendingFree::Dropped { tree: own.tree };
-                rows.insert(Box::from(&row.key()[..]), Write::Put(Bytes::from(row.value())));
+                rows.insert(&row.key(), Write::Put(Bytes::from(row.value())));
             }
         }
         for tree in std::mem::take(&mut state.trees.adopted).into_iter().filter(|tree| !dropped.contains(tree)) {
             attached.push(tree);
-            rows.insert(Box::from(&PendingFree::Dropped { tree }.key()[..]), Write::Delete);
+            rows.insert(&PendingFree::Dropped { tree }.key(), Write::Delete);
         }
         let retired = std::mem::take(&mut state.trees.retired);
         for row in retired.iter().map(|tree| PendingFree::Dropped { tree: *tree }) {
-            rows.insert(Box::from(&row.key()[..]), Write::Put(Bytes::from(row.value())));
+            rows.insert(&row.key(), Write::Put(Bytes::from(row.value())));
         }
         for tree in dropped {
             if reclaim.iter().any(|row| matches!(row, PendingFree::Run { first, .. } if *first == tree.0)) {
@@ -265,7 +265,7 @@ impl EngineTransaction {
                 continue;
             }
             let row = PendingFree::Dropped { tree };
-            rows.insert(Box::from(&row.key()[..]), Write::Put(Bytes::from(row.value())));
+            rows.insert(&row.key(), Write::Put(Bytes::from(row.value())));
             reclaim.push(row);
             gone.push(tree);
         }

@@ -1,7 +1,8 @@
 //! [`Writes`]: all writes to one tree at one time, in memory and in runs on disk.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::ops::Bound;
+mod map;
+
+use std::ops::{Bound, Range};
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
@@ -9,6 +10,9 @@ use alluvium_storage::TreeId;
 use alluvium_storage::batch::CatalogKeys;
 use alluvium_storage::spill::{Merge, Run, SpillError};
 use bytes::Bytes;
+
+use self::map::Position;
+pub(crate) use self::map::TreeWrites;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Write {
@@ -35,9 +39,6 @@ impl Write {
         self.value().map_or(0, Bytes::len)
     }
 }
-
-/// A tree's writes by key, in memory.
-pub(crate) type TreeWrites = BTreeMap<Box<[u8]>, Write>;
 
 #[cold]
 pub(crate) fn spill_failed(error: SpillError) -> SqlError {
@@ -133,7 +134,7 @@ impl Writes {
     /// Returns the written keys, possibly with duplicates, if no write is on disk.
     pub(crate) fn keys_in_memory(&self) -> Option<Vec<Bytes>> {
         let keys = self.older.iter().chain([&self.memory]).flat_map(|map| map.keys());
-        self.runs.is_empty().then(|| keys.map(|key| Bytes::copy_from_slice(key)).collect())
+        self.runs.is_empty().then(|| keys.map(Bytes::copy_from_slice).collect())
     }
 
     /// Whether all keys are known to begin with a byte. The commit reports a run that cannot be read.
@@ -260,9 +261,6 @@ impl WritesCursor {
     }
 }
 
-/// Writes that a cursor takes out of the map at a time: finding its place in the map costs more than a step there.
-const TAKEN_AT_A_TIME: usize = 64;
-
 /// A position among the writes in memory.
 struct MemoryCursor {
     newest: MapCursor,
@@ -293,66 +291,32 @@ impl MemoryCursor {
 /// A position in one map.
 struct MapCursor {
     writes: Arc<TreeWrites>,
-    /// The lower bound of the range that remains after `taken`.
-    lower: Bound<Box<[u8]>>,
-    upper: Bound<Box<[u8]>>,
+    remaining: Range<Position>,
     forward: bool,
-    /// The next writes, which have already been read from the map.
-    taken: VecDeque<(Box<[u8]>, Write)>,
 }
 
 impl MapCursor {
     fn new(writes: Arc<TreeWrites>, lower: Bound<&[u8]>, upper: Bound<&[u8]>, forward: bool) -> Self {
-        let lower = lower.map(Box::from);
-        let upper = upper.map(Box::from);
-        let mut cursor = Self { writes, lower, upper, forward, taken: VecDeque::new() };
-        // Many cursors are only asked for their first.
-        cursor.take(1);
-        cursor
+        Self { remaining: writes.range(lower, upper), writes, forward }
+    }
+
+    fn position(&self) -> Option<Position> {
+        let Range { start, end } = self.remaining;
+        (start < end).then(|| if self.forward { start } else { self.writes.before(end) })
     }
 
     fn peek(&self) -> Option<&[u8]> {
-        self.taken.front().map(|(key, _)| &**key)
+        Some(self.writes.at(self.position()?).0)
     }
 
     fn pop(&mut self) -> Option<(Box<[u8]>, Write)> {
-        let taken = self.taken.pop_front()?;
-        if self.taken.is_empty() {
-            let passed = Bound::Excluded(taken.0.clone());
-            if self.forward {
-                self.lower = passed;
-            } else {
-                self.upper = passed;
-            }
-            self.take(TAKEN_AT_A_TIME);
-        }
-        Some(taken)
-    }
-
-    fn take(&mut self, most: usize) {
-        let lower = &self.lower;
-        let upper = &self.upper;
-        if is_empty(lower, upper) {
-            return;
-        }
-        let range = (lower.as_ref().map(|key| &**key), upper.as_ref().map(|key| &**key));
-        let found = self.writes.range::<[u8], _>(range);
-        let found = found.map(|(key, write)| (key.clone(), write.clone()));
+        let position = self.position()?;
         if self.forward {
-            self.taken.extend(found.take(most));
+            self.remaining.start = self.writes.after(position);
         } else {
-            self.taken.extend(found.rev().take(most));
+            self.remaining.end = position;
         }
-    }
-}
-
-/// Returns whether a key range is empty. `BTreeMap::range` would panic on an inverted range.
-fn is_empty(lower: &Bound<Box<[u8]>>, upper: &Bound<Box<[u8]>>) -> bool {
-    match (lower, upper) {
-        (Bound::Unbounded, _) | (_, Bound::Unbounded) => false,
-        (Bound::Included(lower), Bound::Included(upper)) => lower > upper,
-        (Bound::Included(lower) | Bound::Excluded(lower), Bound::Included(upper) | Bound::Excluded(upper)) => {
-            lower >= upper
-        }
+        let (key, write) = self.writes.at(position);
+        Some((key.into(), write.clone()))
     }
 }
