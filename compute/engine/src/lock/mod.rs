@@ -19,6 +19,7 @@
 //! - **A grant carries the commit of the lock's last holder**, which may not be durable yet (`handover.rs`).
 //! - A lock lives here only while someone holds or awaits it.
 
+mod batch;
 mod commit_lsns;
 mod deadlock;
 mod fast_path;

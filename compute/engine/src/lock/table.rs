@@ -23,7 +23,7 @@ use crate::threads;
 
 /// The number of lock table partitions, a power of two. More partitions help only while many threads lock at once, and
 /// deadlock detection locks them all.
-const SHARDS: usize = 64;
+pub(super) const SHARDS: usize = 64;
 /// Slots of the fast path. A strong table lock visits all of them.
 const FAST_PATH_SLOTS: usize = 256;
 /// Counters of strong table locks.
@@ -235,6 +235,25 @@ impl Lock {
         self.queue.iter().flat_map(|queue| queue.iter()).all(|waiter| !waiter.holds_up(modes))
     }
 
+    /// Grants a request if it need not wait. `is_free_on_disk` says that no spilled lock conflicts with it.
+    #[inline]
+    pub(super) fn try_grant(
+        &mut self,
+        owner: OwnerId,
+        name: LockName,
+        modes: LockModes,
+        is_free_on_disk: bool,
+    ) -> Option<Acquired> {
+        let held = self.held_by(owner);
+        if held != LockModes::NONE && (held.contains(modes) || name.is_row() && held.covers_row(modes)) {
+            return Some(Acquired::Already);
+        }
+        let goes_first = name.is_row() || self.is_held_by_session_of(owner);
+        let is_granted =
+            is_free_on_disk && self.holders_admit(owner, modes) && (goes_first || self.queue_admits(modes));
+        is_granted.then(|| if self.hold(owner, modes) { Acquired::New } else { Acquired::Raised(held) })
+    }
+
     /// Adds modes to a holder. Returns true if the owner did not hold the lock before.
     pub(super) fn hold(&mut self, owner: OwnerId, modes: LockModes) -> bool {
         match self.holders.iter_mut().find(|(holder, _)| *holder == owner) {
@@ -404,14 +423,10 @@ impl LockTable {
             let mut shard = self.shard(name).lock();
             let spilled = self.spilled.blockers(owner, name, modes)?;
             let lock = self.enter(&mut shard, name, modes);
+            if let Some(acquired) = lock.try_grant(owner, name, modes, spilled.is_empty()) {
+                return Ok(acquired);
+            }
             let held = lock.held_by(owner);
-            if held != LockModes::NONE && (held.contains(modes) || name.is_row() && held.covers_row(modes)) {
-                return Ok(Acquired::Already);
-            }
-            let goes_first = name.is_row() || lock.is_held_by_session_of(owner);
-            if spilled.is_empty() && lock.holders_admit(owner, modes) && (goes_first || lock.queue_admits(modes)) {
-                return Ok(if lock.hold(owner, modes) { Acquired::New } else { Acquired::Raised(held) });
-            }
             if policy != WaitPolicy::Block {
                 self.change(&mut shard, name, |_| ());
                 return if policy == WaitPolicy::Skip { Ok(Acquired::Skipped) } else { Err(not_available(name)) };
@@ -658,7 +673,12 @@ impl LockTable {
 
     /// Leaves `owner` only these modes of a lock, and wakes the waiters that can now be granted theirs.
     pub(super) fn weaken(&self, owner: OwnerId, name: LockName, to: LockModes) {
-        self.change(&mut self.shard(name).lock(), name, |lock| {
+        self.weaken_in(&mut self.shard(name).lock(), owner, name, to);
+    }
+
+    /// Does the work of [`LockTable::weaken`] in the lock's shard.
+    pub(super) fn weaken_in(&self, shard: &mut Shard, owner: OwnerId, name: LockName, to: LockModes) {
+        self.change(shard, name, |lock| {
             // The old row was removed by a write, and the new one has claimed the key.
             if lock.queue.is_some() && lock.held_by(owner).contains(LockModes::OF_WRITERS) {
                 lock.tell_of_replacement();
@@ -678,7 +698,8 @@ impl LockTable {
     }
 
     pub(super) fn shard_index(&self, name: LockName) -> usize {
-        self.hasher.hash_one(name) as usize % SHARDS
+        // A shard's map uses the lowest and the highest bits of the same hash, so these must differ among its locks.
+        (self.hasher.hash_one(name) >> 32) as usize % SHARDS
     }
 
     /// Locks that are held or awaited now.

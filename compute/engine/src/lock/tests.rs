@@ -516,3 +516,14 @@ fn the_record_of_key_updates_forgets_the_oldest_commits_on_the_safe_side() {
     updates.publish_unlisted(&[TreeId(PageNo(2))], Lsn(COMMITS));
     assert!(has_since(name(2, 1), COMMITS - 1) && !has_since(name(2, 1), COMMITS));
 }
+
+#[test]
+fn a_batch_visits_each_shard_once_and_keeps_the_order_of_a_lock() {
+    let table = LockTable::new();
+    let names: Vec<_> =
+        (0..2000_u32).map(|key| LockName::row(Default::default(), &(key % 1500).to_be_bytes())).collect();
+    let mut expected: Vec<_> = names.iter().map(|name| table.shard_index(*name)).zip(0..).collect();
+    expected.sort_unstable();
+    assert_eq!(table.by_shard(names.iter().copied()), expected);
+    assert_eq!(expected.chunk_by(|a, b| a.0 == b.0).count(), table.shards.len());
+}

@@ -287,8 +287,6 @@ impl Locks {
 #[inline]
 fn release_grants(table: &LockTable, owner: OwnerId, grants: &mut Vec<Grant>, kept: usize, handover: Handover) {
     // Oldest first: a lock that was raised goes in one step, or a later waiter for a weaker mode would overtake the others.
-    for grant in grants.iter().skip(kept) {
-        table.unlock(owner, *grant, handover);
-    }
+    table.unlock_all(owner, grants.get(kept..).unwrap_or_default(), handover);
     grants.truncate(kept);
 }

@@ -7,14 +7,13 @@ use alluvium_base::error::Result;
 use alluvium_base::store::{KeyClaim, RowLockMode, TreeLifecycle, UniqueKeys, WaitPolicy};
 use alluvium_storage::TreeId;
 use bytes::Bytes;
-use smallvec::SmallVec;
 
 use super::EngineTransaction;
 use super::row_locks::RowWait;
 use crate::lock::{Acquired, LockModes, LockName};
 
 /// The number of unique keys that are claimed before the claims are recorded in the transaction.
-const CLAIMS_AT_A_TIME: usize = 64;
+const CLAIMS_AT_A_TIME: usize = 1024;
 
 impl EngineTransaction {
     /// Locks a unique key for insertion unless a row already has it ([`UniqueKeys::claim_key`]). With `row_mode`, an
@@ -91,18 +90,10 @@ impl EngineTransaction {
     /// Takes the claims of keys without reading them. It stops and returns false at a key that has another writer.
     fn request_claims(&self, tree: TreeId, keys: &[&[u8]]) -> Result<bool> {
         for keys in keys.chunks(CLAIMS_AT_A_TIME) {
-            let mut taken: SmallVec<[(LockName, Acquired); CLAIMS_AT_A_TIME]> = SmallVec::new();
-            let mut request_all = || -> Result<bool> {
-                for key in keys {
-                    let name = LockName::row(tree, key);
-                    match self.request_lock(name, LockModes::CLAIM, WaitPolicy::Skip)? {
-                        Acquired::Skipped => return Ok(false),
-                        acquired => taken.push((name, acquired)),
-                    }
-                }
-                Ok(true)
-            };
-            let are_granted = request_all();
+            let names: Vec<LockName> = keys.iter().map(|key| LockName::row(tree, key)).collect();
+            let mut taken = Vec::with_capacity(names.len());
+            let are_granted = self.engine.locks.try_lock_rows(self.owner, &names, LockModes::CLAIM, &mut taken);
+            let are_granted = self.dependencies.accept(are_granted);
             self.keep_locks(&taken, LockModes::CLAIM)?;
             if !are_granted? {
                 return Ok(false);

@@ -206,3 +206,23 @@ fn claims_beside_unsealed_keys_do_not_enter_the_sequencer() {
         assert_eq!(answer.recv_timeout(std::time::Duration::from_secs(20)), Ok((true, None)));
     });
 }
+
+#[test]
+fn a_large_batch_of_claims_meets_any_holder_and_leaves_no_lock() {
+    let world = World::new(300);
+    let tree = world.tree();
+    let keys: Vec<[u8; 4]> = (0..5000_u32).map(u32::to_be_bytes).collect();
+    let keys: Vec<&[u8]> = keys.iter().map(|key| &key[..]).collect();
+    let locks = &world.compute.engine().locks;
+    let batch = world.begin();
+    let claim = || batch.keep_locks_if(ProbedLocks::Rows, &mut || batch.claim_absent(tree, &keys)).expect("claim");
+    for held in [0, 1024, 4999] {
+        let holder = world.begin();
+        holder.lock_key(tree, keys[held]).expect("free");
+        assert_eq!((claim(), locks.len()), (false, 1));
+        holder.rollback();
+    }
+    assert_eq!((claim(), locks.len()), (true, 5000));
+    batch.rollback();
+    assert_eq!(locks.len(), 0);
+}
