@@ -6,7 +6,8 @@ use std::ops::Range;
 
 use super::prepare::Path;
 use super::split::{NewEntry, insert_entry};
-use super::{PageWriter, TreeError, put_within_leaf};
+use super::write::update_op;
+use super::{PageWriter, TreeError};
 use crate::ids::{PageNo, TreeId};
 use crate::page::{BODY_BYTES, EntryValue, OverflowRef, Page};
 use crate::record::redo::redo;
@@ -101,13 +102,16 @@ impl LeafEdit {
         if self.records.encoded.len() >= MAX_RECORD_BYTES {
             return Ok(false);
         }
-        if !out_of_line && let Some(op) = put_within_leaf(copy, key, stored) {
-            return self.apply(copy, Some(op)).map(|()| true);
-        }
-        // The old or the new value is out of line, or the entry does not fit the leaf as it is.
         let found = copy.search(key);
         let (Ok(slot) | Err(slot)) = found;
         if found.is_ok() {
+            if let (EntryValue::Inline(old), false) = (copy.value(slot), out_of_line)
+                && copy.value_growth_bytes(slot, stored.len()) <= copy.free_bytes()
+            {
+                let op = update_op(slot, old, stored);
+                return self.apply(copy, Some(op)).map(|()| true);
+            }
+            // The old or the new value is out of line, or the new one does not fit the leaf as it is.
             self.release(copy, slot);
             self.apply(copy, Some(RedoOp::Delete { slot: slot as u16, count: 1 }))?;
         }

@@ -3,12 +3,9 @@
 use super::merge::LOW_BYTES;
 use super::prepare::{check_limits, is_inline};
 use super::read::check_child;
-use super::split::entry_for;
-use super::write::update_op;
 use super::{LeafEdit, LeafRecords};
 use crate::ids::{PageNo, TreeId};
-use crate::page::{EntryValue, Fit, Page};
-use crate::record::RedoOp;
+use crate::page::Page;
 
 /// Applies the ascending writes of one leaf to a private copy of it, and returns their records. A value of `None` deletes.
 ///
@@ -36,23 +33,4 @@ pub fn write_within_leaf(
     let records = edit.finish(copy).ok()?;
     let is_underfull = copy.slot_count() == 0 || copy.used_bytes() < LOW_BYTES;
     (!is_underfull || leaf == tree.0 || !values.contains(&None)).then_some(records)
-}
-
-/// Returns the single redo record that writes a row to its leaf. Returns `None` if the write needs more records or
-/// exceeds a limit. [`super::apply_sorted`] handles those cases.
-pub fn put_within_leaf<'w>(leaf: &Page, key: &'w [u8], value: &'w [u8]) -> Option<RedoOp<'w>> {
-    if !is_inline(key, value) || check_limits(key, Some(value)).is_err() {
-        return None;
-    }
-    match leaf.search(key) {
-        Ok(slot) => {
-            let EntryValue::Inline(old) = leaf.value(slot) else { return None };
-            (leaf.value_growth_bytes(slot, value.len()) <= leaf.free_bytes()).then(|| update_op(slot, old, value))
-        }
-        Err(slot) if matches!(leaf.fit(key, value.len()), Fit::Yes) => {
-            let entry = entry_for(leaf.prefix().len(), key, value, false).ok()?;
-            Some(RedoOp::insertion(slot as u16, entry))
-        }
-        Err(_) => None,
-    }
 }

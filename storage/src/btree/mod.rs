@@ -54,7 +54,7 @@ pub use cursor::Cursor;
 pub use leaf_edit::{LeafEdit, LeafRecords};
 pub use leaf_finder::{LeafAt, LeafFinder};
 pub use leaf_rows::LeafRows;
-pub use leaf_run::{put_within_leaf, write_within_leaf};
+pub use leaf_run::write_within_leaf;
 pub use leaves::leaves;
 pub use load_paths::{Depth, load_paths};
 pub use locate::{LeafRun, Location, locate};

@@ -230,7 +230,7 @@ fn common_ends(old: &[u8], new: &[u8]) -> (usize, usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::btree::put_within_leaf;
+    use crate::btree::write_within_leaf;
     use crate::ids::PageNo;
     use crate::record::Record;
     use crate::record::redo::redo;
@@ -250,10 +250,9 @@ mod tests {
         ];
         for (columns, writer, revision, expected) in cases {
             let mut value = columns.to_vec();
-            let mut bytes = Vec::new();
             RowVersion { origin: ORIGIN, writer, revision }.encode(&mut value);
-            let op = put_within_leaf(&page, b"k", &value).unwrap();
-            Record { page: PageNo(1), op }.encode(&mut bytes);
+            let records = write_within_leaf(page.tree(), PageNo(1), &mut page.clone(), &[b"k"], &[Some(&value)]);
+            let bytes = records.unwrap().encoded;
             assert_eq!(&bytes[1..], expected);
             redo(&mut page, &Record::decode_exact(&bytes).unwrap().op).unwrap();
             assert_eq!(page.raw_value(0).0, value);
