@@ -19,6 +19,10 @@ impl Environment for System {
         Arc::new(shell::clock)
     }
 
+    fn cpu_clock(&self) -> Arc<dyn Fn() -> i64 + Send + Sync> {
+        Arc::new(shell::thread_cpu_us)
+    }
+
     #[expect(clippy::disallowed_methods, reason = "two runs of a compute must differ, also in tests")]
     fn random(&self) -> u64 {
         rand::random()

@@ -9,10 +9,13 @@ use futures::FutureExt;
 use futures::future::{AbortHandle, BoxFuture, abortable};
 use tokio::sync::oneshot;
 
-/// The wall clock, the randomness, the threads and the outgoing connections of a node. Timers are those of the tokio runtime.
+/// The clocks, the randomness, the threads and the outgoing connections of a node. Timers are those of the tokio runtime.
 pub trait Environment: Send + Sync + 'static {
     /// Returns the wall clock, which gives microseconds since 2000-01-01 UTC. Each statement reads it several times.
     fn clock(&self) -> Arc<dyn Fn() -> i64 + Send + Sync>;
+
+    /// Returns a clock that gives the CPU time of the thread that reads it, in microseconds.
+    fn cpu_clock(&self) -> Arc<dyn Fn() -> i64 + Send + Sync>;
 
     /// Returns a number that no other call returns, in this process or another, except by chance.
     fn random(&self) -> u64;

@@ -29,7 +29,7 @@ pub struct MaintenanceTasks {
 impl MaintenanceTasks {
     /// Starts the tasks for one server.
     pub fn start(environment: &Arc<dyn Environment>, server: &Arc<Server>) -> Self {
-        let analyzer = Arc::new(AutoAnalyzer::new(server.clone()));
+        let analyzer = Arc::new(AutoAnalyzer::new(server.clone(), environment.cpu_clock()));
         let stepper = Arc::new(VectorStepper::new(server.clone()));
         let steps = |round: fn(&VectorStepper) -> bool| {
             let rounds = repeat(environment.clone(), stepper.clone(), STEP_PAUSE, round, VectorStepper::supervise);

@@ -95,14 +95,6 @@ impl Keys {
     }
 }
 
-/// The CPU time of the calling thread.
-fn thread_cpu_us() -> i64 {
-    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: the pointer is to a structure of the right type, which lives on.
-    unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &mut time) };
-    time.tv_sec * 1_000_000 + time.tv_nsec / 1000
-}
-
 /// A guard that stops an advisor when its request is abandoned.
 struct StopOnDrop(Arc<Advisor>);
 
@@ -162,7 +154,7 @@ async fn respond(
     let Some(server) = servers().into_iter().next() else { return Ok(Value::Null) };
     let own = server.clone();
     let advisor = tokio::task::spawn_blocking(move || Advisor::new(own, &database)).await.map_err(failed)??;
-    let advisor = StopOnDrop(Arc::new(advisor.with_thread_clock(thread_cpu_us)));
+    let advisor = StopOnDrop(Arc::new(advisor.with_thread_clock(shell::thread_cpu_us)));
     let own = advisor.0.clone();
     let mut running = tokio::task::spawn_blocking(move || match ids {
         None => advise(&keys, &server, &own, &workloads).map(|advice| json!(advice)),

@@ -67,7 +67,7 @@ pub use self::drop::temporary::repair_temporary_objects;
 pub use self::indexes::hypothetical::define_hypothetical_index;
 pub use self::indexes::purge::{Purged, purge_index};
 pub use self::indexes::vector_steps::{count_pending, run_vector_step, settle_temporary_index};
-pub use self::maintenance::automatic::{Gathered, gather_statistics, store_statistics};
+pub use self::maintenance::automatic::{Gathered, gather_statistics, lacks_statistics, store_statistics};
 pub use self::maintenance::fingerprint::{estimate_changed_share, estimate_rows};
 pub use self::maintenance::forbidden_in_block;
 pub use self::replication::statements::is_replicable;

@@ -3,6 +3,9 @@
 //! A round finds the tables that are due in the databases that have been used (`schedule`), samples as many as its time allows, and
 //! stores their statistics in one commit for each database. It invalidates cached plans, but fails no statement on a replica.
 //!
+//! The budgets are charged CPU time, because on a busy machine a sample mostly waits for a processor. An owner's tables without
+//! statistics go first. A large one gets a small, preliminary sample, and its full sample in a later round.
+//!
 //! Its sessions are not in the activity table, so they keep neither the server from suspending nor a database from being dropped.
 //! They lock no table (`sql/ddl/src/maintenance/automatic.rs`), unless a function in an index does: see [`AutoAnalyzer::supervise`].
 //!
@@ -12,7 +15,6 @@ mod purge;
 mod schedule;
 pub(crate) mod settings;
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -21,14 +23,14 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::{Interrupt, InterruptReason};
 use alluvium_base::supervision;
 use alluvium_catalog::{Oid, Table};
-use alluvium_ddl::{Gathered, gather_statistics, store_statistics};
+use alluvium_ddl::{Gathered, gather_statistics, lacks_statistics, store_statistics};
 use alluvium_session::Server;
 use alluvium_storage::Lsn;
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 
-use self::schedule::{Need, OwnerBudget, SECOND_US, ServerBudget, Survey, TableState, are_equivalent};
+use self::schedule::{Need, OwnerAccount, SECOND_US, ServerBudget, Survey, TableState, are_equivalent};
 use self::settings::AutoAnalyzeSettings;
 
 /// A process number that no client gets.
@@ -49,13 +51,15 @@ pub struct AnalyzeRound {
     pub unchanged: u64,
     /// Errors, which have been logged.
     pub failed: u64,
-    /// The duration of the round.
+    /// The CPU time of the round.
     pub spent_us: i64,
 }
 
 /// Keeps the statistics of one server's tables current.
 pub struct AutoAnalyzer {
     server: Arc<Server>,
+    /// The CPU time of the calling thread, in microseconds.
+    cpu_clock: Arc<dyn Fn() -> i64 + Send + Sync>,
     interrupt: Arc<Interrupt>,
     /// Locked for a whole round.
     state: Mutex<State>,
@@ -71,7 +75,7 @@ struct State {
     purges: HashMap<(Oid, Oid), purge::PurgeState>,
     budget: ServerBudget,
     /// The roles whose tables are due or have been sampled recently.
-    owners: HashMap<Oid, OwnerBudget>,
+    owners: HashMap<Oid, OwnerAccount>,
     /// The end of the log and the databases in use at the previous round.
     seen: (Lsn, Vec<Oid>),
     /// Whether `seen` was the same in two rounds, and the second found no work. One round is not enough, because a
@@ -80,10 +84,11 @@ struct State {
 }
 
 impl AutoAnalyzer {
-    /// Creates an analyzer that has not examined any table yet.
-    pub fn new(server: Arc<Server>) -> Self {
+    /// Creates an analyzer that has not examined any table yet. `cpu_clock` must return the CPU time of the calling
+    /// thread, in microseconds.
+    pub fn new(server: Arc<Server>, cpu_clock: Arc<dyn Fn() -> i64 + Send + Sync>) -> Self {
         let interrupt = Arc::new(Interrupt::of_process(PROCESS));
-        Self { server, interrupt, state: Mutex::default(), sampling: Mutex::default() }
+        Self { server, cpu_clock, interrupt, state: Mutex::default(), sampling: Mutex::default() }
     }
 
     /// Analyzes tables that are due. It blocks, and needs the stack of a statement.
@@ -101,6 +106,7 @@ impl AutoAnalyzer {
         if is_same && state.is_idle || available_us <= 0 {
             return round;
         }
+        let began_cpu_us = (self.cpu_clock)();
         state.seen = seen;
         state.is_idle = is_same;
         let _waits = supervision::interruptible(&self.interrupt);
@@ -110,7 +116,7 @@ impl AutoAnalyzer {
             self.analyze(&mut state, due, began_us + time_us, &mut round);
             self.purge(&mut state, &mut round);
         });
-        round.spent_us = ((server.clock)() - began_us).max(0);
+        round.spent_us = (self.cpu_clock)() - began_cpu_us;
         state.budget.spend(round.spent_us);
         round
     }
@@ -119,7 +125,8 @@ impl AutoAnalyzer {
     pub fn supervise(&self) {
         let Some((since_us, interrupt)) = self.sampling.lock().clone() else { return };
         let is_blocking = || self.server.store.locks(None).iter().any(|lock| lock.blocked_by.contains(&PROCESS));
-        if (self.server.clock)() - since_us > TABLE_TIMEOUT_US || is_blocking() {
+        // The difference is negative after the clock was set back, which must not postpone the timeout by as much.
+        if ((self.server.clock)() - since_us).abs() > TABLE_TIMEOUT_US || is_blocking() {
             // A function could catch a cancellation.
             interrupt.raise(InterruptReason::Shutdown);
         }
@@ -137,8 +144,8 @@ impl AutoAnalyzer {
         self.interrupt.ends_session()
     }
 
-    /// The tables to analyze now, with their databases. The owners that have taken the least time come first, and
-    /// then the tables that have waited longest.
+    /// The tables to analyze now, with their databases. The owners that have taken the least time come first.
+    /// Among an owner's tables, those without statistics come first, and then those that have waited longest.
     fn find_due(&self, state: &mut State, deadline_us: i64, round: &mut AnalyzeRound) -> Vec<(Oid, Arc<Table>)> {
         let mut known = std::mem::take(&mut state.tables);
         let mut due = Vec::new();
@@ -157,10 +164,12 @@ impl AutoAnalyzer {
             }
         }
         let now_us = (self.server.clock)();
-        state.owners.retain(|_, budget| !budget.is_unused(now_us));
-        let mut available_us = |owner: Oid| state.owners.entry(owner).or_default().available_us(now_us);
-        due.retain(|(.., table)| available_us(table.owner) > 0);
-        due.sort_by_cached_key(|(attempted_us, _, table)| (Reverse(available_us(table.owner)), *attempted_us));
+        state.owners.retain(|_, account| !account.is_unused(now_us));
+        due.retain(|(.., table)| state.owners.entry(table.owner).or_default().admits(table, now_us));
+        due.sort_by_cached_key(|(attempted_us, _, table)| {
+            let elapsed_us = state.owners.entry(table.owner).or_default().recent_elapsed_us(now_us);
+            (elapsed_us, !lacks_statistics(table), *attempted_us)
+        });
         due.into_iter().take(ROUND_TABLES).map(|(_, database, table)| (database, table)).collect()
     }
 
@@ -180,8 +189,14 @@ impl AutoAnalyzer {
 
     fn analyze(&self, state: &mut State, due: Vec<(Oid, Arc<Table>)>, deadline_us: i64, round: &mut AnalyzeRound) {
         let mut changed = BTreeMap::<Oid, Vec<Gathered>>::new();
-        let mut done = Vec::new();
+        let mut has_first_statistics = false;
         for (database, table) in due {
+            if has_first_statistics && !lacks_statistics(&table) {
+                // A full sample follows, for which the first statistics of other tables must not wait.
+                self.store_all(state, std::mem::take(&mut changed), round);
+            }
+            has_first_statistics = lacks_statistics(&table);
+            let began_cpu_us = (self.cpu_clock)();
             let now_us = (self.server.clock)();
             state.tables.entry((database, table.oid)).or_default().attempt(now_us);
             let interrupt = Arc::new(Interrupt::of_process(PROCESS));
@@ -189,11 +204,12 @@ impl AutoAnalyzer {
             let gathered =
                 self.guarded(database, Some(table.name.as_str()), round, || self.gather(database, &table, &interrupt));
             *self.sampling.lock() = None;
-            state.owners.entry(table.owner).or_default().spend((self.server.clock)() - now_us);
+            let cpu_us = (self.cpu_clock)() - began_cpu_us;
+            state.owners.entry(table.owner).or_default().spend(cpu_us, (self.server.clock)() - now_us);
             match (gathered.flatten(), &table.statistics) {
                 (Some(gathered), Some(old)) if are_equivalent(old, &gathered.statistics) => {
                     round.unchanged += 1;
-                    done.push(gathered);
+                    self.record(state, gathered);
                 }
                 (Some(gathered), _) => changed.entry(database).or_default().push(gathered),
                 (None, _) => {}
@@ -202,14 +218,27 @@ impl AutoAnalyzer {
                 break;
             }
         }
+        self.store_all(state, changed, round);
+    }
+
+    /// Stores new statistics, in one commit for each database.
+    fn store_all(&self, state: &mut State, changed: BTreeMap<Oid, Vec<Gathered>>, round: &mut AnalyzeRound) {
         for (database, gathered) in changed {
             let stored = self.guarded(database, None, round, || self.store(database, gathered)).unwrap_or_default();
             round.stored += stored.len() as u64;
-            done.extend(stored);
+            stored.into_iter().for_each(|gathered| self.record(state, gathered));
         }
-        for Gathered { table, written, catalog, .. } in done {
+    }
+
+    /// Records a successful run. After a preliminary sample the table's changes still count, so the table remains due.
+    fn record(&self, state: &mut State, gathered: Gathered) {
+        let Gathered { table, written, catalog, is_preliminary, .. } = gathered;
+        let own = state.tables.entry((catalog.database_oid(), table)).or_default();
+        if is_preliminary {
+            own.end_backoff();
+        } else {
             self.server.catalogs.analyses().record(&catalog, table, written, true, (self.server.clock)());
-            state.tables.entry((catalog.database_oid(), table)).or_default().succeed();
+            own.succeed();
         }
     }
 

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use alluvium_base::error::Result;
 use alluvium_base::store::{Interrupt, TransactionOptions};
 use alluvium_catalog::{Catalog, ColumnStatistics, Table, TableStatistics};
-use alluvium_ddl::{estimate_changed_share, estimate_rows};
+use alluvium_ddl::{estimate_changed_share, estimate_rows, lacks_statistics};
 use alluvium_session::Server;
 
 use crate::service::MaintenanceService;
 
 pub(super) const SECOND_US: i64 = 1_000_000;
-/// The maximum time that is charged to a budget at once, so that a jump of the clock does not stop ANALYZE for days.
+/// The maximum time that is charged to a budget at once, so that a jump of the clock has no lasting effect.
 const MAX_CHARGE_US: i64 = 60 * SECOND_US;
 /// The longest pause after failures.
 const MAX_BACKOFF_US: i64 = 3600 * SECOND_US;
@@ -20,10 +20,12 @@ const MAX_BACKOFF_US: i64 = 3600 * SECOND_US;
 const GROWTH: f64 = 4.0;
 /// Up to this size, no plan depends on the details of a table's statistics.
 const SMALL_ROWS: f64 = 1000.0;
+/// The part of an owner's CPU budget that only tables without statistics may use.
+const RESERVE_US: i64 = 3 * SECOND_US;
 
 /// The time budget for sampling the tables of one owner.
-pub(super) type OwnerBudget = Budget<{ 15 * SECOND_US }, 20>;
-/// The time budget for all automatic ANALYZE work. One owner cannot exhaust it, even if a run times out at the end of
+type OwnerBudget = Budget<{ 15 * SECOND_US }, 20>;
+/// The CPU budget for all automatic ANALYZE work. One owner cannot exhaust it, even if a run times out at the end of
 /// that owner's burst.
 pub(super) type ServerBudget = Budget<{ 60 * SECOND_US }, 10>;
 
@@ -37,9 +39,14 @@ pub(super) struct Budget<const BURST_US: i64, const DUTY_CYCLE: i64> {
 impl<const BURST_US: i64, const DUTY_CYCLE: i64> Budget<BURST_US, DUTY_CYCLE> {
     /// The time that may be spent now; negative after an overrun.
     pub fn available_us(&mut self, now_us: i64) -> i64 {
+        self.leak(now_us);
+        BURST_US - self.spent_us
+    }
+
+    /// Credits the budget with its share of the time since the last call.
+    fn leak(&mut self, now_us: i64) {
         let passed_us = (now_us - std::mem::replace(&mut self.updated_us, now_us)).max(0);
         self.spent_us = (self.spent_us - passed_us / DUTY_CYCLE).max(0);
-        BURST_US - self.spent_us
     }
 
     /// Returns whether the budget is as full as a new one.
@@ -50,6 +57,40 @@ impl<const BURST_US: i64, const DUTY_CYCLE: i64> Budget<BURST_US, DUTY_CYCLE> {
     /// Charges work that began after a call of [`Budget::available_us`].
     pub fn spend(&mut self, time_us: i64) {
         self.spent_us += time_us.clamp(0, MAX_CHARGE_US);
+    }
+}
+
+/// The time that the tables of one owner have taken recently.
+#[derive(Default)]
+pub(super) struct OwnerAccount {
+    /// The CPU time, which limits the sampling.
+    cpu: OwnerBudget,
+    /// The elapsed time, which only orders the owners. An index expression that sleeps uses no CPU time, but its owner
+    /// must not go before the others.
+    elapsed: OwnerBudget,
+}
+
+impl OwnerAccount {
+    /// Returns whether enough CPU time is left to sample a table now.
+    pub fn admits(&mut self, table: &Table, now_us: i64) -> bool {
+        self.cpu.available_us(now_us) > if lacks_statistics(table) { 0 } else { RESERVE_US }
+    }
+
+    /// Returns the elapsed time that has been charged and has not leaked away yet.
+    pub fn recent_elapsed_us(&mut self, now_us: i64) -> i64 {
+        self.elapsed.leak(now_us);
+        self.elapsed.spent_us
+    }
+
+    /// Returns whether the account is equal to a new one.
+    pub fn is_unused(&mut self, now_us: i64) -> bool {
+        self.cpu.is_unused(now_us) && self.elapsed.is_unused(now_us)
+    }
+
+    /// Charges the sampling of one table.
+    pub fn spend(&mut self, cpu_us: i64, elapsed_us: i64) {
+        self.cpu.spend(cpu_us);
+        self.elapsed.spend(elapsed_us);
     }
 }
 
@@ -86,6 +127,11 @@ impl TableState {
     pub fn attempt(&mut self, now_us: i64) {
         self.attempted_us = Some(now_us);
         self.backoff_us = (4 * self.backoff_us).clamp(SECOND_US, MAX_BACKOFF_US);
+    }
+
+    /// Allows the next attempt at once, and leaves the table due.
+    pub fn end_backoff(&mut self) {
+        self.backoff_us = 0;
     }
 
     pub fn succeed(&mut self) {

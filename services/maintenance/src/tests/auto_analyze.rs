@@ -20,6 +20,7 @@ struct World {
     log: Arc<MemoryLog>,
     store: Arc<dyn Store>,
     seconds: Arc<AtomicI64>,
+    cpu_seconds: Arc<AtomicI64>,
     server: Arc<Server>,
     analyzer: AutoAnalyzer,
     session: Session,
@@ -39,7 +40,10 @@ impl World {
         let clock = Arc::new(move || read.load(Ordering::Relaxed) * 1_000_000);
         let server = Server::open(store.clone(), std::env::temp_dir(), clock).unwrap();
         let server = Arc::new(server.with_service(MaintenanceService::default()));
-        Self { log, store, seconds, analyzer: AutoAnalyzer::new(server.clone()), session: connect(&server), server }
+        let cpu_seconds = Arc::new(AtomicI64::new(0));
+        let read = cpu_seconds.clone();
+        let analyzer = AutoAnalyzer::new(server.clone(), Arc::new(move || read.load(Ordering::Relaxed) * 1_000_000));
+        Self { log, store, seconds, cpu_seconds, analyzer, session: connect(&server), server }
     }
 
     fn run(&mut self, text: &str) -> String {
@@ -269,8 +273,9 @@ fn index_expressions_run_as_the_owner_and_failures_back_off() {
     assert_eq!(world.pass(60), [0, 0, 4]);
 }
 
-#[test]
-fn an_endless_expression_is_cancelled_and_delays_only_its_owner() {
+/// Moves both clocks in steps until the sampling of an endless expression is cancelled. Then it replaces the table by
+/// `own`, which has the same owner, and by `other`.
+fn after_a_timeout(step_seconds: i64, step_cpu_seconds: i64) -> World {
     // The function catches every cancellation.
     let body = "LOOP BEGIN LOOP PERFORM 1; END LOOP; EXCEPTION WHEN query_canceled OR OTHERS THEN NULL; END; END LOOP;";
     let mut world = with_index_function(body);
@@ -278,7 +283,8 @@ fn an_endless_expression_is_cancelled_and_delays_only_its_owner() {
     std::thread::scope(|scope| {
         let round = scope.spawn(|| analyzer.run_round());
         while !round.is_finished() {
-            world.seconds.fetch_add(1, Ordering::Relaxed);
+            world.seconds.fetch_add(step_seconds, Ordering::Relaxed);
+            world.cpu_seconds.fetch_add(step_cpu_seconds, Ordering::Relaxed);
             analyzer.supervise();
             std::thread::sleep(std::time::Duration::from_millis(1));
         }
@@ -286,6 +292,32 @@ fn an_endless_expression_is_cancelled_and_delays_only_its_owner() {
     });
     world.run("CREATE TABLE own AS SELECT * FROM t; ALTER TABLE own OWNER TO keeper");
     world.run("CREATE TABLE other AS SELECT * FROM t; DROP TABLE t");
+    world
+}
+
+#[test]
+fn neither_waiting_nor_a_step_of_the_clock_is_charged() {
+    for step_seconds in [1, 86_400, -86_400] {
+        assert_eq!(after_a_timeout(step_seconds, 0).pass(1), [2, 0, 0], "{step_seconds}");
+    }
+}
+
+#[test]
+fn a_large_table_gets_a_preliminary_sample_and_then_a_full_one() {
+    let shown = "SELECT n_distinct, autoanalyze_count FROM pg_stats, pg_stat_user_tables WHERE tablename = relname";
+    for restarts in [false, true] {
+        let mut world = World::new("CREATE TABLE t AS SELECT n % 7 AS a FROM generate_series(1, 64000) n");
+        assert_eq!(world.pass(1), [1, 0, 0]);
+        assert_eq!(world.run(shown), "7|0 SELECT 1");
+        let mut world = if restarts { World::on(world.log.clone()) } else { world };
+        assert_eq!(world.pass(5), [1, 0, 0]);
+        assert_eq!(world.run(shown), "7|1 SELECT 1");
+    }
+}
+
+#[test]
+fn an_endless_expression_is_cancelled_and_delays_only_its_owner() {
+    let world = after_a_timeout(1, 1);
     assert_eq!(world.pass(2), [1, 0, 0]);
     assert!(table(&world.catalog(), "other").unwrap().statistics.is_some());
     assert_eq!(world.pass(1000), [1, 0, 0]);
@@ -300,7 +332,7 @@ fn a_panic_in_the_examination_of_a_table_spares_the_others() {
         0
     }));
     query(&mut connect(&server), &format!("{TABLE}; CREATE TABLE other AS SELECT * FROM t"));
-    let analyzer = AutoAnalyzer::new(server);
+    let analyzer = AutoAnalyzer::new(server, Arc::new(|| 0));
     // A round reads the clock at its start, and then for each table.
     countdown.store(2, Ordering::Relaxed);
     let rounds = [analyzer.run_round(), analyzer.run_round()];

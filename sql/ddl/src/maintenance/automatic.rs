@@ -10,9 +10,10 @@ use alluvium_base::memory::limit_bytes;
 use alluvium_base::store::{TableLockMode, WaitPolicy};
 use alluvium_catalog::persistence::object::Object;
 use alluvium_catalog::relations::analyses::WrittenRows;
-use alluvium_catalog::{Catalog, Charge, Oid, TableStatistics, catalog_bytes};
+use alluvium_catalog::{Catalog, Charge, Oid, Table, TableStatistics, catalog_bytes};
 
 use super::analyze::gather;
+use super::fingerprint::estimate_rows;
 use super::sample::SampleLimits;
 use crate::{DdlContext, in_statement};
 
@@ -20,12 +21,22 @@ use crate::{DdlContext, in_statement};
 /// pages that queries need.
 const LIMITS: SampleLimits = SampleLimits { leaves_per_target: 30.0, rows: 30_000, bytes: 64 << 20 };
 
+/// The limits of a preliminary sample, which gives a large table its first statistics for a tenth of the work.
+const PRELIMINARY_LIMITS: SampleLimits = SampleLimits { leaves_per_target: 3.0, rows: 3_000, ..LIMITS };
+
+/// Returns whether the planner knows nothing about a table's values: the table was never analyzed, or was empty then.
+pub fn lacks_statistics(table: &Table) -> bool {
+    table.statistics.as_ref().is_none_or(|statistics| statistics.rows == 0.0)
+}
+
 /// Statistics that have not been stored yet.
 pub struct Gathered {
     /// The table's OID.
     pub table: Oid,
     /// The result.
     pub statistics: TableStatistics,
+    /// Whether the result comes from a small sample, so that the table is still due for a full one.
+    pub is_preliminary: bool,
     /// The writes that the sample reflects.
     pub written: WrittenRows,
     /// The catalog with the definition that was sampled.
@@ -34,7 +45,8 @@ pub struct Gathered {
     _charge: Arc<Charge>,
 }
 
-/// Samples a table. `None` if it has just been altered or dropped.
+/// Samples a table. `None` if it has just been altered or dropped. A large table that [lacks statistics](lacks_statistics) gets
+/// a preliminary sample.
 pub fn gather_statistics(context: &DdlContext<'_>, oid: Oid) -> Result<Option<Gathered>> {
     in_statement(context, |work| {
         let catalog = work.catalog.clone();
@@ -51,11 +63,21 @@ pub fn gather_statistics(context: &DdlContext<'_>, oid: Oid) -> Result<Option<Ga
         if !catalog.sampled_tables(&table).iter().all(|sampled| catalog.has_same_definition(&later, sampled.oid)) {
             return Ok(None);
         }
-        let statistics = gather(work, &table, SampleLimits { bytes: LIMITS.bytes.min(limit_bytes() / 32), ..LIMITS })?;
+        let is_urgent =
+            lacks_statistics(&table) && estimate_rows(&table, &catalog, &**context.transaction)? > LIMITS.rows as f64;
+        let limits = if is_urgent { PRELIMINARY_LIMITS } else { LIMITS };
+        let mut statistics =
+            gather(work, &table, SampleLimits { bytes: limits.bytes.min(limit_bytes() / 32), ..limits })?;
+        // A sample without rows is final, because the next one would be preliminary again.
+        let is_preliminary = is_urgent && statistics.rows > 0.0;
+        if is_preliminary {
+            // Without a fingerprint all rows count as changed, so that a new primary also finds the table due.
+            statistics.fingerprint = Default::default();
+        }
         // The limits apply here, to the owner and to this table alone: a superuser stores the results of many tables at once.
         let object = Object::Statistics(oid, statistics.clone());
         let charge = catalog.admit(table.owner, object.key(context.database), &object, &object.encode()?)?;
-        Ok(Some(Gathered { table: oid, statistics, written, catalog, _charge: charge }))
+        Ok(Some(Gathered { table: oid, statistics, is_preliminary, written, catalog, _charge: charge }))
     })
 }
 

@@ -142,6 +142,11 @@ impl Environment for SimEnvironment {
         Arc::new(move || clock.raw().to_unix_us().cast_signed() - POSTGRES_EPOCH_US)
     }
 
+    fn cpu_clock(&self) -> Arc<dyn Fn() -> i64 + Send + Sync> {
+        // Simulated work takes no CPU time. A real reading would differ between two runs of a seed.
+        Arc::new(|| 0)
+    }
+
     fn random(&self) -> u64 {
         self.run.sim.random(|random| random.next_u64())
     }
