@@ -59,6 +59,10 @@ async fn each_subtree_gets_the_cheaper_engine() {
     let roots = (1..=6).map(|root| format!("sqrt(value) = {root}")).collect::<Vec<_>>().join(" OR ");
     let roots = format!("SELECT last FROM {groups} UNION ALL SELECT sum(device) FROM reading WHERE {roots}");
     assert_plan(&client, &roots, &[" segments, ", "using by_root"]).await;
+    // A large top-N heap costs more than an index that has the order.
+    let page = "(SELECT value FROM reading ORDER BY device, id LIMIT 8000)";
+    assert_plan(&client, &format!("SELECT last FROM {groups} UNION ALL {page}"), &[" segments, ", "using by_device"])
+        .await;
     let first_rows = "SELECT a.id FROM reading a JOIN reading b USING (device) LIMIT 5";
     assert_plan(&client, first_rows, &["!Columnar"]).await;
     rows(&client, "SET alluvium.columnar = force").await;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use alluvium_planner::plan::{Expr, Node, Plan, SortKey};
+use alluvium_planner::plan::{Expr, MAX_COLUMNAR_HEAP_ROWS, Node, Plan, SortKey};
 use alluvium_types::Datum;
 use arrow::compute::SortOptions;
 use arrow::datatypes::{DataType, Field, Schema};
@@ -26,9 +26,6 @@ use crate::copies::layout::refused;
 use crate::operators::streaming::in_small_batches;
 use crate::operators::window::ranks::Rank;
 use crate::operators::window::{Call, Window};
-
-/// The largest limit for which a top-N heap is used. Larger limits use a sort, which can spill.
-const MAX_IN_HEAP: usize = 100_000;
 
 pub(super) fn options(key: &SortKey) -> SortOptions {
     SortOptions { descending: key.descending, nulls_first: key.nulls_first }
@@ -97,7 +94,7 @@ impl Translator<'_> {
 
     /// Returns `rows` if that many leading rows should be found with a top-N heap.
     pub(super) fn in_heap(&mut self, rows: usize) -> Option<usize> {
-        let fits = !self.is_frugal && rows <= MAX_IN_HEAP;
+        let fits = !self.is_frugal && rows <= MAX_COLUMNAR_HEAP_ROWS;
         self.can_be_frugal |= fits;
         fits.then_some(rows.max(1))
     }

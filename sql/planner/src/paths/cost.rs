@@ -3,6 +3,8 @@
 //! Pages come from a cache and indexes are trees like tables are, so a lookup costs about as much as
 //! twenty rows of a scan, not four disk reads. A table that exceeds the cache adds the cost of its misses.
 
+use crate::plan::{MAX_COLUMNAR_HEAP_ROWS, Node, Plan};
+
 /// Handling one row.
 pub(crate) const ROW: f64 = 0.01;
 /// Evaluating one operator or function.
@@ -40,9 +42,32 @@ pub(crate) const COLUMNAR_STARTUP: f64 = 200.0;
 const COLUMNAR_SPEEDUP: f64 = 20.0;
 
 /// Returns the cost of running a subplan in the columnar engine, given its cost `by_rows` in the row engine. It
-/// includes buffering the result and converting it to `rows` rows.
+/// includes buffering the result and converting it to `rows` rows of one column.
 pub(crate) fn columnar(by_rows: f64, rows: f64) -> f64 {
     COLUMNAR_STARTUP + by_rows / COLUMNAR_SPEEDUP + rows * 2.0 * ROW
+}
+
+/// Returns the cost of running a plan in the columnar engine. Its top-N heaps and the conversion of its result work on
+/// one row at a time, so they are no faster than the row engine.
+pub(crate) fn columnar_plan(plan: &Plan) -> f64 {
+    let further_values = plan.rows * plan.columns.len().saturating_sub(1) as f64;
+    let mut cost = columnar(plan.total_cost, plan.rows) + further_values * OPERATOR;
+    let mut pending = vec![plan];
+    while let Some(plan) = pending.pop() {
+        if let Node::Sort { input, limit: Some(_), .. } = &plan.node
+            && plan.rows <= MAX_COLUMNAR_HEAP_ROWS as f64
+        {
+            cost += sort(heap_insertions(input.rows, plan.rows), Some(plan.rows));
+        }
+        plan.for_each_input(&mut |input| pending.push(input));
+    }
+    cost
+}
+
+/// Returns how many of `rows` rows in random order enter a heap of the best `kept` rows. Once the heap is full, the
+/// n-th row enters with the probability `kept / n`.
+fn heap_insertions(rows: f64, kept: f64) -> f64 {
+    kept * (1.0 + (rows / kept.max(1.0)).max(1.0).ln())
 }
 
 /// Cost of sorting, first row included; `limit` rows of it are wanted.
@@ -73,7 +98,7 @@ impl Estimate {
         Self { rows: rows.min(MAX_ROWS), startup: startup.min(total), total }
     }
 
-    pub fn of(plan: &crate::plan::Plan) -> Self {
+    pub fn of(plan: &Plan) -> Self {
         Self::new(plan.rows, plan.startup_cost, plan.total_cost)
     }
 

@@ -222,7 +222,7 @@ impl<'c> Planner<'c> {
         let engine = self.choice.other?.engine;
         let is_forced = self.choice.is_forced();
         let by_rows = self.choice.budget.min(rows.total_cost) + subquery_cost;
-        let saving = by_rows - cost::columnar(columns.total_cost, columns.rows);
+        let saving = by_rows - cost::columnar_plan(&columns);
         if !reduces(&columns) || !is_forced && saving <= 0.0 {
             return None;
         }

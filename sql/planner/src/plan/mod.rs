@@ -27,7 +27,7 @@ pub use bulk::BULK_COST;
 pub use constraint::{ForeignKeyLink, Members, PartitionLevel, PolicyCheck, RowCheck};
 pub use expr::{AggregateCall, Expr, HashedExists, RowNames, SortKey, Subquery, SubqueryKind, row_type};
 pub use frame::{FrameBound, FrameUnits, WindowFrame};
-pub use part::{PartOptions, PartPlanner, PlannedPart};
+pub use part::{MAX_COLUMNAR_HEAP_ROWS, PartOptions, PartPlanner, PlannedPart};
 pub(crate) use pruning::{Branch, KeyComparison, KeyCondition, PruningLevel};
 pub use pruning::{Operand, Pruning};
 pub use recheck::{Recheck, RecheckStep};

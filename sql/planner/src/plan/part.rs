@@ -8,6 +8,9 @@ use alluvium_base::error::Result;
 
 use super::Plan;
 
+/// The largest limit for which the columnar engine uses a top-N heap. Larger limits use a sort, which can spill.
+pub const MAX_COLUMNAR_HEAP_ROWS: usize = 100_000;
+
 /// The interface through which the planner offers subplans to a second engine, such as the columnar engine.
 pub trait PartPlanner: Send + Sync {
     /// Accepts a subplan for execution by this engine. The subplan reads only the rows of its own tables. The message

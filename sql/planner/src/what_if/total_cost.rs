@@ -39,7 +39,7 @@ impl Walk {
         }
         match &plan.node {
             Node::Columnar { part, .. } => {
-                let own = cost::columnar(part.plan().total_cost, plan.rows) + part.cost_by_rows();
+                let own = cost::columnar_plan(part.plan()) + part.cost_by_rows();
                 return Ok(own + self.correction(part.plan(), 1.0)? - Estimate::of(plan).cost_of(share));
             }
             Node::Limit { input, .. } => {
