@@ -252,6 +252,7 @@ impl ColumnarPart {
         let counts = [
             (translator.widened.load(Ordering::Relaxed), "values converted to bytes"),
             (translator.computed_by_rows.load(Ordering::Relaxed), "values computed row by row"),
+            (translator.duplicate_keys.load(Ordering::Relaxed), "duplicate join keys removed"),
             (spilled, "bytes spilled"),
         ];
         let counts = counts.into_iter().filter(|(count, _)| *count > 0);

@@ -6,10 +6,12 @@ use std::sync::Arc;
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
 use datafusion_common::Result;
+use datafusion_common::config::ConfigOptions;
 use datafusion_common::tree_node::TreeNodeRecursion;
 use datafusion_execution::{SendableRecordBatchStream, TaskContext};
 use datafusion_physical_expr::{EquivalenceProperties, Partitioning};
 use datafusion_physical_plan::execution_plan::{Boundedness, EmissionType};
+use datafusion_physical_plan::filter_pushdown::{FilterDescription, FilterPushdownPhase};
 use datafusion_physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion_physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties};
 use futures::stream::BoxStream;
@@ -50,13 +52,15 @@ pub(crate) fn in_small_batches(input: Arc<dyn ExecutionPlan>) -> Arc<dyn Executi
     })
 }
 
-/// An operator that transforms the stream of each partition with a function. Join filters are not pushed through it.
+/// An operator that transforms the stream of each partition with a function.
 #[derive(Clone)]
 pub(crate) struct StreamingExec {
     name: &'static str,
     input: Arc<dyn ExecutionPlan>,
     transform: Arc<dyn Fn(BatchStream, usize, &TaskContext) -> BatchStream + Send + Sync>,
     properties: Arc<PlanProperties>,
+    /// Whether join filters are pushed through the operator.
+    passes_filters: bool,
 }
 
 impl StreamingExec {
@@ -68,7 +72,17 @@ impl StreamingExec {
         transform: impl Fn(BatchStream, usize, &TaskContext) -> BatchStream + Send + Sync + 'static,
     ) -> Arc<dyn ExecutionPlan> {
         let properties = unordered(schema, input.output_partitioning().partition_count());
-        Arc::new(StreamingExec { name, input, transform: Arc::new(transform), properties })
+        Arc::new(StreamingExec { name, input, transform: Arc::new(transform), properties, passes_filters: false })
+    }
+
+    /// Creates an operator whose `transform` only removes rows. Join filters are pushed through it to the scans.
+    pub(crate) fn filtering(
+        name: &'static str,
+        input: Arc<dyn ExecutionPlan>,
+        transform: impl Fn(BatchStream, usize, &TaskContext) -> BatchStream + Send + Sync + 'static,
+    ) -> Arc<dyn ExecutionPlan> {
+        let properties = unordered(input.schema(), input.output_partitioning().partition_count());
+        Arc::new(StreamingExec { name, input, transform: Arc::new(transform), properties, passes_filters: true })
     }
 }
 
@@ -106,6 +120,18 @@ impl ExecutionPlan for StreamingExec {
         _: &mut dyn FnMut(&Physical) -> Result<TreeNodeRecursion>,
     ) -> Result<TreeNodeRecursion> {
         Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn gather_filters_for_pushdown(
+        &self,
+        _: FilterPushdownPhase,
+        filters: Vec<Physical>,
+        _: &ConfigOptions,
+    ) -> Result<FilterDescription> {
+        match self.passes_filters {
+            true => FilterDescription::from_children(filters, &self.children()),
+            false => Ok(FilterDescription::all_unsupported(&filters, &self.children())),
+        }
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {

@@ -49,6 +49,29 @@ fn operators_span_segments_and_batches() {
 }
 
 #[test]
+fn joins_that_need_only_existence_remove_duplicate_keys() {
+    let directory = tempfile::tempdir().unwrap();
+    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH, None));
+    run(session, TABLES);
+    let pairs = |modulus| format!("SELECT nullif(kind, 'kind 1'), id % {modulus} FROM t");
+    // The hash table is built from the left side if that side is smaller.
+    for query in [
+        format!("{} INTERSECT {}", pairs(3), pairs(2)),
+        format!("{} EXCEPT {}", pairs(3), pairs(2)),
+        format!("{} WHERE id < 500 INTERSECT {}", pairs(3), pairs(2)),
+        format!("{} WHERE id < 500 EXCEPT {}", pairs(3), pairs(2)),
+        "SELECT count(*) FROM t o WHERE NOT EXISTS (SELECT FROM t WHERE id % 5 = o.id % 7)".to_owned(),
+    ] {
+        let explained = check_whole(session, &query);
+        let (before, _) = explained.split_once(" duplicate join keys removed").expect(&explained);
+        let removed: usize = before.rsplit(' ').next().unwrap().parse().unwrap();
+        assert!((11_900..12_000).contains(&removed), "{explained}");
+    }
+    // Rows with equal keys differ for a further condition.
+    check(session, "SELECT id FROM t o WHERE NOT EXISTS (SELECT FROM t WHERE day = o.day AND id + o.id = 9000)");
+}
+
+#[test]
 fn only_the_chosen_partitions_are_read() {
     let directory = tempfile::tempdir().unwrap();
     let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH, None));

@@ -22,6 +22,7 @@ use super::sort::sorted;
 use super::{FEW_ROWS, Output, Physical, Piece, Translator, columns_of, extended, gathered, untranslated};
 use crate::copies::layout::refused;
 use crate::expressions::stoppable::{stoppable, stoppable_key};
+use crate::operators::duplicate_keys::with_fewer_duplicates;
 use crate::operators::scan::is_by_rows;
 use crate::operators::streaming::in_small_batches;
 
@@ -151,6 +152,10 @@ impl Translator<'_> {
             let (build, probe) = if builds_left { (&mut left, &mut right) } else { (&mut right, &mut left) };
             let (of_build, of_probe): (Vec<_>, Vec<_>) = on.into_iter().unzip();
             on = sort_by(build, &of_build)?.into_iter().zip(sort_by(probe, &of_probe)?).collect();
+        } else if only_left && filter.is_none() {
+            // The join reads nothing of the right side but its keys, and asks only whether they exist.
+            let keys = on.iter().map(|(build, probe)| if builds_left { probe } else { build }).cloned().collect();
+            right.operator = with_fewer_duplicates(right.operator, keys, self.duplicate_keys.clone());
         }
         let sides = if builds_left { (JoinSide::Left, JoinSide::Right) } else { (JoinSide::Right, JoinSide::Left) };
         let first = JoinInput { piece: &left, side: sides.0 };

@@ -96,6 +96,8 @@ pub(crate) struct Translator<'s> {
     /// The number of values converted to the general byte encoding because other rows have exceptional values, such as
     /// NaN.
     pub(crate) widened: Arc<AtomicUsize>,
+    /// The number of rows that were removed before semijoins and antijoins, because they repeated a key.
+    pub(crate) duplicate_keys: Arc<AtomicUsize>,
     /// The rows at hand may have an infinite date or timestamp, whose fields only the row engine can compute.
     reads_odd_times: bool,
     /// Whether the plan extracts fields from dates or timestamps. Otherwise infinite times need no special handling.
@@ -245,6 +247,7 @@ impl<'s> Translator<'s> {
             is_frugal: false,
             can_be_frugal: false,
             computed_by_rows: Arc::default(),
+            duplicate_keys: Arc::default(),
             widened: Arc::default(),
             reads_odd_times: false,
             has_time_fields: false,
