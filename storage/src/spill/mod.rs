@@ -12,6 +12,7 @@
 //!   entry   key length u32 · value length u32 (all ones: deleted) · key · value
 //! ```
 
+mod arena;
 mod block_file;
 mod bloom;
 mod cursor;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::arena::{Address, Arena};
 use super::{BlockFile, Merge, Run, RunWriter, SpillError, SpillSpace};
 
 /// Runs read at once, a block of each in memory; beyond it they are first merged into longer ones.
@@ -14,13 +15,16 @@ const MAX_HEAD_DEPTH_BYTES: usize = 64;
 const LEAST_GROUP: usize = 8;
 /// The number of sorted entries that are prefetched together, so that their cache misses overlap.
 const TOUCHED_TOGETHER: usize = 32;
+/// The length up to which an entry is prefetched. The processor reads ahead by itself in longer entries.
+const TOUCHED_BYTES: usize = 512;
+const CACHE_LINE_BYTES: usize = 64;
 
 /// An entry in the sorter's memory.
 #[derive(Clone, Copy, Debug)]
 struct Place {
     /// The key's first bytes; during the sort, the first that may differ from those of its neighbours.
     head: u64,
-    start: usize,
+    start: Address,
     key_len: u32,
     value_len: u32,
 }
@@ -30,7 +34,7 @@ struct Place {
 pub struct Sorter {
     space: Arc<SpillSpace>,
     limit_bytes: usize,
-    bytes: Vec<u8>,
+    bytes: Arena,
     places: Vec<Place>,
     runs: Vec<Arc<Run>>,
     /// The file that new runs are written to. Each pass of merges has its own, which releases the room of the pass before.
@@ -45,7 +49,15 @@ impl Sorter {
 
     /// Creates a sorter that uses at most `limit_bytes` of memory, plus the size of the longest entry.
     pub fn new(limit_bytes: usize, space: Arc<SpillSpace>) -> Self {
-        Self { space, limit_bytes, bytes: Vec::new(), places: Vec::new(), runs: Vec::new(), file: None, merged: 0 }
+        Self {
+            space,
+            limit_bytes,
+            bytes: Arena::default(),
+            places: Vec::new(),
+            runs: Vec::new(),
+            file: None,
+            merged: 0,
+        }
     }
 
     /// Returns whether an entry of `entry_bytes` fits in memory and nothing has been spilled to disk.
@@ -54,7 +66,7 @@ impl Sorter {
     }
 
     fn used_bytes(&self) -> usize {
-        self.bytes.len() + self.places.len() * size_of::<Place>()
+        self.bytes.used_bytes() + self.places.len() * size_of::<Place>()
     }
 
     /// Returns whether the sorter has no entries.
@@ -69,10 +81,8 @@ impl Sorter {
             self.spill()?;
         }
         let length = |bytes: &[u8]| u32::try_from(bytes.len()).expect("keys and values are shorter than 4 GiB");
-        let place = Place { head: head(key), start: self.bytes.len(), key_len: length(key), value_len: length(value) };
-        self.bytes.extend_from_slice(key);
-        self.bytes.extend_from_slice(value);
-        self.places.push(place);
+        let start = self.bytes.push(key, value);
+        self.places.push(Place { head: head(key), start, key_len: length(key), value_len: length(value) });
         Ok(())
     }
 
@@ -102,8 +112,6 @@ impl Sorter {
         self.runs.push(Arc::new(run.finish()?));
         self.places.clear();
         self.bytes.clear();
-        // An entry longer than all others is not paid for any longer.
-        self.bytes.shrink_to(self.limit_bytes);
         Ok(())
     }
 
@@ -125,7 +133,7 @@ impl Sorter {
             return Ok(Some(Sorted(Inner::Memory { bytes: self.bytes, places: self.places, next: 0 })));
         }
         self.spill()?;
-        self.bytes = Vec::new();
+        self.bytes = Arena::default();
         self.places = Vec::new();
         self.file = None;
         while self.runs.len() > MERGE_RUNS {
@@ -155,7 +163,7 @@ impl Sorter {
 /// Sorts entries whose keys share their first `depth` bytes. It sorts by the abbreviated keys (heads) at that depth,
 /// and then sorts each group of ties by the following bytes. Comparisons thus read only `places`, whereas reading a key
 /// would miss the CPU cache.
-fn sort_from(depth: usize, places: &mut [Place], bytes: &[u8]) {
+fn sort_from(depth: usize, places: &mut [Place], bytes: &Arena) {
     // What came first lies first.
     places.sort_unstable_by_key(|place| (place.head, place.start));
     let depth = depth + HEAD_BYTES;
@@ -175,11 +183,15 @@ fn sort_from(depth: usize, places: &mut [Place], bytes: &[u8]) {
 /// Loads the next entries into the processor's cache, once for each group. Sorted entries lie all over `bytes`, and loads that do not
 /// depend on each other wait for memory at the same time.
 #[inline]
-fn touch_ahead(bytes: &[u8], places: &[Place], next: usize) {
+fn touch_ahead(bytes: &Arena, places: &[Place], next: usize) {
     if next.is_multiple_of(TOUCHED_TOGETHER) {
-        let ends = |place: &Place| [place.start, place.start + place.key_len as usize];
-        let touched = places[next..].iter().take(TOUCHED_TOGETHER).flat_map(ends);
-        std::hint::black_box(touched.fold(0, |all, at| all ^ bytes.get(at).copied().unwrap_or(0)));
+        let mut all = 0;
+        for place in places[next..].iter().take(TOUCHED_TOGETHER) {
+            let length = place.key_len as usize + place.value_len as usize;
+            let entry = bytes.get(place.start, length.min(TOUCHED_BYTES));
+            all = entry.iter().step_by(CACHE_LINE_BYTES).chain(entry.last()).fold(all, |all, byte| all ^ byte);
+        }
+        std::hint::black_box(all);
     }
 }
 
@@ -193,13 +205,13 @@ fn head(key: &[u8]) -> u64 {
     u64::from_be_bytes(head)
 }
 
-fn key<'a>(bytes: &'a [u8], place: &Place) -> &'a [u8] {
-    &bytes[place.start..place.start + place.key_len as usize]
+fn key<'a>(bytes: &'a Arena, place: &Place) -> &'a [u8] {
+    bytes.get(place.start, place.key_len as usize)
 }
 
-fn value<'a>(bytes: &'a [u8], place: &Place) -> &'a [u8] {
-    let start = place.start + place.key_len as usize;
-    &bytes[start..start + place.value_len as usize]
+fn value<'a>(bytes: &'a Arena, place: &Place) -> &'a [u8] {
+    let key_len = place.key_len as usize;
+    &bytes.get(place.start, key_len + place.value_len as usize)[key_len..]
 }
 
 /// The output of a sorter: its entries in key order.
@@ -208,7 +220,7 @@ pub struct Sorted(Inner);
 
 #[derive(Debug)]
 enum Inner {
-    Memory { bytes: Vec<u8>, places: Vec<Place>, next: usize },
+    Memory { bytes: Arena, places: Vec<Place>, next: usize },
     Merge { merge: Merge, started: bool },
 }
 
