@@ -21,6 +21,15 @@ use crate::transaction::DdlTransaction;
 /// A callback that receives a row's key and columns, and also the stored form if that is to be kept unchanged.
 pub type EachRow<'a> = &'a mut dyn FnMut(&[u8], &Row, Option<&[u8]>) -> Result<()>;
 
+/// The order in which a rewrite receives the rows, relative to the new primary key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum RowOrder {
+    /// The new keys are known to ascend strictly, so the rows need no sort.
+    Ascending,
+    /// The new keys may come in any order.
+    Unknown,
+}
+
 impl DdlTransaction<'_> {
     pub fn write_context<'a>(&'a self, statement: &'a Statement) -> WriteContext<'a> {
         WriteContext {
@@ -160,11 +169,18 @@ impl DdlTransaction<'_> {
     /// supplies every row in the order of the old keys, with its old key and its new values. If the stored form can be
     /// kept, `source` supplies that too, and only the key and index values are needed. Stops at the first duplicate
     /// key.
-    pub fn rewrite(&self, old: &Table, new: &Arc<Table>, source: impl FnOnce(EachRow<'_>) -> Result<()>) -> Result<()> {
+    pub fn rewrite(
+        &self,
+        old: &Table,
+        new: &Arc<Table>,
+        order: RowOrder,
+        source: impl FnOnce(EachRow<'_>) -> Result<()>,
+    ) -> Result<()> {
         let access = TableAccess::new(new, self.context.eval);
         let mut indexes: Vec<_> = new.indexes.iter().map(|index| IndexBuilder::new(self, new, index)).collect();
-        // Rows come by their old key. They go by row id, or by a primary key in whatever order that has.
-        let sorted = old.primary_key.is_none() && new.primary_key.is_none();
+        // Rows come by their old key. Row ids ascend in that order, whether they are kept or assigned anew.
+        let keeps_row_ids = old.primary_key.is_none() && new.primary_key.is_none();
+        let sorted = new.primary_key.is_none() || order == RowOrder::Ascending;
         let mut sorter = self.sorter();
         let mut loader = if sorted { Some(self.context.transaction.bulk_load(new.tree)?) } else { None };
         let mut encoder = RowEncoder::new();
@@ -181,13 +197,13 @@ impl DdlTransaction<'_> {
             value.clear();
             if !access.primary_key(row, &mut key)? {
                 last_id = match old_key.try_into() {
-                    Ok(id) if sorted => u64::from_be_bytes(id),
+                    Ok(id) if keeps_row_ids => u64::from_be_bytes(id),
                     _ => last_id + 1,
                 };
                 key.extend_from_slice(&last_id.to_be_bytes());
             }
-            match stored {
-                Some(stored) => value.extend_from_slice(stored),
+            let stored = match stored {
+                Some(stored) => stored,
                 None => {
                     let statement = self.statement();
                     let mut sink =
@@ -201,11 +217,16 @@ impl DdlTransaction<'_> {
                         &mut encoder,
                         &mut value,
                     )?;
+                    &value
                 }
-            }
+            };
             match &mut loader {
-                Some(loader) => _ = loader.push(&key, &value)?,
-                None => sorter.push(&key, &value)?,
+                Some(loader) => {
+                    if loader.push(&key, stored)? == BulkPush::OutOfOrder {
+                        return Err(SqlError::internal("a locked table changed while its rows were copied"));
+                    }
+                }
+                None => sorter.push(&key, stored)?,
             }
             let mut each = indexes.iter_mut().zip(&new.indexes);
             each.try_for_each(|(builder, index)| self.for_index(new, index, &mut || builder.add(&key, row)))

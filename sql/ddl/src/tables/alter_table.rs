@@ -24,6 +24,7 @@ use crate::constraints::constraint::{
 use crate::constraints::not_null;
 use crate::drop::{Target, missing};
 use crate::expression::evaluate::is_volatile;
+use crate::indexes::build::RowOrder;
 use crate::transaction::{DdlTransaction, QualifiedName, duplicate_relation, qualified};
 
 /// Executes ALTER TABLE and the ALTER commands for other relation kinds. ALTER TABLE accepts any relation, while the
@@ -338,7 +339,7 @@ impl DdlTransaction<'_> {
         self.refuse_pending_duplicates(old)?;
         computed.iter().for_each(|(at, expr)| self.outcome.note_computed(old.oid, *at, expr));
         let new = Arc::new(Table { rewrites: old.rewrites + 1, ..self.with_new_trees(&new)? });
-        self.rewrite(old, &new, |visit| self.for_each_computed(old, computed, visit))?;
+        self.rewrite(old, &new, RowOrder::Unknown, |visit| self.for_each_computed(old, computed, visit))?;
         new.indexes.iter().try_for_each(|index| self.validate_deferrable(&new, index))?;
         self.put_table(Table::clone(&new))?;
         self.next_step_at_newest()

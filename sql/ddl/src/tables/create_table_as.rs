@@ -13,6 +13,7 @@ use alluvium_types::{DataType, Row};
 
 use super::create_table::add_column;
 use super::options::table_options;
+use crate::indexes::build::RowOrder;
 use crate::transaction::DdlTransaction;
 
 /// The query of CREATE TABLE AS or CREATE MATERIALIZED VIEW.
@@ -112,7 +113,7 @@ impl DdlTransaction<'_> {
     pub fn fill(&self, table: &Arc<Table>, plan: Arc<Plan>) -> Result<u64> {
         let capture = self.capture_of_new(table)?;
         let mut rows = 0u64;
-        self.rewrite(table, table, |visit| {
+        self.rewrite(table, table, RowOrder::Unknown, |visit| {
             let mut execution = self.execute(plan)?;
             let mut row = Row::new();
             while execution.next(&mut row)? {

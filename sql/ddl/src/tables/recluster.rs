@@ -5,13 +5,14 @@
 
 use std::sync::Arc;
 
-use alluvium_base::error::{Result, SqlError};
-use alluvium_base::store::{BulkPush, Direction, KeyRange};
+use alluvium_base::error::Result;
+use alluvium_base::store::{Direction, KeyRange};
 use alluvium_catalog::Table;
 use alluvium_executor::table::TableAccess;
 use alluvium_planner::stored::index_reads;
 use alluvium_types::{Datum, Row};
 
+use crate::indexes::build::RowOrder;
 use crate::transaction::DdlTransaction;
 
 impl DdlTransaction<'_> {
@@ -22,10 +23,7 @@ impl DdlTransaction<'_> {
         let transaction = self.context.transaction;
         let manager = self.context.manager;
         let access = TableAccess::new(new, self.context.eval);
-        let rows = match new.indexes.is_empty() && self.is_in_order(old, &access)? {
-            true => self.copy_in_order(old, &access)?,
-            false => self.copy_sorted(old, &access)?,
-        };
+        let rows = self.copy_rows(old, &access, self.order_of_rows(old, &access)?)?;
         // The transaction's own writes are counted only as rows of the new tree.
         if !transaction.is_own_tree(old.tree) && !transaction.has_written_to(old.tree) {
             manager.analyses().record_copy(&self.catalog, old, new.tree, rows, &**manager.store());
@@ -33,22 +31,8 @@ impl DdlTransaction<'_> {
         Ok(())
     }
 
-    /// Copies rows that are already in the order of the new primary key, and returns their number.
-    fn copy_in_order(&self, old: &Table, access: &TableAccess) -> Result<u64> {
-        let mut loader = self.context.transaction.bulk_load(access.tree())?;
-        let mut rows = 0;
-        self.for_each_key(old, access, |key, value| {
-            rows += 1;
-            match loader.push(key, value)? {
-                BulkPush::Added => Ok(true),
-                BulkPush::OutOfOrder => Err(SqlError::internal("a locked table changed while its rows were copied")),
-            }
-        })?;
-        loader.finish().map(|()| rows)
-    }
-
-    /// Sorts the rows, builds their indexes, and returns their number. Only the columns of keys and indexes are decoded.
-    fn copy_sorted(&self, old: &Table, access: &TableAccess) -> Result<u64> {
+    /// Copies the rows, builds their indexes, and returns their number. Only the columns of keys and indexes are decoded.
+    fn copy_rows(&self, old: &Table, access: &TableAccess, order: RowOrder) -> Result<u64> {
         let new = access.table();
         let mut rows = 0;
         let is_read = |at: &usize| {
@@ -56,7 +40,7 @@ impl DdlTransaction<'_> {
                 || new.indexes.iter().any(|index| index_reads(index, new, *at, self.context.eval))
         };
         let decoders = access.codec().decoders(&(0..new.columns.len()).filter(is_read).collect::<Vec<_>>(), &[]);
-        self.rewrite(old, new, |visit| {
+        self.rewrite(old, new, order, |visit| {
             self.for_each_decoded(old, &decoders, &mut |key, row, stored| {
                 rows += 1;
                 visit(key, row, stored)
@@ -65,35 +49,18 @@ impl DdlTransaction<'_> {
         Ok(rows)
     }
 
-    /// Whether the rows come in the order of the new key, which is then also unique and nowhere NULL.
-    fn is_in_order(&self, old: &Table, access: &TableAccess) -> Result<bool> {
+    /// Determines whether the rows come in the order of the new key, which is then also unique. The scan ends at the
+    /// first row that does not.
+    fn order_of_rows(&self, old: &Table, access: &TableAccess) -> Result<RowOrder> {
         if access.table().primary_key.is_none() {
-            return Ok(false);
+            return Ok(RowOrder::Unknown);
         }
-        let mut last = Vec::new();
-        let mut ascends = true;
-        self.for_each_key(old, access, |key, _| {
-            ascends = last.as_slice() < key;
-            last.clear();
-            last.extend_from_slice(key);
-            Ok(ascends)
-        })?;
-        Ok(ascends)
-    }
-
-    /// Visits every stored row of `old` with its key in the table of `access`, until `visit` returns false. A key that
-    /// contains a NULL is passed as empty.
-    fn for_each_key(
-        &self,
-        old: &Table,
-        access: &TableAccess,
-        mut visit: impl FnMut(&[u8], &[u8]) -> Result<bool>,
-    ) -> Result<()> {
         let statement = self.statement();
         let columns: Vec<usize> = access.key_columns().iter().map(|column| column.column).collect();
         let decoders = access.codec().decoders(&columns, &[]);
         let mut row: Row = vec![Datum::Null; old.columns.len()];
         let mut key = Vec::new();
+        let mut previous_key = Vec::new();
         let mut cursor = statement.scan(old.tree, KeyRange::ALL, Direction::Forward)?;
         while cursor.advance()? {
             statement.interrupt().check()?;
@@ -102,13 +69,12 @@ impl DdlTransaction<'_> {
                 row[*column] = decoder.read(&reader, &statement)?;
             }
             key.clear();
-            if columns.iter().all(|column| !row[*column].is_null()) {
-                access.primary_key(&row, &mut key)?;
+            access.primary_key(&row, &mut key)?;
+            if key <= previous_key {
+                return Ok(RowOrder::Unknown);
             }
-            if !visit(&key, cursor.value())? {
-                break;
-            }
+            std::mem::swap(&mut key, &mut previous_key);
         }
-        Ok(())
+        Ok(RowOrder::Ascending)
     }
 }

@@ -7,6 +7,7 @@ use alluvium_base::store::{Interrupt, SavepointId, Store, Transaction, Transacti
 use alluvium_catalog::*;
 use alluvium_compute::testing::empty_store;
 use alluvium_executor::table::RowIds;
+use alluvium_storage::spill::SpillSpace;
 use alluvium_syntax::ast::Statement;
 use alluvium_types::Datum;
 use alluvium_types::functions::EvalContext;
@@ -20,6 +21,7 @@ type Running = (Arc<dyn Transaction>, Mutex<CatalogChanges>, Vec<(SavepointId, u
 
 /// A session over a store of its own, or of another session.
 pub(super) struct Session {
+    spill_space: Arc<SpillSpace>,
     pub store: Arc<dyn Store>,
     pub manager: Arc<CatalogManager>,
     pub role: Oid,
@@ -40,7 +42,16 @@ impl Session {
         let search_path = vec!["public".to_owned()];
         let notices = Vec::new();
         let row_ids = Arc::default();
-        Self { store, manager, role: BOOTSTRAP_ROLE_OID, search_path, transaction: None, notices, row_ids }
+        Self {
+            store,
+            manager,
+            role: BOOTSTRAP_ROLE_OID,
+            search_path,
+            transaction: None,
+            spill_space: SpillSpace::unlimited(std::env::temp_dir()),
+            notices,
+            row_ids,
+        }
     }
 
     pub fn catalog(&self) -> Arc<Catalog> {
@@ -107,7 +118,7 @@ impl Session {
             eval: &Arc::new(EvalContext::detached()),
             work_mem_bytes: 1 << 16,
             operator_memory: &Arc::default(),
-            spill_space: alluvium_storage::spill::SpillSpace::unlimited(std::env::temp_dir()),
+            spill_space: self.spill_space.clone(),
             row_ids: &self.row_ids,
             notices: &notices,
             random: &|bytes| bytes.fill(7),
