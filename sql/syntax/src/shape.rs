@@ -127,13 +127,13 @@ pub fn shape(source: &str) -> Option<Shape<'_>> {
     }
     let mut lexer = Lexer::new(without_semicolon(source), 0);
     let mut previous = lexer.raw_token();
-    if !begins_dml(previous.kind) {
+    if !begins_dml(previous, source) {
         return None;
     }
     let mut copied = previous.start as usize;
     let key = String::with_capacity(source.len() + 16);
     let mut shape = Shape { source, range: copied..copied, key, literals: Vec::new(), long_lists: Vec::new() };
-    let mut before_previous = Tk::End;
+    let mut before_previous = previous;
     let mut list: Option<OpenList<'_>> = None;
     loop {
         alluvium_base::supervision::poll().ok()?;
@@ -143,11 +143,11 @@ pub fn shape(source: &str) -> Option<Shape<'_>> {
             (Tk::End, _) => break,
             (_, Some(marker)) => {
                 let gap = &source[copied..token.start as usize];
-                list = match (before_previous, previous.kind) {
-                    (Tk::Keyword(Kw::In), Tk::LParen) => {
+                list = match previous.kind {
+                    Tk::LParen if keyword(before_previous, source) == Some(Kw::In) => {
                         Some(OpenList { first: shape.literals.len(), marker, separator: None })
                     }
-                    (_, Tk::Comma) => list
+                    Tk::Comma => list
                         .filter(|list| list.marker == marker && list.separator.is_none_or(|known| known == gap))
                         .map(|list| OpenList { separator: Some(gap), ..list }),
                     _ => None,
@@ -164,7 +164,7 @@ pub fn shape(source: &str) -> Option<Shape<'_>> {
                 }
             }
         }
-        before_previous = previous.kind;
+        before_previous = previous;
         previous = token;
     }
     shape.range.end = previous.end as usize;
@@ -172,9 +172,15 @@ pub fn shape(source: &str) -> Option<Shape<'_>> {
     (!shape.literals.is_empty()).then_some(shape)
 }
 
-fn begins_dml(kind: Tk) -> bool {
+/// Returns the keyword that a raw token spells. The lexer has not looked it up, because few tokens need that.
+fn keyword(token: Token, source: &str) -> Option<Kw> {
+    if token.kind == Tk::Word { Kw::of(token.text(source)) } else { None }
+}
+
+fn begins_dml(token: Token, source: &str) -> bool {
     use Kw::{Delete, Insert, Merge, Select, Table, Update, Values, With};
-    matches!(kind, Tk::LParen | Tk::Keyword(Select | Insert | Update | Delete | Merge | With | Values | Table))
+    token.kind == Tk::LParen
+        || matches!(keyword(token, source), Some(Select | Insert | Update | Delete | Merge | With | Values | Table))
 }
 
 /// Returns the marker of a literal, which tells its type. Other tokens and rare spellings stay in the key.
