@@ -1,8 +1,8 @@
 //! Expressions that differ in one statement of a shape, but may be equal in another.
 //!
 //! A parameter equals no other constant, so a statement with parameters evaluates such expressions separately. That gives
-//! the same answer, unless an expression is volatile or a grouping set replaces it by NULL. It may give a worse plan if the
-//! other expression belongs to an index.
+//! the same answer, unless an expression is volatile, returns a set, or is replaced by NULL in a grouping set. It may give a
+//! worse plan if the other expression belongs to an index.
 
 use alluvium_base::error::Result;
 use alluvium_syntax::ast::{Dml, Grouping, Select};
@@ -37,8 +37,14 @@ pub(super) fn may_merge_volatile_calls(rel: &mut Rel) -> bool {
     let mut merges = false;
     let mut varies = false;
     rel.for_each_rel_mut(&mut |rel| {
-        merges |=
-            matches!(rel, Rel::Sort { .. } | Rel::Aggregate { .. } | Rel::Distinct { .. } | Rel::ProjectSet { .. });
+        merges |= matches!(
+            rel,
+            Rel::Sort { .. }
+                | Rel::Aggregate { .. }
+                | Rel::Distinct { .. }
+                | Rel::Window { .. }
+                | Rel::ProjectSet { .. }
+        );
         let has_volatile_sets = matches!(rel, Rel::ProjectSet { .. }) && rel.is_volatile();
         rel.for_each_scalar_mut(&mut |scalar| {
             if has_volatile_sets || scalar.is_volatile() {
@@ -47,6 +53,22 @@ pub(super) fn may_merge_volatile_calls(rel: &mut Rel) -> bool {
         });
     });
     merges && varies
+}
+
+/// Returns whether a set-returning function has a parameter, in a statement that may group by such a function. A call in the
+/// select list multiplies the groups only if it differs from the call in GROUP BY.
+pub(super) fn may_merge_sets(rel: &mut Rel) -> bool {
+    let mut has_groups = false;
+    let mut projections = 0;
+    let mut varies = false;
+    rel.for_each_rel_mut(&mut |rel| {
+        has_groups |= matches!(rel, Rel::Aggregate { .. });
+        if matches!(rel, Rel::ProjectSet { .. }) {
+            projections += 1;
+            rel.for_each_scalar_mut(&mut |scalar| scalar.rewrite(&mut |part| varies |= is_parameter(part)));
+        }
+    });
+    has_groups && projections > 1 && varies
 }
 
 /// Returns whether the statement applies a parameter to a column in the way in which an index applies a constant to it.

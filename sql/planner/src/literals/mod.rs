@@ -98,6 +98,7 @@ impl<'a> Example<'a> {
             || used.len() != readings.len()
             || !bound.parameters.iter().eq(readings.iter().map(|reading| &reading.data_type))
             || matching::may_merge_volatile_calls(&mut bound.query.rel)
+            || matching::may_merge_sets(&mut bound.query.rel)
         {
             return None;
         }

@@ -14,6 +14,10 @@ use crate::binder::Bound;
 use crate::logical::scalar::Scalar;
 use crate::statistics::known_values::{KnownValues, is_callable};
 
+/// The maximum memory of the computed values of a statement. They include all intermediate results, which the binder would
+/// have dropped, and an idle session keeps those of its unnamed statement.
+const MAX_COMPUTED_BYTES: usize = 1 << 20;
+
 /// The way in which the binder reads a literal.
 #[derive(Clone, Copy)]
 pub(super) struct Reading {
@@ -76,8 +80,9 @@ impl LiteralParameters {
         Self { readings, computed }
     }
 
-    /// Returns the values of the parameters for a statement of the shape. Returns `None` if a value fails or is NULL.
-    /// The statement must then be bound as it is written, which gives an error its position and simplifies a NULL.
+    /// Returns the values of the parameters for a statement of the shape. Returns `None` if a value fails or is NULL,
+    /// or if the values are too large. The statement must then be bound as it is written, which gives an error its position
+    /// and simplifies a NULL.
     pub fn values(&self, shape: &Shape<'_>, eval: &EvalContext) -> Option<Vec<Datum>> {
         let mut values = Vec::with_capacity(self.readings.len() + self.computed.len());
         for reading in &self.readings {
@@ -85,11 +90,14 @@ impl LiteralParameters {
         }
         if !self.computed.is_empty() {
             let eval = &eval.without_code();
+            let mut room_bytes = MAX_COMPUTED_BYTES;
             for scalar in &self.computed {
                 if matches!(scalar, Scalar::Call { function, .. } if !function.is_quick()) {
                     alluvium_base::supervision::announce_long_work();
                 }
-                values.push(KnownValues { eval, parameters: &values }.of(scalar)?);
+                let value = KnownValues { eval, parameters: &values }.of(scalar)?;
+                room_bytes = room_bytes.checked_sub(value.heap_bytes())?;
+                values.push(value);
             }
         }
         (!values.iter().any(Datum::is_null)).then_some(values)

@@ -116,6 +116,7 @@ const TRICKY: &[&str] = &[
     "SELECT a + # FROM t WHERE id < 3 GROUP BY ROLLUP (a, a + 3 * @) ORDER BY 1",
     "SELECT DISTINCT ON (a % #) id FROM t WHERE id < 9 ORDER BY a % @, id",
     "SELECT nextval('q') + # FROM t WHERE id < 3 ORDER BY nextval('q') + 3, id + @",
+    "SELECT unnest(ARRAY[0, #]) GROUP BY unnest(ARRAY[0, 3]) ORDER BY 1",
     "SELECT -#, - -@, -(#), pg_typeof(-@), pg_typeof('#')",
     "SELECT # / @, CASE WHEN # = 3 THEN 1 / @ END",
     "SELECT # / @ + NULL",
@@ -215,4 +216,14 @@ fn a_portal_outlives_its_template() {
     assert!(!start(&mut session, Protocol::Extended, "SELECT a FROM t WHERE id = '7'").unwrap());
     assert_eq!(query(&mut other, "ALTER TABLE t ALTER id TYPE text USING id + 2"), "ALTER TABLE");
     assert_eq!(finish(&mut session).unwrap(), "5 SELECT 1");
+}
+
+#[test]
+fn large_intermediate_values_do_not_become_parameters() {
+    let mut session = connect(&server());
+    for (length, is_parsed) in [(1, true), (2, true), (3, false), (600_000, true), (4, false)] {
+        let text = format!("SELECT length(reverse(repeat('x', {length})))");
+        assert_eq!(start(&mut session, Protocol::Extended, &text).unwrap(), is_parsed, "{text}");
+        assert_eq!(finish(&mut session).unwrap(), format!("{length} SELECT 1"));
+    }
 }
