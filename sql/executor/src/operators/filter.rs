@@ -75,7 +75,9 @@ impl Operator for Project {
     fn next_for(&mut self, need: Need<'_>, cx: &Context, out: &mut Row) -> Result<bool> {
         let exprs = &self.code.exprs;
         // Any other expression may fail or have an effect, and PostgreSQL evaluates it for every row.
-        let is_plain = |expr: &CompiledExpr| matches!(expr, CompiledExpr::Column(_) | CompiledExpr::Literal(_));
+        let is_plain = |expr: &CompiledExpr| {
+            matches!(expr, CompiledExpr::Column(_) | CompiledExpr::Literal(_) | CompiledExpr::Parameter(_))
+        };
         if let Need::UpTo(column, cutoff) = need
             && let Some(distance) = ColumnDistance::of(&exprs[column])
             && cutoff.rejects_null()
