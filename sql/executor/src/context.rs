@@ -113,6 +113,8 @@ pub(crate) struct Context {
     pub(super) calls_volatile_routine: bool,
     /// Whether rows may be computed before earlier rows have been consumed (see [`Shape::allows_read_ahead`]).
     pub(super) allows_read_ahead: bool,
+    /// Whether settings may change between two rows, through the plan itself or between the fetches of a cursor.
+    pub(super) may_change_settings: bool,
     /// Whether the plan locks the rows of a query, or calls a function that takes an advisory lock.
     pub(super) takes_locks: bool,
     /// Whether a WITH query writes in addition to the statement itself.
@@ -152,6 +154,7 @@ impl Context {
             searched_rows: Cell::new(0),
             calls_volatile_routine: shape.may_call_volatile_routine(),
             allows_read_ahead: shape.allows_read_ahead(),
+            may_change_settings: shape.may_change_settings,
             takes_locks: shape.takes_locks,
             has_several_writers: shape.writers > 1,
             written: shape.returns_locators.then(Box::default),
@@ -186,6 +189,7 @@ impl Context {
             searched_rows: Cell::new(0),
             calls_volatile_routine: shape.may_call_volatile_routine(),
             allows_read_ahead: shape.allows_read_ahead(),
+            may_change_settings: shape.may_change_settings,
             takes_locks: shape.takes_locks,
             has_several_writers: shape.writers > 1,
             written: shape.returns_locators.then(Box::default),

@@ -3,6 +3,7 @@
 mod barriers;
 mod ddl_owner;
 mod estimates;
+mod join_batches;
 mod load_memory;
 mod lookup_batches;
 mod notifications;

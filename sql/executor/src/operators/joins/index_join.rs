@@ -78,9 +78,11 @@ impl Operator for IndexJoin {
                     searched.load(output, rows, if stops { FIRST_ROWS_IF_LIMITED as usize } else { usize::MAX }, cx)
                 };
                 let reads_ahead = *may_read_ahead && cx.allows_read_ahead;
-                // Below a LIMIT, a further left row may cost more than all lookups.
+                // Below a LIMIT, a further left row may cost more than all lookups. A left row must also be computed with
+                // the settings that hold when it is used, because a policy may read them.
                 if reads_ahead
                     && !is_limited
+                    && !cx.may_change_settings
                     && searched.point
                     && searched.range.is_single()
                     && let Some(count) = self.pace.advance(self.ahead.has_rows(), false, cx)
