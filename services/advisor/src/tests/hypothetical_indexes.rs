@@ -169,3 +169,10 @@ fn an_index_discloses_no_statistics() {
     query(owner, "ALTER TABLE t ENABLE ROW LEVEL SECURITY");
     check(reader, &[(sizes, "1 ")]);
 }
+
+#[test]
+fn the_size_of_an_index_counts_a_repeated_value_once() {
+    let sizes = "SELECT hypopg_relation_size(indexrelid) BETWEEN 16000 AND 48000
+        FROM hypopg_create_index('CREATE INDEX ON t (b)')";
+    check(&mut prepared(), &[("UPDATE t SET b = md5((id % 5)::text); ANALYZE t", "ANALYZE"), (sizes, "t ")]);
+}

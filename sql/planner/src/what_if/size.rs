@@ -15,6 +15,8 @@ use crate::{PlanContext, Planner};
 
 /// The bytes of an entry besides its values.
 const ENTRY_HEADER_BYTES: f64 = 6.0;
+/// The bytes of a stem besides its values. A stem is a beginning of adjacent keys, which their page stores once.
+const STEM_HEADER_BYTES: f64 = 2.0;
 /// The bytes of a row id, and of a hash.
 const WORD_BYTES: f64 = 8.0;
 /// The bytes of one row in a posting list.
@@ -60,19 +62,35 @@ pub fn estimate_size(
     let keys = table.key_columns(Some(index));
     let row_key = table.primary_key.as_ref().map_or(WORD_BYTES, |key| key.columns.iter().copied().map(width).sum());
     let entries_per_row = if index.is_by_value() { 1.0 } else { keys.iter().map(terms).sum() };
+    let bound = BoundIndex::of(index, table, &context.eval)?;
+    let share = bound.predicate.as_ref().filter(|_| reads_statistics).map_or(1.0, |own| planner.selectivity(own));
+    let rows = planner.table_rows(table) * share;
     let entry_bytes = match index.method {
         IndexMethod::Gin => POSTING_BYTES,
         IndexMethod::BTree | IndexMethod::Brin => {
             let values = keys.iter().map(key_width).chain(index.include.iter().copied().map(width));
-            ENTRY_HEADER_BYTES + row_key + values.sum::<f64>()
+            let analyzed = keys.iter().map_while(|key| Some((key_width(key), statistics(key.column)?.distinct)));
+            ENTRY_HEADER_BYTES + row_key + values.sum::<f64>() - saved_by_stems(analyzed, rows)
         }
         _ => ENTRY_HEADER_BYTES + row_key + WORD_BYTES,
     };
-    let bound = BoundIndex::of(index, table, &context.eval)?;
-    let share = bound.predicate.as_ref().filter(|_| reads_statistics).map_or(1.0, |own| planner.selectivity(own));
-    let pages = planner.table_rows(table) * share * entries_per_row * entry_bytes / FILL / PAGE_SIZE_BYTES as f64;
+    let pages = rows * entries_per_row * entry_bytes / FILL / PAGE_SIZE_BYTES as f64;
     let pages = if table.is_partitioned() { 0 } else { pages.ceil().max(1.0) as u64 };
     Ok(IndexSize { bytes: pages.saturating_mul(PAGE_SIZE_BYTES as u64), entries_per_row })
+}
+
+/// Returns the mean number of bytes that an entry saves by sharing its first columns with adjacent entries. `columns` has
+/// the width and the number of distinct values of each leading column.
+fn saved_by_stems(columns: impl Iterator<Item = (f64, f64)>, rows: f64) -> f64 {
+    let mut stem_bytes = 0.0;
+    let mut stems = 1.0;
+    let mut saved_bytes = 0.0_f64;
+    for (width, distinct) in columns.take_while(|(_, distinct)| *distinct >= 1.0) {
+        stem_bytes += width;
+        stems *= distinct;
+        saved_bytes = saved_bytes.max(stem_bytes - (stem_bytes + STEM_HEADER_BYTES) * stems / rows.max(1.0));
+    }
+    saved_bytes
 }
 
 /// The mean length of the values of a column.
