@@ -115,6 +115,8 @@ pub(crate) struct Context {
     pub(super) allows_read_ahead: bool,
     /// Whether settings may change between two rows, through the plan itself or between the fetches of a cursor.
     pub(super) may_change_settings: bool,
+    /// Whether the plan calls a function that may read a setting of the session.
+    pub(super) may_read_settings: bool,
     /// Whether the plan locks the rows of a query, or calls a function that takes an advisory lock.
     pub(super) takes_locks: bool,
     /// Whether a WITH query writes in addition to the statement itself.
@@ -155,6 +157,7 @@ impl Context {
             calls_volatile_routine: shape.may_call_volatile_routine(),
             allows_read_ahead: shape.allows_read_ahead(),
             may_change_settings: shape.may_change_settings,
+            may_read_settings: shape.may_read_settings,
             takes_locks: shape.takes_locks,
             has_several_writers: shape.writers > 1,
             written: shape.returns_locators.then(Box::default),
@@ -190,6 +193,7 @@ impl Context {
             calls_volatile_routine: shape.may_call_volatile_routine(),
             allows_read_ahead: shape.allows_read_ahead(),
             may_change_settings: shape.may_change_settings,
+            may_read_settings: shape.may_read_settings,
             takes_locks: shape.takes_locks,
             has_several_writers: shape.writers > 1,
             written: shape.returns_locators.then(Box::default),

@@ -245,6 +245,13 @@ impl Execution {
         Ok(false)
     }
 
+    /// Declares that other statements may run between two rows. They can change settings, so a row that depends on a setting
+    /// is not computed before it is requested.
+    pub fn expect_suspension(&mut self) {
+        self.context.may_change_settings = true;
+        self.context.allows_read_ahead &= !self.context.may_read_settings;
+    }
+
     /// Runs to the end; [`Execution::complete`] must follow. The rows are kept, so all work is done whatever the client reads of them.
     pub fn run_out(&mut self) -> Result<Finished> {
         let exec = self.context.exec();

@@ -50,7 +50,7 @@ impl Scroll {
     /// Wraps an execution, which does not run until a row is requested. `passed` is the number of rows that it has
     /// already returned.
     pub fn new(mut execution: Execution, passed: u64, keep: Keep) -> Self {
-        execution.context.may_change_settings = true;
+        execution.expect_suspension();
         let exec = execution.context.exec();
         let memory_bytes = if let Keep::UpTo(bytes) = keep { bytes.max(MEMORY_BYTES) } else { MEMORY_BYTES };
         let rows = RowBuffer::new(memory_bytes, &exec.spill_space);

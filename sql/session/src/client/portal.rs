@@ -642,6 +642,12 @@ impl Session {
                 Ok(Fetched::Complete(tag))
             }
             State::Running(running) => {
+                // A client's limit has 32 bits. Without one, the count runs down from the greatest number of 64 bits.
+                if let Source::Execution(execution) = &mut running.source
+                    && u32::try_from(*limit).is_ok()
+                {
+                    execution.expect_suspension();
+                }
                 let mut row = Row::new();
                 while running.source.next(&mut row)? {
                     portal.rows += 1;

@@ -1,6 +1,7 @@
 //! An index join computes no left row early if settings may change before that row is used.
 
 use super::{connect, query, server};
+use crate::testing::Lines;
 
 #[test]
 fn the_left_side_of_a_join_follows_the_settings_of_each_fetch() {
@@ -12,4 +13,15 @@ fn the_left_side_of_a_join_follows_the_settings_of_each_fetch() {
         WHERE g >= current_setting('app.first')::int; MOVE 20 c; SET app.first = 90";
     assert_eq!(query(&mut session, open), "SET");
     assert_eq!(query(&mut session, "FETCH c"), "90 FETCH 1");
+
+    // A portal of the extended protocol is suspended in the same way.
+    let join =
+        "SELECT id FROM generate_series(1, 200) g LEFT JOIN t ON id = g WHERE g >= current_setting('app.first')::int";
+    session.prepare("s", join, &[]).unwrap();
+    session.bind("p", "s", &[], &[], &[]).unwrap();
+    let mut lines = Lines::default();
+    session.fetch("p", &mut 20, &mut lines).unwrap();
+    query(&mut session, "SET app.first = 190");
+    session.fetch("p", &mut 1, &mut lines).unwrap();
+    assert_eq!(lines.0[19..], ["109", "190"]);
 }
