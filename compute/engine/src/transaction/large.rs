@@ -45,7 +45,10 @@ use crate::writes::{TreeWrites, Write, Writes};
 /// The maximum total size of out-of-line values that a commit writes inside the sequencer.
 const OUT_OF_LINE_LIMIT_BYTES: usize = 1 << 20;
 /// The maximum size of the writes that are applied one by one inside the sequencer, regardless of the available memory.
-const INSIDE_LIMIT_BYTES: usize = 4 << 20;
+const INSIDE_LIMIT_BYTES: usize = 32 << 20;
+/// The part of that size which new and changed entries may take. Deletions may take all of it, because a large commit does not merge
+/// the leaves that it leaves nearly empty.
+const INSIDE_PUT_LIMIT_BYTES: usize = 4 << 20;
 /// The bounds of the budget for the records of a large commit. Within them, the budget is a quarter of the page cache.
 const RECORD_BUDGET_BYTES: (usize, usize) = (256 << 10, 32 << 20);
 /// The maximum number of writes to a tree that even a large commit applies inside the sequencer. `DIRECT_BYTES` limits
@@ -75,14 +78,19 @@ pub(super) fn is_large(engine: &Engine, commit: &Commit) -> Result<bool> {
     }
     let pages = engine.cache.capacity_pages() as usize;
     let mut bytes = 0;
+    let mut put_bytes = 0;
     let mut out_of_line = 0;
     for (key, write) in commit.trees.iter().filter_map(|tree| tree.writes.in_memory()).flat_map(TreeWrites::iter) {
         bytes += key.len() + write.bytes();
+        put_bytes += write.value().map_or(0, |value| key.len() + value.len());
         if write.bytes() > MAX_INLINE_VALUE_BYTES {
             out_of_line += write.bytes();
         }
     }
-    if out_of_line > OUT_OF_LINE_LIMIT_BYTES || bytes > INSIDE_LIMIT_BYTES.min(pages * PAGE_SIZE_BYTES / 4) {
+    if out_of_line > OUT_OF_LINE_LIMIT_BYTES
+        || put_bytes > INSIDE_PUT_LIMIT_BYTES
+        || bytes > INSIDE_LIMIT_BYTES.min(pages * PAGE_SIZE_BYTES / 4)
+    {
         return Ok(true);
     }
     if writes <= pages / 4 {

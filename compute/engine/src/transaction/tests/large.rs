@@ -448,3 +448,27 @@ fn a_pause_holds_up_only_the_commits_to_its_trees() {
     drop(pause);
     assert!(paused.join().expect("no panic").is_ok());
 }
+
+#[test]
+fn a_deletion_of_megabytes_of_keys_merges_its_leaves() {
+    let world = World::spilling(8192, 32 << 20);
+    let tree = world.tree();
+    let long_key = |row: u32| row.to_be_bytes().repeat(100);
+    let leaves_after = |transaction: &Sequential| {
+        world.commit(transaction).expect("commit");
+        let engine = world.compute.engine();
+        crate::transaction::read::leaves(engine, tree, engine.positions.durable()).expect("leaves").len()
+    };
+    let loading = world.begin();
+    statement(&loading, StatementOutcome::Keep, || {
+        (0..12_000).for_each(|row| loading.put(tree, &long_key(row), Bytes::new()).expect("put"));
+    });
+    let full = leaves_after(&loading);
+    // The deleted keys take 4.5 MB, and each leaf keeps a row.
+    let deleting = world.begin();
+    statement(&deleting, StatementOutcome::Keep, || {
+        (0..12_000).filter(|row| row % 16 != 0).for_each(|row| deleting.delete(tree, &long_key(row)).expect("delete"));
+    });
+    let remaining = leaves_after(&deleting);
+    assert!(remaining < full / 2, "{remaining} of {full} leaves remain");
+}
