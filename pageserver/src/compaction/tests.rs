@@ -189,6 +189,8 @@ fn depth_is_the_deepest_tile() {
     ];
     check(&layers, 3);
     check(&layers[..2], 1);
+    let appended = alluvium_storage::layer::APPENDED_LEVEL;
+    check(&[('d', appended, (0, 9), 0, 2, 9), ('d', appended, (10, 19), 2, 5, 9), layers[3]], 2);
     check(&[layers[0], layers[3], ('i', 1, ALL, 7, 7, 1)], 0);
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use alluvium_storage::layer::{LayerDescriptor, LayerKind};
+use alluvium_storage::layer::{APPENDED_LEVEL, LayerDescriptor, LayerKind};
 use alluvium_storage::manifest::LayerSet;
 use alluvium_storage::{Lsn, PageNo};
 
@@ -108,10 +108,12 @@ impl Tiling {
     }
 
     /// Returns the maximum number of delta layers needed to read the newest state of any page. The layers of one run
-    /// have no page in common.
+    /// have no page in common, and neither have the layers of appended pages.
     pub fn depth(&self, layers: &LayerSet) -> usize {
         let mut runs: Vec<BTreeSet<(Lsn, Lsn)>> = vec![BTreeSet::new(); self.tiles.len()];
+        let mut appended = runs.clone();
         for layer in layers.iter().filter(|layer| layer.kind == LayerKind::Delta) {
+            let runs = if layer.level == APPENDED_LEVEL { &mut appended } else { &mut runs };
             let from = self.position(layer.first_page);
             for (number, tile) in self.overlapping(layer.first_page, layer.last_page).iter().enumerate() {
                 if tile.needs(layer) {
@@ -119,6 +121,9 @@ impl Tiling {
                 }
             }
         }
-        runs.iter().map(BTreeSet::len).max().unwrap_or(0)
+        // Appended pages add nothing while the other layer of their flush is counted.
+        let depths =
+            runs.iter().zip(&appended).map(|(runs, appended)| runs.len() + usize::from(!appended.is_subset(runs)));
+        depths.max().unwrap_or(0)
     }
 }
