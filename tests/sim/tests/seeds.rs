@@ -130,7 +130,7 @@ fn an_ageing_database_resolves_times_and_stays_flat() {
 /// The assertions are in `histories/`. The run also fails if a situation has occurred in no seed.
 #[test]
 fn histories_hold_through_failovers() {
-    let (holds, report, failures) = simulate(&["--histories", "--seeds", "40", "--jobs", "2"]);
+    let (holds, report, failures) = simulate(&["--histories", "--seeds", "50", "--jobs", "2"]);
     assert!(holds, "{report}\n{failures}");
     println!("{report}");
 }
@@ -138,8 +138,8 @@ fn histories_hold_through_failovers() {
 #[test]
 fn a_history_repeats_itself() {
     let run = |seed: &str| simulate(&["--histories", "--seed", seed]);
-    let first = ["1", "2", "3"].map(run);
-    assert_eq!(["1", "2", "3"].map(run), first);
+    let first = ["1", "2", "5"].map(run);
+    assert_eq!(["1", "2", "5"].map(run), first);
     assert_ne!(first[0], first[1]);
 }
 

@@ -29,10 +29,15 @@ impl PageCache {
         self.outdate(leaf, lsn)
     }
 
+    /// Returns the end of the last batch that has left leaves unapplied, or zero if there is none.
+    pub(crate) fn last_unapplied(&self) -> Lsn {
+        Lsn(self.last_unapplied.load(Ordering::Acquire))
+    }
+
     /// Returns whether a page version that is not in memory may have unapplied records that are not durable.
     pub(super) fn awaits_log(&self, page: PageNo, at: Lsn) -> bool {
         let durable = self.positions.durable();
-        at.0.min(self.last_unapplied.load(Ordering::Acquire)) > durable.0
+        at.min(self.last_unapplied()) > durable
             && self.directory.slot(page).evicted_lsn.load(Ordering::Acquire) > durable.0
     }
 

@@ -414,6 +414,12 @@ impl Compute {
         (at <= self.engine.positions.durable()).then(|| self.engine.cache.resident_copy(page, at))?
     }
 
+    /// Returns the end of the last commit that has logged records of leaves without applying them in memory, or zero if there is
+    /// none. Tests use it to confirm that they have reached this case.
+    pub fn last_unapplied_lsn(&self) -> Lsn {
+        self.engine.cache.last_unapplied()
+    }
+
     /// Returns whether no dropped or abandoned pages remain to be freed.
     pub fn reclaiming_is_done(&self) -> bool {
         self.engine.reclaim.is_idle()

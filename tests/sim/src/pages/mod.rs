@@ -24,7 +24,7 @@ pub mod workload;
 mod attachments;
 mod branching;
 pub mod compactors;
-mod computes;
+pub(crate) mod computes;
 mod faults;
 mod lists;
 pub mod nodes;

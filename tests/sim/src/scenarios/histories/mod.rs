@@ -6,6 +6,7 @@
 
 mod feed;
 mod link;
+mod scattered;
 mod session;
 pub mod vectors;
 
@@ -33,6 +34,8 @@ use crate::threads::{block_on, spawn};
 use crate::world::{MAIN, World};
 
 const FAILOVERS: u64 = 3;
+/// The seeds that are multiples of this number make [large commits](scattered) instead of working on lists.
+const SCATTERED_EVERY: u64 = 5;
 /// The sessions of a primary. The first one only reads, as does the one session of a standby.
 const SESSIONS: u32 = 6;
 
@@ -95,6 +98,10 @@ pub struct Histories {
     pub passing_stalls: u64,
     /// Failovers during a stall of the log.
     pub stalled_failovers: u64,
+    /// Large commits that logged records of leaves without applying them in memory.
+    pub unapplied_commits: u64,
+    /// Those whose primary was replaced before it knew that they were durable.
+    pub unapplied_commits_fenced: u64,
 }
 
 impl Histories {
@@ -127,6 +134,8 @@ impl Histories {
         "errors_withdrawn",
         "passing_stalls",
         "stalled_failovers",
+        "unapplied_commits",
+        "unapplied_commits_fenced",
     ];
 }
 
@@ -141,6 +150,8 @@ pub struct Run {
     tree: OnceLock<TreeId>,
     /// If set, the sessions work on this vector index instead of the lists.
     vectors: OnceLock<vectors::Workload>,
+    /// If set, the sessions make large commits to the tree instead of working on lists.
+    scattered: OnceLock<scattered::Workload>,
     /// Never held across a wait.
     record: Mutex<Record>,
 }
@@ -171,7 +182,16 @@ impl Run {
         let pages = ReplayPages::new(log.clone());
         let tree = OnceLock::new();
         let vectors = OnceLock::new();
-        Arc::new(Run { sim, log, pages, latency_ms, tree, vectors, record: Mutex::default() })
+        Arc::new(Run {
+            sim,
+            log,
+            pages,
+            latency_ms,
+            tree,
+            vectors,
+            scattered: OnceLock::new(),
+            record: Mutex::default(),
+        })
     }
 
     fn below(&self, bound: u64) -> u64 {
@@ -226,9 +246,13 @@ impl Node {
         if !matches!(start, Start::Standby) {
             run.record.lock().history.primaries.insert(number, number);
         }
-        let config = ComputeConfig {
+        let cache_pages = match run.scattered.get() {
+            Some(_) => scattered::CACHE_PAGES,
             // A small cache has misses, and reaches the bound on undurable versions.
-            memory_bytes: [16, 64, 512, 512][run.below(4) as usize] * PAGE_SIZE_BYTES,
+            None => [16, 64, 512, 512][run.below(4) as usize],
+        };
+        let config = ComputeConfig {
+            memory_bytes: cache_pages * PAGE_SIZE_BYTES,
             clock: WallClock::new(move || sim.now() * 1_000),
             ..ComputeConfig::new(MAIN, 8 << 20)
         };
@@ -269,6 +293,9 @@ impl Node {
         if self.link.run.vectors.get().is_some() {
             return vectors::start_sessions(self);
         }
+        if self.link.run.scattered.get().is_some() {
+            return scattered::start_sessions(self);
+        }
         let count = if self.compute.is_replica() { 1 } else { SESSIONS };
         let node = self.clone();
         self.sessions.lock().push(on_thread(&self.link, move || feed::consume(&node)));
@@ -307,6 +334,9 @@ pub fn check_histories(seed: u64) -> Histories {
 }
 
 async fn simulate(seed: u64) -> Histories {
+    if seed.is_multiple_of(SCATTERED_EVERY) {
+        return scattered::simulate(seed).await;
+    }
     let run = Run::new(seed);
     let mut primary = Node::start(&run, Start::Primary).await;
     run.tree.set(primary.call(Node::create_tree).await).expect("it is set once");
