@@ -246,6 +246,12 @@ fn batches_of_lookups_keep_the_order_of_the_index() {
 }
 
 #[test]
+fn a_table_with_a_text_key_is_read_in_batches() {
+    let table = "create table k (s text primary key, v text); insert into k select g, g from generate_series(1, 200) g";
+    check(&[table], &[("select v from k where s > '1' order by s", &["Index Cond"])]);
+}
+
+#[test]
 fn lists_and_joins_look_up_their_keys_in_batches() {
     let own = "begin; update t set s = repeat('own', 600) where id % 3 = 0; delete from t where id % 11 = 0";
     let mut queries = Vec::new();

@@ -62,7 +62,7 @@ impl Cursor for KeyOrderCursor {
     }
 
     fn value(&self) -> &[u8] {
-        self.runs.entry().1
+        self.runs.value()
     }
 
     fn rows_ahead(&mut self, most: usize) -> Option<LeafRows<'_>> {

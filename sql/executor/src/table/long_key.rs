@@ -121,6 +121,12 @@ impl Runs {
         }
     }
 
+    /// The current value. Unlike [`Runs::entry`], it may be read after a step that did not ask for the key.
+    #[inline]
+    pub fn value(&self) -> &[u8] {
+        self.run.as_ref().map_or_else(|| self.stored.value(), |run| &run.value)
+    }
+
     /// Steps to the next entry; false at the end.
     #[inline]
     pub fn advance(&mut self, context: &RunContext<'_>, expand: &Expand<'_>) -> Result<bool> {
