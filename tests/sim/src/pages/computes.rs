@@ -15,6 +15,7 @@ use alluvium_base::store::{
     Direction, Durability, IsolationLevel, KeyRange, RowLockMode, StatementOutcome, Store, TransactionOptions,
     WaitPolicy,
 };
+use alluvium_base::supervision::interruptible;
 use alluvium_base::testing::Sequential;
 use alluvium_compute::{BackpressureConfig, Compute, ComputeConfig, StartError};
 use alluvium_logstore::client::LogError;
@@ -590,7 +591,10 @@ impl Life {
     /// The whole database in one snapshot, with all that this compute has acknowledged before.
     fn read(&self, compute: &Compute) -> Result<()> {
         let options = TransactionOptions { isolation: IsolationLevel::RepeatableRead, read_only: true };
-        let transaction = compute.begin(options, self.sessions.interrupt())?;
+        let interrupt = self.sessions.interrupt();
+        // As in a real session, the interrupt ends waits for pages. Otherwise a promotion would wait for the whole scan.
+        let _waits = interruptible(&interrupt);
+        let transaction = compute.begin(options, interrupt)?;
         let (begun, expected): (_, Vec<u64>) = {
             let mut ledger = self.plane.ledger.lock();
             let begun = ledger.recorded.tick();
