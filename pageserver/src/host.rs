@@ -360,6 +360,12 @@ impl PageHost {
         join_all(keys.into_iter().map(|(branch, shard)| self.detach(branch, shard, true))).await;
     }
 
+    /// Whether local disk has the layers of all secondaries here. A secondary fetches a layer after it has found the layer in
+    /// the manifest, and cannot replace its owner without the object store until then.
+    pub fn are_secondaries_on_disk(&self) -> bool {
+        self.secondaries.all().values().all(|secondary| secondary.is_on_disk(self.caches()))
+    }
+
     /// The problems of the shards served here.
     pub fn problems(&self) -> Vec<ShardProblem> {
         self.shards.read().values().flat_map(|served| served.server.problems()).collect()

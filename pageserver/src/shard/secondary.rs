@@ -24,6 +24,7 @@ use crate::server::LocalPageClient;
 use crate::shard::Shard;
 use crate::shard::error::{OwnerError, of_timeline};
 use crate::shard::owner::check_log_position;
+use crate::shard::stand_in::is_on_disk;
 use crate::tasks;
 
 /// Interval at which the manifest is read. The owner deletes a replaced layer 5 s after the change.
@@ -86,6 +87,11 @@ impl Secondary {
 
     pub fn layout(&self) -> ShardLayout {
         self.shard.config.layout
+    }
+
+    /// Whether local disk has the layers of the manifest that this copy follows.
+    pub fn is_on_disk(&self, caches: &Caches) -> bool {
+        is_on_disk(&self.shard.shown_manifest(), caches)
     }
 
     /// Whether the shard was split or deleted. It follows nothing then.

@@ -54,6 +54,11 @@ impl Plane {
         self.servers.lock()[&id].stop.send_replace(true);
     }
 
+    /// Whether the secondaries of all servers have their layers on local disk.
+    pub fn are_secondaries_on_disk(&self) -> bool {
+        self.servers.lock().values().all(|server| server.host.are_secondaries_on_disk())
+    }
+
     fn config(
         &self,
         process: &Arc<Process>,

@@ -19,6 +19,10 @@ use crate::world::{MAIN, Report, World};
 const SETTLE_MS: u64 = 10_000;
 /// The limit of the time from the end of a fault until all pages have been read.
 const READABLE_WITHIN_MS: u64 = 20_000;
+/// The time in which a secondary acts on the store's last answer. The answer takes up to 20 ms, and is then compared with the log.
+const LAST_ANSWER_MS: u64 = 100;
+/// The limit of the attempts to begin the outage while no secondary fetches a layer.
+const OUTAGE_ATTEMPTS: u32 = 5;
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {
@@ -62,6 +66,7 @@ async fn simulate(seed: u64) -> Report {
 
     store.away_until(u64::MAX);
     if has_zones {
+        complete_secondaries(&sim, &plane, &store).await;
         any_server(&sim, &plane).pause_until(u64::MAX);
         sim.sleep(SETTLE_MS).await;
         check_service(&sim, &plane).await;
@@ -89,6 +94,21 @@ async fn simulate(seed: u64) -> Report {
     let of_pages = plane.finish(RECOVERY_MS).await;
     driver.abort();
     sim.with(|world| world.finish(&of_pages))
+}
+
+/// Begins the outage anew if it has caught a secondary between its read of a manifest and its copy of the new layers. Only a
+/// server that has all layers of a shard can replace a lost owner.
+async fn complete_secondaries(sim: &Sim, plane: &Plane, store: &SimStore) {
+    for _ in 0..OUTAGE_ATTEMPTS {
+        sim.sleep(LAST_ANSWER_MS).await;
+        if plane.are_secondaries_on_disk() {
+            return;
+        }
+        store.away_until(0);
+        sim.sleep(SETTLE_MS).await;
+        store.away_until(u64::MAX);
+    }
+    panic!("a secondary lacked layers at the start of each of {OUTAGE_ATTEMPTS} outages");
 }
 
 fn running_servers(plane: &Plane) -> Vec<Arc<Process>> {
