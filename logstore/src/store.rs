@@ -367,7 +367,9 @@ impl LogStore {
     ) -> Result<LogStore, OpenError> {
         config.check()?;
         let disk = with_keys(disk, config.keys.clone());
-        let spare = Spare::growing(disk.clone(), FIRST_SEGMENT_BYTES, config.segment_bytes, true);
+        // Only encryption keeps users from choosing the old contents of a recycled file.
+        let recycles = config.keys.is_some();
+        let spare = Spare::growing(disk.clone(), FIRST_SEGMENT_BYTES, config.segment_bytes, true, recycles);
         let maker = {
             let spare = spare.clone();
             spawn("log-segments", move || spare.serve()).map_err(|source| directory_error(&config, source))?

@@ -91,6 +91,8 @@ pub struct Spare {
     /// The length of the log's first segment. Each further segment is twice as long, up to `length_bytes`.
     first_bytes: u64,
     length_bytes: u64,
+    /// Whether the files of removed segments are recycled.
+    recycles: bool,
     shared: Mutex<Shared>,
     changed: Condvar,
 }
@@ -99,12 +101,21 @@ impl Spare {
     /// Creates a preallocator for files of `length_bytes`, or longer files if a write needs them. With `background`, a
     /// thread must run [`Spare::serve`]. Otherwise the writer creates the files itself.
     pub fn new(disk: Arc<dyn Disk>, length_bytes: u64, background: bool) -> Arc<Spare> {
-        Spare::growing(disk, length_bytes, length_bytes, background)
+        Spare::growing(disk, length_bytes, length_bytes, background, true)
     }
 
     /// Creates a preallocator like [`Spare::new`], but the log's first segment has only `first_bytes`, and each further segment is
     /// twice as long until `length_bytes` is reached. A log that stays small then costs little time and space.
-    pub fn growing(disk: Arc<dyn Disk>, first_bytes: u64, length_bytes: u64, background: bool) -> Arc<Spare> {
+    ///
+    /// `recycles` must be false if users can choose the stored bytes. A write that is torn inside a record's header leaves old bytes
+    /// in the rest of the record, and a user could have stored a value that completes it with valid checksums.
+    pub fn growing(
+        disk: Arc<dyn Disk>,
+        first_bytes: u64,
+        length_bytes: u64,
+        background: bool,
+        recycles: bool,
+    ) -> Arc<Spare> {
         let shared = Mutex::new(Shared {
             state: State::Absent,
             closed: !background,
@@ -114,7 +125,7 @@ impl Spare {
             retired: Vec::new(),
             is_releasing: false,
         });
-        Arc::new(Spare { disk, first_bytes, length_bytes, shared, changed: Condvar::new() })
+        Arc::new(Spare { disk, first_bytes, length_bytes, recycles, shared, changed: Condvar::new() })
     }
 
     /// Chooses the length of the segment `sequence`, which must have room for `needed_bytes`.
@@ -162,7 +173,8 @@ impl Spare {
     pub(super) fn recycle_or_remove(&self, sequence: u64, file: Arc<dyn DiskFile>) -> io::Result<()> {
         let mut shared = self.shared.lock();
         let has_space = !shared.was_refused && self.disk.free_bytes().is_none_or(|free| free >= self.length_bytes);
-        if has_space && shared.kept.len() < MAX_KEPT_FILES && file.length_bytes()? == self.length_bytes {
+        if self.recycles && has_space && shared.kept.len() < MAX_KEPT_FILES && file.length_bytes()? == self.length_bytes
+        {
             let name = format!("{KEPT_PREFIX}{sequence:016x}");
             match self.disk.rename(&file_name(sequence), &name) {
                 // A quota leaves no room for the new name.
@@ -298,8 +310,19 @@ mod tests {
     use crate::disk::local::LocalDisk;
 
     #[test]
+    fn no_file_is_kept_without_recycling() {
+        for recycles in [false, true] {
+            let disk = Arc::new(crate::disk::simulated::SimulatedDisk::new());
+            let file = disk.create(&file_name(1), 16 << 10).unwrap();
+            Spare::growing(disk.clone(), 16 << 10, 16 << 10, false, recycles).recycle_or_remove(1, file).unwrap();
+            assert_eq!(disk.list().unwrap().len(), usize::from(recycles));
+        }
+    }
+
+    #[test]
     fn segments_double_up_to_the_usual_length_and_hold_what_is_needed() {
-        let spare = Spare::growing(Arc::new(crate::disk::simulated::SimulatedDisk::new()), 1 << 20, 48 << 20, false);
+        let spare =
+            Spare::growing(Arc::new(crate::disk::simulated::SimulatedDisk::new()), 1 << 20, 48 << 20, false, true);
         let mebibytes = |sequence, needed_bytes| spare.plan(sequence, needed_bytes).length_bytes >> 20;
         assert_eq!([1, 2, 6, 7, u64::MAX].map(|sequence| mebibytes(sequence, 0)), [1, 2, 32, 48, 48]);
         assert_eq!([5 << 20, 6 << 20, 40 << 20, 60 << 20].map(|bytes| mebibytes(2, bytes)), [8, 8, 48, 61]);
