@@ -63,15 +63,15 @@ impl Planner<'_> {
             Rel::Join { kind, left, right, on } => self.push_join(kind, *left, *right, on, predicates),
             Rel::Aggregate { input, keys, aggregates, sets } => {
                 let grouped: ColumnSet = keys.iter().map(|(id, _)| *id).collect();
-                let volatile = keys.iter().filter(|(_, key)| key.is_volatile()).map(|(id, _)| *id);
-                let computed: ColumnSet = aggregates.iter().map(|(id, _)| *id).chain(volatile).collect();
-                // One group over no rows still gives a row, and a NULL key of another grouping set is not the
-                // column: only predicates on plain keys pass.
-                let pushable = sets.is_none() && !keys.is_empty();
+                // A key that a grouping set omits is NULL in that set's groups, whatever the input rows hold.
+                let is_omitted = |at: &usize| sets.iter().flatten().any(|set| !set.contains(at));
+                let changed = (0..keys.len()).filter(|at| is_omitted(at) || keys[*at].1.is_volatile());
+                let computed: ColumnSet =
+                    aggregates.iter().map(|(id, _)| *id).chain(changed.map(|at| keys[at].0)).collect();
+                // A predicate must read a key to pass, because a group without keys exists also if there are no rows.
                 let (stay, go) = split(predicates, |p| {
                     let used = ColumnSet::of(p);
-                    !pushable
-                        || used.intersects(&computed)
+                    used.intersects(&computed)
                         || !used.intersects(&grouped)
                         || p.is_volatile()
                         || p.has_correlated_subquery()

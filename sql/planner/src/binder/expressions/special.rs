@@ -73,6 +73,10 @@ impl Binder<'_> {
     }
 
     fn grouping_call(&mut self, args: Vec<Scalar>, scope: &Scope<'_>) -> Result<Scalar> {
+        // Each argument has one bit of the result.
+        if args.len() >= i32::BITS as usize {
+            return Err(SqlError::new(SqlState::TOO_MANY_ARGUMENTS, "GROUPING must have fewer than 32 arguments"));
+        }
         let id = self.columns.add(DataType::INT4, "grouping");
         // It may stand in a subquery, about the groups of a query around it.
         let mut columns = Vec::new();

@@ -9,9 +9,9 @@ use super::order;
 use super::output_names::Item;
 use crate::binder::Binder;
 use crate::binder::names::{Clause, ItemColumns, Namespace, Scope};
-use crate::logical::rel::{Cte, Rel, WindowCall};
+use crate::logical::rel::{Rel, WindowCall};
 use crate::logical::scalar::{Aggregate, ColumnId, Scalar};
-use crate::plan::{FrameBound, SetOperation, WindowFrame};
+use crate::plan::{FrameBound, WindowFrame};
 
 /// A bound GROUP BY clause.
 pub(crate) struct Groups {
@@ -257,118 +257,41 @@ impl Binder<'_> {
         if direct.iter().any(|arg| groups.reads_omitted_key(arg)) {
             return Err(SqlError::unsupported("a percentile fraction that reads a key outside a grouping set"));
         }
-        let mut resolved = Vec::with_capacity(groupings.len());
+        let mut positioned = Vec::with_capacity(groupings.len());
         for (id, args) in groupings {
             let mut positions = Vec::with_capacity(args.len());
             for arg in &args {
                 let found = groups.keys.iter().position(|(_, key)| key.same_key(arg));
                 positions.push(found.ok_or_else(ungrouped_arguments)?);
             }
-            resolved.push((id, positions));
+            positioned.push((id, positions));
         }
-        if resolved.is_empty() {
-            return Ok(Rel::Aggregate {
-                input: Box::new(rel),
-                keys: std::mem::take(&mut groups.keys),
-                aggregates,
-                sets: groups.sets.take(),
-            });
-        }
-        Ok(self.with_grouping(rel, groups, aggregates, resolved))
+        let masks = self.grouping_masks(groups, &positioned);
+        let keys = std::mem::take(&mut groups.keys);
+        Ok(Rel::Aggregate { input: Box::new(rel), keys, aggregates, sets: groups.sets.take() }.mapped(masks))
     }
 
-    /// Builds one aggregation for each grouping set and appends the results. `GROUPING(…)` is then a constant within
-    /// each aggregation.
-    fn with_grouping(
-        &mut self,
-        rel: Rel,
-        groups: &mut Groups,
-        aggregates: Vec<(ColumnId, Aggregate)>,
-        groupings: Vec<(ColumnId, Vec<usize>)>,
-    ) -> Rel {
-        let mut keys = std::mem::take(&mut groups.keys);
-        let volatile = keys.iter_mut().filter(|(_, key)| key.is_volatile());
-        let rel =
-            rel.mapped(volatile.map(|(id, key)| (*id, std::mem::replace(key, self.columns.scalar(*id)))).collect());
-        let sets = groups.sets.take().unwrap_or_else(|| vec![(0..keys.len()).collect()]);
-        let mut columns: Vec<ColumnId> = keys.iter().map(|(id, _)| *id).collect();
-        columns.extend(aggregates.iter().map(|(id, _)| *id));
-        columns.extend(groupings.iter().map(|(id, _)| *id));
-        let (rel, cte) = match sets.len() > 1 && rel.is_volatile() {
-            true => self.materialized_input(rel, &keys, &aggregates),
-            false => (rel, None),
+    /// Returns the expressions that compute calls of `GROUPING` from the output of the aggregation. The arguments of each
+    /// call are positions in `groups.keys`.
+    ///
+    /// A key that is NULL does not tell whether its grouping set omits it. Each such key therefore gets a *marker*: a
+    /// constant key that belongs to the same sets. A marker divides no group, and is NULL exactly where its key is omitted.
+    fn grouping_masks(&mut self, groups: &mut Groups, calls: &[(ColumnId, Vec<usize>)]) -> Vec<(ColumnId, Scalar)> {
+        let Some(sets) = &mut groups.sets else {
+            return calls.iter().map(|(id, _)| (*id, integer(0))).collect();
         };
-        let mut whole: Option<(Rel, Vec<ColumnId>)> = None;
-        for set in sets {
-            let present: Vec<_> = set.iter().map(|at| keys[*at].clone()).collect();
-            let mut output = columns.clone();
-            let mut constants = Vec::new();
-            for (at, (id, key)) in keys.iter().enumerate() {
-                if !set.contains(&at) {
-                    let null = self.columns.add(key.data_type(), &self.columns.name(*id));
-                    constants.push((null, Scalar::null(key.data_type())));
-                    output[at] = null;
-                }
+        let mut markers = vec![None; groups.keys.len()];
+        for key in calls.iter().flat_map(|(_, args)| args) {
+            if markers[*key].is_some() || sets.iter().all(|set| set.contains(key)) {
+                continue;
             }
-            for (at, (_, args)) in groupings.iter().enumerate() {
-                let bits = args.iter().fold(0, |bits, arg| (bits << 1) | i32::from(!set.contains(arg)));
-                let id = self.columns.add(DataType::INT4, "grouping");
-                constants.push((id, Scalar::Literal { value: Datum::Int4(bits), data_type: DataType::INT4 }));
-                output[keys.len() + aggregates.len() + at] = id;
-            }
-            let one = Rel::Aggregate {
-                input: Box::new(rel.clone()),
-                keys: present,
-                aggregates: aggregates.clone(),
-                sets: None,
-            }
-            .mapped(constants);
-            whole = Some(match whole {
-                None => (one, output),
-                Some((left, left_columns)) => {
-                    let rel = Rel::SetOp {
-                        operation: SetOperation::Union,
-                        all: true,
-                        left: Box::new(left),
-                        left_columns,
-                        right: Box::new(one),
-                        right_columns: output,
-                        columns: columns.clone(),
-                    };
-                    (rel, columns.clone())
-                }
-            });
+            let marker = self.columns.add(DataType::INT4, "grouping");
+            sets.iter_mut().filter(|set| set.contains(key)).for_each(|set| set.push(groups.keys.len()));
+            groups.keys.push((marker, integer(*key as i32)));
+            markers[*key] = Some(marker);
         }
-        let (rel, output) = whole.expect("there is at least one grouping set");
-        // A single set leaves its output under other ids than those that are read above.
-        let renamed = output.iter().zip(&columns).filter(|(from, to)| from != to);
-        let renamed = renamed.map(|(from, to)| (*to, self.columns.scalar(*from))).collect();
-        match cte {
-            Some(cte) => Rel::With { ctes: vec![cte], input: Box::new(rel.mapped(renamed)) },
-            None => rel.mapped(renamed),
-        }
-    }
-
-    /// Wraps the input of several aggregations in a CTE, so that all of them read the same rows. Returns the CTE and a
-    /// reference to it.
-    fn materialized_input(
-        &mut self,
-        query: Rel,
-        keys: &[(ColumnId, Scalar)],
-        aggregates: &[(ColumnId, Aggregate)],
-    ) -> (Rel, Option<Cte>) {
-        let mut read = Vec::new();
-        let mut output = Vec::new();
-        let mut note = |scalar: &Scalar| scalar.for_each_column(&mut |id| read.push(id));
-        keys.iter().for_each(|(_, key)| note(key));
-        aggregates.iter().for_each(|(_, aggregate)| aggregate.for_each_scalar(&mut note));
-        query.for_each_output(&mut |id| output.push(id));
-        output.retain(|id| read.contains(id));
-        let id = self.next_cte;
-        let name = "grouped".to_owned();
-        self.next_cte += 1;
-        let reference = Rel::Cte { id, name: name.clone(), columns: output.clone() };
-        (reference, Some(Cte { id, name, query, output, recursive: None, materialized: true }))
+        let sets: Vec<&[usize]> = sets.iter().map(Vec::as_slice).collect();
+        calls.iter().map(|(id, args)| (*id, grouping_mask(args, &sets, &markers, 0))).collect()
     }
 
     fn ungrouped(&self, id: ColumnId, in_subquery: bool, first_use: usize) -> SqlError {
@@ -385,6 +308,30 @@ impl Binder<'_> {
             None => error,
         }
     }
+}
+
+fn integer(value: i32) -> Scalar {
+    Scalar::Literal { value: Datum::Int4(value), data_type: DataType::INT4 }
+}
+
+/// Builds the result of `GROUPING` for the groups of `sets`, as a tree of CASE expressions with at most one leaf for each
+/// set. `mask` holds the bits of the arguments before `args`, and `markers` the marker of each key that some set omits.
+fn grouping_mask(args: &[usize], sets: &[&[usize]], markers: &[Option<ColumnId>], mask: i32) -> Scalar {
+    let Some((key, later_args)) = args.split_first() else { return integer(mask) };
+    let (having, omitting): (Vec<&[usize]>, Vec<&[usize]>) = sets.iter().partition(|set| set.contains(key));
+    let if_present = || grouping_mask(later_args, &having, markers, mask << 1);
+    let if_omitted = || grouping_mask(later_args, &omitting, markers, (mask << 1) | 1);
+    if omitting.is_empty() {
+        return if_present();
+    }
+    if having.is_empty() {
+        return if_omitted();
+    }
+    let id = markers[*key].expect("a key that a set omits has a marker");
+    let is_omitted =
+        Scalar::IsNull { expr: Box::new(Scalar::Column { id, data_type: DataType::INT4 }), negated: false };
+    let otherwise = Some(Box::new(if_present()));
+    Scalar::Case { branches: vec![(is_omitted, if_omitted())], otherwise, data_type: DataType::INT4 }
 }
 
 /// 54001 for more grouping sets than are allowed.
