@@ -162,18 +162,32 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
 pub fn trigrams(text: &str) -> Result<BTreeSet<Trigram>> {
     let mut found = BTreeSet::new();
     for word in words(text) {
-        add_word(word, &mut found)?;
+        for_each_trigram(word, |trigram| _ = found.insert(trigram))?;
     }
     Ok(found)
 }
 
-/// Adds the trigrams of a whole word, which may be of any length.
-fn add_word(word: &str, found: &mut impl Extend<Trigram>) -> Result<()> {
+/// Returns the trigrams of a text, each as one number. This set is cheaper to build than the ordered one of [`trigrams`].
+fn packed_trigrams(text: &str) -> Result<hashbrown::HashSet<u64>> {
+    /// A character has at most so many bits.
+    const CHAR_BITS: u32 = 21;
+    /// A longer text repeats many of its trigrams, so its set grows only as needed.
+    const RESERVED_TRIGRAMS: usize = 256;
+    let mut found = hashbrown::HashSet::with_capacity(RESERVED_TRIGRAMS.min(text.len() + 1));
+    let pack = |trigram: Trigram| trigram.iter().fold(0, |packed, char| (packed << CHAR_BITS) | u64::from(*char));
+    for word in words(text) {
+        for_each_trigram(word, |trigram| _ = found.insert(pack(trigram)))?;
+    }
+    Ok(found)
+}
+
+/// Visits the trigrams of a whole word, which may be of any length.
+fn for_each_trigram(word: &str, mut visit: impl FnMut(Trigram)) -> Result<()> {
     let mut last = [' '; 3];
     for next in word.chars().flat_map(char::to_lowercase).chain([' ']) {
         alluvium_base::supervision::poll()?;
         last = [last[1], last[2], next];
-        found.extend([last]);
+        visit(last);
     }
     Ok(())
 }
@@ -259,8 +273,8 @@ pub fn greatest_similarity(shared: usize, count: usize) -> f32 {
 
 /// Returns the fraction of the trigrams of two texts that both texts share, from 0 to 1.
 fn similarity(a: &str, b: &str) -> Result<f32> {
-    let a = trigrams(a)?;
-    let b = trigrams(b)?;
+    let a = packed_trigrams(a)?;
+    let b = packed_trigrams(b)?;
     let shared = a.intersection(&b).count();
     let all = a.len() + b.len() - shared;
     Ok(if all == 0 { 0.0 } else { shared as f32 / all as f32 })
@@ -274,7 +288,7 @@ fn word_similarity(word: &str, text: &str, whole_words: bool, context: &EvalCont
     let mut starts = Vec::<usize>::new();
     for word in words(text) {
         starts.push(sequence.len());
-        add_word(word, &mut sequence)?;
+        for_each_trigram(word, |trigram| sequence.push(trigram))?;
     }
     let is_wanted: Vec<bool> = sequence.iter().map(|trigram| wanted.contains(trigram)).collect();
     let Some(first) = (0..sequence.len()).find(|at| whole_words || is_wanted[*at]) else { return Ok(0.0) };
