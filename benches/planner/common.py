@@ -173,7 +173,7 @@ class Report:
             ours, theirs = map(sum, zip(*times.values()))
             worst = sorted(ratios, key=ratios.get, reverse=True)
             print(f"{series}: {len(times)} statements, geometric mean {statistics.geometric_mean(ratios.values()):.2f}, "
-                  f"ratio of the sums {ours / theirs:.2f}, worst {ratios[worst[0]]:.2f} ({worst[0]}), "
+                  f"median {statistics.median(ratios.values()):.2f}, ratio of the sums {ours / theirs:.2f}, worst {ratios[worst[0]]:.2f} ({worst[0]}), "
                   f"above 3: {'; '.join(name for name in worst if ratios[name] > 3) or 'none'}")
         sys.exit("\n".join(self.faults) or None)
 
