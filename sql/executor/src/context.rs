@@ -242,9 +242,9 @@ impl Context {
     }
 
     /// Returns an error if the statement must stop.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn poll(&self) -> Result<()> {
-        self.exec().statement.interrupt().check()
+        self.tally.interrupt().check()
     }
 
     /// Counts a row that a search has read. The plan may have assumed a short search, so the first row beyond

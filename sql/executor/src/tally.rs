@@ -64,6 +64,12 @@ impl Tally {
         tally
     }
 
+    /// Returns the session's interrupt, without the indirect call that asking the statement takes.
+    #[inline(always)]
+    pub(crate) fn interrupt(&self) -> &Interrupt {
+        self.session.as_ref().expect("an expression over a row alone has no loop over rows")
+    }
+
     /// Changes the counters of a path.
     #[inline]
     pub(crate) fn update(&self, path: AccessPath, update: impl FnOnce(&mut Counters)) {

@@ -52,7 +52,7 @@ impl<'a> LeafRows<'a> {
     }
 
     /// Returns the value of a row, or `None` if the value is in overflow pages.
-    #[inline]
+    #[inline(always)]
     pub fn value(&self, row: usize) -> Option<&'a [u8]> {
         let (value, is_overflow) = self.leaf.raw_value(self.slot(row));
         (!is_overflow).then_some(value)

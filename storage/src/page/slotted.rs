@@ -220,7 +220,7 @@ impl Page {
     }
 
     /// The stored bytes of a slot's value and whether they are an [`OverflowRef`].
-    #[inline]
+    #[inline(always)]
     pub fn raw_value(&self, slot: usize) -> (&[u8], bool) {
         let (range, out_of_line) = self.raw_value_range(slot);
         (&self.bytes()[range], out_of_line)

@@ -259,7 +259,7 @@ pub struct RowReader<'a> {
 
 impl<'a> RowReader<'a> {
     /// Creates a reader, after checking the row's header and the lengths that it implies.
-    #[inline]
+    #[inline(always)]
     pub fn new(layout: &'a RowLayout, row: &'a [u8]) -> Result<Self, MalformedRow> {
         let (head, rest) = row.split_first_chunk::<HEAD_BYTES>().ok_or(MalformedRow("shorter than its header"))?;
         if head[0] >> 4 != VERSION {
@@ -307,7 +307,7 @@ impl<'a> RowReader<'a> {
         !self.long.is_empty()
     }
 
-    #[inline]
+    #[inline(always)]
     fn end_of(&self, ordinal: usize) -> usize {
         match self.end_width {
             0 => usize::from(self.ends[ordinal]),
@@ -320,7 +320,7 @@ impl<'a> RowReader<'a> {
     }
 
     /// The column at a position of the layout. Panics beyond the layout.
-    #[inline]
+    #[inline(always)]
     pub fn field(&self, column: usize) -> Result<Field<'a>, MalformedRow> {
         let slot = self.layout.slots[column];
         if column >= self.columns {

@@ -39,6 +39,12 @@ impl CompiledExpr {
                 if let Some(value) = steps.as_ref().and_then(|steps| steps.eval(row, cx)) {
                     return supervision::poll().map(|()| value);
                 }
+                // A single column needs no list of arguments.
+                if let [CompiledExpr::Column(index)] = **args
+                    && !row[index].is_null()
+                {
+                    return function.call(cx.eval(), &row[index..=index], types);
+                }
                 let mut values: SmallVec<[Datum; 4]> = SmallVec::with_capacity(args.len());
                 let mut null = false;
                 // All of them, also behind a NULL: their errors are the call's.
@@ -121,6 +127,21 @@ impl CompiledExpr {
             | CompiledExpr::InOnce { .. }
             | CompiledExpr::Quantified { .. } => Ok(self.logic(row, cx)?.map_or(Datum::Null, Datum::Bool)),
         }
+    }
+
+    /// Replaces `out` by the value over an input row.
+    #[inline]
+    pub(crate) fn assign_to(&self, row: &[Datum], cx: &Context, out: &mut Datum) -> Result<()> {
+        match self {
+            CompiledExpr::Column(index) => out.assign(&row[*index]),
+            CompiledExpr::Literal(value) => out.assign(value),
+            _ => {
+                // The old value may be large, so it is freed first.
+                *out = Datum::Null;
+                *out = self.eval(row, cx)?;
+            }
+        }
+        Ok(())
     }
 
     /// Whether a predicate is true (not false, not NULL).

@@ -27,6 +27,7 @@ use std::sync::Arc;
 
 pub(super) use aggregate::{AggregateCode, AggregateFunctionCode, GroupAggregateCode};
 use alluvium_base::error::Result;
+use alluvium_types::value::in_place::set_width;
 use alluvium_types::{Datum, Row};
 pub(super) use append::AppendCode;
 pub(super) use columnar::{ColumnarCode, PartCode};
@@ -155,16 +156,25 @@ impl Node {
 /// Evaluates `codes` over `row` into `out`, replacing what was there.
 #[inline]
 pub(super) fn eval_into(codes: &[CompiledExpr], row: &[Datum], cx: &Context, out: &mut Row) -> Result<()> {
-    out.clear();
-    out.reserve(codes.len());
-    for code in codes {
-        out.push(code.eval(row, cx)?);
+    set_width(out, codes.len());
+    for (code, place) in codes.iter().zip(&mut *out) {
+        code.assign_to(row, cx, place)?;
     }
     alluvium_types::check_wide_row(out)
 }
 
+/// Evaluates the key of a row. A single column is borrowed from the row, and any other key is put into `scratch`.
+#[inline(always)]
+fn eval_key<'r>(codes: &[CompiledExpr], row: &'r [Datum], cx: &Context, scratch: &'r mut Row) -> Result<&'r [Datum]> {
+    if let [CompiledExpr::Column(index)] = codes {
+        return Ok(std::slice::from_ref(&row[*index]));
+    }
+    eval_into(codes, row, cx, scratch)?;
+    Ok(scratch)
+}
+
 /// Returns whether a row meets the condition, or true if there is none. A row that fails is counted as removed.
-#[inline]
+#[inline(always)]
 pub(super) fn passes(condition: Option<&CompiledExpr>, row: &[Datum], cx: &Context) -> Result<bool> {
     let Some(condition) = condition else { return Ok(true) };
     let is_true = condition.test(row, cx)?;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_storage::spill::SpillSpace;
+use alluvium_types::value::in_place::assign_joined;
 use alluvium_types::{Datum, Row};
 
 use super::new_file;
@@ -45,6 +46,14 @@ impl RowBuffer {
         self.rows.clear();
         self.memory.reuse();
         self.generation += u64::from(self.file.take().is_some());
+    }
+
+    /// Forgets all rows, and returns an empty row that has the allocation of one of them.
+    pub(crate) fn recycle(&mut self) -> Row {
+        let mut row = self.rows.pop().unwrap_or_default();
+        row.clear();
+        self.clear();
+        row
     }
 
     /// Forgets all but the first rows.
@@ -107,7 +116,7 @@ impl RowBuffer {
         let Some(row) = self.rows.get(number) else {
             return self.file_for(cursor).read(number - self.rows.len(), cursor, out);
         };
-        out.clone_from(row);
+        assign_joined(row, &[], out);
         Ok(())
     }
 
@@ -133,7 +142,7 @@ impl RowPosition {
     #[inline]
     pub(crate) fn next(&mut self, buffer: &RowBuffer, out: &mut Row) -> Result<bool> {
         match buffer.rows.get(self.next) {
-            Some(row) => out.clone_from(row),
+            Some(row) => assign_joined(row, &[], out),
             None if self.next >= buffer.len() => return Ok(false),
             None => buffer.get(self.next, self.cursor.get_or_insert_default(), out)?,
         }

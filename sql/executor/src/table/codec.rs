@@ -192,7 +192,7 @@ impl RowCodec {
     }
 
     /// Opens a row's bytes.
-    #[inline]
+    #[inline(always)]
     pub fn reader<'a>(&'a self, bytes: &'a [u8]) -> Result<RowReader<'a>> {
         let (columns, _) = RowVersion::split(bytes).map_err(damaged)?;
         RowReader::new(&self.layout, columns).map_err(damaged)
@@ -246,16 +246,22 @@ impl ColumnDecoder {
     }
 
     /// Writes the column's value to `out` like [`ColumnDecoder::read`], but reuses the execution's buffers for strings.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn read_into(&self, reader: &RowReader<'_>, cx: &Context, out: &mut Datum) -> Result<()> {
         if let Some(kind) = self.kind
             && let Ok(Field::Value(bytes)) = reader.field(self.column)
-            && let Some(value) = kind.decode(bytes, &cx.strings)
+            && kind.decode_into(bytes, &cx.strings, out).is_some()
         {
-            *out = value;
-        } else {
-            *out = self.read(reader, cx.statement())?;
+            return Ok(());
         }
+        self.read_any_into(reader, cx, out)
+    }
+
+    #[inline(never)]
+    fn read_any_into(&self, reader: &RowReader<'_>, cx: &Context, out: &mut Datum) -> Result<()> {
+        // The old value may be large, so it is freed first.
+        *out = Datum::Null;
+        *out = self.read(reader, cx.statement())?;
         Ok(())
     }
 

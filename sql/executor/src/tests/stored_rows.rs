@@ -187,3 +187,20 @@ fn a_scanned_row_needs_no_allocation() {
         assert!(allocations < 20, "{allocations} allocations for 1,000 rows");
     }
 }
+
+#[test]
+fn an_overwritten_value_equals_a_clone_and_frees_the_old_one() {
+    use DataType as T;
+    let lists = [(T::TEXT, TEXTS), (T::NUMERIC, NUMERICS), (T::FLOAT8, FLOATS), (T::INT4, "1"), (T::INT8, "2")];
+    let mut values: Vec<_> = lists.into_iter().flat_map(|(data_type, list)| samples(data_type, list)).collect();
+    let shared = Arc::new(alluvium_types::Inet::parse("10.0.0.1", false).unwrap());
+    values.extend([Datum::Inet(Arc::clone(&shared)), Datum::Date(3), Datum::Timestamp(4), Datum::Timestamptz(5)]);
+    for old in &values {
+        for new in &values {
+            let mut place = old.clone();
+            place.assign(new);
+            assert_eq!(format!("{place:?}"), format!("{new:?}"));
+        }
+    }
+    assert_eq!(Arc::strong_count(&shared), 2);
+}

@@ -158,7 +158,7 @@ fn encode_numeric(value: &Numeric, out: &mut Vec<u8>) {
 }
 
 /// Returns the mantissa and the scale of a stored `numeric`, if they take at most eight bytes and one byte.
-#[inline]
+#[inline(always)]
 pub(crate) fn decode_short_numeric(bytes: &[u8]) -> Option<(i64, u16)> {
     let (scale, mantissa) = bytes.split_first().filter(|(scale, rest)| **scale < LONG_SCALE && rest.len() <= 8)?;
     let sign = mantissa.last().map_or(0, |highest| i64::from(highest.cast_signed() >> 7));

@@ -35,6 +35,21 @@ impl Numeric {
         }
     }
 
+    /// Replaces the value by the result of [`Numeric::add`].
+    #[inline]
+    pub(crate) fn increase(&mut self, other: &Self) -> Result<()> {
+        if let Some((own, scale)) = self.small()
+            && let Some((added, added_scale)) = other.small()
+            && scale == added_scale
+            && let Some(sum) = own.checked_add(added)
+        {
+            *self = Self::new(sum, scale);
+        } else {
+            *self = self.add(other)?;
+        }
+        Ok(())
+    }
+
     /// Returns the difference, with the larger of the operands' scales.
     pub fn sub(&self, other: &Self) -> Result<Self> {
         if let (Parts::Small(a, x), Parts::Small(b, y)) = (self.parts(), other.parts())

@@ -182,26 +182,37 @@ impl ValueKind {
     }
 
     /// Decodes stored bytes as [`decode_value`](crate::codec::decode_value) does, but copies strings into `buffers`.
-    #[inline]
     pub fn decode(self, bytes: &[u8], buffers: &StringBuffers) -> Option<Datum> {
-        Some(match self.read(bytes)? {
-            ValueRef::Null => Datum::Null,
-            ValueRef::Bool(value) => Datum::Bool(value),
-            ValueRef::Integer(value) if self == Self::Int2 => Datum::Int2(value as i16),
-            ValueRef::Integer(value) if self == Self::Int4 => Datum::Int4(value as i32),
-            ValueRef::Integer(value) => Datum::Int8(value),
+        let mut value = Datum::Null;
+        self.decode_into(bytes, buffers, &mut value).map(|()| value)
+    }
+
+    /// Replaces `out` by the result of [`ValueKind::decode`]. If there is no result, `out` may hold any value.
+    #[inline(always)]
+    #[must_use]
+    pub fn decode_into(self, bytes: &[u8], buffers: &StringBuffers, out: &mut Datum) -> Option<()> {
+        let place = out.vacate();
+        match self.read(bytes)? {
+            ValueRef::Null => place.fill(Datum::Null),
+            ValueRef::Bool(value) => place.fill(Datum::Bool(value)),
+            ValueRef::Integer(value) if self == Self::Int2 => place.fill(Datum::Int2(value as i16)),
+            ValueRef::Integer(value) if self == Self::Int4 => place.fill(Datum::Int4(value as i32)),
+            ValueRef::Integer(value) => place.fill(Datum::Int8(value)),
             // Narrowing the double again could change the bits of a NaN.
-            ValueRef::Float(_) if self == Self::Float4 => Datum::Float4(f32::from_le_bytes(bytes.try_into().ok()?)),
-            ValueRef::Float(value) => Datum::Float8(value),
-            ValueRef::Numeric(mantissa, scale) => Datum::Numeric(Numeric::new(mantissa.into(), scale)),
-            ValueRef::Text(text) => Datum::Text(buffers.copy(stored_str(text)?)),
-            ValueRef::Bpchar(text) => Datum::Bpchar(buffers.copy(stored_str(text)?)),
-            ValueRef::Uuid(bytes) => Datum::Uuid(*bytes),
-            ValueRef::Date(days) => Datum::Date(days),
-            ValueRef::Time(us) => Datum::Time(us),
-            ValueRef::Timestamp(us) => Datum::Timestamp(us),
-            ValueRef::Timestamptz(us) => Datum::Timestamptz(us),
-            ValueRef::Enum(position) => Datum::Enum(position),
-        })
+            ValueRef::Float(_) if self == Self::Float4 => {
+                place.fill(Datum::Float4(f32::from_le_bytes(bytes.try_into().ok()?)))
+            }
+            ValueRef::Float(value) => place.fill(Datum::Float8(value)),
+            ValueRef::Numeric(mantissa, scale) => place.fill(Datum::Numeric(Numeric::new(mantissa.into(), scale))),
+            ValueRef::Text(text) => buffers.copy_into(stored_str(text)?, place.fill_with_text()),
+            ValueRef::Bpchar(text) => place.fill(Datum::Bpchar(buffers.copy(stored_str(text)?))),
+            ValueRef::Uuid(bytes) => place.fill(Datum::Uuid(*bytes)),
+            ValueRef::Date(days) => place.fill(Datum::Date(days)),
+            ValueRef::Time(us) => place.fill(Datum::Time(us)),
+            ValueRef::Timestamp(us) => place.fill(Datum::Timestamp(us)),
+            ValueRef::Timestamptz(us) => place.fill(Datum::Timestamptz(us)),
+            ValueRef::Enum(position) => place.fill(Datum::Enum(position)),
+        }
+        Some(())
     }
 }

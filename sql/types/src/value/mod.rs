@@ -5,6 +5,7 @@ pub(crate) mod borrowed;
 pub(crate) mod datum;
 pub mod hash;
 pub(crate) mod identity;
+pub mod in_place;
 pub(crate) mod limit;
 pub(crate) mod order;
 pub(crate) mod parts;

@@ -40,7 +40,7 @@ impl Datum {
             (Date(a), Date(b)) => a.cmp(b),
             (Time(a), Time(b)) | (Timestamp(a), Timestamp(b)) | (Timestamptz(a), Timestamptz(b)) => a.cmp(b),
             (Interval(a), Interval(b)) => a.span_us().cmp(&b.span_us()),
-            (Uuid(a), Uuid(b)) => a.cmp(b),
+            (Uuid(a), Uuid(b)) => u128::from_be_bytes(*a).cmp(&u128::from_be_bytes(*b)),
             (Jsonb(a), Jsonb(b)) => json::compare(a.root(), b.root()),
             (Oid(a), Oid(b)) => a.cmp(b),
             (PgLsn(a), PgLsn(b)) => a.cmp(b),
@@ -216,7 +216,13 @@ fn compare_arrays(a: &Array, b: &Array) -> Ordering {
 
 impl PartialEq for Datum {
     fn eq(&self, other: &Self) -> bool {
-        self.compare(other).is_eq()
+        match (self, other) {
+            (Datum::Int4(a), Datum::Int4(b)) => a == b,
+            (Datum::Int8(a), Datum::Int8(b)) => a == b,
+            (Datum::Uuid(a), Datum::Uuid(b)) => a == b,
+            (Datum::Text(a), Datum::Text(b)) => a == b,
+            _ => self.compare(other).is_eq(),
+        }
     }
 }
 

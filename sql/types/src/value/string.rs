@@ -47,6 +47,20 @@ pub(crate) fn stored_str(bytes: &[u8]) -> Option<&str> {
 }
 
 impl SqlString {
+    pub(super) const EMPTY: Self = Self(Repr::Inline { length: 0, bytes: [0; INLINE_BYTES] });
+
+    /// Replaces the string by a clone of `source`.
+    #[inline(always)]
+    pub(super) fn assign(&mut self, source: &Self) {
+        match (&mut self.0, &source.0) {
+            (Repr::Inline { length, bytes }, Repr::Inline { length: new_length, bytes: new_bytes }) => {
+                *length = *new_length;
+                *bytes = *new_bytes;
+            }
+            _ => *self = source.clone(),
+        }
+    }
+
     /// Copies a string into a buffer, even if it is short. All clones of the result have the same [`SqlString::address`].
     pub fn shared(text: &str) -> Self {
         Self(Repr::Shared { length: text.len(), bytes: text.as_bytes().into() })
@@ -145,6 +159,18 @@ impl StringBuffers {
             return text.into();
         }
         SqlString(Repr::Shared { length: text.len(), bytes: self.buffer_with(text.as_bytes()) })
+    }
+
+    /// Replaces `out` by a [copy](StringBuffers::copy) of a string.
+    #[inline(always)]
+    pub(super) fn copy_into(&self, text: &str, out: &mut SqlString) {
+        match &mut out.0 {
+            Repr::Inline { length, bytes } if text.len() <= INLINE_BYTES => {
+                bytes[..text.len()].copy_from_slice(text.as_bytes());
+                *length = text.len() as u8;
+            }
+            _ => *out = self.copy(text),
+        }
     }
 
     /// Returns a buffer that begins with `text`.

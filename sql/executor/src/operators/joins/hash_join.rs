@@ -8,10 +8,11 @@ use alluvium_base::error::Result;
 use alluvium_planner::plan::JoinKind;
 use alluvium_types::value::arena::RowArena;
 use alluvium_types::value::hash::{RowSet, hash_row, row_bytes};
+use alluvium_types::value::in_place::assign_joined;
 use alluvium_types::{Datum, Row};
 
 use crate::memory::hashed_bytes;
-use crate::operators::{Factory, Node, Operator, passes};
+use crate::operators::{Factory, Node, Operator, eval_into, passes};
 use crate::spill::{PARTITIONS, Partition, Partitions, Source};
 use crate::{CompiledExpr, Context, Reservation};
 
@@ -152,14 +153,13 @@ impl HashJoinCode {
     /// Evaluates a key; false when a NULL keeps it from matching anything.
     #[inline]
     fn key(&self, codes: &[CompiledExpr], row: &[Datum], cx: &Context, key: &mut Row) -> Result<bool> {
-        key.clear();
-        let mut can_match = true;
-        for (code, null_safe) in codes.iter().zip(&self.null_safe) {
-            let value = code.eval(row, cx)?;
-            can_match &= *null_safe || !value.is_null();
-            key.push(value);
-        }
-        Ok(can_match)
+        eval_into(codes, row, cx, key)?;
+        Ok(self.can_match(key))
+    }
+
+    #[inline]
+    fn can_match(&self, key: &[Datum]) -> bool {
+        key.iter().zip(&self.null_safe).all(|(value, null_safe)| *null_safe || !value.is_null())
     }
 
     fn keeps_left(&self) -> bool {
@@ -345,9 +345,7 @@ impl HashJoin {
                 let number = self.candidate as usize;
                 self.candidate = table.next[number];
                 if code.filter.is_some() || !matches!(kind, JoinKind::Semi | JoinKind::Anti) {
-                    out.clear();
-                    out.extend_from_slice(&self.left_row);
-                    out.extend_from_slice(table.rows.row(number));
+                    assign_joined(&self.left_row, table.rows.row(number), out);
                     if !passes(code.filter.as_ref(), out, cx)? {
                         continue;
                     }

@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_planner::plan::JoinKind;
+use alluvium_types::value::in_place::assign_joined;
 use alluvium_types::{Datum, Row};
 
-use crate::operators::{Factory, Node, Operator, SortOrder, eval_into, passes};
+use crate::operators::{Factory, Node, Operator, SortOrder, eval_into, eval_key, passes};
 use crate::spill::{RowBuffer, RowCursor};
 use crate::{CompiledExpr, Context};
 
@@ -31,6 +32,10 @@ struct RightSide {
     input: Option<Box<dyn Operator>>,
     key: Row,
     group: RowBuffer,
+    /// Whether a right row beyond `key` has been seen, so that no row will be added to the group.
+    is_complete: bool,
+    /// An empty row whose allocation serves `head` after that has been moved to the group.
+    spare: Row,
     cursor: RowCursor,
     /// The row that was read last, with its key.
     head: Row,
@@ -44,17 +49,19 @@ impl RightSide {
     /// after the last row.
     fn row(&mut self, number: usize, code: &MergeJoinCode, cx: &Context) -> Result<Option<&[Datum]>> {
         while number == self.group.len() {
-            if !self.is_ahead && !self.read(code, cx)? {
+            if self.is_complete || !self.is_ahead && !self.read(code, cx)? {
                 return Ok(None);
             }
             let order = code.order.compare(&self.head_key, &self.key);
             // A full join passes over rows only in `next_unmatched`.
             self.is_ahead = if code.kind == JoinKind::Full { order.is_ne() } else { order.is_gt() };
             if self.is_ahead {
+                // A full join also reads rows with a NULL in their key, which may be out of order.
+                self.is_complete = code.kind != JoinKind::Full;
                 return Ok(None);
             }
             if order.is_eq() {
-                self.group.push(std::mem::take(&mut self.head))?;
+                self.group.push(std::mem::replace(&mut self.head, std::mem::take(&mut self.spare)))?;
             }
         }
         self.group.row(number, &mut self.cursor).map(Some)
@@ -122,6 +129,8 @@ impl Factory for MergeJoinCode {
                 input: Some(self.right.open(cx)),
                 key: Row::new(),
                 group: RowBuffer::of(cx),
+                is_complete: false,
+                spare: Row::new(),
                 cursor: RowCursor::default(),
                 head: Row::new(),
                 head_key: Row::new(),
@@ -142,13 +151,16 @@ impl MergeJoin {
             return Ok(false);
         }
         self.matched = false;
-        eval_into(&self.code.left_keys, &self.left_row, cx, &mut self.left_key)?;
-        if self.left_key.iter().any(Datum::is_null) {
+        let key = eval_key(&self.code.left_keys, &self.left_row, cx, &mut self.left_key)?;
+        if key.iter().any(Datum::is_null) {
             return Ok(true);
         }
-        if self.left_key != self.right.key {
-            std::mem::swap(&mut self.left_key, &mut self.right.key);
-            self.right.group.clear();
+        if *key != *self.right.key {
+            assign_joined(key, &[], &mut self.right.key);
+            self.right.is_complete = false;
+            if self.right.group.len() > 0 {
+                self.right.spare = self.right.group.recycle();
+            }
         }
         self.candidate = Some(0);
         Ok(true)
@@ -160,9 +172,7 @@ impl MergeJoin {
             cx.poll()?;
             let Some(right_row) = self.right.row(number, &self.code, cx)? else { break };
             self.candidate = Some(number + 1);
-            out.clear();
-            out.extend_from_slice(&self.left_row);
-            out.extend_from_slice(right_row);
+            assign_joined(&self.left_row, right_row, out);
             if passes(self.code.filter.as_ref(), out, cx)? {
                 return Ok(true);
             }

@@ -55,7 +55,7 @@ impl EntryOutput {
         let index = searched.index.as_ref().expect("checked when it was compiled");
         let table = self.access.table();
         let start = out.len();
-        out.resize(start + self.width, Datum::Null);
+        out.resize_with(start + self.width, || Datum::Null);
         let out = &mut out[start..];
         decode_key_columns(key, index.columns(), &self.of_key, out)?;
         if !self.of_row_key.is_empty() {

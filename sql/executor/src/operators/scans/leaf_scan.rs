@@ -31,7 +31,7 @@ pub(super) struct Counting {
 
 impl Counting {
     /// Counts rows that the cursor has reached, of which the conditions have rejected `rejected`.
-    #[inline]
+    #[inline(always)]
     fn add(self, rows: usize, rejected: usize, cx: &Context) {
         cx.tally.update(self.path, |counters| {
             counters[Counter::Returned] += rows as u64;

@@ -7,6 +7,7 @@ use alluvium_base::store::{Cursor, Direction, KeyBatch, KeyRange, RangeBatch};
 use alluvium_base::usage::{AccessPath, Counter};
 use alluvium_planner::plan::ScanOutput;
 use alluvium_storage::page::MAX_KEY_BYTES;
+use alluvium_types::value::in_place::set_width;
 use alluvium_types::{Datum, Row};
 
 use super::leaf_scan::{Counting, LeafScan};
@@ -194,6 +195,9 @@ impl RowOutput {
     /// filter's conditions reject is not decoded.
     #[inline]
     pub(crate) fn append(&self, key: &[u8], value: &[u8], need: Need<'_>, cx: &Context, out: &mut Row) -> Result<bool> {
+        if !self.has_filter() {
+            return self.append_tested(key, value, Tested::Conditions, need, cx, out);
+        }
         let Some((_, tested)) = self.filter.select(&[value], out, cx)?.pop() else {
             cx.counters.removed.update(|count| count + 1);
             return Ok(false);
@@ -202,7 +206,38 @@ impl RowOutput {
     }
 
     /// Continues [`RowOutput::append`] for a row that the conditions have not rejected.
+    #[inline(always)]
     pub(super) fn append_tested(
+        &self,
+        key: &[u8],
+        value: &[u8],
+        tested: Tested,
+        need: Need<'_>,
+        cx: &Context,
+        out: &mut Row,
+    ) -> Result<bool> {
+        if matches!(need, Need::Row) && !self.with_key && self.filter.remaining(tested).is_empty() {
+            return self.decode_from(out.len(), value, cx, out).map(|()| true);
+        }
+        self.append_in_stages(key, value, tested, need, cx, out)
+    }
+
+    /// Replaces the values of `out` from position `start` on by all columns of a stored row, without its locator.
+    pub(super) fn decode_from(&self, start: usize, value: &[u8], cx: &Context, out: &mut Row) -> Result<()> {
+        set_width(out, start + self.columns.len());
+        if self.columns.is_empty() {
+            return Ok(());
+        }
+        let reader = self.access.codec().reader(value)?;
+        let out = &mut out[start..];
+        for (at, decoder) in &self.columns {
+            decoder.read_into(&reader, cx, &mut out[*at])?;
+        }
+        Ok(())
+    }
+
+    /// Decodes each column only when the rest of the filter or the consumer needs it.
+    fn append_in_stages(
         &self,
         key: &[u8],
         value: &[u8],
@@ -287,6 +322,7 @@ impl Operator for SeqScan {
         self.next_for(Need::Row, cx, out)
     }
 
+    #[inline(always)]
     fn next_for(&mut self, need: Need<'_>, cx: &Context, out: &mut Row) -> Result<bool> {
         let output = &self.code.output;
         let rows = match &mut self.rows {

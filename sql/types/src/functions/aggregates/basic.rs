@@ -157,12 +157,10 @@ impl AggregateState for Numerics {
     fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
         match &args[0] {
             Datum::Null => return Ok(()),
-            Datum::Numeric(value) => {
-                self.sum = Some(match &self.sum {
-                    Some(sum) => sum.add(value)?,
-                    None => value.clone(),
-                });
-            }
+            Datum::Numeric(value) => match &mut self.sum {
+                Some(sum) => sum.increase(value)?,
+                None => self.sum = Some(value.clone()),
+            },
             _ => return Err(mistyped("a numeric aggregate", args)),
         }
         self.count += 1;
@@ -302,7 +300,7 @@ impl AggregateState for Extreme {
         // Of equal values the last, which matters where they look different: 0 and -0, 1.0 and 1.00. For char(n) the first.
         let replaces = |order: Ordering| order == self.wanted || order.is_eq() && !matches!(value, Datum::Bpchar(_));
         if !value.is_null() && (self.best.is_null() || replaces(value.compare(&self.best))) {
-            self.best = value.clone();
+            self.best.assign(value);
         }
         Ok(())
     }
