@@ -12,6 +12,8 @@
 //! - An operator fills a row of its caller's: no allocation per row on its own account.
 //! - A scan tests the first terms of its filter on batches of stored rows, and decodes only the rows that remain
 //!   (`sql/executor/src/expr/scan_filter/mod.rs`, `sql/executor/src/operators/scans/leaf_scan.rs`).
+//! - An aggregate reads all of its input, so it has the rows pushed to it (`Operator::drain`). A scan then loops over a leaf, and
+//!   overwrites one row that it lends to the filters, projections and hash joins above it. EXPLAIN ANALYZE pulls single rows.
 //! - Expressions read the operator's input row. Rows of enclosing queries lie on a stack in `Context`: a
 //!   subquery or the right side of a lateral join runs with the row pushed. Its operators are then rewound for the next row
 //!   (`Operator::rewind`), and those that cannot rewind are opened again.

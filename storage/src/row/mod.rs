@@ -43,6 +43,12 @@ const END_WIDTH_SHIFT: u32 = 1;
 const HAS_LONG: u8 = 1 << 3;
 const HEAD_BYTES: usize = 3;
 
+/// Returns whether the head of a row announces a [`Field::Long`]. The row is not validated.
+#[inline]
+pub fn announces_long_fields(row: &[u8]) -> bool {
+    row.first().is_some_and(|head| head & HAS_LONG != 0)
+}
+
 /// Where a table's columns stand in its rows. Made once per table version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RowLayout {

@@ -6,7 +6,7 @@ use alluvium_base::error::Result;
 use alluvium_types::{Datum, Row};
 
 use super::distance_cutoff::{ColumnDistance, DistanceCutoff};
-use super::{Factory, Need, Node, Operator, eval_into, passes};
+use super::{Factory, Need, Node, Operator, Sink, eval_into, passes};
 use crate::{CompiledExpr, Context};
 
 /// Keeps the rows for which the predicate is true.
@@ -34,6 +34,11 @@ impl Operator for Filter {
             }
         }
         Ok(false)
+    }
+
+    fn drain(&mut self, cx: &Context, row: &mut Row, sink: &mut Sink<'_>) -> Result<()> {
+        let predicate = Some(&self.code.predicate);
+        self.input.drain(cx, row, &mut |row| if passes(predicate, row, cx)? { sink(row) } else { Ok(()) })
     }
 
     fn rewind(&mut self) -> bool {
@@ -70,6 +75,13 @@ impl Operator for Project {
         }
         eval_into(&self.code.exprs, &self.row, cx, out)?;
         Ok(true)
+    }
+
+    fn drain(&mut self, cx: &Context, row: &mut Row, sink: &mut Sink<'_>) -> Result<()> {
+        self.input.drain(cx, &mut self.row, &mut |input| {
+            eval_into(&self.code.exprs, input, cx, row)?;
+            sink(row)
+        })
     }
 
     fn next_for(&mut self, need: Need<'_>, cx: &Context, out: &mut Row) -> Result<bool> {

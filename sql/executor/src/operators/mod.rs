@@ -83,6 +83,12 @@ pub(super) trait Operator: Send {
         self.next(cx, out)
     }
 
+    /// Passes all remaining rows to `sink`. The rows, errors and side effects are those of a loop over [`Operator::next`], in the
+    /// same order. An operator overrides this method if it is faster when it need not return after each row. `row` is scratch space.
+    fn drain(&mut self, cx: &Context, row: &mut Row, sink: &mut Sink<'_>) -> Result<()> {
+        drain_singly(&mut |row| self.next(cx, row), row, sink)
+    }
+
     /// Returns to the state before the first row, so that the next run sees new outer rows. The operator keeps its small
     /// buffers, but no cursor, value or reserved memory, because it may never run again.
     ///
@@ -91,6 +97,18 @@ pub(super) trait Operator: Send {
     fn rewind(&mut self) -> bool {
         false
     }
+}
+
+/// The consumer of [`Operator::drain`]. It borrows each row, so that the producer can overwrite the row with the next one.
+pub(crate) type Sink<'a> = dyn FnMut(&[Datum]) -> Result<()> + 'a;
+
+/// Passes the rows that `next` produces to `sink`.
+#[inline(never)]
+fn drain_singly(next: &mut dyn FnMut(&mut Row) -> Result<bool>, row: &mut Row, sink: &mut Sink<'_>) -> Result<()> {
+    while next(row)? {
+        sink(row)?;
+    }
+    Ok(())
 }
 
 /// The part of the next row that its consumer will read.

@@ -3,7 +3,7 @@
 use alluvium_base::error::Result;
 use alluvium_types::Row;
 
-use super::{Need, Node, Operator};
+use super::{Need, Node, Operator, Sink};
 use crate::Context;
 
 /// An operator that is opened anew at the first row of each run.
@@ -29,6 +29,10 @@ impl Operator for Reopened {
 
     fn next_for(&mut self, need: Need<'_>, cx: &Context, out: &mut Row) -> Result<bool> {
         self.running(cx).next_for(need, cx, out)
+    }
+
+    fn drain(&mut self, cx: &Context, row: &mut Row, sink: &mut Sink<'_>) -> Result<()> {
+        self.running(cx).drain(cx, row, sink)
     }
 
     fn rewind(&mut self) -> bool {

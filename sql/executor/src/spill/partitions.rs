@@ -16,7 +16,7 @@ use foldhash::quality::FixedState;
 use super::new_file;
 use super::row_file::{RowCursor, RowFile};
 use crate::memory::hashed_bytes;
-use crate::operators::Operator;
+use crate::operators::{Operator, Sink};
 use crate::{Context, Reservation};
 
 /// The number of partitions at each level.
@@ -151,6 +151,19 @@ impl Source {
     /// The rows of a partition that may be empty.
     pub(crate) fn of(partition: Option<&Partition>) -> Self {
         partition.map_or(Self::Nothing, Partition::read)
+    }
+
+    /// Passes all remaining rows to `sink`, as [`Operator::drain`] does.
+    pub(crate) fn drain(&mut self, cx: &Context, row: &mut Row, sink: &mut Sink<'_>) -> Result<()> {
+        loop {
+            if let Source::Input(input) = self {
+                return input.drain(cx, row, sink);
+            }
+            if !self.next(cx, row)? {
+                return Ok(());
+            }
+            sink(row)?;
+        }
     }
 
     /// Whether there is another row, which is kept for [`Source::next`].

@@ -3,6 +3,7 @@
 mod allocations;
 pub(crate) mod bed;
 mod dml;
+mod draining;
 mod hash_tables;
 mod joins;
 mod output;

@@ -139,7 +139,7 @@ pub(super) struct GroupedRow<'r> {
 
 impl CallInput {
     /// Processes one input row. `args` is scratch space, and `memory` is the reservation for the groups.
-    #[inline]
+    #[inline(always)]
     pub(super) fn update(
         &mut self,
         call: &AggregateFunctionCode,
@@ -159,6 +159,19 @@ impl CallInput {
                 Some(argument) => state.update(cx.eval(), &[argument.eval(input.row, cx)?]),
             };
         }
+        self.update_boxed(call, state, input, args, memory, cx)
+    }
+
+    /// Continues [`CallInput::update`] for a state that is not inline.
+    fn update_boxed(
+        &mut self,
+        call: &AggregateFunctionCode,
+        state: &mut CallState,
+        input: GroupedRow<'_>,
+        args: &mut Row,
+        memory: &mut Reservation,
+        cx: &Context,
+    ) -> Result<()> {
         if !call.arguments(input.row, cx, args)? {
             return Ok(());
         }

@@ -14,7 +14,7 @@ pub(crate) use call::AggregateFunctionCode;
 use call::{CallInput, CallOutput, CallState, GroupedRow};
 pub(crate) use sorted::GroupAggregateCode;
 
-use super::{Factory, Node, Operator, eval_into};
+use super::{Factory, Node, Operator, eval_into, eval_key};
 use crate::memory::hashed_bytes;
 use crate::spill::{Partition, Partitions, Source};
 use crate::{CompiledExpr, Context, Reservation};
@@ -106,7 +106,7 @@ impl Groups {
     }
 
     /// The group that a row belongs to; none when the row is spilled. `key` is scratch.
-    #[inline]
+    #[inline(always)]
     fn of(
         &mut self,
         code: &AggregateCode,
@@ -142,6 +142,44 @@ impl Groups {
     }
 }
 
+/// One pass over input rows, which groups them by some of the grouping sets.
+struct Pass {
+    sets: Vec<Groups>,
+    calls: Vec<CallInput>,
+    /// Scratch space for the key of one grouping set.
+    key: Row,
+    /// Scratch space for the arguments of a call.
+    args: Row,
+}
+
+impl Pass {
+    fn new(code: &AggregateCode, sets: Vec<Groups>) -> Self {
+        let calls = code.calls.iter().map(|_| CallInput::default()).collect();
+        Self { sets, calls, key: Row::new(), args: Row::new() }
+    }
+
+    /// Folds a row into its group of each set.
+    #[inline(always)]
+    fn add(
+        &mut self,
+        code: &AggregateCode,
+        row: &[Datum],
+        keys: &[Datum],
+        memory: &mut Reservation,
+        cx: &Context,
+    ) -> Result<()> {
+        for groups in &mut self.sets {
+            let Some(group) = groups.of(code, row, keys, &mut self.key, memory, cx)? else { continue };
+            let input = GroupedRow { row, group: group_number(groups.set, group) };
+            let states = groups.states.row_mut(group);
+            for ((call, deferred), state) in code.calls.iter().zip(&mut self.calls).zip(states) {
+                deferred.update(call, state, input, &mut self.args, memory, cx)?;
+            }
+        }
+        Ok(())
+    }
+}
+
 impl Aggregate {
     fn new(code: Arc<AggregateCode>, input: Option<Box<dyn Operator>>, cx: &Context) -> Self {
         Self { code, input, sets: Vec::new(), calls: Vec::new(), memory: cx.hash_table_memory(), parts: Vec::new() }
@@ -150,33 +188,21 @@ impl Aggregate {
     /// Groups all rows of a source by some of the grouping sets.
     fn fold(&mut self, mut source: Source, sets: Vec<Groups>, cx: &Context) -> Result<()> {
         let code = Arc::clone(&self.code);
-        self.fold_rows(move |row, keys| code.read(&mut source, row, keys, cx), sets, cx)
+        let mut pass = Pass::new(&code, sets);
+        let mut keys = Row::new();
+        source.drain(cx, &mut Row::new(), &mut |row| {
+            cx.poll()?;
+            pass.add(&code, row, eval_key(&code.keys, row, cx, &mut keys)?, &mut self.memory, cx)
+        })?;
+        // Sorts of the calls may need the memory of the input.
+        drop(source);
+        self.complete(pass, cx)
     }
 
-    /// Groups the rows that `read` returns with their keys, by some of the grouping sets.
-    fn fold_rows(
-        &mut self,
-        mut read: impl FnMut(&mut Row, &mut Row) -> Result<bool>,
-        mut sets: Vec<Groups>,
-        cx: &Context,
-    ) -> Result<()> {
+    /// Ends a pass, and prepares the output of its groups.
+    fn complete(&mut self, pass: Pass, cx: &Context) -> Result<()> {
         let code = &*self.code;
-        let mut calls: Vec<CallInput> = code.calls.iter().map(|_| CallInput::default()).collect();
-        let mut row = Row::new();
-        let mut keys = Row::new();
-        let mut key = Row::new();
-        let mut args = Row::new();
-        while read(&mut row, &mut keys)? {
-            for groups in &mut sets {
-                let Some(group) = groups.of(code, &row, &keys, &mut key, &mut self.memory, cx)? else { continue };
-                let input = GroupedRow { row: &row, group: group_number(groups.set, group) };
-                let states = groups.states.row_mut(group);
-                for ((call, deferred), state) in code.calls.iter().zip(&mut calls).zip(states) {
-                    deferred.update(call, state, input, &mut args, &mut self.memory, cx)?;
-                }
-            }
-        }
-        drop(read);
+        let Pass { mut sets, calls, .. } = pass;
         self.calls = calls.into_iter().map(|call| call.finish(cx)).collect::<Result<_>>()?;
         for groups in &mut sets {
             if !groups.spilled.is_empty() {

@@ -7,7 +7,7 @@ use alluvium_base::error::Result;
 use alluvium_types::Row;
 
 use super::call::{CallInput, CallState, GroupedRow};
-use super::{Aggregate, AggregateCode, Groups};
+use super::{Aggregate, AggregateCode, Groups, Pass};
 use crate::operators::{Factory, Operator};
 use crate::spill::Source;
 use crate::{Context, Reservation};
@@ -119,17 +119,15 @@ impl Operator for GroupAggregate {
             return Ok(false);
         }
         if run.find_other(code, cx)? {
-            let mut is_first = true;
-            let read = |row: &mut Row, keys: &mut Row| -> Result<bool> {
-                let has_row = std::mem::take(&mut is_first) || run.find_other(code, cx)?;
-                if has_row {
-                    std::mem::swap(row, &mut run.row);
-                    std::mem::swap(keys, &mut run.keys);
-                }
-                Ok(has_row)
-            };
             let others = self.others.insert(Aggregate::new(Arc::clone(&code.aggregate), None, cx));
-            others.fold_rows(read, vec![Groups::new(&code.aggregate, 0, 0)], cx)?;
+            let mut pass = Pass::new(&code.aggregate, vec![Groups::new(&code.aggregate, 0, 0)]);
+            loop {
+                pass.add(&code.aggregate, &run.row, &run.keys, &mut others.memory, cx)?;
+                if !run.find_other(code, cx)? {
+                    break;
+                }
+            }
+            others.complete(pass, cx)?;
         }
         run.finish(&code.aggregate, cx, out).map(|()| true)
     }

@@ -40,14 +40,15 @@ impl Operator for Total {
         }
         let mut memory = cx.hash_table_memory();
         self.calls.extend(self.code.calls.iter().map(|call| (call.group_state(), CallInput::default())));
-        while self.input.next(cx, &mut self.row)? {
+        self.input.drain(cx, &mut self.row, &mut |row| {
             cx.poll()?;
-            let input = GroupedRow { row: &self.row, group: 0 };
+            let input = GroupedRow { row, group: 0 };
             for (call, (state, deferred)) in self.code.calls.iter().zip(&mut self.calls) {
                 // The result row serves as the scratch space for the arguments.
                 deferred.update(call, state, input, out, &mut memory, cx)?;
             }
-        }
+            Ok(())
+        })?;
         // Sorts of the calls, and the operators above, may need the memory of the input.
         self.release_input();
         out.clear();

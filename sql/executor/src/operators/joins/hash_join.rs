@@ -8,11 +8,11 @@ use alluvium_base::error::Result;
 use alluvium_planner::plan::JoinKind;
 use alluvium_types::value::arena::RowArena;
 use alluvium_types::value::hash::{RowSet, hash_row, row_bytes};
-use alluvium_types::value::in_place::assign_joined;
+use alluvium_types::value::in_place::{assign_joined, set_width};
 use alluvium_types::{Datum, Row};
 
 use crate::memory::hashed_bytes;
-use crate::operators::{Factory, Node, Operator, eval_into, passes};
+use crate::operators::{Factory, Node, Operator, Sink, eval_into, eval_key, passes};
 use crate::spill::{PARTITIONS, Partition, Partitions, Source};
 use crate::{CompiledExpr, Context, Reservation};
 
@@ -311,6 +311,46 @@ impl HashJoin {
         Ok(true)
     }
 
+    /// Probes the current table with all remaining left rows. The last left row must have no candidates left, and the join must
+    /// keep no record of matches, as batches and unmatched right rows require.
+    fn drain_left(&mut self, cx: &Context, out: &mut Row, sink: &mut Sink<'_>) -> Result<()> {
+        let code = &*self.code;
+        let table = self.table.as_ref().expect("the table has produced a row");
+        let tests_existence = matches!(code.kind, JoinKind::Semi | JoinKind::Anti);
+        self.active = false;
+        self.left.drain(cx, &mut self.left_row, &mut |left| {
+            let mut candidate = NONE;
+            // As in `next_of_table`, the key is not evaluated for an empty table.
+            if !table.rows.is_empty() {
+                let key = eval_key(&code.left_keys, left, cx, &mut self.key)?;
+                candidate = if code.can_match(key) { table.find(key) } else { NONE };
+            }
+            let mut matched = tests_existence && code.filter.is_none() && candidate != NONE;
+            while candidate != NONE && !(tests_existence && matched) {
+                cx.poll()?;
+                assign_joined(left, table.rows.row(candidate as usize), out);
+                candidate = table.next[candidate as usize];
+                if passes(code.filter.as_ref(), out, cx)? {
+                    matched = true;
+                    if !tests_existence {
+                        sink(out)?;
+                    }
+                }
+            }
+            match (code.kind, matched) {
+                (JoinKind::Semi, true) | (JoinKind::Anti, false) => sink(left),
+                (JoinKind::Left, false) => {
+                    assign_joined(left, &[], out);
+                    set_width(out, code.left_width + code.right_width);
+                    sink(out)
+                }
+                _ => Ok(()),
+            }
+        })?;
+        self.left = Source::Nothing;
+        Ok(())
+    }
+
     /// Produces the next result row from the current hash table.
     fn next_of_table(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
         let code = &*self.code;
@@ -386,6 +426,18 @@ impl HashJoin {
 }
 
 impl Operator for HashJoin {
+    fn drain(&mut self, cx: &Context, row: &mut Row, sink: &mut Sink<'_>) -> Result<()> {
+        // The first row of each table builds that table.
+        while self.next(cx, row)? {
+            sink(row)?;
+            let is_between_left_rows = !self.active || self.candidate == NONE;
+            if is_between_left_rows && self.batches.is_none() && !self.code.keeps_right() {
+                self.drain_left(cx, row, sink)?;
+            }
+        }
+        Ok(())
+    }
+
     fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
         loop {
             if self.next_of_table(cx, out)? {

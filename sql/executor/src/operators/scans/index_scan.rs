@@ -17,7 +17,7 @@ use super::range_ends::{Ends, SearchKey};
 use super::row_lookups::{BatchPace, Finder, LookupBatch};
 use super::scan::RowOutput;
 use crate::Context;
-use crate::operators::{Factory, Need, Operator};
+use crate::operators::{Factory, Need, Operator, Sink};
 use crate::read_ahead::{FIRST_ROWS_IF_LIMITED, Window};
 use crate::table::{IndexAccess, IndexCursor, RunContext, TableAccess, full_row_key, scan_in_key_order, stored_key};
 use crate::tally::index_path;
@@ -643,6 +643,21 @@ impl Operator for IndexScan {
         }
         search.is_skipping = output.ignores_row(need);
         searched.next(output, cx, search, |key, value| output.put(key, value, need, cx, out))
+    }
+
+    fn drain(&mut self, cx: &Context, row: &mut Row, sink: &mut Sink<'_>) -> Result<()> {
+        while self.next(cx, row)? {
+            sink(row)?;
+            let IndexScanCode { output, searched } = &*self.code;
+            // The first row of each range of the primary key opens its cursor.
+            if searched.scans_leaves()
+                && let Reading::Rows(rows) = &mut self.search.current
+            {
+                rows.drain(output, Counting { path: searched.path, is_search: true }, cx, row, sink)?;
+                self.search.current = Reading::Ended;
+            }
+        }
+        Ok(())
     }
 
     fn rewind(&mut self) -> bool {

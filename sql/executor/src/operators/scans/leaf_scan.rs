@@ -6,16 +6,19 @@
 //!
 //! A batch is at most as large as the number of rows read before it. That bounds the wasted tests of every consumer that stops
 //! early, be it a LIMIT or a client's cursor.
+//!
+//! A consumer of all rows [drains](LeafScan::drain) the scan. The cursor then moves, and the rows are counted, once for each batch.
 
 use alluvium_base::error::Result;
 use alluvium_base::store::Cursor;
 use alluvium_base::usage::{AccessPath, Counter};
+use alluvium_storage::row::announces_long_fields;
 use alluvium_types::{Datum, Row};
 
 use super::scan::RowOutput;
 use crate::Context;
 use crate::expr::{MAX_BATCH_ROWS, Selection};
-use crate::operators::Need;
+use crate::operators::{Need, Sink};
 use crate::read_ahead::Window;
 
 /// The size of the first batch. The rows before it are read singly, because a batch costs a search for the end of the range.
@@ -114,13 +117,8 @@ impl LeafScan {
                 continue;
             } else {
                 // The scan has just begun, or the next row is in another leaf, in overflow pages or among the own writes.
-                if !cx.tally.in_table(counting.path, || self.cursor.advance())? {
+                if !self.advance(output, counting, need, cx)? {
                     return Ok(false);
-                }
-                self.batch_rows = MAX_BATCH_ROWS.min(self.batch_rows + 1);
-                counting.add(1, 0, cx);
-                if !output.ignores_row(need) {
-                    output.pass(&*self.cursor, &mut self.window, cx)?;
                 }
                 output.append(self.cursor.key(), self.cursor.value(), need, cx, out)?
             };
@@ -133,6 +131,110 @@ impl LeafScan {
             }
             out.truncate(start);
         }
+    }
+
+    /// Moves the cursor by a single row, outside any batch. Returns false at the end of the range.
+    #[inline]
+    fn advance(&mut self, output: &RowOutput, counting: Counting, need: Need<'_>, cx: &Context) -> Result<bool> {
+        if !cx.tally.in_table(counting.path, || self.cursor.advance())? {
+            return Ok(false);
+        }
+        self.batch_rows = MAX_BATCH_ROWS.min(self.batch_rows + 1);
+        counting.add(1, 0, cx);
+        if !output.ignores_row(need) {
+            output.pass(&*self.cursor, &mut self.window, cx)?;
+        }
+        Ok(true)
+    }
+
+    /// Passes all remaining rows that pass the filter to `sink`. `row` is scratch space.
+    pub(super) fn drain(
+        &mut self,
+        output: &RowOutput,
+        counting: Counting,
+        cx: &Context,
+        row: &mut Row,
+        sink: &mut Sink<'_>,
+    ) -> Result<()> {
+        // A batch has no keys, and the sink may change the settings with which a batch was tested.
+        if output.with_key || output.filter.reads_settings() {
+            row.clear();
+            while self.append_next(output, counting, Need::Row, cx, row)? {
+                sink(row)?;
+                row.clear();
+            }
+            return Ok(());
+        }
+        // Pending rows are still ahead of the cursor, and are tested again.
+        self.discard_batch();
+        loop {
+            cx.poll()?;
+            if self.batch_rows >= MIN_BATCH_ROWS && self.drain_batch(output, counting, cx, row, sink)? {
+                continue;
+            }
+            if !self.advance(output, counting, Need::Row, cx)? {
+                return Ok(());
+            }
+            if output.put(&[], self.cursor.value(), Need::Row, cx, row)? {
+                sink(row)?;
+            }
+        }
+    }
+
+    /// Passes the rows of the next batch to `sink`. Returns whether the batch was full, so that another one may follow directly.
+    fn drain_batch(
+        &mut self,
+        output: &RowOutput,
+        counting: Counting,
+        cx: &Context,
+        row: &mut Row,
+        sink: &mut Sink<'_>,
+    ) -> Result<bool> {
+        let Some(rows) = self.cursor.rows_ahead(MAX_BATCH_ROWS).filter(|rows| rows.count() > 0) else {
+            return Ok(false);
+        };
+        let mut values: [&[u8]; MAX_BATCH_ROWS] = [&[]; MAX_BATCH_ROWS];
+        let mut count = 0;
+        while count < rows.count() {
+            match rows.value(count) {
+                Some(value) if !(output.reads_long_values() && announces_long_fields(value)) => values[count] = value,
+                // The cursor must be on this row to assemble it, or to read long values ahead. Similar rows probably follow.
+                _ => {
+                    self.batch_rows = 0;
+                    break;
+                }
+            }
+            count += 1;
+        }
+        // An error can be caught, so the rows up to the error count as read. An error of a condition concerns the whole batch.
+        let mut reached = count;
+        let mut selected = 0;
+        let outcome = output.filter.select(&values[..count], &[], cx).and_then(|mut selection| {
+            reached = 0;
+            while let Some((rows, tested)) = selection.pop() {
+                reached += rows;
+                selected += 1;
+                cx.poll()?;
+                let value = values[reached - 1];
+                if output.filter.remaining(tested).is_empty() {
+                    output.decode_from(0, value, cx, row)?;
+                } else {
+                    row.clear();
+                    if !output.append_tested(&[], value, tested, Need::Row, cx, row)? {
+                        continue;
+                    }
+                }
+                sink(row)?;
+            }
+            reached = count;
+            Ok(())
+        });
+        if reached > 0 {
+            self.cursor.step_in_leaf(reached, false);
+            self.window.skip(reached);
+            counting.add(reached, reached - selected, cx);
+        }
+        outcome.map(|()| count == MAX_BATCH_ROWS)
     }
 
     /// Tests the next batch. The batch is empty if the cursor cannot lend the next row.

@@ -12,7 +12,7 @@ use alluvium_types::{Datum, Row};
 
 use super::leaf_scan::{Counting, LeafScan};
 use crate::expr::{ScanFilter, Tested};
-use crate::operators::{Factory, Need, Operator, passes};
+use crate::operators::{Factory, Need, Operator, Sink, passes};
 use crate::read_ahead::{RowLoader, Window};
 use crate::table::{ColumnDecoder, ScanColumns, TableAccess, scan_in_key_order, version_of};
 use crate::{CompiledExpr, Context};
@@ -343,6 +343,18 @@ impl Operator for SeqScan {
         let has_row = rows.append_next(output, Counting { path: output.path(), is_search: false }, need, cx, out)?;
         self.may_switch = has_row && !self.has_switched;
         Ok(has_row)
+    }
+
+    fn drain(&mut self, cx: &Context, row: &mut Row, sink: &mut Sink<'_>) -> Result<()> {
+        // The first row opens the cursor.
+        if !self.next(cx, row)? {
+            return Ok(());
+        }
+        sink(row)?;
+        self.may_switch = false;
+        let output = &self.code.output;
+        let rows = self.rows.as_mut().expect("a row has been read");
+        rows.drain(output, Counting { path: output.path(), is_search: false }, cx, row, sink)
     }
 
     fn rewind(&mut self) -> bool {
