@@ -211,7 +211,8 @@ impl Compiler {
             let source = ListSource::Array(array_code);
             return Ok(CompiledExpr::InOnce { inner, source, slot: self.list(), negated: all });
         }
-        Ok(CompiledExpr::Quantified { inner, operator: operator.clone(), array: array_code, all })
+        let comparison = operator.comparison().filter(|_| alike);
+        Ok(CompiledExpr::Quantified { inner, operator: operator.clone(), comparison, array: array_code, all })
     }
 
     /// Whether an expression has one value in the whole execution.

@@ -2,7 +2,7 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::supervision;
-use alluvium_types::functions::{FunctionRef, Intrinsic};
+use alluvium_types::functions::{Comparison, FunctionRef, Intrinsic};
 use alluvium_types::{DataType, Datum, Parts, cast};
 use smallvec::SmallVec;
 
@@ -212,10 +212,15 @@ impl CompiledExpr {
                 let Some(list) = cx.list(*slot, || source.read(cx))? else { return Ok(None) };
                 Ok(list.contains(value).map(|found| found != *negated))
             }
-            CompiledExpr::Quantified { inner, operator, array, all } => {
+            CompiledExpr::Quantified { inner, operator, comparison, array, all } => {
                 let value = inner.eval(row, cx)?;
                 let Datum::Array(array) = array.eval(row, cx)? else { return Ok(None) };
-                quantified(&value, operator, &array.elements, *all, cx)
+                match comparison {
+                    Some(comparison) => {
+                        quantified(&array.elements, *all, |element| compared(*comparison, &value, element))
+                    }
+                    None => quantified(&array.elements, *all, |element| call_predicate(operator, &value, element, cx)),
+                }
             }
             _ => match self.eval(row, cx)? {
                 Datum::Bool(value) => Ok(Some(value)),
@@ -277,17 +282,25 @@ pub(super) fn call_predicate(
     }
 }
 
-/// `value operator ANY (elements)`, or ALL.
-fn quantified(
-    value: &Datum,
-    operator: &FunctionRef,
-    elements: &[Datum],
-    all: bool,
-    cx: &Context,
-) -> Result<Option<bool>> {
+/// Applies a comparison to borrowed values.
+#[inline(always)]
+fn compared(comparison: Comparison, left: &Datum, right: &Datum) -> Result<Option<bool>> {
+    if left.is_null() || right.is_null() {
+        return Ok(None);
+    }
+    Ok(Some(match comparison {
+        // Strings of different lengths are unequal without being read.
+        Comparison::Equal => supervision::poll().map(|()| left == right)?,
+        _ => comparison.holds(compare_polled(left, right)?),
+    }))
+}
+
+/// Returns whether a test holds for ANY of the elements, or for ALL of them.
+#[inline(never)]
+fn quantified(elements: &[Datum], all: bool, test: impl Fn(&Datum) -> Result<Option<bool>>) -> Result<Option<bool>> {
     let mut answer = Some(all);
     for element in elements {
-        match call_predicate(operator, value, element, cx)? {
+        match test(element)? {
             Some(holds) if holds != all => return Ok(Some(!all)),
             Some(_) => {}
             None => answer = None,

@@ -126,6 +126,8 @@ pub(crate) enum CompiledExpr {
     Quantified {
         inner: Box<CompiledExpr>,
         operator: FunctionRef,
+        /// The meaning of the operator, if it is a comparison of types that [`compare()`] can order.
+        comparison: Option<Comparison>,
         array: Box<CompiledExpr>,
         all: bool,
     },

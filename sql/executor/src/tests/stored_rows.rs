@@ -204,3 +204,24 @@ fn an_overwritten_value_equals_a_clone_and_frees_the_old_one() {
     }
     assert_eq!(Arc::strong_count(&shared), 2);
 }
+
+#[test]
+fn any_and_all_agree_with_or_and_and() {
+    let bed = Bed::new();
+    for (data_type, list) in [(DataType::TEXT, TEXTS), (DataType::NUMERIC, NUMERICS), (DataType::FLOAT8, FLOATS)] {
+        let samples = samples(data_type, list);
+        let (table, _) = pairs(&bed, data_type, &samples);
+        let run =
+            |expr| bed.rows(plan(Node::Project { input: Box::new(seq_scan(&table, None)), exprs: vec![expr] }, 1));
+        let [a, b] = [1, 2].map(|index| Expr::Column { index, data_type });
+        let elements = vec![b, Expr::Literal { value: samples[1].clone(), data_type }];
+        for (symbol, all) in [("=", false), ("=", true), ("<>", true), ("<", false)] {
+            let terms = elements.iter().map(|element| apply(symbol, &a, element)).collect();
+            let array =
+                Expr::ArrayLiteral { elements: elements.clone(), data_type: DataType { array: true, ..data_type } };
+            let operator = operator(symbol, data_type);
+            let found = run(Expr::Quantified { expr: Box::new(a.clone()), operator, array: Box::new(array), all });
+            assert_eq!(found, run(if all { Expr::And(terms) } else { Expr::Or(terms) }), "{symbol}");
+        }
+    }
+}
