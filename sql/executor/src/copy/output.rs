@@ -3,6 +3,7 @@
 use alluvium_base::error::{Result, SqlError};
 use alluvium_base::memory::{grow_escaped, pieces};
 use alluvium_planner::plan::OutputColumn;
+use alluvium_types::datetime::DateFormat;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::text::encoding::Encoding;
 use alluvium_types::{DataType, Datum, text};
@@ -18,6 +19,8 @@ pub struct CopyOut {
     force_quote: Vec<bool>,
     /// For each byte, whether it must be escaped in the text format, or makes quotes necessary in CSV.
     special: Box<[bool; 256]>,
+    /// Whether the options rule out that a [number or time](is_number_or_time) needs escapes or quotes.
+    has_plain_numbers: bool,
 }
 
 impl CopyOut {
@@ -29,12 +32,16 @@ impl CopyOut {
             _ => text_escape(byte, options.delimiter).is_some(),
         };
         let special = Box::new(std::array::from_fn(|byte| is_special(byte as u8)));
+        let mut alphabet = (0..=u8::MAX).filter(|byte| byte.is_ascii_alphanumeric() || b"+-.:/ ".contains(byte));
+        let may_equal_null = options.format == CopyFormat::Csv && !options.null.is_empty();
+        let has_plain_numbers = !may_equal_null && !alphabet.any(is_special);
         Ok(Self {
             force_quote: options.force_quote.resolve("FORCE_QUOTE", &names)?,
             names: names.into_iter().map(str::to_owned).collect(),
             types: columns.iter().map(|column| column.data_type).collect(),
             options,
             special,
+            has_plain_numbers,
         })
     }
 
@@ -103,6 +110,9 @@ impl CopyOut {
     fn write_value(&self, value: &Datum, position: usize, eval: &EvalContext, out: &mut Vec<u8>) -> Result<()> {
         let data_type = self.types[position];
         let force_quote = self.force_quote[position];
+        if self.has_plain_numbers && !force_quote && is_number_or_time(value, eval) {
+            return text::encode(value, data_type, Encoding::default(), eval, out);
+        }
         if let Some(text) = text::verbatim(value, data_type) {
             return self.write(text, force_quote, out);
         }
@@ -173,6 +183,18 @@ impl CopyOut {
         }
         out.push(*quote);
         Ok(())
+    }
+}
+
+/// Returns whether the text of a value is known to consist of one or more letters, digits, blanks and characters of `+-.:/`.
+fn is_number_or_time(value: &Datum, eval: &EvalContext) -> bool {
+    match value {
+        Datum::Int2(_) | Datum::Int4(_) | Datum::Int8(_) | Datum::Float4(_) | Datum::Float8(_) => true,
+        Datum::Uuid(_) | Datum::Date(_) | Datum::Time(_) | Datum::Timestamp(_) => true,
+        Datum::Numeric(value) => value.small().is_some(),
+        // The other styles print the abbreviation of the zone, which the user can choose.
+        Datum::Timestamptz(_) => eval.date_style().format == DateFormat::Iso,
+        _ => false,
     }
 }
 

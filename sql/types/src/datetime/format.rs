@@ -6,7 +6,7 @@ use super::calendar::{CivilDate, HOUR_US, MINUTE_US, SECOND_US, civil_from_days,
 use super::zone::{format_offset, offset_at, put_abbreviation};
 use crate::functions::DateOrder;
 use crate::text::TextSink;
-use crate::text::digits::{Digits, put_two_digits};
+use crate::text::digits::{Digits, put_three_fields, put_two_digits};
 
 /// The first word of DateStyle.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -43,12 +43,9 @@ fn put_date(date: &CivilDate, style: DateStyle, out: &mut impl TextSink) {
     let day_first = style.order == DateOrder::Dmy;
     let (separator, day_first) = match style.format {
         DateFormat::Iso => {
-            put_year(date.year, out);
-            for field in [date.month, date.day] {
-                out.push('-');
-                put_two_digits(field.into(), out);
-            }
-            return;
+            let year = year_of_era(date.year);
+            put_two_digits(year / 100, out);
+            return put_three_fields([year % 100, date.month.into(), date.day.into()], b'-', out);
         }
         DateFormat::German => ('.', true),
         DateFormat::Sql => ('/', day_first),
@@ -62,10 +59,13 @@ fn put_date(date: &CivilDate, style: DateStyle, out: &mut impl TextSink) {
     put_year(date.year, out);
 }
 
+fn year_of_era(year: i32) -> i64 {
+    i64::from(if year > 0 { year } else { 1 - year })
+}
+
 fn put_year(year: i32, out: &mut impl TextSink) {
-    let shown = if year > 0 { year } else { 1 - year };
-    put_two_digits((shown / 100).into(), out);
-    put_two_digits((shown % 100).into(), out);
+    put_two_digits(year_of_era(year) / 100, out);
+    put_two_digits(year_of_era(year) % 100, out);
 }
 
 fn put_era(year: i32, out: &mut impl TextSink) {
@@ -78,19 +78,11 @@ fn put_era(year: i32, out: &mut impl TextSink) {
 pub fn format_time(time_us: i64, out: &mut impl TextSink) {
     let hours = time_us / HOUR_US;
     let minutes = time_us % HOUR_US / MINUTE_US;
-    for field in [hours, minutes] {
-        put_two_digits(field, out);
-        out.push(':');
-    }
-    put_seconds(time_us % MINUTE_US, out);
+    put_three_fields([hours, minutes, time_us % MINUTE_US / SECOND_US], b':', out);
+    put_fraction(time_us % SECOND_US, out);
 }
 
-/// Appends seconds with two digits, and the fraction without trailing zeros.
-fn put_seconds(microseconds: i64, out: &mut impl TextSink) {
-    put_two_digits(microseconds / SECOND_US, out);
-    put_fraction(microseconds % SECOND_US, out);
-}
-
+/// Appends the microseconds of a second without trailing zeros.
 fn put_fraction(fraction: i64, out: &mut impl TextSink) {
     if fraction != 0 {
         let digits = Digits::of(fraction.unsigned_abs().into());

@@ -7,7 +7,7 @@ use num_bigint::BigInt;
 
 use super::{MAX_INTEGER_DIGITS, MAX_SCALE, Numeric, Parts, big_power_of_ten, overflow};
 use crate::text::TextSink;
-use crate::text::digits::{Digits, put_scaled};
+use crate::text::digits::{put_decimal, put_scaled};
 
 impl Numeric {
     /// Reads what PostgreSQL's numeric input accepts: digits with point and exponent, NaN, the infinities,
@@ -51,7 +51,7 @@ impl Numeric {
                 if mantissa < 0 {
                     out.push('-');
                 }
-                put_scaled(Digits::of(mantissa.unsigned_abs()).padded(1), scale.into(), out);
+                put_decimal(mantissa.unsigned_abs(), scale, out);
             }
             Parts::Big(mantissa, scale) => {
                 if self.signum() < 0 {

@@ -2,10 +2,15 @@
 
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::cmp::Ordering;
-use std::fmt::Write;
+use std::io::Write;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+
+use crate::text::{TextSink, put_integer};
+
+/// The length of the longest text of an IPv6 address.
+const MAX_ADDRESS_BYTES: usize = 45;
 
 /// A value of inet or cidr; the type says which.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -120,23 +125,32 @@ impl Inet {
 
     /// Appends the address. The prefix length is included if `always` is set, or if the prefix is shorter than the
     /// address.
-    pub fn format(&self, always: bool, out: &mut String) {
+    pub fn format(&self, always: bool, out: &mut impl TextSink) {
         match self.address {
             IpAddr::V4(address) => {
-                let _ = write!(out, "{address}");
+                let [first, others @ ..] = address.octets();
+                put_integer(first.into(), out);
+                for octet in others {
+                    out.push('.');
+                    put_integer(octet.into(), out);
+                }
             }
             IpAddr::V6(address) => {
                 let parts = address.segments();
+                let mut text = std::io::Cursor::new([0; MAX_ADDRESS_BYTES]);
                 // Addresses that hold one of IPv4 show it.
-                if parts[..6] == [0; 6] && parts[6] != 0 {
-                    let _ = write!(out, "::{}", Ipv4Addr::from(u128::from(address) as u32));
+                let written = if parts[..6] == [0; 6] && parts[6] != 0 {
+                    write!(text, "::{}", Ipv4Addr::from(u128::from(address) as u32))
                 } else {
-                    let _ = write!(out, "{address}");
-                }
+                    write!(text, "{address}")
+                };
+                written.expect("the buffer holds any address");
+                out.push_ascii(&text.get_ref()[..text.position() as usize]);
             }
         }
         if always || self.bits != self.width() {
-            let _ = write!(out, "/{}", self.bits);
+            out.push('/');
+            put_integer(self.bits.into(), out);
         }
     }
 

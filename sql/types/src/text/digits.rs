@@ -1,9 +1,15 @@
-//! The decimal digits of integers, which are taken from a table two at a time.
+//! The decimal digits of integers. They are computed in a register eight at a time, or taken from a table two at a time.
 
 use super::TextSink;
 
 /// The number of digits of the largest `u128`, rounded up to whole pairs.
 const MAX_DIGITS: usize = 40;
+
+/// The number of digits that fit in a word.
+const WORD_DIGITS: usize = 8;
+/// The smallest number with more digits than a word holds.
+const WORD_LIMIT: u64 = 10u64.pow(WORD_DIGITS as u32);
+const ZEROS: u64 = u64::from_le_bytes([b'0'; WORD_DIGITS]);
 
 static PAIRS: [[u8; 2]; 100] = {
     let mut pairs = [[0; 2]; 100];
@@ -61,7 +67,63 @@ pub fn put_integer(value: i64, out: &mut impl TextSink) {
     if value < 0 {
         out.push('-');
     }
-    out.push_ascii(Digits::of(value.unsigned_abs().into()).padded(1));
+    put_unsigned(value.unsigned_abs(), out);
+}
+
+fn put_unsigned(value: u64, out: &mut impl TextSink) {
+    if value >= WORD_LIMIT {
+        put_unsigned(value / WORD_LIMIT, out);
+        return put_last(word_of(value % WORD_LIMIT), WORD_DIGITS, out);
+    }
+    let word = word_of(value);
+    let leading_zeros = word.trailing_zeros() as usize / 8;
+    put_last(word, (WORD_DIGITS - leading_zeros).max(1), out);
+}
+
+/// Returns the digits of a number below [`WORD_LIMIT`], one in each byte, with the first digit in the lowest byte.
+#[inline(always)]
+fn word_of(value: u64) -> u64 {
+    // Each stage divides all parts of the word at once, by multiplying them with a reciprocal that is exact in their range.
+    let fours = (value / 10_000) | ((value % 10_000) << 32);
+    let hundreds = ((fours * 10_486) >> 20) & 0x0000_007F_0000_007F;
+    let pairs = hundreds | ((fours - 100 * hundreds) << 16);
+    let tens = ((pairs * 103) >> 10) & 0x000F_000F_000F_000F;
+    tens | ((pairs - 10 * tens) << 8)
+}
+
+/// Appends the last `count` digits of a result of [`word_of`]. `count` is at least 1.
+#[inline(always)]
+fn put_last(word: u64, count: usize, out: &mut impl TextSink) {
+    out.push_word((word | ZEROS) >> (8 * (WORD_DIGITS - count)), count);
+}
+
+/// Appends the number `magnitude` × 10^-`scale` with `scale` fractional digits.
+pub(crate) fn put_decimal(magnitude: u128, scale: u16, out: &mut impl TextSink) {
+    match (u64::try_from(magnitude), usize::from(scale)) {
+        (Ok(magnitude), 0) => put_unsigned(magnitude, out),
+        (Ok(magnitude), count @ 1..=WORD_DIGITS) => {
+            let unit = 10u64.pow(scale.into());
+            put_unsigned(magnitude / unit, out);
+            out.push('.');
+            put_last(word_of(magnitude % unit), count, out);
+        }
+        _ => put_scaled(Digits::of(magnitude).padded(1), scale.into(), out),
+    }
+}
+
+/// Appends three fields as [`put_two_digits`] does, with a separator between them.
+#[inline(always)]
+pub(crate) fn put_three_fields(fields: [i64; 3], separator: u8, out: &mut impl TextSink) {
+    if let [first @ 0..100, second @ 0..100, third @ 0..100] = fields {
+        let pair = |field: i64| u64::from(u16::from_le_bytes(PAIRS[field as usize]));
+        let separators = u64::from_le_bytes([0, 0, separator, 0, 0, separator, 0, 0]);
+        return out.push_word(pair(first) | pair(second) << 24 | pair(third) << 48 | separators, WORD_DIGITS);
+    }
+    put_two_digits(fields[0], out);
+    for field in &fields[1..] {
+        out.push_ascii(&[separator]);
+        put_two_digits(*field, out);
+    }
 }
 
 /// Appends an integer, with a leading zero if it is between 0 and 9.

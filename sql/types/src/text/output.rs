@@ -109,9 +109,7 @@ fn put(value: &Datum, data_type: DataType, context: &EvalContext, out: &mut impl
             put_through_string(context, out, &|out| _ = write!(out, "{}", alluvium_storage::Lsn(*lsn)))?;
         }
         Datum::Timetz(us, west) => datetime::format_timetz(*us, *west, out),
-        Datum::Inet(value) => {
-            put_through_string(context, out, &|out| value.format(data_type.base == BaseType::Cidr, out))?
-        }
+        Datum::Inet(value) => value.format(data_type.base == BaseType::Cidr, out),
         Datum::Extension(value) => {
             put_through_string(context, out, &|out| (value.of.output)(&value.bytes, context, out))?
         }

@@ -19,6 +19,12 @@ pub trait TextSink: Buffer {
     /// Appends bytes, which must all be ASCII.
     fn push_ascii(&mut self, bytes: &[u8]);
 
+    /// Appends the `count` lowest bytes of a word, lowest first. They must be ASCII.
+    #[inline]
+    fn push_word(&mut self, word: u64, count: usize) {
+        self.push_ascii(&word.to_le_bytes()[..count]);
+    }
+
     /// Appends the text of an output function that can only append to a `String`.
     fn push_with(&mut self, scratch: &Scratch, write: &dyn Fn(&mut String) -> Result<()>) -> Result<()>;
 
@@ -46,6 +52,14 @@ impl TextSink for String {
 }
 
 impl TextSink for Vec<u8> {
+    #[inline(always)]
+    fn push_word(&mut self, word: u64, count: usize) {
+        // A copy of a fixed size is one store, whereas any other copy is a call.
+        let end = self.len() + count;
+        self.extend_from_slice(&word.to_le_bytes());
+        self.truncate(end);
+    }
+
     #[inline]
     fn push_str(&mut self, text: &str) {
         self.extend_from_slice(text.as_bytes());

@@ -57,6 +57,21 @@ fn digits_agree_with_the_standard_library() {
 }
 
 #[test]
+fn decimals_agree_with_their_digits() {
+    let check = |value: u128, scale: u16| {
+        let mut found = Vec::new();
+        let mut expected = Vec::new();
+        digits::put_decimal(value, scale, &mut found);
+        digits::put_scaled(value.to_string().as_bytes(), scale.into(), &mut expected);
+        assert_eq!(found, expected, "{value} with scale {scale}");
+    };
+    (0..10_000).for_each(|half| check(half * 10_001, 0));
+    for power in (0..22).map(|exponent| 10u128.pow(exponent)).chain([1 << 64]) {
+        (0..=9).for_each(|scale| (power - 1..=power + 1).for_each(|value| check(value, scale)));
+    }
+}
+
+#[test]
 fn floats_read_back_exactly() {
     for bits in (0..5000u64).map(|number| number.wrapping_mul(0x9E37_79B9_7F4A_7C15)) {
         let mut text = String::new();
