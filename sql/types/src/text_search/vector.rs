@@ -82,7 +82,8 @@ impl<'a> Vector<'a> {
         let mut high = self.ends.len();
         while low < high {
             let middle = low.midpoint(high);
-            if self.entry(middle).lexeme < operand.lexeme {
+            // Most lexemes differ in their first bytes, so a loop is faster than a call of `memcmp`.
+            if self.entry(middle).lexeme.iter().lt(operand.lexeme) {
                 low = middle + 1;
             } else {
                 high = middle;
