@@ -2,6 +2,7 @@
 
 pub(crate) mod contact;
 pub(crate) mod group_commit;
+mod in_flight;
 pub(crate) mod load_window;
 pub(crate) mod lone_session;
 pub(crate) mod shipper;

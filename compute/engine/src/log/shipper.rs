@@ -31,8 +31,6 @@ use alluvium_base::supervision::unsupervised;
 use alluvium_logstore::client::{LogClient, LogError};
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
-use futures::StreamExt;
-use futures::stream::FuturesUnordered;
 use metrics::{Histogram, histogram};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
@@ -40,6 +38,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 use crate::cache::PageCache;
 use crate::log::group_commit::{self, GroupCommit};
+use crate::log::in_flight::InFlight;
 use crate::log::lone_session::LoneSession;
 use crate::positions::Positions;
 
@@ -430,7 +429,7 @@ pub(crate) async fn drive(
     sequencer: Weak<impl GroupSource>,
 ) {
     let _driving = Driving(&shipper);
-    let mut under_way = FuturesUnordered::new();
+    let mut under_way = InFlight::new();
     let mut answers = Answers::default();
     let mut seen = VecDeque::new();
     let mut last_seen = Lsn::ZERO;
@@ -441,7 +440,7 @@ pub(crate) async fn drive(
     loop {
         tokio::select! {
             biased;
-            Some((end_lsn, versions_made, took, outcome)) = under_way.next(), if !under_way.is_empty() => match outcome {
+            (end_lsn, versions_made, took, outcome) = under_way.next() => match outcome {
                 Ok(()) => {
                     if let Some(is_near) = answers.judge(took) {
                         shipper.log_is_near.store(is_near, Ordering::Relaxed);
