@@ -245,6 +245,7 @@ impl PageServer {
 
     /// Stops all tasks. Without `flushes`, the records of the open buffer remain only in the log.
     pub(crate) async fn stop(&self, flushes: bool) {
+        tasks::end_pauses(&self.shard.awaited).await;
         let ingest = self.ingest.lock().take();
         if let Some(ingest) = ingest {
             ingest.abort();

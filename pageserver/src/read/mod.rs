@@ -123,6 +123,7 @@ impl Shard {
         let held = part.iter().map(|&number| &requests[number]).filter(|request| self.holds(request.page));
         let Some(needed) = held.map(needed_log).max().filter(|needed| self.ingested() < *needed) else { return };
         self.log_wanted.store(true, std::sync::atomic::Ordering::Relaxed);
+        self.awaited.send_modify(|awaited| *awaited = needed.max(*awaited));
         let mut ingested = self.watch_ingested();
         tokio::select! {
             _ = tokio::time::timeout(self.config.wait_timeout, ingested.wait_for(|reached| *reached >= needed)) => {}

@@ -75,6 +75,8 @@ pub(crate) struct Shard {
     pub registered: AtomicBool,
     /// Set when a request needs log that may not have been read yet, so that an idle log subscription is checked soon.
     pub log_wanted: AtomicBool,
+    /// The highest LSN for which a request has waited. The log is read up to it without a pause.
+    pub awaited: watch::Sender<Lsn>,
     /// Whether the log no longer has the records that follow the layers.
     stranded: AtomicBool,
     role: Role,
@@ -176,6 +178,7 @@ impl Shard {
             labels,
             registered: AtomicBool::new(false),
             log_wanted: AtomicBool::new(false),
+            awaited: watch::Sender::new(Lsn::ZERO),
             stranded: AtomicBool::new(false),
             role,
             shown: Mutex::new(manifest.clone()),

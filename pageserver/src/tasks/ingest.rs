@@ -10,10 +10,10 @@ use alluvium_storage::Lsn;
 use alluvium_storage::batch::BatchError;
 use alluvium_storage::layer::DiskCache;
 use alluvium_storage::page::PAGE_SIZE_BYTES;
-use futures::StreamExt;
 use tokio::time::Instant;
 
 use super::bursts::Bursts;
+use super::pacing::Pacing;
 use super::{AGE_CHECK, after_failure};
 use crate::ingest::buffer::MAX_BUFFER_BYTES;
 use crate::ingest::decode::LogDecoder;
@@ -92,7 +92,7 @@ async fn ingest_stream(shard: &Shard, log: &dyn LogClient, stalls: &mut Stalls) 
         Some(filter) => log.subscribe_filtered(stream, from_lsn, &filter).await,
         None => log.subscribe(stream, from_lsn).await.map(unfiltered),
     };
-    let mut pieces = match subscribed {
+    let pieces = match subscribed {
         Err(error @ LogError::Trimmed { .. }) => {
             return Err(match shard.set_stranded().await {
                 Ok(()) => error.into(),
@@ -101,6 +101,7 @@ async fn ingest_stream(shard: &Shard, log: &dyn LogClient, stalls: &mut Stalls) 
         }
         subscribed => subscribed?,
     };
+    let mut pieces = Pacing::new(pieces, from_lsn, shard.awaited.clone());
     // Any node of the log serves a stream, also one that hears nothing of the others any more: whether there is more to
     // read, the leader knows.
     let mut read_until = from_lsn;
@@ -112,15 +113,16 @@ async fn ingest_stream(shard: &Shard, log: &dyn LogClient, stalls: &mut Stalls) 
     let mut age_check = tokio::time::interval(AGE_CHECK);
     let mut opened = Instant::now();
     let mut bursts = Bursts::new(shard.config.burst_bytes, opened);
-    // Registering a labelled series is too slow to repeat for each piece.
+    // Registering a series is too slow to repeat for each piece.
     let mut ingested_lsn = None;
+    let received_bytes = metrics::counter!(names::LOG_RECEIVED_BYTES);
     loop {
         tokio::select! {
             piece = pieces.next() => {
                 let Some(piece) = piece else { return Err(StreamBroke::Closed) };
                 let piece = piece?;
                 let piece_end = piece.end_lsn();
-                metrics::counter!(names::LOG_RECEIVED_BYTES).increment(piece.sent_bytes() as u64);
+                received_bytes.increment(piece.sent_bytes() as u64);
                 read_until = read_until.max(piece_end);
                 heard = Instant::now();
                 owed = None;
