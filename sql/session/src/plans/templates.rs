@@ -29,10 +29,22 @@ pub(crate) const MAX_TEMPLATES: usize = 8;
 pub(crate) struct Templates {
     /// The templates, oldest first.
     pub list: Vec<Arc<Template>>,
-    /// Whether the last attempt to add a template has failed.
-    pub has_failed: bool,
+    /// The outcome of the last attempt to add a template.
+    pub last_attempt: Attempt,
     /// The number of statements that no template has served since that attempt.
     pub misses: AtomicU32,
+}
+
+/// The outcome of an attempt to make a template.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Attempt {
+    #[default]
+    Succeeded,
+    /// The statement was interrupted, which says nothing about its shape. The next statement repeats the attempt.
+    Interrupted,
+    /// No template was found, or an attempt was interrupted again. The attempts themselves may exceed a timeout or the memory
+    /// limit, and must not make every statement fail.
+    Failed,
 }
 
 /// The plans for the statements of a shape that agree in its fixed literals.

@@ -15,7 +15,7 @@ mod current_of;
 pub(crate) mod cursors;
 pub(crate) mod explain;
 pub(crate) mod planning;
-mod templates;
+pub(crate) mod templates;
 pub(crate) mod timing;
 pub(crate) mod triggers;
 mod variants;

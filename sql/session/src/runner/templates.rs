@@ -21,18 +21,18 @@ use super::variants::highest_sufficient_cost;
 use crate::plans::cache::{KeyRef, MAX_TEXT_BYTES};
 use crate::plans::kinds::dml_of;
 use crate::plans::prepared::{CachedPlan, Prepared};
-use crate::plans::templates::{Instance, MAX_TEMPLATES, PlanForValues, Template, Templates};
+use crate::plans::templates::{Attempt, Instance, MAX_TEMPLATES, PlanForValues, Template, Templates};
 use crate::plans::variants::Choice;
 
 /// The maximum number of sets of literals that are tried as parameters for one template.
-const MAX_TRIALS: usize = 24;
+pub(crate) const MAX_TRIALS: usize = 24;
 /// The number of misses after which a shape gets another attempt, because its earlier examples may have been untypical.
 const MISSES_BETWEEN_ATTEMPTS: u32 = 1024;
 /// The highest cost of a statement that gets a template. Other values of its class then stay below the cost from which
 /// the columnar engine is considered.
-const MAX_COST: f64 = BULK_COST / CLASS_RATIO;
+pub(crate) const MAX_COST: f64 = BULK_COST / CLASS_RATIO;
 /// The maximum memory of a plan whose statement gets a template.
-const MAX_PLAN_BYTES: usize = 4 << 20;
+pub(crate) const MAX_PLAN_BYTES: usize = 4 << 20;
 /// The factor by which the padding of a list may raise the cost of a plan.
 const PADDING_TOLERANCE: f64 = 1.25;
 
@@ -97,13 +97,19 @@ impl Runner {
         };
         if is_due {
             let template = self.context.unless_notifying(|| self.make_template(&written));
+            let previous_attempt = known.as_ref().map(|known| known.last_attempt).unwrap_or_default();
+            // An interrupt makes trials fail, so a template that has been found may fix too many literals.
+            let last_attempt = match self.context.interrupt.check() {
+                Ok(()) if template.is_some() => Attempt::Succeeded,
+                Err(_) if previous_attempt == Attempt::Succeeded => Attempt::Interrupted,
+                _ => Attempt::Failed,
+            };
             let mut list = known.map_or_else(Vec::new, |known| known.list.clone());
-            let has_failed = template.is_none();
-            if let Some(template) = template {
+            if let Some(template) = template.filter(|_| last_attempt == Attempt::Succeeded) {
                 list.truncate(MAX_TEMPLATES - 1);
                 list.push(Arc::new(template));
             }
-            cache.insert_templates(key, Templates { list, has_failed, ..Templates::default() });
+            cache.insert_templates(key, Templates { list, last_attempt, ..Templates::default() });
         }
         Ok(())
     }
@@ -122,10 +128,12 @@ impl Runner {
     /// Counts a miss, and returns whether a further template is worth an attempt. It is if the literals that will probably
     /// stay fixed have had the same values before.
     fn is_attempt_due(&self, known: &Templates, key: KeyRef<'_>, shape: &Shape<'_>) -> bool {
-        if known.misses.fetch_add(1, Ordering::Relaxed) == MISSES_BETWEEN_ATTEMPTS {
+        if known.last_attempt == Attempt::Interrupted
+            || known.misses.fetch_add(1, Ordering::Relaxed) == MISSES_BETWEEN_ATTEMPTS
+        {
             return true;
         }
-        let has_room = !known.has_failed && known.list.len() < MAX_TEMPLATES;
+        let has_room = known.last_attempt == Attempt::Succeeded && known.list.len() < MAX_TEMPLATES;
         known.list.last().filter(|_| has_room).is_some_and(|newest| {
             let fixed: Vec<_> = newest.fixed.iter().map(|(literal, _)| shape.spelling(*literal)).collect();
             self.context.server.plans.shape_comes_again(key, &fixed)

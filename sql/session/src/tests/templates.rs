@@ -1,11 +1,16 @@
 //! Statements that differ only in their literals share plans, and behave as if each had been planned by itself.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use alluvium_base::error::Result;
+use alluvium_base::store::InterruptReason;
+use alluvium_base::supervision::supervise;
 
 use super::{connect, query, server};
+use crate::plans::prepared::CachedPlan;
 use crate::plans::templates::MAX_TEMPLATES;
+use crate::runner::templates::{MAX_COST, MAX_PLAN_BYTES, MAX_TRIALS};
 use crate::testing::Lines;
 use crate::{Fetched, SchedulingClass, Session};
 
@@ -226,4 +231,55 @@ fn large_intermediate_values_do_not_become_parameters() {
         assert_eq!(start(&mut session, Protocol::Extended, &text).unwrap(), is_parsed, "{text}");
         assert_eq!(finish(&mut session).unwrap(), format!("{length} SELECT 1"));
     }
+}
+
+/// Plans a statement, calls `meanwhile`, and offers the statement as the example for a template.
+fn offer(session: &mut Session, text: &str, meanwhile: &dyn Fn(&mut CachedPlan)) {
+    let interrupt = session.context().interrupt.clone();
+    let shape = alluvium_syntax::shape(text).unwrap();
+    let runner = session.runner().unwrap();
+    let prepared = runner.prepare(alluvium_syntax::parse(text).unwrap().remove(0), &[]).unwrap();
+    meanwhile(Arc::get_mut(&mut prepared.plans.lock()[0]).unwrap());
+    supervise(&interrupt, || runner.keep_template(&prepared, &shape)).unwrap();
+    interrupt.clear();
+}
+
+/// Returns whether a template serves a statement after it has been offered twice.
+fn gets_template(session: &mut Session, text: &str, meanwhile: &dyn Fn(&mut CachedPlan)) -> bool {
+    offer(session, text, meanwhile);
+    offer(session, text, meanwhile);
+    session.prepare_known("", text, &[]).unwrap()
+}
+
+#[test]
+fn an_interrupted_attempt_is_repeated_once() {
+    let mut session = connect(&server());
+    let interrupt = session.context().interrupt.clone();
+    for (text, cancels) in [("SELECT 1 AS once", 1), ("SELECT 1 AS twice", 2)] {
+        offer(&mut session, text, &|_| {});
+        for _ in 0..cancels {
+            offer(&mut session, text, &|_| interrupt.raise(InterruptReason::UserCancel));
+        }
+        assert!(!session.prepare_known("", text, &[]).unwrap());
+        assert_eq!(gets_template(&mut session, text, &|_| {}), cancels == 1, "{text}");
+    }
+}
+
+#[test]
+fn the_search_for_parameters_ends_after_its_trials() {
+    let mut session = connect(&server());
+    // The literals of a constant condition must stay fixed, and the first literal is tried last.
+    for conditions in [1, MAX_TRIALS] {
+        let text = format!("SELECT 7{}", ", 1 = 2".repeat(conditions));
+        assert_eq!(gets_template(&mut session, &text, &|_| {}), conditions == 1, "{text}");
+    }
+}
+
+#[test]
+fn costly_and_large_plans_get_no_template() {
+    let mut session = session();
+    assert!(gets_template(&mut session, "SELECT 7 FROM t", &|plan| assert!(plan.cost() <= MAX_COST)));
+    assert!(!gets_template(&mut session, "SELECT 7 FROM t, t u", &|plan| assert!(plan.cost() > MAX_COST)));
+    assert!(!gets_template(&mut session, "SELECT 7", &|plan| plan.bytes = MAX_PLAN_BYTES + 1));
+    assert!(gets_template(&mut session, "SELECT 7", &|plan| plan.bytes = MAX_PLAN_BYTES));
 }
