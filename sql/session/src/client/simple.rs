@@ -10,9 +10,8 @@ use alluvium_syntax::ast::{ParsedStatement, Statement};
 use super::Session;
 use super::portal::{Fetched, Portal, RowSink, SchedulingClass};
 use crate::format::Format;
-use crate::plans::cache::MAX_TEXT_BYTES;
 use crate::plans::prepared::Prepared;
-use crate::plans::templates::Instance;
+use crate::plans::templates::{Instance, MAX_SHAPED_BYTES};
 use crate::runner::planning::keep_known;
 
 /// The name of the unnamed portal. A simple query runs in it, and replaces the unnamed portal that Bind has made.
@@ -48,7 +47,7 @@ impl Session {
     /// Starts the statement of a Query message if the plan cache has it: neither parses nor plans. `None`: parse the message
     /// and use [`Session::run_statement`].
     pub fn run_repeated(&mut self, text: &str) -> Result<Option<Columns>> {
-        if text.len() > MAX_TEXT_BYTES || !self.context.is_catalog_at_hand() {
+        if text.len() > MAX_SHAPED_BYTES || !self.context.is_catalog_at_hand() {
             return Ok(None);
         }
         let mut text = alluvium_syntax::without_semicolon(text);

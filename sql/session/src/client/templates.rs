@@ -10,14 +10,21 @@ use alluvium_syntax::Shape;
 use super::Session;
 use crate::plans::cache::{KeyRef, MAX_TEXT_BYTES};
 use crate::plans::prepared::Prepared;
-use crate::plans::templates::{Instance, PlanForValues};
+use crate::plans::templates::{Instance, MAX_SHAPED_BYTES, PlanForValues};
 use crate::runner::planning::have_same_description;
 
 impl Session {
     /// Returns the shape of a query string, if the session may use a template for it.
     fn shape_of<'t>(&self, source: &'t str) -> Option<Shape<'t>> {
         let is_forbidden = matches!(self.context.settings().typed().plan_cache_mode, PlanCacheMode::ForceCustom);
-        if is_forbidden || source.len() > MAX_TEXT_BYTES { None } else { alluvium_syntax::shape(source) }
+        if is_forbidden || source.len() > MAX_SHAPED_BYTES {
+            return None;
+        }
+        if source.len() > MAX_TEXT_BYTES {
+            // The search for a template begins as point work, but so many literals take longer to read.
+            self.context.interrupt.announce_long_work();
+        }
+        alluvium_syntax::shape(source).filter(|shape| shape.key().len() <= MAX_SHAPED_BYTES)
     }
 
     /// Finds a template that has a plan for a query string. Nothing is parsed or planned.

@@ -29,7 +29,7 @@ use alluvium_syntax::Shape;
 use hashbrown::HashTable;
 
 use super::prepared::Prepared;
-use super::templates::Templates;
+use super::templates::{MAX_ENTRY_BYTES, Templates};
 
 /// The number of shards. An update copies only one shard.
 const SHARDS: usize = 16;
@@ -37,7 +37,8 @@ const SHARDS: usize = 16;
 /// least recently used statements are evicted.
 const MAX_STATEMENTS: usize = 256;
 const MAX_BYTES: usize = 256 << 10;
-/// The maximum length of a cached statement, in bytes.
+const _: () = assert!(MAX_ENTRY_BYTES <= MAX_BYTES);
+/// The maximum length of a statement that is cached as it is written, in bytes.
 pub(crate) const MAX_TEXT_BYTES: usize = 16 << 10;
 /// The number of slots for the hashes of statements that have been seen once. As many slots for shapes follow them.
 const SEEN: usize = 16 << 10;

@@ -23,6 +23,18 @@ use super::variants::{Choice, MAX_CLASSES};
 
 /// The maximum number of templates of one shape.
 pub(crate) const MAX_TEMPLATES: usize = 8;
+/// The maximum length of a statement that a template serves, and of its shape. A statement with many rows of VALUES is too long
+/// to be cached as it is written, but takes longer to plan than to run.
+pub(crate) const MAX_SHAPED_BYTES: usize = 64 << 10;
+/// The maximum length of a template's example with its padding.
+pub(crate) const MAX_PADDED_BYTES: usize = MAX_SHAPED_BYTES * 3 / 2;
+/// The maximum length of the texts in the entry of a shape: its key, the earlier examples, and the newest example.
+pub(super) const MAX_ENTRY_BYTES: usize = 2 * MAX_SHAPED_BYTES + MAX_PADDED_BYTES;
+
+/// Returns whether a shape with these templates may get another one.
+pub(crate) fn has_room(list: &[Arc<Template>]) -> bool {
+    list.len() < MAX_TEMPLATES && list.iter().map(|template| template.text_bytes).sum::<usize>() <= MAX_SHAPED_BYTES
+}
 
 /// The entry of a shape in the plan cache.
 #[derive(Default)]

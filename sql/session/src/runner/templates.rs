@@ -18,10 +18,10 @@ use alluvium_types::Datum;
 
 use super::Runner;
 use super::variants::highest_sufficient_cost;
-use crate::plans::cache::{KeyRef, MAX_TEXT_BYTES};
+use crate::plans::cache::KeyRef;
 use crate::plans::kinds::dml_of;
 use crate::plans::prepared::{CachedPlan, Prepared};
-use crate::plans::templates::{Attempt, Instance, MAX_TEMPLATES, PlanForValues, Template, Templates};
+use crate::plans::templates::{Attempt, Instance, MAX_PADDED_BYTES, PlanForValues, Template, Templates, has_room};
 use crate::plans::variants::Choice;
 
 /// The maximum number of sets of literals that are tried as parameters for one template.
@@ -106,7 +106,9 @@ impl Runner {
             };
             let mut list = known.map_or_else(Vec::new, |known| known.list.clone());
             if let Some(template) = template.filter(|_| last_attempt == Attempt::Succeeded) {
-                list.truncate(MAX_TEMPLATES - 1);
+                while !has_room(&list) {
+                    list.pop();
+                }
                 list.push(Arc::new(template));
             }
             cache.insert_templates(key, Templates { list, last_attempt, ..Templates::default() });
@@ -133,8 +135,8 @@ impl Runner {
         {
             return true;
         }
-        let has_room = known.last_attempt == Attempt::Succeeded && known.list.len() < MAX_TEMPLATES;
-        known.list.last().filter(|_| has_room).is_some_and(|newest| {
+        let may_grow = known.last_attempt == Attempt::Succeeded && has_room(&known.list);
+        known.list.last().filter(|_| may_grow).is_some_and(|newest| {
             let fixed: Vec<_> = newest.fixed.iter().map(|(literal, _)| shape.spelling(*literal)).collect();
             self.context.server.plans.shape_comes_again(key, &fixed)
         })
@@ -144,7 +146,7 @@ impl Runner {
     fn make_template(&self, written: &Written<'_>) -> Option<Template> {
         let text = written.shape.padded_text();
         // Padding repeats the last item of a list, which may be much longer than the others.
-        if text.len() > MAX_TEXT_BYTES * 3 / 2 {
+        if text.len() > MAX_PADDED_BYTES {
             return None;
         }
         let shape = alluvium_syntax::shape(&text).filter(|padded| padded.key() == written.shape.key())?;

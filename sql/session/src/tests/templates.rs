@@ -9,7 +9,7 @@ use alluvium_base::supervision::supervise;
 
 use super::{connect, query, server};
 use crate::plans::prepared::CachedPlan;
-use crate::plans::templates::MAX_TEMPLATES;
+use crate::plans::templates::{MAX_SHAPED_BYTES, MAX_TEMPLATES};
 use crate::runner::templates::{MAX_COST, MAX_PLAN_BYTES, MAX_TRIALS};
 use crate::testing::Lines;
 use crate::{Fetched, SchedulingClass, Session};
@@ -199,16 +199,36 @@ fn lists_of_similar_lengths_share_a_plan_but_not_their_statistics() {
 
 #[test]
 fn a_shape_keeps_few_templates() {
+    assert_eq!(templates_kept(""), MAX_TEMPLATES);
+    assert_eq!(templates_kept(&" ".repeat(MAX_SHAPED_BYTES / 2)), 2);
+}
+
+/// Runs many statements of one shape that each need their own template, and returns how many have got one.
+fn templates_kept(filler: &str) -> usize {
     let mut session = session();
     let mut served = 0;
     for length in 1..MAX_TEMPLATES + 4 {
         for id in 1..=3 {
-            let text = format!("SELECT s::char({length}) FROM t WHERE id = {id}");
+            let text = format!("SELECT s::char({length}){filler} FROM t WHERE id = {id}");
             served += usize::from(!start(&mut session, Protocol::Simple, &text).unwrap());
             finish(&mut session).unwrap();
         }
     }
-    assert_eq!(served, MAX_TEMPLATES);
+    served
+}
+
+#[test]
+fn long_statements_share_a_plan_up_to_a_limit() {
+    let mut session = connect(&server());
+    query(&mut session, "CREATE TABLE notes (id int, body text)");
+    for id in 1..=6 {
+        let form = format!("INSERT INTO notes VALUES ({id}, 'a'), ({id}, '#') RETURNING id, length(body)");
+        let length = MAX_SHAPED_BYTES - (form.len() - 1) + usize::from(id > 4);
+        let text = form.replace('#', &"x".repeat(length));
+        let protocol = [Protocol::Simple, Protocol::Extended][id % 2];
+        assert_eq!(start(&mut session, protocol, &text).unwrap(), !matches!(id, 3 | 4), "{id}");
+        assert_eq!(finish(&mut session).unwrap(), format!("{id}|1 {id}|{length} INSERT 0 2"));
+    }
 }
 
 #[test]
