@@ -6,6 +6,7 @@ use alluvium_base::error::{Result, SqlError};
 use alluvium_catalog::Catalog;
 use alluvium_planner::plan::{Expr, Node, Plan, Subquery, SubqueryKind};
 use alluvium_types::functions::framework::operand;
+use alluvium_types::functions::strings::collation::SORT_KEY;
 use alluvium_types::functions::{Builtin, FunctionRef, Intrinsic, Volatility};
 use alluvium_types::{BaseType, DataType, Datum};
 
@@ -16,6 +17,16 @@ use crate::expr::{
 
 /// Lists of constants longer than this become hash sets.
 const HASHED_LIST: usize = 8;
+
+/// Returns whether an operand is a parameter, or an immutable cast of a parameter to a built-in type.
+fn is_parameter(operand: &CompiledExpr) -> bool {
+    match operand {
+        CompiledExpr::Cast { inner, from, to, .. } => {
+            to.custom == 0 && alluvium_types::cast::is_immutable(*from, *to) && is_parameter(inner)
+        }
+        other => matches!(other, CompiledExpr::Parameter(_)),
+    }
+}
 
 impl Compiler {
     pub(super) fn expr(&mut self, expr: &Expr) -> Result<CompiledExpr> {
@@ -165,10 +176,13 @@ impl Compiler {
             }
         }
         let types = if function.is_typed() { args.iter().map(Expr::data_type).collect() } else { Box::default() };
-        let is_constant = self.has_slots
-            && !function.is_builtin()
+        let is_constant_routine = !function.is_builtin()
             && function.volatility() == Volatility::Immutable
             && codes.iter().all(|code| matches!(code, CompiledExpr::Literal(_) | CompiledExpr::Once { .. }));
+        // The planner folds the sort key of a literal, but cannot fold that of a parameter.
+        let is_constant_key = function.is(&SORT_KEY)
+            && matches!(codes.as_slice(), [value, CompiledExpr::Literal(_)] if is_parameter(value));
+        let is_constant = self.has_slots && (is_constant_routine || is_constant_key);
         let steps = Steps::for_call(function, &codes).map(Box::new);
         let call = CompiledExpr::Call { function: function.clone(), args: codes.into(), types, steps };
         if !is_constant {

@@ -96,7 +96,7 @@ pub(crate) enum CompiledExpr {
         body: Box<CompiledExpr>,
     },
     Operand(usize),
-    /// A call of an IMMUTABLE routine with constant arguments. It is evaluated once per execution.
+    /// A call of an IMMUTABLE routine with constant arguments, or the sort key of a parameter. It is evaluated once per execution.
     Once {
         slot: usize,
         call: Box<CompiledExpr>,

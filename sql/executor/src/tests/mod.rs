@@ -9,6 +9,7 @@ mod joins;
 mod output;
 mod queries;
 mod rewinding;
+mod sort_keys;
 mod spilling;
 mod stored_rows;
 mod streaming;

@@ -139,6 +139,7 @@ const TRICKY: &[&str] = &[
     "SELECT '#' UNION SELECT @ ORDER BY 1",
     "SELECT to_tsquery('english', substr('catthe', # + 1, 3)), '{\"1\": 5}'::jsonb ->> '@'",
     "SELECT j -> '#', s COLLATE \"C\" < '@', ARRAY[#, @], ROW(#, '@') FROM t WHERE id = 2",
+    "SELECT s COLLATE \"und-x-icu\" < '#', s COLLATE \"und-x-icu\" > '@' FROM t WHERE id < 5 ORDER BY id",
     "SELECT k FROM p WHERE k = # OR k > @ ORDER BY k",
     "INSERT INTO w VALUES (#@, 'a#', #.25, @, '#'), (-#@, '@', @, DEFAULT, NULL) RETURNING *",
     "INSERT INTO w (id) VALUES (#) ON CONFLICT (id) DO UPDATE SET n = @ RETURNING *",
