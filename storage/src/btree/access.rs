@@ -45,6 +45,9 @@ pub trait PageReader {
     fn page_owned(&self, page: PageNo) -> Result<Self::Owned, Self::Error>;
     /// Hints that these pages will be read soon.
     fn prefetch(&self, _pages: &mut dyn Iterator<Item = PageNo>) {}
+    /// Hints that these pages will be read next. Those that are in memory are [prefetched](Page::prefetch) into the processor's
+    /// cache, together with the structures that lead to them.
+    fn prefetch_headers(&self, _pages: &[PageNo]) {}
     /// Loads the pages together and waits for all of them. An unreadable page causes an error only when it is requested
     /// later.
     fn load(&self, _pages: &[PageNo]) -> Result<(), Self::Error> {
@@ -70,6 +73,10 @@ impl<R: PageReader> PageReader for &R {
 
     fn prefetch(&self, pages: &mut dyn Iterator<Item = PageNo>) {
         (**self).prefetch(pages);
+    }
+
+    fn prefetch_headers(&self, pages: &[PageNo]) {
+        (**self).prefetch_headers(pages);
     }
 
     fn load(&self, pages: &[PageNo]) -> Result<(), Self::Error> {

@@ -13,6 +13,8 @@ use crate::page::{EntryValue, Page};
 
 /// The number of rows after an out-of-line value whose first overflow pages are prefetched.
 const VALUES_AHEAD: usize = 16;
+/// The first capacity of a cursor's key. A key is assembled from four parts, each of which could make its buffer grow.
+const USUAL_KEY_BYTES: usize = 64;
 
 /// A position in a tree: on a row, or on none.
 ///
@@ -43,7 +45,7 @@ impl<R: PageReader> Cursor<R> {
             path: SmallVec::new(),
             leaf: None,
             slot: 0,
-            key: Vec::new(),
+            key: Vec::with_capacity(USUAL_KEY_BYTES),
             has_key: false,
             assembled: None,
             read_ahead: ReadAhead::default(),
@@ -186,7 +188,10 @@ impl<R: PageReader> Cursor<R> {
 
     fn search(&mut self, key: &[u8]) -> Result<Result<usize, usize>, R::Error> {
         self.descend(|page| page.child_slot(key))?;
-        Ok(self.leaf.as_ref().expect("a descent ends on a leaf").search(key))
+        let leaf = self.leaf.as_ref().expect("a descent ends on a leaf");
+        leaf.prefetch();
+        leaf.prefetch_slots();
+        Ok(leaf.search(key))
     }
 
     /// Descends from the root to a leaf. `choose` selects the slot to follow in each inner page.

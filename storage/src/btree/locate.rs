@@ -83,6 +83,7 @@ impl<R: PageReader> Walk<'_, R> {
                 let inner = reader.page(child)?;
                 inner.prefetch();
                 check_child(&inner, self.tree, child, page.level())?;
+                inner.prefetch_slots();
                 self.divide(child, &inner, keys)?;
             } else {
                 let leaf = self.reads_leaves.then(|| reader.page(child)).transpose()?;

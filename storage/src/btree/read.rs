@@ -90,6 +90,7 @@ pub(super) fn find_leaf<'r, R: PageReader>(reader: &'r R, tree: TreeId, key: &[u
         page.prefetch();
         check_child(&page, tree, child, level)?;
     }
+    page.prefetch_slots();
     Ok(page)
 }
 
@@ -140,6 +141,7 @@ pub(super) fn check_root(page: &Page, tree: TreeId) -> Result<(), TreeError> {
 }
 
 /// Checks a page reached from a parent at `level`. Levels fall with every step, so a descent ends.
+#[inline]
 pub(super) fn check_child(page: &Page, tree: TreeId, number: PageNo, level: u8) -> Result<(), TreeError> {
     let sound = page.is_slotted()
         && page.tree() == tree

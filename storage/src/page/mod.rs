@@ -77,8 +77,8 @@ pub const FLAG_OVERFLOW: u8 = 1;
 /// Bytes after the header.
 pub const BODY_BYTES: usize = PAGE_SIZE_BYTES - HEADER_BYTES;
 
-/// The number of bytes that [`Page::prefetch`] loads. They cover the slot array of a leaf with 40-byte rows.
-const PREFETCH_BYTES: usize = 2048;
+/// The number of bytes that [`Page::prefetch`] loads. Each needless cache line delays the lines that are needed.
+pub const PREFETCH_BYTES: usize = 256;
 
 const CRC: usize = 0;
 const VERSION: usize = 4;
@@ -182,7 +182,7 @@ impl Page {
         self.bytes.fill(0);
     }
 
-    /// Tells the processor that the page is about to be searched, so that its header and slots come from
+    /// Tells the processor that the page is about to be searched, so that its header and first slots come from
     /// memory together and not one after another.
     #[inline]
     pub fn prefetch(&self) {

@@ -26,7 +26,9 @@ use super::slot::{
     order_of_slot, tail_of,
 };
 use super::stems::RankedKey;
-use super::{DEAD, HEADER_BYTES, HEAP, OverflowRef, PREFIX, PREFIX_START, Page, PageKind, SLOTS, SLOTS_START};
+use super::{
+    DEAD, HEADER_BYTES, HEAP, OverflowRef, PREFETCH_BYTES, PREFIX, PREFIX_START, Page, PageKind, SLOTS, SLOTS_START,
+};
 use crate::ids::PageNo;
 
 /// A leaf's value as it is stored.
@@ -36,6 +38,20 @@ pub enum EntryValue<'a> {
     Inline(&'a [u8]),
     /// A reference to the overflow pages that hold the value.
     Overflow(OverflowRef),
+}
+
+/// The offset up to which slots are prefetched. A search reads only a small part of a longer array.
+const MAX_PREFETCHED_SLOTS_END: usize = 2048;
+/// The length of the start of a value that is prefetched together with the tail of its key.
+const PREFETCHED_VALUE_BYTES: usize = 128;
+
+/// A search that has read the stems and the slots of a page, but not its heap.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct BegunSearch<'k> {
+    /// The first slot whose key may be the searched key or above it.
+    slot: usize,
+    /// The rest of the searched key, if that slot has the same stem and head.
+    tied_rest: Option<&'k [u8]>,
 }
 
 /// First slot whose [`order`] is `wanted` or above.
@@ -71,6 +87,7 @@ impl Page {
     }
 
     /// True for pages with slots.
+    #[inline]
     pub fn is_slotted(&self) -> bool {
         matches!(self.kind(), PageKind::Leaf | PageKind::Internal)
     }
@@ -94,38 +111,61 @@ impl Page {
     /// Where `key` is, or the slot that it would be inserted at.
     #[inline]
     pub fn search(&self, key: &[u8]) -> Result<usize, usize> {
-        match strip_start(self.prefix(), key) {
-            Ok(suffix) => self.search_suffix(suffix),
-            Err(Ordering::Greater) => Err(self.first_key_slot().min(self.slot_count())),
-            Err(_) => Err(self.slot_count()),
+        self.finish_search(self.begin_search(key))
+    }
+
+    /// Does the first half of [`Page::search`].
+    #[inline(always)]
+    pub(crate) fn begin_search<'k>(&self, key: &'k [u8]) -> BegunSearch<'k> {
+        let slots = self.slots();
+        let first = self.first_key_slot().min(slots.len());
+        let key = match strip_start(self.prefix(), key) {
+            Ok(suffix) => self.rank_key(suffix),
+            Err(Ordering::Greater) => return BegunSearch { slot: first, tied_rest: None },
+            Err(_) => return BegunSearch { slot: slots.len(), tied_rest: None },
+        };
+        let wanted = order(key.rank, head_of(key.rest));
+        let slot = first + lower_bound(&slots[first..], wanted);
+        let is_tied = slots.get(slot).is_some_and(|slot| order_of_slot(slot) == wanted);
+        BegunSearch { slot, tied_rest: is_tied.then_some(key.rest) }
+    }
+
+    /// Prefetches the entry that a search will probably find. In an internal page, that is the entry of the child.
+    #[inline]
+    pub(crate) fn prefetch_found(&self, search: BegunSearch<'_>) {
+        if let Some(rest) = search.tied_rest {
+            let offset = self.slot(search.slot).offset;
+            let end = self.bytes().len().min(offset + PREFETCHED_VALUE_BYTES);
+            prefetch(&self.bytes()[offset.saturating_sub(tail_of(rest).len())..end]);
+        } else if !self.is_leaf() {
+            self.prefetch_heap(self.slot(search.slot.saturating_sub(1)));
         }
     }
 
-    #[inline]
-    fn search_suffix(&self, suffix: &[u8]) -> Result<usize, usize> {
-        let first = self.first_key_slot();
-        let slots = self.slots();
-        let Some(slots) = slots.get(first..) else { return Err(0) };
-        let key = self.rank_key(suffix);
-        let wanted = order(key.rank, head_of(key.rest));
-        let low = lower_bound(slots, wanted);
-        if slots.get(low).is_none_or(|slot| order_of_slot(slot) != wanted) {
-            return Err(first + low);
+    /// Does the second half of [`Page::search`]. The search must have begun in this page.
+    #[inline(always)]
+    pub(crate) fn finish_search(&self, search: BegunSearch<'_>) -> Result<usize, usize> {
+        let BegunSearch { slot, tied_rest } = search;
+        // Heads repeat seldom, so one comparison usually decides.
+        let Some(rest) = tied_rest else { return Err(slot) };
+        match self.compare_tail(self.slot(slot), rest) {
+            Ordering::Equal => Ok(slot),
+            Ordering::Greater => Err(slot),
+            Ordering::Less => self.search_ties(slot, rest),
         }
-        // Heads repeat seldom: settle the usual case with one comparison.
-        match self.compare_tail(Slot::decode(slots[low]), key.rest) {
-            Ordering::Equal => return Ok(first + low),
-            Ordering::Greater => return Err(first + low),
-            Ordering::Less => {}
-        }
-        let later = &slots[low + 1..];
+    }
+
+    /// Searches the slots after `first` that have its stem and head.
+    fn search_ties(&self, first: usize, rest: &[u8]) -> Result<usize, usize> {
+        let wanted = self.slot(first).order();
+        let later = &self.slots()[first + 1..];
         let same = later.partition_point(|slot| order_of_slot(slot) == wanted);
-        let found = later[..same].binary_search_by(|slot| self.compare_tail(Slot::decode(*slot), key.rest));
-        found.map(|at| first + low + 1 + at).map_err(|at| first + low + 1 + at)
+        let found = later[..same].binary_search_by(|slot| self.compare_tail(Slot::decode(*slot), rest));
+        found.map(|at| first + 1 + at).map_err(|at| first + 1 + at)
     }
 
     /// Orders a slot's key against the rest of a key that has the same stem and head.
-    #[inline]
+    #[inline(always)]
     fn compare_tail(&self, slot: Slot, rest: &[u8]) -> Ordering {
         if slot.short_len <= HEAD_BYTES || rest.len() <= HEAD_BYTES {
             return slot.short_len.cmp(&rest.len());
@@ -139,6 +179,7 @@ impl Page {
     }
 
     /// Orders a slot's suffix against another.
+    #[inline]
     pub(super) fn compare_suffix(&self, slot: Slot, suffix: &[u8]) -> Ordering {
         match self.stem_of(slot.rank).map_or(Ok(suffix), |stem| strip_start(stem, suffix)) {
             Ok(rest) => slot.head.cmp(&head_of(rest)).then_with(|| self.compare_tail(slot, rest)),
@@ -176,6 +217,7 @@ impl Page {
     }
 
     /// Appends the key of a slot without the page's prefix.
+    #[inline]
     pub fn append_suffix(&self, slot: usize, out: &mut Vec<u8>) {
         let slot = self.slot(slot);
         if let Some(stem) = self.stem_of(slot.rank) {
@@ -185,7 +227,7 @@ impl Page {
     }
 
     /// Appends the head and the tail of a slot's key.
-    #[inline]
+    #[inline(always)]
     pub(super) fn append_rest(&self, slot: Slot, out: &mut Vec<u8>) {
         // A copy of a constant length needs no call.
         out.extend_from_slice(&slot.head.to_be_bytes());
@@ -193,6 +235,12 @@ impl Page {
             Some(padding) => out.truncate(out.len() - padding),
             None => out.extend_from_slice(self.tail(slot)),
         }
+    }
+
+    /// Prefetches the stems and the slots, as far as [`Page::prefetch`] has not. This reads the header of the page.
+    #[inline]
+    pub fn prefetch_slots(&self) {
+        prefetch(self.bytes().get(PREFETCH_BYTES..self.slots_end().min(MAX_PREFETCHED_SLOTS_END)).unwrap_or_default());
     }
 
     /// Tells the processor that all entries are about to be read, so that their cache misses overlap.

@@ -54,7 +54,7 @@ impl Page {
         ends + LENGTH_BYTES * self.stem_count() + before
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn stem(&self, number: usize) -> &[u8] {
         &self.bytes()[self.stem_start(number)..self.stem_start(number + 1)]
     }
@@ -66,7 +66,7 @@ impl Page {
     }
 
     /// Finds the place of a key among the stems. `suffix` is the key without the page's prefix.
-    #[inline]
+    #[inline(always)]
     pub(super) fn rank_key<'k>(&self, suffix: &'k [u8]) -> RankedKey<'k> {
         let mut low = 0;
         let mut high = self.stem_count();

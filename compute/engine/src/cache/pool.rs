@@ -14,7 +14,8 @@
 use std::ptr::NonNull;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
-use alluvium_storage::page::{PAGE_SIZE_BYTES, Page};
+use alluvium_storage::page::prefetch::{prefetch, prefetch_at};
+use alluvium_storage::page::{PAGE_SIZE_BYTES, PREFETCH_BYTES, Page};
 use alluvium_storage::{Lsn, PageNo};
 
 use super::region::Region;
@@ -317,6 +318,13 @@ impl FramePool {
     fn page_pointer(&self, frame: Frame) -> NonNull<Page> {
         // SAFETY: as in `header`.
         unsafe { self.pages.base().cast::<Page>().add(frame.0 as usize) }
+    }
+
+    /// Prefetches the header of a frame and the start of its page. The frame may have been reused meanwhile.
+    #[inline]
+    pub(super) fn prefetch(&self, frame: Frame) {
+        prefetch(self.header(frame));
+        prefetch_at(self.page_pointer(frame).as_ptr().cast(), PREFETCH_BYTES);
     }
 
     /// The frame's page.

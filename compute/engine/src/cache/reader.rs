@@ -2,6 +2,7 @@
 
 use std::ops::Deref;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use alluvium_storage::btree::PageReader;
 use alluvium_storage::page::Page;
@@ -65,6 +66,15 @@ impl Deref for SealedPage {
 }
 
 impl PageCache {
+    /// Prefetches all that a reader first touches of the newest version of a page, if that is in memory. The misses of
+    /// successive calls in the processor's cache overlap, those in the directory included.
+    #[inline]
+    pub(crate) fn prefetch_header(&self, page: PageNo) {
+        if let Some(frame) = Self::frame(self.directory.slot(page).newest.load(Ordering::Relaxed)) {
+            self.pool.prefetch(frame);
+        }
+    }
+
     /// Calls `visit` with each of the given pages that is in memory, and its tag. Returns whether all are in memory.
     /// This is meant for read-ahead, and counts no read. `at` must not be above the sealed LSN, and `visit` must not
     /// block.
@@ -130,6 +140,11 @@ impl PageReader for GuardedReader<'_> {
             Some(pin) => Ok(SealedPage(pin)),
             None => self.missing(page),
         }
+    }
+
+    #[inline]
+    fn prefetch_headers(&self, pages: &[PageNo]) {
+        pages.iter().for_each(|page| self.cache.prefetch_header(*page));
     }
 }
 

@@ -160,7 +160,10 @@ impl Sequencer {
         let reader = GuardedReader::new(&self.cache, at);
         let mut present = Vec::new();
         for runs in btree::locate(&reader, tree, keys, Depth::InnerPages)?.runs.chunks(PREFETCHED_LEAVES) {
-            self.cache.glance(runs.iter().map(|run| (run.located.leaf, ())), at, |(), leaf| leaf.prefetch());
+            // The guards of the leaves nest in this one, which saves a memory barrier for each.
+            let _guard = reclamation::pin();
+            runs.iter().for_each(|run| self.cache.prefetch_header(run.located.leaf));
+            self.cache.glance(runs.iter().map(|run| (run.located.leaf, ())), at, |(), leaf| leaf.prefetch_slots());
             for run in runs {
                 let leaf = run.located.read_leaf(&reader, tree)?;
                 let mut path = run.located.inner_pages().chain([run.located.leaf]);

@@ -99,7 +99,11 @@ impl<'c> Staged<'c> {
     pub(super) fn stage(&mut self, cache: &PageCache) -> Copies {
         let mut copies = Copies::new();
         let most = (cache.capacity_pages() as usize / COPIES_SHARE).max(MIN_COPIES);
-        for part in self.parts.iter_mut().take(most) {
+        for number in 0..self.parts.len().min(most) {
+            if let Some(Part { located: Some(next), .. }) = self.parts.get(number + 1) {
+                cache.prefetch_header(next.leaf);
+            }
+            let part = &mut self.parts[number];
             let Some(mut copy) = part.located.as_ref().and_then(|located| cache.copy_ahead(located.leaf)) else {
                 continue;
             };

@@ -10,7 +10,7 @@ use alluvium_storage::page::EntryValue;
 use alluvium_storage::{Lsn, TreeId};
 
 use super::read::get_at;
-use crate::cache::{GuardedReader, PageCache};
+use crate::cache::{GuardedReader, PageCache, reclamation};
 
 /// Reads a key, starting at the leaf of the previous read or at its parent. Implements
 /// [`alluvium_base::store::Statement::get_near`]. Cache misses, overflow pages and damage are left to [`get_at`].
@@ -38,10 +38,11 @@ pub(super) fn get_near(
 
 /// The leaf of a key; `None` if a page on the way cannot be read or is not part of the tree.
 fn find_leaf<'r, R: PageReader>(reader: &'r R, key: &[u8], hint: &mut LeafHint) -> Option<R::Ref<'r>> {
+    // The guards of the pages nest in this one, which saves a memory barrier for each.
+    let _guard = reclamation::pin();
     let tree = hint.version.0;
     let read = |number| {
         let page = reader.page(number).ok()?;
-        page.prefetch();
         (page.is_slotted() && page.tree() == tree && (page.is_leaf() || page.slot_count() > 0)).then_some(page)
     };
     let near = hint.pages.into_iter().flatten().find_map(|number| {
@@ -53,7 +54,11 @@ fn find_leaf<'r, R: PageReader>(reader: &'r R, key: &[u8], hint: &mut LeafHint) 
         let level = page.level();
         hint.pages[1] = Some(number);
         number = page.child(page.child_slot(key));
+        reader.prefetch_headers(&[number]);
         page = read(number).filter(|child| child.level().checked_add(1) == Some(level))?;
+        if page.is_leaf() {
+            page.prefetch_slots();
+        }
     }
     hint.pages[0] = Some(number);
     Some(page)

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use foldhash::quality::FixedState;
 
 use crate::cache::tree_reads::{existing, get};
-use crate::cache::{CacheError, GuardedReader, PageCache, SnapshotReader};
+use crate::cache::{CacheError, GuardedReader, PageCache, SnapshotReader, reclamation};
 use crate::engine::Engine;
 
 /// The value of a key at an LSN. A tree that did not exist then is empty.
@@ -36,6 +36,8 @@ pub(super) fn seek_in_memory(
     keys: &[&[u8]],
     mut found: impl FnMut(usize, Option<&[u8]>) -> bool,
 ) {
+    // The guards of the pages nest in this one, which saves a memory barrier for each.
+    let _guard = reclamation::pin();
     // After an error the remaining keys are read one by one. That read fetches a missing page, and reports a damaged one.
     _ = btree::seek_many(&GuardedReader::new(cache, at), tree, keys, &mut |position, value| {
         let goes_on = match value {

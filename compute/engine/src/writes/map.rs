@@ -6,6 +6,7 @@
 
 use std::ops::Bound;
 
+use alluvium_storage::page::compare_keys;
 use smallvec::SmallVec;
 
 use super::Write;
@@ -48,6 +49,9 @@ pub(super) struct Position {
 
 /// Returns the first 16 bytes of a key as a number. Keys with different heads are ordered like their heads.
 fn head_of(key: &[u8]) -> u128 {
+    if let Some(head) = key.first_chunk() {
+        return u128::from_be_bytes(*head);
+    }
     let mut bytes = [0; 16];
     let len = key.len().min(bytes.len());
     bytes[..len].copy_from_slice(&key[..len]);
@@ -109,17 +113,18 @@ impl TreeWrites {
     /// Returns the position of a key, or else the place for it, which may be the end of a chunk.
     fn search(&self, key: &[u8]) -> Result<Position, Position> {
         let Some(last_key) = self.last_key() else { return Err(Position::default()) };
-        if last_key < key {
+        if compare_keys(last_key, key).is_lt() {
             let chunk = self.chunks.len() - 1;
             return Err(Position { chunk, entry: self.chunks[chunk].entries.len() });
         }
         let head = head_of(key);
-        let is_reached =
-            |chunk: &Chunk| chunk.head.cmp(&head).then_with(|| chunk.entries[0].key(&chunk.keys).cmp(key)).is_le();
+        let is_reached = |chunk: &Chunk| {
+            chunk.head.cmp(&head).then_with(|| compare_keys(chunk.entries[0].key(&chunk.keys), key)).is_le()
+        };
         let chunk = self.chunks[1..].partition_point(is_reached);
         let Chunk { keys, entries, .. } = &self.chunks[chunk];
         let position = |entry| Position { chunk, entry };
-        entries.binary_search_by(|entry| entry.key(keys).cmp(key)).map(position).map_err(position)
+        entries.binary_search_by(|entry| compare_keys(entry.key(keys), key)).map(position).map_err(position)
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Option<&Write> {

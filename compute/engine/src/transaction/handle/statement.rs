@@ -13,6 +13,7 @@ use alluvium_base::store::{
 use alluvium_storage::btree::Depth;
 use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
+use smallvec::SmallVec;
 
 use super::row_locks::concurrent;
 use super::{EngineTransaction, State, over};
@@ -283,8 +284,8 @@ impl StatementReads for EngineTransaction {
         self.settle()?;
         let (keys, answers) = lookups.split();
         // The keys that the transaction has not written, and their positions among all keys.
-        let mut unwritten = Vec::with_capacity(keys.len());
-        let mut positions = Vec::with_capacity(keys.len());
+        let mut unwritten = SmallVec::<[&[u8]; 16]>::with_capacity(keys.len());
+        let mut positions = SmallVec::<[usize; 16]>::with_capacity(keys.len());
         let state = self.shared.state.lock();
         let at = self.base_of(&state, id, tree)?;
         let has_written = state.overlay.has_written_to(tree);
