@@ -86,7 +86,7 @@ impl Page {
     /// Checks that the keys ascend, that each has the rank under which a search looks for it, and that each stem has a key.
     fn check_order(&self) -> Result<(), PageDamage> {
         let count = self.slot_count();
-        let mut suffix = Vec::new();
+        let mut suffix = Vec::with_capacity(64);
         let mut used_stems = 0;
         let mut previous = None;
         for number in self.first_key_slot()..count {
@@ -109,7 +109,11 @@ impl Page {
                 // The keys between two stems ascend, so the first and the last of them stand for all.
                 suffix.clear();
                 self.append_rest(slot, &mut suffix);
-                if self.rank_key(&suffix).rank != slot.rank {
+                let next = slot.rank / 2;
+                let is_above = next == 0 || strip_start(self.stem(next - 1), &suffix) == Err(Ordering::Less);
+                let is_below =
+                    next == self.stem_count() || strip_start(self.stem(next), &suffix) == Err(Ordering::Greater);
+                if !is_above || !is_below {
                     return broken("key is misplaced among the shared key parts");
                 }
             }
@@ -128,10 +132,13 @@ impl Page {
             return broken("shared key part does not exist");
         }
         let rest_len = self.rest_len(slot);
-        if self.u16_at(PREFIX) + self.stem_of(slot.rank).map_or(0, <[u8]>::len) + rest_len > MAX_KEY_BYTES {
+        // The prefix and all stems lie before the slots, so the length of the key's own stem is seldom needed.
+        if self.slots_start() + rest_len > MAX_KEY_BYTES
+            && self.u16_at(PREFIX) + self.stem_of(slot.rank).map_or(0, <[u8]>::len) + rest_len > MAX_KEY_BYTES
+        {
             return broken("key exceeds the maximum key length");
         }
-        if slot.head.to_be_bytes()[rest_len.min(HEAD_BYTES)..].iter().any(|&byte| byte != 0) {
+        if rest_len < HEAD_BYTES && slot.head << (8 * rest_len) != 0 {
             return broken("short key has nonzero padding in its slot");
         }
         let (value, out_of_line) = self.value_place(slot);

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use super::compare::{common_prefix_len, strip_start};
-use super::slot::{LENGTH_BYTES, SLOT_BYTES, stored_bytes, value_heap_bytes};
+use super::slot::{HEAD_BYTES, LENGTH_BYTES, SLOT_BYTES, stored_bytes, value_heap_bytes};
 use super::stem_plan::{EntryShape, StemPlan};
 use super::{BODY_BYTES, HEADER_BYTES, PREFIX, PREFIX_START, Page};
 
@@ -37,17 +37,41 @@ impl Page {
 
     /// Bytes of the body that the present entries would take after a rebuild with this prefix.
     pub fn size_with_prefix(&self, prefix_len: usize) -> usize {
-        let mut previous = Vec::new();
-        let mut key = Vec::new();
-        let shapes = (0..self.slot_count()).map(|slot| {
-            if slot >= self.first_key_slot() {
-                std::mem::swap(&mut previous, &mut key);
-                self.read_key(slot, &mut key);
-            }
-            let shared_len = common_prefix_len(&previous, &key);
-            EntryShape { key_len: key.len(), shared_len, value_len: self.raw_value(slot).0.len() }
+        let own_prefix_len = self.u16_at(PREFIX);
+        let first = self.first_key_slot();
+        let mut buffers = [Vec::with_capacity(64), Vec::with_capacity(64)];
+        let shapes = (0..self.slot_count()).map(|number| {
+            let slot = self.slot(number);
+            let stem_len = self.stem_of(slot.rank).map_or(0, <[u8]>::len);
+            let key_len = if number < first { 0 } else { own_prefix_len + stem_len + self.rest_len(slot) };
+            let shared_len = if number <= first {
+                0
+            } else {
+                own_prefix_len + self.shared_suffix_len(number, stem_len, &mut buffers)
+            };
+            EntryShape { key_len, shared_len, value_len: self.value_place(slot).0.len() }
         });
         StemPlan::of(prefix_len, shapes).used_bytes()
+    }
+
+    /// Returns the number of bytes that the suffix of a slot, whose stem has `stem_len` bytes, shares with the suffix before it.
+    #[inline]
+    fn shared_suffix_len(&self, number: usize, stem_len: usize, buffers: &mut [Vec<u8>; 2]) -> usize {
+        let before = self.slot(number - 1);
+        let slot = self.slot(number);
+        if before.rank == slot.rank {
+            // This is the usual case. The zeros that pad a short head are no part of its key.
+            let equal_len = (before.head ^ slot.head).leading_zeros() as usize / 8;
+            let in_heads = equal_len.min(before.short_len).min(slot.short_len);
+            let in_tails =
+                if in_heads == HEAD_BYTES { common_prefix_len(self.tail(before), self.tail(slot)) } else { 0 };
+            return stem_len + in_heads + in_tails;
+        }
+        for (buffer, number) in buffers.iter_mut().zip([number - 1, number]) {
+            buffer.clear();
+            self.append_suffix(number, buffer);
+        }
+        common_prefix_len(&buffers[0], &buffers[1])
     }
 
     /// The most bytes that the present entries would take if they were inserted into a page with this prefix.
