@@ -238,6 +238,7 @@ impl<'a> KeyReader<'a> {
     }
 
     /// Begins a column; false when it is NULL. Otherwise the next `take_…` reads its value.
+    #[inline]
     pub fn begin(&mut self, order: KeyOrder) -> Result<bool, MalformedKey> {
         self.descending = false;
         match self.take_u8()? {
@@ -289,6 +290,18 @@ impl<'a> KeyReader<'a> {
                     _ => return Err(MalformedKey("unknown escape in bytes")),
                 },
                 byte => out.push(byte),
+            }
+        }
+    }
+
+    /// Steps over what [`put_bytes`] wrote.
+    pub fn skip_bytes(&mut self) -> Result<(), MalformedKey> {
+        loop {
+            while self.take_u8()? != 0 {}
+            match self.take_u8()? {
+                0x00 => return Ok(()),
+                0xFF => {}
+                _ => return Err(MalformedKey("unknown escape in bytes")),
             }
         }
     }

@@ -211,9 +211,20 @@ pub fn decode_key(reader: &mut KeyReader<'_>, data_type: DataType, order: KeyOrd
     if reader.begin(order).map_err(corrupted)? { take(reader, data_type) } else { Ok(Datum::Null) }
 }
 
-/// Steps over a column of a key.
+/// Steps over a column of a key. Values of the common types are not decoded.
 pub fn skip_key(reader: &mut KeyReader<'_>, data_type: DataType, order: KeyOrder) -> Result<()> {
-    decode_key(reader, data_type, order).map(drop)
+    use BaseType as B;
+    if !reader.begin(order).map_err(corrupted)? {
+        return Ok(());
+    }
+    let skipped = match (data_type.base, data_type.array) {
+        (B::Int4 | B::Date, false) => reader.take_i32().map(drop),
+        (B::Int8 | B::Time | B::Timestamp | B::Timestamptz, false) => reader.take_i64().map(drop),
+        (B::Uuid, false) => reader.take_array::<16>().map(drop),
+        (B::Text | B::Varchar | B::Name | B::Bpchar | B::Citext | B::Bytea, false) => reader.skip_bytes(),
+        _ => return take(reader, data_type).map(drop),
+    };
+    skipped.map_err(corrupted)
 }
 
 fn take(reader: &mut KeyReader<'_>, data_type: DataType) -> Result<Datum> {

@@ -78,6 +78,9 @@ fn keys_give_back_equal_values() {
             let Ok(mut key) = key_of(&value, data_type, order) else { continue };
             key.push(7);
             let mut reader = KeyReader::new(&key);
+            let mut skipping = KeyReader::new(&key);
+            super::skip_key(&mut skipping, data_type, order).expect("just encoded");
+            assert_eq!(skipping.rest(), [7], "{}", data_type.builtin_name());
             let back = decode_key(&mut reader, data_type, order).expect("just encoded");
             assert_eq!(reader.rest(), [7], "{}", data_type.builtin_name());
             assert_eq!(back, value, "{} of type {}", shown(&value, data_type), data_type.builtin_name());
