@@ -4,6 +4,10 @@
 
 use std::ops::Range;
 
+/// The first capacities of the buffers, with which a short list need not grow.
+const FIRST_KEY_BYTES: usize = 256;
+const FIRST_VALUE_BYTES: usize = 1024;
+
 /// The result of the lookup of one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer<V> {
@@ -54,6 +58,8 @@ impl Lookups {
         self.answers.value_bytes.clear();
         self.answers.answers.clear();
         self.answers.room_bytes = limit_bytes;
+        self.key_bytes.reserve(limit_bytes.min(FIRST_KEY_BYTES));
+        self.answers.value_bytes.reserve(limit_bytes.min(FIRST_VALUE_BYTES));
     }
 
     /// Adds a key, even if that exceeds the limit.

@@ -5,6 +5,7 @@ pub(crate) mod bed;
 mod dml;
 mod draining;
 mod hash_tables;
+mod index_ranges;
 mod joins;
 mod output;
 mod queries;

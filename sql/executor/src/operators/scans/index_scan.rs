@@ -52,8 +52,19 @@ pub(crate) struct Search {
     entries: Finder,
     /// The next row is only counted, so its entry is enough.
     is_skipping: bool,
-    /// The buffer of the key that was looked up last, which the next restart reuses.
+    /// The rows that have been read ahead in the current range of a secondary index.
+    batch: LookupBatch,
+    /// The buffer of the key that was looked up or read last.
     spare_key: Vec<u8>,
+}
+
+impl Search {
+    /// Leaves the current range, of which rows may remain, for another.
+    #[inline]
+    fn enter(&mut self, range: Reading) {
+        self.batch.clear();
+        self.current = range;
+    }
 }
 
 /// The read state of the current key range of an index search.
@@ -73,7 +84,7 @@ struct EntryRange {
     /// The index cursor, or `None` once a batch has taken the last entry.
     cursor: Option<IndexCursor>,
     window: Window,
-    batch: LookupBatch,
+    pace: BatchPace,
 }
 
 /// The key ranges that an IN-list search or a skip scan has not started yet.
@@ -246,7 +257,7 @@ impl Searched {
     /// Ends a search, and releases its cursors and batches. A search of a single range remembers the leaves of its lookups.
     pub(super) fn end(&self, search: &mut Search) {
         if self.range.is_single() {
-            search.current = Reading::Ended;
+            search.enter(Reading::Ended);
         } else {
             *search = Search::default();
         }
@@ -273,22 +284,24 @@ impl Searched {
                 pace: BatchPace::default(),
                 has_begun: false,
             });
-            search.current = Reading::Ended;
+            search.enter(Reading::Ended);
             search.later = later.map(Box::new);
             return Ok(());
         }
-        let mut key = std::mem::take(&mut search.spare_key);
+        let key = &mut search.spare_key;
         key.clear();
         key.reserve(32);
-        let can_match = self.put_leading(0..self.range.leading.len(), 0, row, cx, &mut key)?;
-        search.current = match can_match.then_some(key) {
-            None => Reading::Ended,
-            Some(key) if self.point => Reading::Point(key),
-            Some(prefix) => match self.ends(row, cx)? {
-                Some(ends) => self.open(access, self.key_range(prefix, &ends)?, cx)?,
-                None => Reading::Ended,
-            },
+        let range = if !self.put_leading(0..self.range.leading.len(), 0, row, cx, key)? {
+            Reading::Ended
+        } else if self.point {
+            Reading::Point(std::mem::take(key))
+        } else if let Some(ends) = self.ends(row, cx)? {
+            // A copy has no spare capacity, so it becomes a bound without a further allocation.
+            self.open(access, self.key_range(key.clone(), &ends)?, cx)?
+        } else {
+            Reading::Ended
         };
+        search.enter(range);
         Ok(())
     }
 
@@ -350,7 +363,7 @@ impl Searched {
                 None => Reading::Rows(LeafScan::new(scan_in_key_order(access, range, direction, cx)?, self.is_limited)),
                 Some(index) => {
                     let cursor = Some(IndexCursor::open(cx.statement(), index, range, direction)?);
-                    Reading::Entries(EntryRange { cursor, window, batch: LookupBatch::default() })
+                    Reading::Entries(EntryRange { cursor, window, pace: BatchPace::of_range(self.is_limited) })
                 }
             })
         })
@@ -397,7 +410,7 @@ impl Searched {
             }
             let Some(later) = &mut search.later else { return Ok(false) };
             match self.open_next(output, later, cx)? {
-                Some(next) => search.current = next,
+                Some(next) => search.enter(next),
                 None => search.later = None,
             }
         }
@@ -433,7 +446,7 @@ impl Searched {
             }
             let Some(later) = &mut search.later else { return Ok(false) };
             match self.open_next(output, later, cx)? {
-                Some(next) => search.current = next,
+                Some(next) => search.enter(next),
                 None => search.later = None,
             }
         }
@@ -472,7 +485,7 @@ impl Searched {
     ) -> Result<bool> {
         let table = output.access.tree();
         let reads_rows = !self.entries_only && !search.is_skipping;
-        let Search { current: reading, rows, entries, spare_key, .. } = search;
+        let Search { current: reading, rows, entries, batch, spare_key, .. } = search;
         let path = self.path;
         let tally = &cx.tally;
         match reading {
@@ -512,10 +525,10 @@ impl Searched {
                 let index = self.index.as_ref().expect("entries belong to an index");
                 loop {
                     cx.poll()?;
-                    if reads_rows {
-                        range.read_ahead(index, output, self.is_limited, cx)?;
+                    if reads_rows && range.window.is_due() {
+                        range.read_ahead(self, batch, spare_key, output, cx)?;
                     }
-                    let (key, value) = match (range.batch.pop(), &mut range.cursor) {
+                    let (key, value) = match (batch.pop(), &mut range.cursor) {
                         (Some(taken), _) => taken,
                         (None, None) => break,
                         (None, Some(cursor)) => match next_entry(cursor, index, &output.access, cx)? {
@@ -537,40 +550,60 @@ impl Searched {
                 }
             }
         }
-        *reading = Reading::Ended;
+        search.enter(Reading::Ended);
         Ok(false)
     }
 }
 
 impl EntryRange {
-    /// To be called before each row: loads the pages of the coming rows after a miss, and otherwise reads a batch when one is due.
-    #[inline]
-    fn read_ahead(&mut self, index: &IndexAccess, output: &RowOutput, is_limited: bool, cx: &Context) -> Result<()> {
-        if !self.window.is_due() {
-            return Ok(());
-        }
+    /// Loads the pages of the coming rows after a miss, and otherwise reads a batch when one is due. It must be called before each
+    /// row that the window does not cover.
+    fn read_ahead(
+        &mut self,
+        searched: &Searched,
+        batch: &mut LookupBatch,
+        spare_key: &mut Vec<u8>,
+        output: &RowOutput,
+        cx: &Context,
+    ) -> Result<()> {
+        let index = searched.index.as_ref().expect("entries belong to an index");
         if let Some(rows) = self.window.check(&*cx.exec().store) {
-            return self.load_pages(index, output, rows, cx);
+            return self.load_pages(index, batch, output, rows, cx);
         }
-        let (Some(cursor), Some(rows)) = (&mut self.cursor, self.batch.advance(is_limited, cx)) else { return Ok(()) };
-        let has_more = self.batch.take_keys(rows, cx, |keys| {
+        let Some(cursor) = &mut self.cursor else { return Ok(()) };
+        let Some(rows) = batch.advance(&mut self.pace, searched.is_limited, cx) else { return Ok(()) };
+        let has_more = batch.take_keys(rows, cx, |keys| {
             let Some((key, value)) = next_entry(cursor, index, &output.access, cx)? else { return Ok(false) };
             keys.push(index.row_key(key, value)?);
+            cursor.take_from_leaf(index, rows - keys.count(), spare_key, keys)?;
             Ok(true)
         })?;
         if !has_more {
             self.cursor = None;
         }
-        let path = index_path(output.access.table(), Some(index.index()));
-        cx.tally.in_table(path, || self.batch.read_rows(output.access.tree(), cx))
+        cx.tally.in_table(searched.path, || batch.read_rows(output.access.tree(), cx))?;
+        if output.loader(cx).long_columns.is_empty() {
+            // The rows that have been found need no further page.
+            let found = batch.pending().take_while(|(_, answer)| matches!(answer, Answer::Value(_))).count();
+            self.window.cover(found);
+            self.pace.skip(found.saturating_sub(1));
+        }
+        Ok(())
     }
 
     #[cold]
-    fn load_pages(&mut self, index: &IndexAccess, output: &RowOutput, rows: usize, cx: &Context) -> Result<()> {
+    fn load_pages(
+        &mut self,
+        index: &IndexAccess,
+        batch: &LookupBatch,
+        output: &RowOutput,
+        rows: usize,
+        cx: &Context,
+    ) -> Result<()> {
         let tree = output.access.tree();
         let mut keys = KeyBatch::default();
         let path = index_path(output.access.table(), Some(index.index()));
-        self.batch.pending().take(rows).for_each(|(key, _)| keys.push(tree, key));
+        batch.pending().take(rows).for_each(|(key, _)| keys.push(tree, key));
         if let Some(cursor) = &self.cursor
             && keys.len() < rows
         {

@@ -2,7 +2,7 @@
 //!
 //! A long series of lookups takes its keys in batches, which the store [looks up together](alluvium_base::store::Statement::seek_many).
 //! Batches are for pages in memory. After a miss, [read-ahead](crate::read_ahead) takes over until it finds none missing.
-//! They use only spare operator memory, and are not taken under SERIALIZABLE.
+//! They are taken only while operator memory is spare, and not under SERIALIZABLE.
 
 use alluvium_base::error::Result;
 use alluvium_base::store::{Answer, IsolationLevel, LeafHint, Lookups};
@@ -16,6 +16,8 @@ const MAX_BATCH_ROWS: usize = 1024;
 /// The maximum size of the keys and values in a batch. Rows beyond this size or beyond `work_mem` are read only when
 /// they are returned.
 const MAX_BATCH_BYTES: usize = 1 << 20;
+/// The size up to which the buffers of a batch reserve no operator memory, and are kept for the next range of a search.
+const SMALL_BATCH_BYTES: usize = 8 << 10;
 /// The number of rows that must have been returned for each row in a batch, below a LIMIT.
 const ROWS_PER_ROW_AHEAD: usize = 4;
 
@@ -65,6 +67,17 @@ pub(crate) struct BatchPace {
 }
 
 impl BatchPace {
+    /// Creates the pace for the rows of an index range. Their keys cost little, so the first row begins a batch unless the
+    /// consumer may stop early.
+    pub(super) fn of_range(is_limited: bool) -> Self {
+        Self { requested: if is_limited { 0 } else { MIN_BATCH_ROWS - 1 } }
+    }
+
+    /// Counts lookups for which [`BatchPace::advance`] will not be called.
+    pub(super) fn skip(&mut self, lookups: usize) {
+        self.requested += lookups;
+    }
+
     /// Counts a lookup, and returns the size of the batch to take now. `has_pending` says that keys which were taken earlier
     /// remain, and `is_limited` that the consumer may stop early.
     #[inline]
@@ -88,24 +101,32 @@ pub(super) struct LookupBatch {
     lookups: Lookups,
     /// The position of the next key to return.
     next: usize,
-    pace: BatchPace,
-    /// The capacity of the buffers, from the first batch on.
+    /// The capacity of the buffers, unless they are small.
     memory: Option<Reservation>,
 }
 
 impl LookupBatch {
     /// To be called before each row that read-ahead does not cover. Returns the size of the batch to take now. `is_limited`: the consumer may stop early.
     #[inline]
-    pub(super) fn advance(&mut self, is_limited: bool, cx: &Context) -> Option<usize> {
-        let rows = self.pace.advance(self.next < self.lookups.count(), is_limited, cx);
-        if self.pace.requested == 0 {
+    pub(super) fn advance(&mut self, pace: &mut BatchPace, is_limited: bool, cx: &Context) -> Option<usize> {
+        let rows = pace.advance(self.next < self.lookups.count(), is_limited, cx);
+        if pace.requested == 0 {
             // Memory is short, and all keys have been returned.
             *self = Self::default();
         }
         rows
     }
 
-    /// Collects the keys of at most `rows` rows. `next_key` adds one key. Both `next_key` and this function return
+    /// Forgets all keys, and gives back the reserved memory.
+    #[inline]
+    pub(super) fn clear(&mut self) {
+        if self.memory.is_some() {
+            *self = Self::default();
+        }
+        self.next = self.lookups.count();
+    }
+
+    /// Collects the keys of at most `rows` rows. `next_key` adds one or more keys. Both `next_key` and this function return
     /// false after the last key.
     pub(super) fn take_keys(
         &mut self,
@@ -125,7 +146,13 @@ impl LookupBatch {
 
     /// Reads the rows of the keys, until the batch is full or a page is not in memory.
     pub(super) fn read_rows(&mut self, tree: TreeId, cx: &Context) -> Result<()> {
-        cx.statement().seek_many(tree, &mut self.lookups)?;
+        // A single key is left to its reader, which may begin at the leaf of the last lookup.
+        if self.lookups.count() > 1 {
+            cx.statement().seek_many(tree, &mut self.lookups)?;
+        }
+        if self.lookups.allocated_bytes() <= SMALL_BATCH_BYTES {
+            return Ok(());
+        }
         let memory = self.memory.get_or_insert_with(|| Reservation::new(&cx.exec().operator_memory, MAX_BATCH_BYTES));
         memory.reuse();
         memory.grow(self.lookups.allocated_bytes());

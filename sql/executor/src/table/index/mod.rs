@@ -7,7 +7,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{BulkLoader, Cursor, Direction, KeyRange, PeekVisitor, Statement};
+use alluvium_base::store::{BulkLoader, Cursor, Direction, KeyRange, Lookups, PeekVisitor, Statement};
 use alluvium_catalog::access_method::{
     self, AccessMethod, BACK_REFERENCES, IndexReader, KeyColumn, Ranges, posting_lists,
 };
@@ -486,6 +486,36 @@ impl IndexCursor {
     pub(crate) fn next(&mut self, index: &IndexAccess, context: &RunContext<'_>) -> Result<Option<(&[u8], &[u8])>> {
         let found = self.0.advance(context, &|key, value| full_key(index, key, value, context))?;
         Ok(found.then(|| self.0.entry()))
+    }
+
+    /// Moves over at most `most` further entries of the current leaf, and adds the keys of their rows to `row_keys` until that is
+    /// full. It stops before an entry that only [`IndexCursor::next`] can read. `key` is a buffer.
+    pub(crate) fn take_from_leaf(
+        &mut self,
+        index: &IndexAccess,
+        most: usize,
+        key: &mut Vec<u8>,
+        row_keys: &mut Lookups,
+    ) -> Result<()> {
+        let Some(cursor) = self.0.outside_run() else { return Ok(()) };
+        let Some(entries) = cursor.rows_ahead(most) else { return Ok(()) };
+        let mut taken = 0;
+        while taken < entries.count()
+            && !row_keys.is_full()
+            && let Some(value) = entries.value(taken)
+        {
+            entries.read_key(taken, key);
+            // A long key may begin a run, whose entries are not stored in their order.
+            if key.len() >= PREFIX_BYTES {
+                break;
+            }
+            row_keys.push(index.row_key(key, value)?);
+            taken += 1;
+        }
+        if taken > 0 {
+            cursor.step_in_leaf(taken, true);
+        }
+        Ok(())
     }
 }
 
