@@ -99,4 +99,12 @@ impl Operator for LookAhead {
         self.rows += 1;
         Ok(has_row)
     }
+
+    fn rewind(&mut self) -> bool {
+        self.code.input.rewind(&mut self.input);
+        self.ahead = LookAheadBuffer::new(self.code.is_limited);
+        self.rows = 0;
+        self.marks.clear();
+        true
+    }
 }

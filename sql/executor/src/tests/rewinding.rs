@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use alluvium_planner::plan::{Expr, JoinKind, Node, Plan, Subquery, SubqueryKind};
+use alluvium_catalog::Table;
+use alluvium_planner::plan::{Expr, JoinKind, Node, Plan, RowSearch, Subquery, SubqueryKind};
 use alluvium_types::{DataType, Datum, Row};
 
 use super::allocations::check_few_allocations;
@@ -32,6 +33,21 @@ fn maximum_of_first(rows: i32, input: Plan) -> Plan {
     plan(Node::Aggregate { input: Box::new(plan(limit, width)), keys: Vec::new(), aggregates, sets: None }, 1)
 }
 
+/// Joins each row of `left` to the rows whose key in an index, or whose primary key, is its first column.
+fn index_join(left: Plan, table: &Arc<Table>, index: Option<usize>) -> Plan {
+    let join = Node::IndexJoin {
+        kind: JoinKind::Inner,
+        left: Box::new(left),
+        table: table.clone(),
+        index: index.map(|index| table.indexes[index].clone()),
+        range: range(vec![col(0)]),
+        covered: false,
+        output: all_columns(table),
+        filter: None,
+    };
+    plan(join, 4)
+}
+
 #[test]
 fn a_correlated_lookup_needs_no_allocation() {
     // The read-ahead after a cache miss allocates for each key.
@@ -41,8 +57,10 @@ fn a_correlated_lookup_needs_no_allocation() {
     let rows: Vec<_> = (0..2000).map(|key| ints(&[key, -key])).collect();
     bed.fill(&table, &rows);
     let keys: Vec<_> = rows.iter().map(|row| row[..1].to_vec()).collect();
-    let inner = || maximum_of_first(1, index_scan(&table, None, range(vec![outer(1, 0)]), false));
-    for plan in for_each_key(&keys, &inner) {
+    let lookup = || index_scan(&table, None, range(vec![outer(1, 0)]), false);
+    let plain = for_each_key(&keys, &|| maximum_of_first(1, lookup()));
+    let joined = for_each_key(&keys, &|| maximum_of_first(1, index_join(lookup(), &table, None)));
+    for plan in plain.into_iter().chain(joined) {
         check_few_allocations(&bed, plan, &rows);
     }
 }
@@ -69,7 +87,12 @@ fn a_run_that_stops_early_leaves_nothing_to_the_next() {
             4,
         )
     };
-    for input in [&scan as &dyn Fn() -> Plan, &search, &distinct, &join] {
+    let joined = || index_join(scan(), &table, Some(0));
+    let by_keys = || {
+        let search = RowSearch::Range { index: Some(table.indexes[0].clone()), range: range(vec![outer(1, 0)]) };
+        plan(Node::KeyScan { table: table.clone(), search, output: all_columns(&table), filter: None }, 2)
+    };
+    for input in [&scan as &dyn Fn() -> Plan, &search, &distinct, &join, &joined, &by_keys] {
         let run = |keys: &[Row]| for_each_key(keys, &|| maximum_of_first(2, input())).map(|plan| bed.rows(plan));
         let singly: Vec<_> = keys.chunks(1).flat_map(|key| run(key)[0].clone()).collect();
         assert_eq!(run(&keys), [singly.clone(), singly]);

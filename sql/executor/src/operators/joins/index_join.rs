@@ -149,4 +149,15 @@ impl Operator for IndexJoin {
             }
         }
     }
+
+    fn rewind(&mut self) -> bool {
+        self.code.left.rewind(&mut self.left);
+        self.code.searched.end(&mut self.search);
+        self.ahead = LookAheadBuffer::new(self.code.is_limited);
+        self.pace = BatchPace::default();
+        self.keys.clear();
+        self.row.clear();
+        self.searching = false;
+        true
+    }
 }

@@ -255,9 +255,11 @@ impl Searched {
     }
 
     /// Ends a search, and releases its cursors and batches. A search of a single range remembers the leaves of its lookups.
-    pub(super) fn end(&self, search: &mut Search) {
+    pub(crate) fn end(&self, search: &mut Search) {
         if self.range.is_single() {
             search.enter(Reading::Ended);
+            search.rows.forget_expected();
+            search.entries.forget_expected();
         } else {
             *search = Search::default();
         }

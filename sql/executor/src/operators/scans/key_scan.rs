@@ -143,4 +143,13 @@ impl Operator for KeyScan {
         *search = Search::Ended;
         Ok(false)
     }
+
+    fn rewind(&mut self) -> bool {
+        self.search = None;
+        self.window = Window::new(self.code.is_limited);
+        self.rows.forget_expected();
+        self.pace = BatchPace::default();
+        self.ahead = VecDeque::new();
+        true
+    }
 }

@@ -44,6 +44,11 @@ impl Finder {
         Ok(is_found.then_some(&self.value[..]))
     }
 
+    /// Drops the answers that were looked up ahead, and gives back their memory.
+    pub(super) fn forget_expected(&mut self) {
+        self.expected = None;
+    }
+
     /// Looks up stored keys together, which [`Finder::find`] will be asked for in this order. It remains correct for any other key.
     pub(super) fn seek_ahead(
         &mut self,
