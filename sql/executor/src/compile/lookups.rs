@@ -9,7 +9,7 @@ use alluvium_types::functions::framework::operand;
 
 use super::Compiler;
 use crate::CompiledExpr;
-use crate::operators::{Factory, FilterCode, LookAheadCode, Lookup, Node};
+use crate::operators::{Factory, FilterCode, LookAheadCode, Lookup, Node, RowBound};
 use crate::read_ahead::FIRST_ROWS_IF_LIMITED;
 
 /// The maximum number of filters that one condition is split into.
@@ -21,7 +21,7 @@ struct Candidate<'p> {
     /// The range of the scan, rewritten to read the outer row as its input row.
     range: IndexRange,
     /// The maximum number of table rows that one search is expected to read.
-    most_rows: usize,
+    most_rows: RowBound,
     /// The subquery that contains the scan, or `None` in a lateral join.
     subquery: Option<&'p Subquery>,
 }
@@ -42,7 +42,7 @@ impl Compiler {
             plan::Node::NestedLoopJoin { lateral: false, .. } => {}
             plan::Node::NestedLoopJoin { kind, right, .. } => {
                 let stops = matches!(kind, plan::JoinKind::Semi | plan::JoinKind::Anti);
-                find_in_plan(right, if stops { 1 } else { usize::MAX }, None, &mut found);
+                find_in_plan(right, if stops { RowBound::of(1) } else { RowBound::ALL }, None, &mut found);
             }
             _ => plan.for_each_expr(&mut |expr| find_in_expr(expr, &mut found)),
         }
@@ -137,11 +137,8 @@ impl Compiler {
             lookups.push(Lookup {
                 searched,
                 output: self.output(table, &output, None)?,
-                most_rows: match (covered, filter) {
-                    (true, _) => 0,
-                    (false, Some(_)) => most_rows.max(FIRST_ROWS_IF_LIMITED as usize),
-                    (false, None) => most_rows,
-                },
+                most_rows: if *covered { RowBound::of(0) } else { most_rows },
+                least_rows: if filter.is_some() && !covered { FIRST_ROWS_IF_LIMITED as usize } else { 0 },
                 subquery: subquery.and_then(|subquery| self.run_once.get(&Arc::as_ptr(&subquery.plan)).copied()),
             });
         }
@@ -171,13 +168,19 @@ fn find_in_expr<'p>(expr: &'p Expr, found: &mut Vec<Candidate<'p>>) {
     if let Expr::Subquery(subquery) = expr
         && subquery.correlated
     {
-        let most_rows = if matches!(subquery.kind, SubqueryKind::Exists { .. }) { 1 } else { usize::MAX };
+        let most_rows =
+            if matches!(subquery.kind, SubqueryKind::Exists { .. }) { RowBound::of(1) } else { RowBound::ALL };
         find_in_plan(&subquery.plan, most_rows, Some(&**subquery), found);
     }
 }
 
 /// Adds the scans that run whenever `plan` does. Its consumer takes at most `most_rows`.
-fn find_in_plan<'p>(plan: &'p Plan, most_rows: usize, subquery: Option<&'p Subquery>, found: &mut Vec<Candidate<'p>>) {
+fn find_in_plan<'p>(
+    plan: &'p Plan,
+    most_rows: RowBound,
+    subquery: Option<&'p Subquery>,
+    found: &mut Vec<Candidate<'p>>,
+) {
     if alluvium_base::stack::check().is_err() {
         return;
     }
@@ -186,11 +189,10 @@ fn find_in_plan<'p>(plan: &'p Plan, most_rows: usize, subquery: Option<&'p Subqu
             found.extend(over_outer_row(range).map(|range| Candidate { scan: plan, range, most_rows, subquery }));
         }
         plan::Node::Limit { input, limit: Some(limit), offset, .. } => {
-            let rows = row_count(limit).saturating_add(offset.as_ref().map_or(0, row_count));
-            find_in_plan(input, rows, subquery, found);
+            find_in_plan(input, row_bound(limit, offset.as_ref()), subquery, found);
         }
         plan::Node::Sort { input, .. } | plan::Node::Aggregate { input, .. } | plan::Node::Window { input, .. } => {
-            find_in_plan(input, usize::MAX, subquery, found);
+            find_in_plan(input, RowBound::ALL, subquery, found);
         }
         // The right side has another outer row, and a CTE may never be read.
         plan::Node::NestedLoopJoin { left: input, lateral: true, .. } | plan::Node::With { input, .. } => {
@@ -202,12 +204,22 @@ fn find_in_plan<'p>(plan: &'p Plan, most_rows: usize, subquery: Option<&'p Subqu
     }
 }
 
-/// The value of a LIMIT or OFFSET, or a guess.
-fn row_count(expr: &Expr) -> usize {
-    match expr {
-        Expr::Literal { value: Datum::Int8(count), .. } => usize::try_from(*count).unwrap_or(0),
-        _ => FIRST_ROWS_IF_LIMITED as usize,
+/// Returns the sum of a LIMIT and an OFFSET. An expression that is neither a literal nor a parameter is guessed.
+fn row_bound(limit: &Expr, offset: Option<&Expr>) -> RowBound {
+    let mut bound = RowBound::of(0);
+    for (expr, parameter) in std::iter::once(limit).chain(offset).zip(&mut bound.parameters) {
+        let uncast = if let Expr::Cast { expr, .. } = expr { expr } else { expr };
+        let rows = match uncast {
+            Expr::Literal { value: Datum::Int8(count), .. } => usize::try_from(*count).unwrap_or(0),
+            Expr::Parameter { index, .. } => {
+                *parameter = Some(*index);
+                0
+            }
+            _ => FIRST_ROWS_IF_LIMITED as usize,
+        };
+        bound.constant = bound.constant.saturating_add(rows);
     }
+    bound
 }
 
 /// Rewrites a subquery's index range so that the enclosing query can evaluate it. Returns `None` if that is impossible,
@@ -242,5 +254,21 @@ fn lift(expr: &mut Expr, reads_row: &mut bool) -> bool {
             expr.for_each_child_mut(&mut |child| is_lifted = is_lifted && lift(child, reads_row));
             is_lifted
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alluvium_types::DataType;
+
+    use super::*;
+
+    #[test]
+    fn read_ahead_follows_the_parameters_of_a_limit() {
+        let limit = Expr::Parameter { index: 1, data_type: DataType::INT8 };
+        let narrow = Expr::Parameter { index: 0, data_type: DataType::INT4 };
+        let offset = Expr::Cast { expr: Box::new(narrow), to: DataType::INT8, explicit: false };
+        let values = [Datum::Int4(7), Datum::Int8(30)];
+        assert_eq!([None, Some(&offset)].map(|offset| row_bound(&limit, offset).rows(&values)), [30, 37]);
     }
 }

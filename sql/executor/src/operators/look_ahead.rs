@@ -5,13 +5,13 @@
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use alluvium_types::Row;
+use alluvium_types::{Datum, Row};
 
 use super::scans::index_scan::Searched;
 use super::scans::scan::RowOutput;
 use super::{Factory, Node, Operator};
 use crate::Context;
-use crate::read_ahead::LookAheadBuffer;
+use crate::read_ahead::{FIRST_ROWS_IF_LIMITED, LookAheadBuffer};
 
 /// Read-ahead is used for a subquery that runs for at least one in this many rows. CASE, OR and cached results can make
 /// it run less often.
@@ -19,12 +19,42 @@ const LEAST_SHARE: usize = 8;
 /// The number of rows after which a subquery's frequency is measured again.
 const MEASURED_ROWS: usize = 64;
 
+/// The number of rows that a consumer takes: the sum of a constant and of the parameters in its LIMIT and OFFSET.
+#[derive(Clone, Copy)]
+pub(crate) struct RowBound {
+    pub(crate) constant: usize,
+    pub(crate) parameters: [Option<usize>; 2],
+}
+
+impl RowBound {
+    /// The bound of a consumer that takes all rows.
+    pub(crate) const ALL: Self = Self::of(usize::MAX);
+
+    /// Returns a bound without parameters.
+    pub(crate) const fn of(constant: usize) -> Self {
+        Self { constant, parameters: [None; 2] }
+    }
+
+    /// Returns the number of rows in an execution with these parameters. The LIMIT itself reports an invalid value.
+    pub(crate) fn rows(self, values: &[Datum]) -> usize {
+        let counts = self.parameters.into_iter().flatten().map(|index| match values.get(index) {
+            Some(Datum::Int8(count)) => *count,
+            Some(Datum::Int4(count)) => i64::from(*count),
+            Some(Datum::Int2(count)) => i64::from(*count),
+            _ => i64::from(FIRST_ROWS_IF_LIMITED),
+        });
+        counts.map(|count| usize::try_from(count).unwrap_or(0)).fold(self.constant, usize::saturating_add)
+    }
+}
+
 /// An index search of a subquery or a lateral join, with its keys as expressions over the outer row.
 pub(crate) struct Lookup {
     pub(crate) searched: Searched,
     pub(crate) output: RowOutput,
-    /// The number of rows that one search is expected to read from the table, at most.
-    pub(crate) most_rows: usize,
+    /// The number of table rows that one search is expected to return, at most.
+    pub(crate) most_rows: RowBound,
+    /// The number of rows to load even if fewer are returned, because a filter may reject some.
+    pub(crate) least_rows: usize,
     /// The slot of the subquery. `None` for a lateral join, which runs for every row.
     pub(crate) subquery: Option<usize>,
 }
@@ -90,7 +120,8 @@ impl Operator for LookAhead {
             for (lookup, mark) in self.code.lookups.iter().zip(&mut self.marks) {
                 if lookup.is_frequent(mark, self.rows, cx) {
                     let coming = &coming[..covered.unwrap_or(coming.len())];
-                    covered = Some(lookup.searched.load(&lookup.output, coming, lookup.most_rows, cx)?);
+                    let rows = lookup.most_rows.rows(&cx.exec().params).max(lookup.least_rows);
+                    covered = Some(lookup.searched.load(&lookup.output, coming, rows, cx)?);
                 }
             }
             Ok(covered.unwrap_or(1))

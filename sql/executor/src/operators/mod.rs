@@ -40,7 +40,7 @@ pub(super) use joins::index_join::IndexJoinCode;
 pub(super) use joins::merge_join::MergeJoinCode;
 pub(super) use joins::nested_loop::NestedLoopCode;
 pub(super) use limit::LimitCode;
-pub(super) use look_ahead::{LookAheadCode, Lookup};
+pub(super) use look_ahead::{LookAheadCode, Lookup, RowBound};
 pub(super) use memoize::{MemoizeCache, MemoizeCode};
 pub(super) use nearest_page::NearestPageCode;
 pub(super) use precheck::PrecheckCode;
