@@ -39,6 +39,13 @@ impl Sequencer {
         Ok(Observed::read(value, self.recent_writes.last_write(tree, key)))
     }
 
+    /// Returns whether the value of a key at the sealed LSN `at` is known to be the newest. If so, the result rests on the same commit
+    /// as that of [`Sequencer::get_newest`].
+    pub(crate) fn is_newest(&self, tree: TreeId, key: &[u8], at: Lsn) -> Observed<bool> {
+        let is_newest = self.recent_writes.is_unchanged(tree, key, at);
+        Observed::read(is_newest, if is_newest { self.recent_writes.last_write(tree, key) } else { Lsn::ZERO })
+    }
+
     /// Whether none of the keys has a value as of the newest commit. The keys ascend, and the caller holds their row locks.
     pub(crate) fn none_stands(&self, tree: TreeId, keys: &[&[u8]]) -> Result<Observed<bool>> {
         let are_absent = self.are_absent(tree, keys)?;

@@ -1,9 +1,9 @@
 //! [`UniqueKeys`]: claims of keys. `row_locks.rs` has the table of their conflicts with row locks.
 
-use alluvium_storage::TreeId;
+use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
 
-use super::{Reservation, RowLockMode, WaitPolicy};
+use super::{Lookups, Reservation, RowLockMode, WaitPolicy};
 use crate::error::Result;
 
 /// The checks and key locks (claims) by which a transaction keeps unique and exclusion constraints. They look beyond
@@ -12,6 +12,14 @@ pub trait UniqueKeys {
     /// The newest value, committed by any transaction or written by any statement of this one. It stays the newest only while this
     /// transaction holds a lock that its writers need. The transaction's later snapshots include the commit that wrote it.
     fn get_latest(&self, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>>;
+    /// Looks up many keys in a recent committed state, and returns the LSN of that state. It neither waits nor fetches a page, so any
+    /// answer may stay unknown. The values are empty unless `with_values` is true.
+    ///
+    /// No result may rest on an answer before [`UniqueKeys::confirm_latest`] has confirmed it.
+    fn seek_recent(&self, tree: TreeId, lookups: &mut Lookups, with_values: bool) -> Lsn;
+    /// Returns whether the value that [`UniqueKeys::seek_recent`] has found for a key at `at` is known to be the one that
+    /// [`UniqueKeys::get_latest`] would return now. If so, the call counts as that read.
+    fn confirm_latest(&self, tree: TreeId, key: &[u8], at: Lsn) -> Result<bool>;
     /// Whether the snapshot of a REPEATABLE READ transaction has a key. `None` where only the newest state counts: under READ
     /// COMMITTED, for a key that the transaction has written, and in a tree that is newer than the snapshot.
     fn snapshot_has(&self, tree: TreeId, key: &[u8]) -> Result<Option<bool>>;

@@ -14,17 +14,26 @@ use alluvium_base::store::{KeyBatch, TableLockMode};
 use alluvium_base::usage::AccessPath;
 use alluvium_catalog::{ForeignKeyAction, Oid};
 use alluvium_types::Datum;
+use alluvium_types::value::hash::row_bytes;
 
 use super::RowState;
 use super::cascade_order::{KeyChange, in_cascade_order};
 use crate::events::{Event, EventLog, EventPosition, Reference, StatementEvents, TakenKey};
 use crate::read_ahead::Window;
 use crate::spill::RowCursor;
-use crate::table::{ForeignKeyAccess, KeyPlace, RunContext, Wanted};
+use crate::table::{ForeignKeyAccess, KeyPlace, RecentEntry, RecentKeys, RunContext, Wanted};
 use crate::{Context, RowLocators};
 
 /// The number of keys of one constraint that a statement remembers, so that it checks each of them only once.
 const MAX_REMEMBERED: usize = 10_000;
+/// The number of plain references whose keys are looked up together.
+const BATCH_CHECKS: usize = 128;
+
+/// A plain reference, with the key that it requires. The key is `None` if no row can satisfy the reference.
+struct Check {
+    reference: Reference,
+    key: Option<Vec<u8>>,
+}
 
 /// The queued events and foreign key checks of one execution.
 #[derive(Default)]
@@ -135,10 +144,16 @@ impl Context {
     }
 
     /// Locks the row that `row` references through `key`, and returns whether that row exists.
-    fn finds(&self, reference: &ForeignKeyAccess, key: &[u8], row: &[Datum]) -> Result<bool> {
+    fn finds(
+        &self,
+        reference: &ForeignKeyAccess,
+        key: &[u8],
+        row: &[Datum],
+        recent: Option<RecentEntry<'_>>,
+    ) -> Result<bool> {
         let path: Option<AccessPath> = match reference.constraint().has_period {
             true => self.finds_period(reference, row)?.then(|| reference.path()),
-            false => self.place(reference, key, row)?.lock(self)?,
+            false => self.place(reference, key, row)?.lock(recent, self)?,
         };
         let Some(path) = path else { return Ok(false) };
         // The statistics count a search for each row, as those of PostgreSQL do.
@@ -183,18 +198,40 @@ impl Context {
         let Some(events) = self.take_events() else { return Ok(()) };
         let mut position = EventPosition::default();
         let mut window = Window::new(false);
-        loop {
-            if let Some(count) = window.advance(&*self.exec().store) {
-                self.load_referenced(&events.log().coming(&position, count)?)?;
-                window.cover(count);
-            }
-            self.poll()?;
-            match events.log().next(&mut position)? {
-                Some(Event::Reference(reference)) => self.check_reference(&reference)?,
-                Some(_) => return Err(SqlError::internal("a queue of plain references has another event")),
-                None => return Ok(()),
+        while position.count() < events.log().count() {
+            let first = position.count();
+            let checks = self.next_checks(events.log(), &mut position)?;
+            let recent =
+                RecentKeys::seek(checks.iter().map(|check| (&*check.reference.constraint, check.key.as_deref())), self);
+            for (number, check) in checks.iter().enumerate() {
+                if let Some(count) = window.advance(&*self.exec().store) {
+                    self.load_referenced(&events.log().coming(&EventPosition::after(first + number), count)?)?;
+                    window.cover(count);
+                }
+                self.poll()?;
+                self.check_reference(check, recent.entry(number))?;
             }
         }
+        Ok(())
+    }
+
+    /// Reads the next batch of plain references. It ends early once its rows exceed `work_mem`.
+    fn next_checks(&self, log: &EventLog, position: &mut EventPosition) -> Result<Vec<Check>> {
+        let mut checks = Vec::with_capacity(BATCH_CHECKS.min(log.count() - position.count()));
+        let mut bytes = 0;
+        while checks.len() < BATCH_CHECKS
+            && bytes <= self.exec().work_mem_bytes
+            && let Some(event) = log.next(position)?
+        {
+            let Event::Reference(reference) = event else {
+                return Err(SqlError::internal("a queue of plain references has another event"));
+            };
+            // No error can overtake an earlier check here, because the same call succeeded when the reference was queued.
+            let wanted = reference.constraint.wanted(&reference.row, self.eval())?;
+            bytes += row_bytes(&reference.row);
+            checks.push(Check { reference, key: if let Wanted::Key(key) = wanted { Some(key) } else { None } });
+        }
+        Ok(checks)
     }
 
     /// Loads the keys that some references will look up.
@@ -213,13 +250,14 @@ impl Context {
         self.statement().load(&keys)
     }
 
-    fn check_reference(&self, reference: &Reference) -> Result<()> {
+    fn check_reference(&self, check: &Check, recent: Option<RecentEntry<'_>>) -> Result<()> {
+        let reference = &check.reference;
         let Reference { constraint, row, .. } = reference;
-        if let Wanted::Key(key) = constraint.wanted(row, self.eval())? {
-            if self.finds(constraint, &key, row)? {
+        if let Some(key) = &check.key {
+            if self.finds(constraint, key, row, recent)? {
                 return Ok(());
             }
-            self.place(constraint, &key, row)?.check_concurrent_removal(&**self.statement())?;
+            self.place(constraint, key, row)?.check_concurrent_removal(&**self.statement())?;
         }
         Err(reference.violation(self.eval()))
     }

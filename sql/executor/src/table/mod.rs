@@ -58,6 +58,7 @@ pub use constraint::{
 pub use domain::{check_domain, check_domain_by_oid};
 pub use exclusion::Exclusion;
 pub use foreign_key::{ForeignKeyAccess, KeyPlace, PeriodReference, Wanted};
+pub(crate) use foreign_key::{RecentEntry, RecentKeys};
 pub(crate) use included::take_field;
 pub(crate) use index::IndexCursor;
 pub use index::{Entry, IndexAccess};

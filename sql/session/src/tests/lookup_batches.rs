@@ -53,3 +53,16 @@ fn only_fetched_rows_conflict_under_serializable() {
         assert_eq!(query(&mut reader, &update(300)), outcome);
     }
 }
+
+#[test]
+fn foreign_key_checks_share_their_descents() {
+    let server = server();
+    let mut session = connect(&server);
+    query(&mut session, TABLE);
+    query(&mut session, "CREATE TABLE child (parent int REFERENCES t); INSERT INTO child VALUES (1)");
+    let pages = || server.store.page_reads().pages.iter().sum::<u64>();
+    let before = pages();
+    assert_eq!(query(&mut session, "INSERT INTO child SELECT generate_series(1, 300)"), "INSERT 0 300");
+    assert!((1..150).contains(&(pages() - before)), "{} pages", pages() - before);
+    assert_eq!(query(&mut session, "INSERT INTO child SELECT generate_series(1, 301)"), "23503");
+}

@@ -16,9 +16,9 @@ use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{
-    AdvisoryKey, BulkLoader, ChangeCapture, CursorMark, Interrupt, IsolationLevel, KeyClaim, NewChange, ObjectLocks,
-    Origin, ProbedLocks, Reservation, RowLockMode, RowLocks, SavepointId, Savepoints, SnapshotControl, TableLockMode,
-    Transaction, TransactionOptions, TreeLifecycle, TreeSizes, UniqueKeys, WaitPolicy,
+    AdvisoryKey, BulkLoader, ChangeCapture, CursorMark, Interrupt, IsolationLevel, KeyClaim, Lookups, NewChange,
+    ObjectLocks, Origin, ProbedLocks, Reservation, RowLockMode, RowLocks, SavepointId, Savepoints, SnapshotControl,
+    TableLockMode, Transaction, TransactionOptions, TreeLifecycle, TreeSizes, UniqueKeys, WaitPolicy,
 };
 use alluvium_storage::page::pending_frees::PendingFree;
 use alluvium_storage::{Lsn, TreeId};
@@ -432,6 +432,27 @@ impl UniqueKeys for EngineTransaction {
                 Ok(found)
             }
         }
+    }
+
+    fn seek_recent(&self, tree: TreeId, lookups: &mut Lookups, with_values: bool) -> Lsn {
+        let at = self.engine.positions.sealed();
+        if !tree.is_temporary() && !self.is_own_tree(tree) {
+            let (keys, answers) = lookups.split();
+            read::seek_in_memory(&self.engine.cache, tree, at, &keys.collect::<Vec<_>>(), |position, value| {
+                answers.set(position, value.map(|value| if with_values { value } else { &[] }))
+            });
+        }
+        at
+    }
+
+    fn confirm_latest(&self, tree: TreeId, key: &[u8], at: Lsn) -> Result<bool> {
+        if self.has_written(tree, key)? || !self.dependencies.accept(self.engine.sequencer.is_newest(tree, key, at)) {
+            return Ok(false);
+        }
+        if let Some(participant) = &self.serializable {
+            self.note_existing(participant, tree, key)?;
+        }
+        Ok(true)
     }
 
     fn snapshot_has(&self, tree: TreeId, key: &[u8]) -> Result<Option<bool>> {

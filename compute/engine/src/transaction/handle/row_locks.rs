@@ -180,7 +180,7 @@ impl EngineTransaction {
     }
 
     /// Whether the transaction has written a key, or has created its tree.
-    fn has_written(&self, tree: TreeId, key: &[u8]) -> Result<bool> {
+    pub(super) fn has_written(&self, tree: TreeId, key: &[u8]) -> Result<bool> {
         let state = self.shared.state.lock();
         Ok(state.trees.own(tree).is_some() || state.overlay.latest(tree, key)?.is_some())
     }

@@ -1,6 +1,6 @@
 //! The number of pages that locks, unique checks and commits read.
 
-use alluvium_base::store::{LockedRow, RowLockMode, WaitPolicy};
+use alluvium_base::store::{Answer, LockedRow, Lookups, RowLockMode, WaitPolicy};
 use alluvium_storage::TreeId;
 
 use super::World;
@@ -57,4 +57,22 @@ fn the_lock_of_an_unchanged_row_reads_no_page() {
     let bytes = (world.log.bytes().len() - before) as u64;
     assert!(bytes < 30 * LEAVES, "{bytes} bytes");
     assert_eq!([98, 100].map(|key| lock(key).expect("lock")), [LockedRow::Unchanged, LockedRow::Deleted]);
+}
+
+#[test]
+fn a_recent_value_is_confirmed_without_a_page_until_its_key_is_written() {
+    let (world, tree, mut model) = loaded();
+    let checking = write_numbers(&world, tree, &mut model, 6..7, &[]);
+    let keys = [2, 4, 6].map(u32::to_be_bytes);
+    let mut lookups = Lookups::default();
+    lookups.reset(usize::MAX);
+    keys.iter().for_each(|key| lookups.push(key));
+    assert_eq!(pages_read(|| _ = checking.seek_recent(tree, &mut lookups, false)), 2);
+    assert_eq!(lookups.get(0).expect("a key").1, Answer::Value(&[][..]));
+    let at = checking.seek_recent(tree, &mut lookups, true);
+    assert_eq!(lookups.get(0).expect("a key").1, Answer::Value(&[1; 950][..]));
+    let confirmed = || keys.map(|key| checking.confirm_latest(tree, &key, at).expect("confirm"));
+    assert_eq!(pages_read(|| assert_eq!(confirmed(), [true, true, false])), 0);
+    world.commit(&write_numbers(&world, tree, &mut model, 4..5, &[])).expect("commit");
+    assert_eq!(confirmed(), [true, false, false]);
 }

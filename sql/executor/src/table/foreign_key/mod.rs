@@ -5,6 +5,7 @@
 
 mod period;
 mod place;
+mod recent_keys;
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -23,6 +24,7 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 pub use period::PeriodReference;
 pub use place::KeyPlace;
+pub(crate) use recent_keys::{RecentEntry, RecentKeys};
 
 use super::access::{TableAccess, UniqueKey};
 use super::constraint::{format_row_values, may_read_key};

@@ -13,7 +13,7 @@ use alluvium_base::usage::{AccessPath, Counter, Meter};
 use alluvium_storage::TreeId;
 use bytes::Bytes;
 
-use super::concurrent_update;
+use super::{RecentEntry, concurrent_update};
 use crate::table::{TableAccess, UniqueKey, version_of};
 
 /// The location at which a referenced key is looked up, in the referenced table or one of its partitions. The default
@@ -43,12 +43,13 @@ impl<'a> KeyPlace<'a> {
     }
 
     /// Locks the row that has the key, and counts the search for the execution. Returns the access path by which the
-    /// row was found.
-    pub(crate) fn lock(&self, cx: &crate::Context) -> Result<Option<AccessPath>> {
+    /// row was found. `recent` must be an entry of this key.
+    pub(crate) fn lock(&self, recent: Option<RecentEntry<'_>>, cx: &crate::Context) -> Result<Option<AccessPath>> {
         let Some(place) = &self.0 else { return Ok(None) };
         let path = place.table.unique_path(place.unique);
-        let is_found =
-            cx.tally.in_key(path, place.unique == UniqueKey::Primary, || place.lock(cx.statement().transaction()))?;
+        let is_found = cx
+            .tally
+            .in_key(path, place.unique == UniqueKey::Primary, || place.lock(cx.statement().transaction(), recent))?;
         cx.tally.count_lookup(path, is_found);
         Ok(is_found.then_some(path))
     }
@@ -57,7 +58,7 @@ impl<'a> KeyPlace<'a> {
     pub fn lock_later(&self, transaction: &Arc<dyn Transaction>) -> Result<bool> {
         let Some(place) = &self.0 else { return Ok(false) };
         let mut meter = Meter::of_scan(transaction.interrupt(), place.table.unique_path(place.unique));
-        let search = || place.lock(transaction);
+        let search = || place.lock(transaction, None);
         let is_found =
             if place.unique == UniqueKey::Primary { meter.in_table(search) } else { meter.in_index(search) }?;
         meter.counters[Counter::Returned] = is_found.into();
@@ -90,7 +91,7 @@ impl Place<'_> {
     }
 
     /// Locks the row that has the key, and returns whether there is one. If there is none, nothing stays locked.
-    fn lock(&self, transaction: &Arc<dyn Transaction>) -> Result<bool> {
+    fn lock(&self, transaction: &Arc<dyn Transaction>, recent: Option<RecentEntry<'_>>) -> Result<bool> {
         // The snapshot comes first: SERIALIZABLE records the absence of a key there.
         if transaction.snapshot_has(self.tree(), &self.key)? == Some(false) {
             return Ok(false);
@@ -99,13 +100,19 @@ impl Place<'_> {
         // Only READ COMMITTED follows a row. Under REPEATABLE READ, every change of the row's keys is a conflict.
         let is_by_statement = transaction.options().isolation.is_by_statement();
         let wait = if is_by_statement { WaitPolicy::Skip } else { WaitPolicy::Block };
+        let is_latest = |entry: RecentEntry<'_>| transaction.confirm_latest(self.tree(), &self.key, entry.at);
         // Each further round needs a commit that gives the row another primary key, or the key to another row.
-        while let Some(entry) = transaction.get_latest(self.tree(), &self.key)? {
-            let row_key = self.table.row_key_of(self.unique, &self.key, &entry)?;
+        loop {
+            let confirmed = if recent.map_or(Ok(false), is_latest)? { recent } else { None };
+            let read = if confirmed.is_some() { None } else { transaction.get_latest(self.tree(), &self.key)? };
+            let Some(entry) = confirmed.map(|entry| entry.value).or(read.as_deref()) else { return Ok(false) };
+            let row_key = self.table.row_key_of(self.unique, &self.key, entry)?;
             let mut is_granted = false;
             let has_key = transaction.keep_locks_if(ProbedLocks::Rows, &mut || {
                 is_granted = transaction.lock_referenced(rows, row_key, wait)?;
-                Ok(is_granted && self.table.has_key(&**transaction, self.unique, &self.key, row_key)?)
+                Ok(is_granted
+                    && (confirmed.map_or(Ok(false), is_latest)?
+                        || self.table.has_key(&**transaction, self.unique, &self.key, row_key)?))
             })?;
             if has_key {
                 return Ok(true);
@@ -115,7 +122,6 @@ impl Place<'_> {
             }
             transaction.interrupt().check()?;
         }
-        Ok(false)
     }
 
     /// Waits for the lock of the row that has the key now, wherever its primary key moves, and returns whether it still has the key. As
