@@ -11,6 +11,9 @@ use crate::range::Ranges;
 use crate::{BitString, DataType, Inet, Record, SqlString};
 
 /// A value. Its [`DataType`] is known from the plan; the variant is only the representation.
+// With a tag of one byte, small payloads would lie in the tag's word. A move would then copy that word in odd pieces, and the
+// processor stalls when it loads bytes that several recent stores have written.
+#[repr(u64)]
 #[derive(Clone, Debug, Default)]
 pub enum Datum {
     /// SQL NULL, of any type.
@@ -68,6 +71,8 @@ pub enum Datum {
     /// a text with its sort key; never stored, and never a result
     Collated(Arc<crate::collation::Collated>),
 }
+
+const _: () = assert!(size_of::<Option<Datum>>() <= 40, "the wide tag must not enlarge a datum");
 
 /// interval: months, days and microseconds apart, as Postgres keeps them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
