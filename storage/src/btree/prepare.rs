@@ -174,11 +174,13 @@ impl Growth {
 }
 
 /// Whether a value is kept in the leaf.
+#[inline]
 pub(crate) fn is_inline(key: &[u8], value: &[u8]) -> bool {
     value.len() <= MAX_INLINE_VALUE_BYTES && key.len() + value.len() <= MAX_INLINE_ENTRY_BYTES
 }
 
 /// Checks the size limits of a key and its value.
+#[inline]
 pub fn check_limits(key: &[u8], value: Option<&[u8]>) -> Result<(), TreeError> {
     if key.len() > MAX_KEY_BYTES {
         return Err(TreeError::KeyTooLong { bytes: key.len(), limit_bytes: MAX_KEY_BYTES });

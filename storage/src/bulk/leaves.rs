@@ -3,7 +3,7 @@
 use super::{BulkSink, Level};
 use crate::btree::{TreeError, separator_len};
 use crate::ids::{PageNo, TreeId};
-use crate::page::BODY_BYTES;
+use crate::page::{BODY_BYTES, Offered};
 use crate::record::RedoOp;
 
 /// A new leaf that is not yet linked into its tree.
@@ -32,7 +32,6 @@ pub struct LeafBuilder {
     tree: TreeId,
     limit_bytes: usize,
     level: Level,
-    last_key: Vec<u8>,
     leaves: Vec<NewLeaf>,
 }
 
@@ -43,7 +42,6 @@ impl LeafBuilder {
             tree,
             limit_bytes: limit_bytes.clamp(BODY_BYTES / 4, BODY_BYTES),
             level: Level::new(0),
-            last_key: Vec::new(),
             leaves: Vec::new(),
         }
     }
@@ -56,16 +54,15 @@ impl LeafBuilder {
         stored: &[u8],
         out_of_line: bool,
     ) -> Result<(), S::Error> {
-        if !self.level.is_empty() && key <= self.last_key.as_slice() {
-            return Err(TreeError::Inconsistent("rows of new leaves are out of order").into());
+        match self.level.builder.offer(key, stored, out_of_line, self.limit_bytes) {
+            Offered::Added => {}
+            Offered::OutOfOrder => return Err(TreeError::Inconsistent("rows of new leaves are out of order").into()),
+            Offered::Full => {
+                let separator = key[..separator_len(self.level.builder.last_key(), key)].to_vec();
+                self.close(sink, separator)?;
+                self.level.builder.push(key, stored, out_of_line);
+            }
         }
-        if !self.level.fits(key, stored.len(), self.limit_bytes) {
-            let separator = key[..separator_len(&self.last_key, key)].to_vec();
-            self.close(sink, separator)?;
-        }
-        self.level.builder.push(key, stored, out_of_line);
-        self.last_key.clear();
-        self.last_key.extend_from_slice(key);
         Ok(())
     }
 

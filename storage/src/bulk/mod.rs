@@ -14,7 +14,9 @@ pub use rebuild::LeafRebuilder;
 
 use crate::btree::{TreeError, check_limits, separator_len, write_overflow_to};
 use crate::ids::{PageNo, TreeId};
-use crate::page::{BODY_BYTES, FLAG_OVERFLOW, MAX_INLINE_ENTRY_BYTES, MAX_INLINE_VALUE_BYTES, Page, PageBuilder};
+use crate::page::{
+    BODY_BYTES, FLAG_OVERFLOW, MAX_INLINE_ENTRY_BYTES, MAX_INLINE_VALUE_BYTES, Offered, Page, PageBuilder,
+};
 use crate::record::RedoOp;
 use crate::record::redo::redo;
 
@@ -43,7 +45,6 @@ pub struct BulkBuilder {
     limit_bytes: usize,
     /// The tree's levels, from the leaves up. The last level has a single page, which becomes the root.
     levels: Vec<Level>,
-    last_key: Vec<u8>,
     rows: u64,
     flags: u8,
 }
@@ -75,14 +76,7 @@ impl BulkBuilder {
     /// A builder for `tree`, whose pages are to be filled to `fill_percent` (50 to 100).
     pub fn new(tree: TreeId, fill_percent: u8) -> Self {
         let percent = usize::from(fill_percent.clamp(50, 100));
-        Self {
-            tree,
-            limit_bytes: BODY_BYTES * percent / 100,
-            levels: vec![Level::new(0)],
-            last_key: Vec::new(),
-            rows: 0,
-            flags: 0,
-        }
+        Self { tree, limit_bytes: BODY_BYTES * percent / 100, levels: vec![Level::new(0)], rows: 0, flags: 0 }
     }
 
     /// Rows so far.
@@ -92,29 +86,32 @@ impl BulkBuilder {
 
     /// The greatest key so far; empty before the first.
     pub fn last_key(&self) -> &[u8] {
-        &self.last_key
+        self.levels[0].builder.last_key()
     }
 
     /// Adds a row. Keys ascend strictly.
     pub fn push<S: BulkSink>(&mut self, sink: &mut S, key: &[u8], value: &[u8]) -> Result<Pushed, S::Error> {
         check_limits(key, Some(value))?;
-        if self.rows > 0 && key <= self.last_key.as_slice() {
-            return Ok(Pushed::OutOfOrder);
-        }
         let mut stored = [0; 16];
         let inline = value.len() <= MAX_INLINE_VALUE_BYTES && key.len() + value.len() <= MAX_INLINE_ENTRY_BYTES;
         if !inline {
+            // A row that is refused must leave no overflow pages behind.
+            if self.rows > 0 && key <= self.last_key() {
+                return Ok(Pushed::OutOfOrder);
+            }
             self.flags |= FLAG_OVERFLOW;
             stored = write_overflow_to(sink, self.tree, value)?.encode();
         }
         let stored = if inline { value } else { &stored };
-        if !self.levels[0].fits(key, stored.len(), self.limit_bytes) {
-            let separator = key[..separator_len(&self.last_key, key)].to_vec();
-            self.close(sink, 0, separator)?;
+        match self.levels[0].builder.offer(key, stored, !inline, self.limit_bytes) {
+            Offered::Added => {}
+            Offered::OutOfOrder => return Ok(Pushed::OutOfOrder),
+            Offered::Full => {
+                let separator = key[..separator_len(self.last_key(), key)].to_vec();
+                self.close(sink, 0, separator)?;
+                self.levels[0].builder.push(key, stored, !inline);
+            }
         }
-        self.levels[0].builder.push(key, stored, !inline);
-        self.last_key.clear();
-        self.last_key.extend_from_slice(key);
         self.rows += 1;
         Ok(Pushed::Added)
     }
@@ -144,11 +141,15 @@ impl BulkBuilder {
             self.levels.push(Level::new(level as u8 + 1));
         }
         let child = number.0.to_le_bytes();
-        if !self.levels[level + 1].fits(&own, child.len(), self.limit_bytes) {
-            // The child opens its parent's next page, so its separator moves one level up.
-            self.close(sink, level + 1, own.clone())?;
+        match self.levels[level + 1].builder.offer(&own, &child, false, self.limit_bytes) {
+            Offered::Added => {}
+            Offered::OutOfOrder => return Err(TreeError::Inconsistent("separators are out of order").into()),
+            Offered::Full => {
+                // The child opens its parent's next page, so its separator moves one level up.
+                self.close(sink, level + 1, own.clone())?;
+                self.levels[level + 1].builder.push(&own, &child, false);
+            }
         }
-        self.levels[level + 1].builder.push(&own, &child, false);
         Ok(())
     }
 }
@@ -160,12 +161,6 @@ impl Level {
 
     fn is_empty(&self) -> bool {
         self.builder.entry_count() == 0
-    }
-
-    /// Returns whether one more entry fits the page. Three entries always fit, so that even a tree of the longest keys
-    /// fans out.
-    fn fits(&self, key: &[u8], value_len: usize, limit_bytes: usize) -> bool {
-        self.builder.entry_count() < 3 || self.builder.fits(key, value_len, limit_bytes)
     }
 
     /// Builds a page from the current entries. Its structure is checked when its image is applied.

@@ -27,6 +27,19 @@ struct Pending {
     out_of_line: bool,
 }
 
+/// The result of [`PageBuilder::offer`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Offered {
+    Added,
+    /// The entry was not added, because it belongs on the next page.
+    Full,
+    /// The entry was not added, because its key is not above the last key.
+    OutOfOrder,
+}
+
+/// The number of entries that a page takes whatever its limit is, so that even a tree of the longest keys fans out.
+const MIN_ENTRIES: usize = 3;
+
 impl PageBuilder {
     /// Creates a builder that finds the page's prefix by itself.
     pub(crate) fn new(level: u8) -> Self {
@@ -62,12 +75,34 @@ impl PageBuilder {
         })
     }
 
+    /// Returns the greatest key, which is empty if there is none.
+    #[inline]
+    pub(crate) fn last_key(&self) -> &[u8] {
+        self.entries.last().map_or(&[], |last| self.key(last))
+    }
+
+    /// Adds an entry if its key is above all others and the page's body then has at most `limit_bytes`. One comparison with the last
+    /// key gives both the order and the size.
+    pub(crate) fn offer(&mut self, key: &[u8], value: &[u8], out_of_line: bool, limit_bytes: usize) -> Offered {
+        let shape = self.shape(key, value.len());
+        let count = self.entries.len();
+        if count > self.first_key_slot() && key.get(shape.shared_len) <= self.last_key().get(shape.shared_len) {
+            return Offered::OutOfOrder;
+        }
+        if count >= MIN_ENTRIES && !self.fits(shape, limit_bytes) {
+            return Offered::Full;
+        }
+        self.push_shaped(shape, key, value, out_of_line);
+        Offered::Added
+    }
+
     /// Returns whether the page's body would have at most `limit_bytes` with one more entry.
-    pub(crate) fn fits(&self, key: &[u8], value_len: usize, limit_bytes: usize) -> bool {
-        let shape = self.shape(key, value_len);
+    #[inline]
+    fn fits(&self, shape: EntryShape, limit_bytes: usize) -> bool {
         let prefix_len = self.prefix_len_with(shape);
         let is_same_prefix = prefix_len == self.prefix.len();
-        if is_same_prefix && self.used_bytes() + self.bytes_without_stem(shape) <= limit_bytes {
+        let fits_after = |used_bytes| used_bytes + self.bytes_without_stem(shape) <= limit_bytes;
+        if is_same_prefix && (fits_after(self.plan.most_bytes()) || fits_after(self.used_bytes())) {
             return true;
         }
         // The page is nearly full, or the key changes its prefix.
@@ -78,7 +113,11 @@ impl PageBuilder {
 
     /// Adds an entry whose key is above all others. The first key of an internal page is ignored.
     pub(crate) fn push(&mut self, key: &[u8], value: &[u8], out_of_line: bool) {
-        let shape = self.shape(key, value.len());
+        self.push_shaped(self.shape(key, value.len()), key, value, out_of_line);
+    }
+
+    #[inline(always)]
+    fn push_shaped(&mut self, shape: EntryShape, key: &[u8], value: &[u8], out_of_line: bool) {
         let prefix_len = self.prefix_len_with(shape);
         if prefix_len != self.prefix.len() {
             key[..prefix_len].clone_into(&mut self.prefix);
@@ -131,9 +170,10 @@ impl PageBuilder {
     }
 
     /// Returns the shape that an entry would have as the next one.
+    #[inline(always)]
     fn shape(&self, key: &[u8], value_len: usize) -> EntryShape {
         let key_len = if self.entries.len() < self.first_key_slot() { 0 } else { key.len() };
-        let shared_len = self.entries.last().map_or(0, |last| common_prefix_len(self.key(last), key));
+        let shared_len = common_prefix_len(self.last_key(), key);
         EntryShape { key_len, shared_len, value_len }
     }
 

@@ -45,7 +45,7 @@ mod tests;
 
 use std::fmt;
 
-pub(crate) use builder::PageBuilder;
+pub(crate) use builder::{Offered, PageBuilder};
 use bytes::Bytes;
 pub use compare::{common_prefix_len, compare_keys};
 pub use edit::EntryBytes;

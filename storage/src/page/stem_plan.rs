@@ -84,14 +84,24 @@ impl StemPlan {
     }
 
     /// Adds an entry after the others.
+    #[inline]
     pub(super) fn push(&mut self, entry: EntryShape) {
-        self.finish_groups(entry.shared_len.max(self.prefix_len));
+        let shared_len = entry.shared_len.max(self.prefix_len);
+        // Otherwise the key joins the innermost group, as most consecutive numbers do.
+        if shared_len != self.shared_len_at(self.open.len()) {
+            self.finish_groups(shared_len);
+        }
         for group in &mut self.open {
             group.add(entry.key_len, self.prefix_len);
         }
         self.key_lens.push(entry.key_len);
         let suffix_len = entry.key_len.saturating_sub(self.prefix_len);
         self.bytes += stored_bytes(suffix_len, entry.value_len);
+    }
+
+    /// Returns an upper bound on [`StemPlan::used_bytes`] that needs no calculation.
+    pub(super) fn most_bytes(&self) -> usize {
+        self.bytes
     }
 
     /// Returns the size of the page's body with the best stems.
