@@ -23,6 +23,7 @@
 //! Errors of an implementation of [`PageReader`] pass through; those of trees themselves are [`TreeError`].
 
 mod access;
+mod append;
 mod check;
 mod cursor;
 mod leaf_edit;

@@ -45,6 +45,8 @@ pub struct Prepared {
     pub(super) tree: TreeId,
     /// Every leaf to be touched, with the number of its first write.
     pub(super) leaves: SmallVec<[(usize, Located); 1]>,
+    /// The number of writes.
+    pub(super) writes: usize,
     new_pages: usize,
 }
 
@@ -91,12 +93,13 @@ pub fn prepare_located<'w, W: PageWriter>(
 ) -> Result<Prepared, W::Error> {
     // Every batch may take page numbers.
     writer.latest(crate::page::meta::META_PAGE)?;
-    let mut prepared = Prepared { tree, leaves: SmallVec::new(), new_pages: 0 };
+    let mut prepared = Prepared { tree, leaves: SmallVec::new(), writes: 0, new_pages: 0 };
     let mut growth = Growth::default();
     let mut height = 0;
     let has_overflow = writer.latest(tree.0)?.flags() & FLAG_OVERFLOW != 0;
     for (number, (key, value, known)) in writes.into_iter().enumerate() {
         check_limits(key, value)?;
+        prepared.writes += 1;
         let current = prepared.leaves.last().map(|(_, located)| located);
         // A root has no page above it that would show its split.
         let known = known.filter(|known| !known.path.is_empty());

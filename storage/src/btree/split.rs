@@ -68,6 +68,11 @@ pub(super) fn insert_entry<W: PageWriter>(
     Ok(true)
 }
 
+/// Returns whether [`insert_entry`] would split the page.
+pub(super) fn must_split(page: &Page, slot: usize, new: &NewEntry<'_>) -> bool {
+    page.fit(new.key, new.value.len()) == Fit::No && roomier_prefix(page, slot, new).is_none()
+}
+
 /// Returns whether a page that is not full should be rebuilt because the head of its new key equals an adjacent head. A
 /// root may never fill, and yet every search reads it. The cost is bounded by examining a leaf only when its entries have doubled.
 fn has_ties_to_resolve(page: &Page, slot: usize) -> bool {
@@ -117,7 +122,7 @@ fn push_down<W: PageWriter>(writer: &mut W, tree: TreeId, path: &mut Path) -> Re
 
 /// Inserts the new page `child` into its parent, directly after the slot that `path` followed. The child's keys begin
 /// at `separator`.
-fn insert_child<W: PageWriter>(
+pub(super) fn insert_child<W: PageWriter>(
     writer: &mut W,
     tree: TreeId,
     path: &mut Path,
@@ -189,7 +194,7 @@ fn split_left_edge<W: PageWriter>(
 
 /// Gives a page the longest prefix that its keys share, where that makes searches cheaper and fits. The
 /// record is three bytes.
-fn lengthen_prefix<W: PageWriter>(writer: &mut W, number: PageNo) -> Result<(), W::Error> {
+pub(super) fn lengthen_prefix<W: PageWriter>(writer: &mut W, number: PageNo) -> Result<(), W::Error> {
     let page = writer.latest(number)?;
     let shared = page.shared_prefix_len(0..page.slot_count());
     if shared > page.prefix().len() && page.size_with_prefix(shared) <= BODY_BYTES {

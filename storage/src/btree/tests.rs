@@ -676,3 +676,30 @@ fn the_number_of_rows_is_guessed_within_a_factor_of_two() {
         }
     }
 }
+
+#[test]
+fn long_runs_of_new_rows_are_logged_as_whole_leaves() {
+    let mut pages = MemoryPages::new();
+    let tree = pages.create_tree().expect("room");
+    let mut model = Model::new();
+    let run = |numbers: std::ops::Range<u64>| numbers.map(|number| (number.to_be_bytes().to_vec(), Some(vec![7; 200])));
+    let mut apply = |writes: Writes| {
+        write(&mut pages, tree, &writes);
+        apply_to_model(&mut model, &writes);
+        check(&pages, tree, &model);
+        crate::testing::decode_log(&pages.log).last().expect("a batch").records().count()
+    };
+    let records = apply(run(10_000..13_000).collect());
+    assert!(records < 500, "{records} records for 3,000 rows");
+    // This run ends at an old leaf, and goes on to change the rows there.
+    let records = apply(run(7000..10_050).collect());
+    assert!(records < 600, "{records} records for 3,050 rows");
+    // Deletions and long values interrupt this run.
+    let mut writes: Writes = run(12_990..15_000).collect();
+    writes.values_mut().step_by(170).for_each(|value| *value = None);
+    writes.values_mut().step_by(230).for_each(|value| *value = Some(vec![1; 9000]));
+    apply(writes);
+    // Long separators make the inner pages split.
+    let long_key = |number: u16| [&(1000 + number / 4).to_be_bytes()[..], &[9; 1500], &number.to_be_bytes()].concat();
+    apply((0..400).map(|number| (long_key(number), Some(vec![2; 1000]))).collect());
+}

@@ -1,6 +1,7 @@
 //! Changing trees: rows put and deleted in key order.
 
 use super::PageWriter;
+use super::append::{Appender, MIN_APPENDED_WRITES};
 use super::leaf_edit::Deletions;
 use super::merge::settle_leaf;
 use super::overflow::{free_overflow, write_overflow};
@@ -43,8 +44,17 @@ fn apply<'w, W: PageWriter>(
     let mut run =
         Run { writer, tree: prepared.tree, at: None, deleted: false, deletions: Deletions::default(), intact };
     let mut leaves = prepared.leaves.iter().peekable();
+    let mut appender: Option<Appender> = None;
     for (number, (key, value)) in writes.into_iter().enumerate() {
-        if let Some((_, located)) = leaves.next_if(|&&(first, _)| first == number) {
+        let next_leaf = leaves.next_if(|&&(first, _)| first == number);
+        if let Some(open) = &mut appender {
+            if let Some(value) = value.filter(|value| open.accepts(key, value)) {
+                open.push(run.writer, key, value)?;
+                continue;
+            }
+            appender.take().expect("it is open").finish(run.writer)?;
+        }
+        if let Some((_, located)) = next_leaf {
             run.leave_leaf()?;
             // What was located holds as long as the tree's shape does.
             if run.intact {
@@ -52,10 +62,15 @@ fn apply<'w, W: PageWriter>(
             }
         }
         run.find(key)?;
+        let end = leaves.peek().map_or(prepared.writes, |(first, _)| *first);
         match value {
+            Some(value) if number + MIN_APPENDED_WRITES <= end => appender = run.put_or_append(key, value)?,
             Some(value) => run.put(key, value)?,
             None => run.delete(key)?,
         }
+    }
+    if let Some(open) = appender {
+        open.finish(run.writer)?;
     }
     run.leave_leaf()
 }
@@ -125,6 +140,25 @@ impl<W: PageWriter> Run<'_, W> {
         self.put_stored(key, &reference, true)
     }
 
+    /// Writes a row that many others follow. If the row begins a new leaf, returns the appender that holds it.
+    fn put_or_append(&mut self, key: &[u8], value: &[u8]) -> Result<Option<Appender>, W::Error> {
+        self.apply_deletions()?;
+        let located = self.at.as_ref().expect("a leaf was found");
+        let appender = Appender::begin(self.writer, self.tree, located, key, value)?;
+        match appender {
+            Some(_) => self.note_split(),
+            None => self.put(key, value)?,
+        }
+        Ok(appender)
+    }
+
+    /// Forgets the current leaf after its split. Even if it has lost rows by deletion, it is full enough.
+    fn note_split(&mut self) {
+        self.at = None;
+        self.deleted = false;
+        self.intact = false;
+    }
+
     fn write_large(&mut self, value: &[u8]) -> Result<OverflowRef, W::Error> {
         let flags = self.writer.latest(self.tree.0)?.flags();
         if flags & FLAG_OVERFLOW == 0 {
@@ -169,10 +203,7 @@ impl<W: PageWriter> Run<'_, W> {
         let located = self.at.as_mut().expect("a leaf was found");
         let new = NewEntry { key, value, out_of_line };
         if !insert_entry(self.writer, self.tree, &mut located.path, number, slot, new)? {
-            // A page that lost rows by deletion was split: both halves are full enough.
-            self.at = None;
-            self.deleted = false;
-            self.intact = false;
+            self.note_split();
         }
         Ok(())
     }
