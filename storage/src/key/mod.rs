@@ -146,10 +146,26 @@ floats! {
     put_f64, take_f64, f64, u64;
 }
 
+/// Returns whether any byte is zero. It tests eight bytes at a time.
+#[inline]
+pub fn has_zero(bytes: &[u8]) -> bool {
+    const ONES: u64 = u64::from_ne_bytes([1; 8]);
+    let in_word = |word: &[u8; 8]| {
+        let word = u64::from_ne_bytes(*word);
+        word.wrapping_sub(ONES) & !word & ONES << 7 != 0
+    };
+    match bytes.last_chunk() {
+        Some(last) => bytes.as_chunks().0.iter().any(in_word) || in_word(last),
+        None => bytes.contains(&0),
+    }
+}
+
 /// Appends bytes of any length, escaped and terminated.
 pub fn put_bytes(buffer: &mut Vec<u8>, mut value: &[u8]) {
     buffer.reserve(value.len() + 2);
-    while let Some(zero) = value.iter().position(|byte| *byte == 0) {
+    while has_zero(value)
+        && let Some(zero) = value.iter().position(|byte| *byte == 0)
+    {
         buffer.extend_from_slice(&value[..zero]);
         buffer.extend_from_slice(&[0x00, 0xFF]);
         value = &value[zero + 1..];

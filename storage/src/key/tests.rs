@@ -228,3 +228,15 @@ fn malformed_keys_are_refused() {
         check(key, |reader| reader.take_decimal(&mut Vec::new()).map(|_| ()));
     }
 }
+
+#[test]
+fn a_zero_is_found_at_every_position() {
+    for other in [1, 0x7F, 0x80, 0x81, 0xFF] {
+        for length in 0..26 {
+            for zero in 0..=length {
+                let bytes: Vec<u8> = (0..length).map(|at| if at == zero { 0 } else { other }).collect();
+                assert_eq!(super::has_zero(&bytes), zero < length, "{bytes:?}");
+            }
+        }
+    }
+}

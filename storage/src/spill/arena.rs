@@ -12,6 +12,13 @@ const MAX_CHUNK_BYTES: usize = 256 << 10;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Address(u64);
 
+impl Address {
+    /// Returns a number that has the order of the addresses.
+    pub(super) fn rank(self) -> u64 {
+        self.0
+    }
+}
+
 /// An append-only store of entries, each of which is contiguous.
 #[derive(Debug, Default)]
 pub(super) struct Arena {

@@ -4,20 +4,21 @@ use std::sync::Arc;
 
 use super::arena::{Address, Arena};
 use super::{BlockFile, Merge, Run, RunWriter, SpillError, SpillSpace};
+use crate::page::prefetch::prefetch;
+use crate::page::{common_prefix_len, compare_keys};
 
 /// Runs read at once, a block of each in memory; beyond it they are first merged into longer ones.
 const MERGE_RUNS: usize = 64;
 
 const HEAD_BYTES: usize = size_of::<u64>();
-/// The common prefix length from which the sort compares whole keys. It also does so in groups of fewer than
+/// The number of sorts by heads after which the remaining ties are sorted by their whole keys. So are groups of fewer than
 /// [`LEAST_GROUP`] entries.
-const MAX_HEAD_DEPTH_BYTES: usize = 64;
+const MAX_ROUNDS: usize = 8;
 const LEAST_GROUP: usize = 8;
-/// The number of sorted entries that are prefetched together, so that their cache misses overlap.
-const TOUCHED_TOGETHER: usize = 32;
+/// The distance, in entries, at which prefetches run ahead of reads.
+const PREFETCHED_ENTRIES: usize = 12;
 /// The length up to which an entry is prefetched. The processor reads ahead by itself in longer entries.
-const TOUCHED_BYTES: usize = 512;
-const CACHE_LINE_BYTES: usize = 64;
+const PREFETCHED_BYTES: usize = 512;
 
 /// An entry in the sorter's memory.
 #[derive(Clone, Copy, Debug)]
@@ -87,7 +88,7 @@ impl Sorter {
     }
 
     fn sort(&mut self) {
-        sort_from(0, &mut self.places, &self.bytes);
+        sort_from(0, MAX_ROUNDS, &mut self.places, &self.bytes);
     }
 
     fn writer(&mut self) -> Result<RunWriter, SpillError> {
@@ -106,7 +107,7 @@ impl Sorter {
         self.sort();
         let mut run = self.writer()?;
         for (number, place) in self.places.iter().enumerate() {
-            touch_ahead(&self.bytes, &self.places, number);
+            prefetch_ahead(&self.bytes, &self.places, number);
             run.push(key(&self.bytes, place), Some(value(&self.bytes, place)))?;
         }
         self.runs.push(Arc::new(run.finish()?));
@@ -163,35 +164,61 @@ impl Sorter {
 /// Sorts entries whose keys share their first `depth` bytes. It sorts by the abbreviated keys (heads) at that depth,
 /// and then sorts each group of ties by the following bytes. Comparisons thus read only `places`, whereas reading a key
 /// would miss the CPU cache.
-fn sort_from(depth: usize, places: &mut [Place], bytes: &Arena) {
-    // What came first lies first.
-    places.sort_unstable_by_key(|place| (place.head, place.start));
+fn sort_from(depth: usize, rounds: usize, places: &mut [Place], bytes: &Arena) {
+    // What came first lies first. One wide number is compared without a branch.
+    places.sort_unstable_by_key(|place| u128::from(place.head) << u64::BITS | u128::from(place.start.rank()));
     let depth = depth + HEAD_BYTES;
     for group in places.chunk_by_mut(|a, b| a.head == b.head).filter(|group| group.len() > 1) {
-        let has_more = group.iter().any(|place| place.key_len as usize > depth);
-        if group.len() < LEAST_GROUP || depth >= MAX_HEAD_DEPTH_BYTES || !has_more {
-            group.sort_unstable_by(|a, b| key(bytes, a).cmp(key(bytes, b)).then(a.start.cmp(&b.start)));
+        if group.iter().all(|place| place.key_len as usize <= depth) {
+            // The heads have covered these keys, so they can differ only in the number of zeros at their ends.
+            group.sort_unstable_by_key(|place| (place.key_len, place.start));
             continue;
         }
-        for place in group.iter_mut() {
-            place.head = head(key(bytes, place).get(depth..).unwrap_or_default());
+        group.iter().take(PREFETCHED_ENTRIES).for_each(|place| prefetch_entry(bytes, place));
+        if group.len() < LEAST_GROUP || rounds == 1 {
+            group.sort_unstable_by(|a, b| compare_keys(key(bytes, a), key(bytes, b)).then(a.start.cmp(&b.start)));
+            continue;
         }
-        sort_from(depth, group, bytes);
+        let depth = depth + shared_len(depth, group, bytes);
+        for number in 0..group.len() {
+            prefetch_ahead(bytes, group, number);
+            group[number].head = head(key(bytes, &group[number]).get(depth..).unwrap_or_default());
+        }
+        sort_from(depth, rounds - 1, group, bytes);
     }
 }
 
-/// Loads the next entries into the processor's cache, once for each group. Sorted entries lie all over `bytes`, and loads that do not
-/// depend on each other wait for memory at the same time.
-#[inline]
-fn touch_ahead(bytes: &Arena, places: &[Place], next: usize) {
-    if next.is_multiple_of(TOUCHED_TOGETHER) {
-        let mut all = 0;
-        for place in places[next..].iter().take(TOUCHED_TOGETHER) {
-            let length = place.key_len as usize + place.value_len as usize;
-            let entry = bytes.get(place.start, length.min(TOUCHED_BYTES));
-            all = entry.iter().step_by(CACHE_LINE_BYTES).chain(entry.last()).fold(all, |all, byte| all ^ byte);
+/// Returns the number of bytes after `depth` that all keys of a group have in common. The entries of one indexed value thus take one
+/// round, however long that value is.
+fn shared_len(depth: usize, group: &[Place], bytes: &Arena) -> usize {
+    let rest = |place| key(bytes, place).get(depth..).unwrap_or_default();
+    let mut shared = rest(&group[0]);
+    for (number, place) in group.iter().enumerate() {
+        prefetch_ahead(bytes, group, number);
+        shared = &shared[..common_prefix_len(shared, rest(place))];
+        if shared.is_empty() {
+            break;
         }
-        std::hint::black_box(all);
+    }
+    shared.len()
+}
+
+/// Prefetches an entry that is read some steps after the entry `next`. Sorted entries lie all over `bytes`, and their cache misses
+/// thus overlap with the work on earlier entries.
+#[inline]
+fn prefetch_ahead(bytes: &Arena, places: &[Place], next: usize) {
+    if let Some(place) = places.get(next + PREFETCHED_ENTRIES) {
+        prefetch_entry(bytes, place);
+    }
+}
+
+#[inline]
+fn prefetch_entry(bytes: &Arena, place: &Place) {
+    let entry = bytes.get(place.start, (place.key_len as usize + place.value_len as usize).min(PREFETCHED_BYTES));
+    prefetch(entry);
+    // An entry is not aligned, so its end may lie in a further cache line.
+    if let Some(last) = entry.last() {
+        prefetch(last);
     }
 }
 
@@ -205,10 +232,12 @@ fn head(key: &[u8]) -> u64 {
     u64::from_be_bytes(head)
 }
 
+#[inline]
 fn key<'a>(bytes: &'a Arena, place: &Place) -> &'a [u8] {
     bytes.get(place.start, place.key_len as usize)
 }
 
+#[inline]
 fn value<'a>(bytes: &'a Arena, place: &Place) -> &'a [u8] {
     let key_len = place.key_len as usize;
     &bytes.get(place.start, key_len + place.value_len as usize)[key_len..]
@@ -228,11 +257,12 @@ impl Sorted {
     /// The next key and value.
     // Not an iterator: what it answers is borrowed.
     #[allow(clippy::should_implement_trait)]
+    #[inline]
     pub fn next(&mut self) -> Result<Option<(&[u8], &[u8])>, SpillError> {
         match &mut self.0 {
             Inner::Memory { bytes, places, next } => {
                 let Some(place) = places.get(*next) else { return Ok(None) };
-                touch_ahead(bytes, places, *next);
+                prefetch_ahead(bytes, places, *next);
                 *next += 1;
                 Ok(Some((key(bytes, place), value(bytes, place))))
             }

@@ -89,6 +89,7 @@ impl EntrySorter {
 
 impl SortedEntries {
     /// The next key and value.
+    #[inline]
     pub fn next_entry(&mut self) -> Result<Option<(&[u8], &[u8])>> {
         self.sorted.next().map_err(SqlError::of_spill)
     }
