@@ -5,7 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::OpenStatement;
 use alluvium_planner::plan::{Expr, ResultRelation};
-use alluvium_types::{Datum, Row};
+use alluvium_types::{BaseType, DataType, Datum, Row};
 
 use super::binary::BinaryReader;
 use super::skipped::SkippedRows;
@@ -63,6 +63,15 @@ fn field_of_parameter(expr: Expr) -> Expr {
     }
 }
 
+/// Returns whether a cast does no more than to apply the modifier of a column's type, as the type's input function does too.
+fn only_applies_modifier(from: DataType, to: DataType, column: DataType) -> bool {
+    use BaseType::*;
+    let is_scalar = |of: DataType| of.base == column.base && !of.array && of.custom == 0 && !of.is_domain();
+    matches!(column.base, Numeric | Varchar | Bpchar | Timestamp | Timestamptz)
+        && [from, to, column].into_iter().all(is_scalar)
+        && to.modifier == column.modifier
+}
+
 /// A running COPY FROM. Its statement must have begun, and ends after [`CopyIn::finish`].
 pub struct CopyIn {
     source: Source,
@@ -115,6 +124,8 @@ struct Sink {
     parser: Arc<LineParser>,
     context: Context,
     values: Vec<Value>,
+    /// Whether the fields are exactly the table's columns in their order, so that they are the row already.
+    are_fields_the_row: bool,
     filter: Option<CompiledExpr>,
     /// A copy of the options in which the DEFAULT marker is the NULL string. It is present if the DEFAULT option is
     /// given.
@@ -160,9 +171,21 @@ impl CopyIn {
         let skipped = options.ignore_errors.map(SkippedRows::new);
         let values = target.values.iter().zip(codes).enumerate().map(|(column, (expr, code))| match expr {
             Expr::Column { index, .. } => Value::Field(*index),
+            Expr::Cast { expr, to, .. }
+                if matches!(options.format, CopyFormat::Text | CopyFormat::Csv)
+                    && let Expr::Column { index, data_type } = **expr
+                    && only_applies_modifier(data_type, *to, table.columns[target.columns[index]].data_type) =>
+            {
+                Value::Field(index)
+            }
             _ => Value::Computed(code, target.columns.iter().position(|read| *read == column)),
         });
         let values: Vec<Value> = values.collect();
+        let are_fields_the_row = values.len() == target.columns.len()
+            && values
+                .iter()
+                .enumerate()
+                .all(|(column, value)| matches!(value, Value::Field(field) if *field == column));
         let source = Source::new(&options);
         writer.begin_statement(&context)?;
         let sink = Sink {
@@ -177,6 +200,7 @@ impl CopyIn {
             parser: Arc::new(LineParser { columns: columns.collect(), options, eval: context.shared_eval() }),
             context,
             values,
+            are_fields_the_row,
             ended: false,
             line_number: 0,
             files: Vec::new(),
@@ -423,6 +447,10 @@ impl Sink {
     /// Makes a row of the fields and inserts it.
     fn insert(&mut self) -> Result<(), Rejection> {
         self.row.clear();
+        if self.are_fields_the_row {
+            std::mem::swap(&mut self.row, &mut self.fields);
+            return self.insert_row();
+        }
         for value in &self.values {
             let value = match value {
                 Value::Field(position) => std::mem::replace(&mut self.fields[*position], Datum::Null),

@@ -7,6 +7,7 @@ use alluvium_base::error::{Result, SqlError};
 use alluvium_base::{memory, supervision};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{BaseType, DataType, Datum, Row, text};
+use memchr::{memchr, memchr_iter};
 
 use super::input::{invalid_utf8, shown};
 use super::split::{Field, Lines, bad_format, extra_data, split_csv, split_text};
@@ -254,10 +255,17 @@ impl LineParser {
         row: &mut Row,
         was_quoted: &mut Vec<bool>,
     ) -> Result<(), BadRow> {
-        let mut fields: Vec<Field<'_>> = Vec::with_capacity(columns.len());
         let csv = self.options.format == CopyFormat::Csv;
         // Fields with quotes or escapes are copied, and then their values are made.
         let _reserved = memory::reserve(line.len())?;
+        // Most lines have the right number of fields, and neither quotes nor escapes.
+        if is_default.is_empty()
+            && memchr(if csv { self.options.quote } else { b'\\' }, line).is_none()
+            && memchr_iter(self.options.delimiter, line).count() + 1 == columns.len()
+        {
+            return self.parse_verbatim(line, columns, row);
+        }
+        let mut fields: Vec<Field<'_>> = Vec::with_capacity(columns.len());
         self.split(line, &mut fields, was_quoted)?;
         if fields.len() > columns.len() && !(columns.is_empty() && line.is_empty()) {
             return Err(extra_data().into());
@@ -268,18 +276,38 @@ impl LineParser {
                 return Err(bad_format(format!("missing data for column \"{}\"", column.name)).into());
             };
             let may_be_null = csv && if was_quoted[position] { column.force_null } else { !column.force_not_null };
-            row.push(match field.as_deref() {
-                None => Datum::Null,
-                Some(_) if is_default.get(position) == Some(&true) => Datum::Null,
-                Some(bytes) if may_be_null && bytes == self.options.null.as_bytes() => Datum::Null,
-                Some(bytes) => self.parse_field(column, bytes).map_err(|error| bad_field(error, column, bytes))?,
-            });
+            match field.as_deref() {
+                None => row.push(Datum::Null),
+                Some(_) if is_default.get(position) == Some(&true) => row.push(Datum::Null),
+                Some(bytes) => self.push_field(column, bytes, may_be_null, row)?,
+            }
         }
         Ok(())
     }
 
-    fn parse_field(&self, column: &FieldColumn, bytes: &[u8]) -> Result<Datum> {
-        text::parse(utf8(bytes)?, column.data_type, &self.eval)
+    /// Replaces `row` by the values of a line that has a field for each column, and in which only delimiters have a meaning.
+    fn parse_verbatim(&self, line: &[u8], columns: &[FieldColumn], row: &mut Row) -> Result<(), BadRow> {
+        row.clear();
+        let mut ends = memchr_iter(self.options.delimiter, line);
+        let mut start = 0;
+        for column in columns {
+            let end = ends.next().unwrap_or(line.len());
+            self.push_field(column, &line[start..end], !column.force_not_null, row)?;
+            start = end + 1;
+        }
+        Ok(())
+    }
+
+    /// Appends the value of a field. `may_be_null` says whether the NULL string stands for NULL in this field.
+    #[inline(always)]
+    fn push_field(&self, column: &FieldColumn, bytes: &[u8], may_be_null: bool, row: &mut Row) -> Result<(), BadRow> {
+        if may_be_null && bytes == self.options.null.as_bytes() {
+            row.push(Datum::Null);
+        } else if !text::push_plain(bytes, &column.data_type, &self.eval, row) {
+            let value = utf8(bytes).and_then(|field| text::parse(field, column.data_type, &self.eval));
+            row.push(value.map_err(|error| bad_field(error, column, bytes))?);
+        }
+        Ok(())
     }
 }
 

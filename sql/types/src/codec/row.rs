@@ -80,7 +80,7 @@ pub fn encode_value(value: &Datum, out: &mut Vec<u8>) {
             out.extend_from_slice(&us.to_le_bytes());
             out.extend_from_slice(&west.to_le_bytes());
         }
-        Datum::Inet(value) => out.extend(value.to_wire(false)),
+        Datum::Inet(value) => value.put_wire(false, out),
         Datum::Extension(value) => out.extend_from_slice(&value.bytes),
         Datum::Collated(collated) => encode_value(&collated.value, out),
         Datum::Money(cents) => out.extend_from_slice(&cents.to_le_bytes()),

@@ -77,6 +77,10 @@ impl Inet {
     /// Parses text such as `192.168.1.5/24`. Omitted trailing octets are zero. An abbreviated cidr without a prefix
     /// length gets the prefix of its address class, extended to cover all written octets.
     pub fn parse(text: &str, cidr: bool) -> Result<Self> {
+        // Most values are the four numbers of a host.
+        if let Ok(address) = text.parse::<Ipv4Addr>() {
+            return Ok(Inet { address: address.into(), bits: 32 });
+        }
         let name = if cidr { "cidr" } else { "inet" };
         let refuse = || invalid(name, text);
         let (address, prefix) = match text.split_once('/') {
@@ -156,13 +160,21 @@ impl Inet {
 
     /// Encodes the value in PostgreSQL's binary format: family, prefix length, cidr flag, address length and address.
     pub fn to_wire(self, cidr: bool) -> Vec<u8> {
-        let (family, address) = match self.address {
-            IpAddr::V4(address) => (2, address.octets().to_vec()),
-            IpAddr::V6(address) => (3, address.octets().to_vec()),
-        };
-        let mut bytes = vec![family, self.bits, u8::from(cidr), address.len() as u8];
-        bytes.extend(address);
+        let mut bytes = Vec::new();
+        self.put_wire(cidr, &mut bytes);
         bytes
+    }
+
+    /// Appends what [`Inet::to_wire`] returns.
+    pub(crate) fn put_wire(self, cidr: bool, out: &mut Vec<u8>) {
+        let mut put = |family, address: &[u8]| {
+            out.extend_from_slice(&[family, self.bits, u8::from(cidr), address.len() as u8]);
+            out.extend_from_slice(address);
+        };
+        match self.address {
+            IpAddr::V4(address) => put(2, &address.octets()),
+            IpAddr::V6(address) => put(3, &address.octets()),
+        }
     }
 
     /// Reads what [`Inet::to_wire`] writes.

@@ -9,6 +9,7 @@ pub mod keywords;
 mod names;
 mod numbers;
 mod output;
+mod plain;
 mod range;
 mod record;
 mod sink;
@@ -26,6 +27,7 @@ pub use floats::{format_float4, format_float8};
 pub use names::{format_type_oid, quote_identifier, split_qualified_name, type_by_name, type_of_oid};
 pub use numbers::{parse_float4, parse_float8, parse_integer};
 pub use output::{encode, format, to_string, verbatim};
+pub use plain::push_plain;
 pub use sink::{Scratch, TextSink};
 
 use super::data_type::custom;
@@ -174,6 +176,9 @@ pub fn parse_bool(text: &str) -> Result<bool> {
 /// Parses a UUID of 32 hexadecimal digits. A hyphen may follow any group of four digits, and braces may enclose the
 /// whole.
 fn parse_uuid(text: &str) -> Result<[u8; 16]> {
+    if let Some(uuid) = plain::uuid(text.as_bytes()) {
+        return Ok(uuid);
+    }
     let invalid = || invalid_input("uuid", text);
     let bare = match text.strip_prefix('{') {
         Some(rest) => rest.strip_suffix('}').ok_or_else(invalid)?,
