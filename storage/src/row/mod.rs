@@ -126,6 +126,7 @@ impl RowEncoder {
     }
 
     /// Forgets what was pushed.
+    #[inline]
     pub fn begin(&mut self) {
         self.nulls.clear();
         self.has_nulls = false;
@@ -136,6 +137,7 @@ impl RowEncoder {
         self.variable.clear();
     }
 
+    #[inline]
     fn next_column(&mut self) -> usize {
         let column = self.columns;
         if column.is_multiple_of(8) {
@@ -175,6 +177,7 @@ impl RowEncoder {
     }
 
     /// Bytes of the value pushed last; 0 when its column has a fixed width.
+    #[inline]
     pub fn last_variable_bytes(&self, layout: &RowLayout) -> usize {
         match layout.slots[self.columns - 1] {
             Slot::Fixed { .. } => 0,
@@ -194,6 +197,7 @@ impl RowEncoder {
         self.variable.split_off(start)
     }
 
+    #[inline]
     fn last_start(&self) -> usize {
         self.ends.len().checked_sub(2).map_or(0, |before| self.ends[before] as usize)
     }
@@ -228,8 +232,10 @@ impl RowEncoder {
             self.long.iter().for_each(|column| out[start + column / 8] |= 1 << (column % 8));
         }
         out.extend_from_slice(&self.fixed);
-        for end in &self.ends {
-            out.extend_from_slice(&end.to_le_bytes()[..1 << end_width]);
+        match end_width {
+            0 => out.extend(self.ends.iter().map(|end| *end as u8)),
+            1 => self.ends.iter().for_each(|end| out.extend_from_slice(&(*end as u16).to_le_bytes())),
+            _ => self.ends.iter().for_each(|end| out.extend_from_slice(&end.to_le_bytes())),
         }
         out.extend_from_slice(&self.variable);
     }

@@ -7,6 +7,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use alluvium_base::error::Result;
 use alluvium_base::store::ProbedLocks;
@@ -43,6 +44,8 @@ pub struct RowBatch {
     full_before: bool,
     /// Whether the batch is flushed together with other batches, rather than by itself when it is full.
     has_siblings: bool,
+    /// The counter of row ids, once one was needed.
+    row_ids: Option<Arc<AtomicU64>>,
     encoder: RowEncoder,
     /// The key and the version of the row that was added last.
     key: Vec<u8>,
@@ -81,6 +84,7 @@ impl RowBatch {
             indexes: access.indexes().iter().map(|_| Entries::default()).collect(),
             back_references: Vec::new(),
             full_before: false,
+            row_ids: None,
             encoder: RowEncoder::new(),
             key: Vec::new(),
             entry: Vec::new(),
@@ -96,7 +100,11 @@ impl RowBatch {
         self.key.clear();
         let exclusive = self.access.primary_key(row, &mut self.key)?;
         if !exclusive {
-            let id = context.row_ids.allocate(context.store, self.access.tree())?;
+            let counter = match &self.row_ids {
+                Some(counter) => counter,
+                None => self.row_ids.insert(context.row_ids.counter(context.store, self.access.tree())?),
+            };
+            let id = counter.fetch_add(1, Ordering::Relaxed);
             self.key.extend_from_slice(&id.to_be_bytes());
         }
         let start = self.bytes.len();
