@@ -30,11 +30,12 @@ fn node_plan(node: Node, types: impl Iterator<Item = DataType>) -> Arc<Plan> {
     Arc::new(Plan { node, columns: columns.collect(), rows: 0.0, startup_cost: 0.0, total_cost: 0.0 })
 }
 
-/// A scan of all columns of a table, followed by the row's key.
+/// A scan of all columns of a table, followed by the row's key if that is a row id.
 fn scan(table: &Arc<Table>, filter: Option<Expr>) -> Arc<Plan> {
     let alias = Arc::from(table.name.as_str());
-    let output = ScanOutput { columns: (0..table.columns.len()).collect(), with_key: true, unread: Vec::new(), alias };
-    let types = table.columns.iter().map(|column| column.data_type).chain([DataType::BYTEA]);
+    let with_key = table.primary_key.is_none();
+    let output = ScanOutput { columns: (0..table.columns.len()).collect(), with_key, unread: Vec::new(), alias };
+    let types = table.columns.iter().map(|column| column.data_type).chain(with_key.then_some(DataType::BYTEA));
     node_plan(Node::SeqScan { table: Arc::clone(table), output, filter }, types)
 }
 
@@ -176,7 +177,8 @@ impl DdlTransaction<'_> {
         Ok(row.into_iter().next().unwrap_or(Datum::Null))
     }
 
-    /// Calls `visit` with the key of every row and its columns, some of them computed anew from the row.
+    /// Calls `visit` with the row id of every row and its columns, some of them computed anew from the row. The row id is empty if
+    /// the table has a primary key.
     pub fn for_each_computed(
         &self,
         table: &Arc<Table>,
@@ -186,13 +188,12 @@ impl DdlTransaction<'_> {
         let input = scan(table, None);
         let column = |(index, column): (usize, &OutputColumn)| Expr::Column { index, data_type: column.data_type };
         let mut exprs: Vec<_> = input.columns.iter().enumerate().map(column).collect();
-        let key = exprs.len() - 1;
         // A column added by this statement stands after the key, which moves behind it.
-        let key_expr = exprs.remove(key);
+        let key_expr = exprs.split_off(table.columns.len());
         for (position, expr) in computed {
             if position < exprs.len() { exprs[position] = expr } else { exprs.push(expr) }
         }
-        exprs.push(key_expr);
+        exprs.extend(key_expr);
         let types: Vec<_> = exprs.iter().map(Expr::data_type).collect();
         let mut execution = self.execute(node_plan(
             Node::Project { input: Box::new(Arc::unwrap_or_clone(input)), exprs },
@@ -201,9 +202,9 @@ impl DdlTransaction<'_> {
         let access = TableAccess::new(table, self.context.eval);
         let mut row = Row::new();
         while execution.next(&mut row)? {
-            match row.pop() {
+            match row.pop_if(|_| table.primary_key.is_none()) {
                 Some(locator) => visit(&access.locate(&locator)?.key, &row, None)?,
-                None => return Err(SqlError::internal("a row without its key")),
+                None => visit(&[], &row, None)?,
             }
         }
         Ok(())

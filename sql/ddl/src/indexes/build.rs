@@ -12,9 +12,11 @@ use alluvium_executor::table::{
     ColumnDecoder, IndexAccess, LoadingOutOfLine, OutOfLineLoader, OutOfLineValues, RowCodec, RunContext, TableAccess,
     UniqueKey, VectorBuilder, WriteContext,
 };
+use alluvium_planner::plan::Expr;
 use alluvium_planner::stored::index_reads;
-use alluvium_storage::row::RowEncoder;
-use alluvium_types::{Datum, Row};
+use alluvium_storage::row::{ColumnWidth, RowEncoder};
+use alluvium_types::codec::column_width;
+use alluvium_types::{BaseType, DataType, Datum, Row};
 
 use crate::transaction::DdlTransaction;
 
@@ -28,6 +30,29 @@ pub enum RowOrder {
     Ascending,
     /// The new keys may come in any order.
     Unknown,
+}
+
+impl RowOrder {
+    /// Returns the order of a rewrite that keeps the columns of the primary key, and computes the columns at some positions anew.
+    pub fn after_computing(old: &Table, computed: &[(usize, Expr)]) -> Self {
+        let is_integer =
+            |of: DataType| !of.array && matches!(of.base, BaseType::Int2 | BaseType::Int4 | BaseType::Int8);
+        let keeps_order = |key: &usize| match computed.iter().find(|(at, _)| at == key) {
+            // The stored order of other types can depend on a collator's version, or on the abbreviation of a long key.
+            None => column_width(old.columns[*key].data_type) != ColumnWidth::Variable,
+            Some((_, Expr::Cast { expr, to, .. })) => {
+                is_integer(*to)
+                    && is_integer(old.columns[*key].data_type)
+                    && matches!(**expr, Expr::Column { index, .. } if index == *key)
+            }
+            Some(_) => false,
+        };
+        if old.primary_key.as_ref().is_some_and(|key| key.columns.iter().all(keeps_order)) {
+            Self::Ascending
+        } else {
+            Self::Unknown
+        }
+    }
 }
 
 impl DdlTransaction<'_> {
@@ -58,13 +83,15 @@ impl DdlTransaction<'_> {
         let codec = RowCodec::new(table);
         let mut cursor = statement.scan(table.tree, KeyRange::ALL, Direction::Forward)?;
         let mut row: Row = vec![Datum::Null; table.columns.len()];
+        let interrupt = statement.interrupt();
         while cursor.advance()? {
-            statement.interrupt().check()?;
-            let reader = codec.reader(cursor.value())?;
+            interrupt.check()?;
+            let stored = cursor.value();
+            let reader = codec.reader(stored)?;
             for decoder in decoders {
                 row[decoder.column] = decoder.read(&reader, &statement)?;
             }
-            visit(cursor.key(), &row, Some(cursor.value()))?;
+            visit(cursor.key(), &row, Some(stored))?;
         }
         Ok(())
     }
@@ -166,7 +193,7 @@ impl DdlTransaction<'_> {
     }
 
     /// Writes the rows of `old` into the trees of `new`, which must be empty and created by this transaction. `source`
-    /// supplies every row in the order of the old keys, with its old key and its new values. If the stored form can be
+    /// supplies every row in the order of the old keys, with its row id, if any, and its new values. If the stored form can be
     /// kept, `source` supplies that too, and only the key and index values are needed. Stops at the first duplicate
     /// key.
     pub fn rewrite(
@@ -259,9 +286,10 @@ impl DdlTransaction<'_> {
         duplicate: impl Fn(&[u8], &[u8]) -> Result<SqlError>,
     ) -> Result<()> {
         let mut done = 0;
+        let interrupt = self.context.transaction.interrupt();
         sorter.finish(|key, value| {
             self.report_row(&mut done);
-            self.context.transaction.interrupt().check()?;
+            interrupt.check()?;
             match loader.push(key, value)? {
                 BulkPush::Added => Ok(()),
                 BulkPush::OutOfOrder => Err(duplicate(key, value)?),

@@ -339,7 +339,8 @@ impl DdlTransaction<'_> {
         self.refuse_pending_duplicates(old)?;
         computed.iter().for_each(|(at, expr)| self.outcome.note_computed(old.oid, *at, expr));
         let new = Arc::new(Table { rewrites: old.rewrites + 1, ..self.with_new_trees(&new)? });
-        self.rewrite(old, &new, RowOrder::Unknown, |visit| self.for_each_computed(old, computed, visit))?;
+        let order = RowOrder::after_computing(old, &computed);
+        self.rewrite(old, &new, order, |visit| self.for_each_computed(old, computed, visit))?;
         new.indexes.iter().try_for_each(|index| self.validate_deferrable(&new, index))?;
         self.put_table(Table::clone(&new))?;
         self.next_step_at_newest()

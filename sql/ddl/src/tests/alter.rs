@@ -268,9 +268,15 @@ fn a_rewrite_sorts_only_rows_that_are_out_of_order() {
     let mut data = Data::new(&["create table t(a int, b int, c text)", "create index i on t(b)"]);
     // The rows exceed the memory of a sort, but the index entries do not.
     data.insert((0..600).map(|at| vec![Datum::Int4(at), Datum::Int4(-at), Datum::text("x".repeat(900))]).collect());
-    for (action, spills) in
-        [("add primary key (a)", false), ("drop constraint t_pkey", false), ("add primary key (b)", true)]
-    {
+    for (action, spills) in [
+        ("add primary key (a)", false),
+        ("alter a type bigint", false),
+        ("alter b type bigint", false),
+        ("alter a type int using -a", true),
+        ("alter a type bigint using -a", true),
+        ("drop constraint t_pkey", false),
+        ("add primary key (b)", true),
+    ] {
         data.check(&[(&format!("alter table t {action}"), "ALTER TABLE")]);
         assert_eq!(data.session.spill_space.take_written() != (0, 0), spills, "{action}");
         assert_eq!(data.rows().len(), 600);
