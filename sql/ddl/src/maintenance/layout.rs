@@ -36,15 +36,16 @@ pub(super) fn correlation(data_type: DataType, groups: &[&[SampledValue<'_>]]) -
         return None;
     }
     let kept = groups.iter().copied().flatten().filter(|sampled| sampled.may_be_kept);
-    // The number of each value's row, with the value's rank.
-    let mut ranks: Vec<(u32, u32)> = kept.map(|sampled| sampled.row).zip(0..).collect();
+    // The rank of each row's value.
+    let mut ranks: Vec<Option<u32>> = vec![None; kept.clone().map(|sampled| sampled.row).max()? as usize + 1];
+    kept.zip(0..).for_each(|(sampled, rank)| ranks[sampled.row as usize] = Some(rank));
+    let ranks: Vec<u32> = ranks.into_iter().flatten().collect();
     if ranks.len() < 2 {
         return None;
     }
-    ranks.sort_unstable();
     // Both ranks are permutations, so Spearman's formula gives Pearson's coefficient.
-    let difference = |(by_row, (_, by_value)): (usize, &(u32, u32))| by_row as f64 - f64::from(*by_value);
-    let squares: f64 = ranks.iter().enumerate().map(difference).map(|difference| difference * difference).sum();
+    let differences = ranks.iter().enumerate().map(|(by_row, by_value)| by_row as f64 - f64::from(*by_value));
+    let squares: f64 = differences.map(|difference| difference * difference).sum();
     let count = ranks.len() as f64;
     Some((1.0 - 6.0 * squares / (count * (count * count - 1.0))) as f32)
 }

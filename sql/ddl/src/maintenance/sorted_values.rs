@@ -2,9 +2,14 @@
 //!
 //! The sort compares abbreviated keys, as PostgreSQL's does: reading a value itself is a miss of the processor's cache.
 
-use alluvium_types::Datum;
+use alluvium_storage::key::KeyOrder;
+use alluvium_types::codec::encode_key;
+use alluvium_types::{BaseType, DataType, Datum};
 
 use super::analyze::MAX_KEPT_BYTES;
+
+/// The approximate memory that the sort keys of a column of documents may take.
+const MAX_DOCUMENT_KEYS_BYTES: usize = 7 << 20;
 
 /// A value of a sample that is not NULL.
 pub(super) struct SampledValue<'a> {
@@ -27,11 +32,53 @@ impl<'a> SampledValue<'a> {
 
 /// Sorts values of one type, and returns the groups of equal ones. Each keeps the order of its rows.
 pub(super) fn group<'v, 'a>(values: &'v mut [SampledValue<'a>]) -> Vec<&'v [SampledValue<'a>]> {
+    if let Some(keys) = numeric_keys(values).or_else(|| document_ranks(values)) {
+        for (sampled, key) in values.iter_mut().zip(keys) {
+            sampled.key = key;
+            sampled.is_exact = true;
+        }
+    }
     values.sort_by_key(|value| value.key);
     for tied in values.chunk_by_mut(|a, b| a.key == b.key).filter(|tied| !tied[0].is_exact) {
         tied.sort_by_key(|sampled| sampled.value);
     }
     values.chunk_by(|a, b| a.key == b.key && (a.is_exact || a.value == b.value)).collect()
+}
+
+/// Returns exact sort keys if all values are of type `numeric`, and fit into 128 bits at the greatest scale among them.
+fn numeric_keys(values: &[SampledValue<'_>]) -> Option<Vec<u128>> {
+    let parts =
+        values.iter().map(|sampled| if let Datum::Numeric(number) = sampled.value { number.small() } else { None });
+    let parts: Vec<(i128, u16)> = parts.collect::<Option<_>>()?;
+    let common_scale = parts.iter().map(|(_, scale)| *scale).max()?;
+    let keys = parts.into_iter().map(|(mantissa, scale)| {
+        let scaled = mantissa.checked_mul(10_i128.checked_pow((common_scale - scale).into())?)?;
+        Some((scaled ^ i128::MIN).cast_unsigned())
+    });
+    keys.collect()
+}
+
+/// Returns the rank of each value if all are `jsonb` documents whose index keys take at most [`MAX_DOCUMENT_KEYS_BYTES`]. A document
+/// is thus read once, instead of at each comparison.
+fn document_ranks(values: &[SampledValue<'_>]) -> Option<Vec<u128>> {
+    let mut bytes = Vec::new();
+    let mut places = Vec::new();
+    for sampled in values {
+        let start = bytes.len();
+        if !matches!(sampled.value, Datum::Jsonb(_)) || start + sampled.value.heap_bytes() > MAX_DOCUMENT_KEYS_BYTES {
+            return None;
+        }
+        // A damaged document has no key, but it can still be compared.
+        encode_key(sampled.value, DataType::new(BaseType::Jsonb), KeyOrder::ASCENDING, &mut bytes).ok()?;
+        places.push(start..bytes.len());
+    }
+    let mut keys: Vec<(&[u8], usize)> = places.into_iter().map(|place| &bytes[place]).zip(0..).collect();
+    keys.sort_unstable_by_key(|(key, _)| *key);
+    let mut ranks = vec![0; values.len()];
+    for (rank, equal) in (0..).zip(keys.chunk_by(|a, b| a.0 == b.0)) {
+        equal.iter().for_each(|(_, position)| ranks[*position] = rank);
+    }
+    Some(ranks)
 }
 
 /// Returns an abbreviated sort key, which never decreases as the value increases. Also returns whether only equal
@@ -75,7 +122,16 @@ mod tests {
     fn groups_are_those_of_a_plain_sort() {
         let texts =
             ["b", "", "0123456789abcdeg", "0123456789abcdefg", "0123456789abcde", "b ", "b", "0123456789abcdeg"];
+        let number = |text| Datum::Numeric(alluvium_types::Numeric::parse(text).unwrap());
+        let document = |text: &str| Datum::Jsonb(alluvium_types::json::parse_jsonb(text).unwrap());
+        let large = document(&format!("\"{}\"", "x".repeat(MAX_DOCUMENT_KEYS_BYTES / 7)));
+        let beyond_limit: Vec<_> = (0..8).map(|row| SampledValue::new(row, &large)).collect();
+        assert_eq!(document_ranks(&beyond_limit), None);
         let columns = [
+            ["1.50", "-2", "1.5", "0", "-0.001", "10", "0.00", "9.999"].map(number),
+            ["1e37", "-2", "1.5", "0", "-0.001", "-1e37", "0.00", "9.999"].map(number),
+            ["NaN", "-2", "1.5", "0", "Infinity", "1e50", "0.00", "NaN"].map(number),
+            [r#"{"a": 10}"#, "null", r#"{"a": 9}"#, "[]", r#"{"a": 9.0}"#, "[[]]", "true", r#""a""#].map(document),
             texts.map(|text| Datum::Text(text.into())),
             texts.map(|text| Datum::Bpchar(text.into())),
             texts.map(|text| Datum::Citext(text.into())),
