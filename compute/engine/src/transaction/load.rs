@@ -2,6 +2,9 @@
 //!
 //! The load's pages are in the log before anything leads to them; the tree of pending frees names them until the
 //! transaction commits. Memory at hand: one page a level, and one batch.
+//!
+//! A loaded tree is read at the LSN of its attachment, which must be durable by then. The first possible reader waits for that, so
+//! a statement that loads many trees does not wait for the log after each.
 
 use std::sync::Arc;
 
@@ -54,8 +57,6 @@ impl BulkLoader for Loader {
         if let Some((run, used)) = last {
             self.transaction.shorten_run(self.tree, run, used);
         }
-        // The load is read at its own LSN, and only what is durable can be read.
-        self.engine.block_durable(lsn)?;
         self.transaction.set_loaded(self.tree, lsn, rows);
         Ok(())
     }

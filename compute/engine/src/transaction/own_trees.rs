@@ -34,7 +34,7 @@ pub(super) struct OwnTree {
     pub(super) tree: TreeId,
     /// The number of the bulk load into the tree, which may be running or finished.
     pub(super) load: Option<u64>,
-    /// The LSN at which the tree's loaded rows can be read.
+    /// The LSN at which the tree's loaded rows can be read, once it is durable.
     pub(super) loaded: Option<Lsn>,
     /// The transaction's sequence number at the end of the load: only later statements see its rows.
     pub(super) loaded_at: u64,

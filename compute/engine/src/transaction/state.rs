@@ -1,6 +1,7 @@
 //! The state of an open transaction.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use alluvium_base::store::{Interrupt, SavepointId};
 use alluvium_storage::{Lsn, TreeId};
@@ -22,6 +23,8 @@ use crate::standby::LatchHold;
 pub(super) struct Shared {
     pub(super) interrupt: Arc<Interrupt>,
     pub(super) state: Mutex<State>,
+    /// The LSN of the last finished bulk load, which may have been rolled back since.
+    pub(super) last_load: AtomicU64,
 }
 
 pub(super) struct State {
@@ -69,6 +72,7 @@ impl Shared {
     }
 
     pub(super) fn set_loaded(&self, tree: TreeId, lsn: Lsn, rows: u64) {
+        self.last_load.fetch_max(lsn.0, Ordering::AcqRel);
         let sequence = self.state.lock().overlay.sequence();
         self.with_own(tree, |own| (own.loaded, own.loaded_at, own.loaded_rows) = (Some(lsn), sequence, rows));
     }

@@ -107,7 +107,7 @@ impl EngineTransaction {
             unsettled: AtomicU64::new(0),
             serializable: (options.isolation == IsolationLevel::Serializable)
                 .then(|| Participant::new(engine.sequencer.serializable.clone(), interrupt.process())),
-            shared: Arc::new(Shared { interrupt, state: Mutex::new(state) }),
+            shared: Arc::new(Shared { interrupt, state: Mutex::new(state), last_load: AtomicU64::new(0) }),
             engine,
         })
     }
@@ -326,13 +326,25 @@ fn over() -> SqlError {
 }
 
 impl EngineTransaction {
-    /// The LSN at which the trees of the transaction's catalog exist.
-    fn estimated_at(&self) -> Option<Lsn> {
-        if self.reads_history() {
-            self.shared.state.lock().transaction_snapshot
-        } else {
-            Some(self.engine.positions.durable())
+    /// Returns a readable LSN at which a tree of the transaction's catalog exists.
+    fn estimated_at(&self, tree: TreeId) -> Result<Option<Lsn>> {
+        let own = self.shared.state.lock().trees.own(tree).map(|own| own.loaded);
+        match own {
+            Some(loaded) => loaded.map(|at| self.engine.block_durable(at).map(|()| at)).transpose(),
+            None if self.reads_history() => Ok(self.shared.state.lock().transaction_snapshot),
+            None => Ok(Some(self.engine.positions.durable())),
         }
+    }
+
+    /// Waits until the trees that this transaction has loaded can be read.
+    fn wait_for_loads(&self) -> Result<()> {
+        let last_load = Lsn(self.shared.last_load.load(Ordering::Acquire));
+        if last_load == Lsn::ZERO || last_load <= self.engine.positions.durable() {
+            return Ok(());
+        }
+        // A load has just ended. If it was rolled back, it must not keep the transaction from reading while the log is full.
+        let newest = self.shared.state.lock().trees.created.iter().filter_map(|own| own.loaded).max();
+        newest.map_or(Ok(()), |lsn| self.engine.block_durable(lsn))
     }
 }
 
@@ -423,7 +435,10 @@ impl UniqueKeys for EngineTransaction {
         match own {
             Some(None) if tree.is_temporary() => self.get_temporary(tree, key),
             Some(None) => Ok(None),
-            Some(Some(at)) => read::get_at(&self.engine.cache, tree, key, at),
+            Some(Some(at)) => {
+                self.engine.block_durable(at)?;
+                read::get_at(&self.engine.cache, tree, key, at)
+            }
             None => {
                 let found = self.dependencies.accept(self.engine.sequencer.get_newest(tree, key)?);
                 if let Some(participant) = self.serializable.as_ref().filter(|_| found.is_some()) {
@@ -692,8 +707,7 @@ impl TreeSizes for EngineTransaction {
             return self.with_temporary(|changes, overlay| Some(changes.size(tree, overlay).entries as f64));
         }
         // Statements are planned before they have a snapshot.
-        let own = self.shared.state.lock().trees.own(tree).map(|own| own.loaded);
-        let at = own.unwrap_or_else(|| self.estimated_at());
+        let at = self.estimated_at(tree)?;
         at.map_or(Ok(None), |at| read::estimate_rows(&self.engine.cache, tree, at))
     }
 
@@ -701,8 +715,7 @@ impl TreeSizes for EngineTransaction {
         if tree.is_temporary() {
             return self.with_temporary(|changes, overlay| Some(changes.size(tree, overlay).pages() as f64));
         }
-        let own = self.shared.state.lock().trees.own(tree).map(|own| own.loaded);
-        let at = own.unwrap_or_else(|| self.estimated_at());
+        let at = self.estimated_at(tree)?;
         at.map_or(Ok(None), |at| read::estimate_pages(&self.engine.cache, tree, at))
     }
 }

@@ -162,6 +162,7 @@ impl Statements for EngineTransaction {
     fn open_statement(&self, mode: StatementMode) -> Result<StatementId> {
         // An enclosing statement must not get a later snapshot than this one.
         self.settle()?;
+        self.wait_for_loads()?;
         if let Some(participant) = &self.serializable {
             self.join_serializable(participant)?;
         }

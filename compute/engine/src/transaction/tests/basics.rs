@@ -107,6 +107,8 @@ fn repeatable_read_returns_to_its_snapshot_after_ddl_and_sees_no_younger_tree() 
     loader.push(b"x", b"1").expect("push");
     loader.finish().expect("finish");
     loading.end_statement(StatementOutcome::Keep);
+    let engine = world.compute.engine();
+    engine.block_durable(engine.positions.applied()).expect("durable");
     // The load's pages are there at this snapshot; its commit is not.
     let reader = world.begin_at(IsolationLevel::RepeatableRead);
     reader.begin_statement().expect("statement");

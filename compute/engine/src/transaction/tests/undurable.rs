@@ -186,3 +186,28 @@ fn the_wait_for_a_safe_snapshot_ends_when_the_primary_is_fenced() {
     reader.set_read_only(true);
     assert!(reader.take_safe_snapshot(Lsn::ZERO).is_err());
 }
+
+#[test]
+fn a_load_is_awaited_by_its_first_reader_and_not_by_its_writer() {
+    let world = World::new(256);
+    let transaction = world.begin();
+    transaction.begin_statement().expect("statement");
+    world.log.hold(true);
+    let trees = [(); 3].map(|()| {
+        let tree = transaction.create_tree().expect("create");
+        let mut loader = transaction.bulk_load(tree).expect("load");
+        loader.push(b"a", b"1").expect("push");
+        loader.finish().expect("the log is not needed yet");
+        tree
+    });
+    transaction.end_statement(alluvium_base::store::StatementOutcome::Keep);
+    let positions = &world.compute.engine().positions;
+    let loaded = positions.applied();
+    assert!(positions.durable() < loaded);
+    world.log.hold(false);
+    transaction.begin_statement().expect("statement");
+    assert!(positions.durable() >= loaded);
+    for tree in trees {
+        assert_eq!(super::rows(&transaction, tree), [("a".to_owned(), "1".to_owned())]);
+    }
+}
