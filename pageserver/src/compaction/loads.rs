@@ -5,6 +5,7 @@
 //! later records outweigh it, when it leaves the retention window, or when there are too many such layers. The contents of pages that
 //! have been freed by then are never written again.
 
+use alluvium_storage::PageNo;
 use alluvium_storage::layer::{APPENDED_LEVEL, LayerDescriptor, LayerError, LayerReader};
 
 use super::CompactionSettings;
@@ -12,13 +13,36 @@ use super::plan::TileLoad;
 use super::tiling::Tile;
 use crate::layer_map::LayerMap;
 
-/// The average number of records for each page number up to which a layer of new pages counts as loaded. Pages that were filled row by
+/// The average number of records for each own page number up to which a layer of new pages counts as loaded. Pages that were filled row by
 /// row have more records, and an image saves their replay.
 const LOADED_RECORDS_PER_PAGE: u64 = 4;
 
-fn is_loaded(layer: &LayerDescriptor) -> bool {
-    let pages = (layer.last_page.0 - layer.first_page.0).saturating_add(1);
-    layer.level == APPENDED_LEVEL && layer.entries <= pages.saturating_mul(LOADED_RECORDS_PER_PAGE)
+/// Counts the page numbers in a layer's range that belong to the shard, but no more than the layer has records.
+fn own_pages(map: &LayerMap, layer: &LayerDescriptor) -> u64 {
+    let (shard, layout) = map.holds();
+    let stripe_pages = u64::from(layout.stripe_pages());
+    let mut pages = 0;
+    for stripe in layer.first_page.0 / stripe_pages..=layer.last_page.0 / stripe_pages {
+        let first = stripe * stripe_pages;
+        if layout.shard_of(PageNo(first)) == shard {
+            pages += first.saturating_add(stripe_pages - 1).min(layer.last_page.0) - first.max(layer.first_page.0) + 1;
+        }
+        if pages >= layer.entries {
+            return layer.entries;
+        }
+    }
+    pages
+}
+
+fn is_loaded(map: &LayerMap, layer: &LayerDescriptor) -> bool {
+    layer.level == APPENDED_LEVEL && layer.entries <= own_pages(map, layer).saturating_mul(LOADED_RECORDS_PER_PAGE)
+}
+
+/// Estimates the stored size of the shard's own pages in loaded layers. Each page counts as one record of its layer, so a layer from
+/// before a split is divided among the shards that read it.
+pub(crate) fn loaded_bytes(map: &LayerMap) -> u64 {
+    let layers = map.live_runs().iter().flat_map(|run| &run.layers).filter(|layer| is_loaded(map, layer));
+    layers.map(|layer| layer.size_bytes / layer.entries.max(1) * own_pages(map, layer)).sum()
 }
 
 /// Returns the amount of delta records above the image of each tile, in page order. Reads the indexes of the live
@@ -28,7 +52,7 @@ pub async fn tile_loads(
     map: &LayerMap,
     settings: &CompactionSettings,
 ) -> Result<Vec<TileLoad>, LayerError> {
-    let loaded = || map.live_runs().iter().flat_map(|run| &run.layers).filter(|layer| is_loaded(layer));
+    let loaded = || map.live_runs().iter().flat_map(|run| &run.layers).filter(|layer| is_loaded(map, layer));
     let mut tiling = map.tiling().clone();
     loaded().for_each(|layer| tiling.split_before(layer));
     let mut surplus = loaded().count().saturating_sub(settings.max_loaded_layers);
@@ -39,8 +63,9 @@ pub async fn tile_loads(
         // The last tile that counts this run already.
         let mut counted = None;
         for layer in &run.layers {
+            let is_loaded = is_loaded(map, layer);
             // The oldest runs come first.
-            let is_surplus = is_loaded(layer) && surplus > 0;
+            let is_surplus = is_loaded && surplus > 0;
             surplus -= usize::from(is_surplus);
             let first = tiling.position(layer.first_page);
             let last = tiling.position(layer.last_page);
@@ -52,7 +77,7 @@ pub async fn tile_loads(
                     let to = index.blocks.partition_point(|block| block.first_page <= load.tile.last_page);
                     index.blocks[from..to].iter().map(|block| u64::from(block.stored_bytes)).sum()
                 });
-                if is_loaded(layer) && !is_surplus {
+                if is_loaded && !is_surplus {
                     load.loaded_bytes += bytes;
                     continue;
                 }

@@ -41,6 +41,7 @@ pub(crate) use expiry::STEPS;
 pub use expiry::{expired_layers, has_expired_history, plan_expiry_images, plan_trim, stale_ranges};
 pub(crate) use job::LsnRange;
 pub use job::{JobContext, JobError, ReconstructedPages, apart, run_job};
+pub(crate) use loads::loaded_bytes;
 pub use loads::tile_loads;
 pub use plan::{
     ALL_PAGES, Floor, Garbage, Job, JobKind, TileLoad, depth, image_job, keep_from, plan_garbage, plan_images,

@@ -285,3 +285,20 @@ fn the_cutoff_follows_the_window_in_steps() {
     assert_eq!(cutoffs.len(), 10);
     assert_eq!([0, 899, 900, 1099].map(|end| retention.cutoff_by_bytes(Lsn(end)).0), [0, 0, 100, 200]);
 }
+
+#[test]
+fn loaded_layers_count_toward_a_split_by_the_pages_of_the_shard() {
+    let sizes = |shards, entries| -> Vec<u64> {
+        let layout = ShardLayout::new(shards, 4).unwrap();
+        let sketch = ('d', alluvium_storage::layer::APPENDED_LEVEL, (3, 1002), 0, 1, 100_000);
+        let size = |shard| {
+            let mut manifest = Manifest { shard, layout, ..manifest(&[sketch]) };
+            manifest.layers = [LayerDescriptor { entries, ..layer(0, &sketch) }].into_iter().collect();
+            crate::shard::usage::size_for_split(&LayerMap::new(&manifest))
+        };
+        layout.ids().map(size).collect()
+    };
+    assert_eq!(sizes(1, 1000), [100_000]);
+    assert_eq!(sizes(2, 1000).iter().sum::<u64>(), 100_000, "a split divides the layer");
+    assert_eq!(sizes(8, 4000), [0; 8], "pages with about 32 records each were not loaded");
+}

@@ -7,6 +7,7 @@ use alluvium_storage::layer::{LayerDescriptor, UNSPLIT_LEVEL};
 use alluvium_storage::manifest::Manifest;
 use alluvium_storage::page::PAGE_SIZE_BYTES;
 
+use crate::compaction::loaded_bytes;
 use crate::layer_map::LayerMap;
 
 /// Sizes of a shard's layers, in bytes as stored.
@@ -53,10 +54,10 @@ impl ShardUsage {
 /// The size of a shard's own pages, which decides about a split.
 ///
 /// Images from before a split also hold other shards' pages, and page numbers also count free pages. So each of the two overstates
-/// it, and a split lowers both. Loaded pages count only once they are in images, which holds for all but a bounded number of layers.
+/// it, and a split lowers both. Loaded layers count as the images for which they stand in.
 pub(crate) fn size_for_split(map: &LayerMap) -> u64 {
     let images = map.tiling().tiles().iter().filter_map(|tile| tile.image.as_ref());
     let by_images = images.map(|image| image.size_bytes >> u32::from(image.level == UNSPLIT_LEVEL)).sum::<u64>();
     let by_numbers = map.frontier().0.saturating_mul(PAGE_SIZE_BYTES as u64) / u64::from(map.holds().1.shards());
-    by_images.min(by_numbers)
+    (by_images + loaded_bytes(map)).min(by_numbers)
 }
