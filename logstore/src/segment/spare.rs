@@ -146,8 +146,7 @@ impl Spare {
                 return self.disk.sync_directory();
             }
             // Usually a slow subscriber is still reading the old segment, or an oversized segment is needed.
-            self.disk.remove(&kept.name)?;
-            self.release(vec![kept.file])?;
+            self.discard(kept)?;
         }
         let file = self.disk.create(SPARE_NAME, next.length_bytes)?;
         // The space of a file that is given up must count as free again.
@@ -158,6 +157,12 @@ impl Spare {
         })?;
         self.disk.rename(SPARE_NAME, &file_name(next.sequence))?;
         self.disk.sync_directory()
+    }
+
+    /// Frees the space of a file that will not be recycled.
+    fn discard(&self, kept: Kept) -> io::Result<()> {
+        self.disk.remove(&kept.name)?;
+        self.release(vec![kept.file])
     }
 
     fn release(&self, files: Vec<Arc<dyn DiskFile>>) -> io::Result<()> {
@@ -241,9 +246,21 @@ impl Spare {
         }
     }
 
-    /// Returns whether the disk has no space for the next segment file, or almost none in addition to it.
+    /// Returns whether the disk has no space for the next segment file, or almost none in addition to it. The files that wait to be
+    /// recycled are given up before the disk counts as full.
     pub(super) fn disk_is_full(&self) -> bool {
-        let shared = self.shared.lock();
+        let mut shared = self.shared.lock();
+        while self.lacks_space(&shared)
+            && let Some(kept) = shared.kept.pop_back()
+        {
+            if let Some(error) = self.discard(kept).err().filter(|error| !is_full(error)) {
+                shared.failed = Some(error.to_string());
+            }
+        }
+        self.lacks_space(&shared)
+    }
+
+    fn lacks_space(&self, shared: &Shared) -> bool {
         let needs_file = shared.state == State::Absent && shared.kept.is_empty();
         let needed_bytes = if needs_file { self.length_bytes } else { self.length_bytes / 64 };
         shared.was_refused || self.disk.free_bytes().is_some_and(|free| free < needed_bytes)
@@ -287,7 +304,12 @@ impl Spare {
         self.check(&shared)?;
         let next = self.plan(sequence, needed_bytes);
         // One that is too short stays until the longer one takes its name.
-        self.make(next, shared.kept.pop_front()).map_err(|source| match is_full(&source) {
+        let mut made = self.make(next, shared.kept.pop_front());
+        // The disk is full, but another kept file can be recycled or can make room.
+        while made.as_ref().is_err_and(is_full) && !shared.kept.is_empty() {
+            made = self.make(next, shared.kept.pop_front());
+        }
+        made.map_err(|source| match is_full(&source) {
             true => StoreError::NoSpace { location: self.disk.location(), source },
             false => StoreError::io(&*self.disk, "preparing a segment")(source),
         })?;
@@ -317,6 +339,23 @@ mod tests {
             Spare::growing(disk.clone(), 16 << 10, 16 << 10, false, recycles).recycle_or_remove(1, file).unwrap();
             assert_eq!(disk.list().unwrap().len(), usize::from(recycles));
         }
+    }
+
+    #[test]
+    fn kept_files_are_released_when_the_disk_fills() {
+        const LENGTH: u64 = 64 << 10;
+        let on_full_disk = || {
+            let disk = Arc::new(crate::disk::simulated::SimulatedDisk::new());
+            let spare = Spare::new(disk.clone(), LENGTH, false);
+            for sequence in [1, 2] {
+                spare.recycle_or_remove(sequence, disk.create(&file_name(sequence), LENGTH).unwrap()).unwrap();
+            }
+            disk.set_capacity_bytes(Some(2 * LENGTH));
+            assert_eq!(disk.free_bytes(), Some(0));
+            spare
+        };
+        assert!(!on_full_disk().disk_is_full());
+        on_full_disk().ensure(3, LENGTH).expect("an oversized segment takes the space of both files");
     }
 
     #[test]
