@@ -142,6 +142,9 @@ struct Growth {
     freed_pages: usize,
     /// The number of keys that lack the leaf's common prefix. Each may need a page of its own.
     strangers: usize,
+    added_entries: usize,
+    /// The bytes by which the old and the added entries would grow if each stored the leaf's prefix itself.
+    prefix_bytes: usize,
 }
 
 impl Growth {
@@ -159,6 +162,8 @@ impl Growth {
             None => {
                 self.added_bytes += leaf.new_entry_bytes(key.len(), stored);
                 self.strangers += usize::from(common_prefix_len(prefix, key) < prefix.len());
+                self.added_entries += 1;
+                self.prefix_bytes = (leaf.slot_count() + self.added_entries) * prefix.len();
             }
         }
     }
@@ -171,7 +176,10 @@ impl Growth {
         if self.added_bytes <= self.free_bytes && self.strangers == 0 {
             return out_of_line;
         }
-        let leaves = 2 + self.strangers + (BODY_BYTES + self.added_bytes) / (BODY_BYTES / 3);
+        // Nearly all keys of a long ascending run are strangers. They begin one page at each edge of the leaf, and at worst
+        // they take the prefix from all entries.
+        let for_strangers = self.strangers.min(2 + self.prefix_bytes.div_ceil(BODY_BYTES / 3));
+        let leaves = 2 + for_strangers + (BODY_BYTES + self.added_bytes) / (BODY_BYTES / 3);
         out_of_line + 2 * leaves + height + 1
     }
 }

@@ -703,3 +703,24 @@ fn long_runs_of_new_rows_are_logged_as_whole_leaves() {
     let long_key = |number: u16| [&(1000 + number / 4).to_be_bytes()[..], &[9; 1500], &number.to_be_bytes()].concat();
     apply((0..400).map(|number| (long_key(number), Some(vec![2; 1000]))).collect());
 }
+
+#[test]
+fn keys_without_the_prefix_of_their_leaf_reserve_pages_by_their_size() {
+    for (prefix_len, rows, most_pages) in [(4, 3000, 150), (900, 250, 1000)] {
+        let mut pages = MemoryPages::new();
+        let tree = pages.create_tree().expect("room");
+        let row = |shared: usize, byte: u8, number: u16| {
+            let key = [&vec![5; shared][..], &[byte], &number.to_be_bytes()].concat();
+            (key, Some(vec![1; 10]))
+        };
+        write(&mut pages, tree, &(0..2000).map(|number| row(prefix_len, 5, number)).collect());
+        // The keys leave the prefix at many places, first below the old keys and then above them.
+        for byte in [4, 6] {
+            let writes: Writes =
+                (0..rows).map(|number| row(usize::from(number) * 7 % prefix_len, byte, number)).collect();
+            let bound = prepare(&pages, tree, borrowed(&writes)).expect("writes are sound").new_pages_bound();
+            assert!(bound <= most_pages, "{bound} pages");
+            write(&mut pages, tree, &writes);
+        }
+    }
+}
