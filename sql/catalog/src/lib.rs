@@ -23,8 +23,8 @@
 //! - GIN and GiST are one inverted index in a B-tree. An operator class turns a value into terms, and an operator into
 //!   a search that finds at least the matching rows, which are rechecked (`sql/catalog/src/terms/`,
 //!   `sql/catalog/src/relations/operator_class.rs`).
-//! - The objects of an extension are compiled in. Its row in the catalog makes them exist, in its schema
-//!   (`sql/catalog/src/extension.rs`).
+//! - The objects of a built-in extension are compiled in. Its row in the catalog makes them exist, in its schema
+//!   (`sql/catalog/src/extension/mod.rs`). The scripts of a stored extension create ordinary objects.
 //! - Only a child stores the link to its parents. The catalog derives an index of children and the sorted bounds
 //!   (`sql/catalog/src/relations/inheritance/`). Columns of parent and child correspond by name. The version of a parent covers
 //!   its descendants, so cached plans notice ATTACH and DETACH.
@@ -53,7 +53,7 @@ pub mod types;
 
 mod dependents;
 mod descriptor;
-mod extension;
+pub mod extension;
 mod lock_key;
 mod manager;
 pub mod snapshot;

@@ -12,7 +12,26 @@ use super::transaction::{DdlTransaction, QualifiedName, qualified, relation_of_c
 
 /// COMMENT ON.
 pub(super) fn comment(work: &mut DdlTransaction<'_>, Comment { kind, object, text }: &Comment) -> Result<()> {
-    let (class, object, sub) = match kind {
+    if *kind == ObjectKind::LargeObject {
+        return super::security::large_object::comment(work, object, text.as_deref());
+    }
+    let Some((class, object, sub)) = lock_own_object(work, "COMMENT ON", kind, object)? else { return Ok(()) };
+    // An empty comment is none.
+    match text.clone().filter(|text| !text.is_empty()) {
+        Some(text) => work.put(Object::Comment { class, object, sub, text }),
+        None => work.delete_key(comment_key(work.context.database, class, object, sub)),
+    }
+}
+
+/// Finds and locks an object that the current role owns. Returns its system catalog, OID and column number, or `None`
+/// for a constraint that has no OID. `command` begins the message for an unsupported kind.
+pub(crate) fn lock_own_object(
+    work: &mut DdlTransaction<'_>,
+    command: &str,
+    kind: &ObjectKind,
+    object: &ObjectAddress,
+) -> Result<Option<(Oid, Oid, i32)>> {
+    let address = match kind {
         _ if kind.is_relation() => {
             let name = qualified(name_of(object)?, work)?;
             let found = lock(work, &name)?;
@@ -86,7 +105,6 @@ pub(super) fn comment(work: &mut DdlTransaction<'_>, Comment { kind, object, tex
         ObjectKind::Subscription => {
             (class::SUBSCRIPTION, work.lock_standalone::<Subscription>(&name_of(object)?.name)?.oid, 0)
         }
-        ObjectKind::LargeObject => return super::security::large_object::comment(work, object, text.as_deref()),
         ObjectKind::Cast => (class::CAST, super::routines::cast::lock(work, object)?, 0),
         ObjectKind::Extension => {
             let extension = super::databases::extension::find(work, &name_of(object)?.name)?;
@@ -113,7 +131,7 @@ pub(super) fn comment(work: &mut DdlTransaction<'_>, Comment { kind, object, tex
             let is_not_null =
                 |own: &Domain| own.not_null && names_not_null(&name.name, &own.not_null_name, &found.name);
             if check.is_none() && found.domain().is_some_and(is_not_null) {
-                return not_kept(work, &name.name);
+                return not_kept(work, &name.name).map(|()| None);
             }
             let message =
                 format!("constraint \"{}\" for domain {} does not exist", name.name, work.shown_type(found.oid));
@@ -124,16 +142,14 @@ pub(super) fn comment(work: &mut DdlTransaction<'_>, Comment { kind, object, tex
                 return Err(SqlError::internal("a constraint must belong to a table or a domain"));
             };
             let table = qualified(relation, work)?;
-            let Some(oid) = constraint(work, &table, &name.name)? else { return not_kept(work, &name.name) };
+            let Some(oid) = constraint(work, &table, &name.name)? else {
+                return not_kept(work, &name.name).map(|()| None);
+            };
             (class::CONSTRAINT, oid, 0)
         }
-        other => return Err(SqlError::unsupported(format!("COMMENT ON {}", other.sql()))),
+        other => return Err(SqlError::unsupported(format!("{command} {}", other.sql()))),
     };
-    // An empty comment is none.
-    match text.clone().filter(|text| !text.is_empty()) {
-        Some(text) => work.put(Object::Comment { class, object, sub, text }),
-        None => work.delete_key(comment_key(work.context.database, class, object, sub)),
-    }
+    Ok(Some(address))
 }
 
 /// Resolves `type.attribute` to its catalog address and locks the type. Returns `None` if the name does not refer to a

@@ -63,6 +63,8 @@ use alluvium_types::functions::EvalContext;
 use parking_lot::Mutex;
 
 pub use self::catalog_update::{WritableColumn, update_catalog};
+pub use self::databases::extension_members::mark_extension_configuration;
+pub use self::databases::stored_extension::files::{remove_extension_file, store_extension_file};
 pub use self::drop::temporary::repair_temporary_objects;
 pub use self::indexes::hypothetical::define_hypothetical_index;
 pub use self::indexes::purge::{Purged, purge_index};

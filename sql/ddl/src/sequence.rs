@@ -10,6 +10,7 @@ use alluvium_types::functions::system::information::SequencePosition;
 use alluvium_types::{BaseType, DataType};
 
 use super::transaction::{DdlTransaction, QualifiedName, duplicate_relation, qualified, relation_of_column};
+use crate::databases::extension_members::Reuse;
 
 /// Options of CREATE and ALTER SEQUENCE; what is `None` was not given.
 #[derive(Clone, Debug, Default)]
@@ -302,8 +303,9 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateSequence) 
     let sequence = define(None, &spec)?;
     let schema = work.relation_schema(&name, statement.persistence == Persistence::Temporary)?;
     work.lock_name(schema, &name.name)?;
-    if work.catalog.relation_in(schema, &name.name).is_some() {
+    if let Some(existing) = work.catalog.relation_in(schema, &name.name) {
         if statement.if_not_exists {
+            work.refuse_reuse_in_script(existing.oid(), Reuse::IfNotExists)?;
             let message = format!("relation \"{}\" already exists, skipping", name.name);
             work.notice(SqlState::DUPLICATE_TABLE, message);
             return Ok(());

@@ -128,6 +128,16 @@ impl<'a> DdlTransaction<'a> {
         Ok(())
     }
 
+    /// Runs nested statements while no storage-level statement is open, and then reads the catalog again.
+    pub fn between_steps(&mut self, run: impl FnOnce() -> Result<()>) -> Result<()> {
+        if let Some(ended) = self.step.take() {
+            ended.finish();
+        }
+        run()?;
+        self.next_step(StatementMode::Write)?;
+        self.refresh()
+    }
+
     /// 55006 if an open statement of the session reads a table, or triggers of it have yet to fire.
     pub fn require_unused(&self, table: &Table, command: &str) -> Result<()> {
         // A query lists only the partitioned table if its parameters choose the partitions.
@@ -149,7 +159,7 @@ impl<'a> DdlTransaction<'a> {
     pub fn put(&mut self, object: Object) -> Result<()> {
         let before = self.attributes_before(&object).map(|before| (before, Arc::clone(&self.catalog)));
         let database = self.context.database;
-        self.journaled(object.key(database), |work| work.put_in(database, object))?;
+        self.journaled(object.key(database), |work| work.put_with_membership(object))?;
         before.map_or(Ok(()), |(before, old)| self.follow_attributes(&before, &old))
     }
 
@@ -236,7 +246,8 @@ impl<'a> DdlTransaction<'a> {
     }
 
     pub fn delete_key(&mut self, key: ObjectKey) -> Result<()> {
-        self.journaled(key, |work| work.delete_catalog_row(key))
+        self.journaled(key, |work| work.delete_catalog_row(key))?;
+        self.forget_membership(key)
     }
 
     fn delete_catalog_row(&mut self, key: ObjectKey) -> Result<()> {

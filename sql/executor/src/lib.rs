@@ -113,7 +113,7 @@ pub use memory::{OperatorMemory, Reservation};
 use operators::{Node, Operator};
 pub use read_ahead::{Window, load_by_unique_keys};
 pub(crate) use row_writer::{InsertBuffer, RowWriter};
-pub use runner::StatementRunner;
+pub use runner::{ExtensionScript, StatementRunner};
 pub use scroll::{Keep, Scroll, Scrolled};
 pub use source::Source;
 use spill::{RowBuffer, RowPosition};

@@ -9,6 +9,22 @@ use alluvium_types::Row;
 
 use super::{Context, StatementEvents, TriggerCall};
 
+/// A script of a stored extension that is ready to run.
+pub struct ExtensionScript<'a> {
+    /// The extension that gets the new objects as members.
+    pub extension: Oid,
+    /// The name of the file, for the context of errors.
+    pub file: &'a str,
+    /// The statements, with all placeholders replaced.
+    pub text: &'a str,
+    /// The value of `search_path` while the script runs.
+    pub search_path: &'a str,
+    /// The role that runs the script.
+    pub role: Oid,
+    /// Whether `role` is a superuser that runs a trusted extension's script for another role.
+    pub is_elevated: bool,
+}
+
 /// Runs statements on behalf of an execution, in its transaction and on its thread. They share its interrupt and its memory limit.
 /// The execution's own statement may still be open; it does not see their writes.
 pub trait StatementRunner: Send + Sync {
@@ -20,6 +36,9 @@ pub trait StatementRunner: Send + Sync {
 
     /// Fires the event triggers for the rewrite of a table by a command with this tag.
     fn fire_table_rewrite(self: Arc<Self>, tag: &str, table: Oid, reason: i32) -> Result<()>;
+
+    /// Runs the statements of an extension's script.
+    fn run_extension_script(self: Arc<Self>, script: &ExtensionScript<'_>) -> Result<()>;
 
     /// Runs `work`. If it fails, the statements that it has run are undone.
     fn in_subtransaction(self: Arc<Self>, work: &mut dyn FnMut() -> Result<()>) -> Result<()>;

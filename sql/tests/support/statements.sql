@@ -731,6 +731,12 @@ SELECT definition, gain_ms FROM alluvium_missing_indexes;
 = Types of the extension vector
 SELECT '[1,2]'::vector <-> '[4,6]', '[1,2]'::halfvec <=> '[2,1]', '{1:2}/5'::sparsevec <#> '{1:3}/5', B'10' <~> B'11';
 
+= Extensions in SQL, from stored files
+SELECT alluvium_store_extension_file('mine.control', 'default_version = 1');
+SELECT alluvium_store_extension_file('mine--1.sql', 'CREATE TABLE of_mine (a int)');
+CREATE EXTENSION mine;
+ALTER EXTENSION mine DROP TABLE of_mine;
+
 = Any other extension
 CREATE EXTENSION postgis;
 

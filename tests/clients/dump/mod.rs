@@ -133,6 +133,26 @@ fn every_call(address: SocketAddr, directory: &Path) {
 }
 
 #[test]
+fn a_stored_extension_is_dumped_as_its_name_and_its_configuration() {
+    const SCHEMA: &str = "
+        SELECT alluvium_store_extension_file('kit.control', 'default_version = 1');
+        SELECT alluvium_store_extension_file('kit--1.sql', $$
+            CREATE TABLE setting (id int PRIMARY KEY); INSERT INTO setting VALUES (1); GRANT SELECT ON setting TO PUBLIC;
+            SELECT pg_extension_config_dump('setting', 'WHERE id > 1') $$);
+        CREATE EXTENSION kit; INSERT INTO setting VALUES (2); GRANT INSERT ON setting TO pg_monitor";
+    let temporary = tempfile::tempdir().expect("a temporary directory");
+    let program = Program::start(temporary.path());
+    load(program.address, "origin", SCHEMA);
+    let dumped = dump(program.address, "origin");
+    assert!(!dumped.contains("CREATE TABLE") && !dumped.contains("GRANT SELECT"), "{dumped}");
+    assert!(dumped.contains("GRANT INSERT"), "{dumped}");
+    load(program.address, "restored", &dumped);
+    assert_same("the restored database", &dump(program.address, "restored"), &dumped);
+    assert_eq!(psql_text(program.address, &["-qAt", "-d", "restored"], "SELECT sum(id) FROM setting").trim(), "3");
+    program.stop();
+}
+
+#[test]
 fn rights_and_constraints_of_newer_versions_keep_their_meaning() {
     const SCHEMA: &str = "
         CREATE ROLE admins; CREATE ROLE bob; CREATE ROLE carol; CREATE ROLE zed;

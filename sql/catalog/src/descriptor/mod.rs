@@ -693,7 +693,7 @@ impl View {
     }
 }
 
-/// An extension that has been created. Its objects are compiled in; this row makes them exist, in its schema.
+/// An extension that has been created. If its objects are compiled in, this row makes them exist, in its schema.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[allow(missing_docs)]
 pub struct Extension {
@@ -702,9 +702,12 @@ pub struct Extension {
     pub owner: Oid,
     pub schema: Oid,
     pub version: String,
-    /// The objects that the extension's script has created, if it has a script.
+    /// The objects that the script of a built-in extension has created.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub members: Vec<crate::ExtensionMember>,
+    /// The parameters of a stored extension, or `None` for a built-in extension.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stored: Option<crate::extension::StoredExtension>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -15,6 +15,8 @@ use serde::{Deserialize, Serialize};
 use super::datum_codec::{decode_datum, encode_datum};
 use super::oid_cycle::OidCycle;
 use super::statistics::StoredStatistics;
+use crate::extension::files::ExtensionFile;
+use crate::extension::membership::ExtensionMembership;
 use crate::relations::extended_statistics::StatisticsObject;
 use crate::stored::Definition;
 use crate::{
@@ -45,6 +47,8 @@ pub enum ObjectKind {
     Comment = 9,
     Extension = 10,
     Type = 11,
+    ExtensionMembership = 12,
+    ExtensionFile = 13,
     Function = 20,
     Operator = 21,
     Cast = 22,
@@ -64,7 +68,7 @@ pub enum ObjectKind {
 const _: () = assert!(ObjectKind::Statistics as u8 == alluvium_base::store::STATISTICS_KEY_PREFIX);
 
 impl ObjectKind {
-    const ALL: [ObjectKind; 25] = {
+    const ALL: [ObjectKind; 27] = {
         use ObjectKind::*;
         [
             Counters,
@@ -77,6 +81,8 @@ impl ObjectKind {
             Sequence,
             Comment,
             Extension,
+            ExtensionMembership,
+            ExtensionFile,
             Type,
             Function,
             Operator,
@@ -167,6 +173,8 @@ pub enum Object {
         text: String,
     },
     Extension(Extension),
+    ExtensionMembership(ExtensionMembership),
+    ExtensionFile(ExtensionFile),
     TextSearch(TextSearchObject),
     Collation(crate::collation::Collation),
     Type(CustomType),
@@ -201,6 +209,10 @@ impl Object {
             Object::Collation(object) => ObjectKey::new(ObjectKind::Collation, database, object.oid),
             Object::TextSearch(object) => ObjectKey::new(ObjectKind::TextSearch, database, object.oid),
             Object::Extension(object) => ObjectKey::new(ObjectKind::Extension, database, object.oid),
+            Object::ExtensionMembership(member) => {
+                ObjectKey::new(ObjectKind::ExtensionMembership, database, member.object)
+            }
+            Object::ExtensionFile(file) => ObjectKey::new(ObjectKind::ExtensionFile, 0, file.oid),
             Object::Type(object) => ObjectKey::new(ObjectKind::Type, database, object.oid),
             Object::Function(object) => ObjectKey::new(ObjectKind::Function, database, object.oid),
             Object::Operator(object) => ObjectKey::new(ObjectKind::Operator, database, object.oid),
@@ -232,6 +244,8 @@ impl Object {
             Object::Collation(object) => serde_json::to_vec(object),
             Object::TextSearch(object) => serde_json::to_vec(object),
             Object::Extension(object) => serde_json::to_vec(object),
+            Object::ExtensionMembership(object) => serde_json::to_vec(object),
+            Object::ExtensionFile(object) => serde_json::to_vec(object),
             Object::Type(object) => serde_json::to_vec(object),
             Object::Function(object) => serde_json::to_vec(object),
             Object::Operator(object) => serde_json::to_vec(object),
@@ -305,6 +319,8 @@ pub fn decode_row(key: ObjectKey, bytes: &[u8]) -> Result<Object> {
         ObjectKind::Collation => Object::Collation(parse(key, body)?),
         ObjectKind::TextSearch => Object::TextSearch(parse(key, body)?),
         ObjectKind::Extension => Object::Extension(parse(key, body)?),
+        ObjectKind::ExtensionMembership => Object::ExtensionMembership(parse(key, body)?),
+        ObjectKind::ExtensionFile => Object::ExtensionFile(parse(key, body)?),
         ObjectKind::Type => Object::Type(parse(key, body)?),
         ObjectKind::Function => Object::Function(parse(key, body)?),
         ObjectKind::Operator => Object::Operator(parse(key, body)?),

@@ -69,5 +69,13 @@ pub fn roles() -> impl Iterator<Item = Role> {
 pub fn plpgsql() -> Extension {
     let name = plpgsql::EXTENSION.name.to_owned();
     let version = plpgsql::EXTENSION.version.to_owned();
-    Extension { oid: 13_990, name, owner: BOOTSTRAP_ROLE_OID, schema: PG_CATALOG_OID, version, members: Vec::new() }
+    Extension {
+        oid: 13_990,
+        name,
+        owner: BOOTSTRAP_ROLE_OID,
+        schema: PG_CATALOG_OID,
+        version,
+        members: Vec::new(),
+        stored: None,
+    }
 }

@@ -128,8 +128,10 @@ impl Catalog {
             Object::PublicationMember(member) => self.publication(member.publication).map_or(NO_OWNER, |of| of.owner),
             Object::EventTrigger(object) => object.owner,
             Object::Comment { object, .. } => self.owner_of_commented(*object).unwrap_or(NO_OWNER),
+            Object::ExtensionMembership(member) => self.extension(member.extension).map_or(NO_OWNER, |of| of.owner),
             Object::Counters(_)
             | Object::Extension(_)
+            | Object::ExtensionFile(_)
             | Object::Cast(_)
             | Object::StoreAcl(_)
             | Object::BuiltInAcl(_)

@@ -26,6 +26,8 @@ use self::shared_map::SharedMap;
 use self::version::RowVersion;
 use super::collation::Collation;
 use super::dependents::{Dependents, referenced};
+use super::extension::files::ExtensionFile;
+use super::extension::membership::ExtensionMembership;
 use super::persistence::object::{Object, ObjectKey, ObjectKind, decode_row};
 use super::{
     CustomType, Database, EventTrigger, Extension, ForeignKey, INFORMATION_SCHEMA_OID, Oid, PG_CATALOG_OID,
@@ -53,6 +55,9 @@ pub struct Catalog {
     /// The objects that have a collation: see [`Catalog::has_collations`].
     collated: SharedMap<Oid, ()>,
     extensions: SharedMap<Oid, Arc<Extension>>,
+    /// The memberships in extensions, keyed by the OID of the member.
+    extension_memberships: SharedMap<Oid, Arc<ExtensionMembership>>,
+    extension_files: SharedMap<Oid, Arc<ExtensionFile>>,
     custom_types: SharedMap<Oid, Arc<CustomType>>,
     publications: SharedMap<Oid, Arc<Publication>>,
     publication_members: SharedMap<Oid, Arc<PublicationMember>>,
@@ -290,7 +295,16 @@ impl Catalog {
             Object::Operator(operator) => self.insert_operator(operator),
             Object::Cast(cast) => self.insert_cast(cast),
             Object::TextSearch(object) => _ = self.text_search_objects.insert(object.oid, Arc::new(object)),
-            Object::Extension(extension) => _ = self.extensions.insert(extension.oid, Arc::new(extension)),
+            Object::Extension(extension) => {
+                for member in extension.fixed_memberships() {
+                    self.extension_memberships.insert(member.object, Arc::new(member));
+                }
+                self.extensions.insert(extension.oid, Arc::new(extension));
+            }
+            Object::ExtensionMembership(member) => {
+                _ = self.extension_memberships.insert(member.object, Arc::new(member))
+            }
+            Object::ExtensionFile(file) => _ = self.extension_files.insert(file.oid, Arc::new(file)),
             Object::Comment { class, object, sub, text } => {
                 self.comments.insert((object, class, sub), Arc::from(text));
             }
@@ -370,7 +384,13 @@ impl Catalog {
             }
             ObjectKind::EventTrigger => _ = self.event_triggers.remove(&oid),
             ObjectKind::TextSearch => _ = self.text_search_objects.remove(&oid),
-            ObjectKind::Extension => _ = self.extensions.remove(&oid),
+            ObjectKind::Extension => {
+                for member in self.extensions.remove(&oid).iter().flat_map(|extension| &extension.members) {
+                    self.extension_memberships.remove(&member.oid);
+                }
+            }
+            ObjectKind::ExtensionMembership => _ = self.extension_memberships.remove(&oid),
+            ObjectKind::ExtensionFile => _ = self.extension_files.remove(&oid),
             ObjectKind::Type => {
                 if let Some(custom) = self.custom_types.remove(&oid) {
                     self.dependents.remove(oid, referenced(custom.edges()));
@@ -466,6 +486,10 @@ collections! {
     user_collation, user_collations: Collation;
     /// The extension of this OID.
     extension, extensions: Extension;
+    /// The membership in an extension of the object with this OID.
+    extension_membership, extension_memberships: ExtensionMembership;
+    /// The file of a stored extension that has this OID.
+    extension_file, extension_files: ExtensionFile;
     /// Returns the user-defined type with this OID.
     custom_type, custom_types: CustomType;
     /// The publication of this OID.

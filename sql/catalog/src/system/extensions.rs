@@ -10,6 +10,8 @@ use alluvium_types::{Array, DataType, Datum, TYPES};
 use super::SystemContext;
 use super::routines::{operators, with_extensions};
 use super::rows::{Rows, oid_array, row, system_views, text_array_or_null};
+use crate::extension::files::{FileKind, FileName};
+use crate::extension::versions::Versions;
 use crate::{IndexMethod, Oid, OperatorClass, class};
 
 system_views! { "pg_catalog"
@@ -24,23 +26,24 @@ system_views! { "pg_catalog"
         name: NAME, version: TEXT, installed: BOOL, superuser: BOOL, trusted: BOOL, relocatable: BOOL, schema: NAME,
         requires: NAME_ARRAY, comment: TEXT
     }
+    12940 alluvium_extension_files = alluvium_extension_files {
+        name: TEXT, extension: NAME, size_bytes: INT8
+    }
 }
 
 /// Returns the requested objects that belong to installed extensions: the OIDs of the catalog, the object and the
 /// extension.
 pub(super) fn installed_members(context: &SystemContext<'_>) -> Vec<(Oid, Oid, Oid)> {
     static MEMBERS: LazyLock<Vec<(Oid, Oid, &str)>> = LazyLock::new(|| members().collect());
-    // These have no members.
+    let memberships = context.catalog.extension_memberships().filter(|member| context.wants_oid(member.object));
+    let scripted = memberships.map(|member| (member.class, member.object, member.extension));
+    // These have no built-in members.
     if context.catalog.extensions().all(|extension| extension.is_permanent()) {
-        return Vec::new();
+        return scripted.collect();
     }
     let wanted = MEMBERS.iter().filter(|(_, oid, _)| context.wants_oid(*oid));
     let built_in =
         wanted.filter_map(|&(class, oid, name)| Some((class, oid, context.catalog.extension_named(name)?.oid)));
-    let scripted = context
-        .catalog
-        .extensions()
-        .flat_map(|of| of.members.iter().map(move |member| (member.kind.class(), member.oid, of.oid)));
     built_in.chain(scripted).collect()
 }
 
@@ -65,12 +68,13 @@ fn members() -> impl Iterator<Item = (Oid, Oid, &'static str)> {
 
 fn pg_extension(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for extension in context.catalog.extensions() {
-        let dumped: Vec<Oid> =
-            extension.members.iter().filter(|member| member.is_dumped).map(|member| member.oid).collect();
-        let conditions = text_array_or_null(&[""].repeat(dumped.len()));
+        let members = context.catalog.memberships_in(extension.oid);
+        let (dumped, conditions): (Vec<Oid>, Vec<&str>) =
+            members.filter_map(|member| Some((member.object, member.dump_condition.as_deref()?))).unzip();
+        let conditions = text_array_or_null(&conditions);
         row!(rows,
             oid: extension.oid, extname: &extension.name, extowner: extension.owner, extnamespace: extension.schema,
-            extrelocatable: extension.definition().is_some_and(|found| found.relocatable), extversion: &extension.version,
+            extrelocatable: extension.is_relocatable(), extversion: &extension.version,
             extconfig: (!dumped.is_empty()).then(|| oid_array(dumped)), extcondition: conditions);
     }
     Ok(())
@@ -80,6 +84,11 @@ fn pg_available_extensions(context: &SystemContext<'_>, rows: &mut Rows) -> Resu
     for AvailableExtension { name, version, comment, .. } in EXTENSIONS {
         let installed = context.catalog.extension_named(name).map(|extension| &extension.version);
         row!(rows, name: *name, default_version: *version, installed_version: installed, comment: *comment);
+    }
+    for name in stored_extensions(context) {
+        let control = context.catalog.extension_control(name)?;
+        let installed = context.catalog.extension_named(name).map(|extension| &extension.version);
+        row!(rows, name: name, default_version: control.default_version, installed_version: installed, comment: control.comment);
     }
     Ok(())
 }
@@ -93,6 +102,38 @@ fn pg_available_extension_versions(context: &SystemContext<'_>, rows: &mut Rows)
         row!(rows,
             name: *name, version: *version, installed: installed.is_some(), superuser: true,
             trusted: *trusted, relocatable: *relocatable, schema: fixed, requires: required, comment: *comment);
+    }
+    for name in stored_extensions(context) {
+        let installed = context.catalog.extension_named(name);
+        for (version, path) in Versions::of(context.catalog, name).installation_paths() {
+            alluvium_base::supervision::poll()?;
+            let control = context.catalog.version_control(name, version)?;
+            // Update scripts change neither the schema nor the comment.
+            let first = context.catalog.version_control(name, path[0])?;
+            let required = control.requires.iter().map(Datum::text).collect();
+            let required = (!control.requires.is_empty()).then(|| Array::unchecked_list(DataType::NAME, required));
+            row!(rows,
+                name: name, version: version, installed: installed.is_some_and(|found| found.version == version),
+                superuser: control.superuser, trusted: control.trusted, relocatable: control.relocatable,
+                schema: first.schema, requires: required, comment: first.comment);
+        }
+    }
+    Ok(())
+}
+
+/// Returns the names of the extensions that have a stored primary control file.
+fn stored_extensions<'a>(context: &SystemContext<'a>) -> impl Iterator<Item = &'a str> {
+    context
+        .catalog
+        .extension_file_names()
+        .filter(|file| file.kind == FileKind::PrimaryControl)
+        .map(|file| file.extension)
+}
+
+fn alluvium_extension_files(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for file in context.catalog.extension_files() {
+        let extension = FileName::parse(&file.name).map(|name| name.extension);
+        row!(rows, name: &file.name, extension: extension, size_bytes: file.size_bytes as i64);
     }
     Ok(())
 }

@@ -116,11 +116,17 @@ fn pg_init_privs(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             add(Securable::Column, view.oid, at + 1, context.bootstrap_acl(Securable::Column, initial, Some(at)));
         }
     }
-    for member in context.catalog.extensions().flat_map(|extension| &extension.members) {
-        let acl = context.catalog.acl_items(member.kind, BOOTSTRAP_ROLE_OID, &member.initial_privileges, None);
-        if acl.is_some() {
-            row!(rows,
-                objoid: member.oid, classoid: member.kind.class(), objsubid: 0i32, privtype: "e", initprivs: acl_items(acl));
+    for member in context.catalog.extension_memberships() {
+        let Some(initial) = context.catalog.initial_member_privileges(member) else { continue };
+        let columns = initial.grants.iter().map(|grant| grant.column);
+        for column in std::collections::BTreeSet::from_iter(columns) {
+            let kind = column.map_or(initial.kind, |_| Securable::Column);
+            let acl = context.catalog.acl_items(kind, initial.owner, &initial.grants, column);
+            if acl.is_some() {
+                row!(rows,
+                    objoid: member.object, classoid: member.class, objsubid: column.map_or(0, |at| at as i32 + 1),
+                    privtype: "e", initprivs: acl_items(acl));
+            }
         }
     }
     Ok(())

@@ -142,6 +142,13 @@ impl TypeLookup for Catalog {
         self.partition_path(relation)
     }
 
+    fn extension_update_paths(&self, extension: &str) -> Result<alluvium_types::functions::FunctionRows> {
+        if alluvium_types::functions::extensions::AvailableExtension::named(extension).is_none() {
+            self.extension_control(extension)?;
+        }
+        Ok(crate::extension::versions::Versions::of(self, extension).into_update_rows())
+    }
+
     fn hash_partition_key(&self, table: Oid) -> Result<Vec<DataType>> {
         let set = self.partitions(table).filter(|set| set.strategy() == crate::PartitionStrategy::Hash);
         set.map(|set| set.types().to_vec()).ok_or_else(|| {

@@ -1,18 +1,19 @@
-//! CREATE, ALTER and DROP EXTENSION. The objects of an extension are compiled in, and its row in the catalog makes them exist.
-//! A [`Script`] adds those that are stored in the catalog.
+//! CREATE, ALTER and DROP EXTENSION. The objects of a built-in extension are compiled in, and its row in the catalog makes them exist.
+//! A [`Script`] adds those that are stored in the catalog. Any other extension is passed on to [`stored_extension`].
 
 use std::sync::{Arc, OnceLock};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::StatementMode;
+use alluvium_base::store::{StatementMode, TableLockMode};
 use alluvium_catalog::persistence::object::Object;
-use alluvium_catalog::security::acl::Securable;
 use alluvium_catalog::{Extension, Oid, PG_CATALOG_OID, Privilege, class};
 use alluvium_syntax::ast::{AlterExtension, CreateExtension, Ddl, ExtensionAction};
 use alluvium_types::functions::EvalContext;
-use alluvium_types::functions::extensions::{AvailableExtension, EXTENSIONS, Script};
+use alluvium_types::functions::extensions::{AvailableExtension, Script};
 use alluvium_types::text_search::objects::TextSearchObject;
 
+use super::extension_schema::{move_members, not_relocatable};
+use super::stored_extension;
 use crate::DdlContext;
 use crate::drop::Target;
 use crate::transaction::{DdlTransaction, QualifiedName};
@@ -24,6 +25,14 @@ pub(crate) const EXTENSION_SPACE: Oid = 2;
 pub(crate) fn find(work: &DdlTransaction<'_>, name: &str) -> Result<Arc<Extension>> {
     let found = work.catalog.extension_named(name).cloned();
     found.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, format!("extension \"{name}\" does not exist")))
+}
+
+/// The creation of one extension: the one that a statement names, or one that CASCADE adds.
+pub(super) struct Creation<'a> {
+    pub name: &'a str,
+    pub statement: &'a CreateExtension,
+    /// The creation that waits for this one.
+    required_by: Option<&'a Creation<'a>>,
 }
 
 /// CREATE EXTENSION.
@@ -38,42 +47,70 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateExtension)
         }
         return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
     }
-    let Some(available) = AvailableExtension::named(&name) else {
-        let names: Vec<_> = EXTENSIONS.iter().map(|available| available.name).collect();
-        let message = format!("extension \"{name}\" is not available");
-        let hint = format!("The available extensions are {}; others cannot be added.", names.join(", "));
-        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(hint));
-    };
-    if let Some(version) = statement.version.as_deref().filter(|version| *version != available.version) {
-        let message =
-            format!("extension \"{name}\" has no installation script nor update path for version \"{version}\"");
-        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+    refuse_nested(work, "CREATE")?;
+    install(work, &Creation { name: &name, statement, required_by: None }, statement.version.as_deref())
+}
+
+/// Fails with 0A000 in the script of an extension, because a new object can be a member of only one extension.
+fn refuse_nested(work: &DdlTransaction<'_>, verb: &str) -> Result<()> {
+    let message = format!("nested {verb} EXTENSION is not supported");
+    work.scripted_extension().map_or(Ok(()), |_| Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)))
+}
+
+/// Returns the error for a version that cannot be installed.
+pub(super) fn no_installation_path(name: &str, version: &str) -> SqlError {
+    let message = format!("extension \"{name}\" has no installation script nor update path for version \"{version}\"");
+    SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+}
+
+/// Returns the error for a version that no update leads to.
+pub(super) fn no_update_path(extension: &Extension, wanted: &str) -> SqlError {
+    let Extension { name, version, .. } = extension;
+    let message = format!("extension \"{name}\" has no update path from version \"{version}\" to version \"{wanted}\"");
+    SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+}
+
+/// Locks the name of a required extension, and creates the extension if it is missing and the statement has CASCADE.
+/// `required_by` is `None` in ALTER EXTENSION.
+pub(super) fn provide_required(
+    work: &mut DdlTransaction<'_>,
+    name: &str,
+    required_by: Option<&Creation<'_>>,
+) -> Result<()> {
+    alluvium_base::stack::check()?;
+    work.lock_name(EXTENSION_SPACE, name)?;
+    if find(work, name).is_ok() {
+        return Ok(());
     }
-    install(work, available, statement)
+    let missing = SqlError::new(SqlState::UNDEFINED_OBJECT, format!("required extension \"{name}\" is not installed"));
+    let Some(parent) = required_by else { return Err(missing) };
+    if !parent.statement.cascade {
+        return Err(missing.with_hint("Use CREATE EXTENSION ... CASCADE to install required extensions too."));
+    }
+    if std::iter::successors(required_by, |waiting| waiting.required_by).any(|waiting| waiting.name == name) {
+        let message = format!("cyclic dependency detected between extensions \"{name}\" and \"{}\"", parent.name);
+        return Err(SqlError::new(SqlState::INVALID_RECURSION, message));
+    }
+    work.notice(SqlState::SUCCESSFUL_COMPLETION, format!("installing required extension \"{name}\""));
+    install(work, &Creation { name, statement: parent.statement, required_by }, None)
 }
 
 /// Creates an extension that does not exist and whose name is locked. With CASCADE, those that it requires come first.
-fn install(work: &mut DdlTransaction<'_>, available: &AvailableExtension, statement: &CreateExtension) -> Result<()> {
+fn install(work: &mut DdlTransaction<'_>, creation: &Creation<'_>, version: Option<&str>) -> Result<()> {
+    let Some(available) = AvailableExtension::named(creation.name) else {
+        return stored_extension::install(work, creation, version);
+    };
     let name = available.name.to_owned();
-    for required in available.requires {
-        work.lock_name(EXTENSION_SPACE, required.name)?;
-        if find(work, required.name).is_ok() {
-            continue;
-        }
-        if !statement.cascade {
-            let message = format!("required extension \"{}\" is not installed", required.name);
-            let hint = "Use CREATE EXTENSION ... CASCADE to install required extensions too.";
-            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).with_hint(hint));
-        }
-        work.notice(SqlState::SUCCESSFUL_COMPLETION, format!("installing required extension \"{}\"", required.name));
-        install(work, required, statement)?;
+    if let Some(version) = version.filter(|version| *version != available.version) {
+        return Err(no_installation_path(&name, version));
     }
+    available.requires.iter().try_for_each(|required| provide_required(work, required.name, Some(creation)))?;
     let database = work.catalog.database(work.context.database);
     let may_create =
         database.is_some_and(|found| work.catalog.has_database_privilege(work.context.role, found, Privilege::Create));
     let refusal = format!("permission denied to create extension \"{name}\"");
     work.require_superuser_or(|_| may_create && available.trusted, &refusal)?;
-    let schema = match &statement.schema {
+    let schema = match &creation.statement.schema {
         Some(schema) => work.schema(&schema.name)?,
         None if !available.relocatable => PG_CATALOG_OID,
         None => work.creation_schema(&QualifiedName { schema: None, name: name.clone() })?,
@@ -82,7 +119,7 @@ fn install(work: &mut DdlTransaction<'_>, available: &AvailableExtension, statem
     let oid = work.allocate_oid()?;
     let owner = work.context.role;
     let version = available.version.to_owned();
-    let mut extension = Extension { oid, name, owner, schema, version, members: Vec::new() };
+    let mut extension = Extension { oid, name, owner, schema, version, members: Vec::new(), stored: None };
     match available.script {
         Some(Script::Jobs) => extension.members = super::pg_cron::install(work)?,
         Some(Script::UnaccentDictionary) => crate::text_search::create_unaccent(work, &extension)?,
@@ -125,20 +162,35 @@ fn lock_own(work: &mut DdlTransaction<'_>, name: &str) -> Result<Arc<Extension>>
     work.lock_name(EXTENSION_SPACE, name)?;
     let found = find(work, name)?;
     work.require_owner(found.owner, "extension", name)?;
-    Ok(found)
+    // This waits for the transactions that add or remove members.
+    work.lock(found.oid, TableLockMode::AccessExclusive)?;
+    work.refresh()?;
+    find(work, name)
 }
 
-/// ALTER EXTENSION … UPDATE. Each extension has one version.
+/// ALTER EXTENSION … UPDATE, ADD or DROP.
 pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterExtension) -> Result<()> {
-    let ExtensionAction::Update(wanted) = &statement.action else {
-        return Err(SqlError::unsupported("changing the members of an extension"));
-    };
-    let found = lock_own(work, &statement.name.name)?;
-    let Extension { name, version, .. } = &*found;
-    if let Some(wanted) = wanted.as_ref().filter(|wanted| *wanted != version) {
-        let message =
-            format!("extension \"{name}\" has no update path from version \"{version}\" to version \"{wanted}\"");
-        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+    let name = &statement.name.name;
+    match &statement.action {
+        ExtensionAction::Update(wanted) => update(work, name, wanted.as_deref()),
+        ExtensionAction::Member { remove, kind, object } => {
+            super::extension_members::alter(work, name, *kind, object, *remove)
+        }
+    }
+}
+
+/// ALTER EXTENSION … UPDATE. A built-in extension has one version.
+fn update(work: &mut DdlTransaction<'_>, name: &str, wanted: Option<&str>) -> Result<()> {
+    refuse_nested(work, "ALTER")?;
+    let found = lock_own(work, name)?;
+    let version = &found.version;
+    if found.stored.is_some() {
+        let wanted = stored_extension::wanted_version(work, name, wanted)?;
+        if wanted != *version {
+            return stored_extension::update(work, &found, &wanted);
+        }
+    } else if let Some(wanted) = wanted.filter(|wanted| wanted != version) {
+        return Err(no_update_path(&found, wanted));
     }
     work.notice(
         SqlState::SUCCESSFUL_COMPLETION,
@@ -148,52 +200,23 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterExtension) -
 }
 
 /// ALTER EXTENSION … SET SCHEMA.
-pub(crate) fn set_schema(work: &mut DdlTransaction<'_>, name: &str, schema: &str) -> Result<()> {
+pub(crate) fn set_schema(work: &mut DdlTransaction<'_>, name: &str, target: &str) -> Result<()> {
     let found = lock_own(work, name)?;
-    let Some(available) = found.definition().filter(|available| available.relocatable && found.members.is_empty())
-    else {
-        return Err(SqlError::new(
-            SqlState::FEATURE_NOT_SUPPORTED,
-            format!("extension \"{name}\" does not support SET SCHEMA"),
-        ));
-    };
-    let place = format!(" in schema \"{schema}\"");
-    let schema = work.creation_schema(&QualifiedName { schema: Some(schema.to_owned()), name: name.to_owned() })?;
+    if !found.is_relocatable() || !found.members.is_empty() {
+        return Err(not_relocatable(name));
+    }
+    let schema = work.creation_schema(&QualifiedName { schema: Some(target.to_owned()), name: name.to_owned() })?;
     if schema != found.schema {
-        claim_type_names(work, available, schema, &place)?;
+        move_members(work, &found, target)?;
+        if let Some(available) = found.definition() {
+            claim_type_names(work, available, schema, &format!(" in schema \"{target}\""))?;
+        }
     }
     let moves = |object: &&Arc<TextSearchObject>| object.extension == Some(found.oid) && object.schema != schema;
     for member in work.catalog.text_search_objects().filter(moves).cloned().collect::<Vec<_>>() {
         work.put_under_new_name(TextSearchObject { schema, ..TextSearchObject::clone(&member) })?;
     }
     work.put(Object::Extension(Extension { schema, ..Extension::clone(&found) }))
-}
-
-impl DdlTransaction<'_> {
-    /// The objects that the script of an extension has created.
-    pub fn extension_members(&self, extension: &Extension) -> Vec<Target> {
-        let members = extension.members.iter().filter_map(|member| match member.kind {
-            Securable::Schema => Some(Target::Schema(member.oid)),
-            Securable::Function => Some(Target::Function(member.oid)),
-            Securable::Type => Some(Target::Type(member.oid)),
-            _ => Target::of(&self.catalog.relation_by_oid(member.oid)?),
-        });
-        members.collect()
-    }
-
-    /// Fails with 2BP01 if a DROP would remove an object that an extension's script created, without dropping the
-    /// extension.
-    pub fn protect_extension_members(&self, is_dropped: impl Fn(Target) -> bool) -> Result<()> {
-        for extension in self.catalog.extensions().filter(|extension| !is_dropped(Target::Extension(extension.oid))) {
-            if let Some(member) = self.extension_members(extension).into_iter().find(|member| is_dropped(*member)) {
-                let message =
-                    format!("cannot drop {} because extension {} requires it", self.describe(member), extension.name);
-                return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
-                    .with_hint(format!("You can drop extension {} instead.", extension.name)));
-            }
-        }
-        Ok(())
-    }
 }
 
 /// The extension that DROP EXTENSION names, locked.
@@ -205,6 +228,5 @@ pub(crate) fn find_root(work: &mut DdlTransaction<'_>, name: &str, if_exists: bo
     if found.is_permanent() {
         return Err(SqlError::unsupported(format!("dropping the built-in extension \"{name}\"")));
     }
-    work.require_owner(found.owner, "extension", name)?;
-    Ok(Some(Target::Extension(found.oid)))
+    Ok(Some(Target::Extension(lock_own(work, name)?.oid)))
 }

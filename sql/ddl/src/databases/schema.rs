@@ -7,6 +7,7 @@ use alluvium_catalog::{Oid, Schema};
 use alluvium_syntax::ast::{CreateSchema, Ddl, ObjectAction};
 
 use crate::DdlContext;
+use crate::databases::extension_members::Reuse;
 use crate::transaction::DdlTransaction;
 
 /// CREATE SCHEMA.
@@ -18,8 +19,9 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateSchema) ->
     work.require_new_owner(owner, 0)?;
     refuse_reserved(&name)?;
     work.lock_name(SCHEMA_SPACE, &name)?;
-    if work.catalog.schema_oid(&name).is_some() {
+    if let Some(existing) = work.catalog.schema_oid(&name) {
         if statement.if_not_exists {
+            work.refuse_reuse_in_script(existing, Reuse::IfNotExists)?;
             work.notice(SqlState::DUPLICATE_SCHEMA, format!("schema \"{name}\" already exists, skipping"));
             return Ok(());
         }

@@ -267,8 +267,8 @@ fn depth_first(targets: &[(Target, Reason)]) -> Vec<usize> {
 impl DdlTransaction<'_> {
     /// Drops targets with everything that depends on them.
     pub fn drop_targets(&mut self, roots: Vec<Target>, cascade: bool) -> Result<()> {
+        self.protect_extension_members(&roots)?;
         let targets = self.closure(roots)?;
-        self.protect_extension_members(|wanted| targets.iter().any(|(target, _)| *target == wanted))?;
         self.report(&targets, cascade)?;
         self.note_drop(
             targets.iter().filter(|(_, reason)| *reason == Reason::Named).map(|(target, _)| *target),
@@ -297,7 +297,7 @@ impl DdlTransaction<'_> {
         let mut at = 0;
         while at < targets.len() {
             let (target, _) = targets[at];
-            for (next, part) in self.dependents(target) {
+            for (next, part) in self.with_whole_extensions(target, self.dependents(target)) {
                 match targets.iter_mut().find(|(known, _)| *known == next) {
                     Some((_, reason)) if part && *reason != Reason::Named => *reason = Reason::Part,
                     Some(_) => {}
@@ -380,6 +380,7 @@ impl DdlTransaction<'_> {
                     let requiring = catalog.extensions().filter(|other| other.requires(extension));
                     found.extend(requiring.map(|other| (Target::Extension(other.oid), false)));
                     let template = Template::ALL.into_iter().find(|template| template.name() == extension.name);
+                    let template = template.filter(|_| extension.stored.is_none());
                     found.extend(
                         self.text_search_targets(|object| template.is_some_and(|own| object.has_template(own))),
                     );
@@ -698,6 +699,7 @@ impl DdlTransaction<'_> {
                 self.delete(ObjectKind::Sequence, oid)
             }
             Target::Extension(oid) => {
+                self.forget_memberships_in(oid)?;
                 self.delete_comments(class::EXTENSION, oid)?;
                 self.forget_extension_privileges(oid)?;
                 self.delete(ObjectKind::Extension, oid)

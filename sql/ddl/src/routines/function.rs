@@ -14,6 +14,7 @@ use alluvium_types::DataType;
 use alluvium_types::functions::Volatility;
 
 use super::signature::{check_replacement, invalid_definition};
+use crate::databases::extension_members::Reuse;
 use crate::transaction::{DdlTransaction, qualified};
 
 /// CREATE FUNCTION and CREATE PROCEDURE.
@@ -284,6 +285,7 @@ impl DdlTransaction<'_> {
                 return Err(SqlError::new(SqlState::DUPLICATE_FUNCTION, message));
             }
             self.require_owner(old.owner, "function", &old.name)?;
+            self.refuse_reuse_in_script(old.oid, Reuse::OrReplace)?;
             self.lock(old.oid, TableLockMode::ShareUpdateExclusive)?;
             self.refresh()?;
         }

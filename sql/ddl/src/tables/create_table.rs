@@ -12,6 +12,7 @@ use super::alter_table::table_of;
 use super::like::LikeClauses;
 use super::options::table_options;
 use crate::constraints::constraint::{NewConstraint, refuse_unsupported_attributes, without_repeated_keys};
+use crate::databases::extension_members::Reuse;
 use crate::sequence::{OwningColumn, SequenceSpec, define};
 use crate::transaction::{DdlTransaction, duplicate_relation, qualified};
 
@@ -160,10 +161,11 @@ impl DdlTransaction<'_> {
         let schema = self.relation_schema(&name, persistence == Persistence::Temporary)?;
         let name = name.name;
         self.lock_name(schema, &name)?;
-        if self.catalog.relation_in(schema, &name).is_some() {
+        if let Some(existing) = self.catalog.relation_in(schema, &name) {
             if !if_not_exists {
                 return Err(duplicate_relation(&name));
             }
+            self.refuse_reuse_in_script(existing.oid(), Reuse::IfNotExists)?;
             self.notice(SqlState::DUPLICATE_TABLE, format!("relation \"{name}\" already exists, skipping"));
             return Ok(None);
         }

@@ -10,6 +10,7 @@ use alluvium_syntax::ast::{
 };
 use alluvium_types::collation::locale;
 
+use crate::databases::extension_members::Reuse;
 use crate::drop::{Target, missing};
 use crate::text_search::text_value;
 use crate::transaction::{DdlTransaction, QualifiedName, qualified};
@@ -30,12 +31,13 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateCollation)
         CollationSource::Options(options) => from_options(work, options)?,
     };
     work.lock_name(schema, &name.name)?;
-    if work.catalog.collation_in(schema, &name.name).is_some() {
+    if let Some(existing) = work.catalog.collation_in(schema, &name.name) {
         let encoding = if defined.provider == Provider::Libc { " for encoding \"UTF8\"" } else { "" };
         let message = format!("collation \"{}\"{encoding} already exists", name.name);
         if !statement.if_not_exists {
             return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
         }
+        work.refuse_reuse_in_script(existing.oid, Reuse::IfNotExists)?;
         work.notice(SqlState::DUPLICATE_OBJECT, message + ", skipping");
         return Ok(());
     }

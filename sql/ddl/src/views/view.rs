@@ -12,6 +12,7 @@ use alluvium_syntax::ast::{self, CreateView, Delete, Dml, Ident, Persistence, Qu
 use alluvium_types::DataType;
 use alluvium_types::functions::EvalContext;
 
+use crate::databases::extension_members::Reuse;
 use crate::tables::options::{self, OptionTarget};
 use crate::transaction::{DdlTransaction, QualifiedName, qualified};
 
@@ -36,6 +37,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateView) -> R
         None => None,
         Some(Relation::View(view)) if statement.or_replace => {
             work.require_owner(view.owner, "view", &view.name)?;
+            work.refuse_reuse_in_script(view.oid, Reuse::OrReplace)?;
             work.lock(view.oid, TableLockMode::AccessExclusive)?;
             Some(view)
         }

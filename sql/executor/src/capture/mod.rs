@@ -51,12 +51,27 @@ pub struct TableCapture {
 /// The state for recording a table's row changes for logical replication, or `None` if they are not recorded.
 pub(crate) type Capture = Option<Arc<TableCapture>>;
 
+/// Fails with 0A000 if a subscriber would get the changes of an extension's script twice: as rows, and by running the script.
+#[cold]
+fn refuse_rows_of_script(table: &Table, catalog: &Catalog, eval: &EvalContext) -> Result<()> {
+    if catalog.publications_of(table.newest()).iter().any(|by| by.publication.ddl)
+        && eval.session.system_information().setting("alluvium.publish_ddl")? == "on"
+    {
+        return Err(SqlError::unsupported("publishing an extension script that changes rows")
+            .with_detail(format!("A subscriber would apply the changes of table \"{}\" twice.", table.name)));
+    }
+    Ok(())
+}
+
 impl TableCapture {
     /// Prepares to record a table's changes for logical replication. Returns `None` if they are not recorded. The table
     /// must have been locked before `catalog` was read.
     pub fn of(table: &Table, catalog: &Catalog, eval: &EvalContext) -> Result<Option<Arc<Self>>> {
         if !catalog.captures_changes() || table.is_view() || !table.is_publishable() || catalog.is_ddl_table(table) {
             return Ok(None);
+        }
+        if catalog.publishes_ddl() && eval.session.scripted_extension().is_some() {
+            refuse_rows_of_script(table, catalog, eval)?;
         }
         let cache = catalog.captures.get_or_compute(|| Ok(Mutex::new(HashMap::<Oid, Capture>::new())))?;
         if let Some(known) = cache.lock().get(&table.oid) {

@@ -27,6 +27,7 @@ use crate::context::{SessionContext, formats_of};
 use crate::format::Severity;
 use crate::functions::administration::{configuration_time, recovery_information, reload_configuration, reset_usage};
 use crate::functions::check::check_consistency;
+use crate::functions::extensions;
 use crate::functions::large_objects::{call_large_object_function, large_object_comment};
 use crate::functions::locks::{blockers_of, call_advisory_function};
 use crate::functions::sequences::{nextval, require_on_sequence, sequence, setval};
@@ -136,6 +137,14 @@ impl SessionFunctions for SessionContext {
             (F::PgStatClearSnapshot | F::PgStatForceNextFlush, []) => Ok(self.usage().clear_usage_snapshot()),
             (F::AlluviumForgetFile, [Datum::Oid(table), Datum::Text(url)]) => {
                 forget_file(self, *table, url).map(Datum::Bool)
+            }
+            (F::AlluviumStoreExtensionFile, [Datum::Text(name), Datum::Text(text)]) => {
+                extensions::store_file(self, name, text)
+            }
+            (F::AlluviumReadExtensionFile, [Datum::Text(name)]) => extensions::read_file(self, name),
+            (F::AlluviumRemoveExtensionFile, [Datum::Text(name)]) => extensions::remove_file(self, name),
+            (F::PgExtensionConfigDump, [Datum::Oid(relation), Datum::Text(condition)]) => {
+                extensions::mark_configuration(self, *relation, condition)
             }
             (F::AlluviumInvoker, []) => self.role_name(self.invoker()).map(Datum::text),
             (F::AlluviumSkipFiles, [Datum::Oid(table), Datum::Array(urls)]) => {
@@ -344,6 +353,10 @@ impl SessionFunctions for SessionContext {
 
     fn require_unrestricted(&self, action: &str) -> Result<()> {
         SessionContext::require_unrestricted(self, action)
+    }
+
+    fn scripted_extension(&self) -> Option<u32> {
+        self.statement.frames.extension()
     }
 
     fn vacate_database(&self, database: u32, force: bool) -> Result<usize> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::Result;
 use alluvium_catalog::{Function, Oid};
 use alluvium_executor::events::StatementEvents;
-use alluvium_executor::{StatementRunner, TriggerCall};
+use alluvium_executor::{ExtensionScript, StatementRunner, TriggerCall};
 use alluvium_planner::{PlanContext, PlannedStatement};
 use alluvium_types::Row;
 
@@ -31,6 +31,9 @@ impl StatementRunner for SessionContext {
     }
     fn fire_table_rewrite(self: Arc<Self>, tag: &str, table: Oid, reason: i32) -> Result<()> {
         Runner::of(self)?.fire_table_rewrite(tag, table, reason)
+    }
+    fn run_extension_script(self: Arc<Self>, script: &ExtensionScript<'_>) -> Result<()> {
+        crate::routines::extension_script::run(&Runner::of(self)?, script)
     }
     fn has_pending_triggers(&self, table: Oid) -> Result<bool> {
         self.deferred().has_triggers(table, &self.interrupt)

@@ -46,6 +46,13 @@ pub enum FrameKind {
     Apply,
     /// The event triggers of one event.
     EventTrigger(RunningEvent),
+    /// The script of a stored extension.
+    ExtensionScript {
+        /// The extension that gets the new objects as members.
+        extension: Oid,
+        /// Whether the script runs as a superuser for another role.
+        is_elevated: bool,
+    },
     /// Maintenance by a role without the rights of the table's owner. Names do not find the session's temporary objects.
     Delegated,
     /// A statement under `alluvium.ddl_owner`. Its values were checked against their domains at the source, so it skips
@@ -76,6 +83,9 @@ struct FrameState {
     is_confined: bool,
     is_delegated: bool,
     is_restoring: bool,
+    /// The extension whose script is running.
+    extension: Option<Oid>,
+    is_elevated: bool,
     trigger_depth: usize,
     /// The stack position of the trigger whose transition tables can be named.
     transition: Option<usize>,
@@ -137,6 +147,17 @@ impl Frames {
     /// Returns whether the running code is itself a statement under `alluvium.ddl_owner`.
     pub fn is_restoring(&self) -> bool {
         self.has_role.load(Ordering::Relaxed) && self.read(|state| state.is_restoring)
+    }
+
+    /// Returns the extension whose script is running.
+    pub fn extension(&self) -> Option<Oid> {
+        self.read(|state| state.extension)
+    }
+
+    /// Returns whether the script of a trusted extension is running as a superuser for another role.
+    #[inline]
+    pub fn is_elevated(&self) -> bool {
+        self.has_role.load(Ordering::Relaxed) && self.read(|state| state.is_elevated)
     }
 
     /// The value of `pg_trigger_depth()`.
@@ -266,6 +287,11 @@ impl SessionContext {
             FrameKind::Apply => None,
             FrameKind::Restore => {
                 state.is_restoring = true;
+                None
+            }
+            FrameKind::ExtensionScript { extension, is_elevated } => {
+                state.extension = Some(extension);
+                state.is_elevated = is_elevated;
                 None
             }
             FrameKind::Delegated => {

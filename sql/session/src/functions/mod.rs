@@ -2,6 +2,7 @@
 
 pub(crate) mod administration;
 pub(crate) mod check;
+pub(crate) mod extensions;
 pub(crate) mod large_objects;
 pub(crate) mod locks;
 pub(crate) mod sequences;

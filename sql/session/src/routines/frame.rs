@@ -15,12 +15,26 @@ pub(crate) fn in_routine<T>(
 ) -> Result<T> {
     alluvium_base::stack::check()?;
     context.interrupt.check()?;
+    if context.statement.frames.is_elevated() && !function.security_definer {
+        refuse_foreign_routine(context, function)?;
+    }
     let definer = match function.security_definer {
         true => Some(FrameRole::of(function.owner, &*context.catalog()?)),
         false => None,
     };
     let _frame = enter_routine(context, definer, &function.settings)?;
     run()
+}
+
+/// Fails with 42501 if a trusted extension's script would lend a superuser's rights to the routine of another role.
+#[cold]
+fn refuse_foreign_routine(context: &SessionContext, function: &Function) -> Result<()> {
+    let catalog = context.catalog()?;
+    if catalog.is_superuser(context.role()) && !catalog.is_superuser(function.owner) {
+        return Err(alluvium_catalog::denied(function.kind.noun(), &function.name)
+            .with_detail("The script of a trusted extension runs only routines that a superuser owns."));
+    }
+    Ok(())
 }
 
 /// Pushes a routine's frame onto the session's call stack, and applies its SET clauses.

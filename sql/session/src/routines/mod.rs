@@ -1,6 +1,7 @@
 //! Calls of user-defined routines: privileges, the frame that a routine runs in, and the dispatch by language.
 
 mod check;
+pub(crate) mod extension_script;
 mod frame;
 pub(crate) mod nested;
 mod sql_body;

@@ -72,6 +72,8 @@ pub trait TypeLookup: Any + Send + Sync {
     fn partition_tree(&self, relation: u32) -> Vec<PartitionEntry>;
     /// A partition or partitioned relation, then its parents. Empty for a relation that is neither.
     fn partition_ancestors(&self, relation: u32) -> Vec<u32>;
+    /// Returns the rows of `pg_extension_update_paths`. Fails with 0A000 if the extension is not available.
+    fn extension_update_paths(&self, extension: &str) -> Result<crate::functions::FunctionRows>;
     /// Returns the types of the key of a hash-partitioned table. Fails with 22023 for any other relation.
     fn hash_partition_key(&self, table: u32) -> Result<Vec<DataType>>;
 }

@@ -242,6 +242,11 @@ pub trait SessionFunctions: Send + Sync {
     fn require_unrestricted(&self, _action: &str) -> Result<()> {
         Ok(())
     }
+
+    /// Returns the OID of the extension whose script is running, if any.
+    fn scripted_extension(&self) -> Option<u32> {
+        None
+    }
     /// Waits a few seconds for the sessions of another database to end, terminating them if `force`. Returns how many remain.
     fn vacate_database(&self, _database: u32, _force: bool) -> Result<usize> {
         Ok(0)

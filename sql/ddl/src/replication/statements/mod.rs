@@ -217,7 +217,9 @@ impl DdlTransaction<'_> {
         let key = new_tables_lock(self.context.database);
         transaction.lock_table(key, TableLockMode::RowExclusive, WaitPolicy::Block)?;
         self.refresh()?;
+        // A subscriber runs the script of an extension itself, as a part of the statement around it.
         Ok(self.catalog.publishes_ddl()
+            && self.scripted_extension().is_none()
             && self.context.eval.session.system_information().setting("alluvium.publish_ddl")? == "on")
     }
 

@@ -48,7 +48,7 @@ impl Command {
             }
         };
         // `in_extension` and `command`.
-        row.extend([Datum::Bool(false), Datum::Null]);
+        row.extend([Datum::Bool(eval.session.scripted_extension().is_some()), Datum::Null]);
         Ok(Some(row))
     }
 }
@@ -98,6 +98,7 @@ fn named_object(statement: &Ddl, work: &DdlTransaction<'_>) -> Option<ObjectId> 
             })
         }
         Ddl::CreateIndex(create) => Some((class::RELATION, table(&create.table.name)?.indexes.last()?.oid, 0)),
+        Ddl::AlterExtension(alter) => Some((class::EXTENSION, work.catalog.extension_named(&alter.name.name)?.oid, 0)),
         Ddl::Refresh(refresh) => Some((class::RELATION, relation(&refresh.name)?.oid(), 0)),
         Ddl::CreateTrigger(create) => trigger(&create.name, &create.table),
         Ddl::CreatePolicy(create) => policy(&create.name, &create.table),

@@ -2,7 +2,7 @@
 
 pub(crate) mod commands;
 pub(crate) mod journal;
-mod parts;
+pub(crate) mod parts;
 pub(crate) mod tags;
 
 use alluvium_base::error::{Result, SqlError, SqlState};

@@ -113,7 +113,7 @@ pub(super) fn with_normal_dependency(catalog: &Catalog, relation: Oid) -> Vec<Ob
 }
 
 /// The object that a target of DROP stands for.
-pub(super) fn of_target(catalog: &Catalog, target: Target) -> Option<ObjectId> {
+pub(crate) fn of_target(catalog: &Catalog, target: Target) -> Option<ObjectId> {
     let of = match target {
         Target::Column(table, at) => return Some(column(table, at)),
         Target::Attribute(oid, at) => return Some(column(catalog.custom_type(oid)?.composite()?.relation, at)),

@@ -15,6 +15,7 @@ pub mod replication;
 pub mod service;
 pub(crate) mod session;
 pub(crate) mod session_function;
+pub(crate) mod stored_extensions;
 pub mod subscription_status;
 pub(crate) mod trigger;
 pub(crate) mod usage;

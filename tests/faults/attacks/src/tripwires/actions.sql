@@ -135,6 +135,8 @@ CREATE TRIGGER made AFTER INSERT ON {table} FOR EACH ROW EXECUTE FUNCTION fired(
 CREATE POLICY made ON {table} USING (a IN (SELECT a FROM layered))
 CREATE COLLATION made FROM "C"
 CREATE EXTENSION hstore SCHEMA app; ALTER EXTENSION hstore UPDATE; ALTER EXTENSION hstore SET SCHEMA public; DROP EXTENSION hstore
+CREATE EXTENSION hstore; ALTER EXTENSION hstore ADD TABLE {table}; ALTER EXTENSION hstore DROP TABLE {table}
+SELECT alluvium_store_extension_file('own.control', 'default_version = 1'); SELECT alluvium_store_extension_file('own--1.sql', 'CREATE TABLE of_own (a int)'); CREATE EXTENSION own SCHEMA app ON POSTGRES CREATE TABLE app.of_own (a int)
 CREATE EXTENSION earthdistance SCHEMA app CASCADE
 CREATE TEXT SEARCH CONFIGURATION made (COPY = english); ALTER TEXT SEARCH CONFIGURATION made DROP MAPPING FOR word
 CREATE FUNCTION made() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN PERFORM FROM pg_event_trigger_ddl_commands();END';

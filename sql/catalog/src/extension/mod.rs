@@ -1,4 +1,12 @@
-//! Visibility of the objects of extensions. They are compiled in, and exist in a database once their extension is created there.
+//! Extensions, and the visibility of the objects of built-in extensions.
+//!
+//! The objects of a *built-in* extension are compiled in, and exist in a database once their extension is created there. The objects of
+//! a *stored* extension are ordinary ones, which the scripts among its [files] create.
+
+pub mod control;
+pub mod files;
+pub mod membership;
+pub mod versions;
 
 use std::sync::Arc;
 
@@ -11,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use super::security::acl::Securable;
 use super::{Catalog, Extension, Grant, Oid, PG_CATALOG_OID};
 
-/// A schema, relation, type or function that the script of an extension has created.
+/// A schema, relation, type or function that the script of a built-in extension has created.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ExtensionMember {
     pub kind: Securable,
@@ -22,10 +30,37 @@ pub struct ExtensionMember {
     pub is_dumped: bool,
 }
 
+/// The parameters of the installed version of a stored extension. They stay in force if its files change.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct StoredExtension {
+    /// Whether the extension can be moved to another schema.
+    pub relocatable: bool,
+    /// Whether its scripts run as a superuser.
+    pub superuser: bool,
+    /// The extensions that it depends on.
+    pub requires: Vec<String>,
+    /// The required extensions that must stay in their schemas.
+    pub no_relocate: Vec<String>,
+}
+
+impl StoredExtension {
+    /// Takes the parameters from the control files of a version.
+    pub fn of(control: &control::Control) -> Self {
+        let control::Control { relocatable, superuser, requires, no_relocate, .. } = control.clone();
+        Self { relocatable, superuser, requires, no_relocate }
+    }
+}
+
 impl Extension {
-    /// Returns the extension's definition, or `None` if this server version has no such extension.
+    /// Returns the definition of a built-in extension, or `None` for any other extension.
     pub fn definition(&self) -> Option<&'static AvailableExtension> {
-        AvailableExtension::named(&self.name)
+        AvailableExtension::named(&self.name).filter(|_| self.stored.is_none())
+    }
+
+    /// Returns the value of `pg_extension.extrelocatable`.
+    pub fn is_relocatable(&self) -> bool {
+        self.definition().is_some_and(|found| found.relocatable)
+            || self.stored.as_ref().is_some_and(|stored| stored.relocatable)
     }
 
     /// Returns whether every database has this extension.
@@ -36,16 +71,17 @@ impl Extension {
     /// Returns whether this extension requires `other`.
     pub fn requires(&self, other: &Extension) -> bool {
         self.definition().is_some_and(|found| found.requires.iter().any(|required| required.name == other.name))
+            || self.stored.as_ref().is_some_and(|stored| stored.requires.contains(&other.name))
     }
 
-    /// Returns whether the extension's script created the object with this OID.
+    /// Returns whether the extension is built in, and its script created the object with this OID.
     pub fn has_member(&self, oid: Oid) -> bool {
         self.members.iter().any(|member| member.oid == oid)
     }
 }
 
 impl Catalog {
-    /// Whether the script of an extension has created an object.
+    /// Whether the script of a built-in extension has created an object. [`Catalog::extension_of`] knows all members.
     pub fn is_extension_member(&self, oid: Oid) -> bool {
         self.extensions().any(|extension| extension.has_member(oid))
     }
