@@ -418,14 +418,12 @@ fn a_window_of_one_partition_ends_at_its_run_condition() {
 #[test]
 fn a_range_of_ctid_reads_only_its_part_of_the_table() {
     let of_row = |i: i32| format!("(select ctid from c where i = {i})");
-    let written = ["(0,0)", "(0,40)", "(0,16383)", "(1,16390)", "(0,30000)", "(1,0)", "(99999999999999999999,16384)"];
+    let written = ["(0,0)", "(0,40)", "(0,16383)", "(1,16390)", "(0,30000)", "(1,0)", "(4294967295,16384)"];
     let tids = written.map(|tid| format!("'{tid}'")).into_iter().chain([-20000, -200, 0, 1, 200, 20000].map(of_row));
     let conditions = tids.flat_map(|tid| [format!("ctid >= {tid}"), format!("ctid > '(0,9)' and {tid} >= ctid")]);
     let queries: Vec<_> = conditions.map(|own| format!("select count(*), sum(i) from c where {own}")).collect();
     let cases: Vec<_> = queries.iter().map(|query| (query.as_str(), &["Tid Range Scan"][..])).collect();
-    for (key, is_number) in
-        [("", true), (", primary key (i)", true), (", primary key (w)", true), (", primary key (s)", false)]
-    {
+    for key in ["", ", primary key (i)", ", primary key (w)", ", primary key (s)"] {
         let table = format!(
             "create table c (i int2, w int8, s text{key});
              insert into c select g * 200, g * 5000000000, g from generate_series(-100, 100) g"
@@ -435,9 +433,9 @@ fn a_range_of_ctid_reads_only_its_part_of_the_table() {
         let temporary = tempfile::tempdir().expect("a temporary directory");
         let mut session = connect(&server(empty_store(), temporary.path()));
         run(&mut session, &table);
-        for (range, is_exact) in [("'(1,0)' and '(9,0)'", true), ("'(0,100)' and '(0,400)'", is_number)] {
+        for range in ["'(1,0)' and '(9,0)'", "'(0,100)' and '(0,400)'"] {
             let plan = run(&mut session, &format!("explain analyze select i from c where ctid between {range}"));
-            assert_eq!(plan.contains("Rows Removed"), !is_exact, "{key}\n{plan}");
+            assert!(!plan.contains("Rows Removed"), "{key}\n{plan}");
         }
     }
     check(

@@ -10,6 +10,7 @@
 #![allow(clippy::disallowed_methods, reason = "the test waits to see that somebody else waits")]
 
 mod copy_options;
+mod ctid;
 mod frames;
 mod index_scans;
 mod jobs;

@@ -267,13 +267,15 @@ impl SessionFunctions for SessionContext {
         Some(&self.connection.generator)
     }
 
-    #[expect(clippy::disallowed_methods, reason = "the aliases of two sessions must differ, also in tests")]
     fn tid_aliases(&self) -> Option<&alluvium_types::TidAliases> {
-        Some(
-            self.connection
-                .tid_aliases
-                .get_or_init(|| alluvium_types::TidAliases::new(rand::RngCore::next_u64(&mut rand::rng()))),
-        )
+        let new = || alluvium_types::TidAliases::new(self.server.tid_aliases.clone(), self.database);
+        Some(self.connection.tid_aliases.get_or_init(new))
+    }
+
+    fn loads_foreign_data(&self) -> bool {
+        let settings = self.settings();
+        // Every script of pg_dump begins by turning the first setting off.
+        settings.raw("check_function_bodies") != "on" || settings.raw("session_replication_role") == "replica"
     }
 
     fn new_row_version(&self) -> Result<RowVersion> {

@@ -35,6 +35,7 @@ const _: fn(&Server) = check_fields!(
     usage,
     exported_snapshots,
     copies,
+    tid_aliases,
     channels,
     engine,
     host,

@@ -47,7 +47,7 @@ pub struct ConnectionState {
     pub(super) past: PastState,
     /// The session's entry in the server's usage counters.
     pub(crate) usage: Arc<UsageSource>,
-    /// The 6-byte aliases for tids that are too wide for the binary format. The map is created at its first use.
+    /// The 6-byte aliases for tids that are too wide for their type. The map is created at its first use.
     pub(crate) tid_aliases: OnceLock<TidAliases>,
     /// The generator of `random()`.
     pub(crate) generator: Generator,

@@ -48,6 +48,7 @@ pub struct Server {
     pub(crate) usage: UsageStatistics,
     pub(crate) exported_snapshots: Arc<ExportedSnapshots>,
     pub(crate) copies: RunningCopies,
+    pub(crate) tid_aliases: alluvium_types::SharedTidAliases,
     /// The channels of LISTEN and NOTIFY.
     pub(crate) channels: Arc<Channels>,
     /// The columnar engine, which runs queries that read much data, if it supports them.
@@ -80,6 +81,7 @@ impl Server {
             channels: Arc::default(),
             exported_snapshots: Default::default(),
             copies: Default::default(),
+            tid_aliases: Default::default(),
             engine: None,
             host: Host::default(),
             defaults: Vec::new(),

@@ -198,7 +198,7 @@ pub fn encode(value: &Datum, data_type: DataType, context: &EvalContext, out: &m
         Datum::Float4(value) => out.extend_from_slice(&value.to_be_bytes()),
         Datum::Float8(value) => out.extend_from_slice(&value.to_be_bytes()),
         Datum::Numeric(value) => numeric::encode(value, out),
-        Datum::Bytea(tid) if data_type.base == BaseType::Tid => super::scalars::tid::encode(tid, context, out),
+        Datum::Bytea(tid) if data_type.base == BaseType::Tid => out.extend(super::scalars::tid::encode(tid, context)),
         Datum::Bytea(bytes) => put(bytes, out)?,
         Datum::Interval(value) => {
             out.extend_from_slice(&value.microseconds.to_be_bytes());

@@ -210,9 +210,14 @@ pub trait SessionFunctions: Send + Sync {
     fn note_removed_row(&self, _version: RowVersion) -> Result<()> {
         Ok(())
     }
-    /// Returns the session's 6-byte aliases for tids that are too wide for PostgreSQL's binary format.
+    /// Returns the session's 6-byte aliases for tids that are too wide for PostgreSQL's type.
     fn tid_aliases(&self) -> Option<&crate::TidAliases> {
         None
+    }
+    /// Returns whether the session restores a dump or applies replicated changes. Its input may then contain the aliases of
+    /// another server's tids.
+    fn loads_foreign_data(&self) -> bool {
+        false
     }
     /// Sends a NOTICE to the client, if there is one.
     fn notice(&self, _notice: alluvium_base::error::SqlError) {}

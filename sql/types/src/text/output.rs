@@ -81,7 +81,7 @@ fn put(value: &Datum, data_type: DataType, context: &EvalContext, out: &mut impl
         Datum::Float8(value) => format_float8(*value, context.formats.now().extra_float_digits, out),
         Datum::Numeric(value) => value.format(out),
         Datum::Bytea(key) if data_type.base == BaseType::Tid => {
-            put_through_string(context, out, &|out| tid::format(key, out))?
+            put_through_string(context, out, &|out| tid::format(key, context, out))?
         }
         Datum::Bytea(bytes) if context.formats.now().escapes_bytea => {
             format_escape(bytes, |byte| matches!(byte, b' '..=b'~'), out)?

@@ -42,6 +42,10 @@ impl SessionFunctions for LookupsOnly {
         self.session.tid_aliases()
     }
 
+    fn loads_foreign_data(&self) -> bool {
+        self.session.loads_foreign_data()
+    }
+
     fn require_schema_usage(&self, name: &str) -> Result<()> {
         self.session.require_schema_usage(name)
     }

@@ -1,89 +1,124 @@
-//! [`TidAliases`]: stand-ins of 6 bytes for the tids that are too wide for PostgreSQL's binary format.
+//! Aliases: the values of 48 bits that clients see in place of wider tids, in text and in binary.
 //!
-//! Clients such as DuckDB read `ctid` in binary and send it back, as text or in binary, to address the row. A session numbers the
-//! wide tids that it sends, and remembers the latest ones. An alias that it does not know is an error, never another row: each
-//! session counts from a random number of 43 bits.
+//! An alias is a hash of 43 bits, so a tid is always shown in the same way. The server remembers the tids that it has shown, to read
+//! their aliases back. An alias that is not remembered, or that two remembered tids share, is an error.
 
-use std::collections::VecDeque;
 use std::ops::Range;
+use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use bytes::Bytes;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
+use sha2::{Digest, Sha256};
 
-use super::{NARROW_BYTES, OFFSET_BITS};
+use super::{NARROW_BYTES, block_and_offset, from_block_and_offset};
+use crate::functions::EvalContext;
 
-/// The offset numbers that are reserved for aliases, the 6-byte substitutes for wide tids. They are positive as 16-bit
-/// integers, and 32767 remains an ordinary bound.
+/// The offsets that are reserved for aliases. They are positive as 16-bit integers, and 32767 remains an ordinary bound.
 const OFFSETS: Range<u16> = 0x6000..0x7000;
-const NUMBER_BITS_IN_OFFSET: u32 = OFFSET_BITS - 1;
-/// The number of possible aliases for wide tids. Their block numbers are positive as 32-bit integers.
-const NUMBERS: u64 = 1 << (31 + NUMBER_BITS_IN_OFFSET);
-/// The memory limit for one session's aliases of wide tids. Beyond it the oldest are forgotten.
-const MAX_BYTES: usize = 16 << 20;
+/// The blocks of aliases are below this number, so they are positive as 32-bit integers.
+const BLOCKS: u32 = 1 << 31;
+/// The memory of one generation of a session's aliases.
+const SESSION_BYTES: usize = 8 << 20;
+/// The memory of one generation of the aliases that all sessions share.
+const SHARED_BYTES: usize = 32 << 20;
 /// The memory of an alias beside the bytes of its tid.
-const ENTRY_BYTES: usize = 128;
+const ENTRY_BYTES: usize = 96;
 
-/// A session's 6-byte aliases for tids that are too wide for PostgreSQL's binary format.
-pub struct TidAliases(Mutex<State>);
+type Alias = [u8; NARROW_BYTES];
 
-#[derive(Default)]
-struct State {
-    /// The alias number of the first of `tids`.
-    first: u64,
-    tids: VecDeque<Bytes>,
-    numbers: HashMap<Bytes, u64>,
-    bytes: usize,
+/// The recently shown tids of all sessions of a server.
+#[derive(Clone, Default)]
+pub struct SharedTidAliases(Arc<Mutex<Recent>>);
+
+/// The aliases that a session can read: those of all sessions in its database.
+pub struct TidAliases {
+    database: u32,
+    /// A copy of the session's own aliases, which a large scan in another session cannot evict.
+    own: Mutex<Recent>,
+    shared: SharedTidAliases,
 }
 
-/// The number of an alias, from its stored form; `None` for any other tid.
-pub(super) fn number_of(tid: &[u8]) -> Option<u64> {
-    let [block @ .., high, low] = <[u8; NARROW_BYTES]>::try_from(tid).ok()?;
-    let offset = Some(u16::from_be_bytes([high, low])).filter(|offset| OFFSETS.contains(offset))?;
-    let number = u64::from(u32::from_be_bytes(block)) << NUMBER_BITS_IN_OFFSET | u64::from(offset - OFFSETS.start);
-    (number < NUMBERS).then_some(number)
+/// Recently shown tids by database and alias, in two generations. When the first generation is full, it replaces the second.
+#[derive(Default)]
+struct Recent {
+    /// The value `None` marks an alias that several tids have.
+    generations: [HashMap<(u32, Alias), Option<Arc<[u8]>>>; 2],
+    first_bytes: usize,
+}
+
+impl Recent {
+    fn get(&self, database: u32, alias: Alias) -> Option<&Option<Arc<[u8]>>> {
+        self.generations.iter().find_map(|generation| generation.get(&(database, alias)))
+    }
+
+    fn insert(&mut self, database: u32, alias: Alias, tid: &Arc<[u8]>, limit_bytes: usize) {
+        let is_unique = self.get(database, alias).is_none_or(|known| known.as_ref() == Some(tid));
+        if self.generations[0].insert((database, alias), is_unique.then(|| tid.clone())).is_none() {
+            self.first_bytes += tid.len() + ENTRY_BYTES;
+        }
+        if self.first_bytes >= limit_bytes {
+            self.generations[1] = std::mem::take(&mut self.generations[0]);
+            self.first_bytes = 0;
+        }
+    }
 }
 
 impl TidAliases {
-    /// Creates an empty set of aliases. `random` selects the number of the first alias.
-    pub fn new(random: u64) -> Self {
-        Self(Mutex::new(State { first: random % NUMBERS, ..State::default() }))
+    /// Creates the aliases of a new session in a database.
+    pub fn new(shared: SharedTidAliases, database: u32) -> Self {
+        Self { database, own: Mutex::default(), shared }
     }
 
-    /// Returns the 6-byte alias for a wide tid, in the binary format.
-    pub(super) fn alias_of(&self, tid: &Bytes) -> [u8; NARROW_BYTES] {
-        let State { first, tids, numbers, bytes } = &mut *self.0.lock();
-        let number = numbers.get(tid).copied().unwrap_or_else(|| {
-            let number = (*first + tids.len() as u64) % NUMBERS;
-            let tid = Bytes::copy_from_slice(tid);
-            *bytes += tid.len() + ENTRY_BYTES;
-            numbers.insert(tid.clone(), number);
-            tids.push_back(tid);
-            number
-        });
-        while *bytes > MAX_BYTES
-            && let Some(oldest) = tids.pop_front()
-        {
-            numbers.remove(&oldest);
-            *first = (*first + 1) % NUMBERS;
-            *bytes = *bytes - oldest.len() - ENTRY_BYTES;
+    fn remember(&self, alias: Alias, tid: &[u8]) {
+        let tid = Arc::from(tid);
+        self.own.lock().insert(self.database, alias, &tid, SESSION_BYTES);
+        self.shared.0.lock().insert(self.database, alias, &tid, SHARED_BYTES);
+    }
+
+    /// Returns the tid of an alias, if exactly one is remembered.
+    fn tid_of(&self, alias: Alias) -> Option<Arc<[u8]>> {
+        let own = self.own.lock().get(self.database, alias).cloned();
+        let shared = self.shared.0.lock().get(self.database, alias).cloned();
+        match (own, shared) {
+            (Some(own), Some(shared)) if own != shared => None,
+            (own, shared) => own.or(shared).flatten(),
         }
-        let offset = u64::from(OFFSETS.start) + number % (1 << NUMBER_BITS_IN_OFFSET);
-        let [_, _, alias @ ..] = ((number >> NUMBER_BITS_IN_OFFSET) << u16::BITS | offset).to_be_bytes();
-        alias
     }
+}
 
-    /// Returns the tid that an alias stands for. Fails with 0A000 if the alias has been evicted or belongs to another
-    /// session.
-    pub(super) fn tid_of(&self, number: u64) -> Result<Bytes> {
-        let state = self.0.lock();
-        let known = state.tids.get(((number + NUMBERS - state.first) % NUMBERS) as usize);
-        known.cloned().ok_or_else(|| {
-            SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "a ctid in binary format is not known to this session")
-                .with_detail("The ctid of a row with a long key is sent in binary format as an alias, which expires.")
-                .with_hint("Address the rows by their primary key, or read ctid as text.")
-        })
+pub(super) fn is_alias(narrow: [u8; NARROW_BYTES]) -> bool {
+    let (block, offset) = block_and_offset(narrow);
+    block < BLOCKS && OFFSETS.contains(&offset)
+}
+
+/// Returns the alias of a wide tid, and remembers the tid.
+pub(super) fn issue(tid: &[u8], context: &EvalContext) -> Alias {
+    // With a weaker hash, a user could easily choose a key that has the alias of another row.
+    let (block, offset) = block_and_offset(*Sha256::digest(tid).first_chunk().expect("a digest has 32 bytes"));
+    let alias = from_block_and_offset(block % BLOCKS, OFFSETS.start + offset % (OFFSETS.end - OFFSETS.start));
+    if let Some(aliases) = context.session.tid_aliases() {
+        aliases.remember(alias, tid);
+    }
+    alias
+}
+
+/// Returns the tid that an alias stands for. Fails with 0A000 if that is not known.
+pub(super) fn resolve(alias: Alias, context: &EvalContext) -> Result<Bytes> {
+    // The result depends on what is remembered now, so a plan that contains it must not be cached.
+    context.session.clock_was_read();
+    match context.session.tid_aliases().map(|aliases| aliases.tid_of(alias)) {
+        Some(Some(tid)) => Ok(Bytes::copy_from_slice(&tid)),
+        Some(None) if !context.session.loads_foreign_data() => {
+            let (block, offset) = block_and_offset(alias);
+            let message = format!("ctid \"({block},{offset})\" has expired or is ambiguous");
+            Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                .with_detail("The ctid of a row with a wide primary key is valid only while the server remembers it.")
+                .with_hint("Read the ctid again, or address the row by its primary key."))
+        }
+        // The value comes from another server, or there is no session. It is kept as data, and names no row.
+        _ => Ok(Bytes::copy_from_slice(&alias)),
     }
 }
 
@@ -93,15 +128,21 @@ mod tests {
 
     #[test]
     fn an_alias_names_its_tid_or_fails() {
-        let aliases = TidAliases::new(NUMBERS - 2);
-        let tid = |number: usize| Bytes::from([number.to_be_bytes(); 256].concat());
-        let count = MAX_BYTES / tid(0).len();
-        let sent: Vec<_> = (0..count).map(|at| number_of(&aliases.alias_of(&tid(at))).expect("an alias")).collect();
-        let kept = MAX_BYTES / (tid(0).len() + ENTRY_BYTES);
-        for (at, number) in sent.iter().enumerate() {
-            assert_eq!(aliases.tid_of(*number).ok(), (at >= count - kept).then(|| tid(at)), "alias {at}");
-        }
-        assert_eq!(number_of(&aliases.alias_of(&tid(count - 1))), sent.last().copied());
-        assert!(TidAliases::new(1 << 40).tid_of(sent[count - 1]).is_err());
+        let shared = SharedTidAliases::default();
+        let [first, second, elsewhere] = [1, 1, 2].map(|database| TidAliases::new(shared.clone(), database));
+        let alias = |number: usize| from_block_and_offset(number as u32, OFFSETS.start);
+        first.remember(alias(0), b"a");
+        assert_eq!(second.tid_of(alias(0)).as_deref(), Some(&b"a"[..]));
+        assert_eq!(elsewhere.tid_of(alias(0)), None);
+
+        let large = vec![0; SHARED_BYTES / 8];
+        (1..=16).for_each(|number| second.remember(alias(number), &large));
+        assert!(second.tid_of(alias(0)).is_none() && second.tid_of(alias(1)).is_none());
+        assert!(first.tid_of(alias(0)).is_some() && first.tid_of(alias(9)).is_some());
+
+        second.remember(alias(0), b"b");
+        assert_eq!(first.tid_of(alias(0)), None);
+        first.remember(alias(0), b"a");
+        assert_eq!(second.tid_of(alias(0)), None);
     }
 }

@@ -1,19 +1,24 @@
 //! tid, the type of `ctid`: a pair `(block,offset)`.
 //!
-//! Rows have keys instead of physical positions, so `ctid` is made from the key, read as a number. Keys 1 to 16383 give `(0,key)`.
-//! Any other gives a *keyed* tid: its offset is 16384 plus the low 13 bits of the key, and its block is the remaining bits, which may
-//! be more than 32. PostgreSQL's rows never have such offsets.
+//! Rows have keys instead of physical positions, so a `ctid` holds the whole key and the revision of its row. Comparisons within
+//! the server are therefore exact. A tid that does not fit PostgreSQL's 48 bits leaves the server as an [`alias`].
 //!
-//! Keyed tids sort as a part of block 0, after `(0,16383)`. Tools that split a table into ranges of blocks therefore get every row
-//! exactly once, in the first range. All other tids sort as in PostgreSQL. The stored bytes compare in this order:
+//! A row id or a primary key of one integer is read as a number. Keys 1 to 16383 give `(0,key)`. Any other number gives a *keyed*
+//! tid: its offset is 16384 plus the low 13 bits of the key, and its block is the remaining bits. PostgreSQL's rows never have such
+//! offsets. All other primary keys give an [`opaque`] tid.
+//!
+//! Keyed and opaque tids sort as a part of block 0, after `(0,16383)`. All other tids sort as in PostgreSQL. The stored bytes
+//! compare in this order:
 //!
 //! ```text
 //! keyed        the 6 bytes of (0,16384), length u16, block * 65536 + offset big endian without leading zeros
+//! opaque       the 6 bytes of (0,16384), 0xFFFF, the escaped key, revision u32 big endian
 //! otherwise    block u32, offset u16, big endian; also PostgreSQL's binary format
-//! updated row  the tid of its key, revision u32 big endian; see [`revision`]
+//! updated row  the tid of its key's number, revision u32 big endian; see [`revision`]
 //! ```
 
 mod alias;
+mod opaque;
 mod revision;
 
 use std::borrow::Cow;
@@ -25,7 +30,7 @@ use alluvium_base::store::KeyRange;
 use bytes::Bytes;
 use num_bigint::BigUint;
 
-pub use self::alias::TidAliases;
+pub use self::alias::{SharedTidAliases, TidAliases};
 pub use self::revision::tid_with_revision;
 use crate::functions::EvalContext;
 use crate::text::invalid_input;
@@ -41,16 +46,13 @@ const LAST_PLAIN_KEY: u64 = KEYED_OFFSETS.start as u64 - 1;
 /// The number of bits of a row's key that the offset part of its tid holds.
 const OFFSET_BITS: u32 = 13;
 
-/// The longest block number on input. A byte of a key takes fewer than three digits.
-const MAX_BLOCK_DIGITS: usize = 3 * alluvium_storage::page::MAX_KEY_BYTES;
-
-/// The tid of a row: from its row id, the unsigned value of a primary key of one integer, or else the key's bytes as a number.
-///
-/// Tids are distinct within a table, because row ids have one length and a primary key never begins with a zero byte.
+/// Returns the tid of a row. `is_integer` says that the primary key is one integer.
 pub fn tid_of_row(key: &[u8], is_integer: bool, revision: u32) -> Bytes {
     let number = match key {
         [_not_null, high, rest @ ..] if is_integer => BigUint::from_bytes_be(&[&[high ^ 0x80][..], rest].concat()),
-        _ => BigUint::from_bytes_be(key),
+        // This is a row id, because a primary key never begins with a zero byte.
+        [0, ..] => BigUint::from_bytes_be(key),
+        _ => return opaque::of_row(key, revision),
     };
     tid_with_revision(&of_key_number(number), revision)
 }
@@ -73,24 +75,26 @@ fn of_key_number(number: BigUint) -> Bytes {
 /// The stored key of the row that would have a tid; `None` if no row can. `number_bytes` is the size of the row id, or with
 /// `is_integer` that of the primary key's one integer, and 0 for any other primary key.
 pub fn row_key_of_tid(tid: &[u8], number_bytes: usize, is_integer: bool) -> Option<Vec<u8>> {
+    if number_bytes == 0 {
+        return opaque::key(tid);
+    }
     let (tid, _) = revision::split(tid);
     let key = row_key(&key_number(tid)?, number_bytes, is_integer)?;
-    (key.len() <= alluvium_storage::page::MAX_KEY_BYTES && tid_of_row(&key, is_integer, 0)[..] == *tid).then_some(key)
+    (tid_of_row(&key, is_integer, 0)[..] == *tid).then_some(key)
 }
 
 /// Returns ascending ranges of stored keys that cover at least the rows from tid `lower` through tid `upper`. The other
-/// arguments are as for [`row_key_of_tid`]. If the key is not a single number, the result covers all rows or none,
-/// because such tids sort by length first and the keys do not.
+/// arguments are as for [`row_key_of_tid`].
 pub fn row_keys_between_tids(
     lower: Option<&[u8]>,
     upper: Option<&[u8]>,
     number_bytes: usize,
     is_integer: bool,
 ) -> Vec<KeyRange> {
-    let Some(low) = lower.map_or(Some(0), place) else { return Vec::new() };
     if number_bytes == 0 {
-        return vec![KeyRange::ALL];
+        return opaque::keys_between(lower, upper).into_iter().collect();
     }
+    let Some(low) = lower.map_or(Some(0), place) else { return Vec::new() };
     let high = upper.and_then(place).unwrap_or(u64::MAX);
     let greatest = u64::MAX >> (8 * (size_of::<u64>() - number_bytes));
     let greatest_positive = greatest >> u32::from(is_integer);
@@ -117,8 +121,11 @@ fn place(tid: &[u8]) -> Option<u64> {
     }
 }
 
-/// The key of a tid without a revision, as a number.
+/// The key of a tid without a revision, as a number. An opaque tid has no number.
 fn key_number(tid: &[u8]) -> Option<BigUint> {
+    if opaque::is_opaque(tid) {
+        return None;
+    }
     let (block, offset) = number(tid).split_last_chunk::<2>()?;
     let low_bits = u16::from_be_bytes(*offset) % KEYED_OFFSETS.start;
     Some((BigUint::from_bytes_be(block) << OFFSET_BITS) + u32::from(low_bits))
@@ -126,10 +133,8 @@ fn key_number(tid: &[u8]) -> Option<BigUint> {
 
 /// Converts the key number of a tid to a stored key. Returns `None` if the number is too large.
 fn row_key(number: &BigUint, number_bytes: usize, is_integer: bool) -> Option<Vec<u8>> {
-    let mut key = number.to_bytes_be();
-    if number_bytes > 0 {
-        key = [vec![0; number_bytes.checked_sub(key.len())?], key].concat();
-    }
+    let digits = number.to_bytes_be();
+    let mut key = [vec![0; number_bytes.checked_sub(digits.len())?], digits].concat();
     if is_integer {
         key[0] ^= 0x80;
         // The marker of a value that is not NULL.
@@ -152,65 +157,63 @@ fn stored(block: &[u8], offset: u16) -> Option<Bytes> {
     Some([&[0; size_of::<u32>()][..padding], block, &offset.to_be_bytes()].concat().into())
 }
 
-/// Returns the displayed value of a tid as the big-endian number `block * 65536 + offset`.
-fn shown(tid: &[u8]) -> Cow<'_, [u8]> {
-    revision::shown(tid).map_or(Cow::Borrowed(number(tid)), Cow::Owned)
+/// Returns the block and the offset of a tid in the binary format, or `None` if the tid does not fit.
+fn narrow(tid: &[u8]) -> Option<[u8; NARROW_BYTES]> {
+    if opaque::is_opaque(tid) {
+        return None;
+    }
+    let digits = revision::shown(tid).map_or(Cow::Borrowed(number(tid)), Cow::Owned);
+    let mut narrow = [0; NARROW_BYTES];
+    narrow[NARROW_BYTES.checked_sub(digits.len())?..].copy_from_slice(&digits);
+    Some(narrow)
 }
 
-/// Returns the number `block * 65536 + offset` like [`shown`], for a tid without a revision.
+/// Returns the big-endian number `block * 65536 + offset`, for a tid without a revision.
 fn number(tid: &[u8]) -> &[u8] {
     tid.get(NARROW_BYTES + size_of::<u16>()..).unwrap_or(tid)
 }
 
-/// Appends the binary format. A tid that does not fit its 6 bytes is sent as an alias, which only this session can read back.
-pub(crate) fn encode(tid: &Bytes, context: &EvalContext, out: &mut Vec<u8>) {
-    let digits = shown(tid);
-    match (NARROW_BYTES.checked_sub(digits.len()), context.session.tid_aliases()) {
-        (Some(padding), _) => out.extend([0; NARROW_BYTES][..padding].iter().chain(digits.iter())),
-        (None, Some(aliases)) => out.extend(aliases.alias_of(tid)),
-        (None, None) => out.extend_from_slice(tid),
-    }
+/// Returns the binary format, from which the text is also made.
+pub(crate) fn encode(tid: &[u8], context: &EvalContext) -> [u8; NARROW_BYTES] {
+    narrow(tid).unwrap_or_else(|| alias::issue(tid, context))
 }
 
 /// Reads the binary format; `None` if it is malformed.
 pub(crate) fn decode(bytes: &[u8], context: &EvalContext) -> Result<Option<Bytes>> {
-    let digits = shown(bytes);
-    let Some((block, offset)) = digits.split_last_chunk().filter(|_| bytes.len() <= MAX_BLOCK_DIGITS) else {
-        return Ok(None);
-    };
-    let tid = stored(block, u16::from_be_bytes(*offset));
-    tid.filter(|tid| bytes.len() == NARROW_BYTES || tid[..] == *bytes).map(|tid| resolved(tid, context)).transpose()
+    bytes.try_into().ok().map(|narrow| read(narrow, context)).transpose()
 }
 
-/// The tid that an alias stands for; any other tid as it is.
-fn resolved(tid: Bytes, context: &EvalContext) -> Result<Bytes> {
-    match (alias::number_of(&tid), context.session.tid_aliases()) {
-        (Some(number), Some(aliases)) => {
-            // The statement's text means something else in another session, so its plan must not be shared.
-            context.session.clock_was_read();
-            aliases.tid_of(number)
-        }
-        _ => Ok(tid),
+/// Reverses [`encode`].
+fn read(narrow: [u8; NARROW_BYTES], context: &EvalContext) -> Result<Bytes> {
+    if alias::is_alias(narrow) {
+        return alias::resolve(narrow, context);
     }
+    let (block, offset) = block_and_offset(narrow);
+    Ok(stored(&block.to_be_bytes(), offset).expect("a block of 32 bits has a stored form"))
+}
+
+fn block_and_offset(narrow: [u8; NARROW_BYTES]) -> (u32, u16) {
+    let [block @ .., high, low] = narrow;
+    (u32::from_be_bytes(block), u16::from_be_bytes([high, low]))
+}
+
+fn from_block_and_offset(block: u32, offset: u16) -> [u8; NARROW_BYTES] {
+    let [_, _, narrow @ ..] = (u64::from(block) << u16::BITS | u64::from(offset)).to_be_bytes();
+    narrow
 }
 
 /// Appends `(block,offset)`.
-pub(crate) fn format(tid: &[u8], out: &mut String) {
-    let digits = shown(tid);
-    let (block, offset) = digits.split_at(digits.len().saturating_sub(size_of::<u16>()));
-    let _ = write!(out, "({},{})", BigUint::from_bytes_be(block), BigUint::from_bytes_be(offset));
+pub(crate) fn format(tid: &[u8], context: &EvalContext, out: &mut String) {
+    let (block, offset) = block_and_offset(encode(tid, context));
+    let _ = write!(out, "({block},{offset})");
 }
 
 /// Reads `(block,offset)`. As in PostgreSQL, text around the parentheses is ignored, and a block may be a negative 32-bit number.
 pub(crate) fn parse(text: &str, context: &EvalContext) -> Result<Bytes> {
-    let parts = text.split_once('(').and_then(|(_, rest)| rest.split_once(')')?.0.split_once(','));
-    let read = |(block, offset): (&str, &str)| {
-        let block = Some(block.trim()).filter(|digits| digits.len() <= MAX_BLOCK_DIGITS && !digits.contains('_'))?;
-        let block = match block.parse::<i32>() {
-            Ok(block) => block.to_be_bytes().to_vec(),
-            Err(_) => block.parse::<BigUint>().ok()?.to_bytes_be(),
-        };
-        stored(&block, offset.trim().parse().ok()?)
+    let numbers = || {
+        let (block, offset) = text.split_once('(')?.1.split_once(')')?.0.split_once(',')?;
+        let block = block.trim().parse().or_else(|_| block.trim().parse().map(i32::cast_unsigned)).ok()?;
+        Some(from_block_and_offset(block, offset.trim().parse().ok()?))
     };
-    resolved(parts.and_then(read).ok_or_else(|| invalid_input("tid", text))?, context)
+    read(numbers().ok_or_else(|| invalid_input("tid", text))?, context)
 }

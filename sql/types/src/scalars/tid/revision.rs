@@ -13,7 +13,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use num_bigint::BigUint;
 
-use super::{KEYED_PREFIX, NARROW_BYTES, key_number, low_word, of_key_number};
+use super::{KEYED_PREFIX, NARROW_BYTES, key_number, low_word, of_key_number, opaque};
 
 const OFFSETS: Range<u16> = 0x7000..0x7800;
 const OFFSET_BITS: u32 = 11;
@@ -21,6 +21,9 @@ const DIGIT_BITS: u32 = 4;
 
 /// The tid of another version of the same key.
 pub fn tid_with_revision(tid: &Bytes, revision: u32) -> Bytes {
+    if let Some(key) = opaque::key(tid) {
+        return opaque::of_row(&key, revision);
+    }
     let of_key = tid.slice(..split(tid).0.len());
     if revision == 0 { of_key } else { [&of_key[..], &revision.to_be_bytes()].concat().into() }
 }
@@ -67,7 +70,7 @@ pub(super) fn stored(block: &[u8], offset: u16) -> Option<Bytes> {
 mod tests {
     use super::*;
     use crate::functions::EvalContext;
-    use crate::scalars::tid::{decode, encode, format, parse};
+    use crate::scalars::tid::{decode, encode, format, narrow, parse};
 
     #[test]
     fn versions_sort_by_key_and_are_read_back() {
@@ -77,12 +80,13 @@ mod tests {
             for revision in [0, 1, 15, 16, 255, 256, u32::MAX] {
                 let tid = tid_with_revision(&of_key_number(key.into()), revision);
                 let mut text = String::new();
-                let mut binary = Vec::new();
-                format(&tid, &mut text);
-                encode(&tid, &context, &mut binary);
-                assert_eq!(parse(&text, &context).unwrap(), tid, "{text}");
-                assert_eq!(decode(&binary, &context).unwrap().as_ref(), Some(&tid), "{text}");
-                assert!(binary.len() == NARROW_BYTES || key == u128::MAX || revision > 255, "{text}");
+                format(&tid, &context, &mut text);
+                if narrow(&tid).is_some() {
+                    assert_eq!(parse(&text, &context).unwrap(), tid, "{text}");
+                    assert_eq!(decode(&encode(&tid, &context), &context).unwrap().as_ref(), Some(&tid), "{text}");
+                } else {
+                    assert!(key == u128::MAX || revision > 255, "{text}");
+                }
                 assert!(before < tid, "{text}");
                 before = tid;
             }
