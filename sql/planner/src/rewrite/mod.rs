@@ -160,7 +160,7 @@ fn null_extended(rel: &mut Rel) -> ColumnSet {
                 left.for_each_output(&mut |id| set.insert(id));
             }
         }
-        // Grouping sets, also as a union of aggregations, put out their keys under the ids of the input columns.
+        // Grouping sets and set operations may put out their keys under the ids of the input columns.
         Rel::Aggregate { sets: Some(_), .. } | Rel::SetOp { .. } => rel.for_each_output(&mut |id| set.insert(id)),
         Rel::Map { exprs, .. } => {
             exprs.iter().filter(|(_, expr)| expr.is_group_value()).for_each(|(id, _)| set.insert(*id));

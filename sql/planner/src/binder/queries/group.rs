@@ -1,7 +1,7 @@
 //! GROUP BY: keys, grouping sets, and the check for ungrouped columns.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_syntax::ast::{Expr, ExprKind, Grouping, Select};
+use alluvium_syntax::ast::{Expr, ExprKind, Grouping, Select, Target};
 use alluvium_types::functions::Intrinsic;
 use alluvium_types::{DataType, Datum};
 
@@ -14,7 +14,9 @@ use crate::logical::scalar::{Aggregate, ColumnId, Scalar};
 use crate::plan::{FrameBound, WindowFrame};
 
 /// A bound GROUP BY clause.
-pub(crate) struct Groups {
+pub(crate) struct Groups<'s> {
+    /// The select list as it is written.
+    targets: &'s [Target],
     /// Distinct key expressions.
     keys: Vec<(ColumnId, Scalar)>,
     /// For each key of the clause, the item of the select list that it stands for.
@@ -25,7 +27,21 @@ pub(crate) struct Groups {
     sets: Option<Vec<Vec<usize>>>,
 }
 
-impl Groups {
+impl Groups<'_> {
+    /// Makes the items of the select list that are constant keys read those keys, which are NULL where a grouping set omits
+    /// them. As in PostgreSQL, an equal constant anywhere else in the query keeps its value.
+    pub fn replace_constant_items(&self, items: &mut [Item]) {
+        for ((id, key), item) in self.keys.iter().zip(&self.items) {
+            if let Some(item) = item.filter(|_| self.is_nullable_constant(key)) {
+                items[item].scalar = Scalar::Column { id: *id, data_type: key.data_type() };
+            }
+        }
+    }
+
+    fn is_nullable_constant(&self, key: &Scalar) -> bool {
+        self.sets.is_some() && matches!(key, Scalar::Literal { .. })
+    }
+
     /// The keys that every grouping set has.
     fn common_keys(&self) -> Vec<ColumnId> {
         let is_common = |position: &usize| self.sets.iter().flatten().all(|set| set.contains(position));
@@ -52,8 +68,14 @@ impl Groups {
 const MAX_GROUPING_SETS: usize = 4_096;
 
 impl Binder<'_> {
-    pub(crate) fn group_by(&mut self, select: &Select, items: &mut [Item], scope: &Scope<'_>) -> Result<Groups> {
-        let mut groups = Groups { keys: Vec::new(), items: Vec::new(), twins: Vec::new(), sets: None };
+    pub(crate) fn group_by<'s>(
+        &mut self,
+        select: &'s Select,
+        items: &mut [Item],
+        scope: &Scope<'_>,
+    ) -> Result<Groups<'s>> {
+        let mut groups =
+            Groups { targets: &select.targets, keys: Vec::new(), items: Vec::new(), twins: Vec::new(), sets: None };
         let mut sets: Vec<Vec<usize>> = vec![Vec::new()];
         for entry in &select.group_by {
             let alternatives = self.grouping_sets(entry, items, scope, &mut groups)?;
@@ -87,7 +109,7 @@ impl Binder<'_> {
         entry: &Grouping,
         items: &[Item],
         scope: &Scope<'_>,
-        groups: &mut Groups,
+        groups: &mut Groups<'_>,
     ) -> Result<Vec<Vec<usize>>> {
         alluvium_base::supervision::descend()?;
         let mut key_sets = |parts: &[Expr]| -> Result<Vec<Vec<usize>>> {
@@ -124,7 +146,13 @@ impl Binder<'_> {
     }
 
     /// The keys of `a` or of `(a, b)`.
-    fn key_set(&mut self, expr: &Expr, items: &[Item], scope: &Scope<'_>, groups: &mut Groups) -> Result<Vec<usize>> {
+    fn key_set(
+        &mut self,
+        expr: &Expr,
+        items: &[Item],
+        scope: &Scope<'_>,
+        groups: &mut Groups<'_>,
+    ) -> Result<Vec<usize>> {
         let exprs = match &expr.kind {
             ExprKind::Row { fields, explicit: false } => fields,
             _ => std::slice::from_ref(expr),
@@ -134,7 +162,7 @@ impl Binder<'_> {
 
     /// Binds one GROUP BY key. The key is tried as an output position, a column of FROM, an output name, and finally an
     /// expression.
-    fn group_key(&mut self, expr: &Expr, items: &[Item], scope: &Scope<'_>, groups: &mut Groups) -> Result<usize> {
+    fn group_key(&mut self, expr: &Expr, items: &[Item], scope: &Scope<'_>, groups: &mut Groups<'_>) -> Result<usize> {
         let place = |binder: &Self, error| binder.place(error, expr.start());
         let position = order::output_position(expr, items.len(), "GROUP BY").map_err(|error| place(self, error))?;
         let by_name = || -> Result<Option<usize>> {
@@ -176,7 +204,12 @@ impl Binder<'_> {
         let scalar = self.settle(scalar)?;
         order::require_equality(scalar.data_type(), &self.context.eval).map_err(|error| place(self, error))?;
         // Two items with one expression are two keys: a grouping set may hold only one, and a volatile one has two values.
-        let item = position.or_else(|| items.iter().position(|item| item.scalar.same_key(&scalar)));
+        let is_key = |item: &Item| match scalar {
+            // Constants have been folded, so only their spelling tells `0 + 1` from `1`.
+            Scalar::Literal { .. } => item.target.is_some_and(|at| groups.targets[at].expr == *expr),
+            _ => item.scalar.same_key(&scalar),
+        };
+        let item = position.or_else(|| items.iter().position(is_key));
         let alike: Vec<usize> = (0..groups.keys.len()).filter(|at| groups.keys[*at].1.same_key(&scalar)).collect();
         if let Some(found) = alike.iter().find(|at| item.is_none() || groups.items[**at] == item) {
             return Ok(*found);
@@ -196,7 +229,7 @@ impl Binder<'_> {
     pub(crate) fn grouped(
         &mut self,
         rel: Rel,
-        groups: &mut Groups,
+        groups: &mut Groups<'_>,
         aggregates: Vec<(ColumnId, Aggregate)>,
         groupings: Vec<(ColumnId, Vec<Scalar>)>,
         mut scalars: Vec<&mut Scalar>,
@@ -206,7 +239,12 @@ impl Binder<'_> {
     ) -> Result<Rel> {
         // A column of an outer query is a key like any expression: the input does not have it.
         let is_input = |key: &Scalar| matches!(key, Scalar::Column { id, .. } if namespace.owns(*id));
-        let computed: Vec<(ColumnId, Scalar)> = groups.keys.iter().filter(|(_, key)| !is_input(key)).cloned().collect();
+        let computed: Vec<(ColumnId, Scalar)> = groups
+            .keys
+            .iter()
+            .filter(|(_, key)| !is_input(key) && !groups.is_nullable_constant(key))
+            .cloned()
+            .collect();
         let mut check = |binder: &mut Self, scalar: &mut Scalar| -> Result<()> {
             if !computed.is_empty() {
                 replace_keys(scalar, &computed);
@@ -276,7 +314,7 @@ impl Binder<'_> {
     ///
     /// A key that is NULL does not tell whether its grouping set omits it. Each such key therefore gets a *marker*: a
     /// constant key that belongs to the same sets. A marker divides no group, and is NULL exactly where its key is omitted.
-    fn grouping_masks(&mut self, groups: &mut Groups, calls: &[(ColumnId, Vec<usize>)]) -> Vec<(ColumnId, Scalar)> {
+    fn grouping_masks(&mut self, groups: &mut Groups<'_>, calls: &[(ColumnId, Vec<usize>)]) -> Vec<(ColumnId, Scalar)> {
         let Some(sets) = &mut groups.sets else {
             return calls.iter().map(|(id, _)| (*id, integer(0))).collect();
         };

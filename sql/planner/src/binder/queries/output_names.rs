@@ -8,6 +8,8 @@ use crate::logical::scalar::Scalar;
 pub(crate) struct Item {
     pub name: String,
     pub scalar: Scalar,
+    /// The position of the item's expression in the written list, or `None` for a column of a star.
+    pub target: Option<usize>,
 }
 
 /// Name of an output column, as Postgres chooses it.

@@ -110,6 +110,7 @@ impl Binder<'_> {
             self.forbid_locks(tail, if has_group_by { "GROUP BY clause" } else { "aggregate functions" })?;
             let mut windows = level.windows.borrow_mut();
             let mut sets = level.sets.borrow_mut();
+            groups.replace_constant_items(&mut items);
             let mut scalars: Vec<&mut Scalar> = items.iter_mut().map(|item| &mut item.scalar).collect();
             scalars.extend(having.iter_mut());
             let targets = sort.iter_mut().map(|(target, _)| target).chain(distinct_on.iter_mut().flatten());
@@ -185,7 +186,7 @@ impl Binder<'_> {
                 if let Target::Item(position) = target
                     && items[*position].scalar.is_volatile()
                 {
-                    let Item { name, scalar } = &mut items[*position];
+                    let Item { name, scalar, .. } = &mut items[*position];
                     let id = self.columns.add(scalar.data_type(), name);
                     rel = rel.mapped(vec![(id, std::mem::replace(scalar, self.columns.scalar(id)))]);
                 }
@@ -265,12 +266,13 @@ impl Binder<'_> {
     /// The select list, stars expanded.
     pub(crate) fn select_list(&mut self, targets: &[ast::Target], scope: &Scope<'_>) -> Result<Vec<Item>> {
         let mut items = Vec::with_capacity(targets.len());
-        for ast::Target { expr, alias } in targets {
+        for (position, ast::Target { expr, alias }) in targets.iter().enumerate() {
             if !self.expand_star(expr, scope, &mut items).map_err(|error| self.place(error, expr.start()))? {
                 let scalar = self.expr(expr, scope)?;
                 items.push(Item {
                     name: alias.as_ref().map_or_else(|| output_name(expr), |alias| alias.name.clone()),
                     scalar,
+                    target: Some(position),
                 });
             }
             check_width(items.len())?;
@@ -283,13 +285,17 @@ impl Binder<'_> {
         match &expr.kind {
             ExprKind::Column(column @ ColumnRef { parts, star: true }) => {
                 if let Some(row) = self.variable(column, scope)? {
-                    items.extend(self.all_fields(row)?.into_iter().map(|(name, scalar)| Item { name, scalar }));
+                    items.extend(self.all_fields(row)?.into_iter().map(|(name, scalar)| Item {
+                        name,
+                        scalar,
+                        target: None,
+                    }));
                     return Ok(true);
                 }
                 let first = items.len();
                 let mut add = |name: &str, scalar| {
                     self.accesses.read(&scalar);
-                    items.push(Item { name: name.to_owned(), scalar });
+                    items.push(Item { name: name.to_owned(), scalar, target: None });
                 };
                 if !parts.is_empty() {
                     crate::binder::expressions::row::starred_item(parts, scope)?.for_each_column(&mut add);
@@ -306,7 +312,11 @@ impl Binder<'_> {
             ExprKind::Indirection { base, steps } if let [steps @ .., Step::Star] = steps.as_slice() => {
                 let row = self.access(base, steps, scope)?;
                 self.record_fields(expr.pos, &row, None);
-                items.extend(self.all_fields(row)?.into_iter().map(|(name, scalar)| Item { name, scalar }));
+                items.extend(self.all_fields(row)?.into_iter().map(|(name, scalar)| Item {
+                    name,
+                    scalar,
+                    target: None,
+                }));
             }
             _ => return Ok(false),
         }
@@ -330,7 +340,7 @@ impl Binder<'_> {
         };
         let mut exprs: Vec<(ColumnId, Scalar)> = Vec::new();
         let mut output = Vec::with_capacity(items.len());
-        for Item { name, scalar } in items {
+        for Item { name, scalar, .. } in items {
             let id = match &scalar {
                 Scalar::Column { id, data_type } if is_input(&self.columns, *id, *data_type) => *id,
                 // One whose type is still open may go to columns of different types.
