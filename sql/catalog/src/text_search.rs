@@ -3,6 +3,7 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_types::functions::SessionFunction as F;
 use alluvium_types::text::quote_identifier;
+use alluvium_types::text::{NameKind, ObjectName};
 use alluvium_types::text_search::dictionary::Template;
 use alluvium_types::text_search::objects::{self, TextSearchKind, TextSearchObject};
 
@@ -96,11 +97,11 @@ impl Catalog {
     /// Returns the value to store for `default_text_search_config`: the qualified name. Fails with 22023 if there is no
     /// such configuration.
     pub fn configuration_setting(&self, value: &str, search_path: &[String]) -> Result<String> {
-        let mut parts = alluvium_types::text::split_qualified_name(value).unwrap_or_default();
-        let name = parts.pop().filter(|_| parts.len() < 2);
-        let schema = parts.pop();
+        let name = ObjectName::parse(value, NameKind::Other, self).ok();
         let kind = TextSearchKind::Configuration;
-        let found = name.and_then(|name| self.text_search_object_named(kind, schema.as_deref(), &name, search_path));
+        let found = name.and_then(|ObjectName { schema, name }| {
+            self.text_search_object_named(kind, schema.as_deref(), &name, search_path)
+        });
         found.map(|found| self.qualified_text_search_name(found)).ok_or_else(|| {
             let message = format!("invalid value for parameter \"{}\": \"{value}\"", objects::DEFAULT_SETTING);
             SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)

@@ -3,8 +3,8 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::persistence::object::Object;
+use alluvium_catalog::types::type_name::built_in_type;
 use alluvium_catalog::{Oid, Relation, Sequence};
-use alluvium_planner::binder::built_in_type;
 use alluvium_syntax::ast::{self, CreateSequence, Literal, Persistence, SequenceOption, SequenceOptionKind};
 use alluvium_types::functions::system::information::SequencePosition;
 use alluvium_types::{BaseType, DataType};

@@ -8,11 +8,11 @@ use alluvium_base::store::{OpenStatement, RowLockMode, Statement, StatementMode,
 use alluvium_catalog::persistence::object::{Object, ObjectKey, ObjectKind};
 use alluvium_catalog::security::acl::Securable;
 use alluvium_catalog::temporary::{AdmittedRow, is_temporary_oid};
+use alluvium_catalog::types::type_name::existing_built_in_type;
 use alluvium_catalog::{
     Catalog, INFORMATION_SCHEMA_OID, Oid, OidUse, PG_CATALOG_OID, Privilege, Relation, Role, TEMPORARY_SCHEMA_PREFIX,
     Table,
 };
-use alluvium_planner::binder::existing_built_in_type;
 use alluvium_syntax::ast::{self, RoleSpec, TypeName};
 use alluvium_types::DataType;
 use alluvium_types::text::MAX_NAME_BYTES;

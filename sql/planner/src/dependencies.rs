@@ -7,6 +7,7 @@ use std::sync::{Arc, Weak};
 use alluvium_base::error::Result;
 use alluvium_catalog::{Catalog, Oid, RelationVersion, Table};
 use alluvium_types::BaseType;
+use alluvium_types::text::{NameKind, ObjectName};
 use parking_lot::Mutex;
 
 use crate::PlannedStatement;
@@ -145,20 +146,11 @@ impl PlanDependencies {
 
 /// The relation that the text of a regclass literal means.
 pub fn find_relation(catalog: &Catalog, text: &str, search_path: &[String]) -> Result<Option<u32>> {
-    let relation = match alluvium_types::text::split_qualified_name(text)?.as_slice() {
-        [name] => catalog.relation(None, name, search_path),
-        [schema, name] => catalog.relation(Some(schema), name, search_path),
-        // With the name of this database before it.
-        [_, _, _] => catalog.relation_by_text(text, search_path),
-        _ => None,
-    };
+    let ObjectName { schema, name } = ObjectName::parse(text, NameKind::Relation, catalog)?;
+    let relation = catalog.relation(schema.as_deref(), &name, search_path);
     let composite = || {
-        Some(
-            catalog
-                .custom_type(catalog.type_of_text(text, search_path).filter(|found| !found.array)?.custom)?
-                .composite()?
-                .relation,
-        )
+        let found = catalog.type_named(schema.as_deref(), &name, search_path).filter(|found| !found.array)?;
+        Some(catalog.custom_type(found.custom)?.composite()?.relation)
     };
     Ok(relation.map(|relation| relation.oid()).or_else(composite))
 }

@@ -134,8 +134,9 @@ pub fn check(definition: &Definition, value: &str) -> Result<(String, Option<App
         Kind::DateStyle => return check_date_style(definition, value),
         Kind::SearchPath if value.len() > MAX_SEARCH_PATH_BYTES => return Err(path_too_long()),
         Kind::SearchPath => {
-            let path: Vec<String> = split_identifiers(value)
+            let mut path = alluvium_types::text::split_identifiers(value, ',')
                 .ok_or_else(|| invalid(definition, value).with_detail("List syntax is invalid."))?;
+            path.retain(|name| !name.is_empty());
             if path.len() > MAX_SEARCH_PATH {
                 return Err(path_too_long());
             }
@@ -454,40 +455,6 @@ pub fn combined(definition: &Definition, typed: &Typed) -> Option<String> {
         DateOrder::Ymd => "YMD",
     };
     Some(format!("{format}, {order}"))
-}
-
-/// A comma-separated list of identifiers, quoted or folded to lower case.
-fn split_identifiers(value: &str) -> Option<Vec<String>> {
-    let mut names = Vec::new();
-    let mut rest = value.trim_start();
-    let mut has_more = !rest.is_empty();
-    while has_more {
-        let mut name = String::new();
-        if rest.starts_with('"') {
-            while let Some(quoted) = rest.strip_prefix('"') {
-                let (part, after) = quoted.split_once('"')?;
-                name.push_str(part);
-                name.extend(after.starts_with('"').then_some('"'));
-                rest = after;
-            }
-        } else {
-            let end = rest.find(|next: char| next == ',' || next.is_ascii_whitespace()).unwrap_or(rest.len());
-            if end == 0 {
-                return None;
-            }
-            name = rest[..end].to_ascii_lowercase();
-            rest = &rest[end..];
-        }
-        name.truncate(name.floor_char_boundary(alluvium_types::text::MAX_NAME_BYTES));
-        names.push(name);
-        rest = rest.trim_start();
-        has_more = !rest.is_empty();
-        if has_more {
-            rest = rest.strip_prefix(',')?.trim_start();
-        }
-    }
-    names.retain(|name| !name.is_empty());
-    Some(names)
 }
 
 /// The value as SHOW prints it: whole numbers in their largest exact unit.

@@ -2,9 +2,9 @@
 //! `has_table_privilege` and others.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_types::Datum;
 use alluvium_types::functions::{EvalContext, SessionFunction as F};
-use alluvium_types::text::encoding;
+use alluvium_types::text::{NameKind, ObjectName, encoding, find_object, find_type};
+use alluvium_types::{BaseType, Datum};
 
 use crate::stored::Deparser;
 use crate::{Catalog, Oid, Privilege, TEMPORARY_SCHEMA_PREFIX, TriggerEvent, class};
@@ -206,23 +206,13 @@ pub fn call(
             let last = position.filter(|position| position.is_called).map(|position| position.last_value);
             Ok(last.map_or(Datum::Null, Datum::Int8))
         }
-        (F::ToRegclass, [Datum::Text(name)]) => {
-            catalog.require_usage_of_name(caller, name)?;
-            Ok(catalog.relation_by_text(name, search_path).map_or(Datum::Null, |relation| Datum::Oid(relation.oid())))
-        }
+        (F::ToRegclass, [Datum::Text(name)]) => find_object(name, BaseType::Regclass, context),
+        (F::ToRegnamespace, [Datum::Text(name)]) => find_object(name, BaseType::Regnamespace, context),
+        (F::ToRegproc, [Datum::Text(name)]) => find_object(name, BaseType::Regproc, context),
+        (F::ToRegrole, [Datum::Text(name)]) => find_object(name, BaseType::Regrole, context),
+        (F::ToRegtype, [Datum::Text(name)]) => find_object(name, BaseType::Regtype, context),
         (F::ToRegtypemod, [Datum::Text(name)]) => {
-            let found = alluvium_types::text::type_by_name(name, context);
-            Ok(found.map_or(Datum::Null, |data_type| Datum::Int4(data_type.modifier)))
-        }
-        (F::ToRegtype, [Datum::Text(name)]) => {
-            let found = alluvium_types::text::type_by_name(name, context);
-            Ok(found.map_or(Datum::Null, |data_type| Datum::Oid(data_type.declared_oid())))
-        }
-        (F::ToRegnamespace, [Datum::Text(name)]) => {
-            Ok(catalog.schema_oid(&unquoted(name)).map_or(Datum::Null, Datum::Oid))
-        }
-        (F::ToRegrole, [Datum::Text(name)]) => {
-            Ok(catalog.role_by_name(&unquoted(name)).map_or(Datum::Null, |role| Datum::Oid(role.oid)))
+            Ok(find_type(name, context)?.map_or(Datum::Null, |data_type| Datum::Int4(data_type.modifier)))
         }
         (F::PgDescribeObject | F::PgIdentifyObject, [Datum::Oid(class), Datum::Oid(oid), Datum::Int4(column)]) => {
             let address = super::address::Address { catalog, eval: context, class: *class, oid: *oid, column: *column };
@@ -231,9 +221,6 @@ pub fn call(
             } else {
                 address.identity_columns()
             }
-        }
-        (F::ToRegproc, [Datum::Text(name)]) => {
-            Ok(catalog.only_function(name, search_path).map_or(Datum::Null, Datum::Oid))
         }
         (F::PgEncodingToChar, [Datum::Int4(number)]) => Ok(Datum::text(encoding::name_of(*number).unwrap_or_default())),
         (F::PgCharToEncoding, [Datum::Text(name)]) => Ok(Datum::Int4(encoding::number_of(name).unwrap_or(-1))),
@@ -313,7 +300,8 @@ impl Call<'_> {
 
     pub fn relation(&self, name: &str) -> Result<Oid> {
         self.catalog.require_usage_of_name(self.caller, name)?;
-        let found = self.catalog.relation_by_text(name, self.search_path);
+        let name = ObjectName::parse(name, NameKind::Relation, self.catalog)?;
+        let found = self.catalog.relation(name.schema.as_deref(), &name.name, self.search_path);
         found
             .map(|relation| relation.oid())
             .ok_or_else(|| SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation \"{name}\" does not exist")))
@@ -351,13 +339,5 @@ impl Call<'_> {
                 .ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist"))),
             other => Err(SqlError::internal(format!("{other:?} is not a role"))),
         }
-    }
-}
-
-/// A name as it would be read in a statement: in lower case, or as it is between quotes.
-fn unquoted(name: &str) -> String {
-    match name.strip_prefix('"').and_then(|name| name.strip_suffix('"')) {
-        Some(quoted) => quoted.replace("\"\"", "\""),
-        None => name.to_lowercase(),
     }
 }

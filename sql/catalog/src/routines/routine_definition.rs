@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_types::functions::{SessionFunction as F, Volatility};
-use alluvium_types::text::quote_identifier;
+use alluvium_types::text::{quote_identifier, split_identifiers};
 
 use crate::stored::Deparser;
 use crate::{Function, Parameter, ParameterMode, RoutineKind, SqlBody};
@@ -16,18 +16,9 @@ fn literal(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }
 
-/// The names in the value of a setting that is a list.
+/// The names in the value of a setting that is a list. An empty or malformed list counts as one name.
 fn list_items(value: &str) -> Vec<String> {
-    let mut is_quoted = false;
-    let separates = |letter: char| {
-        is_quoted ^= letter == '"';
-        letter == ',' && !is_quoted
-    };
-    let unquoted = |item: &str| match item.strip_prefix('"').and_then(|item| item.strip_suffix('"')) {
-        Some(inner) => inner.replace("\"\"", "\""),
-        None => item.to_owned(),
-    };
-    value.split(separates).map(str::trim).map(unquoted).collect()
+    split_identifiers(value, ',').filter(|names| !names.is_empty()).unwrap_or_else(|| vec![value.to_owned()])
 }
 
 impl Deparser<'_> {

@@ -1,7 +1,7 @@
 //! The names of functions and operators as text: in messages, and as values of `regproc` and its kin.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_types::text::{quote_identifier, split_qualified_name};
+use alluvium_types::text::{NameKind, ObjectName, quote_identifier};
 use alluvium_types::{DataType, TypeLookup};
 
 use crate::stored::Dependency;
@@ -92,16 +92,12 @@ impl Catalog {
     /// Looks up the only function with a name, as `regproc` input does. Fails with 42883 if there is none, and with
     /// 42725 if there are several.
     pub fn only_function(&self, text: &str, search_path: &[String]) -> Result<Oid> {
-        let parts = split_qualified_name(text)?;
-        let visible = match parts.as_slice() {
-            [.., schema, name] => self.visible_functions(Some(schema), name, search_path),
-            [name] => self.visible_functions(None, name, search_path),
-            [] => Default::default(),
-        };
-        let builtin = match parts.as_slice() {
-            // The schema may be that of an extension.
-            [_, name] if visible.builtins_at.is_some() => system::function_by_name(&quote_identifier(name)),
-            _ => system::function_by_name(text),
+        let ObjectName { schema, name } = ObjectName::parse(text, NameKind::Other, self)?;
+        let visible = self.visible_functions(schema.as_deref(), &name, search_path);
+        // Any other schema has built-in functions only if it is that of an extension.
+        let builtin = match schema.is_none_or(|schema| schema == "pg_catalog") || visible.builtins_at.is_some() {
+            true => system::function_by_name(&name, text),
+            false => Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function \"{text}\" does not exist"))),
         };
         let Some((first, others)) = visible.functions.split_first() else { return builtin };
         let has_builtin = !builtin.is_err_and(|error| error.state() == SqlState::UNDEFINED_FUNCTION);

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{CatalogVersions, Direction, KeyRange, Statement};
 use alluvium_storage::TreeId;
-use alluvium_types::text::{quote_identifier, split_qualified_name};
+use alluvium_types::text::{NameKind, ObjectName, quote_identifier};
 use alluvium_types::text_search::objects::TextSearchObject;
 
 use self::shared_map::SharedMap;
@@ -666,14 +666,7 @@ impl Catalog {
 impl Catalog {
     /// A relation by the text of a regclass literal: `name` or `schema.name`, quoted where needed.
     pub fn relation_by_text(&self, text: &str, search_path: &[String]) -> Option<Relation> {
-        let mut parts = split_qualified_name(text).ok()?;
-        let name = parts.pop()?;
-        let schema = parts.pop();
-        if let Some(database) = parts.pop()
-            && (!parts.is_empty() || self.database(self.database).is_none_or(|own| own.name != database))
-        {
-            return None;
-        }
+        let ObjectName { schema, name } = ObjectName::parse(text, NameKind::Relation, self).ok()?;
         self.relation(schema.as_deref(), &name, search_path)
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use alluvium_syntax::ast::TypeName;
 use alluvium_types::data_type::custom;
-use alluvium_types::text::{quote_identifier, split_qualified_name};
+use alluvium_types::text::quote_identifier;
 use alluvium_types::{BaseType, DataType, EnumLabel, RangeTypes, relation_of_type};
 use serde::{Deserialize, Serialize};
 
@@ -148,19 +148,6 @@ impl Catalog {
         };
         let found = found.filter(|_| name.modifiers.is_empty())?;
         Some(if name.array_bounds.is_empty() { found } else { found.array_type() })
-    }
-
-    /// Looks up a user-defined type or a relation's row type, given the text of a `regtype` literal.
-    pub fn type_of_text(&self, text: &str, search_path: &[String]) -> Option<DataType> {
-        let element = text.trim_end().trim_end_matches("[]");
-        let parts = split_qualified_name(element).ok()?;
-        let found = match parts.as_slice() {
-            [name] => self.type_named(None, name, search_path),
-            [schema, name] => self.type_named(Some(schema), name, search_path),
-            _ => None,
-        }?;
-        let is_array = element.len() < text.trim_end().len();
-        Some(if is_array { found.array_type() } else { found })
     }
 
     /// Whether the checks of a value of a type may call a user-defined function.

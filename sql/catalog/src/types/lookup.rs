@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_types::functions::EvalContext;
+use alluvium_types::text::{NameKind, ObjectName};
 use alluvium_types::text_search::objects::{TextSearchKind, TextSearchObject};
 use alluvium_types::{DataType, EnumLabel, PartitionEntry, RangeTypes, RowType, TypeLookup};
 
@@ -31,8 +32,8 @@ impl TypeLookup for Catalog {
         self.custom_type_name(oid, search_path)
     }
 
-    fn has_builtin_type(&self, schema: Option<&str>, data_type: DataType, search_path: &[String]) -> bool {
-        Catalog::has_builtin_type(self, schema, data_type, search_path)
+    fn current_database(&self) -> Option<&str> {
+        self.database(self.database_oid()).map(|database| database.name.as_str())
     }
 
     fn extension_qualifier(&self, name: &str, search_path: &[String]) -> Option<&str> {
@@ -67,7 +68,7 @@ impl TypeLookup for Catalog {
         Catalog::range_types(self, oid)
     }
 
-    fn type_of_text(&self, text: &str, search_path: &[String]) -> Option<DataType> {
+    fn type_of_text(&self, text: &str, search_path: &[String]) -> Result<DataType> {
         Catalog::type_of_text(self, text, search_path)
     }
 
@@ -106,10 +107,8 @@ impl TypeLookup for Catalog {
     }
 
     fn operator_by_name(&self, text: &str, operands: Option<&[DataType]>, search_path: &[String]) -> Result<Oid> {
-        let (schema, symbol) = match text.trim().rsplit_once('.') {
-            Some((schema, symbol)) => (alluvium_types::text::split_qualified_name(schema)?.pop(), symbol),
-            None => (None, text.trim()),
-        };
+        let ObjectName { schema, name } = ObjectName::parse(text, NameKind::Other, self)?;
+        let symbol = name.as_str();
         let is_visible = |found: &crate::Operator| match &schema {
             Some(schema) => self.schema_name(found.schema) == Some(schema.as_str()),
             None => self.is_operator_visible(found, search_path),

@@ -3,3 +3,4 @@
 pub mod custom_type;
 pub(crate) mod lookup;
 pub(crate) mod row_type;
+pub mod type_name;

@@ -105,16 +105,13 @@ fn encoding_name(name: &str) -> Result<Option<String>> {
 
 fn actions(list: &str) -> Result<PublishedActions> {
     let mut actions = PublishedActions::default();
-    if list.trim().is_empty() {
-        return Ok(actions);
-    }
-    for word in list.to_ascii_lowercase().split(',') {
-        match word.trim().trim_matches('"') {
+    let words = alluvium_types::text::split_identifiers(list, ',');
+    for word in words.ok_or_else(|| syntax_error("invalid list syntax in parameter \"publish\""))? {
+        match word.as_str() {
             "insert" => actions.insert = true,
             "update" => actions.update = true,
             "delete" => actions.delete = true,
             "truncate" => actions.truncate = true,
-            "" => return Err(syntax_error("invalid list syntax in parameter \"publish\"")),
             other => {
                 return Err(syntax_error(format!(
                     "unrecognized value for publication option \"publish\": \"{other}\""

@@ -100,8 +100,10 @@ impl DdlTransaction<'_> {
     fn only_routine(&self, kind: ObjectKind, name: &QualifiedName, noun: &str) -> Result<Found> {
         let visible = self.catalog.visible_functions(name.schema.as_deref(), &name.name, self.context.search_path);
         let found: Vec<_> = visible.functions.into_iter().filter(|function| is_of_kind(function, kind)).collect();
-        let builtin =
-            visible.builtins_at.filter(|_| kind != ObjectKind::Procedure).map(|_| system::function_by_name(&name.name));
+        let builtin = visible
+            .builtins_at
+            .filter(|_| kind != ObjectKind::Procedure)
+            .map(|_| system::function_by_name(&name.name, &name.name));
         let builtin = builtin
             .filter(|found| found.as_ref().err().is_none_or(|error| error.state() == SqlState::AMBIGUOUS_FUNCTION));
         match (found.as_slice(), builtin) {

@@ -6,11 +6,11 @@ use alluvium_base::store::TableLockMode;
 use alluvium_catalog::persistence::large_object::LargeObjects;
 use alluvium_catalog::persistence::object::Object;
 use alluvium_catalog::security::acl::{Acl, AclChange, PUBLIC_ROLE, Privileges, Securable};
+use alluvium_catalog::types::type_name::existing_built_in_type;
 use alluvium_catalog::{
     BuiltInAcl, Catalog, CustomType, Database, Function, Grant, INFORMATION_SCHEMA_OID, Oid, PG_CATALOG_OID, Privilege,
     Relation, RoutineKind, Schema, SystemView, denied, system,
 };
-use alluvium_planner::binder::existing_built_in_type;
 use alluvium_syntax::ast::{self, GrantTarget, Ident, ObjectAddress, ObjectClass, ObjectKind, RoleSpec};
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 

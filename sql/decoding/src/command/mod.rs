@@ -8,7 +8,6 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_storage::Lsn;
 
 use self::scanner::Scanner;
-pub(crate) use self::scanner::identifier_list;
 use crate::plugins::require_distinct;
 use crate::{OutputPlugin, PluginOption};
 

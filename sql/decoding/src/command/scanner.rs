@@ -55,24 +55,7 @@ impl<'a> Scanner<'a> {
     }
 
     pub fn identifier(&mut self) -> Option<String> {
-        self.name(is_in_word)
-    }
-
-    fn name(&mut self, is_member: impl Fn(char) -> bool) -> Option<String> {
-        let name = self.quoted('"').or_else(|| self.run(is_member).map(str::to_ascii_lowercase))?;
+        let name = self.quoted('"').or_else(|| self.run(is_in_word).map(str::to_ascii_lowercase))?;
         Some(truncate_name(&name).to_owned())
     }
-}
-
-/// The names in a list with commas; `None` if it is malformed.
-pub(crate) fn identifier_list(text: &str) -> Option<Vec<String>> {
-    let mut scanner = Scanner(text);
-    let mut names = Vec::new();
-    while !scanner.is_at_end() {
-        if !names.is_empty() && !scanner.symbol(',') {
-            return None;
-        }
-        names.push(scanner.name(|character| !matches!(character, ',' | '"') && !character.is_ascii_whitespace())?);
-    }
-    Some(names)
 }

@@ -49,11 +49,3 @@ fn other_commands_are_refused() {
         assert_eq!(Command::parse(text).unwrap_err().code(), code, "{text:.100}");
     }
 }
-
-#[test]
-fn lists_of_names_are_split() {
-    assert_eq!(identifier_list(" A-b , \"C,\"\"d\"").unwrap(), ["a-b", "C,\"d"]);
-    for malformed in ["a,", "a b", "\"a", ",a"] {
-        assert_eq!(identifier_list(malformed), None, "{malformed}");
-    }
-}

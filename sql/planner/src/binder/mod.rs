@@ -32,7 +32,7 @@ pub(crate) use collation::is_key_of;
 pub use definition::Definer;
 pub(crate) use expressions::coerce::fold_cast;
 pub(crate) use expressions::comparison::same_type_operator;
-pub use expressions::data_types::{built_in_type, data_type_of, existing_built_in_type};
+pub use expressions::data_types::data_type_of;
 pub(crate) use expressions::scalar_entry::bind_over_row;
 pub use expressions::scalar_entry::{ScalarColumns, bind_scalar, collation_over_row};
 use hashbrown::HashMap;

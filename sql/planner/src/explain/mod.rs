@@ -17,7 +17,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::page_reads::PageReads;
 use alluvium_syntax::ast::UtilityOption;
 use alluvium_types::functions::EvalContext;
-use alluvium_types::text::quote_identifier;
+use alluvium_types::text::{quote_identifier, quoted_identifier};
 use serde_json::{Map, Value, json};
 
 use self::deparse::{Names, aggregate, deparse, sort_key};
@@ -612,8 +612,11 @@ fn split_title<'t>(title: &'t str, separator: &str) -> (&'t str, Option<&'t str>
 }
 
 fn unquoted(identifier: &str) -> Value {
-    let inner = identifier.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
-    json!(inner.unwrap_or(identifier).replace("\"\"", "\""))
+    json!(
+        quoted_identifier(identifier)
+            .filter(|(_, rest)| rest.is_empty())
+            .map_or_else(|| identifier.to_owned(), |(name, _)| name)
+    )
 }
 
 fn collect_tables(plan: &Plan, tables: &mut Vec<(u32, String)>) {

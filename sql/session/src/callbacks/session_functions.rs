@@ -297,14 +297,7 @@ impl SessionFunctions for SessionContext {
 
     fn relation_name(&self, oid: u32) -> Option<String> {
         let catalog = self.catalog().ok()?;
-        let relation = catalog.relation_by_oid(oid)?;
-        if catalog.is_visible(oid, &self.search_path()) {
-            return Some(alluvium_types::text::quote_identifier(relation.name()));
-        }
-        let schema = catalog.schema_name(relation.schema())?;
-        let schema = alluvium_types::text::quote_identifier(schema);
-        let name = alluvium_types::text::quote_identifier(relation.name());
-        Some(format!("{schema}.{name}"))
+        catalog.relation_name(oid, &self.search_path())
     }
 
     fn require_schema_usage(&self, name: &str) -> Result<()> {
@@ -312,10 +305,6 @@ impl SessionFunctions for SessionContext {
     }
 
     fn object_oid(&self, kind: BaseType, name: &str) -> Result<Option<u32>> {
-        let parts = alluvium_types::text::split_qualified_name(name)?;
-        let [name] = parts.as_slice() else {
-            return Err(SqlError::new(SqlState::INVALID_NAME, "invalid name syntax"));
-        };
         let catalog = self.catalog()?;
         Ok(match kind {
             BaseType::Regnamespace => catalog.schema_oid(name),

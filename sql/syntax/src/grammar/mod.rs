@@ -41,6 +41,11 @@ pub fn parse_expression(text: &str) -> Result<Expr> {
     parse_whole(text, Parser::expr)
 }
 
+/// Parses a text that consists of the name of a type, such as `timestamp(3) with time zone[]`.
+pub fn parse_type_name(text: &str) -> Result<crate::ast::TypeName> {
+    parse_whole(text, Parser::type_name)
+}
+
 fn parse_whole<'s, T>(text: &'s str, production: fn(&mut Parser<'s>) -> Result<T>) -> Result<T> {
     let mut parser = Parser::new(text)?;
     let node = production(&mut parser)?;

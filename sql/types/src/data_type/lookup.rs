@@ -25,9 +25,8 @@ pub trait TypeLookup: Any + Send + Sync {
     /// Returns the name of a user-defined type as SQL must write it: quoted if needed, and qualified if the search path
     /// does not find it.
     fn qualified_type_name(&self, oid: u32, search_path: &[String]) -> Option<String>;
-    /// Returns whether a built-in type exists, in `schema` if that is given. An extension's type exists only if the
-    /// extension has been created.
-    fn has_builtin_type(&self, schema: Option<&str>, data_type: DataType, search_path: &[String]) -> bool;
+    /// Returns the name of the database that the catalog describes.
+    fn current_database(&self) -> Option<&str>;
     /// Returns the schema of an extension if it is not in the search path, so that names must be qualified.
     fn extension_qualifier(&self, name: &str, search_path: &[String]) -> Option<&str>;
     /// Returns the user-defined text search configuration or dictionary with this OID.
@@ -44,8 +43,8 @@ pub trait TypeLookup: Any + Send + Sync {
     fn inherits(&self, child: u32, ancestor: u32) -> bool;
     /// Returns the related range, multirange and bound types of the user-defined range or multirange type of an OID.
     fn range_types(&self, oid: u32) -> Option<RangeTypes>;
-    /// The user-defined type that a `regtype` literal names.
-    fn type_of_text(&self, text: &str, search_path: &[String]) -> Option<DataType>;
+    /// Looks up the built-in or user-defined type that a `regtype` literal names. Fails with 42704 if there is none.
+    fn type_of_text(&self, text: &str, search_path: &[String]) -> Result<DataType>;
     /// The type of an OID, built in or user-defined.
     fn type_of_oid(&self, oid: u32) -> Option<DataType>;
     /// Looks up the only function with a name, for `regproc` input. Fails with 42883 if there is none, and with 42725

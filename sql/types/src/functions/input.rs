@@ -78,12 +78,7 @@ fn input_error(context: &EvalContext, args: &[Datum]) -> Result<Option<SqlError>
 
 /// Looks up a function or operator by name. Returns NULL if there is no match or more than one.
 fn look_up(context: &EvalContext, name: &Datum, kind: T) -> Result<Datum> {
-    match text::parse(string(name)?, kind, context) {
-        Err(error) if matches!(error.state(), SqlState::UNDEFINED_FUNCTION | SqlState::AMBIGUOUS_FUNCTION) => {
-            Ok(Datum::Null)
-        }
-        found => found,
-    }
+    text::find_object(string(name)?, kind.base, context)
 }
 
 fn parse_ident(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
@@ -96,12 +91,13 @@ fn parse_ident(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let mut rest = whole.trim_ascii_start();
     loop {
         let end = if rest.starts_with('"') {
-            let end = quoted_length(rest).ok_or_else(|| invalid().with_detail("String has unclosed double quotes."))?;
-            if end == 2 {
+            let (name, after) = text::quoted_identifier(rest)
+                .ok_or_else(|| invalid().with_detail("String has unclosed double quotes."))?;
+            if name.is_empty() {
                 return Err(invalid().with_detail("Quoted identifier must not be empty."));
             }
-            parts.push(Datum::text(rest[1..end - 1].replace("\"\"", "\"")))?;
-            end
+            parts.push(Datum::text(name))?;
+            rest.len() - after.len()
         } else if rest.starts_with(begins_word) {
             let end = rest
                 .find(|next: char| !begins_word(next) && !next.is_ascii_digit() && next != '$')
@@ -124,13 +120,4 @@ fn parse_ident(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
             None => return Ok(parts.into_list(T::TEXT)),
         }
     }
-}
-
-/// The length of the quoted identifier that the text begins with, quotes included.
-fn quoted_length(text: &str) -> Option<usize> {
-    let mut end = 0;
-    while text[end..].starts_with('"') {
-        end += text[end + 1..].find('"')? + 2;
-    }
-    Some(end)
 }

@@ -225,7 +225,7 @@ pub trait SessionFunctions: Send + Sync {
     fn require_schema_usage(&self, _name: &str) -> Result<()> {
         Ok(())
     }
-    /// Name → OID of a schema (regnamespace) or a role (regrole).
+    /// Name → OID of a schema (regnamespace) or a role (regrole). The name is already parsed.
     fn object_oid(&self, _kind: BaseType, _name: &str) -> Result<Option<u32>> {
         Ok(None)
     }

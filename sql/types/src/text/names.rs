@@ -4,68 +4,86 @@ use std::fmt::Write;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 
+use super::identifiers::{NameKind, ObjectName, split_qualified_name, split_signature, unqualified_name};
+use super::is_blank;
 use super::keywords::{KeywordKind, keyword_kind};
 use super::numbers::parse_oid;
 use crate::functions::EvalContext;
-use crate::functions::extensions::extension_of_type;
 use crate::text_search::objects::{self, TextSearchKind};
-use crate::{BaseType, DataType, TypeLookup};
+use crate::{BaseType, DataType, Datum, TypeLookup};
 
-/// Looks up a built-in type by a name that may be in quotes: `int4`, `"pg_catalog"."int4"`.
-fn built_in_type(text: &str) -> Result<DataType> {
-    if !text.contains('"') {
-        return DataType::from_name(text);
+/// The input function of `regclass` and its relatives.
+pub(super) fn parse_object(text: &str, base: BaseType, context: &EvalContext) -> Result<u32> {
+    if text == "-" && writes_zero_as_dash(base) {
+        return Ok(0);
     }
-    if let Some(element) = text.trim_end().strip_suffix("[]") {
-        return built_in_type(element.trim_end_matches("[]")).map(DataType::to_array);
+    if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
+        return parse_oid(text, "oid");
     }
-    match split_qualified_name(text)?.as_slice() {
-        [name] | [_, name] if name == "char" => Ok(DataType::INTERNAL_CHAR),
-        [name] => DataType::from_name(name),
-        [schema, name] if schema == "pg_catalog" || extension_of_type(name).is_some() => DataType::from_name(name),
-        _ => Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type \"{text}\" does not exist"))),
+    let missing = |state, noun: &str, name: &str| SqlError::new(state, format!("{noun} \"{name}\" does not exist"));
+    match base {
+        BaseType::Regtype => type_by_name(text, context).map(DataType::declared_oid),
+        BaseType::Regproc => catalog(context)?.function_by_name(text, &search_path(context)),
+        BaseType::Regprocedure => function_with_arguments(text, context)?
+            .ok_or_else(|| missing(SqlState::UNDEFINED_FUNCTION, "function", text)),
+        BaseType::Regoper => catalog(context)?.operator_by_name(text, None, &search_path(context)),
+        BaseType::Regoperator => operator_with_operands(text, context),
+        BaseType::Regclass => {
+            context.session.system_information().require_usage(text)?;
+            match context.session.relation_oid(text)? {
+                Some(oid) => Ok(oid),
+                None => Err(missing(SqlState::UNDEFINED_TABLE, "relation", &split_qualified_name(text)?.join("."))),
+            }
+        }
+        BaseType::Regconfig => objects::oid_of(TextSearchKind::Configuration, text, context),
+        BaseType::Regdictionary => objects::oid_of(TextSearchKind::Dictionary, text, context),
+        BaseType::Regnamespace => {
+            let name = unqualified_name(text)?;
+            context
+                .session
+                .object_oid(base, &name)?
+                .ok_or_else(|| missing(SqlState::INVALID_SCHEMA_NAME, "schema", &name))
+        }
+        BaseType::Regrole => {
+            let name = unqualified_name(text)?;
+            context.session.object_oid(base, &name)?.ok_or_else(|| missing(SqlState::UNDEFINED_OBJECT, "role", &name))
+        }
+        _ => Err(SqlError::unsupported(format!("{} input by name", base.info().name))),
     }
 }
 
-pub(super) fn parse_object(text: &str, base: BaseType, context: &EvalContext) -> Result<u32> {
-    let trimmed = text.trim();
-    if trimmed == "-" {
-        return Ok(0);
-    }
-    if trimmed.starts_with(|c: char| c.is_ascii_digit()) && trimmed.bytes().all(|byte| byte.is_ascii_digit()) {
-        return parse_oid(trimmed, "oid");
-    }
-    if base == BaseType::Regclass {
-        context.session.system_information().require_usage(trimmed)?;
-    }
-    match base {
-        BaseType::Regtype => type_by_name(trimmed, context).map(DataType::declared_oid),
-        BaseType::Regproc => catalog(context)?.function_by_name(trimmed, &search_path(context)),
-        BaseType::Regprocedure => function_with_arguments(trimmed, context),
-        BaseType::Regoper => catalog(context)?.operator_by_name(trimmed, None, &search_path(context)),
-        BaseType::Regoperator => {
-            let (name, operands) = signature(trimmed, context)?;
-            catalog(context)?
-                .operator_by_name(name, Some(&operands), &search_path(context))
-                .map_err(|error| SqlError::new(error.state(), format!("operator does not exist: {trimmed}")))
-        }
-        BaseType::Regclass => context.session.relation_oid(trimmed)?.ok_or_else(|| {
-            let message = format!("relation \"{trimmed}\" does not exist");
-            SqlError::new(SqlState::UNDEFINED_TABLE, message)
-        }),
-        BaseType::Regconfig => objects::oid_of(TextSearchKind::Configuration, trimmed, context),
-        BaseType::Regdictionary => objects::oid_of(TextSearchKind::Dictionary, trimmed, context),
-        BaseType::Regnamespace => context.session.object_oid(base, trimmed)?.ok_or_else(|| {
-            SqlError::new(
-                SqlState::INVALID_SCHEMA_NAME,
-                format!("schema \"{}\" does not exist", trimmed.trim_matches('"')),
-            )
-        }),
-        BaseType::Regrole => context.session.object_oid(base, trimmed)?.ok_or_else(|| {
-            SqlError::new(SqlState::UNDEFINED_OBJECT, format!("role \"{}\" does not exist", trimmed.trim_matches('"')))
-        }),
-        _ => Err(SqlError::unsupported(format!("{} input by name", base.info().name))),
-    }
+/// Whether `-` stands for the OID 0. It does not where it could be the name of an operator.
+fn writes_zero_as_dash(base: BaseType) -> bool {
+    !matches!(base, BaseType::Oid | BaseType::Xid | BaseType::Regoper | BaseType::Regoperator)
+}
+
+/// Implements `to_regclass` and its relatives. Returns the OID that the input function of `base` finds, or NULL if the text
+/// does not name exactly one object.
+pub fn find_object(text: &str, base: BaseType, context: &EvalContext) -> Result<Datum> {
+    Ok(if_found(text, parse_object(text, base, context))?.map_or(Datum::Null, Datum::Oid))
+}
+
+/// Looks up a type like [`type_by_name`], but returns `None` if there is none.
+pub fn find_type(text: &str, context: &EvalContext) -> Result<Option<DataType>> {
+    if_found(text, type_by_name(text, context))
+}
+
+/// Discards the errors that mean that `text` names no single object. Other errors, such as a missing privilege, remain.
+fn if_found<T>(text: &str, found: Result<T>) -> Result<Option<T>> {
+    found.map(Some).or_else(|error| match error.state() {
+        SqlState::UNDEFINED_TABLE
+        | SqlState::UNDEFINED_OBJECT
+        | SqlState::UNDEFINED_FUNCTION
+        | SqlState::UNDEFINED_PARAMETER
+        | SqlState::AMBIGUOUS_FUNCTION
+        | SqlState::INVALID_SCHEMA_NAME
+        | SqlState::INVALID_NAME
+        | SqlState::INVALID_TEXT_REPRESENTATION
+        | SqlState::NUMERIC_VALUE_OUT_OF_RANGE
+        | SqlState::TOO_MANY_ARGUMENTS => Ok(None),
+        SqlState::SYNTAX_ERROR if text.chars().all(is_blank) => Ok(None),
+        _ => Err(error),
+    })
 }
 
 fn catalog(context: &EvalContext) -> Result<&dyn TypeLookup> {
@@ -76,38 +94,42 @@ fn search_path(context: &EvalContext) -> Vec<String> {
     context.session.system_information().search_path()
 }
 
-/// The parts of `name(type, …)`. `NONE`, the missing operand of a prefix operator, is left out.
-fn signature<'t>(text: &'t str, context: &EvalContext) -> Result<(&'t str, Vec<DataType>)> {
-    let syntax = |message: &str| SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message);
-    let (name, args) = text.split_once('(').ok_or_else(|| syntax("expected a left parenthesis"))?;
-    let args = args.trim_end().strip_suffix(')').ok_or_else(|| syntax("expected a right parenthesis"))?;
-    // A comma within parentheses belongs to a type modifier.
-    let mut depth = 0;
-    let separates = |letter: char| {
-        depth += i32::from(letter == '(') - i32::from(letter == ')');
-        letter == ',' && depth == 0
-    };
-    let args =
-        args.split(separates).map(str::trim).filter(|name| !name.is_empty() && !name.eq_ignore_ascii_case("none"));
-    Ok((name, args.map(|name| type_by_name(name, context)).collect::<Result<_>>()?))
+fn types_by_name(names: &[&str], context: &EvalContext) -> Result<Vec<DataType>> {
+    names.iter().map(|name| type_by_name(name, context)).collect()
 }
 
-fn function_with_arguments(text: &str, context: &EvalContext) -> Result<u32> {
-    let (name, args) = signature(text, context)?;
+fn function_with_arguments(text: &str, context: &EvalContext) -> Result<Option<u32>> {
+    let (name, args) = split_signature(text)?;
+    let args = types_by_name(&args, context)?;
     let catalog = catalog(context)?;
-    let path = search_path(context);
-    let found = match split_qualified_name(name)?.as_slice() {
-        [name] => catalog.function_by_signature(None, name, &args, &path),
-        [schema, name] => catalog.function_by_signature(Some(schema), name, &args, &path),
-        _ => None,
+    let ObjectName { schema, name } = ObjectName::parse(name, NameKind::Other, catalog)?;
+    Ok(catalog.function_by_signature(schema.as_deref(), &name, &args, &search_path(context)))
+}
+
+fn operator_with_operands(text: &str, context: &EvalContext) -> Result<u32> {
+    let (name, operands) = split_signature(text)?;
+    let missing = || SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("operator does not exist: {text}"));
+    let operands = match operands.as_slice() {
+        [_] => {
+            let error = SqlError::new(SqlState::UNDEFINED_PARAMETER, "missing argument");
+            return Err(error.with_hint("Use NONE to denote the missing argument of a unary operator."));
+        }
+        // There are no postfix operators.
+        [_, right] if right.eq_ignore_ascii_case("none") => return Err(missing()),
+        [left, right] if left.eq_ignore_ascii_case("none") => vec![type_by_name(right, context)?],
+        both @ [_, _] => types_by_name(both, context)?,
+        _ => {
+            let error = SqlError::new(SqlState::TOO_MANY_ARGUMENTS, "too many arguments");
+            return Err(error.with_hint("Provide two argument types for operator."));
+        }
     };
-    let missing = || SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function \"{text}\" does not exist"));
-    found.ok_or_else(missing)
+    let found = catalog(context)?.operator_by_name(name, Some(&operands), &search_path(context));
+    found.map_err(|error| if error.state() == SqlState::UNDEFINED_FUNCTION { missing() } else { error })
 }
 
 pub(super) fn format_object(oid: u32, base: BaseType, context: &EvalContext, out: &mut String) {
     let name = match base {
-        _ if oid == 0 && base != BaseType::Oid && base != BaseType::Xid => Some("-".into()),
+        _ if oid == 0 && writes_zero_as_dash(base) => Some("-".into()),
         BaseType::Regclass => context.session.relation_name(oid),
         BaseType::Regtype => type_of_oid(oid, context).map(|found| found.name(context)),
         BaseType::Regproc => context.types().and_then(|catalog| catalog.function_name(oid, &search_path(context))),
@@ -133,19 +155,14 @@ pub(super) fn format_object(oid: u32, base: BaseType, context: &EvalContext, out
 
 /// Looks up a built-in or user-defined type by name. Fails with 42704 when there is none.
 pub fn type_by_name(name: &str, context: &EvalContext) -> Result<DataType> {
-    let existing = built_in_type(name).and_then(|found| {
-        let is_found = |catalog: &dyn crate::TypeLookup| {
-            let schema = name.split_once('.').and_then(|(schema, _)| split_qualified_name(schema).ok()?.pop());
-            catalog.has_builtin_type(schema.as_deref(), found, &search_path(context))
-        };
-        let exists = found.extension().and_then(|_| context.types()).is_none_or(is_found);
-        let missing = || SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type \"{name}\" does not exist"));
-        exists.then_some(found).ok_or_else(missing)
-    });
-    existing.or_else(|error| {
-        let search_path = context.session.system_information().search_path();
-        context.types().and_then(|catalog| catalog.type_of_text(name, &search_path)).ok_or(error)
-    })
+    if name.chars().all(is_blank) {
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("invalid type name \"{name}\"")));
+    }
+    match context.types() {
+        Some(catalog) => catalog.type_of_text(name, &search_path(context)),
+        // A context without a session has only the built-in types.
+        None => DataType::from_name(name),
+    }
 }
 
 /// The type of an OID, built in or made by users.
@@ -175,43 +192,4 @@ pub fn quote_identifier(name: &str) -> String {
 /// Returns whether `quote_ident` quotes this word as a keyword. It quotes all keywords except the unreserved ones.
 fn is_quoted_keyword(name: &str) -> bool {
     keyword_kind(name).is_some_and(|kind| kind != KeywordKind::Unreserved)
-}
-
-/// Splits a name such as `a."B".c` into its case-folded identifiers. Fails with 42602 if the name is invalid.
-pub fn split_qualified_name(text: &str) -> Result<Vec<String>> {
-    // A part may be as short as two bytes.
-    let _reserved = alluvium_base::memory::reserve(text.len().saturating_mul(size_of::<String>()))?;
-    split_identifier(text).ok_or_else(|| SqlError::new(SqlState::INVALID_NAME, "invalid name syntax"))
-}
-
-fn split_identifier(text: &str) -> Option<Vec<String>> {
-    let mut parts = Vec::new();
-    let mut chars = text.trim().chars().peekable();
-    loop {
-        let mut part = String::new();
-        if chars.peek() == Some(&'"') {
-            chars.next();
-            loop {
-                match chars.next()? {
-                    '"' if chars.peek() == Some(&'"') => part.push(chars.next()?),
-                    '"' => break,
-                    other => part.push(other),
-                }
-            }
-        } else {
-            while let Some(next) = chars.next_if(|next| *next != '.' && !next.is_whitespace()) {
-                part.extend(next.to_lowercase());
-            }
-        }
-        if part.is_empty() {
-            return None;
-        }
-        part.truncate(super::truncate_name(&part).len());
-        parts.push(part);
-        match chars.next() {
-            None => return Some(parts),
-            Some('.') => {}
-            Some(_) => return None,
-        }
-    }
 }

@@ -91,3 +91,12 @@ fn only_a_small_scratch_string_is_kept() {
         scratch.lend(|text| assert_eq!((text.len(), text.capacity() > 0), (0, is_kept)));
     }
 }
+
+#[test]
+fn lists_of_names_are_split() {
+    assert_eq!(super::split_identifiers(" A-b , \"C,\"\"d\"", ',').unwrap(), ["a-b", "C,\"d"]);
+    assert_eq!(super::split_identifiers(&"É".repeat(40), ',').unwrap(), ["É".repeat(31)]);
+    for malformed in ["a,", "a b", "\"a", ",a"] {
+        assert_eq!(super::split_identifiers(malformed, ','), None, "{malformed}");
+    }
+}

@@ -10,7 +10,7 @@ use super::dictionary::{Dictionary, LANGUAGES, Template, stop_words};
 use super::parser::{TOKEN_TYPES, TokenType as T};
 use crate::functions::EvalContext;
 use crate::functions::system::information::BOOTSTRAP_ROLE_OID;
-use crate::text::{quote_identifier, split_qualified_name};
+use crate::text::{NameKind, ObjectName, quote_identifier, split_qualified_name};
 
 /// `pg_ts_parser.oid` of `default`, the only parser.
 pub const PARSER_OID: u32 = 3722;
@@ -163,11 +163,10 @@ pub(super) fn dictionary(oid: u32, context: &EvalContext) -> Result<&Dictionary>
 /// USAGE on the named schema.
 pub fn oid_of(kind: TextSearchKind, text: &str, context: &EvalContext) -> Result<u32> {
     let parts = split_qualified_name(text)?;
-    let (schema, name) = match parts.as_slice() {
-        [name] => (None, name),
-        [schema, name] => (Some(schema.as_str()), name),
-        _ => return Err(kind.undefined(text)),
-    };
+    // Reading the catalog makes a plan depend on it, and only the name of a database needs it here.
+    let catalog = if parts.len() > 2 { context.types() } else { None };
+    let ObjectName { schema, name } = &ObjectName::of_parts(&parts, NameKind::Other, catalog)?;
+    let schema = schema.as_deref();
     let own =
         || built_in().iter().find(|object| object.kind() == kind && object.name == *name).map(|object| object.oid);
     let path = || context.session.system_information().search_path();

@@ -464,16 +464,10 @@ pub fn function_signature(oid: u32) -> Option<String> {
     Some(format!("{}({})", quote_identifier(&routine.name), args.join(",")))
 }
 
-/// Looks up the only function with a name, as `regproc` input does. The name is unqualified or in `pg_catalog`. Fails
-/// with 42883 if there is none, and with 42725 if there are several.
-pub fn function_by_name(text: &str) -> Result<u32> {
-    let parts = alluvium_types::text::split_qualified_name(text)?;
-    let name = match parts.as_slice() {
-        [name] => Some(name),
-        [schema, name] if schema == "pg_catalog" => Some(name),
-        _ => None,
-    };
-    let mut found = ROUTINES.iter().filter(|routine| Some(&*routine.name) == name.map(String::as_str));
+/// Looks up the only built-in function with a name. `text` is the name as messages show it. Fails with 42883 if there is
+/// none, and with 42725 if there are several.
+pub fn function_by_name(name: &str, text: &str) -> Result<u32> {
+    let mut found = ROUTINES.iter().filter(|routine| routine.name == name);
     match (found.next(), found.next()) {
         (Some(routine), None) => Ok(routine.oid),
         (None, _) => Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function \"{text}\" does not exist"))),

@@ -14,7 +14,6 @@ use alluvium_types::text::encoding::Encoding;
 
 use self::relations::Relations;
 use super::{Context, Plugin, PluginOption, Requested, require_distinct};
-use crate::command::identifier_list;
 use crate::protocol::{Message, OldRow, Tuple, Value};
 
 const NEWEST_PROTOCOL: u32 = 4;
@@ -42,7 +41,7 @@ impl Pgoutput {
                 "proto_version" => version = option.number()?,
                 "publication_names" => {
                     let invalid = || SqlError::new(SqlState::INVALID_NAME, "invalid publication_names syntax");
-                    let names = identifier_list(option.text()).ok_or_else(invalid)?;
+                    let names = alluvium_types::text::split_identifiers(option.text(), ',').ok_or_else(invalid)?;
                     plugin.publications = names.into_iter().map(|name| Requested { name, oid: None }).collect();
                 }
                 "binary" => plugin.is_binary = option.flag()?,

@@ -2,6 +2,7 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::stored::{annotations, constant, entries, identity};
+use alluvium_catalog::types::type_name::built_in_type;
 use alluvium_syntax::VisitorMut;
 use alluvium_syntax::ast::{
     Alias, Annotation, ColumnRef, Expr, ExprKind, FromItem, FunctionName, Grouping, Ident, JoinCondition, JoinKind,
@@ -14,8 +15,8 @@ use alluvium_types::{BaseType, DataType};
 use super::recorder::{Recorder, Star, unstorable, written_name};
 use super::{entry_number, number};
 use crate::PlanContext;
+use crate::binder::data_type_of;
 use crate::binder::queries::output_names::output_name;
-use crate::binder::{built_in_type, data_type_of};
 
 /// Whether the meaning of a type's text depends on the time zone, a style setting or the clock.
 fn is_time(data_type: DataType) -> bool {

@@ -161,8 +161,8 @@ impl Binder<'_> {
             return Ok(value);
         }
         if data_type == DataType::REGCLASS
-            && let Some(schema) = self.context.catalog.schema_of_name(text.trim())
-            && let Some(relation) = self.context.eval.session.relation_oid(text.trim())?
+            && let Some(schema) = self.context.catalog.schema_of_name(text)
+            && let Some(relation) = self.context.eval.session.relation_oid(text)?
         {
             // The query of CREATE TABLE AS is bound without its text.
             if self.has_source || self.context.source.is_empty() && self.views.is_empty() {
@@ -172,7 +172,7 @@ impl Binder<'_> {
         }
         if matches!(data_type.base, BaseType::Regconfig | BaseType::Regdictionary)
             && !self.in_stored()
-            && let Some(schema) = self.context.catalog.schema_of_name(text.trim())
+            && let Some(schema) = self.context.catalog.schema_of_name(text)
         {
             self.accesses.look_into(schema);
         }

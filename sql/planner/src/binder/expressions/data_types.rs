@@ -1,14 +1,11 @@
 //! Resolution of type names to [`DataType`].
 
-use std::num::{IntErrorKind, ParseIntError};
-
-use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::error::{Result, SqlError};
 use alluvium_catalog::Catalog;
-use alluvium_syntax::Print;
-use alluvium_syntax::ast::{Expr, Literal, TypeName};
+use alluvium_catalog::types::type_name::resolve_type;
+use alluvium_syntax::ast::TypeName;
 use alluvium_types::functions::EvalContext;
-use alluvium_types::functions::extensions::extension_of_type;
-use alluvium_types::{BaseType, DataType, IntervalFields, TYPES};
+use alluvium_types::{BaseType, DataType};
 
 use crate::binder::Binder;
 
@@ -36,107 +33,5 @@ impl Binder<'_> {
 
 /// The type that a type name means: a built-in one, or one that users have made.
 pub fn data_type_of(name: &TypeName, eval: &EvalContext, search_path: &[String]) -> Result<DataType> {
-    existing_built_in_type(name, search_path, || Catalog::of_types(eval)).or_else(|error| match error.state() {
-        SqlState::UNDEFINED_OBJECT => {
-            let Some(catalog) = Catalog::of_types(eval) else { return Err(error) };
-            if let Some(schema) =
-                name.name.schema().filter(|schema| *schema != "pg_temp" && catalog.schema_oid(schema).is_none())
-            {
-                return Err(SqlError::new(
-                    SqlState::INVALID_SCHEMA_NAME,
-                    format!("schema \"{schema}\" does not exist"),
-                ));
-            }
-            catalog.type_of_syntax(name, search_path).ok_or(error)
-        }
-        _ => Err(error),
-    })
-}
-
-fn undefined_type(TypeName { name, array_bounds, .. }: &TypeName) -> SqlError {
-    let brackets = if array_bounds.is_empty() { "" } else { "[]" };
-    SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type \"{}{brackets}\" does not exist", name.dotted()))
-}
-
-/// Resolves a type name like [`built_in_type`]. The type is not found if its extension is not installed, or if a
-/// user-defined type hides it.
-pub fn existing_built_in_type<'a>(
-    name: &TypeName,
-    search_path: &[String],
-    catalog: impl FnOnce() -> Option<&'a Catalog>,
-) -> Result<DataType> {
-    let element = name.name.name.strip_prefix('_').unwrap_or(&name.name.name);
-    if extension_of_type(element).is_some()
-        && let Some((found, catalog)) = by_catalog_name(element).zip(catalog())
-        && !catalog.has_builtin_type(name.name.schema(), found, search_path)
-    {
-        return Err(undefined_type(name));
-    }
-    built_in_type(name)
-}
-
-/// The built-in type that a type name means, or 42704. The types of extensions are found under any schema.
-pub fn built_in_type(type_name: &TypeName) -> Result<DataType> {
-    let TypeName { name, modifiers, fields, array_bounds } = type_name;
-    if let (Some("information_schema"), Some(found), []) =
-        (name.schema(), information_schema_type(&name.name), &modifiers[..])
-    {
-        return Ok(DataType { array: !array_bounds.is_empty(), ..found });
-    }
-    let element = name.name.strip_prefix('_');
-    let is_in_schema =
-        |base: &&str| extension_of_type(base).is_some() || name.schema().is_none_or(|schema| schema == "pg_catalog");
-    let Some(found) = Some(element.unwrap_or(&name.name)).filter(is_in_schema).and_then(by_catalog_name) else {
-        return Err(undefined_type(type_name));
-    };
-    let numbers: Vec<i32> = modifiers.iter().map(modifier_value).collect::<Result<_>>()?;
-    let modifier = match fields {
-        Some((first, last)) => {
-            let digits = numbers.first().map(|digits| (*digits).min(6));
-            IntervalFields::between(&first.to_sql(), Some(&last.to_sql()), digits)
-                .ok_or_else(|| SqlError::internal("invalid interval fields"))?
-        }
-        None => found.modifier_of(&numbers)?,
-    };
-    Ok(DataType { array: element.is_some() || !array_bounds.is_empty(), modifier, ..found })
-}
-
-/// The base type of a domain of `information_schema`. Tools that adapt the queries of its views cast to these domains.
-fn information_schema_type(domain: &str) -> Option<DataType> {
-    Some(DataType::new(match domain {
-        "sql_identifier" => BaseType::Name,
-        "character_data" | "yes_or_no" => BaseType::Varchar,
-        "cardinal_number" => BaseType::Int4,
-        "time_stamp" => BaseType::Timestamptz,
-        _ => return None,
-    }))
-}
-
-fn modifier_value(modifier: &Expr) -> Result<i32> {
-    let text = match (modifier.as_literal(), modifier.as_name()) {
-        (Some(Literal::Integer(value)), _) => value.to_string(),
-        (Some(Literal::Numeric(text) | Literal::String(text)), _) => text.clone(),
-        (_, Some(word)) => word.name.clone(),
-        _ => {
-            return Err(SqlError::new(
-                SqlState::SYNTAX_ERROR,
-                "type modifiers must be simple constants or identifiers",
-            ));
-        }
-    };
-    text.trim().parse().map_err(|error: ParseIntError| match error.kind() {
-        IntErrorKind::PosOverflow | IntErrorKind::NegOverflow => SqlError::new(
-            SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
-            format!("value \"{text}\" is out of range for type integer"),
-        ),
-        _ => SqlError::new(
-            SqlState::INVALID_TEXT_REPRESENTATION,
-            format!("invalid input syntax for type integer: \"{text}\""),
-        ),
-    })
-}
-
-/// The built-in type of a name in `pg_type`.
-fn by_catalog_name(name: &str) -> Option<DataType> {
-    TYPES.iter().find(|info| info.name == name).map(|info| DataType::new(info.base))
+    resolve_type(name, search_path, &|| Catalog::of_types(eval))
 }

@@ -224,7 +224,7 @@ fn explode(context: &EvalContext, list: &Datum) -> Result<Vec<Row>> {
             let message = format!("malformed access control item: \"{item}\"");
             SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message)
         };
-        let (grantee, rest) = split_role(item, '=').ok_or_else(malformed)?;
+        let (grantee, rest) = crate::text::split_outside_quotes(item, '=').ok_or_else(malformed)?;
         let (letters, grantor) = rest.split_once('/').ok_or_else(malformed)?;
         let grantee = role_oid(context, grantee)?;
         let grantor = role_oid(context, grantor)?;
@@ -238,25 +238,12 @@ fn explode(context: &EvalContext, list: &Datum) -> Result<Vec<Row>> {
     Ok(exploded)
 }
 
-/// Splits after a role's name, which may be in quotes.
-fn split_role(text: &str, separator: char) -> Option<(&str, &str)> {
-    let mut quoted = false;
-    let end = text.char_indices().find(|(_, c)| {
-        quoted ^= *c == '"';
-        *c == separator && !quoted
-    })?;
-    Some((&text[..end.0], &text[end.0 + separator.len_utf8()..]))
-}
-
 fn role_oid(context: &EvalContext, name: &str) -> Result<Datum> {
     if name.is_empty() {
         return Ok(Datum::Oid(0));
     }
-    let name = match name.strip_prefix('"').and_then(|name| name.strip_suffix('"')) {
-        Some(quoted) => quoted.replace("\"\"", "\""),
-        None => name.to_owned(),
-    };
-    let quoted = format!("\"{}\"", name.replace('"', "\"\""));
+    let name = crate::text::quoted_identifier(name).map_or_else(|| name.to_owned(), |(name, _)| name);
+    let quoted = crate::text::quote_identifier(&name);
     match context.session.call(F::ToRegrole, &[Datum::text(quoted)], context)? {
         // A role that has been dropped is shown by its OID.
         Datum::Null => Ok(name.parse().map_or(Datum::Null, Datum::Oid)),
