@@ -95,6 +95,7 @@ pub use routines::function::{
 pub use routines::operator::{Cast, CastMethod, Operator, OperatorHints};
 pub use routines::routine::VisibleFunctions;
 pub use security::built_in::BuiltInAcl;
+pub use security::parameter::ParameterAcl;
 pub use security::policy::{Policy, PolicyCommand, RowSecurity};
 pub use security::predefined::{
     CHECKPOINT_OID, DATABASE_OWNER_OID, MAINTAIN_OID, READ_ALL_STATS_OID, READ_HISTORY_OID, READ_SERVER_FILES_OID,
@@ -135,6 +136,8 @@ pub mod class {
     pub const DEFAULT: Oid = 2604;
     /// The OID of the system catalog `pg_authid`.
     pub const ROLE: Oid = 1260;
+    /// The OID of the system catalog `pg_parameter_acl`.
+    pub const PARAMETER_ACL: Oid = 6243;
     /// The OID of the system catalog `pg_policy`.
     pub const POLICY: Oid = 3256;
     /// The OID of the system catalog `pg_statistic_ext`.

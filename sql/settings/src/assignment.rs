@@ -1,6 +1,7 @@
 //! Rules that hold wherever a setting is assigned: SET, `set_config`, the start-up packet, ALTER ROLE, DATABASE and SYSTEM.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::{Catalog, Oid, Privilege};
 use alluvium_types::functions::extensions;
 use alluvium_types::text::quote_identifier;
 
@@ -17,12 +18,28 @@ pub fn join_arguments(name: &str, arguments: &[String]) -> Result<String> {
     }
 }
 
-/// Fails with 42501 if the setting is reserved for superusers and the role is not one.
-pub fn require_privilege(name: &str, is_superuser: bool) -> Result<()> {
-    if is_superuser || Definition::find(name).is_none_or(|definition| definition.context != Context::Superuser) {
+/// Fails with 42501 if the setting is reserved for superusers and the role lacks the SET privilege on it.
+pub fn require_privilege(name: &str, catalog: &Catalog, role: Oid) -> Result<()> {
+    let reserved = Definition::find(name).filter(|definition| definition.context == Context::Superuser);
+    if reserved.is_none_or(|definition| catalog.has_parameter_privilege(role, definition.name, Privilege::Set)) {
         return Ok(());
     }
     Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("permission denied to set parameter \"{name}\"")))
+}
+
+/// Checks a name in GRANT ON PARAMETER. Fails with 42704 or 42602 unless it is that of a setting, or could be that of a custom one.
+pub fn check_grantable_name(name: &str) -> Result<()> {
+    if Definition::find(name).is_some() {
+        return Ok(());
+    }
+    check_custom_name(name)?;
+    let begins = |first: char| first.is_ascii_alphabetic() || first == '_' || !first.is_ascii();
+    let continues = |next: char| begins(next) || next.is_ascii_digit() || next == '$';
+    if name.split('.').all(|part| part.starts_with(begins) && part.chars().all(continues)) {
+        return Ok(());
+    }
+    let error = SqlError::new(SqlState::INVALID_NAME, format!("invalid configuration parameter name \"{name}\""));
+    Err(error.with_detail("Custom parameter names must be two or more simple identifiers separated by dots."))
 }
 
 /// The normalised text of a value, or the error that assigning it would raise.

@@ -587,6 +587,10 @@ DROP ROLE keeper;
 GRANT MAINTAIN ON item TO clerk;
 GRANT pg_maintain TO clerk;
 
+= GRANT, REVOKE on parameters
+GRANT SET, ALTER SYSTEM ON PARAMETER log_statement TO clerk;
+REVOKE ALL ON PARAMETER log_statement FROM clerk;
+
 = GRANT, REVOKE on tables, columns, sequences, schemas and databases
 GRANT SELECT, INSERT ON item TO clerk WITH GRANT OPTION;
 GRANT SELECT (id) ON item TO clerk;

@@ -157,6 +157,7 @@ fn rights_and_constraints_of_newer_versions_keep_their_meaning() {
     const SCHEMA: &str = "
         CREATE ROLE admins; CREATE ROLE bob; CREATE ROLE carol; CREATE ROLE zed;
         GRANT zed TO bob WITH SET FALSE; GRANT admins TO carol WITH INHERIT FALSE, ADMIN TRUE; GRANT admins TO zed;
+        GRANT SET ON PARAMETER log_statement TO bob WITH GRANT OPTION; GRANT ALL ON PARAMETER app.mode TO zed;
         CREATE EXTENSION btree_gist;
         CREATE TABLE p (id int GENERATED ALWAYS AS IDENTITY, during int4range, span interval DEFAULT 'infinity',
             PRIMARY KEY (id, during WITHOUT OVERLAPS)) PARTITION BY LIST (id);
@@ -166,6 +167,7 @@ fn rights_and_constraints_of_newer_versions_keep_their_meaning() {
     const MEANING: &str = "
         SELECT roleid::regrole::text, member::regrole::text, admin_option, inherit_option, set_option
             FROM alluvium_memberships ORDER BY 1, 2;
+        SELECT parname, paracl FROM pg_parameter_acl ORDER BY 1;
         SELECT grantee::regrole::text, grantor::regrole, is_grantable FROM alluvium_maintainers ORDER BY 1;
         SELECT pg_get_constraintdef(oid) FROM pg_constraint WHERE conrelid IN ('p1'::regclass, 'c'::regclass) ORDER BY 1;
         INSERT INTO p1 (during) VALUES ('[1,2)') RETURNING id, span";
@@ -177,7 +179,9 @@ fn rights_and_constraints_of_newer_versions_keep_their_meaning() {
     psql_text(target.address, &["-q"], &dumped);
     let meaning = psql_text(target.address, &["-qAt"], MEANING);
     assert_same("the restored server", &meaning, &psql_text(source.address, &["-qAt"], MEANING));
-    for line in ["zed|bob|f|t|f", "bob|carol|f", "PRIMARY KEY (id, during WITHOUT OVERLAPS)", "2|infinity"] {
+    for line in
+        ["zed|bob|f|t|f", "bob|carol|f", "bob=s*/postgres", "PRIMARY KEY (id, during WITHOUT OVERLAPS)", "2|infinity"]
+    {
         assert!(meaning.contains(line), "{line} is not in {meaning}");
     }
     source.stop();

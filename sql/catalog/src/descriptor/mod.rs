@@ -196,6 +196,10 @@ pub enum Privilege {
     /// Allows ANALYZE, CLUSTER, LOCK, REFRESH, REINDEX and VACUUM on a table. The owner always has this privilege. It
     /// is not included in ALL, and not shown in an `aclitem`.
     Maintain,
+    /// Allows changing a parameter that is otherwise reserved for superusers.
+    Set,
+    /// Allows ALTER SYSTEM of a parameter.
+    AlterSystem,
 }
 
 /// Privileges of one role on one object.

@@ -189,6 +189,9 @@ impl Address<'_> {
                     Some(Found::unnamed(kind, None, shown))
                 })
             }
+            class::PARAMETER_ACL => {
+                catalog.parameter_acl(oid).map(|acl| Found::unnamed("parameter ACL", None, acl.name.clone()))
+            }
             class::ROLE => catalog.role(oid).map(|role| Found::named("role", None, &role.name)),
             class::DATABASE => catalog.database(oid).map(|database| Found::named("database", None, &database.name)),
             class::EXTENSION => {
@@ -206,6 +209,7 @@ impl Address<'_> {
         Ok(self.find(path)?.map(|found| {
             let kind = match self.class {
                 class::FUNCTION => "function",
+                class::PARAMETER_ACL => "parameter",
                 class::PUBLICATION_TABLE => "publication of table",
                 class::PUBLICATION_SCHEMA => "publication of schema",
                 _ => found.kind,

@@ -302,10 +302,23 @@ impl Catalog {
 
 impl Privilege {
     /// All privileges, in the order of their letters in an `aclitem`.
-    pub const ALL: [Privilege; 13] = {
+    pub const ALL: [Privilege; 15] = {
         use Privilege::*;
         [
-            Insert, Select, Update, Delete, Truncate, References, Trigger, Execute, Usage, Create, Temporary, Connect,
+            Insert,
+            Select,
+            Update,
+            Delete,
+            Truncate,
+            References,
+            Trigger,
+            Execute,
+            Usage,
+            Create,
+            Temporary,
+            Connect,
+            Set,
+            AlterSystem,
             Maintain,
         ]
     };
@@ -325,6 +338,8 @@ impl Privilege {
             Privilege::Temporary => 'T',
             Privilege::Connect => 'c',
             Privilege::Execute => 'X',
+            Privilege::Set => 's',
+            Privilege::AlterSystem => 'A',
             Privilege::Maintain => 'm',
         }
     }
@@ -344,6 +359,8 @@ impl Privilege {
             Privilege::Temporary => "TEMPORARY",
             Privilege::Connect => "CONNECT",
             Privilege::Execute => "EXECUTE",
+            Privilege::Set => "SET",
+            Privilege::AlterSystem => "ALTER SYSTEM",
             Privilege::Maintain => "MAINTAIN",
         }
     }

@@ -229,8 +229,8 @@ pub fn call(
             call.has_fixed_privilege(function, args, context)
         }
         (F::PgHasRole, _) => call.has_role(args),
-        (F::HasParameterPrivilege, [role @ .., _, Datum::Text(privileges)]) => {
-            call.has_parameter_privilege(role.first(), privileges)
+        (F::HasParameterPrivilege, [role @ .., Datum::Text(name), Datum::Text(privileges)]) => {
+            call.has_parameter_privilege(role.first(), name, privileges)
         }
         _ if let Some(answer) = crate::system::information_schema::standard_functions::call(function, args)? => {
             Ok(answer)

@@ -141,14 +141,15 @@ impl Call<'_> {
         }))
     }
 
-    /// Implements `has_parameter_privilege`. No privilege on a parameter can be granted, so only superusers have any.
-    pub(crate) fn has_parameter_privilege(&self, role: Option<&Datum>, privileges: &str) -> Result<Datum> {
-        if let Some((word, _)) =
-            privileges.split(',').map(split_option).find(|(word, _)| word != "SET" && word != "ALTER SYSTEM")
-        {
-            return Err(unrecognized(&word));
-        }
-        Ok(Datum::Bool(self.catalog.is_superuser(role.map_or(Ok(self.caller), |role| self.role(role))?)))
+    /// Implements `has_parameter_privilege`.
+    pub(crate) fn has_parameter_privilege(&self, role: Option<&Datum>, name: &str, privileges: &str) -> Result<Datum> {
+        let kind = Securable::Parameter;
+        let role = role.map_or(Ok(self.caller), |role| self.role(role))?;
+        let stored = self.catalog.parameter_privileges(name);
+        Ok(Datum::Bool(asked(kind, privileges)?.iter().any(|asked| match asked.with_option {
+            true => self.catalog.has_option(role, kind, BOOTSTRAP_ROLE_OID, stored, asked),
+            false => self.catalog.has_parameter_privilege(role, name, asked.privilege),
+        })))
     }
 
     fn named_relation(&self, object: &Datum) -> Result<Option<Relation>> {

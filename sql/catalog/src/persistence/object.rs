@@ -58,6 +58,7 @@ pub enum ObjectKind {
     Publication = 50,
     PublicationMember = 51,
     Subscription = 52,
+    ParameterAcl = 59,
     StoreAcl = 60,
     SystemSettings = 61,
     LargeObjects = 62,
@@ -68,7 +69,7 @@ pub enum ObjectKind {
 const _: () = assert!(ObjectKind::Statistics as u8 == alluvium_base::store::STATISTICS_KEY_PREFIX);
 
 impl ObjectKind {
-    const ALL: [ObjectKind; 27] = {
+    const ALL: [ObjectKind; 28] = {
         use ObjectKind::*;
         [
             Counters,
@@ -94,6 +95,7 @@ impl ObjectKind {
             Subscription,
             EventTrigger,
             StoreAcl,
+            ParameterAcl,
             SystemSettings,
             LargeObjects,
             BuiltInAcl,
@@ -186,6 +188,7 @@ pub enum Object {
     Subscription(crate::Subscription),
     EventTrigger(crate::EventTrigger),
     StoreAcl(crate::StoreAcl),
+    ParameterAcl(crate::ParameterAcl),
     BuiltInAcl(crate::BuiltInAcl),
     SystemSettings(crate::SystemSettings),
     /// The tree of a database's large objects.
@@ -221,6 +224,7 @@ impl Object {
             Object::Subscription(object) => ObjectKey::new(ObjectKind::Subscription, 0, object.oid),
             Object::EventTrigger(object) => ObjectKey::new(ObjectKind::EventTrigger, database, object.oid),
             Object::StoreAcl(object) => ObjectKey::new(ObjectKind::StoreAcl, 0, object.oid),
+            Object::ParameterAcl(object) => ObjectKey::new(ObjectKind::ParameterAcl, 0, object.oid),
             Object::BuiltInAcl(acl) => built_in_acl_key(database, acl),
             Object::SystemSettings(_) => ObjectKey::new(ObjectKind::SystemSettings, 0, 0),
             Object::OidCycle(_) => OidCycle::key(),
@@ -256,6 +260,7 @@ impl Object {
             Object::BuiltInAcl(object) => serde_json::to_vec(object),
             Object::OidCycle(object) => serde_json::to_vec(object),
             Object::StoreAcl(object) => serde_json::to_vec(object),
+            Object::ParameterAcl(object) => serde_json::to_vec(object),
             Object::SystemSettings(object) => serde_json::to_vec(object),
             Object::Cast(object) => serde_json::to_vec(object),
         };
@@ -331,6 +336,7 @@ pub fn decode_row(key: ObjectKey, bytes: &[u8]) -> Result<Object> {
         ObjectKind::BuiltInAcl => Object::BuiltInAcl(parse(key, body)?),
         ObjectKind::OidCycle => Object::OidCycle(parse(key, body)?),
         ObjectKind::StoreAcl => Object::StoreAcl(parse(key, body)?),
+        ObjectKind::ParameterAcl => Object::ParameterAcl(parse(key, body)?),
         ObjectKind::SystemSettings => Object::SystemSettings(parse(key, body)?),
         ObjectKind::LargeObjects => Object::LargeObjects(TreeId(PageNo(parse(key, body)?))),
         ObjectKind::Cast => Object::Cast(parse(key, body)?),

@@ -97,6 +97,8 @@ pub enum Securable {
     Store,
     LargeObject,
     Language,
+    /// Configuration parameters.
+    Parameter,
 }
 
 impl Securable {
@@ -116,6 +118,7 @@ impl Securable {
             Self::Database => Privileges::of(&[Create, Connect, Temporary]),
             Self::Function => Privileges::of(&[Execute]),
             Self::LargeObject => Privileges::of(&[Select, Update]),
+            Self::Parameter => Privileges::of(&[Set, AlterSystem]),
             Self::Type | Self::Store | Self::Language => Privileges::of(&[Usage]),
         }
     }
@@ -143,6 +146,7 @@ impl Securable {
             Self::Store => "store",
             Self::LargeObject => "large object",
             Self::Language => "language",
+            Self::Parameter => "parameter",
         }
     }
 
@@ -156,6 +160,7 @@ impl Securable {
             Self::Type => class::TYPE,
             Self::LargeObject => class::LARGE_OBJECT,
             Self::Language => class::LANGUAGE,
+            Self::Parameter => class::PARAMETER_ACL,
             Self::Store => 0,
         }
     }
@@ -346,6 +351,20 @@ impl Acl {
             }
             let next = AclChange { grantee: passed_on.grantee, grantor: change.grantee, held: lost, options: lost };
             self.revoke(next, cascade, acts_as)?;
+        }
+        Ok(())
+    }
+
+    /// Returns an entry whose grantee or grantor is one of `roles`. The owner does not count.
+    pub fn entry_naming(&self, roles: &[Oid]) -> Option<AclEntry> {
+        let is_meant = |role: Oid| role != self.owner && roles.contains(&role);
+        self.entries.iter().copied().find(|entry| is_meant(entry.grantee) || is_meant(entry.grantor))
+    }
+
+    /// Revokes the grants to and by `roles`, and the grants that depend on them.
+    pub fn revoke_roles(&mut self, roles: &[Oid], acts_as: ActsAs<'_>) -> Result<()> {
+        while let Some(AclEntry { grantee, grantor, held, options }) = self.entry_naming(roles) {
+            self.revoke(AclChange { grantee, grantor, held, options }, true, acts_as)?;
         }
         Ok(())
     }

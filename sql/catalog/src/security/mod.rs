@@ -2,6 +2,7 @@
 
 pub mod acl;
 pub(crate) mod built_in;
+pub(crate) mod parameter;
 pub(crate) mod policy;
 pub(crate) mod predefined;
 pub(crate) mod rights;

@@ -134,6 +134,7 @@ impl Catalog {
             | Object::ExtensionFile(_)
             | Object::Cast(_)
             | Object::StoreAcl(_)
+            | Object::ParameterAcl(_)
             | Object::BuiltInAcl(_)
             | Object::LargeObjects(_)
             | Object::OidCycle(_)

@@ -31,8 +31,8 @@ use super::extension::membership::ExtensionMembership;
 use super::persistence::object::{Object, ObjectKey, ObjectKind, decode_row};
 use super::{
     CustomType, Database, EventTrigger, Extension, ForeignKey, INFORMATION_SCHEMA_OID, Oid, PG_CATALOG_OID,
-    Publication, PublicationMember, Relation, Role, Schema, Sequence, StoreAcl, Subscription, TEMPORARY_SCHEMA_PREFIX,
-    Table, TableIndex, TableStatistics, View, system,
+    ParameterAcl, Publication, PublicationMember, Relation, Role, Schema, Sequence, StoreAcl, Subscription,
+    TEMPORARY_SCHEMA_PREFIX, Table, TableIndex, TableStatistics, View, system,
 };
 
 /// One database's objects, plus all databases and roles. Immutable and shared.
@@ -62,6 +62,7 @@ pub struct Catalog {
     publications: SharedMap<Oid, Arc<Publication>>,
     publication_members: SharedMap<Oid, Arc<PublicationMember>>,
     store_acls: SharedMap<Oid, Arc<StoreAcl>>,
+    parameter_acls: SharedMap<Oid, Arc<ParameterAcl>>,
     pub(crate) built_in_acls: super::security::built_in::BuiltInAcls,
     system_settings: Arc<crate::SystemSettings>,
     large_objects: Option<TreeId>,
@@ -281,6 +282,7 @@ impl Catalog {
             }
             Object::Publication(object) => _ = self.publications.insert(object.oid, Arc::new(object)),
             Object::StoreAcl(acl) => _ = self.store_acls.insert(acl.oid, Arc::new(acl)),
+            Object::ParameterAcl(acl) => _ = self.parameter_acls.insert(acl.oid, Arc::new(acl)),
             Object::BuiltInAcl(acl) => self.built_in_acls.insert(acl),
             Object::OidCycle(cycle) => self.oid_cycle = cycle.number,
             Object::LargeObjects(tree) => self.large_objects = Some(tree),
@@ -373,6 +375,7 @@ impl Catalog {
             ObjectKind::Function | ObjectKind::Operator | ObjectKind::Cast => self.remove_routine(oid),
             ObjectKind::Publication => _ = self.publications.remove(&oid),
             ObjectKind::StoreAcl => _ = self.store_acls.remove(&oid),
+            ObjectKind::ParameterAcl => _ = self.parameter_acls.remove(&oid),
             ObjectKind::BuiltInAcl => self.built_in_acls.remove(oid, key.object),
             ObjectKind::LargeObjects => self.large_objects = None,
             ObjectKind::SystemSettings => self.system_settings = Arc::default(),
@@ -500,6 +503,8 @@ collections! {
     subscription, subscriptions: Subscription;
     /// The access control list of a named store that has this OID.
     store_acl, store_acls: StoreAcl;
+    /// The access control list of a configuration parameter that has this OID.
+    parameter_acl, parameter_acls: ParameterAcl;
     /// The event trigger of this OID.
     event_trigger, event_triggers: EventTrigger;
 }

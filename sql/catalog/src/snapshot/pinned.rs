@@ -44,6 +44,7 @@ pub(crate) fn update_cluster(catalog: &mut Catalog, old: &Catalog, newest: &Cata
     }
     newest.roles().for_each(|role| catalog.insert(Object::Role(Role::clone(role))));
     newest.store_acls().for_each(|acl| catalog.insert(Object::StoreAcl(crate::StoreAcl::clone(acl))));
+    catalog.parameter_acls = newest.parameter_acls.clone();
     catalog.insert(Object::SystemSettings(newest.system_settings().clone()));
     old.databases().for_each(|database| catalog.remove(ObjectKey::new(ObjectKind::Database, 0, database.oid)));
     newest.databases().for_each(|database| catalog.insert(Object::Database(Database::clone(database))));

@@ -45,9 +45,6 @@ system_views! { "pg_catalog"
     12118 pg_ident_file_mappings = empty {
         line_number: INT4, map_name: TEXT, sys_name: TEXT, pg_username: TEXT, error: TEXT
     }
-    6243 pg_parameter_acl = empty {
-        oid: OID, parname: TEXT, paracl: TEXT_ARRAY
-    }
     12253 pg_stat_gssapi = empty {
         pid: INT4, gss_authenticated: BOOL, principal: TEXT, encrypted: BOOL
     }

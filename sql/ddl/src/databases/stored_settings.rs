@@ -19,11 +19,11 @@ pub(crate) fn change(
     clause: &SettingClause,
 ) -> Result<()> {
     alluvium_base::supervision::poll()?;
-    let is_superuser = work.current_role()?.superuser;
+    let role = work.current_role()?.oid;
     let (name, value) = match clause.clone() {
         SettingClause::ResetAll => {
             // A role must not shed the logging that a superuser has imposed on it.
-            stored.retain(|(name, _)| assignment::require_privilege(name, is_superuser).is_err());
+            stored.retain(|(name, _)| assignment::require_privilege(name, &work.catalog, role).is_err());
             return Ok(());
         }
         SettingClause::Reset(name) | SettingClause::Set { name, value: SettingValue::Default } => (name, None),
@@ -36,7 +36,7 @@ pub(crate) fn change(
             (name, Some(value))
         }
     };
-    assignment::require_privilege(&name, is_superuser)?;
+    assignment::require_privilege(&name, &work.catalog, role)?;
     let Some(value) = value else {
         stored.retain(|(known, _)| !known.eq_ignore_ascii_case(&name));
         return Ok(());

@@ -1,8 +1,8 @@
 //! ALTER SYSTEM: the defaults of all sessions on all computes of a branch. They apply from its commit on.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_catalog::SystemSettings;
 use alluvium_catalog::persistence::object::Object;
+use alluvium_catalog::{Privilege, SystemSettings};
 use alluvium_settings::assignment;
 use alluvium_syntax::ast::{OptionValue, SettingClause, SettingValue};
 
@@ -13,13 +13,17 @@ use crate::transaction::DdlTransaction;
 const MAX_VALUE_BYTES: usize = 8 << 10;
 
 pub(crate) fn alter(work: &mut DdlTransaction<'_>, clause: &SettingClause) -> Result<()> {
-    if !work.current_role()?.superuser {
-        let message = match clause {
-            SettingClause::ResetAll => "permission denied to perform ALTER SYSTEM RESET ALL".to_owned(),
-            SettingClause::Reset(name) | SettingClause::Set { name, .. } => {
-                format!("permission denied to set parameter \"{name}\"")
-            }
-        };
+    let role = work.current_role()?;
+    let refusal = match clause {
+        SettingClause::ResetAll => {
+            (!role.superuser).then(|| "permission denied to perform ALTER SYSTEM RESET ALL".to_owned())
+        }
+        SettingClause::Reset(name) | SettingClause::Set { name, .. } => {
+            let is_allowed = work.catalog.has_parameter_privilege(role.oid, name, Privilege::AlterSystem);
+            (!is_allowed).then(|| format!("permission denied to set parameter \"{name}\""))
+        }
+    };
+    if let Some(message) = refusal {
         return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
     }
     work.lock_name(0, "system://settings")?;

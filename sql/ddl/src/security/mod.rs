@@ -5,6 +5,7 @@ pub(crate) mod default_privileges;
 pub(crate) mod large_object;
 pub(crate) mod membership;
 pub(crate) mod owned;
+mod parameter;
 pub(crate) mod policy;
 pub(crate) mod privilege;
 pub(crate) mod role;

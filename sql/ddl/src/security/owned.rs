@@ -107,6 +107,7 @@ pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropOwned) -> Resu
     roles.iter().for_each(|role| work.disown_elsewhere(*role, None));
     work.remove_from_policies(&roles)?;
     work.revoke_stores(&roles)?;
+    work.revoke_parameters(&roles)?;
     work.revoke_built_ins(&roles)?;
     work.drop_large_objects(&roles)?;
     let granted = |grants: &[Grant]| grants.iter().any(|grant| owned(grant.grantee));
@@ -358,6 +359,7 @@ impl DdlTransaction<'_> {
                 }
             }
         }
+        found.extend(self.parameters_naming(&[role]).iter().map(|name| format!("privileges for parameter {name}")));
         found.extend(self.stores_granted_to(&[role])?.iter().map(|name| format!("privileges for store {name}")));
         let defaults = self.catalog.roles().flat_map(|owner| {
             owner.default_privileges.iter().map(move |defaults| (owner, granted(&defaults.privileges, false)))

@@ -43,6 +43,8 @@ enum Target {
     Function(Oid),
     Type(Oid),
     Store(String),
+    /// A configuration parameter, by its name in lower case.
+    Parameter(String),
     LargeObject(Oid),
     /// A built-in object, with its kind and its name in messages.
     BuiltIn(Securable, Oid, &'static str, String),
@@ -122,6 +124,7 @@ fn target(work: &mut DdlTransaction<'_>, kind: ObjectKind, object: &ObjectAddres
                 }
             }
         }
+        ObjectKind::Parameter => Target::Parameter(name_of(object)?.dotted().to_ascii_lowercase()),
         ObjectKind::Store => Target::Store(name_of(object)?.name.clone()),
         ObjectKind::Schema => {
             let name = name_of(object)?.name.clone();
@@ -201,7 +204,7 @@ pub(crate) struct Change {
 
 /// The target of a GRANT or REVOKE, as described in messages.
 struct Subject<'a> {
-    /// The object's OID, or 0 for a store or a large object.
+    /// The object's OID, or 0 for a store, a parameter or a large object.
     oid: Oid,
     kind: Securable,
     owner: Oid,
@@ -293,6 +296,7 @@ impl Change {
                 self.change(work, &subject, &mut stored, None, wanted, all)?;
                 work.put(Object::Schema(Schema { privileges: stored, ..Schema::clone(&schema) }))
             }
+            Target::Parameter(name) => self.on_parameter(work, &name),
             Target::Store(name) => {
                 let mut acl = work.lock_store_acl(&name)?;
                 let subject =
@@ -365,11 +369,37 @@ impl Change {
     /// Whether the target is a built-in object on which the granting role has a grant option.
     fn may_change_built_in(&self, catalog: &Catalog, target: &Target) -> bool {
         let Target::BuiltIn(kind, oid, ..) = target else { return false };
+        self.has_grant_option(catalog, BOOTSTRAP_ROLE_OID, catalog.built_in_privileges(*kind, *oid))
+    }
+
+    /// Whether the granting role has any grant option on an object with this owner and access control list.
+    fn has_grant_option(&self, catalog: &Catalog, owner: Oid, stored: &[Grant]) -> bool {
         let may_pass_on = |grant: &Grant| {
             grant.privileges.iter().any(|(_, option)| *option) && catalog.acts_as(self.granting, grant.grantee)
         };
-        catalog.acts_as(self.granting, BOOTSTRAP_ROLE_OID)
-            || catalog.built_in_privileges(*kind, *oid).iter().any(may_pass_on)
+        catalog.acts_as(self.granting, owner) || stored.iter().any(may_pass_on)
+    }
+
+    fn on_parameter(&self, work: &mut DdlTransaction<'_>, name: &str) -> Result<()> {
+        let kind = Securable::Parameter;
+        let subject = Subject { oid: 0, kind, owner: BOOTSTRAP_ROLE_OID, word: kind.word(), name };
+        let (wanted, all) = self.wanted(kind)?;
+        let mut stored = work.catalog.parameter_privileges(name).to_vec();
+        if stored.is_empty() {
+            // As in PostgreSQL, REVOKE ignores a name on which nothing has been granted.
+            if !self.grant {
+                return Ok(());
+            }
+            alluvium_settings::assignment::check_grantable_name(name)?;
+        }
+        // A role without grant options gets an error or a warning, and must not be left with the lock.
+        if !self.has_grant_option(&work.catalog, subject.owner, &stored) {
+            return self.change(work, &subject, &mut stored, None, wanted, all);
+        }
+        work.keep_roles(&self.grantees)?;
+        let mut stored = work.lock_parameter_acl(name)?;
+        self.change(work, &subject, &mut stored, None, wanted, all)?;
+        work.put_parameter_acl(name, stored)
     }
 
     /// Applies the GRANT or REVOKE to a built-in object. On a system catalog or a system schema, only read access can

@@ -126,7 +126,7 @@ impl Server {
         };
         let invalid = alluvium_base::supervision::supervise(&interrupt, set_all);
         for (name, value) in &request.settings {
-            assignment::require_privilege(name, role.superuser)?;
+            assignment::require_privilege(name, &own, role.oid)?;
             set(&mut settings, name, value)?;
         }
         settings.take_changed_reports();

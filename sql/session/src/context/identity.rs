@@ -60,7 +60,7 @@ impl SessionContext {
             return self.set_mode_in_query(mode, value.unwrap_or(mode.default));
         }
         if definition.is_some_and(|found| found.context == SettingContext::Superuser) {
-            assignment::require_privilege(name, self.catalog()?.is_superuser(self.role()))?;
+            assignment::require_privilege(name, &*self.catalog()?, self.role())?;
         }
         if definition.is_none() {
             assignment::check_extension_prefix(name, |extension| {

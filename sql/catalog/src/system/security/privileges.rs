@@ -1,4 +1,5 @@
-//! Default privileges, and the rights that the catalogs of PostgreSQL 15 have no place for. Dumps keep those as security labels.
+//! Default privileges, privileges on parameters, and the rights that the catalogs of PostgreSQL 15 have no place for.
+//! Dumps keep the last as security labels.
 
 use alluvium_base::error::Result;
 use alluvium_types::Datum;
@@ -14,6 +15,9 @@ use crate::{Catalog, Grant, Oid, Relation};
 system_views! { "pg_catalog"
     826 pg_default_acl = pg_default_acl {
         oid: OID, defaclrole: OID, defaclnamespace: OID, defaclobjtype: INTERNAL_CHAR, defaclacl: TEXT_ARRAY
+    }
+    6243 pg_parameter_acl = pg_parameter_acl {
+        oid: OID, parname: TEXT, paracl: TEXT_ARRAY
     }
     3592 pg_shseclabel = pg_shseclabel {
         objoid: OID, classoid: OID, provider: TEXT, label: TEXT
@@ -57,6 +61,14 @@ fn pg_default_acl(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 oid: crate::system::relations::derived_oid(role.oid, number as u32), defaclrole: role.oid,
                 defaclnamespace: defaults.schema, defaclobjtype: letter, defaclacl: acl_items(acl));
         }
+    }
+    Ok(())
+}
+
+fn pg_parameter_acl(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for acl in context.catalog.parameter_acls() {
+        let items = context.bootstrap_acl(Securable::Parameter, &acl.privileges, None);
+        row!(rows, oid: acl.oid, parname: &acl.name, paracl: items);
     }
     Ok(())
 }
