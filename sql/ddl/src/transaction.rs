@@ -519,17 +519,14 @@ impl<'a> DdlTransaction<'a> {
 
     /// 42501 unless the role may use a type in the definition of an object.
     pub fn require_type_usage(&self, data_type: DataType) -> Result<()> {
-        let role = self.context.role;
-        let element = DataType { array: false, ..data_type };
-        match self.catalog.custom_type(data_type.custom) {
-            Some(custom) if !self.catalog.may_use_type(role, custom) => {
-                Err(alluvium_catalog::denied("type", &self.shown_type(custom.oid)))
-            }
-            None if !self.catalog.has_built_in_privilege(role, Securable::Type, element.oid(), Privilege::Usage) => {
-                Err(alluvium_catalog::denied("type", &element.bare().name(self.context.eval)))
-            }
-            _ => Ok(()),
+        if self.catalog.may_use_type(self.context.role, data_type) {
+            return Ok(());
         }
+        let name = match data_type.custom {
+            0 => DataType { array: false, ..data_type }.bare().name(self.context.eval),
+            custom => self.shown_type(custom),
+        };
+        Err(alluvium_catalog::denied("type", &name))
     }
 
     /// Returns the type with this name, if it is user-defined.

@@ -73,6 +73,8 @@ pub struct Table {
     pub options: Vec<String>,
     /// Privileges granted, the owner's own (which are implied) left out.
     pub privileges: Vec<Grant>,
+    /// The privileges on the table's row type.
+    pub type_privileges: Vec<Grant>,
     /// Set for a materialized view; `None` for a table.
     pub materialized: Option<Materialized>,
     /// The composite type that gives a typed table its columns.
@@ -129,6 +131,7 @@ impl Table {
             statistics_objects: Vec::new(),
             options: Vec::new(),
             privileges: Vec::new(),
+            type_privileges: Vec::new(),
             materialized: None,
             of_type: None,
             marks: TableMarks::default(),
@@ -672,6 +675,9 @@ pub struct View {
     /// The defining query.
     pub query: Definition,
     pub privileges: Vec<Grant>,
+    /// The privileges on the view's row type.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub type_privileges: Vec<Grant>,
     /// The column defaults, by position. They override the defaults of the underlying table.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub defaults: Vec<(usize, Definition)>,

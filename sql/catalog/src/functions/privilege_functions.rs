@@ -114,11 +114,8 @@ impl Call<'_> {
             F::HasTypePrivilege => {
                 let kind = Securable::Type;
                 let oid = oid_as(DataType::REGTYPE)?;
-                let data_type = text::type_of_oid(oid, context);
-                let defined = data_type.and_then(|found| catalog.custom_type(found.custom));
-                let defined = defined.map(|found| (found.owner, found.privileges.as_slice()));
-                let element = data_type.map_or(oid, |found| DataType { array: false, ..found }.oid());
-                (kind, defined.or_else(|| is_type(oid, context).then(|| built_in(kind, element))))
+                let found = text::type_of_oid(oid, context).map(|found| catalog.type_acl(found));
+                (kind, found.or_else(|| is_type(oid, context).then(|| built_in(kind, oid))))
             }
             F::HasLanguagePrivilege => {
                 let oid = listed_oid("language", &LANGUAGES.map(|(oid, name, ..)| (oid, name)), object)?;

@@ -381,6 +381,8 @@ struct StoredTable {
     statistics_objects: Vec<StatisticsObject>,
     options: Vec<String>,
     privileges: Vec<Grant>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    type_privileges: Vec<Grant>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     materialized: Option<Materialized>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -448,6 +450,7 @@ impl StoredTable {
             statistics_objects: table.statistics_objects.clone(),
             options: table.options.clone(),
             privileges: table.privileges.clone(),
+            type_privileges: table.type_privileges.clone(),
             materialized: table.materialized.clone(),
             of_type: table.of_type,
             truncations: table.truncations,
@@ -493,6 +496,7 @@ impl StoredTable {
             statistics_objects: self.statistics_objects,
             options: self.options,
             privileges: self.privileges,
+            type_privileges: self.type_privileges,
             materialized: self.materialized,
             of_type: self.of_type,
             truncations: self.truncations,

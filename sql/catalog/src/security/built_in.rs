@@ -244,7 +244,10 @@ impl Catalog {
     pub fn describe_built_in(&self, acl: &BuiltInAcl) -> String {
         let (noun, name) = match acl.kind {
             Securable::Function => ("function", system::function_signature(acl.oid)),
-            Securable::Type => ("type", DataType::from_oid(acl.oid).map(DataType::builtin_name)),
+            Securable::Type => (
+                "type",
+                DataType::from_oid(acl.oid).map(DataType::builtin_name).or_else(|| self.custom_type_name(acl.oid, &[])),
+            ),
             Securable::Schema => ("schema", self.schema_name(acl.oid).map(str::to_owned)),
             Securable::Language => {
                 ("language", system::LANGUAGES.iter().find(|found| found.0 == acl.oid).map(|found| found.1.to_owned()))

@@ -3,6 +3,7 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
+use alluvium_types::{DataType, relation_of_type};
 
 use super::acl::{Acl, PUBLIC_ROLE, Privileges, Securable};
 use super::predefined::{DATABASE_OWNER_OID, MAINTAIN_OID, READ_ALL_DATA_OID, WRITE_ALL_DATA_OID};
@@ -232,10 +233,25 @@ impl Catalog {
         }
     }
 
+    /// Returns the owner and the access control list of any type. An array type has those of its element type.
+    pub fn type_acl(&self, data_type: DataType) -> (Oid, &[Grant]) {
+        let relation = relation_of_type(data_type.custom).map(|(relation, _)| relation);
+        if let Some(custom) = self.custom_type(data_type.custom) {
+            (custom.owner, &custom.privileges)
+        } else if let Some(table) = relation.and_then(|oid| self.table(oid)) {
+            (table.owner, &table.type_privileges)
+        } else if let Some(view) = relation.and_then(|oid| self.view(oid)) {
+            (view.owner, &view.type_privileges)
+        } else {
+            let element = DataType { array: false, ..data_type };
+            (BOOTSTRAP_ROLE_OID, self.built_in_privileges(Securable::Type, element.oid()))
+        }
+    }
+
     /// Whether `role` may use a type in the definition of an object.
-    pub fn may_use_type(&self, role: Oid, found: &crate::CustomType) -> bool {
-        found.privileges.is_empty()
-            || self.allows(role, Securable::Type, found.owner, &found.privileges, Privilege::Usage)
+    pub fn may_use_type(&self, role: Oid, data_type: DataType) -> bool {
+        let (owner, stored) = self.type_acl(data_type);
+        stored.is_empty() || self.allows(role, Securable::Type, owner, stored, Privilege::Usage)
     }
 
     /// Whether `role` may call a routine.
@@ -357,6 +373,15 @@ impl Relation {
             Relation::Sequence(sequence) => &sequence.privileges,
             Relation::Index(index) => &index.table.privileges,
             Relation::System(_) => &[],
+        }
+    }
+
+    /// Returns the grants on the row type of a table or view.
+    pub fn type_privileges(&self) -> &[Grant] {
+        match self {
+            Relation::Table(table) => &table.type_privileges,
+            Relation::View(view) => &view.type_privileges,
+            Relation::Sequence(_) | Relation::Index(_) | Relation::System(_) => &[],
         }
     }
 

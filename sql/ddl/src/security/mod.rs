@@ -9,4 +9,5 @@ mod parameter;
 pub(crate) mod policy;
 pub(crate) mod privilege;
 pub(crate) mod role;
+mod row_type;
 mod store;

@@ -108,6 +108,7 @@ pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropOwned) -> Resu
     work.remove_from_policies(&roles)?;
     work.revoke_stores(&roles)?;
     work.revoke_parameters(&roles)?;
+    work.revoke_row_types(&roles)?;
     work.revoke_built_ins(&roles)?;
     work.drop_large_objects(&roles)?;
     let granted = |grants: &[Grant]| grants.iter().any(|grant| owned(grant.grantee));
@@ -241,9 +242,12 @@ impl DdlTransaction<'_> {
     /// Changes the owner of a table, view or sequence, also in its access control list.
     pub fn give_relation(&mut self, relation: Relation, owner: Oid) -> Result<()> {
         let privileges = grants_of_new_owner(relation.securable(), relation.privileges(), relation.owner(), owner);
+        let type_privileges = grants_of_new_owner(Securable::Type, relation.type_privileges(), relation.owner(), owner);
         let given = match relation {
-            Relation::Table(table) => Relation::Table(Arc::new(Table { owner, ..Table::clone(&table) })),
-            Relation::View(view) => Relation::View(Arc::new(View { owner, ..View::clone(&view) })),
+            Relation::Table(table) => {
+                Relation::Table(Arc::new(Table { owner, type_privileges, ..Table::clone(&table) }))
+            }
+            Relation::View(view) => Relation::View(Arc::new(View { owner, type_privileges, ..View::clone(&view) })),
             Relation::Sequence(sequence) => {
                 Relation::Sequence(Arc::new(Sequence { owner, ..Sequence::clone(&sequence) }))
             }
@@ -356,6 +360,9 @@ impl DdlTransaction<'_> {
                     found.push(format!("owner of {kind} {name}"));
                 } else if granted(relation.privileges(), false) || granted(relation.privileges(), true) {
                     found.push(format!("privileges for {kind} {name}"));
+                }
+                if super::row_type::names_any(&relation, &[role]) {
+                    found.push(format!("privileges for type {name}"));
                 }
             }
         }

@@ -13,6 +13,7 @@ use alluvium_catalog::{
 };
 use alluvium_syntax::ast::{self, GrantTarget, Ident, ObjectAddress, ObjectClass, ObjectKind, RoleSpec};
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
+use alluvium_types::relation_of_type;
 
 use crate::constraints::key_columns::names;
 use crate::name_of;
@@ -42,6 +43,8 @@ enum Target {
     Database(String),
     Function(Oid),
     Type(Oid),
+    /// The row type of a table or view.
+    RowType(Relation),
     Store(String),
     /// A configuration parameter, by its name in lower case.
     Parameter(String),
@@ -95,12 +98,13 @@ fn target(work: &mut DdlTransaction<'_>, kind: ObjectKind, object: &ObjectAddres
                         SqlError::new(SqlState::INVALID_GRANT_OPERATION, "cannot set privileges of array types");
                     return Err(error.with_hint("Set the privileges of the element type instead."));
                 }
-                (None, Some(found)) if built_in.is_some() => {
-                    Target::BuiltIn(Securable::Type, found.oid(), "type", name.name)
-                }
-                (None, Some(_)) => {
-                    let error = SqlError::unsupported("a privilege on a table's row type");
-                    return Err(error.with_detail("All roles may use the type."));
+                (None, Some(found)) => {
+                    match relation_of_type(found.custom).and_then(|(oid, _)| work.catalog.relation_by_oid(oid)) {
+                        None | Some(Relation::System(_)) => {
+                            Target::BuiltIn(Securable::Type, found.oid(), "type", name.name)
+                        }
+                        Some(relation) => Target::RowType(relation),
+                    }
                 }
                 (None, None) => return Err(crate::types::custom_type::undefined_type(&name)),
             }
@@ -325,6 +329,7 @@ impl Change {
                 self.change(work, &subject(found.owner), &mut found.privileges, None, wanted, all)?;
                 LargeObjects { statement: &work.statement(), tree }.put_metadata(oid, &found)
             }
+            Target::RowType(relation) => self.on_row_type(work, relation),
             Target::Type(oid) => {
                 work.lock(oid, TableLockMode::ShareUpdateExclusive)?;
                 work.refresh()?;
@@ -378,6 +383,24 @@ impl Change {
             grant.privileges.iter().any(|(_, option)| *option) && catalog.acts_as(self.granting, grant.grantee)
         };
         catalog.acts_as(self.granting, owner) || stored.iter().any(may_pass_on)
+    }
+
+    fn on_row_type(&self, work: &mut DdlTransaction<'_>, mut relation: Relation) -> Result<()> {
+        let kind = Securable::Type;
+        let (wanted, all) = self.wanted(kind)?;
+        // A role without grant options gets an error or a warning, and must not be left with the lock.
+        let may_change = self.has_grant_option(&work.catalog, relation.owner(), relation.type_privileges());
+        if may_change {
+            work.keep_roles(&self.grantees)?;
+            let name = QualifiedName { schema: None, name: relation.name().to_owned() };
+            relation =
+                work.lock_row_type(relation.oid())?.ok_or_else(|| crate::types::custom_type::undefined_type(&name))?;
+        }
+        let subject =
+            Subject { oid: relation.oid(), kind, owner: relation.owner(), word: kind.word(), name: relation.name() };
+        let mut stored = relation.type_privileges().to_vec();
+        self.change(work, &subject, &mut stored, None, wanted, all)?;
+        if may_change { work.put_row_type_acl(&relation, stored) } else { Ok(()) }
     }
 
     fn on_parameter(&self, work: &mut DdlTransaction<'_>, name: &str) -> Result<()> {

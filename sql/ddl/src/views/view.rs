@@ -79,6 +79,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateView) -> R
             collations,
             query,
             privileges: Vec::new(),
+            type_privileges: Vec::new(),
             triggers: Vec::new(),
             defaults: Vec::new(),
             options,
