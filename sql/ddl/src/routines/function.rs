@@ -173,7 +173,7 @@ fn volatility(declared: RoutineVolatility) -> Volatility {
 
 /// Refuses the pseudo-types that the routine's language cannot take or return.
 fn check_pseudo_types(function: &Function) -> Result<()> {
-    use alluvium_types::BaseType::{Any, EventTrigger, Record, Trigger, Unknown, Void};
+    use alluvium_types::BaseType::{Any, Cstring, EventTrigger, Record, Trigger, Unknown, Void};
     let is_sql = function.language == Language::Sql;
     let refuse = |problem: &str, data_type: DataType| {
         let (language, state) = match is_sql {
@@ -182,8 +182,12 @@ fn check_pseudo_types(function: &Function) -> Result<()> {
         };
         Err(SqlError::new(state, format!("{language} functions cannot {problem} {}", data_type.builtin_name())))
     };
-    let has_no_values =
-        |of: DataType| matches!(of.base, Any | Unknown) || of.base.is_signature_only() && !of.base.is_polymorphic();
+    let has_no_values = |of: DataType| match of.base {
+        Any | Unknown => true,
+        // As in PostgreSQL, `cstring[]` is not a pseudo-type.
+        Cstring => !of.array,
+        base => base.is_signature_only() && !base.is_polymorphic(),
+    };
     if has_no_values(function.result) && (is_sql || !matches!(function.result.base, Trigger | EventTrigger)) {
         return refuse("return type", function.result);
     }

@@ -13,8 +13,8 @@ pub(super) fn input(bytes: &[u8], data_type: DataType, context: &EvalContext) ->
     };
     match data_type.base {
         // The version that some of them begin with is an ASCII byte.
-        Text | Varchar | Unknown | Name | Bpchar | Citext | Refcursor | PgNodeTree | Enum | Json | Jsonb | Jsonpath
-        | Ltree | Lquery | Ltxtquery => decode(bytes).map(Some),
+        Text | Varchar | Unknown | Name | Bpchar | Citext | Refcursor | Cstring | PgNodeTree | Enum | Json | Jsonb
+        | Jsonpath | Ltree | Lquery | Ltxtquery => decode(bytes).map(Some),
         Hstore => map_pairs(bytes, decode)?.ok_or_else(|| super::malformed(data_type)).map(Some),
         _ => Ok(None),
     }

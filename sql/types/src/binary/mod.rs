@@ -44,7 +44,7 @@ fn decode_bare(bytes: &[u8], data_type: DataType, context: &EvalContext) -> Resu
         Int4 => Datum::Int4(i32::from_be_bytes(fixed(bytes, data_type)?)),
         Int8 => Datum::Int8(i64::from_be_bytes(fixed(bytes, data_type)?)),
         Int2 => Datum::Int2(i16::from_be_bytes(fixed(bytes, data_type)?)),
-        Text | Varchar | Unknown | PgNodeTree | Refcursor => Datum::Text(utf8(bytes)?.into()),
+        Text | Varchar | Unknown | PgNodeTree | Refcursor | Cstring => Datum::Text(utf8(bytes)?.into()),
         Name => Datum::Text(text::truncate_name(utf8(bytes)?).into()),
         InternalChar => match fixed::<1>(bytes, data_type)? {
             [0] => Datum::Text("".into()),

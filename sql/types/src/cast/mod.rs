@@ -74,7 +74,8 @@ pub fn cast_context(from: DataType, to: DataType) -> Option<CastContext> {
         return Some(CastContext::Assignment);
     }
     let from_string = from.category() == Category::String || from.is_unknown();
-    (from_string && to.category() != Category::Pseudo).then_some(CastContext::Explicit)
+    let has_input = to.category() != Category::Pseudo || to.base == BaseType::Cstring;
+    (from_string && has_input).then_some(CastContext::Explicit)
 }
 
 /// Whether `pg_cast` has a row for a cast. It has none for one that only converts through text.

@@ -215,6 +215,7 @@ pub fn decode_value(data_type: DataType, bytes: &[u8]) -> Result<Datum> {
         | BaseType::InternalChar
         | BaseType::PgNodeTree
         | BaseType::Refcursor
+        | BaseType::Cstring
         | BaseType::Jsonpath
         | BaseType::Unknown => Ok(Datum::Text(text(bytes)?.into())),
         BaseType::Bpchar => Ok(Datum::Bpchar(text(bytes)?.into())),
