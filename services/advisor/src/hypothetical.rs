@@ -306,6 +306,8 @@ fn explain_hypothetical(
         let bound = alluvium_planner::bind(dml_of(parsed)?, &context)?;
         catalog.require_access(runner.context.role(), &bound.access)?;
         let values = (bound.needs_values || !matches!(mode, PlanCacheMode::ForceGeneric)).then_some(values);
+        // EXPLAIN (GENERIC_PLAN) passes no values.
+        let values = values.filter(|values| values.len() >= bound.parameters.len());
         what_if::explain(&bound, values, &changes, options, &context).map(Some)
     })
 }

@@ -86,6 +86,7 @@ impl Database {
     /// EXPLAIN (COSTS OFF), or the error.
     pub fn explain(&self, text: &str) -> String {
         let options = ExplainOptions {
+            generic_plan: false,
             buffers: false,
             analyze: false,
             verbose: false,

@@ -28,6 +28,8 @@ use crate::plan::{Actuals, Expr, JoinKind, Node, Plan, ScanOutput, SetOperation}
 pub struct ExplainOptions {
     /// Run the statement and show what actually happened.
     pub analyze: bool,
+    /// Show the plan that does not depend on the values of parameters, which need not be given.
+    pub generic_plan: bool,
     /// Show output columns.
     pub verbose: bool,
     /// Show estimates.
@@ -46,8 +48,16 @@ impl ExplainOptions {
     /// The options of an EXPLAIN statement.
     pub fn of(options: &[UtilityOption]) -> Result<Self> {
         let format = ExplainFormat::Text;
-        let mut found =
-            Self { analyze: false, verbose: false, costs: true, timing: true, buffers: false, summary: false, format };
+        let mut found = Self {
+            analyze: false,
+            generic_plan: false,
+            verbose: false,
+            costs: true,
+            timing: true,
+            buffers: false,
+            summary: false,
+            format,
+        };
         let mut summary = None;
         let mut timing = None;
         let mut wal = false;
@@ -62,7 +72,8 @@ impl ExplainOptions {
                 "buffers" => found.buffers = option.boolean()?,
                 "settings" => _ = option.boolean()?,
                 "format" => found.format = ExplainFormat::named(&option.text()?)?,
-                name @ ("generic_plan" | "memory" | "serialize") => {
+                "generic_plan" => found.generic_plan = option.boolean()?,
+                name @ ("memory" | "serialize") => {
                     return Err(SqlError::unsupported(format!("EXPLAIN option {}", name.to_uppercase())));
                 }
                 other => {
@@ -75,6 +86,10 @@ impl ExplainOptions {
         }
         if !found.analyze && (wal || timing == Some(true)) {
             let message = format!("EXPLAIN option {} requires ANALYZE", if wal { "WAL" } else { "TIMING" });
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+        }
+        if found.analyze && found.generic_plan {
+            let message = "EXPLAIN options ANALYZE and GENERIC_PLAN cannot be used together";
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
         }
         found.timing = timing.unwrap_or(true);

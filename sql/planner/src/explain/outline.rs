@@ -112,6 +112,7 @@ pub fn outline(plan: &Plan, eval: &EvalContext) -> Option<String> {
     measure(plan, 0, &mut room);
     room?;
     let options = ExplainOptions {
+        generic_plan: false,
         analyze: false,
         verbose: false,
         costs: true,

@@ -12,6 +12,7 @@ use super::portal::{Fetched, Portal, RowSink, SchedulingClass};
 use crate::format::Format;
 use crate::plans::prepared::Prepared;
 use crate::plans::templates::{Instance, MAX_SHAPED_BYTES};
+use crate::runner::explain::explains_generic_plan;
 use crate::runner::planning::keep_known;
 
 /// The name of the unnamed portal. A simple query runs in it, and replaces the unnamed portal that Bind has made.
@@ -32,9 +33,10 @@ impl Session {
         {
             return Ok(columns);
         }
+        let needs_values = !explains_generic_plan(&parsed.ast);
         let mut prepared = Arc::new(self.prepare_parsed(Some(parsed), &[])?);
         loop {
-            if !prepared.parameters.is_empty() {
+            if needs_values && !prepared.parameters.is_empty() {
                 return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1"));
             }
             match self.start_simple(&prepared)? {

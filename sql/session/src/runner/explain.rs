@@ -26,6 +26,14 @@ impl Runner {
     ) -> Result<Vec<Row>> {
         let options = ExplainOptions::of(&explain.options)?;
         let eval = self.context.eval_context();
+        let no_values = Arc::from([]);
+        let parameters = if options.generic_plan {
+            // If a routine passes no variables, `$1` is a parameter whose type is inferred, as in a client's statement.
+            let variables = parameters.variables.filter(|_| !parameters.types.is_empty());
+            Parameters { values: &no_values, variables, ..parameters }
+        } else {
+            parameters
+        };
         // Only the query is planned of a statement that keeps its result.
         let kept = match &explain.statement {
             Statement::Ddl(statement) if let Ddl::CreateTableAs(create) = &**statement => Some(match &create.source {
@@ -98,6 +106,12 @@ pub(crate) fn result_columns(parsed: &ParsedStatement) -> Result<Option<Arc<[Out
         Statement::Show(Some(name)) => Some(text_column(&shown_name(name))),
         _ => None,
     })
+}
+
+/// Whether a statement is an EXPLAIN (GENERIC_PLAN), which runs without values for its parameters.
+pub(crate) fn explains_generic_plan(statement: &Statement) -> bool {
+    let Statement::Explain(explain) = statement else { return false };
+    ExplainOptions::of(&explain.options).is_ok_and(|options| options.generic_plan)
 }
 
 /// The EXECUTE whose statement an EXPLAIN shows.

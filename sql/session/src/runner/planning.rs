@@ -233,7 +233,7 @@ impl Runner {
     }
 
     /// Chooses the plan to run and locks its tables. This is repeated until the catalog does not change between
-    /// planning and locking.
+    /// planning and locking. Without `values`, the generic plan is chosen.
     pub fn locked_plan(&self, prepared: &Prepared, values: &[Datum]) -> Result<Arc<CachedPlan>> {
         self.locked_plan_if_same(prepared, values)?.ok_or_else(SqlError::result_type_changed)
     }

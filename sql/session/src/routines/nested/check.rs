@@ -23,7 +23,7 @@ use crate::context::SessionContext;
 use crate::plans::kinds::is_plannable;
 use crate::plans::nested_statement::NestedStatement;
 use crate::runner::Runner;
-use crate::runner::explain::result_columns;
+use crate::runner::explain::{explains_generic_plan, result_columns};
 
 type Columns = Option<Arc<[OutputColumn]>>;
 
@@ -64,7 +64,7 @@ impl Nested<'_> {
             }
             Statement::Explain(explain) => {
                 let columns = result_columns(parsed)?;
-                if matches!(explain.statement, Statement::Ddl(_)) {
+                if matches!(explain.statement, Statement::Ddl(_)) || explains_generic_plan(&parsed.ast) {
                     return Err(only_parsed(parsed));
                 }
                 self.check_statement(&statement.with_tree(explain.statement.clone())).map(|_| columns)
