@@ -148,10 +148,8 @@ impl SystemContext<'_> {
     }
 }
 
-/// The views of session-local state: `pg_prepared_statements` and `pg_cursors`.
-pub const SESSION_VIEWS: [Oid; 2] = [PREPARED_STATEMENTS_VIEW, 12077];
-/// The OID of the view `pg_prepared_statements`.
-pub const PREPARED_STATEMENTS_VIEW: Oid = 12095;
+/// The OID of the view `pg_cursors`.
+pub const CURSORS_VIEW: Oid = 12077;
 
 /// All system views.
 static VIEWS: &[&[SystemView]] = &[

@@ -42,8 +42,8 @@ impl ClientSession for Session {
         Session::named_statement(self, name)
     }
 
-    fn list_for_views(&self) {
-        Session::list_for_views(self);
+    fn list_portals(&self) {
+        Session::list_portals(self);
     }
 
     fn run_for_routine(&mut self, parsed: &ParsedStatement, parameters: Parameters<'_>) -> Result<NestedRows> {

@@ -1,6 +1,7 @@
 //! The state of the session and its server that system views read.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use alluvium_base::error::Result;
 use alluvium_base::usage::{Counters, DatabaseUsage, IoUsage};
@@ -87,12 +88,24 @@ impl SystemInformation for SessionContext {
     }
 
     fn prepared_statements(&self) -> Vec<PreparedStatementEntry> {
-        self.statement.listed.lock().0.clone()
+        let statements = self.connection.named_statements.lock();
+        let entries = statements.iter().map(|(name, statement)| PreparedStatementEntry {
+            name: name.clone(),
+            statement: statement.prepared.source().to_owned(),
+            prepare_time_us: statement.prepared_us,
+            parameter_types: statement.prepared.parameters.clone(),
+            from_sql: statement.from_sql,
+            generic_plans: statement.runs.generic.load(Ordering::Relaxed).cast_signed(),
+            custom_plans: statement.runs.custom.load(Ordering::Relaxed).cast_signed(),
+        });
+        let mut entries: Vec<_> = entries.collect();
+        entries.sort_by(|a, b| a.name.cmp(&b.name));
+        entries
     }
 
     fn cursors(&self) -> Vec<CursorEntry> {
         let mut cursors = self.connection.cursors.entries();
-        cursors.extend(self.statement.listed.lock().1.iter().cloned());
+        cursors.extend(self.statement.portals.lock().iter().cloned());
         cursors.sort_by(|a, b| a.name.cmp(&b.name));
         cursors
     }

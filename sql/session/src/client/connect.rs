@@ -8,7 +8,6 @@ use alluvium_catalog::{Database, Oid, POSTGRES_DATABASE_OID, Privilege, denied};
 use alluvium_monitoring::activity::{ActivityState, Now, SessionActivity, TransactionCounts};
 use alluvium_settings::{Scope, SettingRole, Settings, Source, assignment};
 use alluvium_types::functions::system::access::Encryption;
-use hashbrown::HashMap;
 use parking_lot::Mutex;
 
 use super::Session;
@@ -201,7 +200,7 @@ impl Server {
         Ok(Session {
             context,
             block: Default::default(),
-            statements: HashMap::new(),
+            unnamed_statement: None,
             portals: Default::default(),
             copy_in: None,
             commit_lsn: None,

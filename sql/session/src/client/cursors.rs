@@ -1,13 +1,12 @@
 //! The client's DECLARE, FETCH, MOVE and CLOSE. Unlike those of a routine, they also reach the portals of the protocol.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_executor::{CursorRows, Keep};
 use alluvium_planner::plan::OutputColumn;
 use alluvium_syntax::ast::{DeclareCursor, FetchDirection, Ident, ParsedStatement};
-use alluvium_types::functions::system::information::{CursorEntry, PreparedStatementEntry};
+use alluvium_types::functions::system::information::CursorEntry;
 use parking_lot::Mutex;
 
 use super::Session;
@@ -34,8 +33,8 @@ impl Session {
         if self.portals.contains_key(&declare.name.name) {
             return Err(duplicate_cursor(&declare.name.name));
         }
-        // The query may read the session's statements and portals.
-        self.list_for_views();
+        // The query may read the session's portals.
+        self.list_portals();
         self.runner()?.declare_cursor(declare, parsed, parameters)?;
         done("DECLARE CURSOR")
     }
@@ -83,19 +82,8 @@ impl Session {
         }
     }
 
-    /// Captures the rows of `pg_prepared_statements` and `pg_cursors`.
-    pub(crate) fn list_for_views(&self) {
-        let by_sql = self.context.connection.sql_statements.lock().clone();
-        let statements = self.statements.iter().chain(&by_sql).filter(|(name, _)| !name.is_empty());
-        let statements = statements.map(|(name, statement)| PreparedStatementEntry {
-            name: name.clone(),
-            statement: statement.prepared.source().to_owned(),
-            prepare_time_us: statement.prepared_us,
-            parameter_types: statement.prepared.parameters.clone(),
-            from_sql: statement.from_sql,
-            generic_plans: statement.runs.generic.load(Ordering::Relaxed).cast_signed(),
-            custom_plans: statement.runs.custom.load(Ordering::Relaxed).cast_signed(),
-        });
+    /// Captures the portals of the protocol for `pg_cursors`.
+    pub(crate) fn list_portals(&self) {
         let cursors = self.portals.iter().filter_map(|(name, portal)| {
             let scrollable = match &portal.state {
                 // One that is running is being read: no lock can be had, nor is it a cursor of SQL's.
@@ -111,9 +99,7 @@ impl Session {
                 creation_time_us: portal.made_us?,
             })
         });
-        let mut listed: (Vec<_>, Vec<_>) = (statements.collect(), cursors.collect());
-        listed.0.sort_by(|a, b| a.name.cmp(&b.name));
-        *self.context.statement.listed.lock() = listed;
+        *self.context.statement.portals.lock() = cursors.collect();
     }
 
     /// Columns that a FETCH from the cursor gives.

@@ -24,7 +24,6 @@ use std::sync::Arc;
 use alluvium_base::error::SqlError;
 use alluvium_notifications::Notification;
 use alluvium_storage::Lsn;
-use hashbrown::HashMap;
 
 use self::block::Block;
 use self::copy::from::CopyInProgress;
@@ -41,7 +40,8 @@ use crate::plans::prepared::NamedStatement;
 pub struct Session {
     pub(crate) context: Arc<SessionContext>,
     pub(crate) block: Block,
-    statements: HashMap<String, NamedStatement>,
+    /// The unnamed statement of the protocol. The named ones are in the context, where functions can list them.
+    unnamed_statement: Option<NamedStatement>,
     portals: PortalMap,
     pub(crate) copy_in: Option<CopyInProgress>,
     commit_lsn: Option<Lsn>,

@@ -590,8 +590,8 @@ impl Session {
         parameters: Arc<[Datum]>,
         earlier: Option<EarlierEval>,
     ) -> Result<Execution> {
-        if plan.lists_session {
-            self.list_for_views();
+        if plan.lists_portals {
+            self.list_portals();
         }
         let runner = self.runner()?;
         runner.open_plan(plan, parameters, runner.context.renew_eval_context(earlier))

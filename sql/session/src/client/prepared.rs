@@ -9,7 +9,9 @@ use alluvium_types::DataType;
 use super::Session;
 use crate::plans::cache::{KeyRef, MAX_TEXT_BYTES};
 use crate::plans::kinds::{current_of, is_plannable, plannable, with_filter};
-use crate::plans::prepared::{Described, NamedStatement, Prepared, duplicate_statement, hinted_types};
+use crate::plans::prepared::{
+    Described, NamedStatement, Prepared, duplicate_statement, hinted_types, missing_statement,
+};
 use crate::routines::nested::call::procedure_columns;
 use crate::runner::by_sql::name_statement;
 use crate::runner::planning::keep_known;
@@ -75,7 +77,7 @@ impl Session {
         } else {
             return Ok(false);
         };
-        self.statements.insert(name.to_owned(), named);
+        self.keep_statement(name, named);
         Ok(true)
     }
 
@@ -85,10 +87,10 @@ impl Session {
             return Err(duplicate_statement(name));
         }
         if name.is_empty() {
-            self.statements.remove("");
+            self.unnamed_statement = None;
         }
         if let Some(prepared) = self.known(text, hints, false)? {
-            self.statements.insert(name.to_owned(), name_statement(&self.context, prepared, false));
+            self.keep_statement(name, name_statement(&self.context, prepared, false));
             return Ok(());
         }
         let mut parsed = self.parse_script(text)?;
@@ -104,26 +106,34 @@ impl Session {
         if !keep_known(&self.context, text, hints, false, &prepared) && may_use_template(name, hints) {
             self.keep_template(&prepared)?;
         }
-        self.statements.insert(name.to_owned(), name_statement(&self.context, prepared, false));
+        self.keep_statement(name, name_statement(&self.context, prepared, false));
         Ok(())
+    }
+
+    fn keep_statement(&mut self, name: &str, statement: NamedStatement) {
+        match name {
+            "" => self.unnamed_statement = Some(statement),
+            name => _ = self.context.connection.named_statements.lock().insert(name.to_owned(), statement),
+        }
     }
 
     /// Whether a statement other than the unnamed one has this name.
     fn is_taken(&self, name: &str) -> bool {
-        !name.is_empty()
-            && (self.statements.contains_key(name) || self.context.connection.sql_statements.lock().contains_key(name))
+        !name.is_empty() && self.context.connection.named_statements.lock().contains_key(name)
     }
 
     /// Returns a prepared statement by name. Fails with 26000 when there is none.
     pub fn statement(&self, name: &str) -> Result<Arc<Prepared>> {
-        self.statements
-            .get(name)
-            .map_or_else(|| Ok(self.context.sql_statement(name)?.prepared), |named| Ok(named.prepared.clone()))
+        self.named_statement(name).map(|named| named.prepared)
     }
 
     #[inline]
     pub(crate) fn named_statement(&self, name: &str) -> Result<NamedStatement> {
-        self.statements.get(name).map_or_else(|| self.context.sql_statement(name), |named| Ok(named.clone()))
+        let found = match name {
+            "" => self.unnamed_statement.clone(),
+            name => self.context.connection.named_statements.lock().get(name).cloned(),
+        };
+        found.ok_or_else(|| missing_statement(name))
     }
 
     pub fn describe_statement(&mut self, name: &str) -> Result<Described> {
@@ -132,15 +142,16 @@ impl Session {
 
     /// Handles a Close message for a statement. A missing statement is not an error.
     pub fn close_statement(&mut self, name: &str) {
-        if self.statements.remove(name).is_none() {
-            self.context.connection.sql_statements.lock().remove(name);
+        match name {
+            "" => self.unnamed_statement = None,
+            name => _ = self.context.connection.named_statements.lock().remove(name),
         }
     }
 
     /// Executes DEALLOCATE ALL.
     pub(crate) fn close_statements(&mut self) {
-        self.statements.clear();
-        self.context.connection.sql_statements.lock().clear();
+        self.unnamed_statement = None;
+        self.context.connection.named_statements.lock().clear();
     }
 
     /// Fails with 25P02 in a failed transaction block, unless the statement ends the block.

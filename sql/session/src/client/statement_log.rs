@@ -47,10 +47,14 @@ impl Session {
             self.log_statement(&parsed.ast, portal.text());
         }
         self.logged = (settings.durations || settings.errors || settings.min_duration_ms.is_some()).then(|| {
+            let bound;
             let (phase, text) = match request {
                 Request::Query(text) => ("query", text),
                 Request::Parse(text) => ("parse", text),
-                Request::Bind(name) => ("bind", self.statements.get(name).map_or("", |named| named.text())),
+                Request::Bind(name) => {
+                    bound = self.named_statement(name);
+                    ("bind", bound.as_ref().map_or("", |named| named.text()))
+                }
                 Request::Execute(name) => ("execute", self.portal_text(name)),
             };
             LoggedRequest { phase, text: self.logged_text(text), started_us: (self.context.server.clock)() }

@@ -18,7 +18,7 @@ use super::simple::Columns;
 use crate::format::{Severity, TransactionStatus, isolation_name};
 use crate::plans::kinds::{catalog_update, changes_transaction, current_of};
 use crate::plans::nested_statement::{NestedStatement, Parameters};
-use crate::plans::prepared::{Prepared, duplicate_statement};
+use crate::plans::prepared::Prepared;
 use crate::routines::nested::Nested;
 use crate::routines::nested::procedural::in_source;
 use crate::runner::explain::{explained_execute, result_columns};
@@ -79,9 +79,6 @@ impl Session {
                     self.notify(Severity::Warning, SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
                 }
                 done(&self.runner()?.run_command(parsed)?)
-            }
-            Statement::Prepare(prepare) if self.statements.contains_key(&prepare.name.name) => {
-                Err(duplicate_statement(&prepare.name.name))
             }
             Statement::Prepare(prepare) => {
                 self.runner()?.prepare_by_sql(prepare, parsed).and_then(|()| done("PREPARE"))
@@ -278,7 +275,7 @@ impl Session {
                         "DISCARD ALL cannot run inside a transaction block",
                     ));
                 }
-                self.statements.clear();
+                self.unnamed_statement = None;
                 self.close_cursor(None)?;
                 self.context.discard_all()?;
                 self.discard_temporary_objects()?;

@@ -1,6 +1,5 @@
 //! The state of a session that outlasts its transactions.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 
@@ -36,8 +35,8 @@ pub struct ConnectionState {
     pub(crate) changes: Mutex<CatalogChanges>,
     /// The temporary schema and its ON COMMIT actions.
     pub(crate) temporary: TemporaryObjects,
-    /// The statements that PREPARE has made, by name.
-    pub(crate) sql_statements: Mutex<BTreeMap<String, NamedStatement>>,
+    /// The named statements that PREPARE and Parse messages have made.
+    pub(crate) named_statements: Mutex<hashbrown::HashMap<String, NamedStatement>>,
     /// The open cursors. Only those WITH HOLD outlast their transaction.
     pub(crate) cursors: Cursors,
     pub(crate) advisory_locks: AdvisoryLocks,
@@ -72,7 +71,7 @@ impl ConnectionState {
             sequences: Mutex::default(),
             changes: Mutex::default(),
             temporary: TemporaryObjects::new(activity.process),
-            sql_statements: Mutex::default(),
+            named_statements: Mutex::default(),
             cursors: Cursors::default(),
             advisory_locks: AdvisoryLocks::new(server.store.clone(), interrupt.clone()),
             listener: Listener::new(server.store.clone(), server.channels.clone(), database, inbox),

@@ -154,7 +154,7 @@ impl SessionContext {
             usage,
             sequences: _,
             temporary: _,
-            sql_statements: _,
+            named_statements: _,
             cursors: _,
             advisory_locks: _,
             listener: _,
@@ -201,7 +201,7 @@ impl SessionContext {
             audit,
             sequences: _,
             temporary: _,
-            sql_statements: _,
+            named_statements: _,
             advisory_locks: _,
             listener: _,
             notices: _,
@@ -304,7 +304,7 @@ impl SessionContext {
         let ConnectionState {
             settings,
             sequences,
-            sql_statements,
+            named_statements,
             advisory_locks,
             listener,
             extensions,
@@ -320,7 +320,7 @@ impl SessionContext {
             is_replay: _,
             spill_space: _,
         } = &self.connection;
-        sql_statements.lock().clear();
+        named_statements.lock().clear();
         settings.lock().reset("session_authorization", Scope::Session)?;
         settings.lock().reset_all();
         advisory_locks.unlock_all();
@@ -349,7 +349,7 @@ impl SessionContext {
             extensions,
             settings: _,
             sequences: _,
-            sql_statements: _,
+            named_statements: _,
             notices: _,
             audit: _,
             past: _,

@@ -28,7 +28,7 @@ mod transaction;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
 
-use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::error::Result;
 use alluvium_base::interrupt::{Interrupt, Login};
 use alluvium_catalog::{Catalog, Oid};
 use alluvium_monitoring::activity::{ActivityState, SessionActivity};
@@ -282,15 +282,11 @@ impl SessionContext {
         Ok(rows)
     }
 
-    /// Returns a statement that PREPARE has made. Fails with 26000 when there is none.
+    /// Returns a statement that PREPARE has made. Fails with 26000 when there is none. A function reaches only these
+    /// statements, so that it cannot replace one that the client's driver has prepared.
     pub(crate) fn sql_statement(&self, name: &str) -> Result<NamedStatement> {
-        self.connection.sql_statements.lock().get(name).cloned().ok_or_else(|| {
-            let message = match name {
-                "" => "unnamed prepared statement does not exist".to_owned(),
-                name => format!("prepared statement \"{name}\" does not exist"),
-            };
-            SqlError::new(SqlState::INVALID_SQL_STATEMENT_NAME, message)
-        })
+        let found = self.connection.named_statements.lock().get(name).filter(|named| named.from_sql).cloned();
+        found.ok_or_else(|| crate::plans::prepared::missing_statement(name))
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 
 use alluvium_catalog::Oid;
 use alluvium_planner::dependencies::PlanningReads;
-use alluvium_types::functions::system::information::{CursorEntry, PreparedStatementEntry};
+use alluvium_types::functions::system::information::CursorEntry;
 use parking_lot::Mutex;
 
 use super::frames::Frames;
@@ -18,8 +18,8 @@ pub(crate) struct StatementState {
     pub frames: Frames,
     /// The running calls of PL/pgSQL.
     pub call_stack: alluvium_plpgsql::CallStack,
-    /// The rows of `pg_prepared_statements` and `pg_cursors`. Each statement that reads them replaces them when it starts.
-    pub listed: Mutex<(Vec<PreparedStatementEntry>, Vec<CursorEntry>)>,
+    /// The portals that `pg_cursors` shows. Each statement that reads them replaces them when it starts.
+    pub portals: Mutex<Vec<CursorEntry>>,
     /// The number of constants such as `'now'` that have been read. Only the difference across a piece of work has a meaning.
     pub clock_reads: AtomicU64,
     /// Whether DDL is running, so that definitions may be half changed.

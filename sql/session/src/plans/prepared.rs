@@ -77,8 +77,8 @@ pub struct CachedPlan {
     pub(crate) locks_rows: bool,
     /// Whether the plan was made for the parameter values of one execution, or for the class of those values.
     pub(crate) custom: bool,
-    /// Whether the plan reads the list of the session's prepared statements and cursors.
-    pub(crate) lists_session: bool,
+    /// Whether the plan reads `pg_cursors`.
+    pub(crate) lists_portals: bool,
     pub(crate) dependencies: Arc<PlanDependencies>,
     /// The alternatives to a generic plan, if some parameter values may need a different plan.
     pub(crate) variants: Option<Variants>,
@@ -111,7 +111,7 @@ impl CachedPlan {
                 .collect::<Result<_>>()?,
             bulk: planned.plan.is_bulk(),
             locks_rows: planned.plan.locks_rows(),
-            lists_session: planned.relations.iter().any(|view| alluvium_catalog::SESSION_VIEWS.contains(view)),
+            lists_portals: planned.relations.contains(&alluvium_catalog::CURSORS_VIEW),
             planned: Arc::new(planned),
             dependencies,
             custom: false,
@@ -196,6 +196,15 @@ impl NamedStatement {
     pub fn text(&self) -> &str {
         self.instance.as_deref().map_or_else(|| self.prepared.text(), Instance::text)
     }
+}
+
+/// The error for a prepared statement that does not exist, 26000.
+pub(crate) fn missing_statement(name: &str) -> SqlError {
+    let message = match name {
+        "" => "unnamed prepared statement does not exist".to_owned(),
+        name => format!("prepared statement \"{name}\" does not exist"),
+    };
+    SqlError::new(SqlState::INVALID_SQL_STATEMENT_NAME, message)
 }
 
 /// How often a named statement ran each kind of plan.

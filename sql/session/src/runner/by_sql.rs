@@ -33,11 +33,11 @@ impl Runner {
         let path = context.search_path();
         let declared = prepare.types.iter().map(|name| data_type_of(name, &eval, &path).map(DataType::declared_oid));
         let hints = hinted_types(&declared.collect::<Result<Vec<_>>>()?, &eval)?;
-        if context.connection.sql_statements.lock().contains_key(name) {
+        if context.connection.named_statements.lock().contains_key(name) {
             return Err(duplicate_statement(name));
         }
         let statement = name_statement(context, Arc::new(self.prepare(body, &hints)?), true);
-        context.connection.sql_statements.lock().insert(name.clone(), statement);
+        context.connection.named_statements.lock().insert(name.clone(), statement);
         Ok(())
     }
 

@@ -519,6 +519,19 @@ fn parameters_are_planned_for_their_values_while_that_pays() {
     assert!(plan.contains("$1"), "{plan}");
 }
 
+#[test]
+fn functions_list_the_statements_of_the_protocol_but_cannot_remove_them() {
+    let mut session = connect(&server());
+    session.prepare("", "SELECT 1", &[]).unwrap();
+    session.prepare("driver", "SELECT 2", &[]).unwrap();
+    query(
+        &mut session,
+        "PREPARE own AS SELECT 3; CREATE FUNCTION f() RETURNS SETOF text LANGUAGE plpgsql AS
+         $$ BEGIN DEALLOCATE ALL; RETURN QUERY SELECT name FROM pg_prepared_statements; END $$",
+    );
+    assert_eq!(query(&mut session, "SELECT f()"), "driver SELECT 1");
+}
+
 /// TPC-C's customers: their table has few warehouses and districts, all of them among the common values.
 #[test]
 fn a_parameter_may_be_any_of_the_common_values() {

@@ -49,9 +49,6 @@ impl Nested<'_> {
         match &parsed.ast {
             Statement::Dml(dml) if is_plannable(&parsed.ast) => {
                 let plan = self.generic_plan(statement)?;
-                if !self.may_commit {
-                    self.list_session(&plan)?;
-                }
                 dml.walk(&mut Calls(&self.runner.context))?;
                 Ok(plan.columns())
             }

@@ -33,8 +33,8 @@ pub(crate) trait ClientSession: Send {
     /// The statement that PREPARE or the protocol has made under a name.
     fn named_statement(&self, name: &str) -> Result<NamedStatement>;
 
-    /// Captures the rows of `pg_prepared_statements` and `pg_cursors`.
-    fn list_for_views(&self);
+    /// Captures the portals of the protocol for `pg_cursors`.
+    fn list_portals(&self);
 
     /// Runs a utility statement as if the client had sent it.
     fn run_for_routine(&mut self, parsed: &ParsedStatement, parameters: Parameters<'_>) -> Result<NestedRows>;

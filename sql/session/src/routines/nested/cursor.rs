@@ -92,7 +92,7 @@ impl Nested<'_> {
         self.note_started()?;
         let context = &self.runner.context;
         if let Some(plan) = context.generic_plan(&query.prepared, &context.catalog()?) {
-            self.list_session(&plan)?;
+            self.list_portals(&plan);
         }
         let name = name.map_or_else(|| self.runner.context.connection.cursors.unused_name(), str::to_owned);
         let options =

@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::Statement;
-use alluvium_catalog::{Catalog, Oid, PREPARED_STATEMENTS_VIEW};
+use alluvium_catalog::{Catalog, Oid};
 use alluvium_executor::{Execution, Source};
 use alluvium_monitoring::statement_statistics::Shaped;
 use alluvium_planner::StatementKind;
@@ -277,24 +277,19 @@ impl<'s> Nested<'s> {
         Ok(NestedRows::new(prepared.columns.clone(), self.start(&plan, values)?))
     }
 
-    /// Records the session's prepared statements and portals for `pg_prepared_statements` and `pg_cursors`, if the plan
-    /// reads these views.
-    fn list_session(&self, plan: &CachedPlan) -> Result<()> {
-        if plan.lists_session {
+    /// Records the session's portals for `pg_cursors`, if the plan reads that view.
+    fn list_portals(&self, plan: &CachedPlan) {
+        if plan.lists_portals {
             match &self.session {
-                Some(session) => session.list_for_views(),
-                None if plan.planned.relations.contains(&PREPARED_STATEMENTS_VIEW) => {
-                    return Err(SqlError::unsupported("pg_prepared_statements in a function"));
-                }
-                None => self.runner.context.statement.listed.lock().1.clear(),
+                Some(session) => session.list_portals(),
+                None => self.runner.context.statement.portals.lock().clear(),
             }
         }
-        Ok(())
     }
 
     /// Starts a plan whose tables are locked.
     fn start(&mut self, plan: &CachedPlan, values: Arc<[Datum]>) -> Result<Rows> {
-        self.list_session(plan)?;
+        self.list_portals(plan);
         let runner = &self.runner;
         let eval = self.eval.clone();
         let source = match &self.snapshot {

@@ -50,10 +50,12 @@ impl Nested<'_> {
             }
             Statement::Call(_) => return self.call(statement, values.clone()).map(|(_, rows)| rows),
             Statement::Prepare(prepare) if self.session.is_none() => runner.prepare_by_sql(prepare, parsed)?,
-            Statement::Deallocate(None) if self.session.is_none() => context.connection.sql_statements.lock().clear(),
+            Statement::Deallocate(None) if self.session.is_none() => {
+                context.connection.named_statements.lock().retain(|_, named| !named.from_sql)
+            }
             Statement::Deallocate(Some(name)) if self.session.is_none() => {
                 context.sql_statement(&name.name)?;
-                context.connection.sql_statements.lock().remove(&name.name);
+                context.connection.named_statements.lock().remove(&name.name);
             }
             Statement::Execute(execute) => {
                 let (named, values) = self.executed(execute, parsed)?;
