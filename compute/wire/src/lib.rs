@@ -459,7 +459,8 @@ impl Front {
         let secret = rand::rng().random();
         let client = origin.client.to_string();
         let encryption = stream.encryption();
-        let request = ConnectionRequest { user, database, settings, client, server, secret, encryption };
+        let system_user = demand.system_user(&user, encryption.as_ref());
+        let request = ConnectionRequest { user, database, settings, client, server, secret, encryption, system_user };
         let session = tokio::task::block_in_place(|| target.connect(request))?;
         if is_replication {
             tokio::task::block_in_place(|| alluvium_replication::begin_replication(&session))?;

@@ -63,6 +63,8 @@ pub struct SessionActivity {
     pub server: String,
     /// The TLS session, if the connection has one.
     pub encryption: Option<Encryption>,
+    /// The value of `system_user`, as `method:identity`. It is `None` if the client has not proved an identity.
+    pub system_user: Option<String>,
     /// The connection time, in microseconds since 2000-01-01 UTC.
     pub started_us: i64,
     /// The interrupt that is raised to cancel the session's statement or to terminate the session.

@@ -86,6 +86,10 @@ fn certificates_are_verified_shown_and_revoked() {
             (&with("none", "user=postgres"), ""),
         ],
     );
+    let identity = |options: &str| told(address, options, &["SELECT coalesce(system_user, 'none')"]);
+    assert_eq!(identity(&with("ann", "user=ann")), "cert:CN=ann,O=Shop");
+    assert_eq!(identity(&with("bob", "user=bob password=b")), "scram-sha-256:bob");
+    assert_eq!(identity(&with("bob", "user=guest")), "none");
     let query = "SELECT client_dn, client_serial, issuer_dn, bits >= 128 FROM pg_stat_ssl WHERE pid = pg_backend_pid()";
     assert_eq!(told(address, &with("ann", "user=ann"), &[query]), "/O=Shop/CN=ann|9223372036854775809|/CN=ca|t");
 

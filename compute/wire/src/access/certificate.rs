@@ -46,6 +46,7 @@ pub(crate) fn names(der: &[u8]) -> Option<ClientCertificate> {
     let common_name = common_names.next().filter(|_| common_names.next().is_none()).and_then(|(_, value)| *value);
     Some(ClientCertificate {
         subject: shown(&subject),
+        distinguished_name: distinguished_name(&subject),
         common_name: common_name.map(str::to_owned),
         issuer: shown(&issuer),
         serial: serial.to_vec(),
@@ -78,6 +79,22 @@ fn dotted(oid: &[u8]) -> String {
     let joint = arcs.next().unwrap_or_default();
     let first = (joint / 40).min(2);
     arcs.fold(format!("{first}.{}", joint - 40 * first), |text, arc| format!("{text}.{arc}"))
+}
+
+/// Writes a name in the form of RFC 2253. Its escapes keep a value from passing for several attributes.
+fn distinguished_name(attributes: &[(String, Option<&str>)]) -> String {
+    let parts = attributes.iter().rev().map(|(kind, value)| {
+        let value = value.unwrap_or("?");
+        let escaped = value.bytes().enumerate().map(|(at, byte)| match char::from(byte) {
+            special @ (',' | '+' | '"' | '\\' | '<' | '>' | ';') => format!("\\{special}"),
+            first @ ('#' | ' ') if at == 0 => format!("\\{first}"),
+            ' ' if at + 1 == value.len() => "\\ ".to_owned(),
+            plain @ ' '..='~' => plain.to_string(),
+            _ => format!("\\{byte:02X}"),
+        });
+        format!("{kind}={}", escaped.collect::<String>())
+    });
+    parts.collect::<Vec<_>>().join(",")
 }
 
 fn shown(attributes: &[(String, Option<&str>)]) -> String {

@@ -16,6 +16,7 @@ mod tests;
 use std::net::IpAddr;
 
 use alluvium_base::error::{SqlError, SqlState};
+use alluvium_types::functions::system::access::Encryption;
 use bytes::BytesMut;
 pub use file::RulesFile;
 pub use limit::LoginLimit;
@@ -43,6 +44,16 @@ impl Demand {
     /// The method's name in a rule.
     pub(crate) fn method(&self) -> &'static str {
         self.method.name()
+    }
+
+    /// The value of `system_user` for a client that has met the requirements.
+    pub(crate) fn system_user(&self, user: &str, encryption: Option<&Encryption>) -> Option<String> {
+        let identity = match self.method {
+            Method::Trust | Method::Reject => return None,
+            Method::Scram | Method::Md5 | Method::Password => user,
+            Method::Certificate => &encryption?.certificate.as_ref()?.distinguished_name,
+        };
+        Some(format!("{}:{identity}", self.method()))
     }
 }
 

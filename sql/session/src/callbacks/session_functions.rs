@@ -93,6 +93,7 @@ impl SessionFunctions for SessionContext {
             }
             (F::CurrentUser | F::User | F::CurrentRole, []) => self.role_name(self.role()).map(Datum::text),
             (F::SessionUser, []) => self.role_name(self.session_role()).map(Datum::text),
+            (F::SystemUser, []) => Ok(self.activity.system_user.as_ref().map_or(Datum::Null, Datum::text)),
             (F::CurrentDatabase | F::CurrentCatalog, []) => Ok(Datum::text(&self.activity.database)),
             (F::CurrentSchema, []) => {
                 let catalog = self.catalog()?;

@@ -32,6 +32,8 @@ pub struct ConnectionRequest {
     pub secret: u32,
     /// The TLS session, if the connection has one.
     pub encryption: Option<Encryption>,
+    /// The value of `system_user`, as `method:identity`. It is `None` if the client has not proved an identity.
+    pub system_user: Option<String>,
 }
 
 impl Server {
@@ -181,6 +183,7 @@ impl Server {
             client: request.client,
             server: request.server,
             encryption: request.encryption,
+            system_user: request.system_user,
             started_us: now_us,
             interrupt,
             now: Mutex::new(Now {

@@ -191,6 +191,8 @@ pub enum ValueFunction {
     User,
     CurrentCatalog,
     CurrentSchema,
+    /// The keyword is not reserved, so the binder makes this node for a name that nothing else has.
+    SystemUser,
 }
 
 impl ValueFunction {
@@ -208,6 +210,7 @@ impl ValueFunction {
             Self::User => "user",
             Self::CurrentCatalog => "current_catalog",
             Self::CurrentSchema => "current_schema",
+            Self::SystemUser => "system_user",
         }
     }
 }

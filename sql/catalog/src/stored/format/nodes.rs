@@ -139,7 +139,7 @@ choices! {
     SpecialForm { 1 Coalesce, 2 Greatest, 3 Least, 4 NullIf, 5 Grouping, 6 MergeAction, }
     ValueFunction {
         1 CurrentDate, 2 CurrentTime, 3 CurrentTimestamp, 4 LocalTime, 5 LocalTimestamp, 6 CurrentRole, 7 CurrentUser,
-        8 SessionUser, 9 User, 10 CurrentCatalog, 11 CurrentSchema,
+        8 SessionUser, 9 User, 10 CurrentCatalog, 11 CurrentSchema, 12 SystemUser,
     }
     Over { 1 Named(name), 2 Window(window), }
     FrameUnits { 1 Rows, 2 Range, 3 Groups, }

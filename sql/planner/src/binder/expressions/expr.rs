@@ -176,8 +176,6 @@ impl Binder<'_> {
                 self.accesses.read(&row);
                 Ok(row)
             }
-            // A keyword since PostgreSQL 16.
-            None if name == "system_user" => Err(SqlError::unsupported("SYSTEM_USER")),
             None => Err(SqlError::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"))),
         }
     }

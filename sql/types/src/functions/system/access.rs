@@ -38,6 +38,8 @@ pub struct Encryption {
 pub struct ClientCertificate {
     /// The subject, in the form `/O=Example/CN=app`.
     pub subject: String,
+    /// The subject in the form of RFC 2253, `CN=app,O=Example`.
+    pub distinguished_name: String,
     /// The subject's common name, if it has exactly one.
     pub common_name: Option<String>,
     /// The issuer, in the form of the subject.

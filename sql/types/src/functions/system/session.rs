@@ -21,6 +21,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     session(F::CurrentUser, &[], T::NAME),
     session(F::CurrentRole, &[], T::NAME),
     session(F::SessionUser, &[], T::NAME),
+    session(F::SystemUser, &[], T::TEXT),
     session(F::User, &[], T::NAME),
     session(F::CurrentDatabase, &[], T::NAME),
     session(F::CurrentCatalog, &[], T::NAME),

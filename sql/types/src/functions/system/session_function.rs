@@ -259,6 +259,7 @@ session_functions! {
     SetConfig "set_config",
     Setval "setval",
     ShobjDescription "shobj_description",
+    SystemUser "system_user",
     ToRegclass "to_regclass",
     ToRegnamespace "to_regnamespace",
     ToRegproc "to_regproc",
