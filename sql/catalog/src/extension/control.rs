@@ -139,15 +139,8 @@ fn boolean(parameter: &str, value: &str) -> Result<bool> {
 
 /// Parses a list of extensions. A name is folded to lower case unless it stands in double quotes.
 fn extension_names(parameter: &str, list: &str) -> Result<Vec<String>> {
-    if list.trim().is_empty() {
-        return Ok(Vec::new());
-    }
-    let name = |item: &str| {
-        let inside = item.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
-        let name = inside.map_or_else(|| item.to_ascii_lowercase(), str::to_owned);
-        super::files::is_valid_part(&name).then_some(name)
-    };
-    list.split(',').map(str::trim).map(name).collect::<Option<_>>().ok_or_else(|| {
+    let names = alluvium_types::text::split_identifiers(list, ',');
+    names.filter(|names| names.iter().all(|name| super::files::is_valid_part(name))).ok_or_else(|| {
         let message = format!("parameter \"{parameter}\" must be a list of extension names");
         SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
     })
