@@ -9,6 +9,7 @@ use alluvium_catalog::temporary::is_temporary_oid;
 use alluvium_catalog::{Catalog, Index, Oid, Relation, Table};
 use alluvium_storage::TreeId;
 use alluvium_types::functions::EvalContext;
+use alluvium_types::functions::framework::define::string;
 use alluvium_types::{Datum, Row};
 
 /// The maximum number of problems that one call reports. A database with more problems needs a restore.
@@ -66,10 +67,34 @@ pub struct ConsistencyCheck<'a> {
 impl ConsistencyCheck<'_> {
     /// Checks one table or index, and returns a row for each problem.
     pub fn check_relation(&self, oid: Oid) -> Result<Vec<Row>> {
-        let mut problems = Problems { rows: Vec::new() };
+        let catalog = self.catalog_of(oid)?;
+        let (table, index) = find(&catalog, oid)?;
+        self.check_table(&catalog, table, index)
+    }
+
+    /// Checks a table without its indexes, or one index against its table. Returns a message for each problem.
+    pub fn check_alone(&self, oid: Oid) -> Result<Vec<String>> {
+        let catalog = self.catalog_of(oid)?;
+        let (table, index) = find(&catalog, oid)?;
+        let indexes = table.index(oid).into_iter().cloned().collect();
+        let rows = self.check_table(&catalog, Arc::new(Table { indexes, ..Table::clone(&table) }), index)?;
+        let message = |row: &Row| {
+            let [_, relation, page, problem] = row.as_slice() else { unreachable!("a problem has four columns") };
+            let relation = if relation.is_null() { &table.name } else { string(relation)? };
+            let place = if let Datum::Int8(page) = page { format!(" at page {page}") } else { String::new() };
+            Ok(format!("relation \"{relation}\" is corrupted{place}: {}", string(problem)?))
+        };
+        rows.iter().map(message).collect()
+    }
+
+    fn catalog_of(&self, relation: Oid) -> Result<Arc<Catalog>> {
         // Only this session knows its temporary tables, and nothing else changes them.
-        let catalog = if is_temporary_oid(oid) { &(self.session_catalog)()? } else { &self.catalog };
-        let (table, index) = find(catalog, oid)?;
+        if is_temporary_oid(relation) { (self.session_catalog)() } else { Ok(self.catalog.clone()) }
+    }
+
+    /// Checks the pages and rows of a table. With `index`, only the pages of that tree are checked.
+    fn check_table(&self, catalog: &Arc<Catalog>, table: Arc<Table>, index: Option<TreeId>) -> Result<Vec<Row>> {
+        let mut problems = Problems { rows: Vec::new() };
         let mut trees = names(self.database, catalog, std::iter::once(&table));
         if let Some(index) = index {
             trees.retain(|named| named.tree == index);

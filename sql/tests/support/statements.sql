@@ -722,6 +722,10 @@ CREATE EXTENSION bloom;
 CREATE TABLE signed (a int, b text);
 CREATE INDEX ON signed USING bloom (a, b) WITH (length = 80, col1 = 2);
 
+= The extension amcheck. Its arguments that choose the depth of a check have no effect
+CREATE EXTENSION amcheck; CREATE TABLE verified (a int PRIMARY KEY);
+SELECT bt_index_check('verified_pkey', heapallindexed => true);
+
 = Geometric types
 SELECT point '(1,2)' <-> lseg '[(0,0),(4,0)]', box '(0,0),(2,2)' && '(1,1),(3,3)', polygon(circle '<(0,0),1>') @> point '(0,0)';
 

@@ -26,6 +26,9 @@ const ADMINISTRATIVE_FUNCTIONS: &[&str] = &[
     "alluvium_check",
     "alluvium_hold",
     "alluvium_release",
+    "bt_index_check",
+    "bt_index_parent_check",
+    "gin_index_check",
     "lo_export",
     "lo_import",
     "pg_create_restore_point",
@@ -45,6 +48,7 @@ const ADMINISTRATIVE_FUNCTIONS: &[&str] = &[
     "pg_stat_reset_shared",
     "pg_stat_reset_single_table_counters",
     "pg_stat_statements_reset",
+    "verify_heapam",
 ];
 
 /// The access control list of a built-in object in one database.

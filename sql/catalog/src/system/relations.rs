@@ -1,6 +1,7 @@
 //! System catalogs of relations: `pg_class`, `pg_attribute`, `pg_index`, `pg_constraint` and more.
 
 use alluvium_base::error::Result;
+use alluvium_types::functions::framework::oids::extension_of_oid;
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use alluvium_types::{BaseType, DataType, Datum, row_type_oid};
 
@@ -102,7 +103,8 @@ fn pg_init_privs(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         }
     };
     let schemas = [PG_CATALOG_OID, INFORMATION_SCHEMA_OID].map(|oid| (Securable::Schema, oid));
-    let functions = administrative_functions().iter().map(|oid| (Securable::Function, *oid));
+    let exists = |oid: &&Oid| context.catalog.schema_of_builtin(extension_of_oid(**oid)).is_some();
+    let functions = administrative_functions().iter().filter(exists).map(|oid| (Securable::Function, *oid));
     for (kind, oid) in schemas.into_iter().chain(functions) {
         add(kind, oid, 0, context.bootstrap_acl(kind, initial_privileges(kind, oid), None));
     }

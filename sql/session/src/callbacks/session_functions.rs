@@ -13,6 +13,7 @@ use alluvium_storage::row::RowVersion;
 use alluvium_storage::spill::SpillSpace;
 use alluvium_syntax::Disclosure;
 use alluvium_types::data_type::custom::Elements;
+use alluvium_types::functions::extensions::amcheck::Verification;
 use alluvium_types::functions::framework::define::string;
 use alluvium_types::functions::system::information::{SequencePosition, SystemInformation};
 use alluvium_types::functions::system::large_object::is_large_object_function;
@@ -26,7 +27,7 @@ use crate::context::service::ServiceCall;
 use crate::context::{SessionContext, formats_of};
 use crate::format::Severity;
 use crate::functions::administration::{configuration_time, recovery_information, reload_configuration, reset_usage};
-use crate::functions::check::check_consistency;
+use crate::functions::check::{check_consistency, verify};
 use crate::functions::extensions;
 use crate::functions::large_objects::{call_large_object_function, large_object_comment};
 use crate::functions::locks::{blockers_of, call_advisory_function};
@@ -357,6 +358,10 @@ impl SessionFunctions for SessionContext {
 
     fn check(&self, relation: Option<u32>, context: &EvalContext) -> Result<Vec<alluvium_types::Row>> {
         check_consistency(self, relation, context)
+    }
+
+    fn verify(&self, call: Verification, context: &EvalContext) -> Result<Vec<String>> {
+        verify(self, call, context)
     }
 
     fn ask_service(

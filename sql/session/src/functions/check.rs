@@ -1,11 +1,13 @@
-//! The call of `alluvium_check`: its privilege and its snapshot. [`ConsistencyCheck`] does the work.
+//! The calls of `alluvium_check` and of the extension `amcheck`: their privileges and their snapshot. [`ConsistencyCheck`] does the work.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_catalog::Catalog;
+use alluvium_catalog::{IndexMethod, Relation};
 use alluvium_executor::ConsistencyCheck;
 use alluvium_types::Row;
 use alluvium_types::functions::EvalContext;
+use alluvium_types::functions::extensions::amcheck::Verification;
 
+use super::direct_read::{begin_read, lock_for_read, relation_of};
 use crate::context::SessionContext;
 
 /// Checks one relation, or everything that the store holds, in a statement of its own: the
@@ -15,13 +17,73 @@ pub(crate) fn check_consistency(
     relation: Option<u32>,
     caller: &EvalContext,
 ) -> Result<Vec<Row>> {
-    let transaction =
-        context.transaction().ok_or_else(|| SqlError::internal("a statement runs outside a transaction"))?;
-    let statement = transaction.begin_query()?;
-    // The catalog as of the snapshot: the newest one may name trees that the snapshot lacks.
-    let catalog = Catalog::load(&statement, &*context.server.store, context.database)?;
     context.catalog()?.require_built_in_call(context.role(), "alluvium_check", usize::from(relation.is_some()))?;
-    let check = ConsistencyCheck {
+    if let Some(oid) = relation {
+        return with_check(context, caller, &|check| check.check_relation(oid));
+    }
+    if context.has_changed_catalog() {
+        let text = "alluvium_check() cannot run in a transaction that has changed the catalog";
+        return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, text)
+            .with_hint("Name a relation, or call it in a transaction of its own."));
+    }
+    with_check(context, caller, &|check| check.check_all())
+}
+
+/// Runs a function of `amcheck`, and returns a message for each problem.
+pub(crate) fn verify(context: &SessionContext, call: Verification, caller: &EvalContext) -> Result<Vec<String>> {
+    let catalog = context.catalog()?;
+    catalog.require_built_in_call(context.role(), call.function, call.argument_count)?;
+    let relation = relation_of(&catalog, call.relation)?;
+    let table = match call.index_method {
+        Some(method) => Some(table_of_index(&relation, method)?),
+        None => stored_table(&relation)?,
+    };
+    let Some(table) = table else { return Ok(Vec::new()) };
+    lock_for_read(context, table)?;
+    with_check(context, caller, &|check| check.check_alone(call.relation))
+}
+
+/// Returns the OID of an index's table. Fails unless the relation is a valid index with the given access method.
+fn table_of_index(relation: &Relation, expected_method: &str) -> Result<u32> {
+    let name = relation.name();
+    let Relation::Index(found) = relation else {
+        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not an index")));
+    };
+    let method = found.index.as_ref().map_or(IndexMethod::BTree, |index| index.method).name();
+    if method != expected_method || found.table.is_partitioned() {
+        let message = format!("expected \"{expected_method}\" index as targets for verification");
+        let kind = if method == expected_method { "partitioned" } else { method };
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+            .with_detail(format!("Relation \"{name}\" is a {kind} index.")));
+    }
+    if found.index.as_ref().is_some_and(|index| !index.is_complete()) {
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("cannot check index \"{name}\""))
+            .with_detail("Index is not valid."));
+    }
+    Ok(found.table.oid)
+}
+
+/// Returns the OID of the table that `verify_heapam` checks. Returns `None` for sequences and system catalogs, which
+/// `pg_amcheck` asks for, but which have no pages of their own.
+fn stored_table(relation: &Relation) -> Result<Option<u32>> {
+    let kinds = match relation {
+        Relation::Table(table) if table.is_partitioned() => "partitioned tables",
+        Relation::Table(table) => return Ok(Some(table.oid)),
+        Relation::Sequence(_) | Relation::System(_) => return Ok(None),
+        Relation::Index(_) => "indexes",
+        Relation::View(_) => "views",
+    };
+    Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("cannot check relation \"{}\"", relation.name()))
+        .with_detail(format!("This operation is not supported for {kinds}.")))
+}
+
+fn with_check<T>(
+    context: &SessionContext,
+    caller: &EvalContext,
+    run: &dyn Fn(&ConsistencyCheck<'_>) -> Result<T>,
+) -> Result<T> {
+    let (statement, catalog) = begin_read(context)?;
+    run(&ConsistencyCheck {
         statement: &statement,
         store: &*context.server.store,
         catalog,
@@ -29,14 +91,5 @@ pub(crate) fn check_consistency(
         database: &context.activity.database,
         eval: caller,
         as_owner: &|owner, run| context.restricted(owner, run),
-    };
-    if let Some(oid) = relation {
-        return check.check_relation(oid);
-    }
-    if context.has_changed_catalog() {
-        let text = "alluvium_check() cannot run in a transaction that has changed the catalog";
-        return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, text)
-            .with_hint("Name a relation, or call it in a transaction of its own."));
-    }
-    check.check_all()
+    })
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod administration;
 pub(crate) mod check;
+mod direct_read;
 pub(crate) mod extensions;
 pub(crate) mod large_objects;
 pub(crate) mod locks;

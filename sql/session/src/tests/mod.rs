@@ -383,6 +383,10 @@ fn the_check_names_rows_and_entries_that_do_not_fit() {
     assert!(found.contains("t_c|has 21 entries, but its table's rows require 20"), "{found}");
     assert!(found.contains("points to a missing row"), "{found}");
     assert!(!found.contains("t_b|"), "{found}");
+    query(&mut session, "CREATE EXTENSION amcheck");
+    assert_eq!(query(&mut session, "SELECT bt_index_check('t_c')"), "XX002");
+    assert!(query(&mut session, "SELECT bt_index_check('t_pkey')").ends_with("SELECT 1"));
+    assert_eq!(query(&mut session, "SELECT * FROM verify_heapam('t')"), "SELECT 0");
     assert_eq!(query(&mut session, "REINDEX INDEX t_c"), "REINDEX");
     assert_eq!(problems(&mut session), "SELECT 0", "REINDEX repairs an index");
     // A row that is there and has no entries, and stands under a foreign key.
@@ -398,6 +402,7 @@ fn the_check_names_rows_and_entries_that_do_not_fit() {
     store.put_immediate(table.tree, b"\x01\x80\x00\x00\xff", bytes.into()).expect("put");
     let found = problems(&mut session);
     assert!(found.contains("t|row \\x01800000ff is stored under the wrong key"), "{found}");
+    assert!(query(&mut session, "SELECT msg FROM verify_heapam('t')").contains("is stored under the wrong key"));
     assert!(found.contains("t_b|row \\x01800000ff has no entry"), "{found}");
     // A row whose bytes are no row.
     store.put_immediate(table.tree, b"\x01\x80\x00\x01\xff", bytes::Bytes::from_static(b"junk")).expect("put");

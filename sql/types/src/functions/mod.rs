@@ -260,6 +260,10 @@ pub trait SessionFunctions: Send + Sync {
     fn check(&self, _relation: Option<u32>, _context: &EvalContext) -> Result<Vec<Row>> {
         Err(alluvium_base::error::SqlError::unsupported("alluvium_check without a session"))
     }
+    /// Runs a check of the extension `amcheck`, and returns a message for each problem.
+    fn verify(&self, _call: extensions::amcheck::Verification, _context: &EvalContext) -> Result<Vec<String>> {
+        Err(alluvium_base::error::SqlError::unsupported("amcheck without a session"))
+    }
     /// Passes a request to the service that has registered its type. Returns `None` if no service has done so.
     /// [`EvalContext::ask_service`] is the typed form of this method.
     fn ask_service(

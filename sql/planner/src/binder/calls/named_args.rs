@@ -3,6 +3,7 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_syntax::ast::{Argument, Expr, ExprKind, Literal, Pos};
+use alluvium_types::functions::extensions::amcheck;
 
 /// Names of a function's arguments in order, and whether a missing one is zero.
 const SIGNATURES: &[(&str, &[&str], bool)] = &[
@@ -24,6 +25,10 @@ const SIGNATURES: &[(&str, &[&str], bool)] = &[
     ("random", &["min", "max"], false),
     ("random_normal", &["mean", "stddev"], false),
     ("uuidv7", &["shift"], false),
+    ("bt_index_check", &["index", "heapallindexed", "checkunique"], false),
+    ("bt_index_parent_check", &["index", "heapallindexed", "rootdescend", "checkunique"], false),
+    ("gin_index_check", &["index"], false),
+    ("verify_heapam", amcheck::TABLE_ARGUMENTS, false),
 ];
 
 /// The literal 0, which replaces an omitted argument that defaults to zero.
@@ -32,12 +37,19 @@ static ZERO: Expr = Expr { kind: ExprKind::Literal(Literal::Integer(0)), pos: Po
 /// Returns the default of a named argument that a call may omit even though it supplies a later argument.
 fn default_of(name: &str) -> Option<&'static Expr> {
     static TRUE: Expr = Expr { kind: ExprKind::Literal(Literal::Boolean(true)), pos: Pos::NONE };
+    static FALSE: Expr = Expr { kind: ExprKind::Literal(Literal::Boolean(false)), pos: Pos::NONE };
+    static NULL: Expr = Expr { kind: ExprKind::Literal(Literal::Null), pos: Pos::NONE };
+    static SKIP_NONE: std::sync::LazyLock<Expr> =
+        std::sync::LazyLock::new(|| Literal::String("none".to_owned()).into());
     static NO_VARIABLES: std::sync::LazyLock<Expr> =
         std::sync::LazyLock::new(|| Literal::String("{}".to_owned()).into());
     match name {
         "create_if_missing" => Some(&TRUE),
         "vars" => Some(&NO_VARIABLES),
         "mean" => Some(&ZERO),
+        "on_error_stop" | "check_toast" => Some(&FALSE),
+        "skip" => Some(&SKIP_NONE),
+        "startblock" => Some(&NULL),
         _ => None,
     }
 }

@@ -1,5 +1,6 @@
 //! The extensions that can be created. Each is one [`AvailableExtension`] in a module of its own, and one line of [`EXTENSIONS`].
 
+pub mod amcheck;
 mod citext;
 pub mod cron;
 pub mod cube;
@@ -36,6 +37,7 @@ use crate::{BaseType, DataType};
 
 /// All available extensions.
 pub static EXTENSIONS: &[&AvailableExtension] = &[
+    &amcheck::EXTENSION,
     &indexes::bloom::EXTENSION,
     &indexes::btree_gin::EXTENSION,
     &indexes::btree_gist::EXTENSION,

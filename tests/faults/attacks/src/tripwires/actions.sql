@@ -86,6 +86,7 @@ REFRESH MATERIALIZED VIEW stored
 REFRESH MATERIALIZED VIEW CONCURRENTLY stored
 REFRESH MATERIALIZED VIEW stored WITH NO DATA
 SELECT * FROM alluvium_check() ON POSTGRES
+CREATE EXTENSION amcheck SCHEMA public; SELECT public.bt_index_check('by_expression', true); DROP EXTENSION amcheck
 SELECT * FROM alluvium_vector_recall('by_vector') ON POSTGRES
 SELECT * FROM hypopg_create_index('CREATE INDEX ON plain (a)'); EXPLAIN SELECT FROM plain WHERE a = 1; SELECT hypopg_reset()
     ON POSTGRES EXPLAIN SELECT FROM plain WHERE a = 1
