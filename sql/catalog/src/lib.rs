@@ -99,7 +99,7 @@ pub use security::parameter::ParameterAcl;
 pub use security::policy::{Policy, PolicyCommand, RowSecurity};
 pub use security::predefined::{
     CHECKPOINT_OID, DATABASE_OWNER_OID, MAINTAIN_OID, READ_ALL_STATS_OID, READ_HISTORY_OID, READ_SERVER_FILES_OID,
-    SIGNAL_BACKEND_OID, WRITE_SERVER_FILES_OID, is_predefined,
+    SIGNAL_BACKEND_OID, STAT_SCAN_TABLES_OID, WRITE_SERVER_FILES_OID, is_predefined,
 };
 pub use security::rights::{Access, denied};
 pub use security::role::{DefaultPrivileges, Membership, Role};

@@ -119,6 +119,8 @@ pub struct Now {
     pub query: StatementText,
     pub query_started_us: i64,
     pub transaction_started_us: Option<i64>,
+    /// The ID of the running transaction, if it has been assigned one.
+    pub transaction_number: Option<u64>,
     pub application_name: Arc<str>,
     pub transactions: TransactionCounts,
     /// The progress of a replication connection. It is `None` for other sessions.

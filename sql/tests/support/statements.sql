@@ -726,6 +726,10 @@ CREATE INDEX ON signed USING bloom (a, b) WITH (length = 80, col1 = 2);
 CREATE EXTENSION amcheck; CREATE TABLE verified (a int PRIMARY KEY);
 SELECT bt_index_check('verified_pkey', heapallindexed => true);
 
+= The extension pgrowlocks
+CREATE EXTENSION pgrowlocks; CREATE TABLE contended (a int);
+SELECT locked_row, modes, pids FROM pgrowlocks('contended');
+
 = Geometric types
 SELECT point '(1,2)' <-> lseg '[(0,0),(4,0)]', box '(0,0),(2,2)' && '(1,1),(3,3)', polygon(circle '<(0,0),1>') @> point '(0,0)';
 

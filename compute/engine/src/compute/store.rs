@@ -10,7 +10,7 @@ use alluvium_base::page_reads::PageReads;
 use alluvium_base::store::{
     AdvisoryKey, CacheStatus, CatalogDelta, CatalogVersions, ChangeFeed, ChangeTracking, ChangedKeys, Durability,
     ImmediateRows, Interrupt, LockStatus, LogLimit, OmittedIndex, OnlineDdl, ReplayStatus, ReplicaStatus,
-    ReplicationStatus, SessionLocks, Store, Transaction, TransactionOptions, TreeStatus, WaitPolicy,
+    ReplicationStatus, RowLocker, SessionLocks, Store, Transaction, TransactionOptions, TreeStatus, WaitPolicy,
 };
 use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
@@ -156,6 +156,15 @@ impl SessionLocks for Compute {
             reader.dependencies.include_in_snapshots(self.engine.positions.applied());
         }
         locks
+    }
+
+    fn row_lockers(&self, tree: TreeId, key: &[u8], reader: &Interrupt) -> Result<Vec<RowLocker>> {
+        let lockers = self.engine.locks.row_lockers(LockName::row(tree, key))?;
+        // On a primary, a holder may be missing because it has committed.
+        if !self.is_replica() {
+            reader.dependencies.include_in_snapshots(self.engine.positions.applied());
+        }
+        Ok(lockers)
     }
 }
 

@@ -45,6 +45,14 @@ impl LockModes {
         if mode.is_write() { strength.union(Self::WRITE) } else { strength }
     }
 
+    /// Returns the strongest row lock mode of the set. A claim by itself has none.
+    pub(super) fn strongest_of_row(self) -> Option<RowLockMode> {
+        use RowLockMode::*;
+        [Delete, Exclusive, Update, NoKeyUpdate, Share, KeyShare]
+            .into_iter()
+            .find(|mode| self.contains(Self::of_row(*mode)))
+    }
+
     /// The mode of an advisory lock.
     pub(crate) const fn of_advisory(exclusive: bool) -> Self {
         Self::of(if exclusive { TableLockMode::Exclusive } else { TableLockMode::Share })

@@ -78,7 +78,11 @@ impl Published {
     }
 
     #[cold]
-    fn holders(&self, name: LockName, is_asked: impl Fn(OwnerId) -> bool) -> Result<Vec<(OwnerId, LockModes)>> {
+    pub(super) fn holders(
+        &self,
+        name: LockName,
+        is_asked: impl Fn(OwnerId) -> bool,
+    ) -> Result<Vec<(OwnerId, LockModes)>> {
         let mut holders = Vec::new();
         for locks in self.all.read().iter().filter(|locks| is_asked(locks.owner)) {
             for part in &locks.parts {

@@ -1,8 +1,9 @@
-//! Lock status for `pg_locks`.
+//! Lock status for `pg_locks` and `pgrowlocks`.
 
 use std::sync::Arc;
 
-use alluvium_base::store::LockStatus;
+use alluvium_base::error::Result;
+use alluvium_base::store::{LockStatus, RowLocker};
 
 use super::LockName;
 use super::table::{Lock, LockTable, Waiter};
@@ -28,6 +29,23 @@ impl LockTable {
         let mut found = Vec::new();
         shown.iter().for_each(|(name, lock)| add(*name, lock, &mut found));
         found
+    }
+
+    /// Returns the holders of a row's lock, each once.
+    pub(crate) fn row_lockers(&self, name: LockName) -> Result<Vec<RowLocker>> {
+        // The mutex of the shard keeps a lock from being missed while it moves to disk.
+        let shard = self.shard(name).lock();
+        let spilled = self.spilled.holders(name, |_| true)?;
+        let mut merged = Lock::default();
+        for (owner, modes) in shard.get(&name).into_iter().flat_map(|lock| &lock.holders).chain(&spilled) {
+            merged.hold(owner.session(), *modes);
+        }
+        drop(shard);
+        let lockers = merged
+            .holders
+            .iter()
+            .filter_map(|(owner, modes)| Some(RowLocker { process: owner.process(), mode: modes.strongest_of_row()? }));
+        Ok(lockers.collect())
     }
 }
 

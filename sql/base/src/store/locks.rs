@@ -2,7 +2,7 @@
 
 use alluvium_storage::TreeId;
 
-use super::Interrupt;
+use super::{Interrupt, RowLocker};
 use crate::error::Result;
 
 /// The table locks and advisory locks of a transaction.
@@ -39,6 +39,8 @@ pub trait SessionLocks {
     /// `reader` is the session whose client gets the list, if there is one. A lock may be missing because its holder has committed, so
     /// that session's later snapshots include all commits so far.
     fn locks(&self, reader: Option<&Interrupt>) -> Vec<LockStatus>;
+    /// Returns the holders of a row's lock, including those whose locks are on disk. `reader` is as for [`SessionLocks::locks`].
+    fn row_lockers(&self, tree: TreeId, key: &[u8], reader: &Interrupt) -> Result<Vec<RowLocker>>;
 }
 
 /// Postgres' eight table lock modes, weakest first.

@@ -70,7 +70,7 @@ pub use self::online_ddl::{OmittedIndex, OnlineDdl};
 pub use self::range_batch::RangeBatch;
 pub use self::replication_status::{LogLimit, ReplayStatus, ReplicaStatus, ReplicationStatus};
 pub use self::reservation::Reservation;
-pub use self::row_locks::{ProbedLocks, RowLockMode, RowLocks};
+pub use self::row_locks::{ProbedLocks, RowLockMode, RowLocker, RowLocks};
 pub use self::savepoints::{SavepointId, Savepoints};
 pub use self::snapshots::SnapshotControl;
 pub use self::statement::{

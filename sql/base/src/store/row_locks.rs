@@ -57,6 +57,15 @@ impl RowLockMode {
     }
 }
 
+/// A transaction that holds the lock of a row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RowLocker {
+    /// The process number of the transaction's session, if it has a session.
+    pub process: Option<u32>,
+    /// The strongest mode that the transaction holds.
+    pub mode: RowLockMode,
+}
+
 /// The kind of locks that [`keep_locks_if`](super::RowLocks::keep_locks_if) gives up when its callback does not return
 /// true.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -30,6 +30,7 @@ use crate::functions::administration::{configuration_time, recovery_information,
 use crate::functions::check::{check_consistency, verify};
 use crate::functions::extensions;
 use crate::functions::large_objects::{call_large_object_function, large_object_comment};
+use crate::functions::locked_rows::locked_rows;
 use crate::functions::locks::{blockers_of, call_advisory_function};
 use crate::functions::sequences::{nextval, require_on_sequence, sequence, setval};
 use crate::functions::signals::{signal, sleep, terminate, vacate};
@@ -362,6 +363,10 @@ impl SessionFunctions for SessionContext {
 
     fn verify(&self, call: Verification, context: &EvalContext) -> Result<Vec<String>> {
         verify(self, call, context)
+    }
+
+    fn locked_rows(&self, table: u32) -> Result<Vec<alluvium_types::Row>> {
+        locked_rows(self, table)
     }
 
     fn ask_service(

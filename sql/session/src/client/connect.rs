@@ -191,6 +191,7 @@ impl Server {
                 query: Default::default(),
                 query_started_us: now_us,
                 transaction_started_us: None,
+                transaction_number: None,
                 application_name: Arc::from(application_name),
                 transactions: TransactionCounts::default(),
                 sender: None,

@@ -179,6 +179,7 @@ impl SessionContext {
         self.server.usage.end_transaction(usage, &self.server.catalogs);
         let mut now = self.activity.now.lock();
         now.transaction_started_us = None;
+        now.transaction_number = None;
         let counts = &mut now.transactions;
         *(if committed { &mut counts.committed } else { &mut counts.rolled_back }) += 1;
         changes

@@ -94,6 +94,7 @@ impl SessionContext {
         }
         let number = self.with_numbers(|numbers, source| numbers.allocate(self.activity.process, source))?;
         self.running().number = Some(number);
+        self.activity.now.lock().transaction_number = Some(number);
         Ok(number)
     }
 

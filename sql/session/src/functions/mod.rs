@@ -5,6 +5,7 @@ pub(crate) mod check;
 mod direct_read;
 pub(crate) mod extensions;
 pub(crate) mod large_objects;
+pub(crate) mod locked_rows;
 pub(crate) mod locks;
 pub(crate) mod sequences;
 pub(crate) mod signals;

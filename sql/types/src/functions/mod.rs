@@ -264,6 +264,10 @@ pub trait SessionFunctions: Send + Sync {
     fn verify(&self, _call: extensions::amcheck::Verification, _context: &EvalContext) -> Result<Vec<String>> {
         Err(alluvium_base::error::SqlError::unsupported("amcheck without a session"))
     }
+    /// Returns the rows of `pgrowlocks` for the table with this OID.
+    fn locked_rows(&self, _table: u32) -> Result<Vec<Row>> {
+        Err(alluvium_base::error::SqlError::unsupported("pgrowlocks without a session"))
+    }
     /// Passes a request to the service that has registered its type. Returns `None` if no service has done so.
     /// [`EvalContext::ask_service`] is the typed form of this method.
     fn ask_service(

@@ -14,6 +14,7 @@ mod lo;
 mod ltree;
 pub mod moddatetime;
 pub(crate) mod pgcrypto;
+mod pgrowlocks;
 pub mod plpgsql;
 mod statements;
 pub mod tablefunc;
@@ -52,6 +53,7 @@ pub static EXTENSIONS: &[&AvailableExtension] = &[
     &ltree::EXTENSION,
     &moddatetime::EXTENSION,
     &pgcrypto::EXTENSION,
+    &pgrowlocks::EXTENSION,
     &cron::EXTENSION,
     &trigram::EXTENSION,
     &statements::EXTENSION,
