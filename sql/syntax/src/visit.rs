@@ -221,7 +221,7 @@ walk! {
         Self::Functions(functions) => [functions],
         Self::Join(join) => [join],
     }
-    impl for TableSample { Self { args, seed, .. } => [args, seed], }
+    impl for TableSample { Self { method, args, seed } => [method, args, seed], }
     impl for FromFunctions { Self { functions, definitions, .. } => [functions, definitions], }
     impl for Join { Self { left, right, condition, .. } => [left, right, condition], }
     impl for JoinCondition { Self::On(condition) => [condition], Self::Cross | Self::Natural | Self::Using { .. } => [], }

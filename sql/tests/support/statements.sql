@@ -730,6 +730,10 @@ SELECT bt_index_check('verified_pkey', heapallindexed => true);
 CREATE EXTENSION pgrowlocks; CREATE TABLE contended (a int);
 SELECT locked_row, modes, pids FROM pgrowlocks('contended');
 
+= The extension tsm_system_rows
+CREATE EXTENSION tsm_system_rows; CREATE TABLE population (a int);
+SELECT * FROM population TABLESAMPLE system_rows (10);
+
 = Geometric types
 SELECT point '(1,2)' <-> lseg '[(0,0),(4,0)]', box '(0,0),(2,2)' && '(1,1),(3,3)', polygon(circle '<(0,0),1>') @> point '(0,0)';
 

@@ -25,7 +25,7 @@ fn a_walk_reaches_the_references_of_every_clause() {
     let text = "WITH w AS (UPDATE # SET c[#] = # FROM # WHERE # RETURNING #) \
         SELECT DISTINCT ON (#) #(# ORDER BY #) FILTER (WHERE #) OVER (PARTITION BY # ROWS # PRECEDING), \
         CASE # WHEN # THEN #[#:#] ELSE -#::int END, # LIKE # ESCAPE #, # = ANY (SELECT #) \
-        FROM # TABLESAMPLE system (#) JOIN #(#) ON # BETWEEN # AND #, (VALUES (#)) v WHERE # IN (#) \
+        FROM # TABLESAMPLE # (#) JOIN #(#) ON # BETWEEN # AND #, (VALUES (#)) v WHERE # IN (#) \
         GROUP BY ROLLUP (#) HAVING # WINDOW x AS (ORDER BY #) UNION SELECT # ORDER BY # LIMIT # OFFSET #";
     let mut query = parse_query(&text.replace('#', "a")).unwrap();
     query.walk_mut(&mut Rename).unwrap();

@@ -9,6 +9,7 @@ pub(crate) mod query;
 pub(crate) mod record_function;
 pub(crate) mod recursion;
 pub(crate) mod rows_from;
+mod sample_rows;
 pub(crate) mod search_cycle;
 pub(crate) mod select;
 pub(crate) mod sequence;

@@ -5,6 +5,7 @@ use std::hash::BuildHasher;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_syntax::ast::TableSample;
 use alluvium_types::cast::CastContext as Context;
+use alluvium_types::functions::extensions::tsm_system_rows;
 use alluvium_types::functions::{Body, EvalContext, FunctionRef, ScalarFunction, Volatility};
 use alluvium_types::{DataType, Datum};
 use foldhash::quality::FixedState;
@@ -84,11 +85,13 @@ impl Binder<'_> {
         let is_named = |function: &&ScalarFunction| {
             function.name == method.name && (method.schema().is_none() || method.is_system())
         };
-        let Some(function) = [&SYSTEM, &BERNOULLI].into_iter().find(is_named) else {
+        let by_share = [&SYSTEM, &BERNOULLI].into_iter().find(is_named);
+        let is_by_count = method.name == tsm_system_rows::METHOD && self.overloads(method).has_builtins();
+        if by_share.is_none() && !is_by_count {
             let message = format!("tablesample method {} does not exist", method.dotted());
             return Err(self.place(SqlError::new(SqlState::UNDEFINED_OBJECT, message), method.pos));
-        };
-        let [percent] = sample.args.as_slice() else {
+        }
+        let [size] = sample.args.as_slice() else {
             let message =
                 format!("tablesample method {} requires 1 argument, not {}", method.dotted(), sample.args.len());
             return Err(self.place(SqlError::new(SqlState::INVALID_TABLESAMPLE_ARGUMENT, message), method.pos));
@@ -96,8 +99,15 @@ impl Binder<'_> {
         let namespace = Namespace::default();
         let level = Level::default();
         let scope = Scope { namespace: &namespace, parent, level: &level, clause: Clause::From };
-        let percent = self.expr(percent, &scope)?;
-        let percent = self.coerce(percent, DataType::FLOAT4, Context::Assignment)?;
+        let size = self.expr(size, &scope)?;
+        let Some(function) = by_share else {
+            if sample.seed.is_some() {
+                let message = format!("tablesample method {} does not support REPEATABLE", method.dotted());
+                return Err(self.place(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message), method.pos));
+            }
+            return self.sampled_rows(rel, scan, size);
+        };
+        let percent = self.coerce(size, DataType::FLOAT4, Context::Assignment)?;
         let seed = match &sample.seed {
             Some(seed) => {
                 let seed = self.expr(seed, &scope)?;

@@ -21,6 +21,7 @@ pub mod tablefunc;
 #[cfg(test)]
 mod tests;
 pub mod trigram;
+pub mod tsm_system_rows;
 pub mod unaccent;
 mod uuid_ossp;
 pub mod vector;
@@ -59,6 +60,7 @@ pub static EXTENSIONS: &[&AvailableExtension] = &[
     &statements::EXTENSION,
     &plpgsql::EXTENSION,
     &tablefunc::EXTENSION,
+    &tsm_system_rows::EXTENSION,
     &unaccent::EXTENSION,
     &uuid_ossp::EXTENSION,
     &vector::EXTENSION,

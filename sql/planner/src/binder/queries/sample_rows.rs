@@ -1,0 +1,57 @@
+//! TABLESAMPLE SYSTEM_ROWS: the first rows of a table in a random order.
+//!
+//! The order is that of a hash of each row's locator. The seed of the hash comes from an uncorrelated subquery, which is evaluated once
+//! in an execution. A join that reads the sample several times therefore gets the same rows, and the next execution gets other rows.
+
+use std::hash::BuildHasher;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_types::cast::CastContext;
+use alluvium_types::functions::framework::define::{bytea, float8, scalar};
+use alluvium_types::functions::{FunctionRef, Overloads, ScalarFunction};
+use alluvium_types::{DataType as T, Datum};
+use foldhash::quality::FixedState;
+
+use crate::binder::Binder;
+use crate::logical::rel::{Rel, Scan};
+use crate::logical::scalar::{Order, Scalar, Subquery, SubqueryKind};
+
+/// The function that computes the sort key of a row from its locator and the seed.
+static RANK: ScalarFunction = scalar("sample_rank", &[T::BYTEA, T::FLOAT8], T::INT8, |_, args| {
+    Ok(Datum::Int8(FixedState::with_seed(float8(&args[1])?.to_bits()).hash_one(bytea(&args[0])?).cast_signed()))
+});
+
+/// The function that checks the number of rows. LIMIT would take NULL for all rows.
+static SIZE: ScalarFunction = scalar("sample_size", &[T::INT8], T::INT8, |_, args| match args[0] {
+    Datum::Int8(rows @ 0..) => Ok(Datum::Int8(rows)),
+    Datum::Null => Err(SqlError::new(SqlState::INVALID_TABLESAMPLE_ARGUMENT, "TABLESAMPLE parameter cannot be null")),
+    _ => Err(SqlError::new(SqlState::INVALID_TABLESAMPLE_ARGUMENT, "sample size must not be negative")),
+})
+.nullable();
+
+impl Binder<'_> {
+    /// Chooses `size` rows of `rel`, which has the visible rows of `scan`.
+    pub(super) fn sampled_rows(&mut self, rel: Rel, scan: &Scan, size: Scalar) -> Result<Rel> {
+        let call = |function: &'static ScalarFunction, args| Scalar::Call {
+            function: FunctionRef::builtin(function),
+            args,
+            data_type: function.result,
+        };
+        let limit = call(&SIZE, vec![self.coerce(size, T::INT8, CastContext::Assignment)?]);
+        let hash = call(&RANK, vec![self.columns.scalar(scan.key()), self.sample_seed()?]);
+        let rank = self.columns.add(T::INT8, RANK.name);
+        let keys = vec![Order { expr: self.columns.scalar(rank), descending: false, nulls_first: false }];
+        let sorted = Rel::Sort { input: Box::new(rel.mapped(vec![(rank, hash)])), keys };
+        Ok(Rel::Limit { input: Box::new(sorted), limit: Some(limit), offset: None, ties: Vec::new() })
+    }
+
+    /// Builds the expression `(SELECT random())`.
+    fn sample_seed(&mut self) -> Result<Scalar> {
+        let function = Overloads::builtin("random").function(&[])?.function;
+        let seed = self.columns.add(T::FLOAT8, "seed");
+        let query = Rel::unit().mapped(vec![(seed, Scalar::Call { function, args: Vec::new(), data_type: T::FLOAT8 })]);
+        let subquery =
+            Subquery { kind: SubqueryKind::Scalar, query, output: vec![seed], data_type: T::FLOAT8, is_subplan: false };
+        Ok(Scalar::Subquery(Box::new(subquery)))
+    }
+}
