@@ -111,7 +111,7 @@ impl Catalog {
     /// Returns the schema of a text search template. Returns `None` if its extension has not been created.
     pub fn template_schema(&self, template: Template) -> Option<Oid> {
         match template {
-            Template::Simple | Template::Snowball => Some(PG_CATALOG_OID),
+            Template::Simple | Template::Snowball | Template::Synonym => Some(PG_CATALOG_OID),
             Template::Unaccent => self.extension_named(template.name()).map(|extension| extension.schema),
         }
     }

@@ -1,9 +1,11 @@
 //! CREATE, ALTER and DROP of text search configurations and dictionaries.
 
+use std::collections::BTreeSet;
+
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::persistence::object::{self, Object};
-use alluvium_catalog::{Extension, Oid, text_search_class};
+use alluvium_catalog::{Dependent, Extension, Oid, text_search_class};
 use alluvium_syntax::ast::{
     self, AlterTextSearch, CreateTextSearch, Definition, DefinitionValue, Ident, ObjectAction, ObjectKind,
     TextSearchAction,
@@ -51,7 +53,7 @@ pub(super) fn create_unaccent(work: &mut DdlTransaction<'_>, extension: &Extensi
         schema: extension.schema,
         name: extension.name.clone(),
         owner: extension.owner,
-        definition: TextSearchDefinition::Dictionary(Dictionary { template: Template::Unaccent, options }),
+        definition: TextSearchDefinition::Dictionary(Dictionary::new(Template::Unaccent, options)),
         extension: Some(extension.oid),
     })
 }
@@ -111,13 +113,13 @@ fn new_dictionary(work: &DdlTransaction<'_>, given: &[Definition]) -> Result<Dic
         }
     }
     let required = || SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, "text search template is required");
-    let dictionary = Dictionary { template: template.ok_or_else(required)?, options };
+    let dictionary = Dictionary::new(template.ok_or_else(required)?, options);
     dictionary.validate()?;
     Ok(dictionary)
 }
 
 fn find_template(work: &DdlTransaction<'_>, name: &QualifiedName) -> Result<Template> {
-    if matches!(name.name.as_str(), "ispell" | "synonym" | "thesaurus") {
+    if matches!(name.name.as_str(), "ispell" | "thesaurus") {
         return Err(SqlError::unsupported(format!("the text search template \"{}\"", name.name)));
     }
     let is_searched = |template: &Template| {
@@ -131,20 +133,61 @@ fn find_template(work: &DdlTransaction<'_>, name: &QualifiedName) -> Result<Temp
 /// Executes ALTER TEXT SEARCH to change a configuration's mappings or a dictionary's options.
 pub(super) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterTextSearch) -> Result<()> {
     let mut object = work.lock_own_text_search(statement.kind, &statement.name)?;
-    match (&mut object.definition, &statement.action) {
-        (TextSearchDefinition::Dictionary(dictionary), TextSearchAction::Options(options)) => {
-            for option in options {
-                dictionary.options.retain(|(name, _)| *name != option.name.name);
+    let is_changed = match (&mut object.definition, &statement.action) {
+        (TextSearchDefinition::Dictionary(dictionary), TextSearchAction::Options(given)) => {
+            let mut options = dictionary.options().to_vec();
+            for option in given {
+                options.retain(|(name, _)| *name != option.name.name);
                 if option.value.is_some() {
-                    dictionary.options.push((option.name.name.clone(), text_value(option)?));
+                    options.push((option.name.name.clone(), text_value(option)?));
                 }
             }
+            let is_changed = BTreeSet::from_iter(&options) != BTreeSet::from_iter(dictionary.options());
+            *dictionary = Dictionary::new(dictionary.template, options);
             dictionary.validate()?;
+            is_changed
         }
-        (TextSearchDefinition::Configuration(mappings), action) => change_mappings(work, mappings, action)?,
+        (TextSearchDefinition::Configuration(mappings), action) => {
+            let before = mappings.clone();
+            change_mappings(work, mappings, action)?;
+            *mappings != before
+        }
         (_, action) => return Err(SqlError::internal(format!("unexpected action for a dictionary: {action:?}"))),
+    };
+    if is_changed {
+        warn_of_stored_lexemes(work, object.oid);
     }
     work.put(Object::TextSearch(object))
+}
+
+/// Sends a warning for each index and generated column that has been computed with a changed dictionary or configuration.
+/// Searches can miss rows until these objects are computed again.
+fn warn_of_stored_lexemes(work: &DdlTransaction<'_>, changed: Oid) {
+    let configurations = work.catalog.text_search_objects().filter(|object| object.uses(changed));
+    let mut pending: Vec<Oid> = configurations.map(|object| object.oid).chain([changed]).collect();
+    let mut visited = BTreeSet::new();
+    let mut remedies = BTreeSet::new();
+    while let Some(oid) = pending.pop() {
+        for dependent in work.catalog.dependents_on_object(oid) {
+            match dependent {
+                Dependent::Index(table, index) => {
+                    remedies.insert(format!("{} needs REINDEX", work.describe(Target::Index(table, index))));
+                }
+                Dependent::Generated(table, column) => {
+                    remedies.insert(format!("{} needs to be recomputed", work.describe(Target::Column(table, column))));
+                }
+                Dependent::Function(user) | Dependent::Operator(user) | Dependent::Cast(user)
+                    if visited.insert(user) =>
+                {
+                    pending.push(user)
+                }
+                _ => {}
+            }
+        }
+    }
+    for remedy in remedies {
+        work.warning(format!("{remedy} because {} has changed", work.describe_text_search(changed)));
+    }
 }
 
 /// The numbers and names of some types of tokens, each once.

@@ -215,6 +215,9 @@ CREATE TEXT SEARCH CONFIGURATION own (COPY = english);
 ALTER TEXT SEARCH CONFIGURATION own ALTER MAPPING REPLACE english_stem WITH stems;
 DROP TEXT SEARCH DICTIONARY stems CASCADE;
 
+= Stop words and synonyms in the options of a dictionary
+CREATE TEXT SEARCH DICTIONARY listed (TEMPLATE = synonym, SYNONYM_LIST = 'postgres pgsql, indices index*');
+
 = Text search dictionaries that read files: ispell, synonym, thesaurus
 CREATE TEXT SEARCH DICTIONARY same (TEMPLATE = synonym, SYNONYMS = synonym_sample);
 

@@ -36,6 +36,8 @@ pub(super) const SUPPORT_FUNCTIONS: &[(Oid, &str)] = &[
     (3721, "prsd_lextype"),
     (3725, "dsimple_init"),
     (3726, "dsimple_lexize"),
+    (3728, "dsynonym_init"),
+    (3729, "dsynonym_lexize"),
     (13_148, "dsnowball_init"),
     (13_149, "dsnowball_lexize"),
     (9601, "unaccent_init"),
@@ -66,7 +68,7 @@ fn pg_ts_dict(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for object in context.catalog.all_text_search_objects() {
         let Some(dictionary) = object.dictionary() else { continue };
         let options =
-            dictionary.options.iter().map(|(name, value)| format!("{name} = '{}'", value.replace('\'', "''")));
+            dictionary.options().iter().map(|(name, value)| format!("{name} = '{}'", value.replace('\'', "''")));
         let options = options.reduce(|list, option| format!("{list}, {option}"));
         row!(rows,
             oid: object.oid, dictname: &object.name, dictnamespace: object.schema, dictowner: object.owner,
@@ -83,7 +85,7 @@ fn pg_ts_parser(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 }
 
 fn pg_ts_template(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for (template, init) in Template::ALL.into_iter().zip([3725u32, 13_148, 9601]) {
+    for (template, init) in Template::ALL.into_iter().zip([3725u32, 13_148, 9601, 3728]) {
         let Some(schema) = context.catalog.template_schema(template) else { continue };
         row!(rows,
             oid: template as u32, tmplname: template.name(), tmplnamespace: schema, tmplinit: init, tmpllexize: init + 1);
@@ -104,6 +106,7 @@ pub(crate) fn descriptions() -> impl Iterator<Item = (Oid, Oid, String)> {
         (class::TEXT_SEARCH_PARSER, PARSER_OID, "default word parser"),
         (class::TEXT_SEARCH_TEMPLATE, Template::Simple as u32, SIMPLE),
         (class::TEXT_SEARCH_TEMPLATE, Template::Snowball as u32, "snowball stemmer"),
+        (class::TEXT_SEARCH_TEMPLATE, Template::Synonym as u32, "synonym dictionary: replace word by its synonym"),
     ];
     let objects = built_in().iter().map(move |object| (text_search_class(object.kind()), object.oid, text(object)));
     objects.chain(others.map(|(class, oid, text)| (class, oid, text.to_owned())))

@@ -18,7 +18,7 @@ use crate::functions::EvalContext;
 pub(super) struct Analyzer<'a> {
     pub context: &'a EvalContext,
     mappings: &'a Mappings,
-    lexizers: SmallVec<[(u32, Lexizer); 4]>,
+    lexizers: SmallVec<[(u32, Lexizer<'a>); 4]>,
 }
 
 impl<'a> Analyzer<'a> {
@@ -31,7 +31,7 @@ impl<'a> Analyzer<'a> {
         self.mappings.get(&kind.id()).map_or(&[], Vec::as_slice)
     }
 
-    pub fn lexizer(&mut self, dictionary: u32) -> Result<Lexizer> {
+    pub fn lexizer(&mut self, dictionary: u32) -> Result<Lexizer<'a>> {
         if let Some((_, known)) = self.lexizers.iter().find(|(oid, _)| *oid == dictionary) {
             return Ok(*known);
         }
@@ -70,11 +70,22 @@ impl<'a> Analyzer<'a> {
 
     /// Appends the lexemes of a text. `count` is the number of words so far, which includes stop words.
     pub fn add_words(&mut self, text: &str, count: &mut usize, words: &mut Vec<(String, Position)>) -> Result<()> {
+        self.for_each_word(text, count, &mut |lexeme, position, _| words.push((lexeme, position)))
+    }
+
+    /// Visits each lexeme of a text with its position, and with whether a query uses it as a prefix.
+    fn for_each_word(
+        &mut self,
+        text: &str,
+        count: &mut usize,
+        visit: &mut dyn FnMut(String, Position, bool),
+    ) -> Result<()> {
         for (kind, token) in self.tokens(text) {
             let outcome = self.lexize(kind, token)?;
             *count += usize::from(!matches!(outcome, Outcome::Unknown));
-            if let Outcome::Lexeme(lexeme) = outcome {
-                words.push((lexeme, Position::new(*count, 0)));
+            let is_prefix = matches!(outcome, Outcome::Prefix(_));
+            if let Outcome::Lexeme(lexeme) | Outcome::Prefix(lexeme) = outcome {
+                visit(lexeme, Position::new(*count, 0), is_prefix);
             }
         }
         Ok(())
@@ -85,8 +96,10 @@ impl<'a> Analyzer<'a> {
         let mut words = Vec::new();
         let mut joined = None::<Part>;
         let mut last = 0;
-        self.add_words(text, &mut 0, &mut words)?;
-        for (lexeme, position) in words {
+        self.for_each_word(text, &mut 0, &mut |lexeme, position, is_prefix| {
+            words.push((lexeme, position, prefix || is_prefix))
+        })?;
+        for (lexeme, position, prefix) in words {
             let operand = Part::operand(Operand { lexeme: lexeme.as_bytes(), weights, prefix });
             let operator = match operator {
                 Operator::Phrase(_) => Operator::Phrase((position.number() - last) as u16),

@@ -1,6 +1,6 @@
 //! Dictionaries, which turn a token into a lexeme. `stop_words.txt` has the Snowball project's lists: a language, then its words.
 
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock, OnceLock};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use hashbrown::{HashMap, HashSet};
@@ -8,6 +8,7 @@ use rust_stemmers::{Algorithm, Stemmer};
 use serde::{Deserialize, Serialize};
 
 use super::invalid_parameter;
+use super::word_lists::{STOP_WORD_LIST, SYNONYM_LIST, WordLists};
 use crate::functions::extensions::unaccent::unaccent;
 use crate::functions::strings::string::lower;
 
@@ -65,11 +66,13 @@ pub enum Template {
     Snowball = 13_150,
     /// Removes accents and passes the word on to the next dictionary. It belongs to the extension of its name.
     Unaccent = 9600,
+    /// Replaces the words of a list, and passes other words on to the next dictionary.
+    Synonym = 3730,
 }
 
 impl Template {
     /// All dictionary templates.
-    pub const ALL: [Self; 3] = [Self::Simple, Self::Snowball, Self::Unaccent];
+    pub const ALL: [Self; 4] = [Self::Simple, Self::Snowball, Self::Unaccent, Self::Synonym];
 
     /// Returns the value of `pg_ts_template.tmplname`.
     pub fn name(self) -> &'static str {
@@ -77,6 +80,7 @@ impl Template {
             Self::Simple => "simple",
             Self::Snowball => "snowball",
             Self::Unaccent => "unaccent",
+            Self::Synonym => "synonym",
         }
     }
 }
@@ -87,7 +91,10 @@ pub struct Dictionary {
     /// The dictionary's algorithm.
     pub template: Template,
     /// The dictionary's options, as lower-case names with values.
-    pub options: Vec<(String, String)>,
+    options: Vec<(String, String)>,
+    /// The lists among the options, which are parsed at their first use. The options therefore never change.
+    #[serde(skip)]
+    lists: OnceLock<Arc<WordLists>>,
 }
 
 /// A dictionary's result for a token.
@@ -98,33 +105,59 @@ pub(super) enum Outcome {
     Filtered(String),
     StopWord,
     Lexeme(String),
+    /// A lexeme that a query uses as a prefix.
+    Prefix(String),
 }
 
 /// A text search dictionary with parsed options, ready to turn tokens into lexemes.
 #[derive(Clone, Copy)]
-pub(super) struct Lexizer {
+pub(super) struct Lexizer<'a> {
     template: Template,
     stop_words: Option<&'static StopWords>,
     stemmer: Option<Algorithm>,
     /// Whether words other than stop words are recognized.
     accepts: bool,
+    is_case_sensitive: bool,
+    lists: Option<&'a WordLists>,
 }
 
 impl Dictionary {
+    /// Creates a definition without checking its options.
+    pub fn new(template: Template, options: Vec<(String, String)>) -> Self {
+        Self { template, options, lists: OnceLock::new() }
+    }
+
+    /// Returns the options, as lower-case names with values.
+    pub fn options(&self) -> &[(String, String)] {
+        &self.options
+    }
+
     /// Checks the options.
     pub fn validate(&self) -> Result<()> {
         self.lexizer().map(drop)
     }
 
-    pub(super) fn lexizer(&self) -> Result<Lexizer> {
+    pub(super) fn lexizer(&self) -> Result<Lexizer<'_>> {
         let template = self.template;
-        let mut lexizer = Lexizer { template, stop_words: None, stemmer: None, accepts: true };
+        let mut lexizer =
+            Lexizer { template, stop_words: None, stemmer: None, accepts: true, is_case_sensitive: false, lists: None };
+        let mut has_list = false;
         for (at, (name, value)) in self.options.iter().enumerate() {
             let shown = match (template, name.as_str()) {
                 (Template::Simple | Template::Snowball, "stopwords") => {
-                    let missing = || SqlError::unsupported(format!("the stop-word file \"{value}\""));
+                    let missing = || unsupported_file("stop-word", value, STOP_WORD_LIST);
                     lexizer.stop_words = Some(stop_words(value).ok_or_else(missing)?);
                     "StopWords"
+                }
+                (Template::Simple | Template::Snowball, STOP_WORD_LIST) | (Template::Synonym, SYNONYM_LIST) => {
+                    has_list = true;
+                    name.as_str()
+                }
+                (Template::Synonym, "synonyms") => return Err(unsupported_file("synonym", value, SYNONYM_LIST)),
+                (Template::Synonym, "casesensitive") => {
+                    let invalid = |_| SqlError::new(SqlState::SYNTAX_ERROR, "casesensitive requires a Boolean value");
+                    lexizer.is_case_sensitive = crate::text::parse_bool(value).map_err(invalid)?;
+                    "CaseSensitive"
                 }
                 (Template::Simple, "accept") => {
                     let invalid = |_| SqlError::new(SqlState::SYNTAX_ERROR, "accept requires a Boolean value");
@@ -148,6 +181,7 @@ impl Dictionary {
                         Template::Simple => "simple dictionary",
                         Template::Snowball => "Snowball",
                         Template::Unaccent => "Unaccent",
+                        Template::Synonym => "synonym",
                     };
                     return Err(invalid_parameter(format!("unrecognized {of} parameter: \"{name}\"")));
                 }
@@ -156,22 +190,52 @@ impl Dictionary {
                 return Err(invalid_parameter(format!("multiple {shown} parameters")));
             }
         }
+        if has_list {
+            lexizer.lists = Some(self.lists(lexizer.is_case_sensitive)?);
+        }
         match template {
+            Template::Synonym if !has_list => Err(invalid_parameter(format!("missing {SYNONYM_LIST} parameter"))),
             Template::Snowball if lexizer.stemmer.is_none() => Err(invalid_parameter("missing Language parameter")),
             Template::Unaccent if self.options.is_empty() => Err(invalid_parameter("missing Rules parameter")),
             _ => Ok(lexizer),
         }
     }
+
+    fn lists(&self, is_case_sensitive: bool) -> Result<&WordLists> {
+        if let Some(lists) = self.lists.get() {
+            return Ok(lists);
+        }
+        let parsed = WordLists::parse(&self.options, is_case_sensitive)?;
+        Ok(self.lists.get_or_init(|| Arc::new(parsed)))
+    }
 }
 
-impl Lexizer {
+fn unsupported_file(kind: &str, name: &str, option: &str) -> SqlError {
+    SqlError::unsupported(format!("the {kind} file \"{name}\""))
+        .with_hint(format!("The server reads no files. Give the contents of the file in the option {option}."))
+}
+
+/// Converts a word to lower case.
+pub(super) fn fold_case(word: &str) -> String {
+    // The one letter whose lower case is two characters in Unicode and one in the C library.
+    if word.contains('İ') { lower(&word.replace('İ', "i")) } else { lower(word) }
+}
+
+impl Lexizer<'_> {
     pub fn lexize(&self, token: &str) -> Outcome {
         if self.template == Template::Unaccent {
             return Some(unaccent(token)).filter(|plain| plain != token).map_or(Outcome::Unknown, Outcome::Filtered);
         }
-        // The one letter whose lower case is two characters in Unicode and one in the C library.
-        let word = if token.contains('İ') { lower(&token.replace('İ', "i")) } else { lower(token) };
-        if word.is_empty() || self.stop_words.is_some_and(|list| list.contains(word.as_str())) {
+        let word = if self.is_case_sensitive { token.to_owned() } else { fold_case(token) };
+        if self.template == Template::Synonym {
+            return match self.lists.and_then(|lists| lists.synonyms.get(&word)) {
+                Some(synonym) if synonym.is_prefix => Outcome::Prefix(synonym.lexeme.clone()),
+                Some(synonym) => Outcome::Lexeme(synonym.lexeme.clone()),
+                None => Outcome::Unknown,
+            };
+        }
+        let is_listed = self.lists.is_some_and(|lists| lists.stop_words.contains(&word));
+        if word.is_empty() || is_listed || self.stop_words.is_some_and(|list| list.contains(word.as_str())) {
             return Outcome::StopWord;
         }
         match self.stemmer.filter(|_| word.len() <= MAX_STEMMED_BYTES) {

@@ -337,7 +337,7 @@ fn ranked(rank: fn(&Weights, Vector<'_>, Query<'_>, i32) -> Result<f32>, args: &
 /// The word that a dictionary makes of a text, if it makes one.
 pub(crate) fn filtered(dictionary: u32, text: &str, context: &EvalContext) -> Result<Option<String>> {
     Ok(match objects::dictionary(dictionary, context)?.lexizer()?.lexize(text) {
-        Outcome::Lexeme(word) | Outcome::Filtered(word) => Some(word),
+        Outcome::Lexeme(word) | Outcome::Prefix(word) | Outcome::Filtered(word) => Some(word),
         Outcome::Unknown | Outcome::StopWord => None,
     })
 }
@@ -347,7 +347,7 @@ fn lexemes(outcome: Outcome) -> Result<Datum> {
     match outcome {
         Outcome::Unknown => Ok(Datum::Null),
         Outcome::StopWord => list(T::TEXT, []),
-        Outcome::Lexeme(word) | Outcome::Filtered(word) => list(T::TEXT, [Datum::text(word)]),
+        Outcome::Lexeme(word) | Outcome::Prefix(word) | Outcome::Filtered(word) => list(T::TEXT, [Datum::text(word)]),
     }
 }
 

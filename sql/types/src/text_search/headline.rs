@@ -348,8 +348,7 @@ pub(super) fn headline(analyzer: &mut Analyzer<'_>, text: &str, query: Query<'_>
     for (kind, text) in analyzer.tokens(text) {
         let outcome = analyzer.lexize(kind, text)?;
         count += usize::from(!matches!(outcome, Outcome::Unknown));
-        let matches =
-            |operand: &&Operand<'_>| matches!(&outcome, Outcome::Lexeme(own) if operand.matches(own.as_bytes()));
+        let matches = |operand: &&Operand<'_>| matches!(&outcome, Outcome::Lexeme(own) | Outcome::Prefix(own) if operand.matches(own.as_bytes()));
         let mut matching = operands.iter().filter(matches).map(|operand| operand.lexeme);
         let position = count.min(Position::MAX);
         let operand = matching.next();

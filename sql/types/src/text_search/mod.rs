@@ -21,6 +21,7 @@ mod statistics;
 #[cfg(test)]
 mod tests;
 pub(crate) mod vector;
+mod word_lists;
 
 use alluvium_base::error::{SqlError, SqlState};
 pub use analyzer::document_vector;

@@ -108,7 +108,7 @@ pub fn built_in() -> &'static [TextSearchObject] {
             let owner = BOOTSTRAP_ROLE_OID;
             TextSearchObject { oid, schema, name: name.to_owned(), owner, definition, extension: None }
         };
-        let dictionary = |template, options| TextSearchDefinition::Dictionary(Dictionary { template, options });
+        let dictionary = |template, options| TextSearchDefinition::Dictionary(Dictionary::new(template, options));
         let configuration = |for_ascii: u32, for_letters: u32| {
             let mappings = TOKEN_TYPES.iter().filter_map(|(token, ..)| {
                 let dictionary = match token {
