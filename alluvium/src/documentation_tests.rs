@@ -22,7 +22,8 @@ const SESSION: &str = "\
 ## Server log
 
 `ALLUVIUM_LOG` filters the log on standard error, in the syntax of Rust's `tracing`: `info` (the default), `debug`,
-`warn,alluvium_pageserver=debug`. `ALLUVIUM_LOG_FORMAT=json` writes each line as a JSON object. An option on the command line overrides its environment variable.
+`warn,alluvium_pageserver=debug`. `ALLUVIUM_LOG_FORMAT=json` writes each line as a JSON object, and `postgres` in PostgreSQL's format, with the prefix
+`ALLUVIUM_LOG_LINE_PREFIX`. An option on the command line overrides its environment variable.
 
 ## Settings of a session
 

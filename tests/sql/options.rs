@@ -18,6 +18,10 @@ struct Server {
 impl Server {
     /// Starts it, and runs statements as the superuser, whose client is returned.
     async fn start(setup: &str) -> (Server, Client) {
+        Self::with_log_format("text", setup).await
+    }
+
+    async fn with_log_format(format: &str, setup: &str) -> (Server, Client) {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let child = Command::new(harness::binary())
             .args(["dev", "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--memory", "256MiB"])
@@ -25,6 +29,7 @@ impl Server {
             .arg(directory.path().join("data"))
             .env("ALLUVIUM_INITIAL_PASSWORD", harness::PASSWORD)
             .env("ALLUVIUM_LOG", "warn,statements=info")
+            .env("ALLUVIUM_LOG_FORMAT", format)
             .stdout(Stdio::piped())
             .stderr(std::fs::File::create(directory.path().join("log")).expect("a new file"))
             .spawn()
@@ -217,6 +222,40 @@ async fn statements_are_logged_without_passwords() {
         let found = log.lines().filter(|line| line.contains(event) && line.contains(text)).count();
         assert_eq!(found, times, "{event} {text}:\n{log}");
     }
+}
+
+#[tokio::test]
+async fn the_log_has_the_format_of_postgres_on_request() {
+    let setup = "ALTER ROLE app SET log_connections = on; ALTER ROLE app SET log_disconnections = on; \
+        ALTER ROLE app SET log_min_duration_statement = 0; ALTER ROLE app SET log_statement = ddl";
+    let (server, _admin) = Server::with_log_format("postgres", setup).await;
+    assert!(server.config("app", "postgres").password("wrong").connect(NoTls).await.is_err());
+    let app = connect(&server.config("app", "postgres")).await;
+    run(&app, "CREATE TEMP TABLE once (a int);").await;
+    run(&app, "SELECT 'one\ntwo'").await;
+    app.execute("SELECT $1::text", &[&"unlogged"]).await.expect("a valid statement");
+    let raise = "DO $$ BEGIN RAISE 'failed' USING DETAIL = 'Why.', HINT = 'How.'; END $$";
+    assert_eq!(state(app.batch_execute(raise).await), "P0001");
+    assert_eq!(state(app.batch_execute("ALTER ROLE app PASSWORD 'unlogged").await), "42601");
+    drop(app);
+
+    let log = server.log_with("app@postgres LOG:  disconnection: session time: 0:").await;
+    for expected in [
+        "[0] app@postgres FATAL:  password authentication failed",
+        "LOG:  connection authorized: user=app database=postgres\n",
+        "statement: CREATE TEMP TABLE once",
+        " ms  statement: SELECT 'one\n\ttwo'\n",
+        " ms  execute <unnamed>: SELECT $1::text\n",
+        "ERROR:  failed\n",
+        "DETAIL:  Why.\n",
+        "HINT:  How.\n",
+        "CONTEXT:  PL/pgSQL function",
+        "STATEMENT:  DO $$",
+        "ERROR:  error 42601\n",
+    ] {
+        assert_eq!(log.matches(expected).count(), 1, "{expected}:\n{log}");
+    }
+    assert!(!log.contains("unlogged"), "{log}");
 }
 
 #[cfg(target_os = "linux")]

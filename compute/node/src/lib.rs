@@ -88,6 +88,14 @@ impl Node {
             auto_analyze: self.settings.auto_analyze,
         };
         let server = with_services(server, options);
+        // A log in PostgreSQL's format has errors by default, as PostgreSQL's log does.
+        let server = match alluvium_base::log_format::postgres_line_prefix() {
+            Some(prefix) => server
+                .with_default("log_line_prefix", prefix.to_owned())
+                .with_default("log_min_error_statement", "error".to_owned())
+                .with_default("log_error_verbosity", "default".to_owned()),
+            None => server,
+        };
         let slow_ms = self.settings.log_slow_statements.map(|least| least.as_millis().min(i32::MAX as u128));
         Ok(match slow_ms {
             Some(ms) => server.with_default("log_min_duration_statement", ms.to_string()),

@@ -27,6 +27,7 @@ mod condition;
 pub mod error;
 pub mod handoff;
 pub mod interrupt;
+pub mod log_format;
 pub mod memory;
 pub mod page_reads;
 pub mod plan_options;

@@ -36,8 +36,8 @@ pub const LIMITED: &[Definition] = &[
     superuser(limited(
         "log_error_verbosity",
         Kind::Enum(&["terse", "default", "verbose"]),
-        &["terse"],
-        "Errors are logged without their detail and hint.",
+        &["terse", "default"],
+        "With default, errors are logged with their detail, hint and context.",
     )),
     superuser(limited("log_executor_stats", Kind::Bool, &["off"], NO_USAGE)),
     superuser(limited("log_lock_waits", Kind::Bool, &["off"], "Lock waits are not logged; see pg_locks.")),

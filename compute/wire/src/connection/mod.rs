@@ -136,7 +136,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     /// Serves the client until either side ends it.
     pub async fn run(mut self) -> End {
         let placement = self.hooks.placement.clone();
+        self.session.log_connection();
         let end = placement.drive(self.serve()).await;
+        self.session.log_disconnection(if let End::Fatal(error) = &end { Some(error) } else { None });
         if self.session.close_may_wait() {
             tokio::task::block_in_place(|| self.session.close());
         }

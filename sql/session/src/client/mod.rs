@@ -2,11 +2,13 @@
 
 mod block;
 pub(crate) mod connect;
+mod connection_log;
 pub(crate) mod copy;
 mod cursors;
 mod first_password;
 mod fragment;
 mod function_call;
+mod log_event;
 pub(crate) mod portal;
 mod portal_map;
 mod prepared;

@@ -7,13 +7,12 @@ use alluvium_base::error::SqlError;
 use alluvium_planner::ExplainOptions;
 use alluvium_settings::{LogSettings, StatementClass};
 use alluvium_syntax::ast::{Ddl, Dml, Statement};
-use alluvium_syntax::{Disclosure, StatementText};
+use alluvium_syntax::{Disclosure, StatementText, without_semicolon};
 
 use super::Session;
+use super::log_event::{LogEvent, MAX_LOGGED_BYTES, Phase, clipped};
 use super::portal::State;
-
-/// Longest text that is logged of a statement or a message.
-const MAX_LOGGED_BYTES: usize = 16 << 10;
+use crate::format::Severity;
 
 /// A message of the client whose duration and failure can be logged.
 #[derive(Clone, Copy, Debug)]
@@ -30,34 +29,42 @@ pub enum Request<'a> {
 
 /// A client request in progress, whose duration or failure may have to be logged.
 pub(crate) struct LoggedRequest {
-    phase: &'static str,
+    phase: Phase,
     text: StatementText,
     started_us: i64,
+    /// Whether `log_statement` has logged the whole text.
+    is_text_logged: bool,
 }
 
 impl Session {
     /// Notes the start of a request, if the settings may ask for it to be logged.
     pub fn begin_request(&mut self, request: Request<'_>) {
         let settings = self.log_settings();
+        let mut is_text_logged = false;
         if settings.statements.is_some()
             && let Request::Execute(name) = request
             && let Some(portal) = self.portals.get(name).filter(|portal| matches!(portal.state, State::New))
             && let Some(parsed) = &portal.prepared.parsed
         {
-            self.log_statement(&parsed.ast, portal.text());
+            is_text_logged = self.log_start(Phase::Execute, &parsed.ast, portal.text());
         }
         self.logged = (settings.durations || settings.errors || settings.min_duration_ms.is_some()).then(|| {
             let bound;
             let (phase, text) = match request {
-                Request::Query(text) => ("query", text),
-                Request::Parse(text) => ("parse", text),
+                Request::Query(text) => (Phase::Query, text),
+                Request::Parse(text) => (Phase::Parse, text),
                 Request::Bind(name) => {
                     bound = self.named_statement(name);
-                    ("bind", bound.as_ref().map_or("", |named| named.text()))
+                    (Phase::Bind, bound.as_ref().map_or("", |named| named.text()))
                 }
-                Request::Execute(name) => ("execute", self.portal_text(name)),
+                Request::Execute(name) => (Phase::Execute, self.portal_text(name)),
             };
-            LoggedRequest { phase, text: self.logged_text(text), started_us: (self.context.server.clock)() }
+            LoggedRequest {
+                phase,
+                text: self.logged_text(text),
+                started_us: (self.context.server.clock)(),
+                is_text_logged,
+            }
         });
     }
 
@@ -68,8 +75,8 @@ impl Session {
         let duration_ms = ((self.context.server.clock)() - request.started_us).max(0) as f64 / 1e3;
         let is_slow = settings.min_duration_ms.is_some_and(|least_ms| duration_ms >= least_ms as f64);
         if is_slow || settings.durations {
-            let event = format!("duration: {duration_ms:.3} ms ({})", request.phase);
-            self.write_log(&event, is_slow.then_some(&request.text));
+            let LoggedRequest { phase, text, is_text_logged, .. } = request;
+            self.write_log(LogEvent::Duration { phase, duration_ms, is_text_logged }, is_slow.then_some(&text));
         }
     }
 
@@ -80,19 +87,27 @@ impl Session {
             // The message may quote a part of the statement that is not at hand.
             let is_safe =
                 text.as_ref().is_some_and(|text| text.bytes() + 4 < MAX_LOGGED_BYTES && !text.may_have_password());
-            let event = match is_safe {
-                true => format!("error {}: {:?}", error.code(), clipped(error.message())),
-                false => format!("error {}", error.code()),
-            };
-            self.write_log(&event, text.as_ref());
+            self.write_log(LogEvent::Error { severity: Severity::Error, error, is_safe }, text.as_ref());
         }
     }
 
-    /// Logs a statement that is about to run, if `log_statement` covers it.
-    pub(crate) fn log_statement(&self, statement: &Statement, text: &str) {
-        if self.log_settings().statements.is_some_and(|level| self.class_of(statement) <= level) {
-            self.write_log("statement", Some(&self.logged_text(text)));
+    /// Logs a statement of a simple query that is about to run, if `log_statement` covers it.
+    pub(crate) fn log_statement(&mut self, statement: &Statement, text: &str) {
+        if self.log_start(Phase::Query, statement, text)
+            && let Some(request) = &mut self.logged
+        {
+            let whole = request.text.show(Disclosure::Whole);
+            request.is_text_logged = without_semicolon(&whole).trim() == without_semicolon(clipped(text)).trim();
         }
+    }
+
+    /// Logs a statement if `log_statement` covers it, and returns whether it does.
+    fn log_start(&self, phase: Phase, statement: &Statement, text: &str) -> bool {
+        let is_covered = self.log_settings().statements.is_some_and(|level| self.class_of(statement) <= level);
+        if is_covered {
+            self.write_log(LogEvent::Statement(phase), Some(&self.logged_text(text)));
+        }
+        is_covered
     }
 
     fn logged_text(&self, text: &str) -> StatementText {
@@ -132,25 +147,4 @@ impl Session {
             _ => StatementClass::Other,
         }
     }
-
-    fn write_log(&self, event: &str, text: Option<&StatementText>) {
-        if self.context.settings().raw("log_min_messages") == "fatal" {
-            return;
-        }
-        let masked = text.map(|text| text.show(Disclosure::WithoutPasswords));
-        let session = &self.context.activity;
-        tracing::info!(
-            target: "statements",
-            pid = session.process,
-            user = session.user.as_str(),
-            database = session.database.as_str(),
-            client = session.client.as_str(),
-            text = masked.as_deref(),
-            "{event}"
-        );
-    }
-}
-
-fn clipped(text: &str) -> &str {
-    &text[..text.floor_char_boundary(MAX_LOGGED_BYTES)]
 }

@@ -1,6 +1,7 @@
 //! The server log on standard error, and banners on standard output.
 //!
 //! With `ALLUVIUM_LOG_FORMAT=json` every line of the log is a JSON object, panics and the reason for an exit included.
+//! With `postgres` the lines have PostgreSQL's format (`postgres.rs`).
 //!
 //! Lines that cannot be written, because the reader has gone or the disk is full, are dropped. `println!` and `eprintln!` would
 //! panic, and end the statement or the task that had something to report.
@@ -8,11 +9,16 @@
 //! A write to a pipe that is not read blocks. The log is therefore written by a thread of its own, from a bounded queue. Lines that
 //! find the queue full are dropped, and a warning with their number takes their place.
 
+mod postgres;
+#[cfg(test)]
+mod tests;
+
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::{IsTerminal, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use alluvium_base::log_format;
 use parking_lot::{Condvar, Mutex};
 use tracing_subscriber::EnvFilter;
 
@@ -81,6 +87,9 @@ fn write_queued() {
 
 /// An error that bypasses `tracing` and its filter, in the log's format.
 fn unfiltered_line(text: String) -> String {
+    if let Some(prefix) = log_format::postgres_line_prefix() {
+        return postgres::Entry::new("ERROR", text.trim_end()).lines(prefix, crate::shell::clock());
+    }
     if !IS_JSON.load(Ordering::Relaxed) {
         return text;
     }
@@ -121,7 +130,14 @@ pub fn install(is_server: bool) -> Result<(), CommandError> {
             IS_JSON.store(true, Ordering::Relaxed);
             subscriber.json().flatten_event(true).init();
         }
-        other => return Err(command_error!("ALLUVIUM_LOG_FORMAT must be text or json, not {other:?}")),
+        "postgres" => {
+            let prefix =
+                std::env::var("ALLUVIUM_LOG_LINE_PREFIX").unwrap_or_else(|_| postgres::DEFAULT_PREFIX.to_owned());
+            let format = postgres::Format::new(&prefix)?;
+            log_format::choose_postgres(prefix);
+            subscriber.event_format(format).init();
+        }
+        other => return Err(command_error!("ALLUVIUM_LOG_FORMAT must be text, json or postgres, not {other:?}")),
     }
     Ok(())
 }
