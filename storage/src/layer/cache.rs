@@ -2,18 +2,21 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use moka::sync::Cache;
 
+use super::block::Block;
 use super::format::LayerIndex;
 use super::single_flight::SingleFlight;
+use super::spare_buffers::SpareBuffers;
 use super::{LayerError, LayerId};
 
 /// A cache of layer blocks and layer indexes, with a separate size limit for each. Any entry may be evicted at any
 /// time.
 #[derive(Clone, Debug)]
 pub struct LayerCache {
-    blocks: Cache<(LayerId, u32), Bytes>,
+    blocks: Cache<(LayerId, u32), Arc<Block>>,
+    /// The memory of evicted blocks.
+    pub(super) spares: Arc<SpareBuffers>,
     indexes: Cache<LayerId, Arc<LayerIndex>>,
     /// The indexes that are being fetched.
     pub(super) index_reads: Arc<SingleFlight<LayerId, Result<Arc<LayerIndex>, LayerError>>>,
@@ -30,7 +33,11 @@ impl LayerCache {
     /// Creates a cache with the given size limits for blocks and for indexes.
     pub fn new(block_bytes: u64, index_bytes: u64) -> LayerCache {
         LayerCache {
-            blocks: Cache::builder().max_capacity(block_bytes).weigher(|_, raw: &Bytes| weigh(raw.len())).build(),
+            blocks: Cache::builder()
+                .max_capacity(block_bytes)
+                .weigher(|_, block: &Arc<Block>| weigh(block.memory_bytes()))
+                .build(),
+            spares: Arc::new(SpareBuffers::new(block_bytes)),
             indexes: Cache::builder()
                 .max_capacity(index_bytes)
                 .weigher(|_, index: &Arc<LayerIndex>| {
@@ -41,12 +48,12 @@ impl LayerCache {
         }
     }
 
-    pub(super) fn block(&self, layer: LayerId, number: u32) -> Option<Bytes> {
+    pub(super) fn block(&self, layer: LayerId, number: u32) -> Option<Arc<Block>> {
         self.blocks.get(&(layer, number))
     }
 
-    pub(super) fn keep_block(&self, layer: LayerId, number: u32, raw: Bytes) {
-        self.blocks.insert((layer, number), raw);
+    pub(super) fn keep_block(&self, layer: LayerId, number: u32, block: Arc<Block>) {
+        self.blocks.insert((layer, number), block);
     }
 
     pub(super) fn index(&self, layer: LayerId) -> Option<Arc<LayerIndex>> {

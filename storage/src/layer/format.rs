@@ -271,6 +271,12 @@ pub fn encode_block(
     BLOCK_HEAD_BYTES + length
 }
 
+/// Returns the memory that [`decode_block`] needs for a stored block. The block is not verified, so the number is only a hint.
+pub(super) fn decoding_bytes(stored: &[u8]) -> usize {
+    let form = stored.get(4..BLOCK_HEAD_BYTES).map_or(0, |mut form| form.get_u32_le());
+    (form & !SHORT_ENTRIES) as usize + xor::SPARE_BYTES
+}
+
 /// Verifies a stored block and decompresses it into `memory`, whose previous contents do not matter.
 pub fn decode_block(
     identity: &LayerIdentity,
@@ -321,6 +327,13 @@ pub struct Entries {
     length_at: usize,
 }
 
+/// A place in a raw block between the entries of two pages.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PageBoundary {
+    pub previous_page: PageNo,
+    pub offset: usize,
+}
+
 /// Where an entry's bytes lie in its block.
 pub type EntrySpan = (PageNo, Lsn, Range<usize>);
 
@@ -328,6 +341,12 @@ impl Entries {
     /// Creates a reader over a block that [`decode_block`] returned. `start_lsn` is the start LSN of the block's layer.
     pub fn new(raw: Bytes, start_lsn: Lsn, first_page: PageNo) -> Entries {
         Entries { raw, at: 0, start_lsn, page: first_page, lsn: start_lsn, length_at: 0 }
+    }
+
+    /// Continues at a boundary. The LSN of a page's first entry does not depend on earlier entries.
+    pub(super) fn skip_to(&mut self, boundary: PageBoundary) {
+        self.page = boundary.previous_page;
+        self.at = boundary.offset;
     }
 
     /// The block.

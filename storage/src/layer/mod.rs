@@ -12,6 +12,7 @@
 
 pub mod format;
 
+mod block;
 mod cache;
 mod disk_cache;
 mod disk_records;
@@ -22,10 +23,13 @@ mod reader;
 mod recovery;
 mod scan;
 mod single_flight;
+mod spare_buffers;
 mod times;
 mod writer;
 mod xor;
 
+#[cfg(test)]
+mod block_tests;
 #[cfg(test)]
 mod cold_tests;
 #[cfg(test)]

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use futures::{StreamExt, TryStreamExt};
 
+use super::block::Block;
 use super::format::{self, Entries, LayerIdentity, LayerIndex, Tail};
 use super::{DiskCache, FormatError, Hole, LayerCache, LayerDescriptor, LayerEntry, LayerError, Recovery};
 use crate::object::{ObjectError, ObjectStore};
@@ -237,7 +238,7 @@ impl LayerReader {
         layer: &LayerDescriptor,
         index: &LayerIndex,
         numbers: &[usize],
-    ) -> Result<Vec<Option<Bytes>>, LayerError> {
+    ) -> Result<Vec<Option<Arc<Block>>>, LayerError> {
         let cached: Vec<_> = numbers.iter().map(|number| self.cache.block(layer.id(), block_number(*number))).collect();
         let missing = numbers.iter().zip(&cached).filter(|(_, cached)| cached.is_none());
         let missing: Vec<usize> = missing.map(|(number, _)| *number).collect();
@@ -253,7 +254,7 @@ impl LayerReader {
         layer: &LayerDescriptor,
         index: &LayerIndex,
         numbers: &[usize],
-    ) -> Result<Vec<Option<Bytes>>, LayerError> {
+    ) -> Result<Vec<Option<Arc<Block>>>, LayerError> {
         match self.fetch_blocks(layer, index, numbers).await {
             Err(error) if self.makes_hole(layer, &error) && numbers.len() == 1 => return Ok(vec![None]),
             Err(error) if self.makes_hole(layer, &error) => {}
@@ -275,18 +276,22 @@ impl LayerReader {
         layer: &LayerDescriptor,
         index: &LayerIndex,
         numbers: &[usize],
-    ) -> Result<Vec<Bytes>, LayerError> {
+    ) -> Result<Vec<Arc<Block>>, LayerError> {
         let begin = index.blocks[numbers[0]].offset;
         let end = end_of(index, numbers[numbers.len() - 1]);
         let decode = |stored: &Bytes| {
             let block = |number: &usize| {
-                self.decode_block(layer, index, *number, &stored[block_range(index, *number, begin)], BytesMut::new())
+                let stored = &stored[block_range(index, *number, begin)];
+                let spares = &self.cache.spares;
+                let raw =
+                    self.decode_block(layer, index, *number, stored, spares.take(format::decoding_bytes(stored)))?;
+                Ok(Arc::new(Block::new(raw, layer.start_lsn, &index.blocks[*number], spares.clone())))
             };
-            numbers.iter().map(block).collect::<Result<Vec<_>, _>>()
+            numbers.iter().map(block).collect::<Result<Vec<_>, LayerError>>()
         };
         let decoded = self.fetch_decoded(layer, begin..end, decode).await?;
-        for (number, raw) in numbers.iter().zip(&decoded) {
-            self.cache.keep_block(layer.id(), block_number(*number), raw.clone());
+        for (number, block) in numbers.iter().zip(&decoded) {
+            self.cache.keep_block(layer.id(), block_number(*number), block.clone());
         }
         Ok(decoded)
     }
@@ -342,12 +347,12 @@ impl LayerReader {
             for (((page, up_to), unread), answer) in wanted.iter().zip(&mut unread).zip(&mut answers) {
                 let mut newest_first = vec![std::mem::take(answer)];
                 for number in newest(unread).rev() {
-                    let Some(raw) = blocks[numbers.binary_search(&number).expect("read above")].clone() else {
+                    let Some(block) = &blocks[numbers.binary_search(&number).expect("read above")] else {
                         holes.push(Hole::of(layer, *page..=*page));
                         unread.end = unread.start;
                         break;
                     };
-                    let entries = Entries::new(raw, layer.start_lsn, index.blocks[number].first_page);
+                    let entries = block.entries_from(*page);
                     let entries = entries_of_page(entries, *page, (*up_to).min(layer.visible_lsn));
                     let entries = entries.map_err(|reason| self.damaged(layer, reason))?;
                     unread.end = if entries.iter().any(&enough) { unread.start } else { number };
@@ -356,7 +361,9 @@ impl LayerReader {
                         break;
                     }
                 }
-                *answer = newest_first.into_iter().rev().flatten().collect();
+                // Most pages lie in one block, whose entries are then not moved.
+                *answer = newest_first.pop().unwrap_or_default();
+                newest_first.iter_mut().rev().for_each(|newer| answer.append(newer));
             }
             most = most.saturating_mul(ROUND_GROWTH);
         }

@@ -3,7 +3,7 @@
 //! A time layer lists commits that ascend in both time and LSN. Its start LSN is one below that of its first commit, so that its
 //! descriptor tells the first commit and the last one.
 
-use super::format::{Entries, LayerIndex};
+use super::format::LayerIndex;
 use super::{LayerDescriptor, LayerError, LayerReader};
 use crate::commit::{Commit, Moment, Neighbours};
 
@@ -51,8 +51,8 @@ impl LayerReader {
         index: &LayerIndex,
         block: usize,
     ) -> Result<Vec<Commit>, LayerError> {
-        let raw = self.blocks(layer, index, &[block]).await?.remove(0).expect("a time layer has no holes");
-        let mut entries = Entries::new(raw, layer.start_lsn, index.blocks[block].first_page);
+        let block = self.blocks(layer, index, &[block]).await?.remove(0).expect("a time layer has no holes");
+        let mut entries = block.entries();
         let mut commits = Vec::new();
         while let Some(entry) = entries.next_span() {
             let (time, lsn, _) = entry.map_err(|reason| self.damaged(layer, reason))?;
