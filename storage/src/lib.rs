@@ -24,6 +24,7 @@ pub mod btree;
 pub mod bulk;
 pub mod commit;
 pub mod encryption;
+mod file_range;
 pub mod ids;
 pub mod key;
 pub mod layer;

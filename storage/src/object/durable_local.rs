@@ -31,10 +31,12 @@ use futures::{StreamExt, TryStreamExt};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{
-    CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore, ObjectStoreExt,
-    PutMode, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result, UploadPart,
+    CopyOptions, Error, GetOptions, GetRange, GetResult, GetResultPayload, ListResult, MultipartUpload, ObjectMeta,
+    ObjectStore, ObjectStoreExt, PutMode, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result, UploadPart,
 };
 use parking_lot::Mutex;
+
+use crate::file_range::append_range;
 
 /// Directories that are remembered as durable.
 const MAX_KNOWN_DIRECTORIES: usize = 4096;
@@ -42,6 +44,10 @@ const MAX_KNOWN_DIRECTORIES: usize = 4096;
 /// The file that is locked during updates. It cannot collide with an object, because our object names never begin with
 /// a dot.
 const LOCK_FILE: &str = ".swap-lock";
+
+/// An extension of a request for a range. It says that the request has no conditions, and that its sender needs no ETag.
+#[derive(Clone, Copy)]
+pub(super) struct ContentOnly;
 
 /// A directory of objects, durable on acknowledgement.
 #[derive(Debug)]
@@ -155,6 +161,22 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + '
     tokio::task::spawn_blocking(work).await.map_err(|source| Error::JoinError { source })?
 }
 
+/// Reads a range of the object in a file. The result has no ETag.
+fn read_range(path: &FsPath, location: Path, range: &GetRange) -> std::io::Result<GetResult> {
+    let file = File::open(path)?;
+    let found = file.metadata()?;
+    if found.is_dir() {
+        return Err(ErrorKind::NotFound.into());
+    }
+    let range = range.as_range(found.len()).map_err(std::io::Error::other)?;
+    let mut bytes = Vec::new();
+    append_range(file, range.clone(), &mut bytes)?;
+    let meta =
+        ObjectMeta { location, last_modified: found.modified()?.into(), size: found.len(), e_tag: None, version: None };
+    let payload = GetResultPayload::Stream(stream::iter([Ok(bytes.into())]).boxed());
+    Ok(GetResult { payload, meta, range, attributes: Default::default(), extensions: Default::default() })
+}
+
 /// Creates `directory` and its missing ancestors so that they survive a power cut.
 fn create_directories(directory: &FsPath, syncs: &Syncs) -> std::io::Result<()> {
     std::fs::create_dir_all(directory)?;
@@ -242,6 +264,22 @@ impl DurableLocal {
             self.check().await?;
         }
         outcome
+    }
+
+    /// Checks the directory, opens an object and reads a range of it, all in one visit to a blocking thread. For a block of a
+    /// layer, a visit for each step would cost more than the read.
+    async fn get_content(&self, location: Path, range: GetRange) -> Result<GetResult> {
+        self.syncs.check()?;
+        let root = self.root.clone();
+        let path = self.files.path_to_filesystem(&location)?;
+        let read = move || {
+            root.check()?;
+            read_range(&path, location, &range).map_err(|error| match error.kind() {
+                ErrorKind::NotFound => Error::NotFound { path: path.display().to_string(), source: error.into() },
+                _ => failed(error),
+            })
+        };
+        self.settled(blocking(read).await).await
     }
 
     /// Moves staged bytes to `destination`. An existing file is replaced only if `overwrite` is set.
@@ -379,6 +417,9 @@ impl ObjectStore for DurableLocal {
     }
 
     async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
+        if let (Some(range), Some(ContentOnly)) = (&options.range, options.extensions.get()) {
+            return self.get_content(location.clone(), range.clone()).await;
+        }
         self.check().await?;
         self.settled(self.files.get_opts(location, options).await).await
     }

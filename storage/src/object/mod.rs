@@ -213,7 +213,8 @@ impl ObjectStore {
                     let reason = format!("it ends before byte {}", range.end);
                     return Err(ObjectError::Permanent { key: key.to_owned(), reason });
                 }
-                let options = GetOptions { range: Some(GetRange::Bounded(stored.clone())), ..Default::default() };
+                let mut options = GetOptions { range: Some(GetRange::Bounded(stored.clone())), ..Default::default() };
+                options.extensions.insert(durable_local::ContentOnly);
                 let found = self.inner.get_opts(&path, options).await.map_err(|e| ObjectError::from_get(key, e))?;
                 found.bytes().await.map_err(|e| ObjectError::from_get(key, e))
             })

@@ -316,3 +316,27 @@ fn more_swaps_than_blocking_threads_finish_in_a_directory() {
     let outcome = runtime.block_on(async { tokio::time::timeout(std::time::Duration::from_secs(60), swaps).await });
     outcome.expect("the swaps do not deadlock").expect("each creates its object");
 }
+
+#[tokio::test]
+async fn a_range_of_a_local_object_waits_for_one_thread() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = local(&directory);
+    let bytes: Bytes = (0..100_000).map(|number| (number % 251) as u8).collect();
+    store.put("a/one", bytes.clone()).await.unwrap();
+    for range in [0..1, 5..70_000, 99_999..100_000] {
+        // Wake-ups that earlier requests have left behind must not be counted.
+        let mut read = futures::stream::FuturesUnordered::new();
+        let mut request = Box::pin(store.get_range("a/one", range.start as u64..range.end as u64));
+        let polls = Arc::new(AtomicU64::new(0));
+        let counted = polls.clone();
+        read.push(std::future::poll_fn(move |context| {
+            counted.fetch_add(1, Ordering::Relaxed);
+            request.as_mut().poll(context)
+        }));
+        assert_eq!(futures::StreamExt::next(&mut read).await, Some(Ok(bytes.slice(range))));
+        assert!(polls.load(Ordering::Relaxed) <= 2, "{polls:?} polls");
+    }
+    for key in ["a", "a/two"] {
+        assert_eq!(store.get_range(key, 0..1).await, Err(ObjectError::NotFound { key: key.to_owned() }));
+    }
+}
