@@ -4,6 +4,8 @@
 //! its checksum is fetched anew. A piece is a file of its own: the bytes and their CRC32, bound to the piece's name. The
 //! bytes of an encrypted store are sealed with its data key, so the cache outlives the process as any other.
 //!
+//! The blocks of a layer have checksums of their own. Unless the cache is encrypted, they are read without the rest of their pieces.
+//!
 //! The index of a layer is a file of the same form. Indexes have a share of the space that pieces cannot take, so a read whose index is
 //! not in memory still costs one request to the object store.
 
@@ -170,6 +172,31 @@ impl DiskCache {
             self.count_repair();
         }
         read.ok()
+    }
+
+    /// Reads a range of an object without the rest of its pieces, and so without verifying their checksums. Returns `None` if
+    /// the cache is encrypted, or if a piece is missing or unreadable. The caller must verify the bytes. After any failure it
+    /// must use [`DiskCache::get_range`], which counts and repairs damage.
+    pub(super) async fn unverified_range(&self, key: &str, range: Range<u64>) -> Option<Bytes> {
+        if self.keys.is_some() {
+            return None;
+        }
+        let mut parts = Vec::new();
+        for number in piece_numbers(&range) {
+            let name = piece_name(key, number);
+            self.pieces.find(&name, true)?;
+            let begin = number * PIECE_BYTES;
+            parts.push((name, range.start.saturating_sub(begin)..(range.end - begin).min(PIECE_BYTES)));
+        }
+        let pieces = self.pieces.clone();
+        let mut bytes = Vec::with_capacity((range.end - range.start) as usize);
+        let read = move || {
+            for (name, part) in parts {
+                pieces.read_unverified(&name, part, &mut bytes).ok()?;
+            }
+            Some(bytes.into())
+        };
+        blocking(read).await?
     }
 
     /// Whether all pieces of an object of `object_bytes` are here. Their files are not read.
@@ -362,6 +389,20 @@ mod tests {
         pieces.write(piece_name("layer", 0), (), b"piece", false).unwrap();
         DiskCache { pieces, ..DiskCache::open(directory.path(), 100).unwrap() }.forget_object("layer".into()).await;
         assert_ne!(removals.try_recv().unwrap(), std::thread::current().id());
+    }
+
+    #[tokio::test]
+    async fn a_range_is_put_together_from_parts_of_pieces() {
+        let directory = tempfile::tempdir().unwrap();
+        let store = ObjectStore::memory(RetryPolicy::none());
+        let size = 2 * PIECE_BYTES + 10;
+        store.put("layer", (0..size).map(|number| (number % 251) as u8).collect::<Bytes>()).await.unwrap();
+        let cache = DiskCache::open(directory.path(), 1 << 20).unwrap();
+        assert_eq!(cache.unverified_range("layer", 0..5).await, None);
+        for range in [0..5, 7..PIECE_BYTES, PIECE_BYTES..PIECE_BYTES + 1, PIECE_BYTES - 1..size] {
+            let verified = cache.get_range(&store, "layer", size, range.clone()).await.unwrap();
+            assert_eq!(cache.unverified_range("layer", range).await, Some(verified));
+        }
     }
 
     #[tokio::test]

@@ -289,7 +289,13 @@ impl LayerReader {
             };
             numbers.iter().map(block).collect::<Result<Vec<_>, LayerError>>()
         };
-        let decoded = self.fetch_decoded(layer, begin..end, decode).await?;
+        let local =
+            if let Some(disk) = &self.disk { disk.unverified_range(&layer.key(), begin..end).await } else { None };
+        let decoded = match local.and_then(|stored| decode(&stored).ok()) {
+            Some(decoded) => decoded,
+            // The blocks are not on local disk, are encrypted there, or have failed their checksums.
+            None => self.fetch_decoded(layer, begin..end, decode).await?,
+        };
         for (number, block) in numbers.iter().zip(&decoded) {
             self.cache.keep_block(layer.id(), block_number(*number), block.clone());
         }

@@ -422,3 +422,27 @@ async fn disk_cache_is_only_a_cache() {
     // A limit of nothing keeps nothing, and everything is still read.
     check_reads(&open(0), &fixture, &entries).await;
 }
+
+#[tokio::test]
+async fn a_cached_block_is_read_and_verified_without_the_rest_of_its_piece() {
+    let entry = |page| LayerEntry {
+        page: PageNo(page),
+        lsn: Lsn(1),
+        bytes: vec![page as u8; format::BLOCK_TARGET_BYTES].into(),
+    };
+    let fixture = write(LayerKind::Delta, &[entry(1), entry(2)], u64::MAX).await;
+    let layer = &fixture.layers[0];
+    let directory = tempfile::tempdir().unwrap();
+    let disk = DiskCache::open(directory.path(), 1 << 20).unwrap();
+    let reader = fixture.reader().with_disk_cache(disk.clone());
+    // The layer is one piece, which this read brings to local disk.
+    let index = reader.index(layer).await.unwrap();
+    let piece = directory.path().join(format!("{}.0.piece", layer.key().replace('/', "_")));
+    let mut bytes = std::fs::read(&piece).unwrap();
+    bytes[index.blocks[1].range().end as usize - 1] ^= 1;
+    std::fs::write(&piece, bytes).unwrap();
+    for (page, repairs) in [(1, 0), (2, 1)] {
+        assert_eq!(reader.page(layer, (PageNo(page), Lsn::MAX), |_| false).await.unwrap(), [entry(page)]);
+        assert_eq!(disk.repairs(), repairs);
+    }
+}

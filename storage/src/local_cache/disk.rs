@@ -16,6 +16,10 @@ const COLD_READS: u32 = 4096;
 pub trait Disk: std::fmt::Debug + Send + Sync {
     /// Fills `bytes`. A disk that survives restarts returns the checksum that was written with them.
     fn read(&self, name: &str, offset: u64, bytes: &mut [u8]) -> io::Result<Option<u32>>;
+    /// Appends a part of the named entry to `bytes`. Only a disk that finds entries by name supports this.
+    fn read_part(&self, _name: &str, _part: Range<u64>, _bytes: &mut Vec<u8>) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
     /// Writes all of `bytes`.
     fn write(&self, name: &str, offset: u64, bytes: &[u8], checksum: u32) -> io::Result<()>;
     /// Frees the space of the named entry.
@@ -133,6 +137,10 @@ impl Disk for Directory {
         let length = file.read_vectored(&mut [IoSliceMut::new(bytes), IoSliceMut::new(&mut checksum)])?;
         let is_whole = length == bytes.len() + CHECKSUM_BYTES;
         if is_whole { Ok(Some(u32::from_le_bytes(checksum))) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
+    }
+
+    fn read_part(&self, name: &str, part: Range<u64>, bytes: &mut Vec<u8>) -> io::Result<()> {
+        crate::file_range::append_range(File::open(self.0.join(name))?, part, bytes)
     }
 
     fn write(&self, name: &str, _: u64, bytes: &[u8], checksum: u32) -> io::Result<()> {
