@@ -41,10 +41,10 @@ impl EncryptedClient {
 #[async_trait]
 impl CacheClient for EncryptedClient {
     async fn get(&self, space: Keyspace, requests: &[GetPage]) -> Result<Vec<Option<PageImage>>, CacheUnavailable> {
-        let open = |request: &GetPage, PageImage { bytes, page_lsn }: PageImage| {
+        let open = |request: &GetPage, PageImage { bytes, page_lsn, .. }: PageImage| {
             let name = name(space, request.page, page_lsn);
             match self.keys.unseal(Purpose::CacheNode, name.as_flattened(), &bytes) {
-                Ok(bytes) => Ok(PageImage { bytes: bytes.into(), page_lsn }),
+                Ok(bytes) => Ok(PageImage { bytes: bytes.into(), page_lsn, seal: None }),
                 Err(error) => Err(CacheUnavailable(format!("page {}: {error}", request.page))),
             }
         };

@@ -106,7 +106,7 @@ impl CacheNode {
         let found = partition.read(&(space, request.page)).filter(|(validity, _)| validity.answers(request));
         let counter = if found.is_some() { &self.hits } else { &self.misses };
         counter.fetch_add(1, Ordering::Relaxed);
-        found.map(|(validity, content)| PageImage { bytes: content.bytes(), page_lsn: validity.page_lsn })
+        found.map(|(validity, content)| PageImage { bytes: content.bytes(), page_lsn: validity.page_lsn, seal: None })
     }
 
     pub(crate) fn store(&self, space: Keyspace, CachedPage { page, validity, bytes }: CachedPage) {

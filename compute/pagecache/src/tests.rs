@@ -226,8 +226,11 @@ async fn a_late_read_also_goes_to_the_page_servers() {
         let shared = SharedCache::new(pool, SPACE, 16);
         let page_servers = |requests: Vec<GetPage>| async move {
             tokio::time::sleep(Duration::from_millis(10)).await;
-            let image =
-                |request: &GetPage| PageImage { bytes: version(request.page.0, 10, 20).bytes, page_lsn: Lsn(10) };
+            let image = |request: &GetPage| PageImage {
+                bytes: version(request.page.0, 10, 20).bytes,
+                page_lsn: Lsn(10),
+                seal: None,
+            };
             requests.iter().map(image).map(Ok).collect::<Vec<_>>()
         };
         for _ in 0..10 {

@@ -5,6 +5,7 @@ pub mod breaker;
 use std::ops::Range;
 
 use alluvium_storage::commit::{Commit, Moment};
+use alluvium_storage::page::Seal;
 use alluvium_storage::{BranchId, Lsn, PageNo, ShardId};
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -62,13 +63,24 @@ pub struct GetPage {
 }
 
 /// A page's bytes and the interval for which they hold.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct PageImage {
     /// The page, CRC filled in and checked by the receiver.
     pub bytes: Bytes,
     /// The LSN of the page's last record.
     pub page_lsn: Lsn,
+    /// The seal of the bytes, if the page was reconstructed in this process.
+    pub seal: Option<Seal>,
 }
+
+/// Two images are equal regardless of the processes that have made them.
+impl PartialEq for PageImage {
+    fn eq(&self, other: &Self) -> bool {
+        self.page_lsn == other.page_lsn && self.bytes == other.bytes
+    }
+}
+
+impl Eq for PageImage {}
 
 /// Why a page was not given.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

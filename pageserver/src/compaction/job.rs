@@ -418,7 +418,7 @@ impl<'a> ReconstructedPages<'a> {
                 self.records.advance_further().await?;
             }
         }
-        Ok((replay.map(Replay::finish), initialized))
+        Ok((replay.map(Replay::finish).map(|image| (image.bytes, image.page_lsn)), initialized))
     }
 }
 

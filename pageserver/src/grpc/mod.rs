@@ -93,7 +93,7 @@ fn failure(error: PageError) -> PageFailure {
 fn outcome(answer: PageAnswer) -> Result<PageImage, PageError> {
     use page_failure::Kind;
     match answer.outcome {
-        Some(Outcome::Found(found)) => Ok(PageImage { bytes: found.bytes, page_lsn: Lsn(found.page_lsn) }),
+        Some(Outcome::Found(found)) => Ok(PageImage { bytes: found.bytes, page_lsn: Lsn(found.page_lsn), seal: None }),
         Some(Outcome::Failure(failure)) => {
             let page = PageNo(failure.page);
             let at = Lsn(failure.at);

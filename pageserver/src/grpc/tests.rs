@@ -28,7 +28,7 @@ fn told(request: &GetPage) -> Result<PageImage, PageError> {
         4 => Err(PageError::Unavailable { reason: "away".to_owned() }),
         5 => Err(PageError::NotServed { branch: BranchId(at.0), shard: ShardId(page.0) }),
         6 => Err(PageError::Overloaded { reason: priority.name().to_owned() }),
-        _ => Ok(PageImage { bytes: Bytes::from(vec![page.0 as u8; 8192]), page_lsn: at }),
+        _ => Ok(PageImage { bytes: Bytes::from(vec![page.0 as u8; 8192]), page_lsn: at, seal: None }),
     }
 }
 

@@ -20,7 +20,7 @@ use futures::StreamExt;
 use futures::future::try_join_all;
 
 use self::page_cache::CachedPage;
-use self::replay::{initializes_page, replay};
+use self::replay::{Replay, initializes_page};
 use crate::client::{GetPage, PageError, PageImage, Priority};
 use crate::ingest::buffer::RecordBuffer;
 use crate::ingest::spill::is_gone;
@@ -36,6 +36,14 @@ const PAGES_TOGETHER: usize = 64;
 
 type Answer = Result<PageImage, PageError>;
 
+/// The version of a page to which records are applied.
+enum Base {
+    /// A version from the page cache.
+    Cached(PageImage),
+    /// The entry of an image layer, which this branch or an ancestor has sealed.
+    Stored { sealed_by: BranchId, bytes: Bytes },
+}
+
 /// A page that is being reconstructed: the data collected so far, and the data still to be read from layers.
 struct Making {
     /// The index of the page's response.
@@ -44,10 +52,7 @@ struct Making {
     at: Lsn,
     /// The LSN up to which the reconstructed page is valid.
     known_until: Lsn,
-    base: Option<(BranchId, Bytes)>,
-    /// The page's bytes and LSN, if the base version came from the page cache. They are used unchanged if no record
-    /// follows.
-    cached: Option<(Bytes, Lsn)>,
+    base: Option<Base>,
     /// The records from in-memory and spilled buffers. All are newer than the records from layers.
     records: Vec<(Lsn, Bytes)>,
     /// The records from layers.
@@ -103,19 +108,19 @@ impl Shard {
 
     /// Returns a version of a page from the start of `buffer` or later, and the LSN up to which it is valid. Returns
     /// `None` if the page cannot be reconstructed.
-    pub async fn page_before(&self, page: PageNo, buffer: &RecordBuffer) -> Option<(Bytes, Lsn)> {
+    pub async fn page_before(&self, page: PageNo, buffer: &RecordBuffer) -> Option<(PageImage, Lsn)> {
         let at = buffer.start_lsn();
         let cached = self.pages.get(self.config.branch, page, buffer.end_lsn());
         if let Some(cached) = cached.filter(|cached| cached.known_until >= at) {
-            return Some((cached.bytes, cached.known_until));
+            return Some((cached.image, cached.known_until));
         }
         let before = GetPage { page, at, not_modified_since: at, priority: Priority::Background };
-        Some((self.own_page(before).await.ok()?.bytes, at))
+        Some((self.own_page(before).await.ok()?, at))
     }
 
     /// Caches a page that was reconstructed as of `at`.
-    pub fn keep_page_at(&self, page: PageNo, at: Lsn, bytes: Bytes, page_lsn: Lsn) {
-        self.pages.keep(self.config.branch, page, CachedPage { bytes, page_lsn, known_until: at });
+    pub fn keep_page_at(&self, page: PageNo, at: Lsn, image: PageImage) {
+        self.pages.keep(self.config.branch, page, CachedPage { image, known_until: at });
     }
 
     /// Waits, up to a timeout, until the log that the requests need has been ingested.
@@ -196,7 +201,7 @@ impl Shard {
         let cached = self.pages.get(self.config.branch, page, at);
         if let Some(cached) = cached.as_ref().filter(|cached| at <= cached.known_until) {
             self.meters.hits.increment(1);
-            return Err(Ok(PageImage { bytes: cached.bytes.clone(), page_lsn: cached.page_lsn }));
+            return Err(Ok(cached.image.clone()));
         }
         self.meters.misses.increment(1);
         let known = cached.as_ref().map(|cached| cached.known_until);
@@ -208,8 +213,7 @@ impl Shard {
             page,
             at,
             known_until: at.min(ingested),
-            base: cached.as_ref().map(|cached| (self.config.branch, cached.bytes.clone())),
-            cached: cached.map(|cached| (cached.bytes, cached.page_lsn)),
+            base: cached.map(|cached| Base::Cached(cached.image)),
             records,
             older: Vec::new(),
             // Nothing below is needed when the buffers hold a record that sets the page up.
@@ -285,7 +289,6 @@ impl Shard {
             page.layers += plan.deltas.len() + usize::from(plan.image.is_some());
             if !plan.from_known {
                 page.base = None;
-                page.cached = None;
                 page.from = plan.image.as_ref().map(|image| image.end_lsn);
             }
             for layer in plan.image.into_iter().chain(plan.deltas) {
@@ -327,7 +330,7 @@ impl Shard {
     }
 
     fn finish_page(&self, making: Making) -> Answer {
-        let Making { page, at, known_until, mut base, cached, mut records, mut older, holes, .. } = making;
+        let Making { page, at, known_until, mut base, mut records, mut older, holes, .. } = making;
         // Layers come in no order, and merged ones may have records on both sides of another's.
         older.sort_by_key(|(lsn, _)| *lsn);
         older.append(&mut records);
@@ -341,23 +344,20 @@ impl Shard {
             return Err(PageError::Damaged { page, reason });
         }
         let own = self.config.branch;
-        // Bytes that nothing was applied to are checked by the receiver, and were when they were made.
-        let made = match cached {
-            Some(cached) if records.is_empty() => Ok(Some(cached)),
-            _ => {
-                let records = records.iter().map(|(lsn, bytes)| (*lsn, &bytes[..]));
-                replay(own, page, base.as_ref().map(|(sealed_by, bytes)| (*sealed_by, &bytes[..])), records)
+        let finish = |replay: Replay| replay.finish_with(&records);
+        let made = match base {
+            None if records.is_empty() => return Err(PageError::NotFound { page, at }),
+            None => Replay::new(own, page, None).and_then(finish),
+            // Bytes that nothing was applied to are checked by the receiver, and were when they were made.
+            Some(Base::Cached(image)) if records.is_empty() => Ok(image),
+            Some(Base::Cached(image)) => Replay::resume(own, page, &image).and_then(finish),
+            Some(Base::Stored { sealed_by, bytes }) => {
+                Replay::new(own, page, Some((sealed_by, &bytes))).and_then(finish)
             }
         };
-        match made {
-            Ok(Some((bytes, page_lsn))) => {
-                let known_until = known_until.max(page_lsn);
-                self.pages.keep(own, page, CachedPage { bytes: bytes.clone(), page_lsn, known_until });
-                Ok(PageImage { bytes, page_lsn })
-            }
-            Ok(None) => Err(PageError::NotFound { page, at }),
-            Err(error) => Err(PageError::Damaged { page, reason: error.reason }),
-        }
+        let image = made.map_err(|error| PageError::Damaged { page, reason: error.reason })?;
+        self.pages.keep(own, page, CachedPage { image: image.clone(), known_until: known_until.max(image.page_lsn) });
+        Ok(image)
     }
 }
 
@@ -372,7 +372,6 @@ impl Making {
         self.records = records;
         if drop_before_initializing(&mut self.records) {
             self.base = None;
-            self.cached = None;
             self.from = Some(Lsn::MAX);
         }
     }
@@ -385,7 +384,12 @@ impl Making {
         let holes: Vec<Hole> = holes.iter().filter(matters).cloned().collect();
         self.holes.extend(holes);
         match layer.kind {
-            LayerKind::Image => self.base = entries.into_iter().next_back().map(|entry| (layer.branch, entry.bytes)),
+            LayerKind::Image => {
+                self.base = entries
+                    .into_iter()
+                    .next_back()
+                    .map(|entry| Base::Stored { sealed_by: layer.branch, bytes: entry.bytes })
+            }
             LayerKind::Times => unreachable!("the layer map has no time layers"),
             LayerKind::Delta => {
                 let from = self.from;

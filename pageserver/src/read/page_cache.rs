@@ -1,16 +1,15 @@
 //! The cache of reconstructed pages.
 
 use alluvium_storage::{BranchId, Lsn, PageNo};
-use bytes::Bytes;
 use moka::sync::Cache;
+
+use crate::client::PageImage;
 
 /// A page's state: right for every LSN in `[page_lsn, known_until]`, and a base for later ones.
 #[derive(Clone, Debug)]
 pub struct CachedPage {
-    /// The page's bytes, with their checksum.
-    pub bytes: Bytes,
-    /// The LSN of the page's last record.
-    pub page_lsn: Lsn,
+    /// The page and the LSN of its last record.
+    pub image: PageImage,
     /// No record lies in `(page_lsn, known_until]`.
     pub known_until: Lsn,
 }
@@ -27,13 +26,14 @@ const ENTRY_OVERHEAD_BYTES: usize = 160;
 impl PageCache {
     /// Creates an empty cache with a size limit.
     pub fn new(limit_bytes: u64) -> PageCache {
-        let weigh = |page: &CachedPage| u32::try_from(page.bytes.len() + ENTRY_OVERHEAD_BYTES).unwrap_or(u32::MAX);
+        let weigh =
+            |page: &CachedPage| u32::try_from(page.image.bytes.len() + ENTRY_OVERHEAD_BYTES).unwrap_or(u32::MAX);
         PageCache { pages: Cache::builder().max_capacity(limit_bytes).weigher(move |_, page| weigh(page)).build() }
     }
 
     /// Returns the cached version of a page, if it is not newer than `at`.
     pub fn get(&self, branch: BranchId, page: PageNo, at: Lsn) -> Option<CachedPage> {
-        self.pages.get(&(branch, page)).filter(|cached| cached.page_lsn <= at)
+        self.pages.get(&(branch, page)).filter(|cached| cached.image.page_lsn <= at)
     }
 
     /// Caches a page version, unless a newer version is cached. Old versions are requested only once.

@@ -6,6 +6,8 @@ use alluvium_storage::record::{Record, RedoOp};
 use alluvium_storage::{BranchId, Lsn, PageNo};
 use bytes::Bytes;
 
+use crate::client::PageImage;
+
 /// The reason why a page cannot be reconstructed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cannot reconstruct page {page}: {reason}")]
@@ -53,6 +55,14 @@ impl Replay {
         Ok(Replay { branch, page_no, page })
     }
 
+    /// Starts from the result of an earlier replay for this branch.
+    pub fn resume(branch: BranchId, page_no: PageNo, base: &PageImage) -> Result<Replay, ReplayError> {
+        let mut page = Page::unused();
+        page.load_sealed(&base.bytes, base.seal, branch, page_no)
+            .map_err(|damage| ReplayError { page: page_no, reason: damage.to_string() })?;
+        Ok(Replay { branch, page_no, page })
+    }
+
     /// Applies the next record.
     pub fn apply(&mut self, lsn: Lsn, record: &[u8]) -> Result<(), ReplayError> {
         let failed =
@@ -67,8 +77,16 @@ impl Replay {
     }
 
     /// Returns the page with its checksum, and the LSN of its last record.
-    pub fn finish(self) -> (Bytes, Lsn) {
-        (self.page.seal(self.branch, self.page_no), self.page.lsn())
+    pub fn finish(self) -> PageImage {
+        let page_lsn = self.page.lsn();
+        let (bytes, seal) = self.page.into_sealed(self.branch, self.page_no);
+        PageImage { bytes, page_lsn, seal: Some(seal) }
+    }
+
+    /// Applies records, oldest first, and returns the page.
+    pub fn finish_with(mut self, records: &[(Lsn, Bytes)]) -> Result<PageImage, ReplayError> {
+        records.iter().try_for_each(|(lsn, record)| self.apply(*lsn, record))?;
+        Ok(self.finish())
     }
 }
 
@@ -85,8 +103,8 @@ pub struct CatchUp {
 
 impl CatchUp {
     /// Starts from `base`, if given: a page that is checksummed for the branch, and the LSN up to which it is valid.
-    pub fn new(branch: BranchId, page_no: PageNo, base: Option<(Bytes, Lsn)>) -> CatchUp {
-        let replay = base.as_ref().and_then(|(bytes, _)| Replay::new(branch, page_no, Some((branch, bytes))).ok());
+    pub fn new(branch: BranchId, page_no: PageNo, base: Option<(PageImage, Lsn)>) -> CatchUp {
+        let replay = base.as_ref().and_then(|(image, _)| Replay::resume(branch, page_no, image).ok());
         CatchUp { branch, page_no, replay, known_until: base.map_or(Lsn::ZERO, |(_, known_until)| known_until) }
     }
 
@@ -102,24 +120,7 @@ impl CatchUp {
     }
 
     /// Returns the page with its checksum and the LSN of its last record, or `None` if its contents are unknown.
-    pub fn finish(self) -> Option<(Bytes, Lsn)> {
+    pub fn finish(self) -> Option<PageImage> {
         self.replay.map(Replay::finish)
     }
-}
-
-/// The sealed page after `records` (oldest first) are applied to `base`; `None` when there is neither.
-pub fn replay<'a>(
-    branch: BranchId,
-    page_no: PageNo,
-    base: Option<(BranchId, &[u8])>,
-    records: impl ExactSizeIterator<Item = (Lsn, &'a [u8])>,
-) -> Result<Option<(Bytes, Lsn)>, ReplayError> {
-    if base.is_none() && records.len() == 0 {
-        return Ok(None);
-    }
-    let mut replay = Replay::new(branch, page_no, base)?;
-    for (lsn, record) in records {
-        replay.apply(lsn, record)?;
-    }
-    Ok(Some(replay.finish()))
 }

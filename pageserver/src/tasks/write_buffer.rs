@@ -58,10 +58,11 @@ pub(super) async fn write_buffer(
         }) {
             writer.push_entries(page, entries).await?;
         }
-        if let Some((bytes, page_lsn)) = image.and_then(CatchUp::finish)
-            && let Some(record) = image_record(shard.config.branch, page, &bytes)
+        if let Some(image) = image.and_then(CatchUp::finish)
+            && let Some(record) = image_record(shard.config.branch, page, &image.bytes)
         {
-            shard.keep_page_at(page, buffer.end_lsn(), bytes, page_lsn);
+            let page_lsn = image.page_lsn;
+            shard.keep_page_at(page, buffer.end_lsn(), image);
             writer.push(page, page_lsn, &record).await?;
         }
     }

@@ -22,7 +22,8 @@
 //! **Trust.** Bytes become a [`Page`] through [`Page::load`] only, which verifies the checksum *and* the
 //! structure; every later change goes through [`crate::record::redo`], which keeps the structure valid whatever
 //! the record says. So accessors may index freely: a bad index is a broken invariant and panics.
-//! [`Page::restore`] only takes back bytes that were a page in this process before.
+//! [`Page::restore`] only takes back bytes that were a page in this process before. A [`Seal`] proves the same of bytes
+//! with a checksum, so that the structure of a page is checked once in each process that the page enters.
 
 mod builder;
 mod check;
@@ -151,6 +152,20 @@ pub enum PageDamage {
     Structure { reason: &'static str },
 }
 
+/// The checksum of a page that this process has sealed. Bytes with that checksum need no check of their structure.
+/// A seal cannot be made from bytes, so it never comes from a file or from the network.
+#[derive(Clone, Copy, Debug)]
+pub struct Seal([u8; 4]);
+
+/// The memory of a page whose checksum has been filled in.
+struct SealedMemory(Box<Page>);
+
+impl AsRef<[u8]> for SealedMemory {
+    fn as_ref(&self) -> &[u8] {
+        &self.0.bytes
+    }
+}
+
 /// One page in memory. Aligned so that the header and a short prefix share a cache line.
 #[derive(Clone, PartialEq, Eq)]
 #[repr(C, align(64))]
@@ -192,9 +207,23 @@ impl Page {
     /// Verifies bytes from a page server or a layer, and copies them into this page. After an error the page's contents
     /// are unspecified, but safe to access.
     pub fn load(&mut self, bytes: &[u8], branch: BranchId, page: PageNo) -> Result<(), PageDamage> {
+        self.load_sealed(bytes, None, branch, page)
+    }
+
+    /// Loads bytes like [`Page::load`], but verifies only their checksum if `seal` belongs to them.
+    pub fn load_sealed(
+        &mut self,
+        bytes: &[u8],
+        seal: Option<Seal>,
+        branch: BranchId,
+        page: PageNo,
+    ) -> Result<(), PageDamage> {
         verify(bytes, branch, page)?;
         self.bytes.copy_from_slice(bytes);
         self.bytes[CRC..CRC + 4].fill(0);
+        if seal.is_some_and(|seal| seal.0 == bytes[CRC..CRC + 4]) {
+            return Ok(());
+        }
         self.check().inspect_err(|_| self.clear())
     }
 
@@ -232,6 +261,14 @@ impl Page {
         let mut out = Vec::with_capacity(PAGE_SIZE_BYTES);
         self.seal_into(branch, page, &mut out);
         Bytes::from(out)
+    }
+
+    /// Returns the same bytes as [`Page::seal`] without copying them, and their seal.
+    pub fn into_sealed(mut self: Box<Self>, branch: BranchId, page: PageNo) -> (Bytes, Seal) {
+        debug_assert_eq!(self.check(), Ok(()));
+        let seal = Seal(checksum(&self.bytes, branch, page).to_le_bytes());
+        self.bytes[CRC..CRC + 4].copy_from_slice(&seal.0);
+        (Bytes::from_owner(SealedMemory(self)), seal)
     }
 
     /// Appends the page's bytes, with their checksum, to `out`.

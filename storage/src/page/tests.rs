@@ -192,3 +192,28 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_seal_spares_only_the_structural_check_of_its_own_bytes() {
+    let page = leaf(100);
+    let address = page.bytes().as_ptr();
+    let (sealed, seal) = page.into_sealed(BRANCH, NUMBER);
+    assert_eq!(sealed.as_ptr(), address);
+    assert_eq!(sealed, leaf(100).seal(BRANCH, NUMBER));
+    let load = |bytes: &[u8], seal, number| {
+        let mut loaded = Page::unused();
+        loaded.load_sealed(bytes, Some(seal), BRANCH, number).map(|()| loaded)
+    };
+    assert_eq!(load(&sealed, seal, NUMBER), Ok(leaf(100)));
+    assert!(matches!(load(&sealed, seal, PageNo(78)), Err(PageDamage::Checksum { .. })));
+    let mut flipped = sealed.to_vec();
+    flipped[5000] ^= 1;
+    assert!(matches!(load(&flipped, seal, NUMBER), Err(PageDamage::Checksum { .. })));
+
+    let mut unsound = leaf(100);
+    unsound.put_u16(DEAD, 1);
+    let unsound = unsound.seal(BRANCH, NUMBER);
+    assert!(matches!(load(&unsound, seal, NUMBER), Err(PageDamage::Structure { .. })));
+    // Only this module can forge a seal. The forgery shows that the check is left out.
+    assert!(load(&unsound, Seal(*unsound.first_chunk().unwrap()), NUMBER).is_ok());
+}

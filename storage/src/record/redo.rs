@@ -89,9 +89,9 @@ fn restore(page: &mut Page, start: &[u8], end: &[u8]) -> Result<(), RedoError> {
         return Err(RedoError("image is not a page"));
     }
     let lsn = page.lsn();
-    page.clear();
     let bytes = page.bytes_mut();
     bytes[..start.len()].copy_from_slice(start);
+    bytes[start.len()..PAGE_SIZE_BYTES - end.len()].fill(0);
     bytes[PAGE_SIZE_BYTES - end.len()..].copy_from_slice(end);
     if page.kind() == PageKind::Unused {
         page.clear();

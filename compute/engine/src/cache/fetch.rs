@@ -283,7 +283,7 @@ impl PageCache {
             tracing::error!(%page, %at, %damage, "a page server returned a damaged page");
             CacheError::Damaged { page, reason: "the page server returned a corrupt page" }
         };
-        let checked = loaded.load(&image.bytes, self.branch, page).map_err(damaged);
+        let checked = loaded.load_sealed(&image.bytes, image.seal, self.branch, page).map_err(damaged);
         let lsn = loaded.lsn();
         let checked = checked.and_then(|()| {
             if lsn == image.page_lsn && lsn <= at {

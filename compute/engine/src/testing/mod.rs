@@ -301,7 +301,7 @@ impl ReplayPages {
         }
         state.answered += 1;
         let found = state.replay(page, at).ok_or(PageError::NotFound { page, at })?;
-        Ok(PageImage { bytes: found.seal(branch, page), page_lsn: found.lsn() })
+        Ok(PageImage { bytes: found.seal(branch, page), page_lsn: found.lsn(), seal: None })
     }
 }
 
