@@ -120,7 +120,7 @@ pub fn without_semicolon(text: &str) -> &str {
 }
 
 /// Returns the shape of a query string. Returns `None` unless the string is a single, lexically valid query or data
-/// change that has literals and no parameters.
+/// change that has literals. Parameters such as `$1` are a part of the shape.
 pub fn shape(source: &str) -> Option<Shape<'_>> {
     if source.len() > MAX_STATEMENT_BYTES || source.contains('\0') {
         return None;
@@ -139,7 +139,7 @@ pub fn shape(source: &str) -> Option<Shape<'_>> {
         alluvium_base::supervision::poll().ok()?;
         let token = lexer.raw_token();
         match (token.kind, marker(token, source)) {
-            (Tk::Semicolon | Tk::Parameter | Tk::Error, _) => return None,
+            (Tk::Semicolon | Tk::Error, _) => return None,
             (Tk::End, _) => break,
             (_, Some(marker)) => {
                 let gap = &source[copied..token.start as usize];
@@ -228,7 +228,9 @@ mod tests {
             ("SELECT f(1,2,3,4,5,6,7,8,9)", Some("SELECT f(?i,?i,?i,?i,?i,?i,?i,?i,?i)")),
             ("CREATE TABLE t (a varchar(5))", None),
             ("SELECT 1; SELECT 2", None),
-            ("SELECT $1, 5", None),
+            ("SELECT $1, 5", Some("SELECT $1, ?i")),
+            ("SELECT a IN (1,2,3,4,5,6,7,8,9,$1)", Some("SELECT a IN (?i,?i,?i,?i,?i,?i,?i,?i,?i,$1)")),
+            ("SELECT $1", None),
             ("SELECT 1, 'open", None),
             ("SELECT a", None),
         ] {

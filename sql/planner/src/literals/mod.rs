@@ -8,6 +8,9 @@
 //! 3. With the example's values in place of the parameters, both bound statements are the same.
 //!
 //! The example cannot show what happens when other values make two expressions equal. The module `matching` covers that.
+//!
+//! A statement may also have parameters of the client. They keep their numbers and must keep their types. The parameters for
+//! literals are numbered after them.
 
 mod matching;
 mod values;
@@ -28,12 +31,15 @@ use crate::binder::expressions::constant::fold;
 use crate::binder::{Binder, Bound, fold_cast};
 use crate::logical::rel::Rel;
 use crate::logical::scalar::Scalar;
-use crate::rewrite::known_values;
 
 /// A statement that has been bound as it is written, against which its forms with parameters are checked.
 pub struct Example<'a> {
     statement: &'a Dml,
     shape: &'a Shape<'a>,
+    /// The types that the client has given for its parameters. The type of any other of its parameters is unknown here.
+    hints: Vec<DataType>,
+    /// The types that the binder has found for the client's parameters.
+    client_types: Vec<DataType>,
     operators: Operators,
     /// The literals that may become parameters, in the order of the text.
     candidates: Vec<Reading>,
@@ -45,7 +51,7 @@ pub struct Parameterized {
     pub bound: Bound,
     /// The way from the literals of a statement to the values of the parameters.
     pub parameters: LiteralParameters,
-    /// The values of the parameters in the example.
+    /// The values of the parameters in the example, with NULL for those of the client.
     pub values: Vec<Datum>,
     /// Whether some values of the parameters might match the definition of a partial index or an expression index.
     pub may_match_index: bool,
@@ -53,11 +59,18 @@ pub struct Parameterized {
 
 impl<'a> Example<'a> {
     /// Binds a statement whose positions refer to `shape`. Returns `None` if no other statement may share its plan.
-    pub fn bind(statement: &'a Dml, shape: &'a Shape<'a>, context: &PlanContext<'_>) -> Option<Self> {
+    pub fn bind(
+        statement: &'a Dml,
+        shape: &'a Shape<'a>,
+        hints: &[Option<DataType>],
+        context: &PlanContext<'_>,
+    ) -> Option<Self> {
         if matching::has_grouping_sets(statement).ok()? {
             return None;
         }
-        let (bound, uses) = Binder::with_literal_uses(statement, shape, Vec::new(), context).ok()?;
+        let mut hints: Vec<_> = hints.iter().map(|hint| hint.unwrap_or(DataType::UNKNOWN)).collect();
+        let (bound, uses) = Binder::with_literal_uses(statement, shape, hints.clone(), context).ok()?;
+        hints.resize(bound.parameters.len(), DataType::UNKNOWN);
         if !shape.long_lists().iter().all(|first| uses.sets.contains(first)) {
             return None;
         }
@@ -69,9 +82,16 @@ impl<'a> Example<'a> {
         Some(Self {
             statement,
             shape,
+            hints,
+            client_types: bound.parameters.clone(),
             operators: Operators::of(bound, &context.eval),
             candidates: candidates.collect(),
         })
+    }
+
+    /// Returns the types of the client's parameters.
+    pub fn client_types(&self) -> &[DataType] {
+        &self.client_types
     }
 
     /// Returns the numbers of the literals that may become parameters, in ascending order.
@@ -82,30 +102,41 @@ impl<'a> Example<'a> {
     /// Binds the statement with parameters in place of some candidates. Returns `None` unless it keeps its meaning.
     pub fn with_parameters(&self, literals: &BTreeSet<usize>, context: &PlanContext<'_>) -> Option<Parameterized> {
         let readings: Vec<_> = self.candidates.iter().filter(|own| literals.contains(&own.literal)).copied().collect();
+        let first = self.client_types.len();
         let mut statement = self.statement.clone();
-        statement.walk_mut(&mut Replacer { shape: self.shape, readings: &readings }).ok()?;
-        let types = readings.iter().map(|own| if own.is_string { DataType::UNKNOWN } else { own.data_type }).collect();
+        statement.walk_mut(&mut Replacer { shape: self.shape, readings: &readings, first }).ok()?;
+        let types = readings.iter().map(|own| if own.is_string { DataType::UNKNOWN } else { own.data_type });
+        let types = self.hints.iter().copied().chain(types).collect();
         let (mut bound, _) = Binder::with_literal_uses(&statement, self.shape, types, context).ok()?;
         let mut used = BTreeSet::new();
         let mut needs_values = bound.needs_values;
         for_each_part(&mut bound.query.rel, &mut |part| {
-            needs_values |= needs_constants(part);
-            if let Scalar::Parameter { index, .. } = part {
+            needs_values |= needs_constants(part, first);
+            if let Scalar::Parameter { index, .. } = part
+                && *index >= first
+            {
                 used.insert(*index);
             }
         });
         if needs_values
             || used.len() != readings.len()
-            || !bound.parameters.iter().eq(readings.iter().map(|reading| &reading.data_type))
+            || !bound.parameters.iter().eq(self.client_types.iter().chain(readings.iter().map(|own| &own.data_type)))
             || matching::may_merge_volatile_calls(&mut bound.query.rel)
             || matching::may_merge_sets(&mut bound.query.rel)
         {
             return None;
         }
-        let parameters = LiteralParameters::new(readings, &mut bound);
+        let parameters = LiteralParameters::new(first, readings, &mut bound);
         let values = parameters.values(self.shape, &context.eval)?;
         let mut with_values = bound.clone();
-        known_values::put(&mut with_values, &values, &context.eval).ok()?;
+        for_each_part(&mut with_values.query.rel, &mut |part| {
+            if let Scalar::Parameter { index, data_type } = *part
+                && index >= first
+            {
+                let data_type = if data_type.is_unknown() { bound.parameters[index] } else { data_type };
+                *part = Scalar::Literal { value: values[index].clone(), data_type };
+            }
+        });
         if !Operators::of(with_values, &context.eval).same(&self.operators) {
             return None;
         }
@@ -135,12 +166,16 @@ fn has_plain_input(data_type: DataType) -> bool {
 
 /// Returns whether a node reads only parameters and constants, and would change how often other code runs if it read only
 /// constants. A constant condition removes parts of a plan, and an immutable routine of constants is called only once.
-fn needs_constants(scalar: &Scalar) -> bool {
+/// Only the parameters from the index `first` on count, because the written statement has the others too.
+fn needs_constants(scalar: &Scalar, first: usize) -> bool {
     let is_routine = matches!(scalar, Scalar::Call { function, .. } if !function.is_builtin());
     let is_condition = scalar.data_type() == DataType::BOOL && !is_parameter(scalar);
     let is_mutable =
         |part: &Scalar| matches!(part, Scalar::Call { function, .. } if function.volatility() != Volatility::Immutable);
-    (is_routine || is_condition) && scalar.is_stable_constant() && !scalar.any(&is_mutable) && scalar.any(&is_parameter)
+    (is_routine || is_condition)
+        && scalar.is_stable_constant()
+        && !scalar.any(&is_mutable)
+        && scalar.any(&|part| is_parameter_from(part, first))
 }
 
 /// Visits each node of each expression of a statement, operands first.
@@ -152,17 +187,23 @@ fn is_parameter(scalar: &Scalar) -> bool {
     matches!(scalar, Scalar::Parameter { .. })
 }
 
+fn is_parameter_from(scalar: &Scalar, first: usize) -> bool {
+    matches!(scalar, Scalar::Parameter { index, .. } if *index >= first)
+}
+
 /// Puts parameters in the places of literals.
 struct Replacer<'a> {
     shape: &'a Shape<'a>,
     readings: &'a [Reading],
+    /// The index of the parameter for the first reading.
+    first: usize,
 }
 
 impl VisitorMut for Replacer<'_> {
     fn expr(&mut self, expr: &mut Expr) -> Result<()> {
         if let Some((literal, _)) = self.shape.literal_of(expr)
             && let Ok(index) = self.readings.binary_search_by_key(&literal, |reading| reading.literal)
-            && let Ok(number) = (index + 1).try_into()
+            && let Ok(number) = (self.first + index + 1).try_into()
         {
             expr.kind = ExprKind::Parameter(number);
         }

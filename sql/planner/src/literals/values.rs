@@ -9,7 +9,7 @@ use alluvium_types::functions::{EvalContext, Intrinsic, Volatility};
 use alluvium_types::{BaseType, DataType, Datum, cast, text};
 use hashbrown::HashMap;
 
-use super::{for_each_part, is_parameter};
+use super::{for_each_part, is_parameter_from};
 use crate::binder::Bound;
 use crate::logical::scalar::Scalar;
 use crate::statistics::known_values::{KnownValues, is_callable};
@@ -44,20 +44,22 @@ impl Reading {
 
 /// The definitions of the parameters that stand for the literals of a shape.
 pub struct LiteralParameters {
-    /// The first parameters, one for each replaced literal.
+    /// The number of the client's parameters, which come first.
+    client_count: usize,
+    /// The next parameters, one for each replaced literal.
     readings: Vec<Reading>,
-    /// The further parameters. Each is one call or cast of constants and earlier parameters.
+    /// The further parameters. Each is one call or cast of constants and earlier parameters, but not of the client's.
     computed: Vec<Scalar>,
 }
 
 impl LiteralParameters {
     /// Replaces the expressions of `bound` that the binder would have folded by further parameters.
-    pub(super) fn new(readings: Vec<Reading>, bound: &mut Bound) -> Self {
+    pub(super) fn new(client_count: usize, readings: Vec<Reading>, bound: &mut Bound) -> Self {
         let mut computed: Vec<Scalar> = Vec::new();
         // The positions in `computed` by the last parameter among their operands. Copies of an expression must stay equal.
         let mut by_operand: HashMap<usize, Vec<usize>> = HashMap::new();
         for_each_part(&mut bound.query.rel, &mut |part| {
-            if !would_be_folded(part) {
+            if !would_be_folded(part, client_count) {
                 return;
             }
             let mut last = 0;
@@ -75,16 +77,17 @@ impl LiteralParameters {
                 computed.push(part.clone());
                 bound.parameters.push(data_type);
             }
-            *part = Scalar::Parameter { index: readings.len() + position, data_type };
+            *part = Scalar::Parameter { index: client_count + readings.len() + position, data_type };
         });
-        Self { readings, computed }
+        Self { client_count, readings, computed }
     }
 
     /// Returns the values of the parameters for a statement of the shape. Returns `None` if a value fails or is NULL,
     /// or if the values are too large. The statement must then be bound as it is written, which gives an error its position
-    /// and simplifies a NULL.
+    /// and simplifies a NULL. The places of the client's parameters are filled with NULL.
     pub fn values(&self, shape: &Shape<'_>, eval: &EvalContext) -> Option<Vec<Datum>> {
-        let mut values = Vec::with_capacity(self.readings.len() + self.computed.len());
+        let mut values = Vec::with_capacity(self.client_count + self.readings.len() + self.computed.len());
+        values.resize(self.client_count, Datum::Null);
         for reading in &self.readings {
             values.push(reading.read(shape, eval)?);
         }
@@ -100,12 +103,13 @@ impl LiteralParameters {
                 values.push(value);
             }
         }
-        (!values.iter().any(Datum::is_null)).then_some(values)
+        (!values[self.client_count..].iter().any(Datum::is_null)).then_some(values)
     }
 }
 
-/// Returns whether a node has a parameter as an operand, and would be a constant with a literal in that place.
-fn would_be_folded(scalar: &Scalar) -> bool {
+/// Returns whether a node has a literal's parameter as an operand, and would be a constant with the literal in that place.
+fn would_be_folded(scalar: &Scalar, client_count: usize) -> bool {
+    let is_parameter = |operand: &Scalar| is_parameter_from(operand, client_count);
     let operands = match scalar {
         // The planner looks through a sort key at the value that it orders.
         Scalar::Call { function, .. } if function.intrinsic() == Some(Intrinsic::SortKey) => return false,

@@ -35,6 +35,8 @@ pub struct Portal {
     pub(crate) prepared: Arc<Prepared>,
     /// The client's statement, if `prepared` is that of a template.
     pub(crate) instance: Option<Arc<Instance>>,
+    /// The parameter types of the Parse message, if the portal is to be the example for a template when it starts.
+    pub(crate) example_hints: Option<Arc<[u32]>>,
     pub(crate) parameters: Arc<[Datum]>,
     pub(crate) columns: Option<Arc<[OutputColumn]>>,
     pub(crate) formats: Vec<Format>,
@@ -195,8 +197,8 @@ impl Session {
 
     /// The text of a statement, if binding it begins the transaction and might wait for a lock.
     pub fn text_of_locking_bind(&self, statement: &str) -> Option<String> {
-        let prepared = self.named_statement(statement).ok()?.prepared;
-        prepared.has_custom_parameters().then(|| prepared.text().to_owned())
+        let named = self.named_statement(statement).ok()?;
+        named.prepared.has_custom_parameters().then(|| named.text().to_owned())
     }
 
     /// Handles a Bind message. `parameters` are the values on the wire, decoded by the statement's types.
@@ -208,7 +210,7 @@ impl Session {
         parameters: &[Option<&[u8]>],
         result_formats: &[Format],
     ) -> Result<()> {
-        let NamedStatement { prepared, runs, instance, .. } = self.named_statement(statement)?;
+        let NamedStatement { prepared, runs, mut instance, example_hints, .. } = self.named_statement(statement)?;
         self.check_acceptable(prepared.parsed.as_ref().map(|parsed| &parsed.ast))?;
         if !portal.is_empty()
             && (self.portals.contains_key(portal) || self.context.connection.cursors.get(portal).is_some())
@@ -266,12 +268,20 @@ impl Session {
                 *place = decode(parameter)?;
             }
             prepared.check_domains(&values, &eval)?;
+            if let Some(instance) = &mut instance {
+                *instance = Arc::new(instance.bind(&values, &eval));
+                values = instance.values.clone();
+            }
             (values, Some(EarlierEval { eval, settings_changes }))
         };
         // An empty list means text, and needs no allocation here or in Describe.
         let formats = if result_formats.contains(&Format::Binary) { result_formats.to_vec() } else { Vec::new() };
         let mut bound = self.new_portal(prepared, values, formats);
         bound.instance = instance;
+        if example_hints.is_some() {
+            // A statement that is bound many times is still only one statement of its shape.
+            bound.example_hints = self.unnamed_statement.as_mut().and_then(|named| named.example_hints.take());
+        }
         bound.runs = Some(runs);
         bound.earlier_eval = earlier_eval;
         self.portals.insert(portal.to_owned(), bound);
@@ -355,12 +365,16 @@ impl Session {
     }
 
     fn has_point_plan(&self, portal: &Portal) -> bool {
-        if let Some(plan) = portal.plan.as_ref().or(portal.instance.as_ref().map(|instance| &instance.plan)) {
-            return plan.point || portal.prepared.expects_short_ranges(plan);
+        let is_point = |plan: &Arc<CachedPlan>| plan.point || portal.prepared.expects_short_ranges(plan);
+        if let Some(plan) = &portal.plan {
+            return is_point(plan);
+        }
+        if let Some(instance) = &portal.instance {
+            return instance.plan.as_ref().is_some_and(is_point);
         }
         let Some(catalog) = self.context.catalog_at_hand() else { return false };
         let Some(plan) = self.context.generic_plan(&portal.prepared, &catalog) else { return false };
-        plan.likely_variant(&self.context).is_some_and(|plan| plan.point || portal.prepared.expects_short_ranges(&plan))
+        plan.likely_variant(&self.context).is_some_and(|plan| is_point(&plan))
     }
 
     /// Returns whether the commit or the rollback of the transaction takes only microseconds.
@@ -434,6 +448,10 @@ impl Session {
         let mut portal = self.portals.get(name).ok_or_else(|| missing_portal(name))?;
         if matches!(portal, Portal { state: State::New, instance: Some(_), plan: None, .. }) {
             self.lock_template_of(name)?;
+            portal = self.portals.get(name).expect("still there");
+        }
+        if matches!(portal, Portal { state: State::New, example_hints: Some(_), .. }) {
+            self.lock_example(name)?;
             portal = self.portals.get(name).expect("still there");
         }
         if portal.of_cursor {
@@ -741,6 +759,7 @@ impl Portal {
         Self {
             prepared,
             instance: None,
+            example_hints: None,
             parameters,
             columns,
             formats,

@@ -69,8 +69,8 @@ impl Session {
         }
         let named = if let Some(prepared) = self.known(text, hints, false)? {
             name_statement(&self.context, prepared, false)
-        } else if may_use_template(name, hints)
-            && let Some(instance) = self.find_instance(text)?
+        } else if may_use_template(name)
+            && let Some(instance) = self.find_instance(text, hints)?
         {
             let prepared = instance.template.prepared.clone();
             NamedStatement { instance: Some(instance), ..name_statement(&self.context, prepared, false) }
@@ -103,10 +103,16 @@ impl Session {
         let parsed = parsed.pop();
         self.check_acceptable(parsed.as_ref().map(|parsed| &parsed.ast))?;
         let prepared = Arc::new(self.prepare_parsed(parsed, hints)?);
-        if !keep_known(&self.context, text, hints, false, &prepared) && may_use_template(name, hints) {
-            self.keep_template(&prepared)?;
+        let mut named = name_statement(&self.context, prepared.clone(), false);
+        if !keep_known(&self.context, text, hints, false, &prepared) && may_use_template(name) && prepared.has_plan() {
+            if prepared.parameters.is_empty() {
+                self.keep_template(&prepared)?;
+            } else {
+                // The plan with which a template must agree depends on the values of the parameters.
+                named.example_hints = Some(hints.into());
+            }
         }
-        self.keep_statement(name, name_statement(&self.context, prepared, false));
+        self.keep_statement(name, named);
         Ok(())
     }
 
@@ -175,8 +181,8 @@ impl Session {
 }
 
 /// Returns whether a template may serve a Parse message. A named statement runs many times, so it gets its own plan.
-fn may_use_template(name: &str, hints: &[u32]) -> bool {
-    name.is_empty() && hints.is_empty()
+fn may_use_template(name: &str) -> bool {
+    name.is_empty()
 }
 
 /// Returns the query or data change inside a utility statement, which determines the statement's parameters. For UPDATE

@@ -28,7 +28,7 @@ impl Session {
         self.check_acceptable(Some(&parsed.ast))?;
         // Part of a message, in a dump for example; a whole message has been looked up already.
         if alluvium_syntax::without_semicolon(&parsed.source).trim_start() != parsed.text
-            && let Some(instance) = self.find_instance(&parsed.text)?
+            && let Some(instance) = self.find_instance(&parsed.text, &[])?
             && let Some(columns) = self.start_instance(instance)?
         {
             return Ok(columns);
@@ -57,7 +57,7 @@ impl Session {
             Some(prepared) if prepared.parameters.is_empty() => (self.start_simple(&prepared), prepared),
             Some(_) => return Ok(None),
             None => {
-                let Some(instance) = self.find_instance(text)? else { return Ok(None) };
+                let Some(instance) = self.find_instance(text, &[])? else { return Ok(None) };
                 text = &text[instance.range.clone()];
                 let prepared = instance.template.prepared.clone();
                 (self.start_instance(instance), prepared)
@@ -72,13 +72,13 @@ impl Session {
     }
 
     /// Creates the portal of a statement that a template serves, and locks its tables. Returns `None` if the template's
-    /// plan turns out to be invalid.
+    /// plan turns out to be invalid, or if the statement has parameters and therefore no plan.
     fn start_instance(&mut self, instance: Arc<Instance>) -> Result<Option<Columns>> {
         if !self.runner()?.lock_instance(&instance)? {
             return Ok(None);
         }
         let mut portal = Portal::new(instance.template.prepared.clone(), instance.values.clone(), Vec::new());
-        portal.plan = Some(instance.plan.clone());
+        portal.plan = instance.plan.clone();
         portal.instance = Some(instance);
         let columns = portal.columns.clone();
         self.portals.insert(SIMPLE.to_owned(), portal);

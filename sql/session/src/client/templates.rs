@@ -10,8 +10,9 @@ use alluvium_syntax::Shape;
 use super::Session;
 use crate::plans::cache::{KeyRef, MAX_TEXT_BYTES};
 use crate::plans::prepared::Prepared;
-use crate::plans::templates::{Instance, MAX_SHAPED_BYTES, PlanForValues};
-use crate::runner::planning::have_same_description;
+use crate::plans::templates::{Instance, MAX_SHAPED_BYTES};
+use crate::runner::planning::{have_same_description, keep_known};
+use crate::runner::templates::Written;
 
 impl Session {
     /// Returns the shape of a query string, if the session may use a template for it.
@@ -27,14 +28,20 @@ impl Session {
         alluvium_syntax::shape(source).filter(|shape| shape.key().len() <= MAX_SHAPED_BYTES)
     }
 
-    /// Finds a template that has a plan for a query string. Nothing is parsed or planned.
-    pub(super) fn find_instance(&mut self, source: &str) -> Result<Option<Arc<Instance>>> {
+    /// Returns whether templates may serve statements with parameters. The plans of a template depend on their values.
+    fn may_classify_parameters(&self) -> bool {
+        matches!(self.context.settings().typed().plan_cache_mode, PlanCacheMode::Auto)
+    }
+
+    /// Finds a template for a query string. Nothing is parsed or planned. The instance has a plan unless the statement has
+    /// parameters. `hints` are the types that the client has given for them.
+    pub(super) fn find_instance(&mut self, source: &str, hints: &[u32]) -> Result<Option<Arc<Instance>>> {
         let Some(shape) = self.shape_of(source) else { return Ok(None) };
         let environment = self.context.environment();
-        let Some(known) = self.context.server.plans.templates(KeyRef::of_shape(&shape, &environment)) else {
+        let Some(known) = self.context.server.plans.templates(KeyRef::of_shape(&shape, hints, &environment)) else {
             return Ok(None);
         };
-        for template in known.list.iter().filter(|template| template.matches(&shape)) {
+        for template in known.matching(&shape) {
             self.check_not_failed()?;
             // As in planning, the catalog and the literals are read in a transaction.
             self.transaction()?;
@@ -42,9 +49,12 @@ impl Session {
                 continue;
             }
             let eval = self.context.eval_context();
-            if let Some(values) = self.context.unless_notifying(|| template.parameters.values(&shape, &eval))
-                && let PlanForValues::Ready(plan) = template.plan_for(&values, &eval)
-            {
+            let Some(values) = self.context.unless_notifying(|| template.parameters.values(&shape, &eval)) else {
+                continue;
+            };
+            let awaits_values = !template.prepared.parameters.is_empty();
+            let plan = if awaits_values { None } else { template.plan_for(&values, &eval).ready() };
+            if plan.is_some() || awaits_values && self.may_classify_parameters() {
                 return Ok(Some(Arc::new(Instance {
                     template: template.clone(),
                     plan,
@@ -58,22 +68,41 @@ impl Session {
         Ok(None)
     }
 
-    /// Offers a statement that has just been prepared as the example for a template.
+    /// Offers a statement without parameters, which has just been prepared, as the example for a template.
     pub(super) fn keep_template(&mut self, prepared: &Prepared) -> Result<()> {
-        match self.shape_of(prepared.text()).filter(|_| prepared.has_plan()) {
-            Some(shape) => self.runner()?.keep_template(prepared, &shape),
-            None => Ok(()),
-        }
+        let Some(plan) = prepared.plans.lock().first().cloned() else { return Ok(()) };
+        let Some(shape) = self.shape_of(prepared.text()) else { return Ok(()) };
+        self.runner()?.keep_template(&Written { prepared, shape: &shape, plan: &plan, hints: &[], values: &[] })
     }
 
-    /// Locks the tables of a new portal that a template serves. If the template has become invalid since the Parse
-    /// message, the portal gets a statement of its own.
+    /// Chooses the plan of a new portal with parameters, locks its tables, and offers it as the example for a template.
+    pub(super) fn lock_example(&mut self, name: &str) -> Result<()> {
+        let portal = self.portals.get_mut(name).expect("still there");
+        let hints = portal.example_hints.take().expect("the portal is an example");
+        let prepared = portal.prepared.clone();
+        let values = portal.parameters.clone();
+        let plan = self.runner()?.locked_plan(&prepared, &values)?;
+        // A plan that is neither custom nor generic was made for an old snapshot, and says nothing about other statements.
+        let is_usual = plan.custom || prepared.plans.lock().iter().any(|generic| Arc::ptr_eq(generic, &plan));
+        if is_usual
+            && self.may_classify_parameters()
+            && let Some(shape) = self.shape_of(prepared.text())
+        {
+            let written = Written { prepared: &prepared, shape: &shape, plan: &plan, hints: &hints, values: &values };
+            self.runner()?.keep_template(&written)?;
+        }
+        self.portals.get_mut(name).expect("still there").plan = Some(plan);
+        Ok(())
+    }
+
+    /// Locks the tables of a new portal that a template serves. If the template has no plan for the portal's values, or has
+    /// become invalid since the Parse message, the portal gets a statement of its own.
     pub(super) fn lock_template_of(&mut self, name: &str) -> Result<()> {
         let Some(instance) = self.portals.get(name).and_then(|portal| portal.instance.clone()) else { return Ok(()) };
         if !self.runner()?.lock_instance(&instance)? {
             return self.leave_template(name);
         }
-        self.portals.get_mut(name).expect("still there").plan = Some(instance.plan.clone());
+        self.portals.get_mut(name).expect("still there").plan = instance.plan.clone();
         Ok(())
     }
 
@@ -81,15 +110,41 @@ impl Session {
     pub(super) fn leave_template(&mut self, name: &str) -> Result<()> {
         let Some(instance) = self.portals.get(name).and_then(|portal| portal.instance.clone()) else { return Ok(()) };
         self.context.interrupt.announce_long_work();
-        let parsed = self.parse_script(&instance.source)?.pop();
-        let prepared = self.prepare_parsed(parsed, &[])?;
+        let template = &instance.template;
+        let parsed = self.parse_script(&instance.source)?.pop().expect("a shape is one statement");
+        self.transaction()?;
+        let is_valid = template.generic.holds(&self.context.environment(), &self.context.catalog()?);
+        let fresh = is_valid.then(|| self.prepare_parsed(Some(parsed.clone()), &template.hints)).transpose()?;
+        let mut example_hints = None;
+        let prepared = match fresh.filter(|fresh| fresh.parameters == template.prepared.parameters) {
+            // The statement means what it meant at the Parse message, so it enters the plan cache as it would have then.
+            Some(fresh) => {
+                let fresh = Arc::new(fresh);
+                if !keep_known(&self.context, &instance.source, &template.hints, false, &fresh) {
+                    example_hints = Some(template.hints.clone());
+                }
+                fresh
+            }
+            // The catalog or the settings have changed, but the values have been decoded by the described types.
+            None => {
+                let types: Vec<_> = template.prepared.parameters.iter().copied().map(Some).collect();
+                Arc::new(self.runner()?.prepare(parsed, &types)?)
+            }
+        };
         let portal = self.portals.get_mut(name).expect("still there");
         if !have_same_description(prepared.columns.as_deref(), portal.columns.as_deref()) {
             return Err(SqlError::result_type_changed());
         }
-        portal.prepared = Arc::new(prepared);
-        portal.parameters = Arc::from([]);
+        // Further Bind messages for the same statement must not parse it again.
+        if let Some(named) = self.unnamed_statement.as_mut()
+            && named.instance.take_if(|own| Arc::ptr_eq(&own.source, &instance.source)).is_some()
+        {
+            named.prepared = prepared.clone();
+        }
+        portal.prepared = prepared;
+        portal.parameters = instance.client_values();
         portal.instance = None;
+        portal.example_hints = example_hints;
         Ok(())
     }
 }

@@ -122,7 +122,7 @@ impl Session {
         let Some((executed, values)) = execution else { return };
         let prepared = executed.as_deref().unwrap_or(&sent.prepared);
         let (text, values) = match &sent.instance {
-            Some(instance) => (instance.text(), Arc::from([])),
+            Some(instance) => (instance.text(), instance.client_values()),
             None => (prepared.text(), values),
         };
         let execution = EarlyExecution {

@@ -55,8 +55,8 @@ pub(crate) struct KeyRef<'a> {
 
 impl<'a> KeyRef<'a> {
     /// Returns the key of a shape, which differs from the key of every statement.
-    pub fn of_shape(shape: &'a Shape<'_>, environment: &'a Arc<PlanEnvironment>) -> Self {
-        Self { text: shape.key(), types: &[], internal: false, environment }
+    pub fn of_shape(shape: &'a Shape<'_>, types: &'a [u32], environment: &'a Arc<PlanEnvironment>) -> Self {
+        Self { text: shape.key(), types, internal: false, environment }
     }
 }
 

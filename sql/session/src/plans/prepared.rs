@@ -189,6 +189,8 @@ pub(crate) struct NamedStatement {
     pub runs: Arc<PlanRuns>,
     /// The client's statement, if `prepared` is that of a template. Only the unnamed statement can have one.
     pub instance: Option<Arc<Instance>>,
+    /// The parameter types of the Parse message, if the statement's first portal is to be the example for a template.
+    pub example_hints: Option<Arc<[u32]>>,
 }
 
 impl NamedStatement {

@@ -3,6 +3,9 @@
 //! A template has parameters in place of some literals. The others are *fixed*: the binder or the planner has used their
 //! values, so the template serves only statements that repeat them. A shape can therefore have several templates.
 //!
+//! The client's own parameters come before those for literals. Their values arrive with the Bind message, so the Parse message
+//! of such a statement finds only the template, and each Bind message chooses one of its plans.
+//!
 //! A template is never planned again. If it has no valid plan for a statement, the statement is planned as it is written.
 //! `sql/session/src/runner/templates.rs` makes templates from such statements.
 
@@ -47,6 +50,14 @@ pub(crate) struct Templates {
     pub misses: AtomicU32,
 }
 
+impl Templates {
+    /// Returns the templates whose fixed literals a statement has. The newest comes first, because it may have been made for
+    /// values that an older one does not suit, and a Parse message must choose without knowing all values.
+    pub fn matching<'a>(&'a self, shape: &'a Shape<'_>) -> impl Iterator<Item = &'a Arc<Template>> {
+        self.list.iter().rev().filter(|template| template.matches(shape))
+    }
+}
+
 /// The outcome of an attempt to make a template.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Attempt {
@@ -61,11 +72,13 @@ pub(crate) enum Attempt {
 
 /// The plans for the statements of a shape that agree in its fixed literals.
 pub(crate) struct Template {
-    /// The statement as portals see it. It declares no parameters, and its text has no literals. It must not be planned,
-    /// because its syntax tree has the literals of the statement from which the template was made.
+    /// The statement as portals see it. It declares only the client's parameters, and its text has no literals. It must not
+    /// be planned, because its syntax tree has the literals of the statement from which the template was made.
     pub prepared: Arc<Prepared>,
     /// The plan for all values, unless it has variants.
     pub generic: Arc<CachedPlan>,
+    /// The parameter types of the Parse message, which are a part of the key in the plan cache.
+    pub hints: Arc<[u32]>,
     pub parameters: LiteralParameters,
     /// The number and the spelling of each fixed literal.
     pub fixed: Vec<(usize, Box<str>)>,
@@ -84,6 +97,13 @@ pub(crate) enum PlanForValues {
     Unsuited,
 }
 
+impl PlanForValues {
+    /// Returns the plan, if it exists already.
+    pub fn ready(self) -> Option<Arc<CachedPlan>> {
+        if let Self::Ready(plan) = self { Some(plan) } else { None }
+    }
+}
+
 impl Template {
     /// Returns whether the template may be used in this environment and this catalog.
     pub fn holds(&self, environment: &Arc<PlanEnvironment>, catalog: &Arc<Catalog>) -> bool {
@@ -91,7 +111,7 @@ impl Template {
     }
 
     /// Returns whether a statement of the template's shape has its fixed literals.
-    pub fn matches(&self, shape: &Shape<'_>) -> bool {
+    fn matches(&self, shape: &Shape<'_>) -> bool {
         self.fixed.iter().all(|(literal, spelling)| shape.spelling(*literal) == &**spelling)
     }
 
@@ -109,13 +129,16 @@ impl Template {
 }
 
 /// A client's statement that a template serves.
+#[derive(Clone)]
 pub(crate) struct Instance {
     pub template: Arc<Template>,
-    pub plan: Arc<CachedPlan>,
-    /// The values of the plan's parameters.
+    /// The plan for the values. A statement with parameters of the client has none before it is bound, or if the template has
+    /// no plan for the client's values.
+    pub plan: Option<Arc<CachedPlan>>,
+    /// The values of the plan's parameters. Those of the client are NULL before the statement is bound.
     pub values: Arc<[Datum]>,
     /// The query string as the client has sent it.
-    pub source: Box<str>,
+    pub source: Arc<str>,
     /// The place of the statement in `source`.
     pub range: std::ops::Range<usize>,
     /// The statement's identity in the statistics, if the lengths of its lists may differ from the template's.
@@ -123,6 +146,18 @@ pub(crate) struct Instance {
 }
 
 impl Instance {
+    /// Returns the statement with the values of the client's parameters, and with the plan for their class.
+    pub fn bind(&self, client_values: &[Datum], eval: &EvalContext) -> Self {
+        assert_eq!(client_values.len(), self.template.prepared.parameters.len());
+        let values: Arc<[Datum]> = client_values.iter().chain(&self.values[client_values.len()..]).cloned().collect();
+        Self { plan: self.template.plan_for(&values, eval).ready(), values, ..self.clone() }
+    }
+
+    /// Returns the values of the client's parameters.
+    pub fn client_values(&self) -> Arc<[Datum]> {
+        self.values[..self.template.prepared.parameters.len()].into()
+    }
+
     /// Returns the statement as the client has written it.
     pub fn text(&self) -> &str {
         &self.source[self.range.clone()]

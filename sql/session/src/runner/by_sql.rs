@@ -129,5 +129,12 @@ impl Runner {
 }
 
 pub(crate) fn name_statement(context: &SessionContext, prepared: Arc<Prepared>, from_sql: bool) -> NamedStatement {
-    NamedStatement { prepared, prepared_us: (context.server.clock)(), from_sql, runs: Arc::default(), instance: None }
+    NamedStatement {
+        prepared,
+        prepared_us: (context.server.clock)(),
+        from_sql,
+        runs: Arc::default(),
+        instance: None,
+        example_hints: None,
+    }
 }

@@ -3,6 +3,8 @@
 //! The planner checks that parameters preserve a statement's meaning ([`alluvium_planner::literals`]). This module checks that
 //! they preserve its plan: a plan with parameters is kept only if it agrees with the plan of the written statement. That
 //! check is repeated for each class of values. If either check fails, a bisection finds the literals that must stay fixed.
+//!
+//! If the client sends parameters too, the plan of the written statement is the one that was chosen for their values.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,7 +22,7 @@ use super::Runner;
 use super::variants::highest_sufficient_cost;
 use crate::plans::cache::KeyRef;
 use crate::plans::kinds::dml_of;
-use crate::plans::prepared::{CachedPlan, Prepared};
+use crate::plans::prepared::{CachedPlan, Prepared, hinted_types};
 use crate::plans::templates::{Attempt, Instance, MAX_PADDED_BYTES, PlanForValues, Template, Templates, has_room};
 use crate::plans::variants::Choice;
 
@@ -36,11 +38,15 @@ pub(crate) const MAX_PLAN_BYTES: usize = 4 << 20;
 /// The factor by which the padding of a list may raise the cost of a plan.
 const PADDING_TOLERANCE: f64 = 1.25;
 
-/// A statement and the plan that was made for its literals.
-struct Written<'a> {
-    prepared: &'a Prepared,
-    shape: &'a Shape<'a>,
-    plan: &'a CachedPlan,
+/// A statement and the plan that was made for its literals and for the values of its parameters.
+pub(crate) struct Written<'a> {
+    pub prepared: &'a Prepared,
+    pub shape: &'a Shape<'a>,
+    pub plan: &'a CachedPlan,
+    /// The parameter types of the Parse message.
+    pub hints: &'a [u32],
+    /// The values of the client's parameters.
+    pub values: &'a [Datum],
 }
 
 impl Written<'_> {
@@ -76,27 +82,26 @@ fn is_worth_sharing(plan: &CachedPlan) -> bool {
 
 impl Runner {
     /// Lets later statements share the plan of a statement that has just been prepared, if its shape has been seen before.
-    pub(crate) fn keep_template(&self, prepared: &Prepared, shape: &Shape<'_>) -> Result<()> {
-        let Some(plan) = prepared.plans.lock().first().cloned() else { return Ok(()) };
-        if self.context.has_changed_catalog() || !prepared.may_be_shared() || !is_worth_sharing(&plan) {
+    pub(crate) fn keep_template(&self, written: &Written<'_>) -> Result<()> {
+        let Written { prepared, shape, plan, hints, .. } = *written;
+        if self.context.has_changed_catalog() || !prepared.may_be_shared() || !is_worth_sharing(plan) {
             return Ok(());
         }
-        let written = Written { prepared, shape, plan: &plan };
         let catalog = self.context.catalog()?;
         let environment = self.context.environment_in(&catalog);
         // A plan for a past state of the database never holds, and neither would its template.
-        if catalog.is_past() || !plan.holds(&environment, &catalog) {
+        if catalog.is_past() || !plan.holds(&environment, &catalog) || !prepared.still_means(&environment, &catalog) {
             return Ok(());
         }
-        let key = KeyRef::of_shape(shape, &environment);
+        let key = KeyRef::of_shape(shape, hints, &environment);
         let cache = &self.context.server.plans;
         let known = cache.templates(key).filter(|known| known.list.iter().all(|own| own.holds(&environment, &catalog)));
         let is_due = match &known {
-            Some(known) => !self.serves(known, &written) && self.is_attempt_due(known, key, shape),
+            Some(known) => !self.serves(known, written) && self.is_attempt_due(known, key, shape),
             None => cache.shape_comes_again(key, &[]),
         };
         if is_due {
-            let template = self.context.unless_notifying(|| self.make_template(&written));
+            let template = self.context.unless_notifying(|| self.make_template(written));
             let previous_attempt = known.as_ref().map(|known| known.last_attempt).unwrap_or_default();
             // An interrupt makes trials fail, so a template that has been found may fix too many literals.
             let last_attempt = match self.context.interrupt.check() {
@@ -121,10 +126,9 @@ impl Runner {
         let eval = self.context.eval_context();
         let serves = |template: &Template| {
             let values = template.parameters.values(written.shape, &eval)?;
-            self.provide_plan(template, &values, written)
+            self.provide_plan(template, values, written)
         };
-        let mut matching = known.list.iter().filter(|template| template.matches(written.shape));
-        matching.any(|template| self.context.unless_notifying(|| serves(template)).is_some())
+        known.matching(written.shape).any(|template| self.context.unless_notifying(|| serves(template)).is_some())
     }
 
     /// Counts a miss, and returns whether a further template is worth an attempt. It is if the literals that will probably
@@ -144,6 +148,7 @@ impl Runner {
 
     /// Makes a template with as many parameters as the trials find. An error only means that there is no template.
     fn make_template(&self, written: &Written<'_>) -> Option<Template> {
+        self.context.interrupt.announce_long_work();
         let text = written.shape.padded_text();
         // Padding repeats the last item of a list, which may be much longer than the others.
         if text.len() > MAX_PADDED_BYTES {
@@ -152,8 +157,10 @@ impl Runner {
         let shape = alluvium_syntax::shape(&text).filter(|padded| padded.key() == written.shape.key())?;
         let parsed = alluvium_syntax::parse(&text).ok()?.pop()?;
         let statement = dml_of(&parsed).ok()?;
-        let bound = self.in_context_of(written.plan, &text, |context| Ok(Example::bind(statement, &shape, context)));
-        let example = bound.ok()??;
+        let hints = hinted_types(written.hints, &self.context.eval_context()).ok()?;
+        let bound =
+            self.in_context_of(written.plan, &text, |context| Ok(Example::bind(statement, &shape, &hints, context)));
+        let example = bound.ok()?.filter(|example| example.client_types() == written.prepared.parameters)?;
         let candidates = example.candidates();
         let mut pending = vec![candidates.as_slice()];
         let mut accepted = BTreeSet::new();
@@ -200,6 +207,7 @@ impl Runner {
         let text = shaped.text.to_string();
         let parsed = ParsedStatement { ast: parsed.ast.clone(), text, source: shaped.text.clone(), ..*parsed };
         let prepared = Prepared {
+            parameters: written.prepared.parameters.clone(),
             columns: written.prepared.columns.clone(),
             dependencies: Some(generic.dependencies.clone()),
             shaped: shaped.into(),
@@ -210,15 +218,30 @@ impl Runner {
         let fixed = (0..written.shape.literal_count()).filter(|literal| !literals.contains(literal));
         let fixed = fixed.map(|literal| (literal, written.shape.spelling(literal).into())).collect();
         let is_outgrown = AtomicBool::new(false);
-        let template = Template { prepared: Arc::new(prepared), generic, parameters, fixed, text_bytes, is_outgrown };
-        self.provide_plan(&template, &values, written).map(|_| template)
+        let template = Template {
+            prepared: Arc::new(prepared),
+            generic,
+            hints: written.hints.into(),
+            parameters,
+            fixed,
+            text_bytes,
+            is_outgrown,
+        };
+        self.provide_plan(&template, values, written).map(|_| template)
     }
 
     /// Returns the template's plan for the values of the written statement. The plan is made if their class is new.
-    fn provide_plan(&self, template: &Template, values: &[Datum], written: &Written<'_>) -> Option<Arc<CachedPlan>> {
-        match template.plan_for(values, &self.context.eval_context()) {
+    /// `values` has those of the literals, and room for those of the client.
+    fn provide_plan(
+        &self,
+        template: &Template,
+        mut values: Vec<Datum>,
+        written: &Written<'_>,
+    ) -> Option<Arc<CachedPlan>> {
+        values[..template.prepared.parameters.len()].clone_from_slice(written.values);
+        match template.plan_for(&values, &self.context.eval_context()) {
             PlanForValues::Ready(plan) => Some(plan),
-            PlanForValues::NewClass(class) => self.add_template_class(template, &class, values, written),
+            PlanForValues::NewClass(class) => self.add_template_class(template, &class, &values, written),
             PlanForValues::Unsuited => None,
         }
     }
@@ -230,6 +253,7 @@ impl Runner {
         values: &[Datum],
         written: &Written<'_>,
     ) -> Option<Arc<CachedPlan>> {
+        self.context.interrupt.announce_long_work();
         let variants = template.generic.variants.as_ref().expect("only a plan with variants has classes");
         let plan = self.make_variant(&template.prepared, &template.generic, |context| {
             plan_for_class(&variants.bound, &variants.classifier, class, values, context)
@@ -241,10 +265,10 @@ impl Runner {
         plan
     }
 
-    /// Checks the privileges of a statement that a template serves, and locks its tables. Returns false if the plan is no
-    /// longer valid, or does not suit the transaction's snapshot.
+    /// Checks the privileges of a statement that a template serves, and locks its tables. Returns false if the plan is
+    /// missing, is no longer valid, or does not suit the transaction's snapshot.
     pub(crate) fn lock_instance(&self, instance: &Instance) -> Result<bool> {
-        let Instance { template, plan, values, .. } = instance;
+        let Instance { template, plan: Some(plan), values, .. } = instance else { return Ok(false) };
         if !template.generic.still_fits_sizes(&*self.transaction) {
             template.is_outgrown.store(true, Ordering::Relaxed);
         }

@@ -10,7 +10,7 @@ use alluvium_base::supervision::supervise;
 use super::{connect, query, server};
 use crate::plans::prepared::CachedPlan;
 use crate::plans::templates::{MAX_SHAPED_BYTES, MAX_TEMPLATES};
-use crate::runner::templates::{MAX_COST, MAX_PLAN_BYTES, MAX_TRIALS};
+use crate::runner::templates::{MAX_COST, MAX_PLAN_BYTES, MAX_TRIALS, Written};
 use crate::testing::Lines;
 use crate::{Fetched, SchedulingClass, Session};
 
@@ -261,7 +261,9 @@ fn offer(session: &mut Session, text: &str, meanwhile: &dyn Fn(&mut CachedPlan))
     let runner = session.runner().unwrap();
     let prepared = runner.prepare(alluvium_syntax::parse(text).unwrap().remove(0), &[]).unwrap();
     meanwhile(Arc::get_mut(&mut prepared.plans.lock()[0]).unwrap());
-    supervise(&interrupt, || runner.keep_template(&prepared, &shape)).unwrap();
+    let plan = prepared.plans.lock()[0].clone();
+    let written = Written { prepared: &prepared, shape: &shape, plan: &plan, hints: &[], values: &[] };
+    supervise(&interrupt, || runner.keep_template(&written)).unwrap();
     interrupt.clear();
 }
 
@@ -303,4 +305,116 @@ fn costly_and_large_plans_get_no_template() {
     assert!(!gets_template(&mut session, "SELECT 7 FROM t, t u", &|plan| assert!(plan.cost() > MAX_COST)));
     assert!(!gets_template(&mut session, "SELECT 7", &|plan| plan.bytes = MAX_PLAN_BYTES + 1));
     assert!(gets_template(&mut session, "SELECT 7", &|plan| plan.bytes = MAX_PLAN_BYTES));
+}
+
+/// Sends a Parse message for the unnamed statement. Returns whether the text was parsed.
+fn parse(session: &mut Session, text: &str, hints: &[u32]) -> Result<bool> {
+    Ok(!session.prepare_known("", text, hints)? && session.prepare("", text, hints).map(|()| true)?)
+}
+
+/// Binds the unnamed statement to values, which are separated by spaces, and runs it.
+fn execute(session: &mut Session, values: &str) -> Result<String> {
+    let values: Vec<_> = values.split(' ').map(|value| (value != "NULL").then_some(value.as_bytes())).collect();
+    session.bind("", "", &[], &values, &[])?;
+    finish(session)
+}
+
+/// Returns all that a client sees of a statement with parameters.
+fn answer_with(session: &mut Session, text: &str, hints: &[u32], values: &str) -> String {
+    let outcome = parse(session, text, hints).and_then(|_| {
+        let described = session.describe_statement("")?;
+        Ok((described.parameters, described.columns, execute(session, values)?))
+    });
+    let outcome = outcome.inspect_err(|_| session.statement_failed()).map_err(|error| error.fields().clone());
+    format!("{outcome:?} {:?}", session.take_notices())
+}
+
+#[test]
+fn a_repeated_shape_with_parameters_is_neither_parsed_nor_planned() {
+    let mut session = session();
+    for (form, values, expected) in [
+        ("SELECT id FROM t WHERE a = $1 AND id IN (#, 7, 9) LIMIT $2", "# 5", "# SELECT 1"),
+        ("SELECT id FROM t WHERE id > # - 1 ORDER BY id LIMIT $1 OFFSET $2", "1 0", "# SELECT 1"),
+        ("SELECT id FROM t WHERE id = # AND ($1::int IS NULL OR n = $2)", "NULL 0", "# SELECT 1"),
+        ("UPDATE t SET n = #, a = $2 WHERE id = $1 RETURNING n, a", "1 3", "#.00|3 UPDATE 1"),
+    ] {
+        for hints in [&[][..], &[20, 0]] {
+            for number in 21..26 {
+                let filled = |form: &str| form.replace('#', &number.to_string());
+                let before = plans_made(&session);
+                let was_parsed = parse(&mut session, &filled(form), hints).unwrap();
+                assert_eq!(execute(&mut session, &filled(values)).unwrap(), filled(expected));
+                assert_eq!(was_parsed, number < 23, "{form}");
+                assert_eq!(plans_made(&session) > before, was_parsed, "{form}");
+            }
+        }
+    }
+}
+
+/// Statements with one parameter, in which `#` and `@` stand for two numbers.
+const TRICKY_WITH_PARAMETER: &[&str] = &[
+    "SELECT $1, #, pg_typeof($1), '@'",
+    "SELECT $1 + #, $1 + (# + @)::numeric",
+    "SELECT $1 = '#', coalesce($1, '@')",
+    "SELECT id FROM t WHERE id IN (#, $1, @) ORDER BY id",
+    "SELECT id FROM t WHERE id IN (#, 5, 6, 7, 8, 9, 10, 11, @) ORDER BY id LIMIT $1",
+    "SELECT count(*) FROM t WHERE ($1::int IS NULL OR id < $1) AND n > #",
+    "SELECT count(*) FROM t WHERE $1 = # OR id = @",
+    "SELECT a + $1 + # FROM t WHERE id < 3 GROUP BY a + $1 + @ ORDER BY 1",
+    "SELECT nextval('q') + 3, $1::int FROM t WHERE id < 3 ORDER BY nextval('q') + #",
+    "SELECT $1::small, # / @",
+    "SELECT k FROM p WHERE k = $1 OR k = # ORDER BY k",
+    "INSERT INTO w (id, k) VALUES (#, $1) ON CONFLICT (id) DO UPDATE SET n = @ RETURNING *",
+];
+
+#[test]
+fn templates_with_parameters_change_nothing_that_a_client_sees() {
+    let cases = "1 1 1,2 2 2,1 2 3,2 1 2,3 3 NULL,4 1 NULL,5 5 900,6 1 900,2 0 1,3 1 x,3 2 1 1,4 4 -1,1.5 1 1,7 7 0";
+    let mut cached = session();
+    let mut uncached = session();
+    query(&mut uncached, "SET plan_cache_mode = force_custom_plan");
+    for form in TRICKY_WITH_PARAMETER {
+        for hints in [&[][..], &[20]] {
+            for case in cases.split(',') {
+                let case: Vec<_> = case.splitn(3, ' ').collect();
+                let text = form.replace('#', case[0]).replace('@', case[1]);
+                let answer = |session| answer_with(session, &text, hints, case[2]);
+                assert_eq!(answer(&mut cached), answer(&mut uncached), "{text} with {}", case[2]);
+            }
+        }
+        let text = form.replace(['#', '@'], "8");
+        assert_eq!(answer(&mut cached, Protocol::Simple, &text), answer(&mut uncached, Protocol::Simple, &text));
+    }
+    let statistics = "SELECT query, queryid, calls, rows FROM pg_stat_statements WHERE query !~ '^SET' ORDER BY 1";
+    assert_eq!(query(&mut cached, statistics), query(&mut uncached, statistics));
+}
+
+#[test]
+fn each_bind_message_chooses_the_class() {
+    let mut session = session();
+    let steps = [("3", true), ("3", true), ("4", false), ("900", true), ("901", false), ("5", false)];
+    for (number, (bound, is_planned)) in steps.into_iter().enumerate() {
+        let before = plans_made(&session);
+        let text = format!("SELECT count(n), {number} FROM t WHERE id <= $1");
+        assert_eq!(parse(&mut session, &text, &[]).unwrap(), number < 2);
+        assert_eq!(execute(&mut session, bound).unwrap(), format!("{bound}|{number} SELECT 1"));
+        assert_eq!(plans_made(&session) > before, is_planned, "{text}");
+        assert_eq!(execute(&mut session, "2").unwrap(), format!("2|{number} SELECT 1"));
+    }
+}
+
+#[test]
+fn parameters_keep_their_types_when_their_template_becomes_invalid() {
+    let mut session = session();
+    let mut other = connect(&session.context().server);
+    for number in 1..=3 {
+        assert_eq!(parse(&mut session, &format!("SELECT a, {number} FROM t WHERE id = $1"), &[]).unwrap(), number < 3);
+        assert_eq!(execute(&mut session, "7").unwrap(), format!("7|{number} SELECT 1"));
+    }
+    assert_eq!(query(&mut other, "ALTER TABLE t ALTER id TYPE numeric USING id + 2"), "ALTER TABLE");
+    assert_eq!(execute(&mut session, "7").unwrap(), "5|3 SELECT 1");
+    assert_eq!(session.describe_statement("").unwrap().parameters, [alluvium_types::DataType::INT4]);
+    let before = plans_made(&session);
+    assert_eq!(execute(&mut session, "8").unwrap(), "6|3 SELECT 1");
+    assert_eq!(plans_made(&session), before);
 }
