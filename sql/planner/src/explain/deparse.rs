@@ -18,6 +18,8 @@ pub(crate) struct Names<'a> {
     pub eval: &'a EvalContext,
     /// Prints `?` for a constant, and for a list of them.
     pub hides_constants: bool,
+    /// The number of parameters that are printed as such. Any further ones stand for constants, and are printed as `?`.
+    pub shown_parameters: usize,
 }
 
 /// Shows an expression.
@@ -49,6 +51,7 @@ pub(crate) fn deparse(expr: &Expr, names: &Names<'_>) -> String {
             .and_then(|at| names.outer[at].get(*index))
             .cloned()
             .unwrap_or_else(|| format!("outer column {index}")),
+        Expr::Parameter { index, .. } if *index >= names.shown_parameters => "?".to_owned(),
         Expr::Parameter { index, .. } => format!("${}", index + 1),
         Expr::Call { function, args, .. } if function.is_operator() => match args.as_slice() {
             [operand] => format!("({} {})", function.name(), show(operand)),

@@ -164,6 +164,8 @@ struct Explainer<'a> {
     ctes: RefCell<Vec<(usize, String)>>,
     /// Shows the plan as it was made, without constants and without the state of the columnar engine.
     hides_constants: bool,
+    /// The number of parameters that do not stand for constants.
+    shown_parameters: usize,
 }
 
 impl<'a> Explainer<'a> {
@@ -171,7 +173,17 @@ impl<'a> Explainer<'a> {
         let mut tables = Vec::new();
         collect_tables(plan, &mut tables);
         let (subplans, ctes) = Default::default();
-        Self { eval, options, actuals, tables, subplans, next: RefCell::new(1), ctes, hides_constants: false }
+        Self {
+            eval,
+            options,
+            actuals,
+            tables,
+            subplans,
+            next: RefCell::new(1),
+            ctes,
+            hides_constants: false,
+            shown_parameters: usize::MAX,
+        }
     }
 
     /// Names of a node's output columns, by the aliases of the tables they come from.
@@ -314,6 +326,7 @@ impl<'a> Explainer<'a> {
             subplans: &label,
             eval: self.eval,
             hides_constants: self.hides_constants,
+            shown_parameters: self.shown_parameters,
         };
         let text = |expr: &Expr| deparse(expr, &names);
         let list = |exprs: &[Expr]| exprs.iter().map(text).collect::<Vec<_>>().join(", ");

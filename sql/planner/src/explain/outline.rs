@@ -106,8 +106,8 @@ fn hash_index(table: &Table, index: Option<&Index>, hasher: &mut impl Hasher) {
 }
 
 /// Returns the text of EXPLAIN with `?` for each constant. Returns `None` if the plan is too large or too deep to print
-/// cheaply.
-pub fn outline(plan: &Plan, eval: &EvalContext) -> Option<String> {
+/// cheaply. The parameters after the first `shown_parameters` count as constants.
+pub fn outline(plan: &Plan, shown_parameters: usize, eval: &EvalContext) -> Option<String> {
     let mut room = Some(MAX_SIZE);
     measure(plan, 0, &mut room);
     room?;
@@ -121,7 +121,7 @@ pub fn outline(plan: &Plan, eval: &EvalContext) -> Option<String> {
         summary: false,
         format: ExplainFormat::Text,
     };
-    let explainer = Explainer { hides_constants: true, ..Explainer::new(plan, &options, None, eval) };
+    let explainer = Explainer { hides_constants: true, shown_parameters, ..Explainer::new(plan, &options, None, eval) };
     let mut lines = Vec::new();
     write_lines(&explainer.show(plan, &mut Vec::new()), 0, None, &options, &mut lines);
     Some(lines.join("\n"))

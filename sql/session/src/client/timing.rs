@@ -167,7 +167,7 @@ pub(crate) fn record_plan(context: &Arc<SessionContext>, sent: &Portal, planned:
     let sent = sent.shaped();
     let key = (context.role(), context.database, sent.id);
     let text = history.text_of(key, id).unwrap_or_else(|| {
-        let text = alluvium_planner::outline(tree, &context.eval_context());
+        let text = alluvium_planner::outline(tree, planned.parameters.len(), &context.eval_context());
         Arc::new(text.map_or_else(|| TOO_LARGE.to_owned(), clipped))
     });
     let catalog_version = context.server.store.catalog_version();

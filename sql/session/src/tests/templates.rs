@@ -418,3 +418,15 @@ fn parameters_keep_their_types_when_their_template_becomes_invalid() {
     assert_eq!(execute(&mut session, "8").unwrap(), "6|3 SELECT 1");
     assert_eq!(plans_made(&session), before);
 }
+
+#[test]
+fn the_history_of_plans_shows_only_parameters_of_the_client() {
+    let mut session = session();
+    for id in 1..=3 {
+        query(&mut session, "SELECT pg_stat_statements_reset()");
+        parse(&mut session, &format!("SELECT a FROM t WHERE id = {id} AND n <> $1"), &[]).unwrap();
+        execute(&mut session, "0").unwrap();
+    }
+    let plan = query(&mut session, "SELECT plan FROM alluvium_statement_plans WHERE query LIKE 'SELECT a %'");
+    assert!(plan.contains("id = ?") && plan.contains("$1"), "{plan}");
+}

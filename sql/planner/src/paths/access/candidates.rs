@@ -189,7 +189,14 @@ impl Planner<'_> {
             let lowered = self.lower(expr, &layout)?;
             let subplans = &|_: &_| String::new();
             let eval = &self.context.eval;
-            let names = Names { input: &input, outer: &[], subplans, eval, hides_constants: false };
+            let names = Names {
+                input: &input,
+                outer: &[],
+                subplans,
+                eval,
+                hides_constants: false,
+                shown_parameters: usize::MAX,
+            };
             let text = deparse(&lowered, &names);
             texts.push(if matches!(expr, Scalar::Column { .. }) {
                 text + options
