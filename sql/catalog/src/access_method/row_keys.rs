@@ -4,6 +4,7 @@ use alluvium_base::error::Result;
 use alluvium_base::store::{KeyRange, Statement};
 use alluvium_base::usage::{Counter, Meter};
 use alluvium_storage::TreeId;
+use alluvium_storage::page::compare_keys;
 use bytes::Bytes;
 
 use super::posting_lists::Entries;
@@ -94,7 +95,7 @@ impl RowKeys {
     /// Goes on to the first key that is not less than `target`, if there is one.
     fn seek(&mut self, target: &[u8], statement: &Statement) -> Result<bool> {
         let Self { source, key, meter, .. } = self;
-        if key.as_slice() >= target {
+        if compare_keys(key, target).is_ge() {
             return Ok(true);
         }
         let Some(meter) = meter else { return Self::advance(source, key, target, statement) };
@@ -129,7 +130,7 @@ impl RowKeys {
                     if !parts[at].seek(key, statement)? {
                         return Ok(false);
                     }
-                    agreeing = if parts[at].key == *key { agreeing + 1 } else { 1 };
+                    agreeing = if compare_keys(&parts[at].key, key).is_eq() { agreeing + 1 } else { 1 };
                     key.clone_from(&parts[at].key);
                     if agreeing == count {
                         break;
@@ -159,7 +160,7 @@ fn seek_shared(parts: &mut Vec<RowKeys>, count: usize, key: &mut Vec<u8>, statem
             return Ok(false);
         }
         // Too few parts are left for any key below that of the pivot.
-        let (before, pivot, _) = parts.select_nth_unstable_by(count - 1, |a, b| a.key.cmp(&b.key));
+        let (before, pivot, _) = parts.select_nth_unstable_by(count - 1, |a, b| compare_keys(&a.key, &b.key));
         key.clone_from(&pivot.key);
         if before.iter().all(|part| part.key == *key) {
             return Ok(true);

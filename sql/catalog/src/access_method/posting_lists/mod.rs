@@ -92,20 +92,69 @@ impl ListReader {
         if self.at == self.bytes.len() {
             return Ok(false);
         }
-        self.decode().ok_or_else(|| SqlError::new(SqlState::DATA_CORRUPTED, "a posting list is malformed"))?;
-        Ok(true)
+        let mut input = Input::new(&self.bytes[self.at..]);
+        let (shared, suffix) = read_entry(&mut input, self.entry.len()).ok_or_else(malformed)?;
+        self.entry.truncate(shared);
+        self.entry.extend_from_slice(suffix);
+        self.at = self.bytes.len() - input.rest().len();
+        self.check_entry().map(|()| true)
     }
 
-    fn decode(&mut self) -> Option<()> {
+    /// Steps to the next entry that is not less than `target`, without assembling the entries before it. Returns false at the
+    /// end, where the current entry is unspecified. Fails with XX001 if the list is malformed.
+    fn advance_to(&mut self, target: &[u8]) -> Result<bool> {
+        // The number of leading bytes that the last entry read has in common with the target.
+        let mut matched = common_prefix_len(&self.entry, target);
+        if self.entry.get(matched) >= target.get(matched) {
+            return self.advance();
+        }
+        let mut entry_len = self.entry.len();
         let mut input = Input::new(&self.bytes[self.at..]);
-        let header = usize::from(input.varint_u16().ok()?);
-        let shared = match header % 2 {
-            0 => self.entry.len().checked_sub(header / 2)?,
-            _ => input.varint_u16().ok().map(usize::from).filter(|shared| *shared <= self.entry.len())?,
-        };
-        self.entry.truncate(shared);
-        self.entry.extend_from_slice(input.take(header / 2).ok()?);
-        self.at = self.bytes.len() - input.rest().len();
-        (*self.entry.first()? < LISTS).then_some(())
+        while !input.rest().is_empty() {
+            let (shared, suffix) = read_entry(&mut input, entry_len).ok_or_else(malformed)?;
+            entry_len = shared + suffix.len();
+            if shared > matched {
+                // The entry keeps the byte that made its predecessor less than the target.
+                continue;
+            }
+            matched = shared + common_prefix_len(suffix, &target[shared..]);
+            if suffix.get(matched - shared) >= target.get(matched) {
+                target[..shared].clone_into(&mut self.entry);
+                self.entry.extend_from_slice(suffix);
+                self.at = self.bytes.len() - input.rest().len();
+                return self.check_entry().map(|()| true);
+            }
+        }
+        self.at = self.bytes.len();
+        Ok(false)
     }
+
+    /// Begins another list, and keeps the buffers.
+    fn restart(&mut self, bytes: &[u8]) {
+        bytes.clone_into(&mut self.bytes);
+        self.at = 0;
+        self.entry.clear();
+    }
+
+    #[inline]
+    fn check_entry(&self) -> Result<()> {
+        if self.entry.first().is_some_and(|first| *first < LISTS) { Ok(()) } else { Err(malformed()) }
+    }
+}
+
+/// Reads one entry of a list. Returns the number of bytes that it shares with the previous entry, and its other bytes.
+#[inline(always)]
+fn read_entry<'a>(input: &mut Input<'a>, previous_len: usize) -> Option<(usize, &'a [u8])> {
+    let header = usize::from(input.varint_u16().ok()?);
+    let shared = match header % 2 {
+        0 => previous_len.checked_sub(header / 2)?,
+        _ => input.varint_u16().ok().map(usize::from).filter(|shared| *shared <= previous_len)?,
+    };
+    let suffix = input.take(header / 2).ok()?;
+    (shared + suffix.len() > 0).then_some((shared, suffix))
+}
+
+#[cold]
+fn malformed() -> SqlError {
+    SqlError::new(SqlState::DATA_CORRUPTED, "a posting list is malformed")
 }

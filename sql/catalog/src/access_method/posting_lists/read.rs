@@ -5,6 +5,7 @@ use std::ops::Bound;
 use alluvium_base::error::Result;
 use alluvium_base::store::{Cursor, Direction, KeyBatch, KeyRange, PeekVisitor, Statement};
 use alluvium_storage::TreeId;
+use alluvium_storage::page::compare_keys;
 use bytes::Bytes;
 
 use super::{LATER_SUMMARY, LISTS, ListReader, SINGLES, SUMMARY, TOMBSTONES, key_in};
@@ -113,25 +114,22 @@ impl Listed {
     }
 
     fn seek(&mut self, target: &[u8], statement: &Statement) -> Result<Option<&[u8]>> {
-        if !self.has_ended && self.list.entry.as_slice() < target {
+        if !self.has_ended && compare_keys(&self.list.entry, target).is_lt() {
             self.has_ended = !self.advance_to(target, statement)?;
         }
         Ok((!self.has_ended).then_some(self.list.entry.as_slice()))
     }
 
     fn advance_to(&mut self, target: &[u8], statement: &Statement) -> Result<bool> {
-        let mut has_list = self.last.as_slice() >= target || self.open_list(target, statement)?;
+        let mut has_list = compare_keys(&self.last, target).is_ge() || self.open_list(target, statement)?;
         while has_list {
-            if !self.list.advance()? {
+            if !self.list.advance_to(target)? {
                 let successor = [&self.last[..], &[0]].concat();
                 has_list = self.open_list(&successor, statement)?;
-            } else if self.list.entry.as_slice() >= target {
-                if self.is_past_end() {
-                    break;
-                }
-                if !self.has_tombstone(statement)? {
-                    return Ok(true);
-                }
+            } else if self.is_past_end() {
+                break;
+            } else if !self.has_tombstone(statement)? {
+                return Ok(true);
             }
         }
         Ok(false)
@@ -146,14 +144,14 @@ impl Listed {
         }
         let Some((key, value)) = self.lists.seek(&target, statement)? else { return Ok(false) };
         self.last = key_in(SINGLES, key);
-        self.list = ListReader::new(value);
+        self.list.restart(value);
         Ok(true)
     }
 
     fn is_past_end(&self) -> bool {
         match &self.end {
-            Bound::Included(end) => self.list.entry[..] > end[..],
-            Bound::Excluded(end) => self.list.entry[..] >= end[..],
+            Bound::Included(end) => compare_keys(&self.list.entry, end).is_gt(),
+            Bound::Excluded(end) => compare_keys(&self.list.entry, end).is_ge(),
             Bound::Unbounded => false,
         }
     }

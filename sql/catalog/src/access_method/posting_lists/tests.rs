@@ -9,7 +9,7 @@ use alluvium_storage::TreeId;
 use bytes::Bytes;
 
 use super::compress::STEP_ENTRIES;
-use super::{Compression, Entries, LIST_BYTES, ListLoader, ListReader, SUMMARY, purge, remove, scan};
+use super::{Compression, Entries, LIST_BYTES, ListLoader, ListReader, ListWriter, SUMMARY, purge, remove, scan};
 use crate::terms::{entries_between, put_term};
 
 /// Terms of three lengths, with zero bytes, in two columns.
@@ -121,5 +121,25 @@ fn malformed_lists_are_refused() {
     let lists: [&[u8]; 5] = [&[0], &[2, 1], &[5, 0, 1], &[3, 1, 1], &[3, 0, 0x40]];
     for list in lists {
         assert_eq!(ListReader::new(list).advance().unwrap_err().code(), "XX001", "{list:?}");
+        assert_eq!(ListReader::new(list).advance_to(&[0]).unwrap_err().code(), "XX001", "{list:?}");
+    }
+}
+
+#[test]
+fn skipping_in_a_list_agrees_with_a_linear_search() {
+    // All strings of up to three digits below 3, so that many are prefixes of others.
+    let strings = (0..27_u8).flat_map(|n| (1..=3).map(move |len| [n / 9, n / 3 % 3, n % 3][..len].to_vec()));
+    let strings: BTreeSet<_> = strings.collect();
+    for stride in [1, 2, 5] {
+        let mut list = ListWriter::default();
+        strings.iter().step_by(stride).for_each(|entry| list.push(entry));
+        for targets in strings.iter().flat_map(|first| strings.iter().map(move |second| [first, second])) {
+            let mut model = strings.iter().step_by(stride);
+            let mut reader = ListReader::new(&list.bytes);
+            for target in targets {
+                let found = reader.advance_to(target).unwrap().then_some(&reader.entry);
+                assert_eq!(found, model.find(|entry| *entry >= target), "{targets:?}");
+            }
+        }
     }
 }
