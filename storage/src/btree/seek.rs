@@ -89,6 +89,11 @@ fn search_all(pages: &[&Page; GROUP_KEYS], keys: &[&[u8]], slots: &mut [Result<u
     }
     for ((page, search), slot) in pages.iter().zip(&searches[..keys.len()]).zip(slots) {
         *slot = page.finish_search(*search);
+        if let Ok(slot) = *slot
+            && page.is_leaf()
+        {
+            page.prefetch_rest_of_value(slot);
+        }
     }
 }
 

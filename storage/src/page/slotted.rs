@@ -44,6 +44,8 @@ pub enum EntryValue<'a> {
 const MAX_PREFETCHED_SLOTS_END: usize = 2048;
 /// The length of the start of a value that is prefetched together with the tail of its key.
 const PREFETCHED_VALUE_BYTES: usize = 128;
+/// The number of bytes of a value that are prefetched once its length is known. The processor detects a longer copy by itself.
+const MAX_PREFETCHED_VALUE_BYTES: usize = 1024;
 
 /// A search that has read the stems and the slots of a page, but not its heap.
 #[derive(Clone, Copy, Default)]
@@ -139,6 +141,18 @@ impl Page {
             prefetch(&self.bytes()[offset.saturating_sub(tail_of(rest).len())..end]);
         } else if !self.is_leaf() {
             self.prefetch_heap(self.slot(search.slot.saturating_sub(1)));
+        }
+    }
+
+    /// Prefetches the part of a value that [`Page::prefetch_found`] has left out. This reads the value's length. Leaves only.
+    #[inline]
+    pub(crate) fn prefetch_rest_of_value(&self, slot: usize) {
+        let (value, _) = self.raw_value(slot);
+        let value = &value[..value.len().min(MAX_PREFETCHED_VALUE_BYTES)];
+        // A value is not aligned, so the cache lines at both ends of the rest may be partial.
+        if let Some(rest @ [.., last]) = value.get(PREFETCHED_VALUE_BYTES / 2..) {
+            prefetch(rest);
+            prefetch(last);
         }
     }
 
