@@ -12,7 +12,8 @@ use crate::Context;
 use crate::memory::Reservation;
 
 const MIN_BATCH_ROWS: usize = 16;
-const MAX_BATCH_ROWS: usize = 1024;
+/// The maximum number of rows in a batch. Their copies should still be in the processor's cache when they are read.
+const MAX_BATCH_ROWS: usize = 256;
 /// The maximum size of the keys and values in a batch. Rows beyond this size or beyond `work_mem` are read only when
 /// they are returned.
 const MAX_BATCH_BYTES: usize = 1 << 20;
@@ -198,7 +199,7 @@ mod tests {
 
     #[test]
     fn batches_start_small_and_are_bounded() {
-        assert_eq!([15, 16, 5000].map(|rows| batch_rows(rows, false)), [None, Some(16), Some(1024)]);
-        assert_eq!([63, 64, 5000].map(|rows| batch_rows(rows, true)), [None, Some(16), Some(1024)]);
+        assert_eq!([15, 16, 5000].map(|rows| batch_rows(rows, false)), [None, Some(16), Some(256)]);
+        assert_eq!([63, 64, 5000].map(|rows| batch_rows(rows, true)), [None, Some(16), Some(256)]);
     }
 }
