@@ -11,7 +11,9 @@ use alluvium_types::Datum;
 pub(crate) fn compare(a: &Datum, b: &Datum) -> Ordering {
     match (a, b) {
         (Datum::Int4(a), Datum::Int4(b)) | (Datum::Date(a), Datum::Date(b)) => a.cmp(b),
-        (Datum::Int8(a), Datum::Int8(b)) => a.cmp(b),
+        (Datum::Int8(a), Datum::Int8(b))
+        | (Datum::Timestamp(a), Datum::Timestamp(b))
+        | (Datum::Timestamptz(a), Datum::Timestamptz(b)) => a.cmp(b),
         (Datum::Text(a), Datum::Text(b)) => a.as_bytes().cmp(b.as_bytes()),
         _ => a.compare(b),
     }

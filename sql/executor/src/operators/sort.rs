@@ -337,6 +337,7 @@ struct Entry {
 }
 
 impl Ord for Entry {
+    #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
         self.order.compare(&self.row, &other.row).then(self.number.cmp(&other.number))
     }
