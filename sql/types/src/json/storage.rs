@@ -23,7 +23,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::{MAX_DEPTH, compare_keys};
-use crate::Datum;
+use crate::{Datum, ValueKind, ValueRef};
 
 // The kinds of values, in their sort order.
 pub(super) const NULL: u8 = 0;
@@ -85,6 +85,31 @@ pub enum Json<'a> {
 
 impl<'a> JsonRef<'a> {
     const DAMAGED: Self = Self(&[]);
+
+    /// Borrows a document from its stored bytes. Errors: those of [`Jsonb::from_bytes`].
+    #[inline]
+    pub fn from_bytes(bytes: &'a [u8]) -> Result<Self> {
+        Self(bytes).checked_bytes().map(Self)
+    }
+
+    /// Borrows the text that the operator `->>` gives for the value. Returns `None` for a container, whose text is not stored,
+    /// and for a value that is too long or damaged.
+    #[inline]
+    pub fn borrow_as_text(self) -> Option<ValueRef<'a>> {
+        match self.0 {
+            [NULL] => Some(ValueRef::Null),
+            [FALSE] => Some(ValueRef::Text(b"false")),
+            [TRUE] => Some(ValueRef::Text(b"true")),
+            [text @ .., STRING | NUMBER] => ValueKind::Text.read(text),
+            _ => None,
+        }
+    }
+
+    /// Returns the content and the whole tag, neither of which has been checked.
+    #[inline]
+    pub(super) fn split_tag(self) -> Option<(&'a [u8], u8)> {
+        self.0.split_last().map(|(tag, content)| (content, *tag))
+    }
 
     /// Decodes the top level of the value. Fails with XX001 if it is damaged.
     #[inline]
@@ -254,7 +279,8 @@ impl<'a> JsonObject<'a> {
         })
     }
 
-    pub(super) fn search(self, key: &[u8]) -> Option<JsonRef<'a>> {
+    /// The value of a key that is given in UTF-8.
+    pub fn search(self, key: &[u8]) -> Option<JsonRef<'a>> {
         let mut low = 0;
         let mut high = self.len();
         while low < high {
@@ -329,7 +355,7 @@ impl<'a> Container<'a> {
 }
 
 /// The integer in the first `width` bytes.
-#[inline]
+#[inline(always)]
 fn unsigned(bytes: &[u8], width: u8) -> usize {
     match width {
         1 => bytes[0].into(),
@@ -339,6 +365,6 @@ fn unsigned(bytes: &[u8], width: u8) -> usize {
 }
 
 #[cold]
-fn damaged() -> SqlError {
+pub(super) fn damaged() -> SqlError {
     SqlError::new(SqlState::DATA_CORRUPTED, "stored value is malformed: jsonb")
 }

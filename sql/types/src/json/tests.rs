@@ -62,3 +62,22 @@ fn nesting_is_bounded() {
     assert!(validate(&nested(MAX_DEPTH + 2)).is_err());
     assert!(parse_jsonb(&nested(1_000_000)).is_err());
 }
+
+#[test]
+fn a_character_is_escaped_at_every_position() {
+    for len in (0..18).chain([print::MAX_VERBATIM_BYTES]) {
+        for at in 0..=len.min(17) {
+            for character in '\0'..='\u{81}' {
+                let mut text = "a".repeat(len);
+                text.insert(at, character);
+                let mut expected = String::new();
+                print::quote_escaped(&text, &mut expected).unwrap();
+                let stored = [text.as_bytes(), &[storage::STRING]].concat();
+                let mut found = String::new();
+                quote(&text, &mut found).unwrap();
+                format(JsonRef::from_bytes(&stored).unwrap(), &mut found).unwrap();
+                assert_eq!(found, expected.repeat(2));
+            }
+        }
+    }
+}
