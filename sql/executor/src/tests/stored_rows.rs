@@ -225,3 +225,44 @@ fn any_and_all_agree_with_or_and_and() {
         }
     }
 }
+
+/// Returns the text that keys lead to in the documents of column 1.
+fn json_text(keys: &[&str]) -> Expr {
+    use DataType as T;
+    keys.iter().enumerate().fold(Expr::Column { index: 1, data_type: T::JSONB }, |document, (at, key)| {
+        let (symbol, data_type) = if at + 1 == keys.len() { ("->>", T::TEXT) } else { ("->", T::JSONB) };
+        let function =
+            operators(symbol).iter().find(|function| function.args() == [T::JSONB, T::TEXT]).unwrap().clone();
+        let key = Expr::Literal { value: Datum::text(*key), data_type: T::TEXT };
+        Expr::Call { function, args: vec![document, key], data_type }
+    })
+}
+
+#[test]
+fn members_of_stored_documents_agree_with_decoded_rows() {
+    let bed = Bed::new();
+    let long = format!("{:?}", "x".repeat(20_000));
+    let members = ["null", "true", "false", "1.50", r#""é""#, "[1]", r#"{"b": "é"}"#, &long];
+    let list = members.map(|member| format!(r#"{member}|{{"a": {member}}}"#)).join("|");
+    let documents = samples(DataType::JSONB, &list).into_iter().zip(0..);
+    let rows: Vec<_> = documents.map(|(document, key)| vec![Datum::Int4(key), document]).collect();
+    let table = bed.typed_table("t", &[DataType::INT4, DataType::JSONB], &[0], &[]);
+    bed.fill(&table, &rows);
+    for member in [&["a"][..], &["0"], &["a", "b"]].map(json_text) {
+        for value in samples(DataType::TEXT, "null|true|false|1.50|é|[1]") {
+            check(&bed, &table, &rows, apply("=", &member, &Expr::Literal { value, data_type: DataType::TEXT }));
+        }
+        check(&bed, &table, &rows, Expr::IsNull { expr: Box::new(member), negated: false });
+    }
+}
+
+#[test]
+fn a_rejected_document_needs_no_allocation() {
+    let bed = Bed::new();
+    let table = bed.typed_table("t", &[DataType::INT4, DataType::JSONB], &[0], &[]);
+    let document = samples(DataType::JSONB, r#"{"a": {"b": 1}}"#).remove(0);
+    bed.fill(&table, &(0..2000).map(|key| vec![Datum::Int4(key), document.clone()]).collect::<Vec<_>>());
+    let filter = Expr::IsNull { expr: Box::new(json_text(&["a", "b"])), negated: false };
+    let allocations = allocations_of(|| assert!(bed.rows(seq_scan(&table, Some(filter))).is_empty()));
+    assert!(allocations < 1000, "{allocations} allocations for 2,000 rows");
+}

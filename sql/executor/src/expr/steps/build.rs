@@ -3,7 +3,7 @@
 use alluvium_types::functions::{Comparison, FunctionRef, Intrinsic};
 use alluvium_types::{DataType, Datum, ValueKind, ValueRef};
 
-use super::{Binary, MAX_STEPS, Register, Step, Steps, Strict, Unary, operations};
+use super::{Binary, JsonMember, MAX_STEPS, Register, Step, Steps, Strict, Unary, operations};
 use crate::expr::integer::Width;
 use crate::expr::like::is_simple_like;
 use crate::expr::{Arithmetic, CompiledExpr};
@@ -91,12 +91,28 @@ impl Builder<'_> {
 
     fn call(&mut self, function: &FunctionRef, args: &[CompiledExpr]) -> Option<Register> {
         match args {
+            [document, key] if selects_json_member(function, true) => self.json_text(document, key),
             [left, right] => self.strict(strict_operation(function, args)?, left, right),
             [text] if function.intrinsic() == Some(Intrinsic::Length) && function.args() == [DataType::TEXT] => {
                 self.unary(operations::length, text)
             }
             _ => None,
         }
+    }
+
+    /// Adds `document ->> key`, if the document is a stored column or is reached from one by `->`.
+    fn json_text(&mut self, mut document: &CompiledExpr, key: &CompiledExpr) -> Option<Register> {
+        let mut keys = vec![self.expr(key)?];
+        while let CompiledExpr::Call { function, args, .. } = document
+            && selects_json_member(function, false)
+        {
+            keys.push(self.expr(&args[1])?);
+            document = &args[0];
+        }
+        keys.reverse();
+        let CompiledExpr::Column(index) = document else { return None };
+        let column = self.columns?.stored(*index)?;
+        self.push(Step::JsonText(Box::new(JsonMember { column, keys })))
     }
 
     fn unary(&mut self, operation: Unary, operand: &CompiledExpr) -> Option<Register> {
@@ -137,6 +153,11 @@ impl Builder<'_> {
     fn negate_if(&mut self, negated: bool, value: Register) -> Option<Register> {
         if negated { self.push(Step::Unary(operations::not, value)) } else { Some(value) }
     }
+}
+
+/// Returns whether a function is `jsonb -> text`, or with `as_text`, `jsonb ->> text`.
+fn selects_json_member(function: &FunctionRef, as_text: bool) -> bool {
+    function.intrinsic() == Some(Intrinsic::Descend { as_text }) && function.args() == [DataType::JSONB, DataType::TEXT]
 }
 
 fn strict_operation(function: &FunctionRef, args: &[CompiledExpr]) -> Option<Strict> {

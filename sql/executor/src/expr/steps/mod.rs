@@ -8,12 +8,14 @@
 //! jumps: computing the branch of a CASE that is not taken can at worst give up.
 
 mod build;
+mod json_member;
 mod operations;
 
 use alluvium_types::functions::Comparison;
 use alluvium_types::{Datum, Numeric, ValueRef};
 use smallvec::SmallVec;
 
+use self::json_member::JsonMember;
 use super::Arithmetic;
 use super::integer::Width;
 use crate::Context;
@@ -34,6 +36,8 @@ enum Step {
     Column(usize),
     /// A column of the stored row.
     Stored(StoredColumn),
+    /// The text of a member of a document in the stored row.
+    JsonText(Box<JsonMember>),
     /// An operation that also receives NULL.
     Unary(Unary, Register),
     /// An operation on two operands that also receives NULL.
@@ -71,6 +75,7 @@ impl Steps {
                 Step::Parameter(index) => ValueRef::of(cx.parameter(*index).ok()?)?,
                 Step::Column(index) => ValueRef::of(row.get(*index)?)?,
                 Step::Stored(column) => column.value(stored)?,
+                Step::JsonText(member) => member.text(stored, &registers)?,
                 Step::Unary(operation, operand) => operation(registers[*operand])?,
                 Step::Binary(operation, left, right) => operation(registers[*left], registers[*right])?,
                 Step::Strict(operation, left, right) => operation.apply(registers[*left], registers[*right])?,
