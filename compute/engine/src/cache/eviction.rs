@@ -13,19 +13,14 @@ use std::time::Duration;
 use alluvium_storage::{Lsn, PageNo, TreeId};
 use tokio::time::Instant;
 
+use super::eviction_pace::{IDLE_PAUSE, IDLE_ROUNDS, Observation, Pace};
 use super::pool::{Frame, frames_of};
 use super::{PageCache, Replaced};
 use crate::cache::reclamation;
 use crate::threads::{self, Thread};
 
-/// The interval at which the eviction thread runs when it is not woken.
-const PAUSE: Duration = Duration::from_millis(10);
 /// The interval at which the disk cache's writer runs when it is not woken.
 const WRITER_PAUSE: Duration = Duration::from_millis(100);
-/// The sleep time of the eviction thread and the disk cache writer after [`IDLE_ROUNDS`] idle iterations. A shortage of
-/// frames or an eviction still wakes them.
-const IDLE_PAUSE: Duration = Duration::from_millis(500);
-const IDLE_ROUNDS: u64 = 100;
 /// Old versions may take this part of the memory (1/n).
 const OLD_VERSIONS_SHARE: u32 = 4;
 /// A fetched page is spared until this part (1/n) of the frames has been fetched or evicted.
@@ -53,16 +48,16 @@ impl Eviction {
         // UNSUPERVISED: the thread evicts pages for all sessions.
         let thread = Thread::spawn("cache-eviction", move || {
             let mut collector = Collector::default();
-            let mut seen = None;
-            let mut idle_rounds = 0;
+            let mut pace = Pace::default();
             while !stopped.load(Ordering::Acquire) {
                 for_thread.upkeep_once(&mut collector);
-                let turnover = for_thread.turnover.load(Ordering::Relaxed);
-                let state =
-                    (for_thread.pool.available(), for_thread.pool.limit(), turnover, for_thread.positions.durable());
-                let is_idle = seen.replace(state) == Some(state) && collector.len() == 0;
-                idle_rounds = if is_idle { idle_rounds + 1 } else { 0 };
-                threads::park(if idle_rounds < IDLE_ROUNDS { PAUSE } else { IDLE_PAUSE });
+                threads::park(pace.pause_after(Observation {
+                    free_frames: for_thread.pool.available(),
+                    limit_frames: for_thread.pool.limit(),
+                    turnover: for_thread.turnover.load(Ordering::Relaxed) + for_thread.versions_made().0,
+                    durable: for_thread.positions.durable(),
+                    old_versions: collector.len(),
+                }));
             }
         })?;
         *cache.eviction.lock() = thread.handle();

@@ -23,6 +23,7 @@ mod disk;
 pub(crate) mod earlier_changes;
 mod error;
 mod eviction;
+mod eviction_pace;
 mod fetch;
 #[cfg(test)]
 mod loom_tests;
