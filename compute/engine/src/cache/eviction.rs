@@ -4,12 +4,16 @@
 //! no snapshot reads, and that the durable LSN has passed, goes. What snapshots protect stays up to a budget,
 //! beyond which it goes too (and is fetched again if it is really asked for). *Eviction* is a clock over all
 //! frames. It offers current versions to the lower tiers, and a second thread writes those of the disk cache.
+//!
+//! A commit that copies many leaves does not wait for that thread. It collects first, and thus reuses the frames that the previous
+//! commit has read, instead of frames that are cold or have never been touched.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use alluvium_base::handoff::priority::has_low_priority;
 use alluvium_storage::{Lsn, PageNo, TreeId};
 use tokio::time::Instant;
 
@@ -32,6 +36,10 @@ const MAX_FEED_PAGES: u32 = 8192;
 const EVICT_BATCH: usize = 64;
 /// Frames by which the limit falls at a time.
 const SHRINK_STEP: u32 = 256;
+/// The number of copied leaves from which a commit collects old versions. Fewer do not justify reading all snapshots.
+pub(super) const MIN_COPIES_TO_COLLECT: usize = 64;
+/// The most old versions that a commit examines for each leaf that it copies. A larger backlog is left to the eviction thread.
+pub(super) const MAX_EXAMINED_PER_COPY: usize = 16;
 
 /// The eviction thread and the disk cache's writer. Dropping it stops them.
 pub(crate) struct Eviction {
@@ -47,16 +55,17 @@ impl Eviction {
         let for_thread = cache.clone();
         // UNSUPERVISED: the thread evicts pages for all sessions.
         let thread = Thread::spawn("cache-eviction", move || {
-            let mut collector = Collector::default();
             let mut pace = Pace::default();
             while !stopped.load(Ordering::Acquire) {
-                for_thread.upkeep_once(&mut collector);
+                for_thread.upkeep_once();
+                // The lock must be released before the pause.
+                let old_versions = for_thread.collector.lock().len();
                 threads::park(pace.pause_after(Observation {
                     free_frames: for_thread.pool.available(),
                     limit_frames: for_thread.pool.limit(),
                     turnover: for_thread.turnover.load(Ordering::Relaxed) + for_thread.versions_made().0,
                     durable: for_thread.positions.durable(),
-                    old_versions: collector.len(),
+                    old_versions,
                 }));
             }
         })?;
@@ -163,8 +172,8 @@ impl PageCache {
         self.pool.release_surplus();
     }
 
-    pub(super) fn upkeep_once(&self, collector: &mut Collector) {
-        self.collect(collector);
+    pub(super) fn upkeep_once(&self) {
+        self.collect(&mut self.collector.lock());
         self.evict_old_feed();
         self.pool.prefault_ahead();
         let wanted = self.free_target();
@@ -177,6 +186,23 @@ impl PageCache {
             reclamation::pin().flush();
         }
         self.resize();
+    }
+
+    /// Frees the frames of old versions for a commit that is about to copy `copies` leaves, if that takes little time beside the copies.
+    pub(crate) fn collect_before_copies(&self, copies: usize) {
+        // A thread of low priority could be preempted for long, while the eviction thread waits for the collector.
+        if copies < MIN_COPIES_TO_COLLECT || has_low_priority() {
+            return;
+        }
+        let Some(mut collector) = self.collector.try_lock() else { return };
+        let backlog = collector.len() + self.replaced.lock().len();
+        if backlog == 0 || backlog > copies * MAX_EXAMINED_PER_COPY {
+            return;
+        }
+        self.collect(&mut collector);
+        drop(collector);
+        // The frames become free after two epochs, of which their retirement has ended the first.
+        reclamation::pin().flush();
     }
 
     /// Drops the replaced versions that no snapshot needs.

@@ -89,6 +89,9 @@ pub(crate) struct PageCache {
     working_set: WorkingSet,
     /// The superseded page versions that garbage collection has not examined yet.
     replaced: Mutex<Vec<Replaced>>,
+    /// The superseded page versions that garbage collection had to keep. Only the eviction thread waits for this lock, and no other
+    /// lock of the cache is held when it is taken.
+    collector: parking_lot::Mutex<eviction::Collector>,
     /// The new pages of the change feed, oldest first. No other lock is taken under this one.
     feed_pages: Mutex<VecDeque<(TreeId, PageNo)>>,
     /// The lock that keeps the pages of a prepared batch in memory until it is applied. It is held while current
@@ -173,6 +176,7 @@ impl PageCache {
             flights: Flights::default(),
             working_set: WorkingSet::new(),
             replaced: Mutex::new(Vec::new()),
+            collector: parking_lot::Mutex::default(),
             feed_pages: Mutex::new(VecDeque::new()),
             residency: Mutex::new(()),
             hand: AtomicU32::new(0),

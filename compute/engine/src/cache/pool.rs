@@ -282,12 +282,15 @@ impl FramePool {
 
     /// Gives back frames that were unlinked at least one epoch ago; those still pinned follow later.
     pub(super) fn release_unlinked(&self, frames: &[Frame]) {
+        let mut unpinned = Vec::with_capacity(frames.len());
         for &frame in frames {
             if self.header(frame).pins.fetch_or(ORPHAN, Ordering::AcqRel) == 0 {
                 self.header(frame).pins.store(0, Ordering::Relaxed);
-                self.give_back(frame);
+                unpinned.push(frame);
             }
         }
+        // The sequencer takes the same lock, so each call must be short.
+        unpinned.chunks(CHUNK_FRAMES as usize).for_each(|chunk| self.release(chunk));
     }
 
     /// Keeps a frame from being reused. Only while an epoch guard protects it, or it is pinned already.

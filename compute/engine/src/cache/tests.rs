@@ -9,7 +9,7 @@ use alluvium_pageserver::client::{GetPage, PageClient, PageError, PageImage, Pag
 use alluvium_storage::{BranchId, Epoch, Lsn, PageNo};
 use tokio::runtime::Runtime;
 
-use super::eviction::Collector;
+use super::eviction::{Collector, MAX_EXAMINED_PER_COPY, MIN_COPIES_TO_COLLECT};
 use super::lower::Route;
 use super::pool::FramePool;
 use super::{CacheConfig, CacheError, PageCache};
@@ -95,6 +95,28 @@ fn versions_hold_for_their_interval_and_gaps_are_misses() {
     fetched(&cache, 40, 180).expect("sound");
     fetched(&cache, 200, 250).expect("sound");
     assert_eq!(found(&cache, &[180, 181, 200, 250, 251]), [Some(40), None, Some(200), Some(200), None]);
+}
+
+#[test]
+fn a_commit_with_many_copies_collects_a_bounded_backlog() {
+    let runtime = runtime();
+    let most = MIN_COPIES_TO_COLLECT * MAX_EXAMINED_PER_COPY;
+    let cache = cache(&runtime, 2 * most);
+    let collected_before = |copies| {
+        cache.collect_before_copies(copies);
+        cache.counters.versions_collected.swap(0, Ordering::Relaxed) as usize
+    };
+    fetched(&cache, 40, 100).expect("sound");
+    let snapshot = cache.protect(Lsn(100));
+    changed(&cache, 200);
+    changed(&cache, 300);
+    assert_eq!(collected_before(MIN_COPIES_TO_COLLECT - 1), 0);
+    assert_eq!(collected_before(MIN_COPIES_TO_COLLECT), 1);
+    assert_eq!(found(&cache, &[100, 200, 300]), [Some(40), None, Some(300)]);
+    drop(snapshot);
+    (400..).take(most).for_each(|lsn| changed(&cache, lsn));
+    assert_eq!(collected_before(MIN_COPIES_TO_COLLECT), 0);
+    assert_eq!(collected_before(MIN_COPIES_TO_COLLECT + 1), most + 1);
 }
 
 #[test]
@@ -191,7 +213,7 @@ fn a_reader_that_delays_the_reuse_of_frames_does_not_empty_the_cache() {
         cache.pool.unpin(installed.expect("sound"));
     }
     let guard = reclamation::pin();
-    cache.upkeep_once(&mut Collector::default());
+    cache.upkeep_once();
     assert!((0..100).all(|_| cache.frame_at_hand().is_none()));
     assert_eq!(cache.counters.evictions.load(Ordering::Relaxed), u64::from(cache.free_target()));
     drop(guard);

@@ -99,7 +99,9 @@ impl<'c> Staged<'c> {
     pub(super) fn stage(&mut self, cache: &PageCache) -> Copies {
         let mut copies = Copies::new();
         let most = (cache.capacity_pages() as usize / COPIES_SHARE).max(MIN_COPIES);
-        for number in 0..self.parts.len().min(most) {
+        let count = self.parts.len().min(most);
+        cache.collect_before_copies(count);
+        for number in 0..count {
             if let Some(Part { located: Some(next), .. }) = self.parts.get(number + 1) {
                 cache.prefetch_header(next.leaf);
             }
