@@ -16,6 +16,9 @@ use crate::supervision;
 
 const GRANULE_BYTES: usize = 1 << GRANULE_BITS;
 
+/// The largest size that jemalloc allocates and frees on its fast path. It has no such path for `realloc`.
+const FAST_PATH_BYTES: usize = 4096;
+
 /// The key of the account that each 64 KiB granule of the address space is charged to, or 0. Granules a terabyte apart
 /// share an entry; the earlier one is then credited too soon. Only the parts that are written become resident: 4 bytes
 /// for a granule.
@@ -74,7 +77,7 @@ impl<A: GlobalAlloc> Metered<A> {
     }
 }
 
-// SAFETY: every call is passed on unchanged. The accounting neither allocates, locks nor panics.
+// SAFETY: every call is passed on unchanged, or as the equivalent `alloc` and `dealloc`. The accounting neither allocates, locks nor panics.
 unsafe impl<A: GlobalAlloc> GlobalAlloc for Metered<A> {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
@@ -100,6 +103,19 @@ unsafe impl<A: GlobalAlloc> GlobalAlloc for Metered<A> {
 
     #[inline]
     unsafe fn realloc(&self, address: *mut u8, layout: Layout, bytes: usize) -> *mut u8 {
+        if bytes <= FAST_PATH_BYTES && bytes > layout.size() + layout.size() / 4 {
+            // A small buffer that grows this much usually leaves its size class, so it would be moved in any case.
+            // SAFETY: the caller promises that the new size is valid for the alignment. The new allocation is distinct from the old
+            // one and longer, and the old one stays valid after a failure.
+            unsafe {
+                let moved = self.alloc(Layout::from_size_align_unchecked(bytes, layout.align()));
+                if !moved.is_null() {
+                    moved.copy_from_nonoverlapping(address, layout.size());
+                    self.dealloc(address, layout);
+                }
+                return moved;
+            }
+        }
         if is_sample(address, layout.size()) {
             assign(address, layout.size(), 0);
         }
@@ -111,6 +127,24 @@ unsafe impl<A: GlobalAlloc> GlobalAlloc for Metered<A> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_resized_allocation_keeps_its_bytes_and_its_alignment() {
+        let allocator = Metered(std::alloc::System);
+        let layout = |bytes| Layout::from_size_align(bytes, 256).unwrap();
+        let contents: Vec<u8> = (1..=100).collect();
+        for bytes in [1, 125, 126, FAST_PATH_BYTES, FAST_PATH_BYTES + 1] {
+            let kept = &contents[..bytes.min(contents.len())];
+            // SAFETY: each allocation is used within its size, and is passed back with its layout.
+            unsafe {
+                let old = allocator.alloc(layout(contents.len()));
+                old.copy_from(contents.as_ptr(), contents.len());
+                let new = allocator.realloc(old, layout(contents.len()), bytes);
+                assert_eq!((std::slice::from_raw_parts(new, kept.len()), new.addr() % 256), (kept, 0));
+                allocator.dealloc(new, layout(bytes));
+            }
+        }
+    }
 
     /// Checks that sampling misses no granule when the allocator pads sizes. jemalloc has four size classes for each
     /// doubling of the size.
