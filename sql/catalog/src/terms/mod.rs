@@ -24,6 +24,9 @@ const MAX_TERM_BYTES: usize = 64;
 /// The length of the prefix that is kept of a term longer than `MAX_TERM_BYTES`.
 const KEPT_BYTES: usize = 48;
 
+/// The room that a new term has for a value of a document. Numbers and short strings fit into it.
+const USUAL_VALUE_BYTES: usize = 16;
+
 /// A key of an inverted index, in its stored form.
 pub type Term = Vec<u8>;
 
@@ -185,7 +188,8 @@ fn add_paths(value: JsonRef<'_>, path: &mut Vec<u8>, terms: &mut Vec<Term>) -> R
         }
         Json::Array(items) => items.iter().try_for_each(|item| add_paths(item, path, terms))?,
         _ => {
-            let mut term = path.clone();
+            let mut term = Term::with_capacity(path.len() + USUAL_VALUE_BYTES);
+            term.extend_from_slice(path);
             alluvium_types::codec::put_json(value, &mut term)?;
             terms.push(term);
         }

@@ -10,6 +10,7 @@ use alluvium_catalog::stored::Definition;
 use alluvium_catalog::{Column, ColumnStatistics, Oid, Table, TableStatistics};
 use alluvium_executor::{Evaluator, SimpleExpr};
 use alluvium_storage::Lsn;
+use alluvium_storage::page::prefetch::prefetch;
 use alluvium_types::{BaseType, DataType, Datum};
 
 use super::analyze_elements::element_statistics;
@@ -22,6 +23,8 @@ use crate::transaction::DdlTransaction;
 pub(crate) const TARGET: usize = 100;
 /// The maximum width of a value stored in statistics. ANALYZE only counts wider values.
 pub(crate) const MAX_KEPT_BYTES: usize = 1024;
+/// The distance in rows at which the values of a column are prefetched. Each sampled row is an allocation of its own.
+const PREFETCH_ROWS: usize = 12;
 
 /// Analyzes a table, or skips it with a WARNING if the role may not or `wait` does not get the lock.
 pub(crate) fn analyze(work: &mut DdlTransaction<'_>, table: &Table, wait: WaitPolicy) -> Result<()> {
@@ -177,7 +180,10 @@ fn column_statistics(column: &Column, unique: bool, at: usize, sampled: &Sample,
     // Long values are taken to differ from all others.
     let mut values = Vec::with_capacity(sample.len());
     let mut long = 0_usize;
-    for (number, (_, row)) in (0..).zip(sample) {
+    for (number, (_, row)) in (0_u32..).zip(sample) {
+        if let Some((_, later)) = sample.get(number as usize + PREFETCH_ROWS) {
+            prefetch(&later[at]);
+        }
         match &row[at] {
             Datum::Null => {}
             value if is_unread(column, value) => long += 1,

@@ -5,6 +5,7 @@ mod analyze_elements;
 pub(crate) mod analyze_extended;
 pub(crate) mod automatic;
 pub(crate) mod fingerprint;
+mod kept_rows;
 mod layout;
 mod sample;
 mod sorted_values;

@@ -7,6 +7,7 @@ use std::hash::{BuildHasher, Hash};
 use std::ops::Bound;
 
 use alluvium_base::error::Result;
+use alluvium_base::memory::limit_bytes;
 use alluvium_base::store::{Direction, KeyBatch, KeyRange, Statement};
 use alluvium_catalog::{Table, TableStatistics};
 use alluvium_executor::table::{RowCodec, decode_columns};
@@ -17,10 +18,14 @@ use hashbrown::HashMap;
 
 use super::analyze::TARGET;
 use super::fingerprint::{FingerprintBuilder, estimate_rows};
+use super::kept_rows::KeptRows;
 use crate::transaction::DdlTransaction;
 
 /// The number of distinct values that the upper 32 bits of a hash can take.
 const HALF_HASHES: f64 = (1u64 << 32) as f64;
+/// The most bytes of sampled rows that wait to be decoded, and the largest part (1/n) of the memory limit that they may take.
+const MAX_STORED_BYTES: usize = 7 << 20;
+const STORED_SHARE: usize = 128;
 
 /// The bounds of a sample.
 #[derive(Clone, Copy)]
@@ -94,7 +99,7 @@ pub(super) fn sample_table(
     let mut bytes = 0u64;
     let mut leaf = 0u64;
     let mut rows = 0.0;
-    let mut kept = KeptRows::new(limits);
+    let mut kept = KeptRows::new(limits, MAX_STORED_BYTES.min(limit_bytes() / STORED_SHARE));
     let mut fingerprint = FingerprintBuilder::default();
     // For each column, the number of its long values and their bytes in the rows.
     let mut long_values = vec![(0u64, 0u64); table.columns.len()];
@@ -103,7 +108,24 @@ pub(super) fn sample_table(
         let positions = table.positions_in(source);
         let long: Vec<usize> = (0..source.columns.len()).filter(|at| source.columns[*at].may_be_long()).collect();
         let decoders = codec.all_decoders(&long);
-        let mut row = Row::new();
+        let has_same_columns = positions.iter().copied().eq((0..decoders.len()).map(Some));
+        let mut decode = |stored_row: &[u8]| -> Result<Row> {
+            statement.interrupt().check()?;
+            let mut row = Row::with_capacity(decoders.len());
+            let reader = codec.reader(stored_row)?;
+            decode_columns(&reader, &decoders, &statement, &mut row)?;
+            for (field, stored) in reader.long_fields() {
+                // A dropped column of a partition has no position in its parent.
+                if let Some(at) = positions.iter().position(|own| *own == Some(field)) {
+                    long_values[at].0 += 1;
+                    long_values[at].1 += stored.len() as u64;
+                }
+            }
+            if has_same_columns {
+                return Ok(row);
+            }
+            Ok(positions.iter().map(|at| at.map_or(Datum::Null, |at| std::mem::take(&mut row[at]))).collect())
+        };
         let chosen = choose_leaves(&statement, source.tree, share)?;
         let seen_before = seen;
         for ranges in chosen.ranges.chunks(work.context.manager.store().batch_pages()) {
@@ -129,28 +151,17 @@ pub(super) fn sample_table(
                     if !table.is_partitioned() {
                         fingerprint.offer(hash, cursor.key(), cursor.value());
                     }
-                    row.clear();
-                    let reader = codec.reader(cursor.value())?;
-                    decode_columns(&reader, &decoders, &statement, &mut row)?;
-                    for (field, stored) in reader.long_fields() {
-                        // A dropped column of a partition has no position in its parent.
-                        if let Some(at) = positions.iter().position(|own| *own == Some(field)) {
-                            long_values[at].0 += 1;
-                            long_values[at].1 += stored.len() as u64;
-                        }
-                    }
-                    let row = positions.iter().map(|at| at.map_or(Datum::Null, |at| std::mem::take(&mut row[at])));
                     // The rows of a whole tree are chosen one by one, as if each had a leaf of its own.
                     leaf += u64::from(chosen.share >= 1.0);
-                    kept.push(hash, leaf, row.collect());
+                    kept.push(hash, leaf, cursor.value(), &mut decode)?;
                 }
             }
         }
+        kept.decode_all(&mut decode)?;
         rows += ((seen - seen_before) as f64 * chosen.scale).round();
     }
     let long_value_bytes = long_values.iter().map(|(count, bytes)| *bytes as f64 / (*count).max(1) as f64).collect();
-    let sample =
-        Sample { rows: kept.rows.into_iter().map(|(_, leaf, row)| (leaf, row)).collect(), share, long_value_bytes };
+    let sample = Sample { rows: kept.finish(), share, long_value_bytes };
     let row_bytes = bytes as f64 / seen.max(1) as f64;
     let fingerprint = fingerprint.finish(estimated_rows);
     Ok((sample, TableStatistics { rows, row_bytes, fingerprint, ..TableStatistics::default() }))
@@ -193,56 +204,4 @@ fn choose_leaves(statement: &Statement, tree: TreeId, mut share: f64) -> Result<
         share = f64::max(share, 1.0 / chosen.leaves as f64) * 4.0;
     }
     Ok(ChosenLeaves { ranges: vec![KeyRange::ALL], share: 1.0, scale: 1.0 })
-}
-
-/// The rows retained for ANALYZE's sample. A row is retained if its hash is a multiple of a divisor, which doubles
-/// whenever the sample exceeds its limits.
-struct KeptRows {
-    /// The retained rows, each with its hash and the number of its leaf page.
-    rows: Vec<(u64, u64, Row)>,
-    bytes: usize,
-    step: u64,
-    limits: SampleLimits,
-}
-
-impl KeptRows {
-    fn new(limits: SampleLimits) -> Self {
-        Self { rows: Vec::new(), bytes: 0, step: 1, limits }
-    }
-
-    fn wants(&self, hash: u64) -> bool {
-        hash.is_multiple_of(self.step)
-    }
-
-    fn push(&mut self, hash: u64, leaf: u64, row: Row) {
-        self.bytes += memory_bytes(&row);
-        self.rows.push((hash, leaf, row));
-        if self.rows.len() > self.limits.rows || self.bytes > self.limits.bytes {
-            self.step = self.step.saturating_mul(2);
-            self.rows.retain(|(hash, ..)| hash.is_multiple_of(self.step));
-            self.bytes = self.rows.iter().map(|(.., row)| memory_bytes(row)).sum();
-        }
-    }
-}
-
-fn memory_bytes(row: &[Datum]) -> usize {
-    size_of_val(row) + row.iter().map(Datum::heap_bytes).sum::<usize>()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_sample_stays_within_its_rows_and_its_memory() {
-        for (rows, bytes) in [(100, usize::MAX), (usize::MAX, 100 * memory_bytes(&[Datum::Null]))] {
-            let mut kept = KeptRows::new(SampleLimits { rows, bytes, ..SampleLimits::MANUAL });
-            for hash in 0..10_000 {
-                if kept.wants(hash) {
-                    kept.push(hash, 0, vec![Datum::Null]);
-                }
-            }
-            assert!((50..=100).contains(&kept.rows.len()), "{}", kept.rows.len());
-        }
-    }
 }
