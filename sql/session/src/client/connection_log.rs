@@ -1,6 +1,6 @@
 //! The start and the end of a session in the server log: `log_connections` and `log_disconnections`.
 
-use std::net::SocketAddr;
+use core::net::SocketAddr;
 
 use alluvium_base::error::SqlError;
 
