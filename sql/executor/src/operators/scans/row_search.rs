@@ -6,7 +6,7 @@ use alluvium_base::usage::{AccessPath, Counter, Meter};
 use alluvium_catalog::Table;
 use alluvium_catalog::access_method::{IndexCondition, IndexReader, RowKeys};
 use alluvium_planner::plan::{IndexRange, KeyMatch};
-use alluvium_types::{Datum, row_keys_between_tids};
+use alluvium_types::{Datum, require_resolved_tid, row_keys_between_tids};
 use bytes::Bytes;
 
 use super::index_scan::Searched;
@@ -62,6 +62,7 @@ impl RowSearchCode {
         for (end, tid) in [&range.lower, &range.upper].into_iter().zip(&mut tids) {
             let Some(end) = end else { continue };
             let Datum::Bytea(value) = end.values[0].eval(&[], cx)? else { return Ok(Vec::new()) };
+            require_resolved_tid(&value)?;
             *tid = Some(value);
         }
         Ok(row_keys_between_tids(tids[0].as_deref(), tids[1].as_deref(), number_bytes(table), table.has_integer_key()))
@@ -169,6 +170,7 @@ fn keys_of_list(
 pub(super) fn sorted_tids(tids: &KeyMatch<CompiledExpr>, cx: &Context) -> Result<Vec<Bytes>> {
     let stored = |tid| if let Datum::Bytea(tid) = tid { Some(tid) } else { None };
     let mut tids: Vec<Bytes> = values_of(tids, cx)?.into_iter().filter_map(stored).collect();
+    tids.iter().try_for_each(|tid| require_resolved_tid(tid))?;
     tids.sort_unstable();
     Ok(tids)
 }

@@ -110,16 +110,26 @@ pub(super) fn resolve(alias: Alias, context: &EvalContext) -> Result<Bytes> {
     context.session.clock_was_read();
     match context.session.tid_aliases().map(|aliases| aliases.tid_of(alias)) {
         Some(Some(tid)) => Ok(Bytes::copy_from_slice(&tid)),
-        Some(None) if !context.session.loads_foreign_data() => {
-            let (block, offset) = block_and_offset(alias);
-            let message = format!("ctid \"({block},{offset})\" has expired or is ambiguous");
-            Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
-                .with_detail("The ctid of a row with a wide primary key is valid only while the server remembers it.")
-                .with_hint("Read the ctid again, or address the row by its primary key."))
-        }
+        Some(None) if !context.session.loads_foreign_data() => Err(expired(alias)),
         // The value comes from another server, or there is no session. It is kept as data, and names no row.
         _ => Ok(Bytes::copy_from_slice(&alias)),
     }
+}
+
+/// Fails with 0A000 if a stored tid is an unknown alias that was kept as data. A search for it would silently miss its row.
+pub fn require_resolved_tid(tid: &[u8]) -> Result<()> {
+    match Alias::try_from(tid) {
+        Ok(alias) if is_alias(alias) => Err(expired(alias)),
+        _ => Ok(()),
+    }
+}
+
+fn expired(alias: Alias) -> SqlError {
+    let (block, offset) = block_and_offset(alias);
+    let message = format!("ctid \"({block},{offset})\" has expired or is ambiguous");
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+        .with_detail("The ctid of a row with a wide primary key is valid only while the server remembers it.")
+        .with_hint("Read the ctid again, or address the row by its primary key.")
 }
 
 #[cfg(test)]

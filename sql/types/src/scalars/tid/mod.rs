@@ -30,7 +30,7 @@ use alluvium_base::store::KeyRange;
 use bytes::Bytes;
 use num_bigint::BigUint;
 
-pub use self::alias::{SharedTidAliases, TidAliases};
+pub use self::alias::{SharedTidAliases, TidAliases, require_resolved_tid};
 pub use self::revision::tid_with_revision;
 use crate::functions::EvalContext;
 use crate::text::invalid_input;
