@@ -67,8 +67,11 @@ fn pg_ts_config_map(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
 fn pg_ts_dict(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for object in context.catalog.all_text_search_objects() {
         let Some(dictionary) = object.dictionary() else { continue };
-        let options =
-            dictionary.options().iter().map(|(name, value)| format!("{name} = '{}'", value.replace('\'', "''")));
+        // pg_dump copies this text into its script, so it must not depend on `standard_conforming_strings`.
+        let options = dictionary.options().iter().map(|(name, value)| {
+            let prefix = if value.contains('\\') { "E" } else { "" };
+            format!("{name} = {prefix}'{}'", value.replace('\\', "\\\\").replace('\'', "''"))
+        });
         let options = options.reduce(|list, option| format!("{list}, {option}"));
         row!(rows,
             oid: object.oid, dictname: &object.name, dictnamespace: object.schema, dictowner: object.owner,
