@@ -15,6 +15,10 @@ pub fn is_immutable(from: DataType, to: DataType) -> bool {
     if to.array && (from.array || from.is_vector()) {
         return is_immutable(unit(from), unit(to));
     }
+    // The text may be the alias of a wide tid, whose meaning depends on what the server remembers.
+    if to.base == Tid {
+        return false;
+    }
     // Rows and polymorphic values only get another name.
     if from.is_record() && to.is_record() || to.base == Any || to.base.is_polymorphic() {
         return true;
