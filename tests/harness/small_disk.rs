@@ -41,7 +41,8 @@ impl SmallDisk {
             if file.write_all(&block[..length]).is_err() {
                 break;
             }
-            left -= length as u64;
+            // A server may write meanwhile. If it then finds the disk full, the space that it gives back must stay free.
+            left = (left - length as u64).min(free_bytes(&self.path).saturating_sub(but_bytes));
         }
     }
 
