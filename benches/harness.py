@@ -179,7 +179,7 @@ def arguments(description):
     """A parser with the options that name the programs."""
     parser = argparse.ArgumentParser(description=description, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--binary", default=os.path.join(ROOT, "target/release/alluvium"))
-    parser.add_argument("--postgres", default="/usr/lib/postgresql/15/bin", help="directory of PostgreSQL's programs")
+    parser.add_argument("--postgres", default="/opt/alluvium-tests/postgresql/bin", help="directory of PostgreSQL's programs")
     return parser
 
 

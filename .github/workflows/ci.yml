@@ -23,7 +23,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 150
     container:
-      # The tests compare with PostgreSQL 15, which is the version of this Debian release.
+      # The older peer of the tests is PostgreSQL 15, which is the version of this Debian release.
       image: rust:1.95-bookworm
       # Fault tests mount file systems and create network namespaces. `--init` reaps the processes that they kill.
       options: --privileged --init

@@ -1,4 +1,4 @@
-//! Random views are dumped after random renames and added columns. The dump restores here and in PostgreSQL 15, and each view has
+//! Random views are dumped after random renames and added columns. The dump restores here and in PostgreSQL 18, and each view has
 //! the rows that it had when it was created.
 
 #[path = "../../sql/tests/random_views/generator.rs"]

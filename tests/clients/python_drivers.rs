@@ -1,4 +1,4 @@
-//! The driver suites in Python, psycopg 3 and asyncpg, against the real program; and against PostgreSQL 15
+//! The driver suites in Python, psycopg 3 and asyncpg, against the real program; and against PostgreSQL 18
 //! so that a suite cannot ask for what PostgreSQL does not do.
 
 use std::path::PathBuf;

@@ -12,6 +12,8 @@ from pathlib import Path
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 DOCKERFILE = REPOSITORY / "deploy/Dockerfile"
+# `tests/setup` installs PostgreSQL 18 here. An older pg_dump refuses to dump Alluvium.
+ORACLE_PROGRAMS = "/opt/alluvium-tests/postgresql/bin"
 IMPORT_DOCKERFILE = REPOSITORY / "deploy/Dockerfile.import"
 COMPOSE_FILE = REPOSITORY / "deploy/compose/compose.yaml"
 CLONE_NEWNS, CLONE_NEWNET = 0x2_0000, 0x4000_0000
@@ -35,7 +37,8 @@ class Failure(Exception):
 
 def program(name):
     """The path of a program that is required."""
-    found = shutil.which(name) or shutil.which(name, path="/usr/lib/postgresql/15/bin:/usr/sbin")
+    found = shutil.which(name, path=ORACLE_PROGRAMS) if name.startswith(("pg", "psql")) else None
+    found = found or shutil.which(name) or shutil.which(name, path="/usr/lib/postgresql/15/bin:/usr/sbin")
     if not found:
         raise Skipped(f"{name} is not installed")
     return found

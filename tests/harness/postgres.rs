@@ -32,7 +32,7 @@ fn hand_over(path: &Path) {
 }
 
 impl Postgres {
-    /// Starts version 15. Panics where it is not installed.
+    /// Starts version 18. Panics where it is not installed.
     pub fn start() -> Postgres {
         Self::start_with(Path::new(POSTGRES_PROGRAMS), &[])
     }
@@ -44,7 +44,7 @@ impl Postgres {
         hand_over(directory.path());
         // Bound and let go: another process could take the port in between, and the start would then fail loudly.
         let address = SocketAddr::from(([127, 0, 0, 1], super::ports::free_port()));
-        let fixed = ["fsync=off", "listen_addresses=127.0.0.1", "timezone=UTC", "log_min_messages=fatal"];
+        let fixed = ["fsync=off", "jit=off", "listen_addresses=127.0.0.1", "timezone=UTC", "log_min_messages=fatal"];
         let settings = fixed.iter().chain(settings).map(|setting| (*setting).to_owned()).collect();
         let mut postgres = Postgres { server: None, address, programs: programs.to_owned(), settings, directory };
         let mut initdb = postgres.command("initdb");

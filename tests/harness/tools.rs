@@ -5,24 +5,21 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-/// Where Debian puts the programs of PostgreSQL 15.
-pub const POSTGRES_PROGRAMS: &str = "/usr/lib/postgresql/15/bin";
+/// The programs of PostgreSQL 18, the oracle, where `tests/setup` installs them.
+pub const POSTGRES_PROGRAMS: &str = "/opt/alluvium-tests/postgresql/bin";
+
+/// The programs of Debian's PostgreSQL 15, which stands for the older versions. Unlike the oracle, it has `wal2json`.
+pub const OLDER_POSTGRES_PROGRAMS: &str = "/usr/lib/postgresql/15/bin";
 
 pub fn repository() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate is a folder of the workspace")
 }
 
-/// A program of PostgreSQL: Debian's version 15, or what the search path holds.
+/// Returns the path of a program of PostgreSQL 18.
 pub fn program(name: &str) -> PathBuf {
     let installed = Path::new(POSTGRES_PROGRAMS).join(name);
-    if installed.exists() {
-        return installed;
-    }
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&path)
-        .map(|folder| folder.join(name))
-        .find(|candidate| candidate.is_file())
-        .unwrap_or_else(|| panic!("this test needs {name}: run tests/setup, which installs it"))
+    assert!(installed.exists(), "this test needs {name}: run tests/setup, which installs it");
+    installed
 }
 
 /// A program of PostgreSQL, set to reach a server as role `postgres` whatever the caller's environment says.

@@ -1,6 +1,6 @@
 //! Logical replication in both directions, with real peers on loopback, and the standby of a second region.
 //!
-//! The peer is Debian's PostgreSQL 15, or the version whose programs are in the folder `ALLUVIUM_PEER_PROGRAMS`.
+//! The peer is PostgreSQL 18, or the version whose programs are in the folder `ALLUVIUM_PEER_PROGRAMS`.
 
 mod capture;
 mod ddl;

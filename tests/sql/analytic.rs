@@ -1,4 +1,4 @@
-//! Random analytic queries: the row engine, the columnar engine and PostgreSQL 15 give the same answers.
+//! Random analytic queries: the row engine, the columnar engine and PostgreSQL 18 give the same answers.
 //!
 //! `ALLUVIUM_ANALYTIC_QUERIES=50000` asks more of them, `ALLUVIUM_ANALYTIC_SEED=7` others.
 

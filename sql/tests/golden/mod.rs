@@ -1,4 +1,4 @@
-//! Golden scripts: SQL from text to rows. What is expected is what PostgreSQL 15 answers.
+//! Golden scripts: SQL from text to rows. What is expected is what PostgreSQL 18 answers.
 //!
 //! `tests/sql/query_forms` runs them on the real server. Here they run on a store in memory with a `work_mem` of 100 bytes, which sends
 //! every sort and every kept result through temporary files. A session cannot set so small a value.

@@ -1,7 +1,7 @@
 //! Tests in sessions over a store in memory: what only a session does (foreign keys' actions, notices, settings, utility statements).
 //!
-//! `tests/sql/query_forms` runs the scripts of this folder on the real server. What they expect is what PostgreSQL 15 answers, notices
-//! included; in `newer/`, what PostgreSQL 18 answers.
+//! `tests/sql/query_forms` runs the scripts of this folder on the real server. What they expect is what PostgreSQL 18 answers, notices
+//! included. The scripts in `ours/` test features that PostgreSQL lacks.
 //!
 //! A script is a list of blocks with an empty line between them: a statement, `----`, and its answer. Rows are written as
 //! `psql -At` writes them with `NULL` for NULL (a line with nothing in it as `(empty)`), then the command tag; errors as `ERROR:  <SQLSTATE>: <message>` with their

@@ -48,7 +48,7 @@ def types():
 
 
 def errors():
-    """Statements that prepare, and cases: a statement with the error that PostgreSQL 15 answers."""
+    """Statements that prepare, and cases: a statement with the error that PostgreSQL 18 answers."""
     content = json.loads((FOLDER / "errors.json").read_text())
     return content["setup"], content["cases"]
 

@@ -1,5 +1,5 @@
 //! The driver suite with tokio-postgres: every case of `tests/clients/drivers/cases.txt`, which the suites in Python
-//! run too, against the real program and against PostgreSQL 15.
+//! run too, against the real program and against PostgreSQL 18.
 
 mod blocks;
 mod copies;

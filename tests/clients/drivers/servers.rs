@@ -47,7 +47,7 @@ impl Servers {
         }
     }
 
-    /// PostgreSQL 15.
+    /// PostgreSQL 18.
     pub fn postgres() -> Servers {
         let postgres = Postgres::start();
         create_role(postgres.address);

@@ -1,5 +1,5 @@
 //! pg_dump and pg_restore, unmodified: a schema with data goes from each server to each, and comes back as it was.
-//! PostgreSQL 15 is the other server.
+//! PostgreSQL 18 is the other server.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -119,6 +119,11 @@ fn every_call(address: SocketAddr, directory: &Path) {
     create(address, "custom");
     run("pg_restore", address, &["-d", "custom", &file]);
     assert_same("a custom archive", &dump(address, "custom"), &whole);
+    let file = directory.join("tar").to_string_lossy().into_owned();
+    run("pg_dump", address, &["-d", "origin", "-Ft", "--statistics", "-f", &file]);
+    create(address, "tar");
+    run("pg_restore", address, &["-d", "tar", &file]);
+    assert_same("a tar archive with statistics", &dump(address, "tar"), &whole);
     // Two workers read the snapshot that a third session exports.
     let folder = directory.join("parallel").to_string_lossy().into_owned();
     run("pg_dump", address, &["-d", "origin", "-Fd", "-j2", "-f", &folder]);

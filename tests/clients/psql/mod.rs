@@ -1,5 +1,5 @@
 //! psql as its users know it: each script of `tests/clients/psql` prints what `tests/clients/psql/<name>.out` holds, and where
-//! PostgreSQL 15 is installed it prints the same there, unless the script says that we differ, and why.
+//! PostgreSQL 18 is installed it prints the same there, unless the script says that we differ, and why.
 //!
 //! `ALLUVIUM_PSQL_STORE=1` writes the files anew: from PostgreSQL, or from Alluvium for scripts that differ.
 

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::process::Stdio;
 
-use super::{connection_string, error_of, peer_programs, run, start_peer, wait_for_rows, wait_until_equal};
+use super::{connection_string, error_of, run, start_peer, wait_for_rows, wait_until_equal};
 use crate::harness::Program;
 use crate::harness::tools::{client_program, succeeded};
 
@@ -43,7 +43,7 @@ fn subscribe(source: SocketAddr, target: SocketAddr, options: &str) {
 }
 
 fn schema_dump(address: SocketAddr) -> Vec<String> {
-    let mut dump = std::process::Command::new(peer_programs().join("pg_dump"));
+    let mut dump = std::process::Command::new(crate::harness::tools::program("pg_dump"));
     dump.args(["-s", "-n", "public", "-n", "\"Audit\"", "--no-publications", "--no-subscriptions"]);
     let text = succeeded("pg_dump", dump.arg(connection_string(address)).output().expect("it starts"));
     text.lines().filter(|line| !line.is_empty() && !line.starts_with(['-', '\\'])).map(String::from).collect()
@@ -83,7 +83,7 @@ fn migrations_reach_alluvium_once_it_accepts_them() {
         (source, "SELECT ddl FROM alluvium_publications", "t"),
         (target, "SELECT origin, ddl_role FROM alluvium_subscriptions", "none|postgres"),
     ] {
-        let mut dump = std::process::Command::new(peer_programs().join("pg_dump"));
+        let mut dump = std::process::Command::new(crate::harness::tools::program("pg_dump"));
         let script = succeeded("pg_dump", dump.arg("-s").arg(connection_string(address)).output().expect("it starts"));
         let quiet = script.replace("client_min_messages = warning", "client_min_messages = error");
         let restored = run(address, &format!("CREATE DATABASE restored;\n\\c restored\n{quiet}\n{options}"));

@@ -13,11 +13,12 @@ mod way_back;
 
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use super::{peer_programs, run};
 use crate::harness::postgres::Postgres;
-use crate::harness::tools::succeeded;
+use crate::harness::tools::{POSTGRES_PROGRAMS, succeeded};
 use crate::harness::{PASSWORD, Program, binary};
 
 const START: [&str; 2] = ["--unkeyed", "full"];
@@ -46,6 +47,11 @@ impl Move {
 
     /// For an export, the application is in Alluvium, and PostgreSQL is empty.
     fn in_direction(direction: &'static str, role: &'static str, database: &'static str) -> Move {
+        Move::with_peer(&peer_programs(), direction, role, database)
+    }
+
+    /// Uses the version of PostgreSQL whose programs are in the folder `programs`.
+    fn with_peer(programs: &Path, direction: &'static str, role: &'static str, database: &'static str) -> Move {
         let directory = tempfile::tempdir().expect("a temporary directory");
         // Asynchronous commits stay unflushed, and so out of the stream, for a long time.
         let settings = [
@@ -54,7 +60,7 @@ impl Move {
             "wal_writer_delay=10s",
             "wal_retrieve_retry_interval=100ms",
         ];
-        let peer = Postgres::start_with(&peer_programs(), &settings);
+        let peer = Postgres::start_with(programs, &settings);
         let program = Program::start(directory.path());
         let (source, target) =
             if direction == "import" { (peer.address, program.address) } else { (program.address, peer.address) };
@@ -69,7 +75,7 @@ impl Move {
         command
             .args(["ctl", self.direction])
             .args(arguments)
-            .env("PATH", format!("{}:/usr/bin:/bin", peer_programs().display()))
+            .env("PATH", format!("{POSTGRES_PROGRAMS}:/usr/bin:/bin"))
             .env(variable("from"), format!("postgres://{}:{password}@{}/postgres", self.role, self.source))
             .env(variable("to"), format!("postgres://postgres:{password}@{}/{}", self.target, self.database));
         command

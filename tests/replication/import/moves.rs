@@ -27,7 +27,16 @@ fn interrupt_pause(import: &Move, arguments: &[&str], number: libc::c_int) {
 
 #[test]
 fn an_application_moves_in_and_back_under_load() {
-    let import = Move::new("postgres", "app");
+    move_in_and_back(Move::new("postgres", "app"));
+}
+
+#[test]
+fn an_application_moves_in_from_an_older_version_and_back() {
+    let programs = std::path::Path::new(crate::harness::tools::OLDER_POSTGRES_PROGRAMS);
+    move_in_and_back(Move::with_peer(programs, "import", "postgres", "app"));
+}
+
+fn move_in_and_back(import: Move) {
     let before = import.source_definitions();
     let load = Load::start(&import);
     import.ctl(&START);

@@ -10,14 +10,15 @@ use alluvium_storage::Lsn;
 use super::consumer::Consumer;
 use crate::harness::Program;
 use crate::harness::postgres::Postgres;
-use crate::harness::tools::POSTGRES_PROGRAMS;
+use crate::harness::tools::OLDER_POSTGRES_PROGRAMS;
 use crate::replication::{run, wait_for_rows};
 
 #[test]
 fn imitated_clients_get_what_they_need() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let program = Program::start(directory.path());
-    let postgres = Postgres::start_with(Path::new(POSTGRES_PROGRAMS), &["wal_level=logical"]);
+    // One of the clients needs `wal2json`.
+    let postgres = Postgres::start_with(Path::new(OLDER_POSTGRES_PROGRAMS), &["wal_level=logical"]);
     let clients: [fn(SocketAddr); 5] = [dlt, electric, powersync, supabase_realtime, peerdb];
     for address in [postgres.address, program.address] {
         for client in clients {

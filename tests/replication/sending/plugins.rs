@@ -10,7 +10,7 @@ use alluvium_storage::testing::Random;
 use crate::harness::Program;
 use crate::harness::postgres::Postgres;
 use crate::harness::seeds::Seeds;
-use crate::harness::tools::POSTGRES_PROGRAMS;
+use crate::harness::tools::{OLDER_POSTGRES_PROGRAMS, POSTGRES_PROGRAMS};
 use crate::replication::{connection_string, run, start_peer, wait_for_rows};
 
 /// Slots with options, as `name=value` between semicolons.
@@ -145,13 +145,16 @@ fn compare(seeds: &[u64]) {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let program = Program::start(directory.path());
     let postgres = Postgres::start_with(std::path::Path::new(POSTGRES_PROGRAMS), &["wal_level=logical"]);
+    let with_wal2json = Postgres::start_with(std::path::Path::new(OLDER_POSTGRES_PROGRAMS), &["wal_level=logical"]);
     let transactions: String = seeds.iter().copied().map(transaction).collect();
     // The last commit makes PostgreSQL flush the messages outside transactions.
     let script = format!("{}{transactions}INSERT INTO keyless VALUES (0);", include_str!("schema.sql"));
     run(program.address, &script);
-    run(postgres.address, &script);
+    run(postgres.address, &script.replace(",wal2json}", "}"));
+    run(with_wal2json.address, &script);
     for (slot, options) in READINGS {
-        let [found, expected] = [program.address, postgres.address].map(|address| output(address, slot, options));
+        let oracle = if slot == "wal2json" { &with_wal2json } else { &postgres };
+        let [found, expected] = [program.address, oracle.address].map(|address| output(address, slot, options));
         assert!(seeds.len() < 200 || expected.len() > 20, "{slot} with {options} shows too little");
         for (at, (found, expected)) in found.iter().zip(&expected).enumerate() {
             // wal2json 2.5 may put a comma before a message outside a transaction, which is not JSON.

@@ -1,4 +1,4 @@
-//! Differential test: the same generated statements on Alluvium and on PostgreSQL 15.
+//! Differential test: the same generated statements on Alluvium and on PostgreSQL 18.
 //!
 //! A generator makes a run, a list of steps, from a seed. After each step both servers must have given the same rows, columns, row
 //! counts and SQLSTATEs. A run with a difference is reduced and printed as a script.

@@ -10,7 +10,7 @@
 //! ```
 //!
 //! A session whose name begins with `replica` is connected to a read replica, which has caught up before each statement.
-//! `name@database` connects to another database. Outcomes are those of PostgreSQL 15 unless a comment says otherwise:
+//! `name@database` connects to another database. Outcomes are those of PostgreSQL 18 unless a comment says otherwise:
 //! `replay.rs` checks that.
 
 use std::collections::HashMap;

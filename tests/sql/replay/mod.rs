@@ -1,9 +1,9 @@
-//! The scripts that claim PostgreSQL's answers, replayed on PostgreSQL 15: `sql/tests/**/*.slt` and `tests/sql/interleavings/`.
+//! The scripts that claim PostgreSQL's answers, replayed on PostgreSQL 18: `sql/tests/**/*.slt` and `tests/sql/interleavings/`.
 //!
 //! Rows, row counts and SQLSTATEs are compared, but not the texts of errors and notices. A step may differ only if it expects
 //! 0A000, if it follows a comment `# ours`, or if `tests/sql/replay/known_differences.txt` lists it. `BLESS=1` rewrites that list;
 //! review what it adds. Scripts that create the extension `vector` are left out, because that server has no pgvector.
-//! So are those of `sql/tests/sessions/newer`, which hold the answers of PostgreSQL 18.
+//! So are those of `sql/tests/sessions/ours`, which test features that PostgreSQL lacks.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -15,8 +15,8 @@ use crate::harness::{config, connect, tools};
 use crate::sql::interleavings::{Target, play};
 
 const LIST_HEADER: &str = "\
-# Steps of the test scripts to which PostgreSQL 15 answers otherwise: the script, and the beginning of the step.
-# Most use syntax of later versions, or have a comment in their script. See tests/sql/replay/mod.rs.
+# Steps of the test scripts to which PostgreSQL 18 answers otherwise: the script, and the beginning of the step.
+# Most have a comment in their script. See tests/sql/replay/mod.rs.
 ";
 /// The length of a step in the list, in characters.
 const LISTED_CHARACTERS: usize = 100;
@@ -117,7 +117,7 @@ async fn the_scripts_hold_the_answers_of_postgres() {
         reset(&admin).await;
         let found = match blocks.contains(path) {
             true if script.to_lowercase().contains("create extension vector") => continue,
-            true if path.parent().is_some_and(|folder| folder.ends_with("newer")) => continue,
+            true if path.parent().is_some_and(|folder| folder.ends_with("ours")) => continue,
             true => replay_blocks(&postgres, &script).await,
             // They would need a hot standby.
             false if script.contains("\nreplica") => continue,

@@ -1,7 +1,7 @@
-//! TPC-H: generated data goes in with psql's `\copy`, and all 22 queries answer what PostgreSQL 15 answers.
+//! TPC-H: generated data goes in with psql's `\copy`, and all 22 queries answer what PostgreSQL 18 answers.
 //!
-//! The test starts PostgreSQL 15 and compares with it. At scale 0.01
-//! it also compares with the answers of PostgreSQL 15 in `tests/workloads/tpch/expected`. `ALLUVIUM_TPCH_SCALE` sets
+//! The test starts PostgreSQL 18 and compares with it. At scale 0.01
+//! it also compares with the answers of PostgreSQL 18 in `tests/workloads/tpch/expected`. `ALLUVIUM_TPCH_SCALE` sets
 //! the scale (0.01); `ALLUVIUM_TPCH_STORE=1` rewrites the stored answers, from PostgreSQL only.
 
 use std::fmt::Write as _;
