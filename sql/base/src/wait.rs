@@ -19,10 +19,33 @@ pub enum Wait {
 }
 
 impl Wait {
+    const ALL: [Wait; 6] = [Wait::Lock, Wait::PageRead, Wait::Log, Wait::Backpressure, Wait::Client, Wait::Sleep];
+
     /// The inverse of `as u8`; `None` for 0.
     pub(crate) fn of_code(code: u8) -> Option<Wait> {
-        let all = [Wait::Lock, Wait::PageRead, Wait::Log, Wait::Backpressure, Wait::Client, Wait::Sleep];
-        all.into_iter().find(|wait| *wait as u8 == code)
+        Wait::ALL.into_iter().find(|wait| *wait as u8 == code)
+    }
+
+    /// Returns the type, the name and a description of every event that `pg_stat_activity` can show.
+    pub fn all_events() -> impl Iterator<Item = (&'static str, &'static str, &'static str)> {
+        // These events are derived from the lock table and from the session's state.
+        let derived = [
+            ("Lock", "relation", "The statement needs a lock on a relation or another object"),
+            ("Lock", "advisory", "The statement needs an advisory lock"),
+            ("Client", "ClientRead", "The session is idle until the client's next message"),
+        ];
+        Wait::ALL.into_iter().map(|wait| (wait.event().0, wait.event().1, wait.description())).chain(derived)
+    }
+
+    fn description(self) -> &'static str {
+        match self {
+            Wait::Lock => "The statement needs a row that another transaction has locked",
+            Wait::PageRead => "The statement needs a page that is not in memory",
+            Wait::Log => "The log service has not confirmed a commit or the primary yet",
+            Wait::Backpressure => "Writes are delayed because a consumer of the log is behind",
+            Wait::Client => "The client has not read the rows that were sent",
+            Wait::Sleep => "The statement sleeps in pg_sleep",
+        }
     }
 
     /// `wait_event_type` and `wait_event` of the closest event of PostgreSQL.
@@ -30,8 +53,8 @@ impl Wait {
         match self {
             Wait::Lock => ("Lock", "transactionid"),
             Wait::PageRead => ("IO", "DataFileRead"),
-            Wait::Log => ("IO", "WALSync"),
-            Wait::Backpressure => ("IO", "WALWrite"),
+            Wait::Log => ("IO", "WalSync"),
+            Wait::Backpressure => ("IO", "WalWrite"),
             Wait::Client => ("Client", "ClientWrite"),
             Wait::Sleep => ("Timeout", "PgSleep"),
         }

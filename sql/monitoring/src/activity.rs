@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::{Interrupt, InterruptReason};
 use alluvium_base::store::LockStatus;
+use alluvium_base::usage::SessionTimes;
 use alluvium_catalog::{Database, Role};
 use alluvium_syntax::{Disclosure, StatementText};
 use alluvium_types::Inet;
@@ -14,7 +15,7 @@ use alluvium_types::functions::system::access::Encryption;
 use alluvium_types::functions::system::information;
 use alluvium_types::functions::system::replication::{SenderProgress, SenderState};
 use hashbrown::HashMap;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::locks::wait_event;
 
@@ -73,6 +74,26 @@ pub struct SessionActivity {
 }
 
 impl SessionActivity {
+    /// Changes the state, and counts the time spent in the previous one. Only the session itself may call this. Returns
+    /// the locked activity for further changes.
+    #[inline]
+    pub fn enter_state(&self, state: ActivityState, now_us: i64) -> MutexGuard<'_, Now> {
+        let mut now = self.now.lock();
+        let mut times = SessionTimes::default();
+        let spent_us = match now.state {
+            ActivityState::Active => &mut times.active_us,
+            ActivityState::Idle => &mut times.idle_us,
+            ActivityState::IdleInTransaction | ActivityState::IdleInTransactionAborted => {
+                &mut times.idle_in_transaction_us
+            }
+        };
+        *spent_us = now_us.saturating_sub(now.state_changed_us).max(0).cast_unsigned();
+        self.interrupt.usage.add_times(times);
+        now.state = state;
+        now.state_changed_us = now_us;
+        now
+    }
+
     /// Returns the address and the port of the session's client.
     pub fn client_address(&self) -> (Option<Arc<Inet>>, Option<i32>) {
         Inet::with_port(&self.client)
@@ -94,7 +115,7 @@ impl SessionActivity {
             backend_start_us: self.started_us,
             transaction_start_us: now.transaction_started_us,
             query_start_us: Some(now.query_started_us),
-            state_change_us: Some(now.query_started_us),
+            state_change_us: Some(now.state_changed_us),
             state: now.state.as_str().to_owned(),
             wait_event: match locks.iter().find(|lock| !lock.granted && lock.process == self.process) {
                 Some(lock) => Some(wait_event(lock)),
@@ -116,6 +137,7 @@ impl SessionActivity {
 #[allow(missing_docs)]
 pub struct Now {
     pub state: ActivityState,
+    pub state_changed_us: i64,
     pub query: StatementText,
     pub query_started_us: i64,
     pub transaction_started_us: Option<i64>,

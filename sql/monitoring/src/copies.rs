@@ -20,6 +20,7 @@ impl RunningCopies {
                 bytes_total: progress.bytes_total.get(),
                 rows_processed: progress.rows_processed.get(),
                 rows_excluded: progress.rows_excluded.get(),
+                rows_skipped: progress.rows_skipped.get(),
                 ..entry.clone()
             })
         };

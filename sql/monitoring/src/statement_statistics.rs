@@ -10,7 +10,7 @@ use alluvium_base::page_reads::PageReads;
 use alluvium_base::striped::Striped;
 use alluvium_base::supervision::unsupervised;
 use alluvium_syntax::StatementText;
-use alluvium_types::functions::system::information::StatementTotals;
+use alluvium_types::functions::system::information::{StatementRemovals, StatementTotals};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 
@@ -56,8 +56,8 @@ pub struct Call {
     pub database: u32,
     /// Whether the statement has run inside another statement.
     pub is_nested: bool,
-    /// The start of the execution's last fetch, in microseconds since 2000-01-01 UTC. It is not set for a nested
-    /// statement.
+    /// The start of the execution's last fetch, in microseconds since 2000-01-01 UTC. For a nested statement, it is
+    /// the start of the last part of its work.
     pub begun_us: i64,
     /// The duration of the execution.
     pub spent_us: i64,
@@ -77,6 +77,8 @@ pub struct StatementStatistics {
     shards: [Mutex<HashMap<Key, StatementTotals>>; SHARDS],
     /// The totals that have not been merged into the shards yet. They must be locked before a shard.
     pending: Striped<Pending>,
+    /// The evictions and the last reset. They must be locked after a shard.
+    removals: Mutex<StatementRemovals>,
     /// The history of plans. Its counters lack the pending totals until [`StatementStatistics::flush_all`] is called.
     pub plans: PlanHistory,
 }
@@ -116,6 +118,7 @@ impl StatementStatistics {
                     is_nested,
                     text,
                     least_ms: f64::INFINITY,
+                    since_us: begun_us,
                     ..StatementTotals::default()
                 };
                 let plan = plan.map(|plan| (plan.id, plan.catalog_version, Arc::downgrade(&plan.text)));
@@ -164,6 +167,7 @@ impl StatementStatistics {
     fn merge(&self, key: Key, more: StatementTotals) {
         let mut shard = self.shards[more.id as usize % SHARDS].lock();
         if shard.len() >= MAX_STATEMENTS && !shard.contains_key(&key) {
+            self.removals.lock().evictions += 1;
             let mut all: Vec<_> = shard.drain().collect();
             all.sort_by_key(|(_, totals)| Reverse(totals.calls));
             shard.extend(by_turns(all, |(key, _)| (key.0, 1)).into_iter().take(MAX_STATEMENTS / 2));
@@ -178,6 +182,7 @@ impl StatementStatistics {
         totals.squares += more.squares + distance * distance * totals.calls as f64 * share;
         totals.mean_ms += distance * share;
         totals.calls += more.calls;
+        totals.since_us = totals.since_us.min(more.since_us);
         totals.total_ms += more.total_ms;
         totals.reads += more.reads;
         totals.least_ms = totals.least_ms.min(more.least_ms);
@@ -208,17 +213,39 @@ impl StatementStatistics {
     }
 
     /// Removes the statistics that match a role, a database and a statement. A value of 0 matches all.
-    pub fn reset(&self, [role, database, id]: [i64; 3]) {
-        let is_meant = |wanted: i64, found: i64| wanted == 0 || wanted == found;
-        let is_meant = |key: (u32, u32, i64)| {
-            is_meant(role, key.0.into()) && is_meant(database, key.1.into()) && is_meant(id, key.2)
-        };
+    pub fn reset(&self, wanted: [i64; 3], now_us: i64) {
         self.flush_all();
         for shard in &self.shards {
-            shard.lock().retain(|key, _| !is_meant((key.0, key.1, key.2)));
+            shard.lock().retain(|key, _| !is_meant(wanted, (key.0, key.1, key.2)));
         }
-        self.plans.reset(is_meant);
+        self.plans.reset(|key| is_meant(wanted, key));
+        if wanted == [0; 3] {
+            *self.removals.lock() = StatementRemovals { evictions: 0, reset_us: Some(now_us) };
+        }
     }
+
+    /// Resets only the shortest and the longest time of the statements that [`StatementStatistics::reset`] would remove.
+    pub fn reset_extremes(&self, wanted: [i64; 3], now_us: i64) {
+        self.flush_all();
+        for shard in &self.shards {
+            for (_, totals) in shard.lock().iter_mut().filter(|(key, _)| is_meant(wanted, (key.0, key.1, key.2))) {
+                totals.least_ms = f64::INFINITY;
+                totals.most_ms = 0.0;
+                totals.extremes_reset_us = Some(now_us);
+            }
+        }
+    }
+
+    /// Returns the number of evictions and the time of the last reset.
+    pub fn removals(&self) -> StatementRemovals {
+        *self.removals.lock()
+    }
+}
+
+/// Returns whether the role, the database and the statement of a key are the wanted ones. A value of 0 matches all.
+fn is_meant(wanted: [i64; 3], key: (u32, u32, i64)) -> bool {
+    let found = [i64::from(key.0), i64::from(key.1), key.2];
+    wanted.into_iter().zip(found).all(|(wanted, found)| wanted == 0 || wanted == found)
 }
 
 /// The execution totals of a statement that clients have sent, with the work of nested statements.

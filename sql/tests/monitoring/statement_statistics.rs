@@ -19,9 +19,9 @@ fn statements_of_one_shape_are_one() {
     assert_eq!((&*one.text, one.calls, one.rows), ("SELECT $1 FROM t WHERE a = $2", 2, 4));
     assert_eq!((one.total_ms, one.mean_ms, one.least_ms, one.most_ms), (4.0, 2.0, 1.0, 3.0));
     assert_eq!(one.deviation_ms(), 1.0);
-    statistics.reset([10, 0, 7]);
+    statistics.reset([10, 0, 7], 0);
     assert_eq!(statistics.all().len(), 1, "another statement was meant");
-    statistics.reset([10, 0, 0]);
+    statistics.reset([10, 0, 0], 0);
     assert!(statistics.all().is_empty());
 }
 
@@ -36,7 +36,7 @@ fn the_totals_of_sessions_are_merged() {
     assert_eq!((one.calls, one.rows, one.total_ms, one.least_ms, one.most_ms), (4, 4, 16.0, 1.0, 7.0));
     assert_eq!((one.mean_ms, one.squares), (4.0, 20.0));
     statistics.add(3, &shaped, None, &call(1, 1.0, 1));
-    statistics.reset([0; 3]);
+    statistics.reset([0; 3], 0);
     assert!(statistics.all().is_empty());
 }
 
@@ -63,4 +63,20 @@ fn a_role_with_many_frequent_statements_loses_its_own() {
         (0..2).for_each(|_| _ = statistics.add(1, &shaped, None, &call(2, 1.0, 1)));
     }
     assert!(statistics.all().iter().any(|totals| &*totals.text == "SELECT rare"));
+}
+
+#[test]
+fn extremes_are_reset_alone() {
+    let statistics = StatementStatistics::default();
+    let shaped = Shaped::new("SELECT");
+    for (begun_us, ms) in [(5, 1.0), (6, 9.0)] {
+        statistics.add(1, &shaped, None, &Call { begun_us, ..call(1, ms, 1) });
+    }
+    statistics.reset_extremes([0; 3], 7);
+    statistics.add(1, &shaped, None, &Call { begun_us: 8, ..call(1, 4.0, 1) });
+    let one = statistics.all().remove(0);
+    assert_eq!((one.calls, one.least_ms, one.most_ms), (3, 4.0, 4.0));
+    assert_eq!((one.since_us, one.extremes_reset_us, statistics.removals().reset_us), (5, Some(7), None));
+    statistics.reset([0; 3], 9);
+    assert_eq!(statistics.removals().reset_us, Some(9));
 }

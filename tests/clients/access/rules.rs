@@ -71,8 +71,10 @@ fn rules_choose_the_method_and_are_reloaded() {
     admin(address, "ALTER ROLE guest NOLOGIN", "");
     check(address, &[(in_branch, "is not permitted to log in")]);
 
-    let row = "3|hostssl|{postgres}|{+staff}|127.0.0.0|255.0.0.0|scram-sha-256||";
-    admin(address, "SELECT * FROM pg_hba_file_rules WHERE line_number = 3", row);
+    let row = "t|hostssl|{postgres}|{+staff}|127.0.0.0|255.0.0.0|scram-sha-256||";
+    let rule = "SELECT rule_number > 0 AND file_name <> '', type, database, user_name, address, netmask, auth_method, options, error
+        FROM pg_hba_file_rules WHERE line_number = 3";
+    admin(address, rule, row);
     assert!(told(address, "user=new password=n", &["TABLE pg_hba_file_rules"]).contains("42501"));
 
     files.set_rules("host all new all reject\nhost all all all ldap");

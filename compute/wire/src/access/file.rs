@@ -54,7 +54,7 @@ impl AccessFile for RulesFile {
             Ok(rule) => rule.entry(line_number),
             Err(error) => RuleEntry { line_number, error: Some(error.to_string()), ..RuleEntry::default() },
         });
-        Ok(entries.collect())
+        Ok(entries.map(|entry| RuleEntry { file_name: Some(self.path.display().to_string()), ..entry }).collect())
     }
 
     fn reload(&self) -> Result<()> {

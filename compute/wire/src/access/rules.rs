@@ -265,6 +265,7 @@ impl Rule {
             ClientCheck::Full => "clientcert=verify-full".to_owned(),
         });
         RuleEntry {
+            file_name: None,
             line_number,
             kind: Some(self.kind.clone()),
             databases: texts(&self.databases),

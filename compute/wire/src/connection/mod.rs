@@ -624,11 +624,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             if settings.has_changed_reports() { settings.take_changed_reports() } else { Vec::new() }
         };
         let status = self.session.transaction_status();
-        context.activity.now.lock().state = match status {
+        let state = match status {
             TransactionStatus::Idle => ActivityState::Idle,
             TransactionStatus::InTransaction => ActivityState::IdleInTransaction,
             TransactionStatus::Failed => ActivityState::IdleInTransactionAborted,
         };
+        drop(context.activity.enter_state(state, (context.server.clock)()));
         for (name, value) in changed {
             backend::parameter_status(&mut self.output, name, &value, self.encoding);
         }

@@ -38,11 +38,14 @@ pub enum Counter {
     IndexHits,
     /// The index's pages that were not in memory.
     IndexReads,
+    /// The start of the last statement that has scanned the relation, in microseconds since 2000-01-01 UTC, or 0. A sum
+    /// of counters has the latest of their times.
+    LastScanUs,
 }
 
 /// The counters of an [`AccessPath`], a relation or a database.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counters([u64; Counter::IndexReads as usize + 1]);
+pub struct Counters([u64; Counter::LastScanUs as usize + 1]);
 
 impl Counters {
     /// Creates counters with the given values. All other counters are 0.
@@ -96,7 +99,9 @@ impl IndexMut<Counter> for Counters {
 impl AddAssign for Counters {
     #[inline]
     fn add_assign(&mut self, other: Self) {
+        let last_scan_us = self[Counter::LastScanUs].max(other[Counter::LastScanUs]);
         self.0.iter_mut().zip(other.0).for_each(|(own, more)| *own = own.wrapping_add(more));
+        self[Counter::LastScanUs] = last_scan_us;
     }
 }
 
@@ -128,6 +133,22 @@ impl AddAssign for SessionCounts {
     }
 }
 
+/// The time that sessions have spent in each state. A period counts when it has ended.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SessionTimes {
+    pub active_us: u64,
+    pub idle_us: u64,
+    pub idle_in_transaction_us: u64,
+}
+
+impl AddAssign for SessionTimes {
+    fn add_assign(&mut self, other: Self) {
+        self.active_us += other.active_us;
+        self.idle_us += other.idle_us;
+        self.idle_in_transaction_us += other.idle_in_transaction_us;
+    }
+}
+
 /// A row of `pg_stat_database`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DatabaseUsage {
@@ -140,6 +161,8 @@ pub struct DatabaseUsage {
     pub rolled_back: u64,
     /// Sessions that clients have begun.
     pub sessions: u64,
+    /// The times of the sessions of clients.
+    pub times: SessionTimes,
     pub temporary_files: u64,
     pub temporary_bytes: u64,
     /// The last reset, microseconds since 2000-01-01 UTC; `None` if there was none.

@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 
-pub use self::counters::{AccessPath, Counter, Counters, DatabaseUsage, IoUsage, Pages, SessionCounts};
+pub use self::counters::{AccessPath, Counter, Counters, DatabaseUsage, IoUsage, Pages, SessionCounts, SessionTimes};
 pub use self::cpu_meter::CpuMeter;
 use crate::interrupt::Interrupt;
 use crate::supervision::with_current;
@@ -54,6 +54,11 @@ pub struct Usage {
     reads: OwnCounter,
     read_wait_us: OwnCounter,
     deadlocks: OwnCounter,
+    /// The start of the running statement, in microseconds since 2000-01-01 UTC.
+    statement_started_us: OwnCounter,
+    active_us: OwnCounter,
+    idle_us: OwnCounter,
+    idle_in_transaction_us: OwnCounter,
     /// The number of transactions that have ended.
     transaction: OwnCounter,
     /// The number of access paths (pairs of a table and an index) that have been added since [`Usage::end_transaction`]
@@ -67,6 +72,8 @@ struct Pending {
     paths: HashMap<AccessPath, Entry>,
     /// The session's own counters at the last [`Usage::take`].
     taken: SessionCounts,
+    /// The session's times at the last [`Usage::take_times`].
+    taken_times: SessionTimes,
 }
 
 #[derive(Default)]
@@ -105,6 +112,32 @@ impl Usage {
         self.deadlocks.add(1);
     }
 
+    /// Sets the time that is recorded for the following scans.
+    #[inline]
+    pub fn begin_statement(&self, now_us: i64) {
+        self.statement_started_us.set(now_us.max(0).cast_unsigned());
+    }
+
+    /// Adds to the time that the session has spent in each state.
+    #[inline]
+    pub fn add_times(&self, more: SessionTimes) {
+        self.active_us.add(more.active_us);
+        self.idle_us.add(more.idle_us);
+        self.idle_in_transaction_us.add(more.idle_in_transaction_us);
+    }
+
+    /// Returns the times that have been added since the last call. Any thread may call it.
+    pub fn take_times(&self) -> SessionTimes {
+        let taken = &mut self.pending.lock().taken_times;
+        let more = SessionTimes {
+            active_us: self.active_us.get().saturating_sub(taken.active_us),
+            idle_us: self.idle_us.get().saturating_sub(taken.idle_us),
+            idle_in_transaction_us: self.idle_in_transaction_us.get().saturating_sub(taken.idle_in_transaction_us),
+        };
+        *taken += more;
+        more
+    }
+
     /// Adds counts of the running transaction.
     #[inline]
     pub fn add(&self, path: AccessPath, counters: &Counters) {
@@ -115,6 +148,9 @@ impl Usage {
         });
         entry.advance_to(self.transaction.get());
         entry.last += *counters;
+        if counters[Counter::Scans] > 0 {
+            entry.last[Counter::LastScanUs] = self.statement_started_us.get();
+        }
     }
 
     /// The number of transactions that have ended.

@@ -47,3 +47,22 @@ fn pages_count_for_the_supervised_session() {
     let expected = SessionCounts { pages: Pages { hits: 1, reads: 2 }, read_wait_us: 3, deadlocks: 0 };
     assert_eq!([(); 2].map(|()| interrupt.usage.take(|_, _| ())), [expected, SessionCounts::default()]);
 }
+
+#[test]
+fn the_time_of_the_last_scan_is_kept() {
+    let usage = Usage::default();
+    for (now_us, counter) in [(5, Counter::Scans), (7, Counter::Scans), (9, Counter::Inserted)] {
+        usage.begin_statement(now_us);
+        usage.add(AccessPath::of_table(1), &Counters::of([(counter, 1)]));
+        usage.end_transaction();
+    }
+    assert_eq!(taken(&usage, 1)[Counter::LastScanUs], 7);
+}
+
+#[test]
+fn times_are_taken_once() {
+    let usage = Usage::default();
+    let times = SessionTimes { active_us: 1, idle_us: 2, idle_in_transaction_us: 3 };
+    usage.add_times(times);
+    assert_eq!([usage.take_times(), usage.take_times()], [times, SessionTimes::default()]);
+}

@@ -39,7 +39,7 @@ pub struct Collation {
     pub name: String,
     pub owner: Oid,
     pub provider: Provider,
-    /// `collcollate` or `colliculocale`.
+    /// `collcollate` or `colllocale`.
     pub locale: String,
     /// `collctype`; ICU has none.
     pub ctype: String,

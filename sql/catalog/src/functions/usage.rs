@@ -39,10 +39,9 @@ pub(super) fn call(function: F, args: &[Datum], catalog: &Catalog, context: &Eva
         F::PgStatGetDeadTuples
         | F::PgStatGetTuplesHotUpdated
         | F::PgStatGetXactTuplesHotUpdated
-        | F::PgStatGetInsSinceVacuum
         | F::PgStatGetVacuumCount
         | F::PgStatGetAutovacuumCount => Datum::Int8(0),
-        F::PgStatGetLastVacuumTime | F::PgStatGetLastAutovacuumTime => Datum::Null,
+        F::PgStatGetLastVacuumTime | F::PgStatGetLastAutovacuumTime | F::PgStatGetInsSinceVacuum => Datum::Null,
         F::PgStatGetLiveTuples => Datum::Int8(catalog.table(oid).map_or(0, |table| live_rows(table, information))),
         F::PgStatGetModSinceAnalyze => count(information.table_analyses(oid)?.changed_rows),
         F::PgStatGetAnalyzeCount => Datum::Int8(information.table_analyses(oid)?.manual.count),
@@ -104,6 +103,14 @@ pub(crate) fn live_rows(table: &Table, information: &dyn SystemInformation) -> i
         (None, analysed) => analysed.as_ref().map_or(0.0, |analysed| analysed.rows),
     };
     rows.round() as i64
+}
+
+/// Returns the time of the last scan of a table or an index since the counters were reset.
+pub(crate) fn last_scan(counters: Counters) -> Datum {
+    match counters[Counter::LastScanUs] {
+        0 => Datum::Null,
+        time_us => Datum::Timestamptz(time_us.cast_signed()),
+    }
 }
 
 /// Returns the time of the last ANALYZE since the counters were reset.

@@ -70,7 +70,7 @@ impl ReplicaIdentity {
     }
 }
 
-/// `datcollate`, `datctype` and `daticulocale`.
+/// `datcollate`, `datctype` and `datlocale`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(missing_docs)]
 pub struct Locale {

@@ -118,10 +118,13 @@ impl SystemView {
             let public = public.map(|(at, _)| Grant { column: Some(at), ..grant(PUBLIC_ROLE, SELECT) });
             std::iter::once(READABLE[0].clone()).chain(public).collect()
         });
-        match self.oid {
-            class::SUBSCRIPTION => &SUBSCRIPTIONS,
-            _ if self.readable_by_all() => READABLE.as_slice(),
-            _ => &READABLE[..1],
+        static MONITORED: LazyLock<[Grant; 2]> =
+            LazyLock::new(|| [READABLE[0].clone(), grant(crate::READ_ALL_STATS_OID, SELECT)]);
+        match self.readers {
+            _ if self.oid == class::SUBSCRIPTION => &SUBSCRIPTIONS,
+            system::Readers::Public => READABLE.as_slice(),
+            system::Readers::Monitors => MONITORED.as_slice(),
+            system::Readers::Private => &READABLE[..1],
         }
     }
 }

@@ -3,142 +3,51 @@
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use alluvium_types::{Datum, Inet, Interval, Numeric};
+use alluvium_types::{Datum, Inet, Interval};
 
 use super::SystemContext;
 use super::rows::{Rows, acl_items, oid_array, regtype_array, row, system_views, text_array_or_null};
 use crate::security::acl::Securable;
 use crate::{READ_ALL_STATS_OID, Relation, Role};
 
-system_views! { "pg_catalog"
-    1262 pg_database = pg_database {
-        oid: OID, datname: NAME, datdba: OID, encoding: INT4, datlocprovider: INTERNAL_CHAR, datistemplate: BOOL,
-        datallowconn: BOOL, datconnlimit: INT4, datfrozenxid: XID, datminmxid: XID, dattablespace: OID,
-        datcollate: TEXT, datctype: TEXT, daticulocale: TEXT, datcollversion: TEXT, datacl: TEXT_ARRAY
-    }
-    1260 pg_authid = pg_authid {
-        oid: OID, rolname: NAME, rolsuper: BOOL, rolinherit: BOOL, rolcreaterole: BOOL, rolcreatedb: BOOL,
-        rolcanlogin: BOOL, rolreplication: BOOL, rolbypassrls: BOOL, rolconnlimit: INT4, rolpassword: TEXT,
-        rolvaliduntil: TIMESTAMPTZ
-    }
-    12000 pg_roles = pg_roles {
-        rolname: NAME, rolsuper: BOOL, rolinherit: BOOL, rolcreaterole: BOOL, rolcreatedb: BOOL, rolcanlogin: BOOL,
-        rolreplication: BOOL, rolconnlimit: INT4, rolpassword: TEXT, rolvaliduntil: TIMESTAMPTZ, rolbypassrls: BOOL,
-        rolconfig: TEXT_ARRAY, oid: OID
-    }
-    12014 pg_user = pg_user {
-        usename: NAME, usesysid: OID, usecreatedb: BOOL, usesuper: BOOL, userepl: BOOL, usebypassrls: BOOL,
-        passwd: TEXT, valuntil: TIMESTAMPTZ, useconfig: TEXT_ARRAY
-    }
-    12005 pg_shadow = pg_shadow {
-        usename: NAME, usesysid: OID, usecreatedb: BOOL, usesuper: BOOL, userepl: BOOL, usebypassrls: BOOL,
-        passwd: TEXT, valuntil: TIMESTAMPTZ, useconfig: TEXT_ARRAY
-    }
-    12010 pg_group = pg_group {
-        groname: NAME, grosysid: OID, grolist: OID_ARRAY
-    }
-    1261 pg_auth_members = pg_auth_members {
-        roleid: OID, member: OID, grantor: OID, admin_option: BOOL
-    }
-    1213 pg_tablespace = pg_tablespace {
-        oid: OID, spcname: NAME, spcowner: OID, spcacl: TEXT_ARRAY, spcoptions: TEXT_ARRAY
-    }
-    2964 pg_db_role_setting = pg_db_role_setting {
-        setdatabase: OID, setrole: OID, setconfig: TEXT_ARRAY
-    }
-    12104 pg_settings = pg_settings {
-        name: TEXT, setting: TEXT, unit: TEXT, category: TEXT, short_desc: TEXT, extra_desc: TEXT, context: TEXT,
-        vartype: TEXT, source: TEXT, min_val: TEXT, max_val: TEXT, enumvals: TEXT_ARRAY, boot_val: TEXT,
-        reset_val: TEXT, sourcefile: TEXT, sourceline: INT4, pending_restart: BOOL
-    }
-    12222 pg_stat_activity = pg_stat_activity {
-        datid: OID, datname: NAME, pid: INT4, leader_pid: INT4, usesysid: OID, usename: NAME,
-        application_name: TEXT, client_addr: INET, client_hostname: TEXT, client_port: INT4,
-        backend_start: TIMESTAMPTZ, xact_start: TIMESTAMPTZ, query_start: TIMESTAMPTZ, state_change: TIMESTAMPTZ,
-        wait_event_type: TEXT, wait_event: TEXT, state: TEXT, backend_xid: XID, backend_xmin: XID, query_id: INT8,
-        query: TEXT, backend_type: TEXT
-    }
-    12322 pg_stat_progress_copy = pg_stat_progress_copy {
-        pid: INT4, datid: OID, datname: NAME, relid: OID, command: TEXT, type: TEXT, bytes_processed: INT8,
-        bytes_total: INT8, tuples_processed: INT8, tuples_excluded: INT8
-    }
-    12312 pg_stat_progress_create_index = pg_stat_progress_create_index {
-        pid: INT4, datid: OID, datname: NAME, relid: OID, index_relid: OID, command: TEXT, phase: TEXT,
-        lockers_total: INT8, lockers_done: INT8, current_locker_pid: INT8, blocks_total: INT8, blocks_done: INT8,
-        tuples_total: INT8, tuples_done: INT8, partitions_total: INT8, partitions_done: INT8
-    }
-    12227 pg_stat_replication = pg_stat_replication {
-        pid: INT4, usesysid: OID, usename: NAME, application_name: TEXT, client_addr: INET, client_hostname: TEXT,
-        client_port: INT4, backend_start: TIMESTAMPTZ, backend_xmin: XID, state: TEXT, sent_lsn: PG_LSN,
-        write_lsn: PG_LSN, flush_lsn: PG_LSN, replay_lsn: PG_LSN, write_lag: INTERVAL, flush_lag: INTERVAL,
-        replay_lag: INTERVAL, sync_priority: INT4, sync_state: TEXT, reply_time: TIMESTAMPTZ
-    }
-    12236 pg_stat_wal_receiver = pg_stat_wal_receiver {
-        pid: INT4, status: TEXT, receive_start_lsn: PG_LSN, receive_start_tli: INT4, written_lsn: PG_LSN,
-        flushed_lsn: PG_LSN, received_tli: INT4, last_msg_send_time: TIMESTAMPTZ, last_msg_receipt_time: TIMESTAMPTZ,
-        latest_end_lsn: PG_LSN, latest_end_time: TIMESTAMPTZ, slot_name: TEXT, sender_host: TEXT, sender_port: INT4,
-        conninfo: TEXT
-    }
-    12249 pg_stat_ssl = pg_stat_ssl {
-        pid: INT4, ssl: BOOL, version: TEXT, cipher: TEXT, bits: INT4, client_dn: TEXT, client_serial: NUMERIC,
-        issuer_dn: TEXT
-    }
-    12073 pg_locks = pg_locks {
-        locktype: TEXT, database: OID, relation: OID, page: INT4, tuple: INT2, virtualxid: TEXT, transactionid: XID,
-        classid: OID, objid: OID, objsubid: INT2, virtualtransaction: TEXT, pid: INT4, mode: TEXT, granted: BOOL,
-        fastpath: BOOL, waitstart: TIMESTAMPTZ
-    }
-    12095 pg_prepared_statements = pg_prepared_statements {
-        name: TEXT, statement: TEXT, prepare_time: TIMESTAMPTZ, parameter_types: REGTYPE_ARRAY, from_sql: BOOL,
-        generic_plans: INT8, custom_plans: INT8
-    }
-    12110 pg_file_settings = pg_file_settings {
-        sourcefile: TEXT, sourceline: INT4, seqno: INT4, name: TEXT, setting: TEXT, applied: BOOL, error: TEXT
-    }
-    12114 pg_hba_file_rules = pg_hba_file_rules {
-        line_number: INT4, type: TEXT, database: TEXT_ARRAY, user_name: TEXT_ARRAY, address: TEXT, netmask: TEXT,
-        auth_method: TEXT, options: TEXT_ARRAY, error: TEXT
-    }
-    12077 pg_cursors = pg_cursors {
-        name: TEXT, statement: TEXT, is_holdable: BOOL, is_binary: BOOL, is_scrollable: BOOL,
-        creation_time: TIMESTAMPTZ
-    }
-    12126 pg_timezone_names = pg_timezone_names {
-        name: TEXT, abbrev: TEXT, utc_offset: INTERVAL, is_dst: BOOL
-    }
-    12270 pg_stat_statements = pg_stat_statements {
-        userid: OID, dbid: OID, toplevel: BOOL, queryid: INT8, query: TEXT, plans: INT8, total_plan_time: FLOAT8,
-        min_plan_time: FLOAT8, max_plan_time: FLOAT8, mean_plan_time: FLOAT8, stddev_plan_time: FLOAT8, calls: INT8,
-        total_exec_time: FLOAT8, min_exec_time: FLOAT8, max_exec_time: FLOAT8, mean_exec_time: FLOAT8,
-        stddev_exec_time: FLOAT8, rows: INT8, shared_blks_hit: INT8, shared_blks_read: INT8, shared_blks_dirtied: INT8,
-        shared_blks_written: INT8, local_blks_hit: INT8, local_blks_read: INT8, local_blks_dirtied: INT8,
-        local_blks_written: INT8, temp_blks_read: INT8, temp_blks_written: INT8, blk_read_time: FLOAT8,
-        blk_write_time: FLOAT8, temp_blk_read_time: FLOAT8, temp_blk_write_time: FLOAT8, wal_records: INT8,
-        wal_fpi: INT8, wal_bytes: NUMERIC, jit_functions: INT8, jit_generation_time: FLOAT8, jit_inlining_count: INT8,
-        jit_inlining_time: FLOAT8, jit_optimization_count: INT8, jit_optimization_time: FLOAT8,
-        jit_emission_count: INT8, jit_emission_time: FLOAT8, local_disk_blks_read: INT8, cache_node_blks_read: INT8,
-        page_server_blks_read: INT8, round_trips: INT8
-    }
-    12900 alluvium_log_rate = alluvium_log_rate {
-        component: TEXT, reason: TEXT, lag_bytes: INT8, limit_bytes: INT8, drain_bytes_per_second: INT8,
-        append_bytes_per_second: INT8, delay_us_per_kib: FLOAT8
-    }
-    12901 alluvium_columnar_tables = alluvium_columnar_tables {
-        relid: OID, relname: NAME, columns: INT4, rows: INT8, bytes: INT8, lsn: PG_LSN, changed_rows: INT8, stored_lsn: PG_LSN,
-        loaded_bytes: INT8, refusal: TEXT, memory_bytes: INT8
-    }
-    12902 alluvium_columnar_columns = alluvium_columnar_columns {
-        relid: OID, relname: NAME, attnum: INT2, attname: NAME, bytes: INT8
-    }
-    12903 alluvium_columnar_segments = alluvium_columnar_segments {
-        relid: OID, relname: NAME, segment: INT4, rows: INT8, bytes: INT8
-    }
+system_views! {
+    pg_database,
+    pg_authid,
+    pg_roles,
+    pg_user,
+    pg_shadow,
+    pg_group,
+    pg_auth_members,
+    pg_tablespace,
+    pg_db_role_setting,
+    pg_settings,
+    pg_stat_activity,
+    pg_stat_progress_copy,
+    pg_stat_progress_create_index,
+    pg_stat_replication,
+    pg_stat_wal_receiver,
+    pg_stat_ssl,
+    pg_locks,
+    pg_prepared_statements,
+    pg_file_settings,
+    pg_hba_file_rules,
+    pg_cursors,
+    pg_timezone_names,
+    alluvium_log_rate,
+    alluvium_columnar_tables,
+    alluvium_columnar_columns,
+    alluvium_columnar_segments,
+    pg_stat_gssapi,
+    pg_timezone_abbrevs,
+    pg_wait_events,
 }
 
 /// `pg_tablespace.oid` of `pg_default`.
 pub const DEFAULT_TABLESPACE: u32 = 1663;
+/// `pg_tablespace.oid` of `pg_global`, which has the shared catalogs.
+pub(super) const GLOBAL_TABLESPACE: u32 = 1664;
 /// The tablespaces, by OID and name.
-pub const TABLESPACES: [(u32, &str); 2] = [(DEFAULT_TABLESPACE, "pg_default"), (1664, "pg_global")];
+pub const TABLESPACES: [(u32, &str); 2] = [(DEFAULT_TABLESPACE, "pg_default"), (GLOBAL_TABLESPACE, "pg_global")];
 /// `pg_encoding_to_char(6)` is UTF8, the only encoding here.
 const UTF8: i32 = 6;
 /// The placeholder for a hidden password.
@@ -150,7 +59,7 @@ fn pg_database(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         row!(rows,
             datacl: acl_items(acl), oid: database.oid, datname: &database.name, datdba: database.owner, encoding: UTF8,
             datlocprovider: if database.locale.icu.is_some() { "i" } else { "c" },
-            daticulocale: database.locale.icu.as_ref(), datcollversion: database.locale.version(),
+            datlocale: database.locale.icu.as_ref(), datcollversion: database.locale.version(),
             datistemplate: database.template, datallowconn: database.allow_connections,
             datconnlimit: database.connection_limit, datfrozenxid: 2u32, datminmxid: 1u32,
             dattablespace: DEFAULT_TABLESPACE, datcollate: &database.locale.collate, datctype: &database.locale.ctype);
@@ -264,8 +173,10 @@ fn pg_file_settings(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
 }
 
 fn pg_hba_file_rules(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    let mut numbers = 1i32..;
     for rule in context.information().access_rules()? {
         row!(rows,
+            rule_number: if rule.error.is_none() { numbers.next() } else { None }, file_name: rule.file_name,
             line_number: rule.line_number, type: rule.kind, database: text_array_or_null(&rule.databases),
             user_name: text_array_or_null(&rule.roles), address: rule.address, netmask: rule.netmask,
             auth_method: rule.method, options: text_array_or_null(&rule.options), error: rule.error);
@@ -313,7 +224,8 @@ fn pg_stat_progress_copy(context: &SystemContext<'_>, rows: &mut Rows) -> Result
         row!(rows,
             pid: copy.process as i32, datid: copy.database, datname: name, relid: copy.table, command: copy.command,
             type: copy.endpoint, bytes_processed: copy.bytes_processed as i64, bytes_total: copy.bytes_total as i64,
-            tuples_processed: copy.rows_processed as i64, tuples_excluded: copy.rows_excluded as i64);
+            tuples_processed: copy.rows_processed as i64, tuples_excluded: copy.rows_excluded as i64,
+            tuples_skipped: copy.rows_skipped as i64);
     }
     Ok(())
 }
@@ -357,35 +269,18 @@ fn pg_stat_ssl(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-/// Adds the rows of `pg_stat_statements`. Planning is included in a statement's time, and writes and WAL are not
-/// counted per statement. Those columns are zero, as in PostgreSQL when tracking is off, so that sums over them are not
-/// NULL.
-fn pg_stat_statements(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    let reader = context.information().current_role();
-    let sees_all = context.catalog.acts_as(reader, READ_ALL_STATS_OID);
-    let none = 0i64;
-    let no_time = 0.0f64;
-    for totals in context.information().statements() {
-        let visible = sees_all || context.catalog.acts_as(reader, totals.role);
-        let query = if visible { &*totals.text } else { "<insufficient privilege>" };
-        let [hits, disk, cache_nodes, page_servers] = totals.reads.pages.map(|pages| pages as i64);
-        row!(rows,
-            local_disk_blks_read: disk, cache_node_blks_read: cache_nodes, page_server_blks_read: page_servers,
-            round_trips: totals.reads.round_trips as i64,
-            userid: totals.role, dbid: totals.database, toplevel: !totals.is_nested, queryid: visible.then_some(totals.id),
-            query: query, calls: totals.calls, total_exec_time: totals.total_ms, min_exec_time: totals.least_ms,
-            max_exec_time: totals.most_ms, mean_exec_time: totals.mean_ms, stddev_exec_time: totals.deviation_ms(),
-            rows: totals.rows, plans: none, total_plan_time: no_time, min_plan_time: no_time, max_plan_time: no_time,
-            mean_plan_time: no_time, stddev_plan_time: no_time, shared_blks_hit: hits,
-            shared_blks_read: disk + cache_nodes + page_servers,
-            shared_blks_dirtied: none, shared_blks_written: none, local_blks_hit: none, local_blks_read: none,
-            local_blks_dirtied: none, local_blks_written: none, temp_blks_read: none, temp_blks_written: none,
-            blk_read_time: totals.reads.wait_us as f64 / 1000.0,
-            blk_write_time: no_time, temp_blk_read_time: no_time, temp_blk_write_time: no_time,
-            wal_records: none, wal_fpi: none, wal_bytes: Datum::Numeric(Numeric::new(0, 0)), jit_functions: none,
-            jit_generation_time: no_time, jit_inlining_count: none, jit_inlining_time: no_time,
-            jit_optimization_count: none, jit_optimization_time: no_time, jit_emission_count: none,
-            jit_emission_time: no_time);
+fn pg_stat_gssapi(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for session in context.information().activity() {
+        if session.worker.is_none() && sees_sessions_of(context, session.role) {
+            row!(rows, pid: session.pid);
+        }
+    }
+    Ok(())
+}
+
+fn pg_wait_events(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for (kind, name, description) in alluvium_base::interrupt::Wait::all_events() {
+        row!(rows, type: kind, name: name, description: description);
     }
     Ok(())
 }
@@ -406,6 +301,7 @@ fn pg_prepared_statements(context: &SystemContext<'_>, rows: &mut Rows) -> Resul
         row!(rows,
             name: entry.name, statement: entry.statement, prepare_time: Datum::Timestamptz(entry.prepare_time_us),
             parameter_types: regtype_array(entry.parameter_types.iter().map(|data_type| data_type.oid())),
+            result_types: entry.result_types.map(|types| regtype_array(types.iter().map(|data_type| data_type.declared_oid()))),
             from_sql: entry.from_sql, generic_plans: entry.generic_plans, custom_plans: entry.custom_plans);
     }
     Ok(())
@@ -434,6 +330,14 @@ fn pg_timezone_names(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()>
             name: name.as_str(), abbrev: info.abbreviation(),
             utc_offset: Datum::Interval(Interval { microseconds, ..Interval::default() }),
             is_dst: info.dst().is_dst());
+    }
+    Ok(())
+}
+
+fn pg_timezone_abbrevs(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for (name, seconds, is_dst) in alluvium_types::datetime::abbreviations_at(context.eval.statement_timestamp_us) {
+        let offset = Interval { microseconds: i64::from(seconds) * 1_000_000, ..Interval::default() };
+        row!(rows, abbrev: name, utc_offset: Datum::Interval(offset), is_dst: is_dst);
     }
     Ok(())
 }

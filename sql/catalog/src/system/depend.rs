@@ -11,11 +11,8 @@ use super::rows::{Rows, row, system_views};
 use crate::stored::Dependency;
 use crate::{Catalog, CustomTypeKind, Dependent, Oid, Table, class};
 
-system_views! { "pg_catalog"
-    2608 pg_depend = pg_depend {
-        classid: OID, objid: OID, objsubid: INT4, refclassid: OID, refobjid: OID, refobjsubid: INT4,
-        deptype: INTERNAL_CHAR
-    }
+system_views! {
+    pg_depend,
 }
 
 /// An object address as in `pg_depend`: the catalog's OID, the object's OID and the sub-object number.

@@ -10,27 +10,11 @@ use crate::relations::extended_statistics::{
     ExtendedStatistics, KeySet, StatisticsObject, TableStatisticsObject, keys_in,
 };
 
-system_views! { "pg_catalog"
-    3381 pg_statistic_ext = pg_statistic_ext {
-        oid: OID, stxrelid: OID, stxname: NAME, stxnamespace: OID, stxowner: OID, stxstattarget: INT4,
-        stxkeys: INT2_VECTOR, stxkind: CHAR_ARRAY, stxexprs: NODE_TREE
-    }
-    3429 pg_statistic_ext_data = pg_statistic_ext_data {
-        stxoid: OID, stxdinherit: BOOL, stxdndistinct: TEXT, stxddependencies: TEXT, stxdmcv: TEXT_ARRAY,
-        stxdexpr: TEXT_ARRAY
-    }
-    12058 pg_stats_ext = pg_stats_ext {
-        schemaname: NAME, tablename: NAME, statistics_schemaname: NAME, statistics_name: NAME, statistics_owner: NAME,
-        attnames: NAME_ARRAY, exprs: TEXT_ARRAY, kinds: CHAR_ARRAY, inherited: BOOL, n_distinct: TEXT,
-        dependencies: TEXT, most_common_vals: TEXT_ARRAY, most_common_val_nulls: BOOL_ARRAY,
-        most_common_freqs: FLOAT8_ARRAY, most_common_base_freqs: FLOAT8_ARRAY
-    }
-    12063 pg_stats_ext_exprs = pg_stats_ext_exprs {
-        schemaname: NAME, tablename: NAME, statistics_schemaname: NAME, statistics_name: NAME, statistics_owner: NAME,
-        expr: TEXT, inherited: BOOL, null_frac: FLOAT4, avg_width: INT4, n_distinct: FLOAT4,
-        most_common_vals: ANY_ARRAY, most_common_freqs: FLOAT4_ARRAY, histogram_bounds: ANY_ARRAY, correlation: FLOAT4,
-        most_common_elems: ANY_ARRAY, most_common_elem_freqs: FLOAT4_ARRAY, elem_count_histogram: FLOAT4_ARRAY
-    }
+system_views! {
+    pg_statistic_ext,
+    pg_statistic_ext_data,
+    pg_stats_ext,
+    pg_stats_ext_exprs,
 }
 
 fn kinds(object: &StatisticsObject) -> Datum {
@@ -98,7 +82,7 @@ fn pg_statistic_ext(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
         let expressions = context.deparse(|shown| shown.statistics_expressions((table, object)))?;
         row!(rows,
             oid: object.oid, stxrelid: table.oid, stxname: &object.name, stxnamespace: object.schema,
-            stxowner: object.owner, stxstattarget: object.target.unwrap_or(-1),
+            stxowner: object.owner, stxstattarget: object.target,
             stxkeys: int2_vector(object.columns.iter().map(|at| *at as i16 + 1)), stxkind: kinds(object),
             stxexprs: (!expressions.is_empty()).then(|| expressions.join(", ")));
     }

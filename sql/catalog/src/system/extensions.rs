@@ -14,21 +14,11 @@ use crate::extension::files::{FileKind, FileName};
 use crate::extension::versions::Versions;
 use crate::{IndexMethod, Oid, OperatorClass, class};
 
-system_views! { "pg_catalog"
-    3079 pg_extension = pg_extension {
-        oid: OID, extname: NAME, extowner: OID, extnamespace: OID, extrelocatable: BOOL, extversion: TEXT,
-        extconfig: OID_ARRAY, extcondition: TEXT_ARRAY
-    }
-    12081 pg_available_extensions = pg_available_extensions {
-        name: NAME, default_version: TEXT, installed_version: TEXT, comment: TEXT
-    }
-    12085 pg_available_extension_versions = pg_available_extension_versions {
-        name: NAME, version: TEXT, installed: BOOL, superuser: BOOL, trusted: BOOL, relocatable: BOOL, schema: NAME,
-        requires: NAME_ARRAY, comment: TEXT
-    }
-    12940 alluvium_extension_files = alluvium_extension_files {
-        name: TEXT, extension: NAME, size_bytes: INT8
-    }
+system_views! {
+    pg_extension,
+    pg_available_extensions,
+    pg_available_extension_versions,
+    alluvium_extension_files,
 }
 
 /// Returns the requested objects that belong to installed extensions: the OIDs of the catalog, the object and the

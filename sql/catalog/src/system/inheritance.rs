@@ -8,14 +8,9 @@ use super::relations::type_layout;
 use super::rows::{Rows, int2_vector, oid_vector, row, system_views};
 use crate::{KeyPart, KeySource, PartitionStrategy};
 
-system_views! { "pg_catalog"
-    2611 pg_inherits = pg_inherits {
-        inhrelid: OID, inhparent: OID, inhseqno: INT4, inhdetachpending: BOOL
-    }
-    3350 pg_partitioned_table = pg_partitioned_table {
-        partrelid: OID, partstrat: INTERNAL_CHAR, partnatts: INT2, partdefid: OID, partattrs: INT2_VECTOR,
-        partclass: OID_VECTOR, partcollation: OID_VECTOR, partexprs: NODE_TREE
-    }
+system_views! {
+    pg_inherits,
+    pg_partitioned_table,
 }
 
 fn pg_inherits(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {

@@ -13,13 +13,9 @@ use crate::{Catalog, Oid, class};
 /// The OID of the system catalog `pg_largeobject_metadata`.
 const METADATA: Oid = 2995;
 
-system_views! { "pg_catalog"
-    2613 pg_largeobject = streamed {
-        loid: OID, pageno: INT4, data: BYTEA
-    }
-    2995 pg_largeobject_metadata = streamed {
-        oid: OID, lomowner: OID, lomacl: TEXT_ARRAY
-    }
+system_views! {
+    pg_largeobject = streamed,
+    pg_largeobject_metadata = streamed,
 }
 
 /// Adds no rows, because [`SystemView::stream`] produces the rows of these views.

@@ -8,31 +8,13 @@ use super::relations::indexes_of;
 use super::rows::{Rows, float4_array, row, system_views};
 use crate::{ElementStatistics, Oid, Privilege};
 
-system_views! { "pg_catalog"
-    12033 pg_tables = pg_tables {
-        schemaname: NAME, tablename: NAME, tableowner: NAME, tablespace: NAME, hasindexes: BOOL, hasrules: BOOL,
-        hastriggers: BOOL, rowsecurity: BOOL
-    }
-    12028 pg_views = pg_views {
-        schemaname: NAME, viewname: NAME, viewowner: NAME, definition: TEXT
-    }
-    12038 pg_matviews = pg_matviews {
-        schemaname: NAME, matviewname: NAME, matviewowner: NAME, tablespace: NAME, hasindexes: BOOL,
-        ispopulated: BOOL, definition: TEXT
-    }
-    12043 pg_indexes = pg_indexes {
-        schemaname: NAME, tablename: NAME, indexname: NAME, tablespace: NAME, indexdef: TEXT
-    }
-    12048 pg_sequences = pg_sequences {
-        schemaname: NAME, sequencename: NAME, sequenceowner: NAME, data_type: REGTYPE, start_value: INT8,
-        min_value: INT8, max_value: INT8, increment_by: INT8, cycle: BOOL, cache_size: INT8, last_value: INT8
-    }
-    12053 pg_stats = pg_stats {
-        schemaname: NAME, tablename: NAME, attname: NAME, inherited: BOOL, null_frac: FLOAT4, avg_width: INT4,
-        n_distinct: FLOAT4, most_common_vals: ANY_ARRAY, most_common_freqs: FLOAT4_ARRAY,
-        histogram_bounds: ANY_ARRAY, correlation: FLOAT4, most_common_elems: ANY_ARRAY,
-        most_common_elem_freqs: FLOAT4_ARRAY, elem_count_histogram: FLOAT4_ARRAY
-    }
+system_views! {
+    pg_tables,
+    pg_views,
+    pg_matviews,
+    pg_indexes,
+    pg_sequences,
+    pg_stats,
 }
 
 pub(super) fn schema<'a>(context: &SystemContext<'a>, oid: Oid) -> &'a str {
@@ -51,7 +33,7 @@ fn pg_tables(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for view in context.system_views().filter(|view| view.is_table()) {
         row!(rows,
             schemaname: view.schema, tablename: view.name, tableowner: context.role_name(10), hasindexes: false,
-            hasrules: false, hastriggers: false, rowsecurity: false);
+            hasrules: false, hastriggers: false, rowsecurity: false, tablespace: view.is_shared.then_some("pg_global"));
     }
     Ok(())
 }

@@ -1,11 +1,11 @@
 //! `pg_catalog` and `information_schema`: relations computed from a [`Catalog`] when they are scanned.
 //!
-//! Nothing of them is stored, except for the two of large objects. Each relation is a [`SystemView`]: its columns, with Postgres 15's names and
-//! types, and a function from a [`SystemContext`] to rows.
+//! Nothing of them is stored, except for the two of large objects. Each relation is a [`SystemView`]. The build script
+//! generates these from the description in `sql/catalog/relations/`, which has their OIDs, columns and privileges. The
+//! modules here have only the *producers*: the functions that compute a relation's rows from a [`SystemContext`].
 
 mod cluster;
 mod depend;
-mod empty;
 mod extended_statistics;
 mod extensions;
 pub(crate) mod information_schema;
@@ -29,7 +29,7 @@ use alluvium_base::error::Result;
 use alluvium_base::store::{Statement, Store};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::system::information::SystemInformation;
-use alluvium_types::{DataType, Row};
+use alluvium_types::{BaseType, DataType, Row};
 pub(super) use cluster::{DEFAULT_TABLESPACE, TABLESPACES};
 pub use keys::{KeyKind, ViewSize};
 pub use large_objects::RowStream;
@@ -47,6 +47,7 @@ pub use types::LANGUAGES;
 pub(super) use types::{PSEUDO_TYPES, cast_function};
 pub use wanted::Wanted;
 
+use self::rows::{Producers, Rows};
 use super::{Catalog, INFORMATION_SCHEMA_OID, Oid, PG_CATALOG_OID};
 
 /// A relation of `pg_catalog` or `information_schema`.
@@ -56,8 +57,27 @@ pub struct SystemView {
     pub schema: &'static str,
     pub name: &'static str,
     pub columns: &'static [(&'static str, DataType)],
-    /// Computes the rows of the objects that are asked for, and maybe others.
-    pub rows: fn(&SystemContext<'_>) -> Result<Vec<Row>>,
+    /// For each column, whether it is NOT NULL.
+    not_null: &'static [bool],
+    /// For each column, whether it is zero, false or empty rather than NULL unless the producer sets it.
+    defaults_to_zero: &'static [bool],
+    is_table: bool,
+    /// Whether all databases share the relation.
+    is_shared: bool,
+    pub(crate) readers: Readers,
+    /// The producer, or `None` for a relation that is described as empty.
+    producer: Option<fn(&SystemContext<'_>, &mut Rows) -> Result<()>>,
+}
+
+/// The roles that may read a system relation in a new database.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Readers {
+    /// Every role.
+    Public,
+    /// The owner and the members of `pg_read_all_stats`.
+    Monitors,
+    /// Only the owner.
+    Private,
 }
 
 impl std::fmt::Debug for SystemView {
@@ -67,27 +87,23 @@ impl std::fmt::Debug for SystemView {
 }
 
 impl SystemView {
+    /// Computes the rows of the objects that are asked for, and maybe others.
+    pub fn rows(&self, context: &SystemContext<'_>) -> Result<Vec<Row>> {
+        let Some(producer) = self.producer else { return Ok(Vec::new()) };
+        let mut rows = Rows::new(self);
+        producer(context, &mut rows)?;
+        Ok(rows.finish())
+    }
+
     /// Returns whether the relation is a table rather than a view in PostgreSQL.
     pub fn is_table(&self) -> bool {
-        self.schema == "pg_catalog" && self.oid < 10_000
+        self.is_table
     }
 
     /// Returns whether every role may read the relation in a new database. Exceptions include `pg_authid` and
     /// `pg_shadow`, which hold passwords, and `pg_statistic`, which holds values from all tables.
     pub fn readable_by_all(&self) -> bool {
-        !matches!(
-            self.name,
-            "pg_authid"
-                | "pg_shadow"
-                | "pg_subscription"
-                | "pg_statistic"
-                | "pg_statistic_ext_data"
-                | "pg_file_settings"
-                | "pg_hba_file_rules"
-                | "pg_user_mapping"
-                | "pg_largeobject"
-                | "pg_replication_origin_status"
-        )
+        self.readers == Readers::Public
     }
 
     /// Returns the relation's kind, as messages name it.
@@ -149,44 +165,20 @@ impl SystemContext<'_> {
 }
 
 /// The OID of the view `pg_cursors`.
-pub const CURSORS_VIEW: Oid = 12077;
+pub const CURSORS_VIEW: Oid = {
+    let mut at = 0;
+    while !matches!(VIEWS[at].name.as_bytes(), b"pg_cursors") {
+        at += 1;
+    }
+    VIEWS[at].oid
+};
 
 /// All system views.
-static VIEWS: &[&[SystemView]] = &[
-    relations::VIEWS,
-    depend::VIEWS,
-    inheritance::VIEWS,
-    types::VIEWS,
-    cluster::VIEWS,
-    routines::VIEWS,
-    operator_classes::VIEWS,
-    text_search::VIEWS,
-    listings::VIEWS,
-    security::privileges::VIEWS,
-    security::policies::VIEWS,
-    large_objects::VIEWS,
-    replication::definitions::VIEWS,
-    replication::subscriptions::VIEWS,
-    replication::slots::VIEWS,
-    replication::stores::VIEWS,
-    triggers::VIEWS,
-    statistics::plans::VIEWS,
-    statistics::VIEWS,
-    extended_statistics::VIEWS,
-    empty::VIEWS,
-    extensions::VIEWS,
-    information_schema::VIEWS,
-    information_schema::standard_routines::VIEWS,
-    information_schema::routine_usage::VIEWS,
-    information_schema::standard_objects::VIEWS,
-    information_schema::composites::VIEWS,
-    information_schema::domains::VIEWS,
-    information_schema::standard_empty::VIEWS,
-];
+static VIEWS: &[SystemView] = include!(concat!(env!("OUT_DIR"), "/system_views.rs"));
 
 /// All system views.
 pub fn views() -> impl Iterator<Item = &'static SystemView> {
-    VIEWS.iter().flat_map(|group| group.iter())
+    VIEWS.iter()
 }
 
 /// A system view by schema and name.

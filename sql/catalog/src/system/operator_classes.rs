@@ -10,21 +10,11 @@ use super::routines::operators;
 use super::rows::{Rows, row, system_views};
 use crate::{Catalog, IndexMethod, Oid, OperatorClass, PG_CATALOG_OID};
 
-system_views! { "pg_catalog"
-    2601 pg_am = pg_am {
-        oid: OID, amname: NAME, amhandler: REGPROC, amtype: INTERNAL_CHAR
-    }
-    2616 pg_opclass = pg_opclass {
-        oid: OID, opcmethod: OID, opcname: NAME, opcnamespace: OID, opcowner: OID, opcfamily: OID, opcintype: OID,
-        opcdefault: BOOL, opckeytype: OID
-    }
-    2753 pg_opfamily = pg_opfamily {
-        oid: OID, opfmethod: OID, opfname: NAME, opfnamespace: OID, opfowner: OID
-    }
-    2602 pg_amop = pg_amop {
-        oid: OID, amopfamily: OID, amoplefttype: OID, amoprighttype: OID, amopstrategy: INT2,
-        amoppurpose: INTERNAL_CHAR, amopopr: OID, amopmethod: OID, amopsortfamily: OID
-    }
+system_views! {
+    pg_am,
+    pg_opclass,
+    pg_opfamily,
+    pg_amop,
 }
 
 /// `pg_am.oid` of B-trees.

@@ -17,70 +17,19 @@ use crate::{
     PUBLIC_SCHEMA_OID, Relation, Schema, Table, TableIndex, class,
 };
 
-system_views! { "pg_catalog"
-    2615 pg_namespace = pg_namespace {
-        oid: OID, nspname: NAME, nspowner: OID, nspacl: TEXT_ARRAY
-    }
-    3394 pg_init_privs = pg_init_privs {
-        objoid: OID, classoid: OID, objsubid: INT4, privtype: INTERNAL_CHAR, initprivs: TEXT_ARRAY
-    }
-    1259 pg_class = pg_class {
-        oid: OID, relname: NAME, relnamespace: OID, reltype: OID, reloftype: OID, relowner: OID, relam: OID,
-        relfilenode: OID, reltablespace: OID, relpages: INT4, reltuples: FLOAT4, relallvisible: INT4,
-        reltoastrelid: OID, relhasindex: BOOL, relisshared: BOOL, relpersistence: INTERNAL_CHAR,
-        relkind: INTERNAL_CHAR, relnatts: INT2, relchecks: INT2, relhasrules: BOOL, relhastriggers: BOOL,
-        relhassubclass: BOOL, relrowsecurity: BOOL, relforcerowsecurity: BOOL, relispopulated: BOOL,
-        relreplident: INTERNAL_CHAR, relispartition: BOOL, relrewrite: OID, relfrozenxid: XID, relminmxid: XID,
-        relacl: TEXT_ARRAY, reloptions: TEXT_ARRAY, relpartbound: NODE_TREE
-    }
-    1249 pg_attribute = pg_attribute {
-        attrelid: OID, attname: NAME, atttypid: OID, attstattarget: INT4, attlen: INT2, attnum: INT2,
-        attndims: INT4, attcacheoff: INT4, atttypmod: INT4, attbyval: BOOL, attalign: INTERNAL_CHAR,
-        attstorage: INTERNAL_CHAR, attcompression: INTERNAL_CHAR, attnotnull: BOOL, atthasdef: BOOL,
-        atthasmissing: BOOL, attidentity: INTERNAL_CHAR, attgenerated: INTERNAL_CHAR, attisdropped: BOOL,
-        attislocal: BOOL, attinhcount: INT4, attcollation: OID, attacl: TEXT_ARRAY, attoptions: TEXT_ARRAY,
-        attfdwoptions: TEXT_ARRAY, attmissingval: ANY_ARRAY
-    }
-    2604 pg_attrdef = pg_attrdef {
-        oid: OID, adrelid: OID, adnum: INT2, adbin: NODE_TREE
-    }
-    2610 pg_index = pg_index {
-        indexrelid: OID, indrelid: OID, indnatts: INT2, indnkeyatts: INT2, indisunique: BOOL,
-        indnullsnotdistinct: BOOL, indisprimary: BOOL, indisexclusion: BOOL, indimmediate: BOOL,
-        indisclustered: BOOL, indisvalid: BOOL, indcheckxmin: BOOL, indisready: BOOL, indislive: BOOL,
-        indisreplident: BOOL, indkey: INT2_VECTOR, indcollation: OID_VECTOR, indclass: OID_VECTOR,
-        indoption: INT2_VECTOR, indexprs: NODE_TREE, indpred: NODE_TREE
-    }
-    2606 pg_constraint = pg_constraint {
-        oid: OID, conname: NAME, connamespace: OID, contype: INTERNAL_CHAR, condeferrable: BOOL, condeferred: BOOL,
-        convalidated: BOOL, conrelid: OID, contypid: OID, conindid: OID, conparentid: OID, confrelid: OID,
-        confupdtype: INTERNAL_CHAR, confdeltype: INTERNAL_CHAR, confmatchtype: INTERNAL_CHAR, conislocal: BOOL,
-        coninhcount: INT4, connoinherit: BOOL, conkey: INT2_ARRAY, confkey: INT2_ARRAY, conpfeqop: OID_ARRAY,
-        conppeqop: OID_ARRAY, conffeqop: OID_ARRAY, confdelsetcols: INT2_ARRAY, conexclop: OID_ARRAY,
-        conbin: NODE_TREE
-    }
-    2224 pg_sequence = pg_sequence {
-        seqrelid: OID, seqtypid: OID, seqstart: INT8, seqincrement: INT8, seqmax: INT8, seqmin: INT8,
-        seqcache: INT8, seqcycle: BOOL
-    }
-    2618 pg_rewrite = pg_rewrite {
-        oid: OID, rulename: NAME, ev_class: OID, ev_type: INTERNAL_CHAR, ev_enabled: INTERNAL_CHAR,
-        is_instead: BOOL, ev_qual: NODE_TREE, ev_action: NODE_TREE
-    }
-    2609 pg_description = pg_description {
-        objoid: OID, classoid: OID, objsubid: INT4, description: TEXT
-    }
-    2396 pg_shdescription = pg_shdescription {
-        objoid: OID, classoid: OID, description: TEXT
-    }
-    2619 pg_statistic = pg_statistic {
-        starelid: OID, staattnum: INT2, stainherit: BOOL, stanullfrac: FLOAT4, stawidth: INT4, stadistinct: FLOAT4,
-        stakind1: INT2, stakind2: INT2, stakind3: INT2, stakind4: INT2, stakind5: INT2, staop1: OID, staop2: OID,
-        staop3: OID, staop4: OID, staop5: OID, stacoll1: OID, stacoll2: OID, stacoll3: OID, stacoll4: OID,
-        stacoll5: OID, stanumbers1: FLOAT4_ARRAY, stanumbers2: FLOAT4_ARRAY, stanumbers3: FLOAT4_ARRAY,
-        stanumbers4: FLOAT4_ARRAY, stanumbers5: FLOAT4_ARRAY, stavalues1: ANY_ARRAY, stavalues2: ANY_ARRAY,
-        stavalues3: ANY_ARRAY, stavalues4: ANY_ARRAY, stavalues5: ANY_ARRAY
-    }
+system_views! {
+    pg_namespace,
+    pg_init_privs,
+    pg_class,
+    pg_attribute,
+    pg_attrdef,
+    pg_index,
+    pg_constraint,
+    pg_sequence,
+    pg_rewrite,
+    pg_description,
+    pg_shdescription,
+    pg_statistic,
 }
 
 /// The `pg_am.oid` of `heap`, the access method that the catalogs report for tables.
@@ -236,7 +185,8 @@ fn pg_class(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         }
         row!(rows,
             oid: view.oid, relname: view.name, relnamespace: view.schema_oid(), reltype: row_type_oid(view.oid),
-            relowner: 10u32, relacl: last.1.clone(),
+            relowner: 10u32, relacl: last.1.clone(), relisshared: view.is_shared,
+            reltablespace: if view.is_shared { super::cluster::GLOBAL_TABLESPACE } else { 0 },
             reltuples: -1.0f32, relpersistence: "p", relkind: if view.is_table() { "r" } else { "v" },
             relnatts: view.columns.len() as i16, relhasrules: !view.is_table(), relispopulated: true,
             relam: if view.is_table() { HEAP } else { 0 }, relreplident: "n");
@@ -303,8 +253,8 @@ fn add_attribute(
     };
     row!(rows,
         attrelid: relation, attname: name, atttypid: if column.dropped { 0 } else { data_type.declared_oid() },
-        attstattarget: column.tuning.statistics_target.unwrap_or(-1), attlen: data_type.length(), attnum: number, attndims: i32::from(data_type.array),
-        attcacheoff: -1i32, atttypmod: if data_type.has_domain() { -1 } else { data_type.modifier }, attbyval: by_value(data_type), attalign: align,
+        attstattarget: column.tuning.statistics_target, attlen: data_type.length(), attnum: number, attndims: i32::from(data_type.array),
+        atttypmod: if data_type.has_domain() { -1 } else { data_type.modifier }, attbyval: by_value(data_type), attalign: align,
         attstorage: column.tuning.storage.map_or_else(|| storage.to_owned(), String::from),
         attcompression: column.tuning.compression.map_or_else(String::new, String::from),
         attoptions: text_array_or_null(&column.tuning.options), attnotnull: column.not_null, atthasdef: column.default.is_some() || column.generated.is_some(),
@@ -389,6 +339,7 @@ fn pg_attribute(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         for (at, (name, data_type)) in view.columns.iter().enumerate() {
             let acl = context.catalog.acl_items(Securable::Column, BOOTSTRAP_ROLE_OID, stored, Some(at));
             add_attribute(context.catalog, rows, view.oid, at as i16 + 1, &Column::new(*name, *data_type), acl);
+            rows.amend("attnotnull", Datum::Bool(view.not_null[at]));
         }
     }
     Ok(())
@@ -413,8 +364,8 @@ fn pg_index(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 
 /// The values that `pg_index` would have in some of its columns, for an index that is not in the catalog.
 pub fn describe_index(context: &SystemContext<'_>, index: &TableIndex, columns: &[&str]) -> Result<Vec<Datum>> {
-    let view = VIEWS.iter().find(|view| view.name == "pg_index").expect("this module has pg_index");
-    let mut rows = Rows::new(view.oid, view.columns);
+    let view = super::find(PG_CATALOG_OID, "pg_index").expect("pg_index is described");
+    let mut rows = Rows::new(view);
     add_index(context, index, &mut rows)?;
     let row = rows.finish().remove(0);
     let position = |name: &&str| view.columns.iter().position(|(own, _)| own == name).expect("a column of pg_index");
@@ -616,7 +567,7 @@ fn pg_statistic(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 stakind1: if column.common.is_empty() { 0i16 } else { 1 },
                 stakind2: if column.histogram.is_empty() { 0i16 } else { 2 },
                 stanumbers1: super::rows::float4_array(column.common.iter().map(|(_, share)| *share as f32)),
-                stavalues1: Datum::Null.to_datum());
+                stainherit: table.is_partitioned());
             if let Some(correlation) = column.correlation {
                 rows.amend("stakind3", Datum::Int2(3));
                 rows.amend("stanumbers3", super::rows::float4_array([correlation]));

@@ -1,50 +1,11 @@
-//! Declaration of system views, and construction of their rows by column name.
+//! The registration of the producers of system views, and the construction of their rows by column name.
 
 use alluvium_types::{Array, BaseType, DataType, Datum, Row};
 
-/// Column types of the declarations, besides those of [`DataType`].
-pub(super) mod column {
-    use alluvium_types::{BaseType, DataType};
+use super::SystemView;
 
-    pub const BOOL: DataType = DataType::BOOL;
-    pub const BYTEA: DataType = DataType::BYTEA;
-    pub const FLOAT4: DataType = DataType::FLOAT4;
-    pub const FLOAT8: DataType = DataType::FLOAT8;
-    pub const INET: DataType = DataType::INET;
-    pub const INT2: DataType = DataType::INT2;
-    pub const INT4: DataType = DataType::INT4;
-    pub const INT8: DataType = DataType::INT8;
-    pub const INTERNAL_CHAR: DataType = DataType::INTERNAL_CHAR;
-    pub const INTERVAL: DataType = DataType::INTERVAL;
-    pub const NAME: DataType = DataType::NAME;
-    pub const NUMERIC: DataType = DataType::NUMERIC;
-    pub const OID: DataType = DataType::OID;
-    pub const PG_LSN: DataType = DataType::PG_LSN;
-    pub const REGPROC: DataType = DataType::REGPROC;
-    pub const REGTYPE: DataType = DataType::REGTYPE;
-    pub const TEXT: DataType = DataType::TEXT;
-    pub const TIMESTAMPTZ: DataType = DataType::TIMESTAMPTZ;
-    pub const VARCHAR: DataType = DataType::VARCHAR;
-    pub const ANY_ARRAY: DataType = DataType::new(BaseType::AnyArray);
-    pub const INT2_VECTOR: DataType = DataType::new(BaseType::Int2Vector);
-    pub const NODE_TREE: DataType = DataType::new(BaseType::PgNodeTree);
-    pub const OID_VECTOR: DataType = DataType::new(BaseType::OidVector);
-    pub const XID: DataType = DataType::new(BaseType::Xid);
-    pub const BOOL_ARRAY: DataType = DataType::array_of(BaseType::Bool);
-    pub const CHAR_ARRAY: DataType = DataType::array_of(BaseType::InternalChar);
-    pub const FLOAT4_ARRAY: DataType = DataType::array_of(BaseType::Float4);
-    pub const FLOAT8_ARRAY: DataType = DataType::array_of(BaseType::Float8);
-    pub const INT2_ARRAY: DataType = DataType::array_of(BaseType::Int2);
-    pub const INT8_ARRAY: DataType = DataType::array_of(BaseType::Int8);
-    pub const NAME_ARRAY: DataType = DataType::array_of(BaseType::Name);
-    pub const OID_ARRAY: DataType = DataType::array_of(BaseType::Oid);
-    pub const REGTYPE_ARRAY: DataType = DataType::array_of(BaseType::Regtype);
-    pub const TEXT_ARRAY: DataType = DataType::array_of(BaseType::Text);
-}
-
-/// The OID from which system relations are views. Lower OIDs are PostgreSQL's catalog tables, whose columns are mostly
-/// NOT NULL.
-const FIRST_VIEW_OID: u32 = 10_000;
+/// The namespace of the producers. [`system_views!`] gives it one function for each relation, under the relation's name.
+pub(super) struct Producers;
 
 /// The rows of a system view under construction.
 pub(super) struct Rows {
@@ -54,21 +15,23 @@ pub(super) struct Rows {
 }
 
 impl Rows {
-    /// Creates an empty set of rows. In a view, columns that are not set are NULL. In a catalog table they are zero,
-    /// false or empty, except for the types that come last in catalog tables and may be NULL there.
-    pub fn new(oid: u32, columns: &'static [(&'static str, DataType)]) -> Self {
-        let empty = |(_, data_type): &(&str, DataType)| match data_type.base {
-            _ if oid >= FIRST_VIEW_OID || data_type.array => Datum::Null,
+    /// Creates an empty set of rows. A column that is not set is NULL. If it is NOT NULL or described as `zero`, it is
+    /// zero, false or empty instead.
+    pub fn new(view: &SystemView) -> Self {
+        let columns = view.columns;
+        let empty = |((_, data_type), is_zero): (&(&str, DataType), &bool)| match data_type.base {
+            _ if !is_zero || data_type.array => Datum::Null,
             BaseType::Bool => Datum::Bool(false),
             BaseType::Int2 => Datum::Int2(0),
             BaseType::Int4 => Datum::Int4(0),
             BaseType::Int8 => Datum::Int8(0),
             BaseType::Float4 => Datum::Float4(0.0),
+            BaseType::Float8 => Datum::Float8(0.0),
             BaseType::Oid | BaseType::Regproc | BaseType::Xid => Datum::Oid(0),
             BaseType::Name | BaseType::InternalChar => Datum::text(""),
             _ => Datum::Null,
         };
-        Self { columns, template: columns.iter().map(empty).collect(), rows: Vec::new() }
+        Self { columns, template: columns.iter().zip(view.defaults_to_zero).map(empty).collect(), rows: Vec::new() }
     }
 
     /// Adds a row; see [`row!`]. The values are taken out of a slice, so that this is not compiled again for each number of columns.
@@ -79,7 +42,7 @@ impl Rows {
             // Values mostly come in the columns' order.
             let found = (at..self.columns.len()).chain(0..at).find(|at| self.columns[*at].0 == *name);
             at = found.unwrap_or_else(|| panic!("there is no column {name}"));
-            std::mem::swap(&mut row[at], value);
+            row[at] = fitted(std::mem::take(value), self.columns[at].1);
         }
         self.rows.push(row);
     }
@@ -88,18 +51,6 @@ impl Rows {
     pub fn extend(&mut self, rows: Vec<Row>) {
         assert!(rows.iter().all(|row| row.len() == self.columns.len()), "a row has other columns than its view");
         self.rows.extend(rows);
-    }
-
-    /// Sets the counters of the last row that have no value to 0, as PostgreSQL shows those that it does not track.
-    pub fn zero_counters(&mut self, except: &[&str]) {
-        let values = self.rows.last_mut().expect("a row has been added").iter_mut().zip(self.columns);
-        for (value, (_, data_type)) in values.filter(|(value, (name, _))| value.is_null() && !except.contains(name)) {
-            match data_type.base {
-                BaseType::Int8 => *value = Datum::Int8(0),
-                BaseType::Float8 => *value = Datum::Float8(0.0),
-                _ => {}
-            }
-        }
     }
 
     /// Whether the view has this column.
@@ -111,11 +62,21 @@ impl Rows {
     pub fn amend(&mut self, name: &str, value: Datum) {
         let at = self.columns.iter().position(|column| column.0 == name);
         let at = at.unwrap_or_else(|| panic!("there is no column {name}"));
-        self.rows.last_mut().expect("a row has been added")[at] = value;
+        self.rows.last_mut().expect("a row has been added")[at] = fitted(value, self.columns[at].1);
     }
 
     pub fn finish(self) -> Vec<Row> {
         self.rows
+    }
+}
+
+/// Narrows an `integer` for a column of the type `smallint`. A count beyond that type's range is shown as its maximum.
+fn fitted(value: Datum, data_type: DataType) -> Datum {
+    match value {
+        Datum::Int4(number) if data_type.base == BaseType::Int2 => {
+            Datum::Int2(i16::try_from(number).unwrap_or(i16::MAX))
+        }
+        other => other,
     }
 }
 
@@ -126,24 +87,20 @@ macro_rules! row {
     };
 }
 
-/// Declares system views: `oid name = function { column: TYPE, … }`.
+/// Registers producers: `relation = function`, or only `relation` if the function has the same name. The compiler
+/// reports a producer as unused if its relation is not in the description, or is described as empty.
 macro_rules! system_views {
-    ($schema:literal $($oid:literal $name:ident = $fill:path { $($column:ident: $type:ident),* $(,)? })*) => {
-        pub(crate) static VIEWS: &[crate::system::SystemView] = &[$({
-            const COLUMNS: &[(&str, alluvium_types::DataType)] =
-                &[$((stringify!($column), crate::system::rows::column::$type)),*];
-            crate::system::SystemView {
-                oid: $oid,
-                schema: $schema,
-                name: stringify!($name),
-                columns: COLUMNS,
-                rows: |context| {
-                    let mut rows = crate::system::rows::Rows::new($oid, COLUMNS);
-                    $fill(context, &mut rows)?;
-                    Ok(rows.finish())
-                },
-            }
-        }),*];
+    (@producer $name:ident) => { $name };
+    (@producer $name:ident $producer:ident) => { $producer };
+    ($($name:ident $(= $producer:ident)?),* $(,)?) => {
+        impl crate::system::rows::Producers {
+            $(pub(in crate::system) fn $name(
+                context: &crate::system::SystemContext<'_>,
+                rows: &mut crate::system::rows::Rows,
+            ) -> alluvium_base::error::Result<()> {
+                system_views!(@producer $name $($producer)?)(context, rows)
+            })*
+        }
     };
 }
 

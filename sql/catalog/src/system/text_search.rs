@@ -8,23 +8,12 @@ use super::SystemContext;
 use super::rows::{Rows, row, system_views};
 use crate::{Catalog, Oid, PG_CATALOG_OID, class, text_search_class};
 
-system_views! { "pg_catalog"
-    3602 pg_ts_config = pg_ts_config {
-        oid: OID, cfgname: NAME, cfgnamespace: OID, cfgowner: OID, cfgparser: OID
-    }
-    3603 pg_ts_config_map = pg_ts_config_map {
-        mapcfg: OID, maptokentype: INT4, mapseqno: INT4, mapdict: OID
-    }
-    3600 pg_ts_dict = pg_ts_dict {
-        oid: OID, dictname: NAME, dictnamespace: OID, dictowner: OID, dicttemplate: OID, dictinitoption: TEXT
-    }
-    3601 pg_ts_parser = pg_ts_parser {
-        oid: OID, prsname: NAME, prsnamespace: OID, prsstart: REGPROC, prstoken: REGPROC, prsend: REGPROC,
-        prsheadline: REGPROC, prslextype: REGPROC
-    }
-    3764 pg_ts_template = pg_ts_template {
-        oid: OID, tmplname: NAME, tmplnamespace: OID, tmplinit: REGPROC, tmpllexize: REGPROC
-    }
+system_views! {
+    pg_ts_config,
+    pg_ts_config_map,
+    pg_ts_dict,
+    pg_ts_parser,
+    pg_ts_template,
 }
 
 /// The functions that the text search catalogs refer to. They cannot be called.

@@ -8,17 +8,11 @@ use super::listings::schema;
 use super::rows::{Rows, int2_vector, row, system_views, text_array_or_null};
 use crate::{Deferral, Firing, Privilege, Relation, Trigger, TriggerEvent, TriggerTiming};
 
-system_views! { "pg_catalog"
-    2620 pg_trigger = pg_trigger {
-        oid: OID, tgrelid: OID, tgparentid: OID, tgname: NAME, tgfoid: OID, tgtype: INT2, tgenabled: INTERNAL_CHAR,
-        tgisinternal: BOOL, tgconstrrelid: OID, tgconstrindid: OID, tgconstraint: OID, tgdeferrable: BOOL,
-        tginitdeferred: BOOL, tgnargs: INT2, tgattr: INT2_VECTOR, tgargs: BYTEA, tgqual: NODE_TREE,
-        tgoldtable: NAME, tgnewtable: NAME
-    }
-    3466 pg_event_trigger = pg_event_trigger {
-        oid: OID, evtname: NAME, evtevent: NAME, evtowner: OID, evtfoid: OID, evtenabled: INTERNAL_CHAR,
-        evttags: TEXT_ARRAY
-    }
+system_views! {
+    pg_trigger,
+    pg_event_trigger,
+    triggered_update_columns = update_columns,
+    triggers = standard_triggers,
 }
 
 fn pg_event_trigger(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
@@ -88,7 +82,7 @@ fn visible<'a>(context: &SystemContext<'a>) -> impl Iterator<Item = Relation> + 
 }
 
 /// `information_schema.triggers`: a row for each event that the standard has.
-pub(super) fn standard_triggers(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn standard_triggers(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for relation in visible(context) {
         let database = context.database_name();
         let schema = schema(context, relation.schema());
@@ -116,7 +110,7 @@ pub(super) fn standard_triggers(context: &SystemContext<'_>, rows: &mut Rows) ->
 }
 
 /// Adds the rows of `information_schema.triggered_update_columns`.
-pub(super) fn update_columns(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn update_columns(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for relation in visible(context) {
         let database = context.database_name();
         let schema = schema(context, relation.schema());

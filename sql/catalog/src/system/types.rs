@@ -14,36 +14,13 @@ use crate::collation::Provider;
 use crate::security::acl::Securable;
 use crate::{CustomTypeKind, Domain, Oid, PG_CATALOG_OID};
 
-system_views! { "pg_catalog"
-    1247 pg_type = pg_type {
-        oid: OID, typname: NAME, typnamespace: OID, typowner: OID, typlen: INT2, typbyval: BOOL,
-        typtype: INTERNAL_CHAR, typcategory: INTERNAL_CHAR, typispreferred: BOOL, typisdefined: BOOL,
-        typdelim: INTERNAL_CHAR, typrelid: OID, typsubscript: REGPROC, typelem: OID, typarray: OID,
-        typinput: REGPROC, typoutput: REGPROC, typreceive: REGPROC, typsend: REGPROC, typmodin: REGPROC,
-        typmodout: REGPROC, typanalyze: REGPROC, typalign: INTERNAL_CHAR, typstorage: INTERNAL_CHAR,
-        typnotnull: BOOL, typbasetype: OID, typtypmod: INT4, typndims: INT4, typcollation: OID,
-        typdefaultbin: NODE_TREE, typdefault: TEXT, typacl: TEXT_ARRAY
-    }
-    3541 pg_range = pg_range {
-        rngtypid: OID, rngsubtype: OID, rngmultitypid: OID, rngcollation: OID, rngsubopc: OID,
-        rngcanonical: REGPROC, rngsubdiff: REGPROC
-    }
-    3456 pg_collation = pg_collation {
-        oid: OID, collname: NAME, collnamespace: OID, collowner: OID, collprovider: INTERNAL_CHAR,
-        collisdeterministic: BOOL, collencoding: INT4, collcollate: TEXT, collctype: TEXT, colliculocale: TEXT,
-        collversion: TEXT
-    }
-    3501 pg_enum = pg_enum {
-        oid: OID, enumtypid: OID, enumsortorder: FLOAT4, enumlabel: NAME
-    }
-    2605 pg_cast = pg_cast {
-        oid: OID, castsource: OID, casttarget: OID, castfunc: OID, castcontext: INTERNAL_CHAR,
-        castmethod: INTERNAL_CHAR
-    }
-    2612 pg_language = pg_language {
-        oid: OID, lanname: NAME, lanowner: OID, lanispl: BOOL, lanpltrusted: BOOL, lanplcallfoid: OID,
-        laninline: OID, lanvalidator: OID, lanacl: TEXT_ARRAY
-    }
+system_views! {
+    pg_type,
+    pg_range,
+    pg_collation,
+    pg_enum,
+    pg_cast,
+    pg_language,
 }
 
 /// The first OID of the built-in casts. PostgreSQL numbers its casts from the same OID.
@@ -296,7 +273,7 @@ fn pg_collation(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             oid: found.oid, collname: &found.name, collnamespace: found.schema, collowner: found.owner,
             collprovider: provider, collisdeterministic: found.deterministic, collencoding: encoding,
             collcollate: is_libc.then_some(&found.locale), collctype: is_libc.then_some(&found.ctype),
-            colliculocale: is_icu.then_some(&found.locale), collversion: found.version.as_ref());
+            colllocale: is_icu.then_some(&found.locale), collversion: found.version.as_ref());
     }
     Ok(())
 }

@@ -10,7 +10,7 @@ fn rows(session: &Session, schema: &str, name: &str) -> Vec<Row> {
     let catalog = session.catalog();
     let Some(Relation::System(view)) = catalog.relation(Some(schema), name, &[]) else { panic!("no view {name}") };
     let eval = EvalContext::detached();
-    (view.rows)(&SystemContext {
+    view.rows(&SystemContext {
         catalog: &catalog,
         store: &*session.store,
         statement: None,
@@ -35,7 +35,7 @@ fn search(session: &Session, view: &alluvium_catalog::SystemView, kind: KeyKind,
         wanted: Some(&wanted),
         statement_plans: &Vec::new,
     };
-    is_search.then(|| (view.rows)(&context).unwrap())
+    is_search.then(|| view.rows(&context).unwrap())
 }
 
 /// Asked for one object, a view computes all of its rows, and no more when there are more tables.

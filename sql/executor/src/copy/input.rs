@@ -395,7 +395,9 @@ impl Sink {
             Some(skipped) => skipped.skip(bad, self.line_number, self.context.eval()),
             None => Err(bad),
         };
-        outcome.map_err(|bad| self.in_line(bad, line))
+        outcome.map_err(|bad| self.in_line(bad, line))?;
+        self.progress.rows_skipped.add(1);
+        Ok(())
     }
 
     /// Makes a row of the fields. Defaults come last, so that a skipped row uses up no value of a sequence.

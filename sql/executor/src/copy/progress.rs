@@ -31,4 +31,6 @@ pub struct CopyProgress {
     pub rows_processed: Counter,
     /// Rows that WHERE has excluded.
     pub rows_excluded: Counter,
+    /// Malformed rows that `ON_ERROR ignore` has skipped.
+    pub rows_skipped: Counter,
 }

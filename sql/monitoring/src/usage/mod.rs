@@ -92,6 +92,9 @@ impl Totals {
             if is_temporary_oid(relation) { temporary.add(relation, more) } else { relations.add(relation, more) }
         });
         usage.counts += counts;
+        if source.is_client {
+            usage.times += source.interrupt.usage.take_times();
+        }
         *(if source.is_client { &mut self.io.clients } else { &mut self.io.background }) += counts;
         let (files, bytes) = source.spill_space.take_written();
         usage.temporary_files += files;

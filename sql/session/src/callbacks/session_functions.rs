@@ -129,9 +129,15 @@ impl SessionFunctions for SessionContext {
                     Some(Datum::Int8(id)) => *id,
                     _ => 0,
                 };
-                self.server.statements.reset([id(0), id(1), id(2)]);
-                self.server.services.iter().for_each(|service| service.reset_statements([id(0), id(1), id(2)]));
-                Ok(Datum::Null)
+                let wanted = [id(0), id(1), id(2)];
+                let now_us = (self.server.clock)();
+                if matches!(ids.get(3), Some(Datum::Bool(true))) {
+                    self.server.statements.reset_extremes(wanted, now_us);
+                } else {
+                    self.server.statements.reset(wanted, now_us);
+                    self.server.services.iter().for_each(|service| service.reset_statements(wanted));
+                }
+                Ok(Datum::Timestamptz(now_us))
             }
             (F::PgStatReset | F::PgStatResetShared | F::PgStatResetSingleTableCounters, _) => {
                 reset_usage(self, function, args)

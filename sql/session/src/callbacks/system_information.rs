@@ -11,8 +11,8 @@ use alluvium_settings::Settings;
 use alluvium_storage::TreeId;
 use alluvium_types::TypeLookup;
 use alluvium_types::functions::system::information::{
-    Activity, CursorEntry, EngineTable, LockEntry, PreparedStatementEntry, SequencePosition, Setting, StatementTotals,
-    SystemInformation, TableAnalyses,
+    Activity, CursorEntry, EngineTable, LockEntry, PreparedStatementEntry, SequencePosition, Setting,
+    StatementRemovals, StatementTotals, SystemInformation, TableAnalyses,
 };
 use alluvium_types::functions::{EvalContext, FunctionRows};
 
@@ -94,6 +94,7 @@ impl SystemInformation for SessionContext {
             statement: statement.prepared.source().to_owned(),
             prepare_time_us: statement.prepared_us,
             parameter_types: statement.prepared.parameters.clone(),
+            result_types: statement.prepared.columns.as_ref().map(|all| all.iter().map(|one| one.data_type).collect()),
             from_sql: statement.from_sql,
             generic_plans: statement.runs.generic.load(Ordering::Relaxed).cast_signed(),
             custom_plans: statement.runs.custom.load(Ordering::Relaxed).cast_signed(),
@@ -151,6 +152,10 @@ impl SystemInformation for SessionContext {
 
     fn statements(&self) -> Vec<StatementTotals> {
         self.server.statements.all()
+    }
+
+    fn statement_removals(&self) -> StatementRemovals {
+        self.server.statements.removals()
     }
 
     fn relation_usage(&self, relation: u32) -> Counters {

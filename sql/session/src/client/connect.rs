@@ -188,6 +188,7 @@ impl Server {
             interrupt,
             now: Mutex::new(Now {
                 state: ActivityState::Idle,
+                state_changed_us: now_us,
                 query: Default::default(),
                 query_started_us: now_us,
                 transaction_started_us: None,

@@ -371,6 +371,7 @@ impl SessionContext {
         }
         advisory_locks.unlock_all();
         listener.stop_listening_to_all();
+        drop(self.activity.enter_state(alluvium_monitoring::activity::ActivityState::Idle, (self.server.clock)()));
         self.server.usage.leave(usage, &self.server.catalogs);
         self.server.activity.leave(self.activity.process);
     }

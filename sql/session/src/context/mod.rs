@@ -240,9 +240,10 @@ impl SessionContext {
             state.is_first_message = false;
         }
         let is_nonconforming = self.has_nonconforming_escapes(shown);
-        let mut now = self.activity.now.lock();
-        now.state = ActivityState::Active;
-        now.query_started_us = (self.server.clock)();
+        let now_us = (self.server.clock)();
+        self.interrupt.usage.begin_statement(now_us);
+        let mut now = self.activity.enter_state(ActivityState::Active, now_us);
+        now.query_started_us = now_us;
         if is_nonconforming {
             now.query = StatementText::nonconforming(shown);
         } else if !now.query.is(shown) {

@@ -36,6 +36,7 @@ impl NestedTiming {
         let result = work();
         if let (Some(timing), Some((began_us, reads_before))) = (timing, before) {
             let (now_us, reads) = timing.now();
+            timing.call.begun_us = began_us;
             timing.call.spent_us += now_us.saturating_sub(began_us).max(0);
             timing.call.reads += reads - reads_before;
             timing.has_failed |= result.is_err();

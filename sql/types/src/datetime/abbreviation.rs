@@ -50,6 +50,28 @@ const DATED: &[(&str, &str)] = &[
     ("volt", "Europe/Volgograd"), ("yakst", "Asia/Yakutsk"), ("yakt", "Asia/Yakutsk"), ("yekt", "Asia/Yekaterinburg"),
 ];
 
+/// The abbreviations with a fixed offset that stand for daylight saving time.
+const DAYLIGHT_SAVING: &[&str] = &[
+    "acdt", "acsst", "adt", "aedt", "aesst", "akdt", "almst", "awsst", "azost", "bdst", "brst", "bst", "cadt", "cdt",
+    "cest", "cetdst", "chadt", "clst", "edt", "eest", "eetdst", "egst", "fjst", "fnst", "idt", "kdt", "kgst", "mdt",
+    "mest", "mesz", "metdst", "msd", "must", "ndt", "nzdt", "pdt", "pkst", "pmdt", "pyst", "sadt", "ulast", "uyst",
+    "uzst", "wadt", "wdt", "wetdst", "wgst", "yekst",
+];
+
+/// Returns all abbreviations in alphabetical order, with their meanings at a UTC timestamp: the offset in seconds east of
+/// UTC, and whether that is daylight saving time.
+pub fn abbreviations_at(utc_us: i64) -> Vec<(String, i32, bool)> {
+    let fixed = FIXED.iter().map(|(name, minutes)| (name.to_uppercase(), minutes * 60, DAYLIGHT_SAVING.contains(name)));
+    let dated = DATED.iter().filter_map(|(name, zone)| {
+        let zone = named_zone(zone)?;
+        let is_dst = zone.to_offset_info(instant_of(utc_us)?).dst().is_dst();
+        Some((name.to_uppercase(), Abbreviation::Dated(name, zone).offset_at(utc_us), is_dst))
+    });
+    let mut all: Vec<_> = fixed.chain(dated).collect();
+    all.sort_unstable();
+    all
+}
+
 #[derive(Clone, Debug)]
 pub enum Abbreviation {
     /// Seconds east of UTC.

@@ -13,7 +13,7 @@ mod parse;
 mod tokens;
 mod zone;
 
-pub use abbreviation::{When, calendar_zone, parse_zone, zone_east};
+pub use abbreviation::{When, abbreviations_at, calendar_zone, parse_zone, zone_east};
 pub use arithmetic::{
     add_interval, add_interval_in_zone, add_interval_to_time, check_date, check_timestamp, infinite_difference,
     is_infinite,

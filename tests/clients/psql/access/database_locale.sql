@@ -1,6 +1,6 @@
 CREATE DATABASE swedish TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE 'sv';
 \c swedish
-SELECT datlocprovider, daticulocale FROM pg_database WHERE datname = current_database();
+SELECT datlocprovider, datlocale FROM pg_database WHERE datname = current_database();
 CREATE TABLE words (word text PRIMARY KEY, other varchar(9), bytes text COLLATE "C", early bool GENERATED ALWAYS AS (word < 'B') STORED);
 INSERT INTO words SELECT w, w, w FROM unnest('{b,A,a,B,ä,Z,z,ab,Ab,Ö}'::text[]) w;
 SELECT * FROM words ORDER BY word;

@@ -6,27 +6,9 @@ use super::{home_schema, schema, shown_collation, sizes, type_name};
 use crate::system::SystemContext;
 use crate::system::rows::{Rows, row, system_views};
 
-system_views! { "information_schema"
-    13245 attributes = attributes {
-        udt_catalog: NAME, udt_schema: NAME, udt_name: NAME, attribute_name: NAME, ordinal_position: INT4,
-        attribute_default: VARCHAR, is_nullable: VARCHAR, data_type: VARCHAR, character_maximum_length: INT4,
-        character_octet_length: INT4, character_set_catalog: NAME, character_set_schema: NAME,
-        character_set_name: NAME, collation_catalog: NAME, collation_schema: NAME, collation_name: NAME,
-        numeric_precision: INT4, numeric_precision_radix: INT4, numeric_scale: INT4, datetime_precision: INT4,
-        interval_type: VARCHAR, interval_precision: INT4, attribute_udt_catalog: NAME, attribute_udt_schema: NAME,
-        attribute_udt_name: NAME, scope_catalog: NAME, scope_schema: NAME, scope_name: NAME,
-        maximum_cardinality: INT4, dtd_identifier: NAME, is_derived_reference_attribute: VARCHAR
-    }
-    13463 user_defined_types = user_defined_types {
-        user_defined_type_catalog: NAME, user_defined_type_schema: NAME, user_defined_type_name: NAME,
-        user_defined_type_category: VARCHAR, is_instantiable: VARCHAR, is_final: VARCHAR, ordering_form: VARCHAR,
-        ordering_category: VARCHAR, ordering_routine_catalog: NAME, ordering_routine_schema: NAME,
-        ordering_routine_name: NAME, reference_type: VARCHAR, data_type: VARCHAR, character_maximum_length: INT4,
-        character_octet_length: INT4, character_set_catalog: NAME, character_set_schema: NAME,
-        character_set_name: NAME, collation_catalog: NAME, collation_schema: NAME, collation_name: NAME,
-        numeric_precision: INT4, numeric_precision_radix: INT4, numeric_scale: INT4, datetime_precision: INT4,
-        interval_type: VARCHAR, interval_precision: INT4, source_dtd_identifier: NAME, ref_dtd_identifier: NAME
-    }
+system_views! {
+    attributes,
+    user_defined_types,
 }
 
 fn attributes(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {

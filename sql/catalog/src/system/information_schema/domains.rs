@@ -7,24 +7,10 @@ use crate::system::SystemContext;
 use crate::system::rows::{Rows, row, system_views};
 use crate::system::types::default_of_domain;
 
-system_views! { "information_schema"
-    13280 column_domain_usage = column_domain_usage {
-        domain_catalog: NAME, domain_schema: NAME, domain_name: NAME, table_catalog: NAME, table_schema: NAME,
-        table_name: NAME, column_name: NAME
-    }
-    13310 domain_constraints = domain_constraints {
-        constraint_catalog: NAME, constraint_schema: NAME, constraint_name: NAME, domain_catalog: NAME,
-        domain_schema: NAME, domain_name: NAME, is_deferrable: VARCHAR, initially_deferred: VARCHAR
-    }
-    13320 domains = domains {
-        domain_catalog: NAME, domain_schema: NAME, domain_name: NAME, data_type: VARCHAR,
-        character_maximum_length: INT4, character_octet_length: INT4, character_set_catalog: NAME,
-        character_set_schema: NAME, character_set_name: NAME, collation_catalog: NAME, collation_schema: NAME,
-        collation_name: NAME, numeric_precision: INT4, numeric_precision_radix: INT4, numeric_scale: INT4,
-        datetime_precision: INT4, interval_type: VARCHAR, interval_precision: INT4, domain_default: VARCHAR,
-        udt_catalog: NAME, udt_schema: NAME, udt_name: NAME, scope_catalog: NAME, scope_schema: NAME,
-        scope_name: NAME, maximum_cardinality: INT4, dtd_identifier: NAME
-    }
+system_views! {
+    column_domain_usage,
+    domain_constraints,
+    domains,
 }
 
 fn domains(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {

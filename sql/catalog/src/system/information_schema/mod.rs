@@ -2,8 +2,9 @@
 
 pub(crate) mod composites;
 pub(crate) mod domains;
+mod implementation;
+mod object_usage;
 pub(crate) mod routine_usage;
-pub(crate) mod standard_empty;
 pub(crate) mod standard_functions;
 pub(crate) mod standard_objects;
 pub(crate) mod standard_routines;
@@ -19,87 +20,22 @@ use super::rows::{Rows, row, system_views};
 use crate::security::acl::{Acl, Securable};
 use crate::{Catalog, Deferral, Oid, Privilege, Relation, Table, View};
 
-system_views! { "information_schema"
-    13227 information_schema_catalog_name = catalog_name {
-        catalog_name: NAME
-    }
-    13382 schemata = schemata {
-        catalog_name: NAME, schema_name: NAME, schema_owner: NAME, default_character_set_catalog: NAME,
-        default_character_set_schema: NAME, default_character_set_name: NAME, sql_path: VARCHAR
-    }
-    13425 tables = tables {
-        table_catalog: NAME, table_schema: NAME, table_name: NAME, table_type: VARCHAR,
-        self_referencing_column_name: NAME, reference_generation: VARCHAR, user_defined_type_catalog: NAME,
-        user_defined_type_schema: NAME, user_defined_type_name: NAME, is_insertable_into: VARCHAR,
-        is_typed: VARCHAR, commit_action: VARCHAR
-    }
-    13295 columns = columns {
-        table_catalog: NAME, table_schema: NAME, table_name: NAME, column_name: NAME, ordinal_position: INT4,
-        column_default: VARCHAR, is_nullable: VARCHAR, data_type: VARCHAR, character_maximum_length: INT4,
-        character_octet_length: INT4, numeric_precision: INT4, numeric_precision_radix: INT4, numeric_scale: INT4,
-        datetime_precision: INT4, interval_type: VARCHAR, interval_precision: INT4, character_set_catalog: NAME,
-        character_set_schema: NAME, character_set_name: NAME, collation_catalog: NAME, collation_schema: NAME,
-        collation_name: NAME, domain_catalog: NAME, domain_schema: NAME, domain_name: NAME, udt_catalog: NAME,
-        udt_schema: NAME, udt_name: NAME, scope_catalog: NAME, scope_schema: NAME, scope_name: NAME,
-        maximum_cardinality: INT4, dtd_identifier: NAME, is_self_referencing: VARCHAR, is_identity: VARCHAR,
-        identity_generation: VARCHAR, identity_start: VARCHAR, identity_increment: VARCHAR,
-        identity_maximum: VARCHAR, identity_minimum: VARCHAR, identity_cycle: VARCHAR, is_generated: VARCHAR,
-        generation_expression: VARCHAR, is_updatable: VARCHAR
-    }
-    13483 views = views {
-        table_catalog: NAME, table_schema: NAME, table_name: NAME, view_definition: VARCHAR, check_option: VARCHAR,
-        is_updatable: VARCHAR, is_insertable_into: VARCHAR, is_trigger_updatable: VARCHAR,
-        is_trigger_deletable: VARCHAR, is_trigger_insertable_into: VARCHAR
-    }
-    13411 table_constraints = table_constraints {
-        constraint_catalog: NAME, constraint_schema: NAME, constraint_name: NAME, table_catalog: NAME,
-        table_schema: NAME, table_name: NAME, constraint_type: VARCHAR, is_deferrable: VARCHAR,
-        initially_deferred: VARCHAR, enforced: VARCHAR, nulls_distinct: VARCHAR
-    }
-    13329 key_column_usage = key_column_usage {
-        constraint_catalog: NAME, constraint_schema: NAME, constraint_name: NAME, table_catalog: NAME,
-        table_schema: NAME, table_name: NAME, column_name: NAME, ordinal_position: INT4,
-        position_in_unique_constraint: INT4
-    }
-    13300 constraint_column_usage = constraint_column_usage {
-        table_catalog: NAME, table_schema: NAME, table_name: NAME, column_name: NAME, constraint_catalog: NAME,
-        constraint_schema: NAME, constraint_name: NAME
-    }
-    13260 check_constraints = check_constraints {
-        constraint_catalog: NAME, constraint_schema: NAME, constraint_name: NAME, check_clause: VARCHAR
-    }
-    13386 sequences = sequences {
-        sequence_catalog: NAME, sequence_schema: NAME, sequence_name: NAME, data_type: VARCHAR,
-        numeric_precision: INT4, numeric_precision_radix: INT4, numeric_scale: INT4, start_value: VARCHAR,
-        minimum_value: VARCHAR, maximum_value: VARCHAR, increment: VARCHAR, cycle_option: VARCHAR
-    }
-    13416 table_privileges = table_privileges {
-        grantor: NAME, grantee: NAME, table_catalog: NAME, table_schema: NAME, table_name: NAME,
-        privilege_type: VARCHAR, is_grantable: VARCHAR, with_hierarchy: VARCHAR
-    }
-    13421 role_table_grants = table_privileges {
-        grantor: NAME, grantee: NAME, table_catalog: NAME, table_schema: NAME, table_name: NAME,
-        privilege_type: VARCHAR, is_grantable: VARCHAR, with_hierarchy: VARCHAR
-    }
-    13325 enabled_roles = enabled_roles {
-        role_name: NAME
-    }
-    13339 referential_constraints = referential_constraints {
-        constraint_catalog: NAME, constraint_schema: NAME, constraint_name: NAME, unique_constraint_catalog: NAME,
-        unique_constraint_schema: NAME, unique_constraint_name: NAME, match_option: VARCHAR, update_rule: VARCHAR,
-        delete_rule: VARCHAR
-    }
-    13440 triggers = super::triggers::standard_triggers {
-        trigger_catalog: NAME, trigger_schema: NAME, trigger_name: NAME, event_manipulation: VARCHAR,
-        event_object_catalog: NAME, event_object_schema: NAME, event_object_table: NAME, action_order: INT4,
-        action_condition: VARCHAR, action_statement: VARCHAR, action_orientation: VARCHAR, action_timing: VARCHAR,
-        action_reference_old_table: NAME, action_reference_new_table: NAME, action_reference_old_row: NAME,
-        action_reference_new_row: NAME, created: TIMESTAMPTZ
-    }
-    13478 view_table_usage = view_table_usage {
-        view_catalog: NAME, view_schema: NAME, view_name: NAME, table_catalog: NAME, table_schema: NAME,
-        table_name: NAME
-    }
+system_views! {
+    information_schema_catalog_name = catalog_name,
+    schemata,
+    tables,
+    columns,
+    views,
+    table_constraints,
+    key_column_usage,
+    constraint_column_usage,
+    check_constraints,
+    sequences,
+    table_privileges,
+    role_table_grants = table_privileges,
+    enabled_roles,
+    referential_constraints,
+    view_table_usage,
 }
 
 pub(super) fn yes_or_no(truth: bool) -> &'static str {
@@ -305,18 +241,29 @@ fn columns(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         view.columns.iter().enumerate().map(move |(at, (name, data_type))| {
             let is_updatable = updatable.get(at) == Some(&true);
             let default = view.defaults.iter().find(|(known, _)| *known == at).map(|(_, default)| default);
-            (schema(context, view.schema), view.name.as_str(), (at, (name.as_str(), *data_type)), is_updatable, default)
+            (
+                schema(context, view.schema),
+                view.name.as_str(),
+                (at, (name.as_str(), *data_type)),
+                is_updatable,
+                default,
+                false,
+            )
         })
     });
     let built_in = context.system_views().flat_map(|view| {
-        view.columns.iter().copied().enumerate().map(|column| (view.schema, view.name, column, false, None))
+        view.columns
+            .iter()
+            .copied()
+            .enumerate()
+            .map(|column| (view.schema, view.name, column, false, None, view.not_null[column.0]))
     });
-    for (schema, view, (at, (name, data_type)), is_updatable, default) in own.chain(built_in) {
+    for (schema, view, (at, (name, data_type)), is_updatable, default, not_null) in own.chain(built_in) {
         let sizes = sizes(data_type);
         row!(rows,
             column_default: default.map(|default| context.deparse(|shown| shown.expression(default, None, false))).transpose()?,
             table_catalog: database, table_schema: schema, table_name: view, column_name: name,
-            ordinal_position: at as i32 + 1, is_nullable: "YES", data_type: type_name(data_type),
+            ordinal_position: at as i32 + 1, is_nullable: yes_or_no(!not_null), data_type: type_name(data_type),
             character_maximum_length: sizes.characters, character_octet_length: sizes.octets,
             numeric_precision: sizes.precision, numeric_precision_radix: sizes.radix, numeric_scale: sizes.scale,
             datetime_precision: sizes.digits, udt_catalog: database, udt_schema: type_schema(context, data_type),
@@ -337,7 +284,7 @@ fn views(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         let is_updatable = yes_or_no(updatable_columns(context, view).contains(&true));
         row!(rows,
             table_catalog: context.database_name(), table_schema: schema(context, view.schema),
-            table_name: &view.name, 
+            table_name: &view.name,
             view_definition: context.deparse(|shown| shown.view_definition(view.oid, false))?.filter(|_| is_owner),
             check_option: check_option, is_updatable: is_updatable, is_insertable_into: is_updatable,
             is_trigger_updatable: yes_or_no(view.has_instead_of(crate::TriggerEvent::Update)),

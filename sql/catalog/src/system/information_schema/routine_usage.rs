@@ -8,40 +8,15 @@ use crate::system::SystemContext;
 use crate::system::rows::{Rows, row, system_views};
 use crate::{Dependent, Function, Oid, Privilege, Relation};
 
-system_views! { "information_schema"
-    13255 check_constraint_routine_usage = check_constraint_routine_usage {
-        constraint_catalog: NAME, constraint_schema: NAME, constraint_name: NAME, specific_catalog: NAME,
-        specific_schema: NAME, specific_name: NAME
-    }
-    13348 routine_column_usage = routine_column_usage {
-        specific_catalog: NAME, specific_schema: NAME, specific_name: NAME, routine_catalog: NAME,
-        routine_schema: NAME, routine_name: NAME, table_catalog: NAME, table_schema: NAME, table_name: NAME,
-        column_name: NAME
-    }
-    13353 routine_privileges = routine_privileges {
-        grantor: NAME, grantee: NAME, specific_catalog: NAME, specific_schema: NAME, specific_name: NAME, routine_catalog: NAME,
-        routine_schema: NAME, routine_name: NAME, privilege_type: VARCHAR, is_grantable: VARCHAR
-    }
-    13358 role_routine_grants = role_routine_grants {
-        grantor: NAME, grantee: NAME, specific_catalog: NAME, specific_schema: NAME, specific_name: NAME, routine_catalog: NAME,
-        routine_schema: NAME, routine_name: NAME, privilege_type: VARCHAR, is_grantable: VARCHAR
-    }
-    13362 routine_routine_usage = routine_routine_usage {
-        specific_catalog: NAME, specific_schema: NAME, specific_name: NAME, routine_catalog: NAME,
-        routine_schema: NAME, routine_name: NAME
-    }
-    13367 routine_sequence_usage = routine_sequence_usage {
-        specific_catalog: NAME, specific_schema: NAME, specific_name: NAME, routine_catalog: NAME,
-        routine_schema: NAME, routine_name: NAME, sequence_catalog: NAME, sequence_schema: NAME, sequence_name: NAME
-    }
-    13372 routine_table_usage = routine_table_usage {
-        specific_catalog: NAME, specific_schema: NAME, specific_name: NAME, routine_catalog: NAME,
-        routine_schema: NAME, routine_name: NAME, table_catalog: NAME, table_schema: NAME, table_name: NAME
-    }
-    13473 view_routine_usage = view_routine_usage {
-        table_catalog: NAME, table_schema: NAME, table_name: NAME, specific_catalog: NAME, specific_schema: NAME,
-        specific_name: NAME
-    }
+system_views! {
+    check_constraint_routine_usage,
+    routine_column_usage,
+    routine_privileges,
+    role_routine_grants,
+    routine_routine_usage,
+    routine_sequence_usage,
+    routine_table_usage,
+    view_routine_usage,
 }
 
 fn specific_name(function: &Function) -> String {
@@ -49,7 +24,7 @@ fn specific_name(function: &Function) -> String {
 }
 
 /// Whether the current role has the rights of an owner.
-fn is_enabled(context: &SystemContext<'_>, owner: Oid) -> bool {
+pub(super) fn is_enabled(context: &SystemContext<'_>, owner: Oid) -> bool {
     context.catalog.acts_as(context.information().current_role(), owner)
 }
 

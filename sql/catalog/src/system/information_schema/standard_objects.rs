@@ -9,53 +9,19 @@ use crate::system::SystemContext;
 use crate::system::relations::indexes_of;
 use crate::system::rows::{Rows, row, system_views};
 
-system_views! { "information_schema"
-    13241 administrable_role_authorizations = administrable_roles {
-        grantee: NAME, role_name: NAME, is_grantable: VARCHAR
-    }
-    13236 applicable_roles = applicable_roles {
-        grantee: NAME, role_name: NAME, is_grantable: VARCHAR
-    }
-    13250 character_sets = character_sets {
-        character_set_catalog: NAME, character_set_schema: NAME, character_set_name: NAME, character_repertoire: NAME,
-        form_of_use: NAME, default_collate_catalog: NAME, default_collate_schema: NAME, default_collate_name: NAME
-    }
-    13265 collations = collations {
-        collation_catalog: NAME, collation_schema: NAME, collation_name: NAME, pad_attribute: VARCHAR
-    }
-    13285 column_privileges = column_privileges {
-        grantor: NAME, grantee: NAME, table_catalog: NAME, table_schema: NAME, table_name: NAME, column_name: NAME,
-        privilege_type: VARCHAR, is_grantable: VARCHAR
-    }
-    13305 constraint_table_usage = constraint_table_usage {
-        table_catalog: NAME, table_schema: NAME, table_name: NAME, constraint_catalog: NAME, constraint_schema: NAME,
-        constraint_name: NAME
-    }
-    13488 data_type_privileges = data_type_privileges {
-        object_catalog: NAME, object_schema: NAME, object_name: NAME, object_type: VARCHAR, dtd_identifier: NAME
-    }
-    13493 element_types = element_types {
-        object_catalog: NAME, object_schema: NAME, object_name: NAME, object_type: VARCHAR,
-        collection_type_identifier: NAME, data_type: VARCHAR, character_maximum_length: INT4,
-        character_octet_length: INT4, character_set_catalog: NAME, character_set_schema: NAME,
-        character_set_name: NAME, collation_catalog: NAME, collation_schema: NAME, collation_name: NAME,
-        numeric_precision: INT4, numeric_precision_radix: INT4, numeric_scale: INT4, datetime_precision: INT4,
-        interval_type: VARCHAR, interval_precision: INT4, domain_default: VARCHAR, udt_catalog: NAME,
-        udt_schema: NAME, udt_name: NAME, scope_catalog: NAME, scope_schema: NAME, scope_name: NAME,
-        maximum_cardinality: INT4, dtd_identifier: NAME
-    }
-    13344 role_column_grants = column_privileges {
-        grantor: NAME, grantee: NAME, table_catalog: NAME, table_schema: NAME, table_name: NAME, column_name: NAME,
-        privilege_type: VARCHAR, is_grantable: VARCHAR
-    }
-    13459 role_usage_grants = usage_privileges {
-        grantor: NAME, grantee: NAME, object_catalog: NAME, object_schema: NAME, object_name: NAME,
-        object_type: VARCHAR, privilege_type: VARCHAR, is_grantable: VARCHAR
-    }
-    13454 usage_privileges = usage_privileges {
-        grantor: NAME, grantee: NAME, object_catalog: NAME, object_schema: NAME, object_name: NAME,
-        object_type: VARCHAR, privilege_type: VARCHAR, is_grantable: VARCHAR
-    }
+system_views! {
+    administrable_role_authorizations = administrable_roles,
+    applicable_roles,
+    character_sets,
+    collations,
+    column_privileges,
+    constraint_table_usage,
+    data_type_privileges,
+    element_types,
+    role_column_grants = column_privileges,
+    role_usage_grants = usage_privileges,
+    usage_privileges,
+    collation_character_set_applicability,
 }
 
 /// Adds a row with the element type of each array column. `collection_type_identifier` matches the column's
@@ -176,6 +142,15 @@ fn collations(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         row!(rows,
             collation_catalog: context.database_name(), collation_schema: context.catalog.schema_name(collation.schema),
             collation_name: &collation.name, pad_attribute: "NO PAD");
+    }
+    Ok(())
+}
+
+fn collation_character_set_applicability(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for collation in context.catalog.all_collations() {
+        row!(rows,
+            collation_catalog: context.database_name(), collation_schema: context.catalog.schema_name(collation.schema),
+            collation_name: &collation.name, character_set_name: "UTF8");
     }
     Ok(())
 }

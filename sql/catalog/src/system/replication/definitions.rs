@@ -15,38 +15,14 @@ use crate::{Catalog, Oid, Privilege, PublishedActions, Relation, Table, class};
 /// The provider of the security labels that stand for grants of MAINTAIN.
 const MAINTAIN: &str = "alluvium_maintain";
 
-system_views! { "pg_catalog"
-    6104 pg_publication = pg_publication {
-        oid: OID, pubname: NAME, pubowner: OID, puballtables: BOOL, pubinsert: BOOL, pubupdate: BOOL,
-        pubdelete: BOOL, pubtruncate: BOOL, pubviaroot: BOOL
-    }
-    6106 pg_publication_rel = pg_publication_rel {
-        oid: OID, prpubid: OID, prrelid: OID, prqual: NODE_TREE, prattrs: INT2_VECTOR
-    }
-    6237 pg_publication_namespace = pg_publication_namespace {
-        oid: OID, pnpubid: OID, pnnspid: OID
-    }
-    12068 pg_publication_tables = pg_publication_tables {
-        pubname: NAME, schemaname: NAME, tablename: NAME, attnames: NAME_ARRAY, rowfilter: TEXT
-    }
-    6100 pg_subscription = pg_subscription {
-        oid: OID, subdbid: OID, subskiplsn: PG_LSN, subname: NAME, subowner: OID, subenabled: BOOL, subbinary: BOOL,
-        substream: BOOL, subtwophasestate: INTERNAL_CHAR, subdisableonerr: BOOL, subconninfo: TEXT,
-        subslotname: NAME, subsynccommit: TEXT, subpublications: TEXT_ARRAY
-    }
-    3596 pg_seclabel = pg_seclabel {
-        objoid: OID, classoid: OID, objsubid: INT4, provider: TEXT, label: TEXT
-    }
-    12099 pg_seclabels = pg_seclabels {
-        objoid: OID, classoid: OID, objsubid: INT4, objtype: TEXT, objnamespace: OID, objname: TEXT, provider: TEXT,
-        label: TEXT
-    }
-    12922 alluvium_publications = alluvium_publications {
-        pubid: OID, pubname: NAME, ddl: BOOL, postgres_encoding: NAME
-    }
-    12925 alluvium_table_rewrites = alluvium_table_rewrites {
-        relid: OID, rewrites: INT8
-    }
+system_views! {
+    pg_publication,
+    pg_publication_rel,
+    pg_publication_namespace,
+    pg_publication_tables,
+    pg_subscription,
+    alluvium_publications,
+    alluvium_table_rewrites,
 }
 
 fn attribute_numbers(columns: Option<&[usize]>) -> Datum {

@@ -8,16 +8,9 @@ use crate::READ_ALL_STATS_OID;
 use crate::system::SystemContext;
 use crate::system::rows::{Rows, row, system_views};
 
-system_views! { "pg_catalog"
-    12257 pg_replication_slots = pg_replication_slots {
-        slot_name: NAME, plugin: NAME, slot_type: TEXT, datoid: OID, database: NAME, temporary: BOOL, active: BOOL,
-        active_pid: INT4, xmin: XID, catalog_xmin: XID, restart_lsn: PG_LSN, confirmed_flush_lsn: PG_LSN,
-        wal_status: TEXT, safe_wal_size: INT8, two_phase: BOOL
-    }
-    12262 pg_stat_replication_slots = pg_stat_replication_slots {
-        slot_name: TEXT, spill_txns: INT8, spill_count: INT8, spill_bytes: INT8, stream_txns: INT8,
-        stream_count: INT8, stream_bytes: INT8, total_txns: INT8, total_bytes: INT8, stats_reset: TIMESTAMPTZ
-    }
+system_views! {
+    pg_replication_slots,
+    pg_stat_replication_slots,
 }
 
 fn pg_replication_slots(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
@@ -40,7 +33,6 @@ fn pg_stat_replication_slots(context: &SystemContext<'_>, rows: &mut Rows) -> Re
         row!(rows,
             slot_name: slot.name, total_txns: slot.total_transactions.cast_signed(),
             total_bytes: slot.total_bytes.cast_signed(), stats_reset: context.started());
-        rows.zero_counters(&[]);
     }
     Ok(())
 }

@@ -7,10 +7,8 @@ use crate::security::acl::Securable;
 use crate::system::SystemContext;
 use crate::system::rows::{Rows, acl_items, row, system_views};
 
-system_views! { "pg_catalog"
-    12930 alluvium_stores = alluvium_stores {
-        name: TEXT, url: TEXT, acl: TEXT_ARRAY
-    }
+system_views! {
+    alluvium_stores,
 }
 
 fn alluvium_stores(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {

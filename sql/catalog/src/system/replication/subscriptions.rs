@@ -11,33 +11,13 @@ use crate::system::SystemContext;
 use crate::system::rows::{Rows, row, system_views};
 
 system_views! {
-    "pg_catalog"
-    6000 pg_replication_origin = pg_replication_origin {
-        roident: OID, roname: TEXT
-    }
-    12332 pg_replication_origin_status = pg_replication_origin_status {
-        local_id: OID, external_id: TEXT, remote_lsn: PG_LSN, local_lsn: PG_LSN
-    }
-    12244 pg_stat_subscription = pg_stat_subscription {
-        subid: OID, subname: NAME, pid: INT4, relid: OID, received_lsn: PG_LSN, last_msg_send_time: TIMESTAMPTZ,
-        last_msg_receipt_time: TIMESTAMPTZ, latest_end_lsn: PG_LSN, latest_end_time: TIMESTAMPTZ
-    }
-    12336 pg_stat_subscription_stats = pg_stat_subscription_stats {
-        subid: OID, subname: NAME, apply_error_count: INT8, sync_error_count: INT8, stats_reset: TIMESTAMPTZ
-    }
-    6102 pg_subscription_rel = pg_subscription_rel {
-        srsubid: OID, srrelid: OID, srsubstate: INTERNAL_CHAR, srsublsn: PG_LSN
-    }
-    12920 alluvium_subscriptions = alluvium_subscriptions {
-        subid: OID, subname: NAME, state: TEXT, received_lsn: PG_LSN, applied_lsn: PG_LSN, lag: INTERVAL,
-        transactions: INT8, missing_rows: INT8, errors: INT8, error_time: TIMESTAMPTZ, error_code: TEXT,
-        error_message: TEXT, error_detail: TEXT, error_table: TEXT, error_key: TEXT, error_lsn: PG_LSN, origin: TEXT,
-        copy_jobs: INT4, ddl_role: NAME
-    }
-    12921 alluvium_subscription_tables = alluvium_subscription_tables {
-        subid: OID, subname: NAME, relid: OID, schemaname: NAME, tablename: NAME, state: TEXT, copied_rows: INT8,
-        copied_bytes: INT8
-    }
+    pg_replication_origin,
+    pg_replication_origin_status,
+    pg_stat_subscription,
+    pg_stat_subscription_stats,
+    pg_subscription_rel,
+    alluvium_subscriptions,
+    alluvium_subscription_tables,
 }
 
 fn lsn(position: Lsn) -> Datum {

@@ -2,3 +2,4 @@
 
 pub(super) mod policies;
 pub(super) mod privileges;
+mod role_dependencies;

@@ -9,15 +9,9 @@ use crate::system::SystemContext;
 use crate::system::listings::schema;
 use crate::system::rows::{Rows, name_array, oid_array, row, system_views};
 
-system_views! { "pg_catalog"
-    3256 pg_policy = pg_policy {
-        oid: OID, polname: NAME, polrelid: OID, polcmd: INTERNAL_CHAR, polpermissive: BOOL, polroles: OID_ARRAY,
-        polqual: NODE_TREE, polwithcheck: NODE_TREE
-    }
-    12018 pg_policies = pg_policies {
-        schemaname: NAME, tablename: NAME, policyname: NAME, permissive: TEXT, roles: NAME_ARRAY, cmd: TEXT,
-        qual: TEXT, with_check: TEXT
-    }
+system_views! {
+    pg_policy,
+    pg_policies,
 }
 
 /// A command as `pg_policy` and `pg_policies` show it.

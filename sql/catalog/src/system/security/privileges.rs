@@ -12,22 +12,9 @@ use crate::system::SystemContext;
 use crate::system::rows::{Rows, acl_items, row, system_views};
 use crate::{Catalog, Grant, Oid, Relation};
 
-system_views! { "pg_catalog"
-    826 pg_default_acl = pg_default_acl {
-        oid: OID, defaclrole: OID, defaclnamespace: OID, defaclobjtype: INTERNAL_CHAR, defaclacl: TEXT_ARRAY
-    }
-    6243 pg_parameter_acl = pg_parameter_acl {
-        oid: OID, parname: TEXT, paracl: TEXT_ARRAY
-    }
-    3592 pg_shseclabel = pg_shseclabel {
-        objoid: OID, classoid: OID, provider: TEXT, label: TEXT
-    }
-    12960 alluvium_memberships = alluvium_memberships {
-        roleid: OID, member: OID, grantor: OID, admin_option: BOOL, inherit_option: BOOL, set_option: BOOL
-    }
-    12961 alluvium_maintainers = alluvium_maintainers {
-        relid: OID, grantee: OID, grantor: OID, is_grantable: BOOL
-    }
+system_views! {
+    pg_default_acl,
+    pg_parameter_acl,
 }
 
 impl SystemContext<'_> {

@@ -10,12 +10,8 @@ use crate::system::SystemContext;
 use crate::system::rows::{Rows, row, system_views};
 use crate::{Oid, READ_ALL_STATS_OID};
 
-system_views! { "pg_catalog"
-    12970 alluvium_statement_plans = alluvium_statement_plans {
-        userid: OID, dbid: OID, queryid: INT8, query: TEXT, planid: INT8, previous_planid: INT8, plan: TEXT,
-        first_used: TIMESTAMPTZ, last_used: TIMESTAMPTZ, calls: INT8, rows: INT8, total_exec_time: FLOAT8,
-        mean_exec_time: FLOAT8
-    }
+system_views! {
+    alluvium_statement_plans,
 }
 
 /// A period in which a statement used the same plan.

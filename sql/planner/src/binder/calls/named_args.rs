@@ -8,6 +8,7 @@ use alluvium_types::functions::extensions::amcheck;
 /// Names of a function's arguments in order, and whether a missing one is zero.
 const SIGNATURES: &[(&str, &[&str], bool)] = &[
     ("make_interval", &["years", "months", "weeks", "days", "hours", "mins", "secs"], true),
+    ("pg_stat_statements_reset", &["userid", "dbid", "queryid", "minmax_only"], false),
     ("make_date", &["year", "month", "day"], false),
     ("make_time", &["hour", "min", "sec"], false),
     ("make_timestamp", &["year", "month", "mday", "hour", "min", "sec"], false),
@@ -46,7 +47,7 @@ fn default_of(name: &str) -> Option<&'static Expr> {
     match name {
         "create_if_missing" => Some(&TRUE),
         "vars" => Some(&NO_VARIABLES),
-        "mean" => Some(&ZERO),
+        "mean" | "userid" | "dbid" | "queryid" => Some(&ZERO),
         "on_error_stop" | "check_toast" => Some(&FALSE),
         "skip" => Some(&SKIP_NONE),
         "startblock" => Some(&NULL),

@@ -9,6 +9,7 @@ use crate::Numeric;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub struct RuleEntry {
+    pub file_name: Option<String>,
     pub line_number: i32,
     pub kind: Option<String>,
     pub databases: Vec<String>,

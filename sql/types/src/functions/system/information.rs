@@ -42,6 +42,10 @@ pub trait SystemInformation: Send + Sync {
     fn statements(&self) -> Vec<StatementTotals> {
         Vec::new()
     }
+    /// The row of `pg_stat_statements_info`.
+    fn statement_removals(&self) -> StatementRemovals {
+        StatementRemovals::default()
+    }
     /// Tables whose columns are in memory, for `alluvium_columnar_tables`.
     fn columnar_tables(&self) -> Vec<EngineTable> {
         Vec::new()
@@ -188,12 +192,26 @@ pub struct StatementTotals {
     pub calls: i64,
     pub rows: i64,
     pub total_ms: f64,
+    /// The shortest time. It is infinite if there has been no execution since the extremes were reset.
     pub least_ms: f64,
     pub most_ms: f64,
     pub mean_ms: f64,
     /// The sum of the squared deviations of the execution times from their mean.
     pub squares: f64,
     pub reads: alluvium_base::page_reads::PageReads,
+    /// The time of the first counted execution, in microseconds since 2000-01-01 UTC.
+    pub since_us: i64,
+    /// The time at which `least_ms` and `most_ms` were last reset.
+    pub extremes_reset_us: Option<i64>,
+}
+
+/// The removals of statements from `pg_stat_statements`.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct StatementRemovals {
+    /// The number of times that statements have been evicted for lack of room since the last reset.
+    pub evictions: u64,
+    /// The last reset of all statements, in microseconds since 2000-01-01 UTC.
+    pub reset_us: Option<i64>,
 }
 
 impl StatementTotals {
@@ -261,6 +279,7 @@ pub struct CopyEntry {
     pub bytes_total: u64,
     pub rows_processed: u64,
     pub rows_excluded: u64,
+    pub rows_skipped: u64,
 }
 
 /// A setting, as `pg_settings` shows it.
@@ -309,6 +328,8 @@ pub struct PreparedStatementEntry {
     pub statement: String,
     pub prepare_time_us: i64,
     pub parameter_types: Vec<DataType>,
+    /// The types of the result's columns, or `None` if the statement returns no rows.
+    pub result_types: Option<Vec<DataType>>,
     pub from_sql: bool,
     pub generic_plans: i64,
     pub custom_plans: i64,
