@@ -28,7 +28,7 @@ pub static EXTENSION: AvailableExtension = AvailableExtension {
             citext_smaller 9752(citext,citext)",
         ..Oids::NONE
     },
-    ..AvailableExtension::new("citext", "1.6", "data type for case-insensitive character strings")
+    ..AvailableExtension::new("citext", "1.8", "data type for case-insensitive character strings")
 };
 
 /// The signatures of the case-insensitive string functions of `citext`.

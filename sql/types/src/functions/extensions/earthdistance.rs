@@ -22,7 +22,7 @@ pub static EXTENSION: AvailableExtension = AvailableExtension {
     functions: &[OPERATORS],
     oids: Oids { operators: "<@> 15560/15561:geo_distance(point,point)", ..Oids::NONE },
     script: Some(Script::Earth),
-    ..AvailableExtension::new("earthdistance", "1.1", "calculate great-circle distances on the surface of the Earth")
+    ..AvailableExtension::new("earthdistance", "1.2", "calculate great-circle distances on the surface of the Earth")
 };
 
 /// The haversine formula, for points of longitude and latitude in degrees.

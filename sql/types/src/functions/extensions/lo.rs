@@ -5,5 +5,5 @@ use super::{AvailableExtension, Script};
 /// The extension `lo`.
 pub static EXTENSION: AvailableExtension = AvailableExtension {
     script: Some(Script::LargeObject),
-    ..AvailableExtension::new("lo", "1.1", "Large Object maintenance")
+    ..AvailableExtension::new("lo", "1.2", "Large Object maintenance")
 };

@@ -59,5 +59,5 @@ pub static EXTENSION: AvailableExtension = AvailableExtension {
             ltree ltree_in 9728 9729 9730 9731
             ltxtquery ltxtq_in 9736 9737 9738 9739",
     },
-    ..AvailableExtension::new("ltree", "1.2", "data type for hierarchical tree-like structures")
+    ..AvailableExtension::new("ltree", "1.3", "data type for hierarchical tree-like structures")
 };

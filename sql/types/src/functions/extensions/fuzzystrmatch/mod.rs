@@ -32,7 +32,7 @@ pub static EXTENSION: AvailableExtension = AvailableExtension {
             dmetaphone_alt 15709(text)",
         ..Oids::NONE
     },
-    ..AvailableExtension::new("fuzzystrmatch", "1.1", "determine similarities and distance between strings")
+    ..AvailableExtension::new("fuzzystrmatch", "1.2", "determine similarities and distance between strings")
 };
 
 static FUNCTIONS: &[ScalarFunction] = &[

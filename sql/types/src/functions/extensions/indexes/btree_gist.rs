@@ -21,7 +21,7 @@ pub static EXTENSION: AvailableExtension = AvailableExtension {
         Enum "gist_enum_ops", Inet "gist_inet_ops", Cidr "gist_cidr_ops", Macaddr "gist_macaddr_ops",
         Macaddr8 "gist_macaddr8_ops", Bit "gist_bit_ops", Varbit "gist_vbit_ops",
     },
-    ..AvailableExtension::new("btree_gist", "1.7", "support for indexing common datatypes in GiST")
+    ..AvailableExtension::new("btree_gist", "1.8", "support for indexing common datatypes in GiST")
 };
 
 macro_rules! distances {

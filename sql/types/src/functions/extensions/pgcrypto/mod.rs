@@ -29,6 +29,7 @@ pub static EXTENSION: AvailableExtension = AvailableExtension {
             digest 9010(text,text) 9011(bytea,text)
             encrypt 15605(bytea,bytea,text)
             encrypt_iv 15606(bytea,bytea,bytea,text)
+            fips_mode 15627()
             gen_random_bytes 9014(int4)
             gen_salt 9612(text) 9613(text,int4)
             hmac 9012(text,text,text) 9013(bytea,bytea,text)
@@ -44,7 +45,7 @@ pub static EXTENSION: AvailableExtension = AvailableExtension {
             pgp_sym_encrypt_bytea 15625(bytea,text) 15626(bytea,text,text)",
         ..Oids::NONE
     },
-    ..AvailableExtension::new("pgcrypto", "1.3", "cryptographic functions")
+    ..AvailableExtension::new("pgcrypto", "1.4", "cryptographic functions")
 };
 
 static FUNCTIONS: &[ScalarFunction] = &[
@@ -58,6 +59,8 @@ static FUNCTIONS: &[ScalarFunction] = &[
     scalar("hmac", &[T::BYTEA, T::BYTEA, T::TEXT], T::BYTEA, |_, args| {
         hash(string(&args[2])?, Some(bytea(&args[1])?), bytea(&args[0])?)
     }),
+    // The algorithms do not come from OpenSSL, so its FIPS mode never restricts them.
+    scalar("fips_mode", &[], T::BOOL, |_, _| Ok(Datum::Bool(false))).volatile(),
     scalar("gen_random_bytes", &[T::INT4], T::BYTEA, |_, args| {
         let length = usize::try_from(int4(&args[0])?).ok().filter(|length| (1..=1024).contains(length));
         let length = length.ok_or_else(|| failure("Length not in range"))?;
