@@ -30,10 +30,10 @@ pub fn call(
             let name = catalog.role(*oid).map(|role| role.name.clone());
             text(Some(name.unwrap_or_else(|| format!("unknown (OID={oid})"))))
         }
-        (F::PgGetExpr, [Datum::Text(expression), Datum::Oid(_), Datum::Bool(true)]) => {
-            text(Some(without_parentheses(expression)))
+        (F::PgGetExpr, [Datum::Text(tree), Datum::Oid(_), pretty @ ..]) => {
+            let sql = crate::stored::node_tree::sql_of(tree);
+            text(Some(if matches!(pretty, [Datum::Bool(true)]) { without_parentheses(sql) } else { sql.to_owned() }))
         }
-        (F::PgGetExpr, [expression, Datum::Oid(_), ..]) => Ok(expression.clone()),
         (F::PgGetExpr, _) => Ok(Datum::Null),
         (F::PgGetIndexdef, [Datum::Oid(oid), rest @ ..]) => {
             let column = match rest {

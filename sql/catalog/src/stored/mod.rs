@@ -33,6 +33,7 @@ mod equivalents;
 mod format;
 pub mod identity;
 mod names;
+pub(crate) mod node_tree;
 mod type_change;
 mod using;
 

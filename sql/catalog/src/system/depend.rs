@@ -123,6 +123,7 @@ fn pg_depend(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         add((from.0, from.1, 0), (to.0, to.1, 0), deptype);
     }
     for sequence in context.sequences() {
+        add(relation(sequence.oid), (class::SCHEMA, sequence.schema, 0), "n");
         if let Some((table, at)) = sequence.owned_by {
             add(relation(sequence.oid), column(table, at), if sequence.identity { "i" } else { "a" });
         }
@@ -133,8 +134,6 @@ fn pg_depend(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     }
     for view in context.defined_relations() {
         add(address(Dependent::Query(view.oid())), relation(view.oid()), "i");
-        // Up to PostgreSQL 15, the rule also refers to its own view.
-        add(address(Dependent::Query(view.oid())), relation(view.oid()), "n");
     }
     for custom in context.custom_types() {
         let own = (class::TYPE, custom.oid, 0);
@@ -150,6 +149,7 @@ fn pg_depend(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         }
     }
     for view in context.views() {
+        add(relation(view.oid), (class::SCHEMA, view.schema, 0), "n");
         view.defaults
             .iter()
             .for_each(|(at, _)| add(address(Dependent::Default(view.oid, *at)), column(view.oid, *at), "a"));
@@ -224,6 +224,9 @@ fn add_parts(catalog: &Catalog, table: &Arc<Table>, add: &mut dyn FnMut(Address,
             }
         }
     }
+    for check in &table.checks {
+        check.expression.columns().for_each(|at| add((class::CONSTRAINT, check.oid, 0), column(table.oid, at), "n"));
+    }
     for policy in &table.row_security.policies {
         add((class::POLICY, policy.oid, 0), relation(table.oid), "a");
     }
@@ -240,6 +243,10 @@ fn add_parts(catalog: &Catalog, table: &Arc<Table>, add: &mut dyn FnMut(Address,
         key.columns.iter().for_each(|at| add(own, column(table.oid, *at), "a"));
         key.parent_columns.iter().for_each(|at| add(own, column(key.parent, *at), "n"));
         add(own, relation(key.parent_index), "n");
+        if let Some(whole) = table.attached_to(key.oid) {
+            add(own, (class::CONSTRAINT, whole, 0), "P");
+            add(own, relation(table.oid), "S");
+        }
     }
     for (at, found) in table.live_columns() {
         let own = address(Dependent::Default(table.oid, at));

@@ -349,9 +349,11 @@ fn pg_attrdef(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     let views: Vec<_> = context.views().filter(|view| !view.defaults.is_empty()).map(|view| view.as_table()).collect();
     for table in context.tables().map(|table| &**table).chain(&views) {
         for (at, column) in table.live_columns() {
-            if let Some(text) = context.deparse(|shown| shown.default_definition(table, column))? {
+            let text = context.deparse(|shown| shown.default_definition(table, column))?;
+            if let Some((definition, text)) = column.default.as_ref().or(column.generated.as_ref()).zip(text) {
+                let tree = definition.node_tree(&text)?;
                 let number = at as i16 + 1;
-                row!(rows, oid: derived_oid(table.oid, at as u32), adrelid: table.oid, adnum: number, adbin: text);
+                row!(rows, oid: derived_oid(table.oid, at as u32), adrelid: table.oid, adnum: number, adbin: tree);
             }
         }
     }

@@ -1,7 +1,7 @@
 //! System catalogs of types: `pg_type`, `pg_cast`, `pg_collation`, `pg_language`.
 
 use alluvium_base::error::Result;
-use alluvium_types::cast::{CastContext, cast_context};
+use alluvium_types::cast::{CastContext, cast_context, is_object};
 use alluvium_types::extension::Cast;
 use alluvium_types::functions::framework::oids::{TypeFunctions, function_oid, type_functions};
 use alluvium_types::{BaseType, DataType, Datum, TYPES, row_array_oid, row_type_oid};
@@ -289,14 +289,43 @@ pub(super) fn casts() -> impl Iterator<Item = (DataType, DataType)> {
     listed.chain(of_arrays).chain(fitted.map(|of| (of, of)))
 }
 
-/// Returns the function of a cast, which is named after the target type or after both types. A cast without a function
-/// converts through text.
+/// Returns the function of a cast, which is named after the target type or after both types.
 pub(crate) fn cast_function(from: DataType, to: DataType) -> Option<u32> {
     let name = to.builtin_internal_name();
     let with_modifier = |name: &str| function_oid(name, &[from, DataType::INT4, DataType::BOOL]);
     let source = if from.array { "array" } else { from.base.info().name };
     let of_extension = || with_modifier(&format!("{source}_to_{}", to.base.info().name));
     function_oid(&name, &[from]).or_else(|| with_modifier(&name)).or_else(of_extension)
+}
+
+/// Returns the type whose representation a type shares, and whose cast functions therefore serve it too.
+fn representation(data_type: DataType) -> DataType {
+    match data_type.base {
+        _ if data_type.array => data_type,
+        BaseType::Varchar | BaseType::Bpchar => DataType::TEXT,
+        BaseType::Cidr => DataType::INET,
+        base if is_object(base) => DataType::OID,
+        _ => data_type,
+    }
+}
+
+/// Returns the `castmethod` and the `castfunc` of a built-in cast.
+fn cast_method(from: DataType, to: DataType) -> (&'static str, u32) {
+    use BaseType::{Bit, Bpchar, Cidr, Citext, Inet, Int2, Int4, PgNodeTree, Text, Varbit, Varchar, Xml};
+    let is_like_oid = |base| base == Int4 || is_object(base);
+    let function = match (from.base, to.base) {
+        _ if from.array || to.array || from == to => cast_function(from, to),
+        (Text | Varchar | Citext | Xml | PgNodeTree, Text | Varchar | Bpchar | Citext)
+        | (Cidr, Inet)
+        | (Bit | Varbit, Bit | Varbit) => return ("b", 0),
+        (source, target) if is_like_oid(source) && is_like_oid(target) => return ("b", 0),
+        (Int2, target) if is_object(target) => cast_function(from, DataType::INT4),
+        _ => {
+            let pairs = [from, representation(from)].map(|source| [(source, to), (source, representation(to))]);
+            pairs.into_iter().flatten().find_map(|(source, target)| cast_function(source, target))
+        }
+    };
+    function.map_or(("i", 0), |oid| ("f", oid))
 }
 
 fn pg_cast(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
@@ -311,10 +340,10 @@ fn pg_cast(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             Some(CastContext::Assignment) => "a",
             _ => "e",
         };
-        let function = cast_function(from, to);
+        let (method, function) = cast_method(from, to);
         row!(rows,
-            oid: oid, castsource: from.oid(), casttarget: to.oid(), castfunc: function.unwrap_or(0),
-            castcontext: letter, castmethod: if function.is_some() { "f" } else { "i" });
+            oid: oid, castsource: from.oid(), casttarget: to.oid(), castfunc: function,
+            castcontext: letter, castmethod: method);
     }
     Ok(())
 }

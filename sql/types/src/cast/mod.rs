@@ -138,7 +138,7 @@ fn catalog_cast(from: BaseType, to: BaseType) -> Option<CastContext> {
 }
 
 /// Returns whether the type is `oid` or a type that prints an OID as a name.
-fn is_object(base: BaseType) -> bool {
+pub fn is_object(base: BaseType) -> bool {
     use BaseType::*;
     matches!(
         base,

@@ -128,6 +128,9 @@ impl Journal {
         let mut others = Vec::new();
         let optional = |text: Option<&str>| text.map_or(Datum::Null, Datum::text);
         let array = |items: &[String]| Array::unchecked_list(DataType::TEXT, items.iter().map(Datum::text).collect());
+        // No cascade has reached the rule of a view that the statement names.
+        let roots = self.dropped.iter().filter(|(object, identity)| self.is_named(statement, **object, identity));
+        let own_rules: BTreeSet<ObjectId> = roots.map(|(object, _)| parts::rule(object.1)).collect();
         for (object, identity) in &self.dropped {
             let is_named = self.is_named(statement, *object, identity);
             let rows = if is_named { &mut named } else { &mut others };
@@ -136,7 +139,7 @@ impl Journal {
                 Datum::Oid(object.1),
                 Datum::Int4(object.2),
                 Datum::Bool(is_named),
-                Datum::Bool(!is_named && self.dependents.contains(object)),
+                Datum::Bool(!is_named && self.dependents.contains(object) && !own_rules.contains(object)),
                 Datum::Bool(identity.schema.as_deref() == Some("pg_temp")),
                 Datum::text(&identity.kind),
                 optional(identity.schema.as_deref()),

@@ -45,7 +45,7 @@ fn default_value(relation: Oid, at: usize) -> ObjectId {
     (class::DEFAULT, derived_oid(relation, at as u32), 0)
 }
 
-fn rule(view: Oid) -> ObjectId {
+pub(super) fn rule(view: Oid) -> ObjectId {
     (class::REWRITE, derived_oid(view, 0), 0)
 }
 
@@ -97,7 +97,7 @@ fn of_type(custom: &CustomType) -> Vec<ObjectId> {
 }
 
 /// Returns the sub-objects of a relation that also have a normal dependency, as in `pg_depend`, on the relation or its
-/// sequences.
+/// sequences. The rule of a view is included, because a cascade reaches the view through it.
 pub(super) fn with_normal_dependency(catalog: &Catalog, relation: Oid) -> Vec<ObjectId> {
     let mut found = vec![rule(relation)];
     if let Some(table) = catalog.table(relation) {
