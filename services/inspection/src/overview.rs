@@ -172,7 +172,8 @@ pub fn table_structure(server: &Server, database: &str, table: u32) -> Result<Op
     let Some(table) = catalog.table(table) else { return Ok(None) };
     let eval = EvalContext::detached_with(Some(catalog.clone()));
     let live = table.columns.iter().filter(|column| !column.dropped);
-    let columns = live.map(|column| (column.name.clone(), column.data_type.full_name(&eval), column.not_null));
+    let columns =
+        live.map(|column| (column.name.clone(), column.data_type.full_name(&eval), column.not_null.is_some()));
     let primary = table.primary_key.iter().map(|key| {
         let names: Vec<_> = key.columns.iter().map(|at| quote_identifier(&table.columns[*at].name)).collect();
         (key.oid, format!("PRIMARY KEY ({})", names.join(", ")))

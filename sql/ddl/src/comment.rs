@@ -3,7 +3,7 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::persistence::object::{Object, comment_key};
-use alluvium_catalog::{Domain, EventTrigger, Oid, Publication, Relation, Subscription, class};
+use alluvium_catalog::{EventTrigger, Oid, Publication, Relation, Subscription, class};
 use alluvium_syntax::ast::{Comment, ObjectAddress, ObjectKind};
 
 use super::constraints::constraint::constraint_oid;
@@ -15,7 +15,7 @@ pub(super) fn comment(work: &mut DdlTransaction<'_>, Comment { kind, object, tex
     if *kind == ObjectKind::LargeObject {
         return super::security::large_object::comment(work, object, text.as_deref());
     }
-    let Some((class, object, sub)) = lock_own_object(work, "COMMENT ON", kind, object)? else { return Ok(()) };
+    let (class, object, sub) = lock_own_object(work, "COMMENT ON", kind, object)?;
     // An empty comment is none.
     match text.clone().filter(|text| !text.is_empty()) {
         Some(text) => work.put(Object::Comment { class, object, sub, text }),
@@ -23,14 +23,14 @@ pub(super) fn comment(work: &mut DdlTransaction<'_>, Comment { kind, object, tex
     }
 }
 
-/// Finds and locks an object that the current role owns. Returns its system catalog, OID and column number, or `None`
-/// for a constraint that has no OID. `command` begins the message for an unsupported kind.
+/// Finds and locks an object that the current role owns. Returns its system catalog, OID and column number.
+/// `command` begins the message for an unsupported kind.
 pub(crate) fn lock_own_object(
     work: &mut DdlTransaction<'_>,
     command: &str,
     kind: &ObjectKind,
     object: &ObjectAddress,
-) -> Result<Option<(Oid, Oid, i32)>> {
+) -> Result<(Oid, Oid, i32)> {
     let address = match kind {
         _ if kind.is_relation() => {
             let name = qualified(name_of(object)?, work)?;
@@ -127,29 +127,21 @@ pub(crate) fn lock_own_object(
         ObjectKind::Constraint if let ObjectAddress::OnDomain { name, domain } = object => {
             let domain = qualified(domain, work)?;
             let found = work.lock_own_domain(&domain)?;
-            let check = found.domain().and_then(|own| own.checks.iter().find(|check| check.name == name.name));
-            let is_not_null =
-                |own: &Domain| own.not_null && names_not_null(&name.name, &own.not_null_name, &found.name);
-            if check.is_none() && found.domain().is_some_and(is_not_null) {
-                return not_kept(work, &name.name).map(|()| None);
-            }
+            let constraint = found.domain().and_then(|own| own.constraints().find(|(_, own)| *own == name.name));
             let message =
                 format!("constraint \"{}\" for domain {} does not exist", name.name, work.shown_type(found.oid));
-            (class::CONSTRAINT, check.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, message))?.oid, 0)
+            (class::CONSTRAINT, constraint.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, message))?.0, 0)
         }
         ObjectKind::Constraint => {
             let ObjectAddress::OnRelation { name, relation } = object else {
                 return Err(SqlError::internal("a constraint must belong to a table or a domain"));
             };
             let table = qualified(relation, work)?;
-            let Some(oid) = constraint(work, &table, &name.name)? else {
-                return not_kept(work, &name.name).map(|()| None);
-            };
-            (class::CONSTRAINT, oid, 0)
+            (class::CONSTRAINT, constraint(work, &table, &name.name)?, 0)
         }
         other => return Err(SqlError::unsupported(format!("{command} {}", other.sql()))),
     };
-    Ok(Some(address))
+    Ok(address)
 }
 
 /// Resolves `type.attribute` to its catalog address and locks the type. Returns `None` if the name does not refer to a
@@ -167,26 +159,10 @@ fn attribute(
     address.map(Some).ok_or_else(|| SqlError::new(SqlState::UNDEFINED_COLUMN, message))
 }
 
-/// Whether `name` is that of a NOT NULL constraint: the one it was given, or else the one PostgreSQL 18 derives from `subject`.
-fn names_not_null(name: &str, given: &Option<String>, subject: &str) -> bool {
-    given.as_ref().map_or_else(|| name.strip_suffix("_not_null") == Some(subject), |given| given == name)
-}
-
-/// Warns that a comment is discarded because `pg_constraint` does not show its constraint. Dumps from PostgreSQL 18
-/// contain such comments.
-fn not_kept(work: &DdlTransaction<'_>, name: &str) -> Result<()> {
-    work.warning(format!("the comment on constraint \"{name}\" is not kept"));
-    Ok(())
-}
-
-/// The OID of a constraint, with its table locked. NOT NULL constraints have none.
-fn constraint(work: &mut DdlTransaction<'_>, table: &QualifiedName, name: &str) -> Result<Option<Oid>> {
+/// The OID of a constraint, with its table locked.
+fn constraint(work: &mut DdlTransaction<'_>, table: &QualifiedName, name: &str) -> Result<Oid> {
     let table = work.lock_table(table, TableLockMode::ShareUpdateExclusive)?;
-    let oid = constraint_oid(&table, name);
-    if crate::constraints::not_null::find(&table, name).is_some() {
-        return Ok(oid);
-    }
-    oid.map(Some).ok_or_else(|| {
+    constraint_oid(&table, name).ok_or_else(|| {
         let message = format!("constraint \"{name}\" for table \"{}\" does not exist", table.name);
         SqlError::new(SqlState::UNDEFINED_OBJECT, message)
     })

@@ -6,7 +6,7 @@ use std::path::Path;
 use super::schema::Database;
 
 /// The flags and methods of the catalog that tell of a constraint. Each holds only together with further conditions.
-const CONSTRAINT_FLAGS: [&str; 4] = [".unique", ".is_key()", ".not_null", ".is_index_complete("];
+const CONSTRAINT_FLAGS: [&str; 5] = [".unique", ".has_no_nulls()", ".is_key()", ".not_null", ".is_index_complete("];
 
 #[test]
 fn only_the_proofs_read_the_flags_of_constraints() {

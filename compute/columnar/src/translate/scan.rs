@@ -68,7 +68,7 @@ impl Columns<'_> {
             let unknown = || refused(format!("the type of column {} requires the row engine", read.name));
             let form = form(at, id.type_in(self.table).ok_or_else(unknown)?.data_type);
             Ok(match &id.path {
-                None => Field::new(&read.name, form, !read.not_null),
+                None => Field::new(&read.name, form, !read.has_no_nulls()),
                 Some(path) => path_field(path, form),
             })
         });

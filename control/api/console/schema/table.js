@@ -11,7 +11,7 @@ const definitionsOf = oid => `${CATALOG_ONLY} SELECT json_agg(json_build_array(k
   SELECT 1 AS place, CASE WHEN attidentity <> '' THEN 'identity' WHEN attgenerated <> '' THEN 'generated' ELSE 'default' END AS kind, attname AS name,
     CASE attidentity WHEN 'a' THEN 'ALWAYS' WHEN 'd' THEN 'BY DEFAULT' ELSE pg_get_expr(adbin, adrelid) END AS definition
   FROM pg_attribute LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum WHERE attrelid = ${oid} AND (atthasdef OR attidentity <> '')
-  UNION ALL SELECT 2, 'constraint', conname, pg_get_constraintdef(oid) FROM pg_constraint WHERE conrelid = ${oid} AND contype <> 't'
+  UNION ALL SELECT 2, 'constraint', conname, pg_get_constraintdef(oid) FROM pg_constraint WHERE conrelid = ${oid} AND contype <> 't' AND (contype <> 'n' OR NOT convalidated OR connoinherit)
   UNION ALL SELECT 3, 'index', relname, pg_get_indexdef(indexrelid) FROM pg_index JOIN pg_class ON oid = indexrelid WHERE indrelid = ${oid}
   UNION ALL SELECT 4, 'trigger', tgname, pg_get_triggerdef(oid) FROM pg_trigger WHERE tgrelid = ${oid} AND NOT tgisinternal
   UNION ALL SELECT 5, 'policy', polname, concat_ws(' ', 'USING (' || pg_get_expr(polqual, polrelid) || ')', 'WITH CHECK (' || pg_get_expr(polwithcheck, polrelid) || ')')

@@ -188,7 +188,7 @@ pub(super) fn without_children(table: &Table, name: &RelationName) -> String {
 /// The fields of a unique key without NULLs that lies within the source's replica identity.
 fn unique_key(table: &Table, positions: &[usize], identity: &[usize]) -> Option<Vec<usize>> {
     let field = |column: usize| {
-        identity.iter().copied().find(|field| positions[*field] == column && table.columns[column].not_null)
+        identity.iter().copied().find(|field| positions[*field] == column && table.columns[column].has_no_nulls())
     };
     let primary: Option<Vec<usize>> =
         table.primary_key.as_ref().and_then(|key| key.columns.iter().copied().map(field).collect());

@@ -1,10 +1,35 @@
-//! CHECK and FOREIGN KEY constraints.
+//! NOT NULL, CHECK and FOREIGN KEY constraints.
 
 use serde::{Deserialize, Serialize};
 
 use super::{Deferral, ForeignKeyAction, is_default};
 use crate::Oid;
 use crate::stored::Definition;
+
+/// The NOT NULL constraint of a column or a domain. The flags are always false for a domain.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct NotNull {
+    /// `pg_constraint.oid`
+    pub oid: Oid,
+    /// Constraint name.
+    pub name: String,
+    /// NOT VALID: rows that were there before may contain NULL.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub not_valid: bool,
+    /// NO INHERIT: the table's children do not get the constraint.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub no_inherit: bool,
+    /// Whether the table has the constraint only because a parent has it. This is the opposite of `conislocal`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_inherited: bool,
+}
+
+impl NotNull {
+    /// Creates a constraint that is valid, local and inheritable.
+    pub fn new(oid: Oid, name: String) -> Self {
+        Self { oid, name, not_valid: false, no_inherit: false, is_inherited: false }
+    }
+}
 
 /// A CHECK constraint.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -21,10 +46,6 @@ pub struct Check {
     /// NOT ENFORCED: no row is checked. Implies `not_valid`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub not_enforced: bool,
-    /// Whether the check was declared as a column's NOT NULL with NOT VALID or NO INHERIT, which a column descriptor
-    /// cannot record.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub is_not_null: bool,
 }
 
 /// A FOREIGN KEY constraint: every row's columns are NULL or the key of a row of another table.

@@ -11,7 +11,7 @@ use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use alluvium_types::{DataType, Datum};
 use serde::{Deserialize, Serialize};
 
-pub use self::constraint::{Check, ForeignKey};
+pub use self::constraint::{Check, ForeignKey, NotNull};
 use super::relations::extended_statistics::StatisticsObject;
 use super::relations::statistics::TableStatistics;
 use super::relations::tuning::{ColumnTuning, Locale, TableMarks};
@@ -147,6 +147,11 @@ impl Table {
         self.columns.iter().enumerate().filter(|(_, column)| !column.dropped)
     }
 
+    /// Returns the NOT NULL constraints, each with the position of its column.
+    pub fn not_nulls(&self) -> impl Iterator<Item = (usize, &NotNull)> {
+        self.live_columns().filter_map(|(at, column)| Some((at, column.not_null.as_ref()?)))
+    }
+
     /// Returns all of the table's trees: for its rows, its out-of-line values and its indexes.
     pub fn trees(&self) -> impl Iterator<Item = TreeId> {
         std::iter::once(self.tree).chain(self.out_of_line).chain(self.indexes.iter().map(|index| index.tree()))
@@ -243,8 +248,8 @@ pub struct Column {
     pub name: String,
     /// Type with modifier.
     pub data_type: DataType,
-    /// NOT NULL.
-    pub not_null: bool,
+    /// The NOT NULL constraint, which new rows must satisfy. For stored rows, see [`Column::has_no_nulls`].
+    pub not_null: Option<NotNull>,
     /// DEFAULT.
     pub default: Option<Definition>,
     /// GENERATED ALWAYS AS … STORED: the expression over the other columns.
@@ -270,7 +275,7 @@ impl Column {
         Self {
             name: name.into(),
             data_type,
-            not_null: false,
+            not_null: None,
             default: None,
             generated: None,
             identity: None,
@@ -280,6 +285,16 @@ impl Column {
             dropped: false,
             shape: None,
         }
+    }
+
+    /// Returns whether a valid NOT NULL constraint guarantees that no stored row has NULL in the column.
+    pub fn has_no_nulls(&self) -> bool {
+        self.not_null.as_ref().is_some_and(|constraint| !constraint.not_valid)
+    }
+
+    /// Returns the column's NOT NULL constraint, unless it is NO INHERIT.
+    pub fn inheritable_not_null(&self) -> Option<&NotNull> {
+        self.not_null.as_ref().filter(|constraint| !constraint.no_inherit)
     }
 
     /// Returns whether the column's values can be long enough to be stored out of line.

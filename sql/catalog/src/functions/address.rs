@@ -90,14 +90,15 @@ impl Address<'_> {
                     .filter(|index| index.constraint)
                     .map(|index| (index.constraint_oid, &index.name));
                 let checks = table.checks.iter().map(|check| (check.oid, &check.name));
+                let checks = checks.chain(table.not_nulls().map(|(_, own)| (own.oid, &own.name)));
                 let mut all =
                     key.chain(indexes).chain(checks).chain(table.foreign_keys.iter().map(|key| (key.oid, &key.name)));
                 all.find(|(own, _)| *own == oid).map(|(_, name)| name.clone())
             })
             .or_else(|| {
                 catalog.owners_of(oid).filter_map(|owner| catalog.custom_type(owner)).find_map(|custom| {
-                    let check = custom.domain()?.checks.iter().find(|check| check.oid == oid)?;
-                    Some(Found::unnamed("constraint", Some(custom.schema), check.name.clone()))
+                    let (_, name) = custom.domain()?.constraints().find(|(own, _)| *own == oid)?;
+                    Some(Found::unnamed("constraint", Some(custom.schema), name.to_owned()))
                 })
             }),
             class::REWRITE => catalog

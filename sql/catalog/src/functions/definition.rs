@@ -21,6 +21,8 @@ pub enum Constraint<'a> {
     Unique(&'a Table, &'a crate::Index),
     /// A CHECK constraint of a table or, if the table is `None`, of a domain.
     Check(Option<&'a Table>, &'a crate::Check),
+    /// A NOT NULL constraint of a column or, if the column is `None`, of a domain.
+    NotNull(Option<&'a Column>, &'a crate::NotNull),
     ForeignKey(&'a Table, &'a crate::ForeignKey),
     Trigger(Deferral),
 }
@@ -34,11 +36,11 @@ impl Catalog {
     /// A constraint by OID.
     pub fn constraint(&self, oid: Oid) -> Option<Constraint<'_>> {
         let Some(table) = self.constraint_table(oid) else {
-            let domains = self.owners_of(oid).filter_map(|owner| self.custom_type(owner)?.domain());
-            return domains
-                .flat_map(|domain| &domain.checks)
-                .find(|check| check.oid == oid)
-                .map(|check| Constraint::Check(None, check));
+            let mut domains = self.owners_of(oid).filter_map(|owner| self.custom_type(owner)?.domain());
+            return domains.find_map(|domain| match &domain.not_null {
+                Some(constraint) if constraint.oid == oid => Some(Constraint::NotNull(None, constraint)),
+                _ => domain.checks.iter().find(|check| check.oid == oid).map(|check| Constraint::Check(None, check)),
+            });
         };
         if table.primary_key.as_ref().is_some_and(|key| key.constraint_oid == oid) {
             return Some(Constraint::PrimaryKey(table));
@@ -54,6 +56,9 @@ impl Catalog {
         {
             return Some(Constraint::Trigger(found.deferral));
         }
+        if let Some((at, constraint)) = table.not_nulls().find(|(_, constraint)| constraint.oid == oid) {
+            return Some(Constraint::NotNull(Some(&table.columns[at]), constraint));
+        }
         table.checks.iter().find(|check| check.oid == oid).map(|check| Constraint::Check(Some(table), check))
     }
 
@@ -67,6 +72,18 @@ impl Catalog {
         let of_part =
             |(_, part): (Oid, Oid)| self.index_by_oid(part).and_then(|index| index.constraint_oid()).unwrap_or(part);
         self.parts_of(table, object).into_iter().map(of_part).collect()
+    }
+
+    /// Returns whether a table or a domain in a schema has a constraint with this name.
+    pub fn has_constraint_in(&self, schema: Oid, name: &str) -> bool {
+        self.owners_of_name(name).any(|owner| match self.table(owner) {
+            Some(table) => table.schema == schema && table.constraint_names().any(|own| own == name),
+            None => {
+                let domain =
+                    self.custom_type(owner).filter(|found| found.schema == schema).and_then(|found| found.domain());
+                domain.is_some_and(|domain| domain.constraints().any(|(_, own)| own == name))
+            }
+        })
     }
 
     /// Returns the constraints with this name, in a schema or in the first schema of the search path that has any.
@@ -182,6 +199,13 @@ impl Deparser<'_> {
                     index.deferral.sql()
                 )
             }
+            Constraint::NotNull(None, _) => "NOT NULL".to_owned(),
+            Constraint::NotNull(Some(column), constraint) => format!(
+                "NOT NULL {}{}{}",
+                quote_identifier(&column.name),
+                if constraint.no_inherit { " NO INHERIT" } else { "" },
+                validity(constraint.not_valid, false)
+            ),
             Constraint::Trigger(deferral) => format!("TRIGGER{}", deferral.sql()),
             Constraint::ForeignKey(table, key) => self.foreign_key_definition(table, key),
             Constraint::Check(table, check) => {
@@ -375,6 +399,13 @@ impl Privilege {
     }
 }
 
+impl Table {
+    /// Returns the names of the table's constraints of all kinds.
+    pub fn constraint_names(&self) -> impl Iterator<Item = &str> {
+        constraints_of(self).map(|(name, _)| name)
+    }
+}
+
 /// Names of a table's constraints, each with its OID and when it is checked.
 fn constraints_of(table: &Table) -> impl Iterator<Item = (&str, (Oid, Deferral))> {
     let at_once = |name, oid| (name, (oid, Deferral::Never));
@@ -386,7 +417,8 @@ fn constraints_of(table: &Table) -> impl Iterator<Item = (&str, (Oid, Deferral))
     let triggers = table.triggers.iter();
     let triggers =
         triggers.filter_map(|trigger| Some((trigger.name.as_str(), (trigger.constraint?.oid, trigger.deferral()))));
-    primary.chain(unique).chain(checks).chain(keys).chain(triggers)
+    let not_nulls = table.not_nulls().map(move |(_, own)| at_once(own.name.as_str(), own.oid));
+    primary.chain(unique).chain(checks).chain(not_nulls).chain(keys).chain(triggers)
 }
 
 fn validity(not_valid: bool, not_enforced: bool) -> &'static str {

@@ -96,7 +96,7 @@ impl Address<'_> {
             class::TYPE => catalog.type_of_oid(oid).map(|found| self.of_type(found)),
             class::DEFAULT => self.of_default(),
             class::PUBLICATION_TABLE | class::PUBLICATION_SCHEMA => self.of_member(),
-            class::CONSTRAINT if let Some(found) = self.of_domain_check() => Some(found),
+            class::CONSTRAINT if let Some(found) = self.of_domain_constraint() => Some(found),
             class::FUNCTION if let Some(function) = catalog.function(oid) => {
                 let named = ObjectIdentity::named(function.kind.noun(), self.schema(function.schema), &function.name);
                 let arguments = types(&function.argument_types());
@@ -170,14 +170,14 @@ impl Address<'_> {
         })
     }
 
-    fn of_domain_check(&self) -> Option<ObjectIdentity> {
+    fn of_domain_constraint(&self) -> Option<ObjectIdentity> {
         self.catalog.owners_of(self.oid).find_map(|owner| {
             let custom = self.catalog.custom_type(owner)?;
-            let check = custom.domain()?.checks.iter().find(|check| check.oid == self.oid)?;
+            let (_, name) = custom.domain()?.constraints().find(|(oid, _)| *oid == self.oid)?;
             let domain = self.of_type(custom.data_type());
             let kind = "domain constraint".to_owned();
-            let text = format!("{} on {}", quote_identifier(&check.name), domain.text);
-            Some(ObjectIdentity { kind, name: None, text, arguments: vec![check.name.clone()], ..domain })
+            let text = format!("{} on {}", quote_identifier(name), domain.text);
+            Some(ObjectIdentity { kind, name: None, text, arguments: vec![name.to_owned()], ..domain })
         })
     }
 

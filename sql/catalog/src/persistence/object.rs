@@ -400,7 +400,8 @@ struct StoredTable {
 struct StoredColumn {
     name: String,
     data_type: DataType,
-    not_null: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    not_null: Option<crate::NotNull>,
     default: Option<Definition>,
     identity: Option<Identity>,
     missing: Option<String>,
@@ -420,7 +421,7 @@ impl StoredTable {
         let column = |column: &Column| StoredColumn {
             name: column.name.clone(),
             data_type: column.data_type,
-            not_null: column.not_null,
+            not_null: column.not_null.clone(),
             default: column.default.clone(),
             identity: column.identity,
             missing: encode_datum(&column.missing, column.shape.as_deref()),

@@ -16,9 +16,6 @@ pub struct ColumnTuning {
     pub compression: Option<char>,
     /// `attoptions`: `name=value`.
     pub options: Vec<String>,
-    /// The name that the NOT NULL constraint was given.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub not_null_name: Option<String>,
 }
 
 impl ColumnTuning {

@@ -451,6 +451,7 @@ fn constraints(table: &Table) -> impl Iterator<Item = Oid> {
     let keys = table.primary_key.iter().map(|key| key.constraint_oid);
     let unique = table.indexes.iter().filter(|index| index.constraint).map(|index| index.constraint_oid);
     let others = table.checks.iter().map(|check| check.oid).chain(table.foreign_keys.iter().map(|key| key.oid));
+    let others = others.chain(table.not_nulls().map(|(_, constraint)| constraint.oid));
     keys.chain(unique).chain(others).chain(table.triggers.iter().filter_map(|trigger| Some(trigger.constraint?.oid)))
 }
 

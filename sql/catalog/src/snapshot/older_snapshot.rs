@@ -242,8 +242,8 @@ fn with_indexes(now: &Arc<Table>, is_readable: impl Fn(&Index) -> bool) -> Table
 fn relax_not_null(table: &mut Table, then: &Table) -> bool {
     let mut relaxed = false;
     for (position, column) in table.columns.iter_mut().enumerate() {
-        if !then.columns.get(position).map_or(!column.missing.is_null(), |then| then.not_null) {
-            relaxed |= std::mem::take(&mut column.not_null);
+        if !then.columns.get(position).map_or(!column.missing.is_null(), |then| then.has_no_nulls()) {
+            relaxed |= column.not_null.take_if(|constraint| !constraint.not_valid).is_some();
         }
     }
     relaxed

@@ -21,6 +21,7 @@ fn table_keys(table: &Table) -> Vec<u32> {
     let mut keys = vec![name_key(&table.name)];
     keys.extend(index_names(table).flat_map(|(name, oid)| [oid, name_key(name)]));
     keys.extend(constraints(table));
+    keys.extend(table.not_nulls().map(|(_, constraint)| name_key(&constraint.name)));
     keys.extend(table.checks.iter().map(|check| name_key(&check.name)));
     keys.extend(table.foreign_keys.iter().map(|key| name_key(&key.name)));
     keys.extend(table.triggers.iter().flat_map(|trigger| [trigger.oid, name_key(&trigger.name)]));
@@ -45,7 +46,7 @@ fn type_keys(custom: &CustomType) -> Vec<u32> {
     match &custom.kind {
         CustomTypeKind::Enum(labels) => keys.extend(labels.iter().map(|label| label.oid)),
         CustomTypeKind::Domain(domain) => {
-            keys.extend(domain.checks.iter().flat_map(|check| [check.oid, name_key(&check.name)]));
+            keys.extend(domain.constraints().flat_map(|(oid, name)| [oid, name_key(name)]));
         }
         CustomTypeKind::Composite(composite) => keys.push(composite.relation),
         // A range and its multirange are described together.
@@ -95,6 +96,7 @@ impl Catalog {
                 let table = self.table(oid)?;
                 let mut names = vec![(Relation, name_key(&table.name))];
                 names.extend(index_names(table).map(|(name, _)| (Constraint, name_key(name))));
+                names.extend(table.not_nulls().map(|(_, constraint)| (Constraint, name_key(&constraint.name))));
                 names.extend(table.checks.iter().map(|check| (Constraint, name_key(&check.name))));
                 names.extend(table.foreign_keys.iter().map(|key| (Constraint, name_key(&key.name))));
                 names.extend(table.triggers.iter().map(|trigger| (Trigger, name_key(&trigger.name))));

@@ -144,8 +144,8 @@ fn pg_depend(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             CustomTypeKind::Multirange(range) => add(own, (class::TYPE, *range, 0), "i"),
             _ => {}
         }
-        for check in custom.domain().into_iter().flat_map(|domain| &domain.checks) {
-            add((class::CONSTRAINT, check.oid, 0), own, "a");
+        for (oid, _) in custom.domain().into_iter().flat_map(|domain| domain.constraints()) {
+            add((class::CONSTRAINT, oid, 0), own, "a");
         }
     }
     for view in context.views() {
@@ -237,6 +237,9 @@ fn add_parts(catalog: &Catalog, table: &Arc<Table>, add: &mut dyn FnMut(Address,
         if object.columns.is_empty() {
             add(own, relation(table.oid), "a");
         }
+    }
+    for (at, constraint) in table.not_nulls() {
+        add((class::CONSTRAINT, constraint.oid, 0), column(table.oid, at), "a");
     }
     for key in &table.foreign_keys {
         let own = (class::CONSTRAINT, key.oid, 0);

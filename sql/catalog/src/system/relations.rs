@@ -257,7 +257,7 @@ fn add_attribute(
         atttypmod: if data_type.has_domain() { -1 } else { data_type.modifier }, attbyval: by_value(data_type), attalign: align,
         attstorage: column.tuning.storage.map_or_else(|| storage.to_owned(), String::from),
         attcompression: column.tuning.compression.map_or_else(String::new, String::from),
-        attoptions: text_array_or_null(&column.tuning.options), attnotnull: column.not_null, atthasdef: column.default.is_some() || column.generated.is_some(),
+        attoptions: text_array_or_null(&column.tuning.options), attnotnull: column.not_null.is_some(), atthasdef: column.default.is_some() || column.generated.is_some(),
         atthasmissing: !column.missing.is_null(),
         attidentity: identity_letter(column.identity),
         attgenerated: if column.generated.is_some() { "s" } else { "" },
@@ -271,14 +271,8 @@ pub const SEQUENCE_COLUMNS: &[(&str, DataType)] =
 
 fn pg_attribute(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     let add_plain = |rows: &mut Rows, oid: Oid, at: usize, name: &str, data_type: DataType, not_null: bool| {
-        add_attribute(
-            context.catalog,
-            rows,
-            oid,
-            at as i16 + 1,
-            &Column { not_null, ..Column::new(name, data_type) },
-            None,
-        );
+        add_attribute(context.catalog, rows, oid, at as i16 + 1, &Column::new(name, data_type), None);
+        rows.amend("attnotnull", Datum::Bool(not_null));
     };
     for table in context.tables() {
         let marked = table.ledger_mark();
@@ -430,6 +424,12 @@ fn exclusion_operators(index: &TableIndex) -> alluvium_types::Datum {
 
 fn pg_constraint(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for custom in context.custom_types() {
+        if let Some(constraint) = custom.domain().and_then(|domain| domain.not_null.as_ref()) {
+            row!(rows,
+                oid: constraint.oid, conname: &constraint.name, connamespace: custom.schema, contype: "n",
+                conenforced: true, convalidated: true, contypid: custom.oid, confupdtype: " ", confdeltype: " ",
+                confmatchtype: " ", conislocal: true);
+        }
         for check in custom.domain().into_iter().flat_map(|domain| &domain.checks) {
             let condition = context.deparse(|shown| shown.expression(&check.expression, None, false))?;
             row!(rows,
@@ -439,6 +439,14 @@ fn pg_constraint(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         }
     }
     for table in context.tables() {
+        for (at, constraint) in table.not_nulls() {
+            let parents = context.catalog.inherited_not_nulls(table, &table.columns[at].name).count();
+            row!(rows,
+                oid: constraint.oid, conname: &constraint.name, connamespace: table.schema, contype: "n",
+                conenforced: true, convalidated: !constraint.not_valid, conrelid: table.oid, confupdtype: " ",
+                confdeltype: " ", confmatchtype: " ", conislocal: !constraint.is_inherited, coninhcount: parents as i16,
+                connoinherit: constraint.no_inherit, conkey: int2_array([at as i16 + 1]));
+        }
         for index in indexes_of(table) {
             let Some(oid) = index.constraint_oid() else { continue };
             row!(rows,

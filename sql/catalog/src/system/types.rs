@@ -171,7 +171,7 @@ fn add_custom_types(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
             let Some(domain) = found.domain().filter(|_| !is_array) else { continue };
             let base = domain.data_type;
             let default = default_of_domain(context, domain)?;
-            rows.amend("typnotnull", Datum::Bool(domain.not_null));
+            rows.amend("typnotnull", Datum::Bool(domain.not_null.is_some()));
             rows.amend("typbasetype", Datum::Oid(base.declared_oid()));
             rows.amend("typtypmod", Datum::Int4(if base.has_domain() { -1 } else { base.modifier }));
             rows.amend("typndims", Datum::Int4(i32::from(base.array && !base.is_domain())));

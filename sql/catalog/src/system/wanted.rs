@@ -43,7 +43,6 @@ impl Wanted {
                     self.names.insert(name.to_owned());
                     named.extend(catalog.owners_of_name(name));
                 }
-                named.extend(table_of_not_null(name));
                 if is_reference {
                     named.extend(super::views().filter(|view| *view.name == **name).map(|view| view.oid));
                 }
@@ -78,11 +77,6 @@ impl Wanted {
         }
         true
     }
-}
-
-/// The table of a NOT NULL constraint, which `information_schema` names `SCHEMA_TABLE_COLUMN_not_null`, all by number.
-fn table_of_not_null(name: &str) -> Option<Oid> {
-    name.strip_suffix("_not_null")?.split('_').nth(1)?.parse().ok()
 }
 
 type Objects<'a, T> = Box<dyn Iterator<Item = T> + 'a>;

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::persistence::object::ObjectKind;
 use crate::stored::{Definition, Dependency};
-use crate::{Catalog, Check, Composite, Grant, Oid, PG_CATALOG_OID, Relation, TEMPORARY_SCHEMA_PREFIX};
+use crate::{Catalog, Check, Composite, Grant, NotNull, Oid, PG_CATALOG_OID, Relation, TEMPORARY_SCHEMA_PREFIX};
 
 /// A user-defined type.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -65,10 +65,8 @@ pub struct Domain {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub collation: Option<Oid>,
     /// NOT NULL.
-    pub not_null: bool,
-    /// The name that the NOT NULL constraint was given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub not_null_name: Option<String>,
+    pub not_null: Option<NotNull>,
     /// DEFAULT, for columns without one of their own.
     pub default: Option<Definition>,
     /// Conditions, in which the value is called VALUE.
@@ -76,6 +74,14 @@ pub struct Domain {
     /// The conditions, compiled when they are first needed.
     #[serde(skip)]
     pub program: crate::Derived,
+}
+
+impl Domain {
+    /// Returns the OIDs and names of the domain's NOT NULL and CHECK constraints.
+    pub fn constraints(&self) -> impl Iterator<Item = (Oid, &str)> {
+        let not_null = self.not_null.iter().map(|constraint| (constraint.oid, constraint.name.as_str()));
+        not_null.chain(self.checks.iter().map(|check| (check.oid, check.name.as_str())))
+    }
 }
 
 impl CustomType {
@@ -266,7 +272,7 @@ mod tests {
     #[test]
     fn rows_of_types_keep_their_format() {
         let mood = r#"{"oid":16400,"schema":2200,"name":"mood","owner":10,"kind":{"Enum":[{"oid":16401,"position":4611687117939015680,"name":"sad"}]},"privileges":[]}"#;
-        let positive = r#"{"oid":16402,"schema":2200,"name":"positive","owner":10,"kind":{"Domain":{"data_type":{"base":"Int4","array":false,"modifier":-1},"not_null":true,"default":{"tree":"0101010302"},"checks":[{"oid":16403,"name":"above","expression":{"tree":"0101010201"}}]}},"privileges":[]}"#;
+        let positive = r#"{"oid":16402,"schema":2200,"name":"positive","owner":10,"kind":{"Domain":{"data_type":{"base":"Int4","array":false,"modifier":-1},"not_null":{"oid":16404,"name":"given"},"default":{"tree":"0101010302"},"checks":[{"oid":16403,"name":"above","expression":{"tree":"0101010201"}}]}},"privileges":[]}"#;
         for stored in [mood, positive] {
             let read: CustomType = serde_json::from_str(stored).expect("it is readable");
             assert_eq!(serde_json::to_string(&read).expect("it can be written"), stored);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::{Check, Deferral, Index, IndexColumn, IndexMethod, Oid, PrimaryKey, Table};
-use alluvium_syntax::ast::{self, ConstraintAttributes, Expr, Ident};
+use alluvium_syntax::ast::{self, ConstraintAttributes, Expr};
 use alluvium_types::functions::EvalContext;
 
 use super::foreign_key::NewForeignKey;
@@ -28,12 +28,8 @@ pub(crate) enum ConstraintKind {
     Unique(NewKey),
     Exclusion(Box<ast::Exclusion>, Deferral),
     Check(Box<Expr>),
-    /// `NOT NULL column`.
-    NotNull(String),
     /// CHECK with NO INHERIT.
     PrivateCheck(Box<Expr>),
-    /// A CHECK constraint that represents a column's NOT NULL constraint.
-    NotNullCheck(Box<ConstraintKind>),
     ForeignKey(NewForeignKey),
     /// A check or a foreign key that is NOT ENFORCED.
     Unenforced(Box<ConstraintKind>),
@@ -45,17 +41,12 @@ impl ConstraintKind {
         if not_enforced { Self::Unenforced(Box::new(self)) } else { self }
     }
 
-    /// Returns the check, marked as representing a NOT NULL constraint if `is_not_null` is set.
-    pub fn for_not_null(self, is_not_null: bool) -> Self {
-        if is_not_null { Self::NotNullCheck(Box::new(self)) } else { self }
-    }
-
-    /// Returns whether the constraint is a condition on single rows, that is, CHECK or NOT NULL.
+    /// Returns whether the constraint is a CHECK constraint.
     pub fn is_check(&self) -> bool {
         match self {
-            Self::Check(..) | Self::NotNull(_) | Self::PrivateCheck(..) => true,
+            Self::Check(..) | Self::PrivateCheck(..) => true,
             Self::PrimaryKey(..) | Self::Unique(..) | Self::Exclusion(..) | Self::ForeignKey(_) => false,
-            Self::Unenforced(kind) | Self::NotNullCheck(kind) => kind.is_check(),
+            Self::Unenforced(kind) => kind.is_check(),
         }
     }
 
@@ -65,9 +56,9 @@ impl ConstraintKind {
         match self {
             Self::PrimaryKey(..) => 0,
             Self::Unique(..) | Self::Exclusion(..) => 1,
-            Self::Check(..) | Self::NotNull(_) | Self::PrivateCheck(..) => 2,
+            Self::Check(..) | Self::PrivateCheck(..) => 2,
             Self::ForeignKey(_) => 3,
-            Self::Unenforced(kind) | Self::NotNullCheck(kind) => kind.rank(),
+            Self::Unenforced(kind) => kind.rank(),
         }
     }
 }
@@ -90,7 +81,7 @@ impl NewConstraint {
     pub fn new(constraint: &ast::Constraint, column: Option<&str>) -> Result<Self> {
         let name = constraint.name.as_ref().map(|name| name.name.clone());
         let is_private = constraint.attributes.no_inherit;
-        if !matches!(constraint.kind, ast::ConstraintKind::Check(_) | ast::ConstraintKind::NotNull(_)) {
+        if !matches!(constraint.kind, ast::ConstraintKind::Check(_)) {
             refuse_unsupported_attributes(&constraint.attributes)?;
         }
         let deferral = deferral(&constraint.attributes);
@@ -114,19 +105,6 @@ impl NewConstraint {
                 ConstraintKind::ForeignKey(NewForeignKey::new(key, column, deferral)?)
             }
             ast::ConstraintKind::Exclusion(written) => ConstraintKind::Exclusion(Box::new(written.clone()), deferral),
-            ast::ConstraintKind::NotNull(written)
-                if let Some(column) = written.as_ref().map(|own| own.name.as_str()).or(column) =>
-            {
-                let operand = Box::new(Expr::column(Ident::new(column)));
-                let test = ast::Test::Null;
-                let condition = Box::new(ast::ExprKind::Is { operand, test, negated: true }.into());
-                // Only a check can hold for one table of a hierarchy, or for new rows alone.
-                match (is_private, constraint.attributes.not_valid) {
-                    (true, _) => ConstraintKind::PrivateCheck(condition).for_not_null(true),
-                    (false, true) => ConstraintKind::Check(condition).for_not_null(true),
-                    (false, false) => ConstraintKind::NotNull(column.to_owned()),
-                }
-            }
             ast::ConstraintKind::UsingIndex { .. } => {
                 let message = "cannot use an existing index in CREATE TABLE";
                 return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
@@ -204,18 +182,9 @@ fn positions(table: &Table, columns: &[String], eval: &EvalContext) -> Result<Ve
 
 impl DdlTransaction<'_> {
     /// Adds a constraint to a table's descriptor, and creates new B+trees for its index. The table's rows must already
-    /// satisfy the constraint.
+    /// satisfy the constraint. The caller adds the NOT NULL constraints of a primary key.
     pub fn attach_constraint(&mut self, table: &mut Table, constraint: NewConstraint) -> Result<()> {
         match constraint.kind {
-            ConstraintKind::NotNull(column) => {
-                let at = crate::tables::alter_table::position(table, &column)?;
-                self.attach_not_null(table, at, constraint.name)?;
-            }
-            ConstraintKind::NotNullCheck(kind) => {
-                let checks = table.checks.len();
-                self.attach_constraint(table, NewConstraint { name: constraint.name, kind: *kind })?;
-                table.checks[checks..].iter_mut().for_each(|own| own.is_not_null = true);
-            }
             ConstraintKind::Unenforced(kind) => {
                 let checks = table.checks.len();
                 let keys = table.foreign_keys.len();
@@ -231,7 +200,6 @@ impl DdlTransaction<'_> {
                 }
                 let (columns, include) = keys_and_included(table, &key, self.context.eval)?;
                 let name = self.index_name(table, constraint.name, &[], "pkey")?;
-                columns.iter().for_each(|column| table.columns[*column].not_null = true);
                 if key.without_overlaps {
                     return self.attach_temporal_key(
                         table,
@@ -273,14 +241,7 @@ impl DdlTransaction<'_> {
                 self.check_condition(&expression, table)?;
                 let name = self.check_name(table, constraint.name, column)?;
                 let oid = self.allocate_oid_in(table.oid)?;
-                table.checks.push(Check {
-                    oid,
-                    name,
-                    expression,
-                    not_valid: false,
-                    not_enforced: false,
-                    is_not_null: false,
-                });
+                table.checks.push(Check { oid, name, expression, not_valid: false, not_enforced: false });
             }
             ConstraintKind::Exclusion(written, deferral) => {
                 self.attach_exclusion(table, constraint.name, &written, deferral)?
@@ -341,14 +302,13 @@ impl DdlTransaction<'_> {
             self.require_free_constraint(table, &name)?;
             return Ok(name);
         }
-        let taken: Vec<String> = table.checks.iter().map(|check| check.name.clone()).collect();
+        let taken: Vec<String> = table.constraint_names().map(str::to_owned).collect();
         Ok(self.free_name(table.schema, &table.name, &column.unwrap_or_default(), "check", &taken))
     }
 
     /// 42710 when the table has a constraint of this name.
     pub fn require_free_constraint(&self, table: &Table, name: &str) -> Result<()> {
-        let is_not_null = super::not_null::given(table, name).is_some();
-        if find_constraint(table, name).is_none() && table.constraint_trigger(name).is_none() && !is_not_null {
+        if table.constraint_names().all(|own| own != name) {
             return Ok(());
         }
         let message = format!("constraint \"{name}\" for relation \"{}\" already exists", table.name);
@@ -371,6 +331,8 @@ pub(crate) enum FoundConstraint {
     Check(usize),
     /// A foreign key, by its position among the table's foreign keys.
     ForeignKey(usize),
+    /// A NOT NULL constraint, by the position of its column.
+    NotNull(usize),
 }
 
 /// Finds a constraint by name.
@@ -384,16 +346,20 @@ pub(crate) fn find_constraint(table: &Table, name: &str) -> Option<FoundConstrai
     if let Some(at) = table.foreign_keys.iter().position(|key| key.name == name) {
         return Some(FoundConstraint::ForeignKey(at));
     }
+    if let Some((at, _)) = table.not_nulls().find(|(_, constraint)| constraint.name == name) {
+        return Some(FoundConstraint::NotNull(at));
+    }
     table.checks.iter().position(|check| check.name == name).map(FoundConstraint::Check)
 }
 
-/// The OID of a table's constraint. NOT NULL constraints have none.
+/// The OID of a table's constraint.
 pub(crate) fn constraint_oid(table: &Table, name: &str) -> Option<Oid> {
     match find_constraint(table, name) {
         Some(FoundConstraint::PrimaryKey) => table.primary_key.as_ref().map(|key| key.constraint_oid),
         Some(FoundConstraint::Unique(oid)) => table.index(oid).map(|index| index.constraint_oid),
         Some(FoundConstraint::Check(at)) => Some(table.checks[at].oid),
         Some(FoundConstraint::ForeignKey(at)) => Some(table.foreign_keys[at].oid),
+        Some(FoundConstraint::NotNull(at)) => table.columns[at].not_null.as_ref().map(|constraint| constraint.oid),
         None => table.constraint_trigger(name).map(|constraint| constraint.oid),
     }
 }

@@ -63,7 +63,7 @@ pub(super) fn alter(
     let extension = lock_for_members(work, name)?;
     let found = crate::comment::lock_own_object(work, "ALTER EXTENSION with", &kind, address)?;
     let unsupported = || SqlError::unsupported("a temporary or built-in object, or a part of one, in ALTER EXTENSION");
-    let Some((class, object, 0)) = found else { return Err(unsupported()) };
+    let (class, object, 0) = found else { return Err(unsupported()) };
     let target = member_target(&work.catalog, object).filter(|_| !is_temporary_oid(object)).ok_or_else(unsupported)?;
     work.lock(object, TableLockMode::ShareUpdateExclusive)?;
     work.refresh()?;

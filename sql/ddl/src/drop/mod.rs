@@ -671,6 +671,7 @@ impl DdlTransaction<'_> {
                     self.delete_comments(class::POLICY, policy.oid)?;
                 }
                 let checks = table.checks.iter().map(|check| check.oid);
+                let checks = checks.chain(table.not_nulls().map(|(_, constraint)| constraint.oid));
                 let checks = checks.chain(table.foreign_keys.iter().map(|key| key.oid));
                 let keys = table.indexes.iter().map(|index| index.constraint_oid);
                 let primary = table.primary_key.iter().map(|key| key.constraint_oid);
@@ -755,10 +756,10 @@ impl DdlTransaction<'_> {
                 {
                     self.delete_comments(class::RELATION, relation)?;
                 }
-                let checks =
-                    self.catalog.custom_type(oid).and_then(|found| found.domain()).map(|domain| &domain.checks);
-                for check in checks.into_iter().flatten().map(|check| check.oid).collect::<Vec<_>>() {
-                    self.delete_comments(class::CONSTRAINT, check)?;
+                let domain = self.catalog.custom_type(oid).and_then(|found| found.domain());
+                let constraints = domain.into_iter().flat_map(|domain| domain.constraints());
+                for constraint in constraints.map(|(oid, _)| oid).collect::<Vec<_>>() {
+                    self.delete_comments(class::CONSTRAINT, constraint)?;
                 }
                 self.delete_comments(class::TYPE, oid)?;
                 self.delete(ObjectKind::Type, oid)

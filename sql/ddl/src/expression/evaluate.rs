@@ -252,11 +252,7 @@ impl DdlTransaction<'_> {
         if !self.execute(scan(table, Some(filter)))?.next(&mut row)? {
             return Ok(());
         }
-        let name = &table.columns[column].name;
-        let message = format!("column \"{name}\" of relation \"{}\" contains null values", table.name);
-        Err(SqlError::new(SqlState::NOT_NULL_VIOLATION, message)
-            .of_table(table.schema, &table.name)
-            .with_column(name.clone()))
+        Err(crate::constraints::not_null::contains_nulls(table, &table.columns[column].name))
     }
 
     /// Whether a table has no row at all.

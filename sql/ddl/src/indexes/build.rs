@@ -217,8 +217,11 @@ impl DdlTransaction<'_> {
         let mut last_id = 0u64;
         let mut out_of_line = OutOfLineLoader::default();
         source(&mut |old_key, row, stored| {
-            if stored.is_none() {
-                alluvium_executor::table::check_not_null(new, row, self.context.eval)?;
+            if stored.is_none()
+                && let Some((column, _)) =
+                    new.columns.iter().zip(row).find(|(column, value)| value.is_null() && column.has_no_nulls())
+            {
+                return Err(crate::constraints::not_null::contains_nulls(new, &column.name));
             }
             key.clear();
             value.clear();

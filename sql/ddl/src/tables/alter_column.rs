@@ -1,4 +1,4 @@
-//! ALTER TABLE … ALTER COLUMN: defaults, NOT NULL, identity, generation, hints and the type.
+//! ALTER TABLE … ALTER COLUMN: defaults, identity, generation, hints and the type.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use alluvium_types::cast::{CastContext, can_cast};
 use alluvium_types::text::quote_identifier;
 use alluvium_types::{BaseType, DataType, Datum};
 
-use super::alter_table::{generated_from, reads_column};
+use super::alter_table::{generated_from, misrouted_not_null, reads_column};
 use super::create_table::column_type;
 use super::options::{self, OptionTarget};
 use super::relabel::{same_instants, same_values};
@@ -26,30 +26,7 @@ impl DdlTransaction<'_> {
         let mut table = Table::clone(old);
         let column = &old.columns[at];
         match action {
-            ColumnAction::SetNotNull(true) => {
-                self.next_step_at_newest()?;
-                self.validate_not_null(old, at)?;
-                self.settle_not_null(&mut table, at)?;
-                table.columns[at].not_null = true;
-            }
-            ColumnAction::SetNotNull(false) => {
-                if old.primary_key.as_ref().is_some_and(|key| key.columns.contains(&at))
-                    || old.indexes.iter().any(|index| index.primary && index.columns.iter().any(|key| key.column == at))
-                {
-                    let message = format!("column \"{}\" is in a primary key", column.name);
-                    return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
-                }
-                if old.replica_identity_index().is_some_and(|(_, columns)| columns.contains(&at)) {
-                    let message = format!("column \"{}\" is in index used as replica identity", column.name);
-                    return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
-                }
-                if column.identity.is_some() {
-                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, column_is(old, at, "an identity column")));
-                }
-                self.drop_not_null_checks(&mut table, at)?;
-                table.columns[at].not_null = false;
-                table.columns[at].tuning.not_null_name = None;
-            }
+            ColumnAction::SetNotNull(_) => return Err(misrouted_not_null()),
             ColumnAction::SetDefault(value) => {
                 refuse_identity(old, at)?;
                 table.columns[at].default = value
@@ -150,9 +127,10 @@ impl DdlTransaction<'_> {
         if column.default.is_some() {
             return refuse("already has a default value");
         }
-        if !column.not_null {
+        let Some(not_null) = &column.not_null else {
             return refuse("must be declared NOT NULL before identity can be added");
-        }
+        };
+        crate::constraints::not_null::require_valid(old, not_null)?;
         let identity: Identity =
             self.new_identity(old, OwningColumn { name: &column.name, position: at }, column.data_type, always, spec)?;
         table.columns[at].identity = Some(identity);
@@ -290,7 +268,8 @@ impl DdlTransaction<'_> {
     }
 }
 
-fn column_is(table: &Table, at: usize, what: &str) -> String {
+/// Returns a message that says what a column is.
+pub(super) fn column_is(table: &Table, at: usize, what: &str) -> String {
     format!("column \"{}\" of relation \"{}\" is {what}", table.columns[at].name, table.name)
 }
 

@@ -47,10 +47,6 @@ pub(crate) fn rename(
         work.require_new_type_name(schema, &to)?;
     }
 
-    let found = match found {
-        Relation::Table(table) => Relation::Table(crate::constraints::not_null::with_stored_names(&table).into()),
-        other => other,
-    };
     put_relation(work, found, |_, _, name| name.clone_from(&to))
 }
 

@@ -18,10 +18,8 @@ use super::create_table::{NewColumn, add_column, refuse_system_column};
 use super::lock_level;
 use super::options::require_heap;
 use super::tuning::IndexAttribute;
-use crate::constraints::constraint::{
-    ConstraintKind, FoundConstraint, NewConstraint, deferral, find_constraint, refuse_unsupported_attributes,
-};
-use crate::constraints::not_null;
+use crate::constraints::constraint::{ConstraintKind, FoundConstraint, NewConstraint, deferral, find_constraint};
+use crate::constraints::not_null::{NewNotNull, contains_nulls, taken_names};
 use crate::drop::{Target, missing};
 use crate::expression::evaluate::is_volatile;
 use crate::indexes::build::RowOrder;
@@ -82,7 +80,7 @@ fn refuse_unless_table(found: &Relation, action: &TableAction) -> Result<()> {
         AddConstraint(_) => "ADD CONSTRAINT",
         DropConstraint { .. } => "DROP CONSTRAINT",
         ValidateConstraint(_) => "VALIDATE CONSTRAINT",
-        AlterConstraint { .. } => "ALTER CONSTRAINT",
+        AlterConstraint { .. } | InheritConstraint(_) => "ALTER CONSTRAINT",
         Triggers { mode: ast::FiringMode::Disabled, .. } => "DISABLE TRIGGER",
         Triggers { .. } => "ENABLE TRIGGER",
         Switch(TableSwitch::EnableRowSecurity) => "ENABLE ROW SECURITY",
@@ -168,15 +166,7 @@ pub(crate) fn apply(
             if let ast::ConstraintKind::UsingIndex { primary, index } = &constraint.kind {
                 return crate::constraints::using_index::add(work, table, constraint, *primary, &index.name);
             }
-            let mut new = NewConstraint::new(constraint, None)?;
-            let ConstraintAttributes { not_valid, no_inherit, .. } = constraint.attributes;
-            if let (ast::ConstraintKind::NotNull(Some(column)), None, true) =
-                (&constraint.kind, &new.name, not_valid || no_inherit)
-            {
-                let is_free = |name: &str| find_constraint(&table, name).is_none();
-                new.name = Some(crate::transaction::generated_name(&table.name, &column.name, "not_null", is_free));
-            }
-            work.add_constraint(&table, new, not_valid)
+            work.add_constraint(&table, NewConstraint::new(constraint, None)?, constraint.attributes.not_valid)
         }
         AlterConstraint { name, attributes } => {
             lock(work).and_then(|table| work.alter_constraint(&table, &name.name, attributes))
@@ -184,10 +174,7 @@ pub(crate) fn apply(
         RenameConstraint { from, to } => {
             lock(work).and_then(|table| work.rename_constraint(&table, &from.name, to.name.clone()))
         }
-        ValidateConstraint(name) => match lock(work)? {
-            table if not_null::find(&table, &name.name).is_some() => Ok(()),
-            table => work.validate_constraint(&table, &name.name),
-        },
+        ValidateConstraint(name) => lock(work).and_then(|table| work.validate_constraint(&table, &name.name)),
         DropConstraint { if_exists, name, cascade } => {
             lock(work).and_then(|table| work.drop_constraint(&table, &name.name, *if_exists, *cascade))
         }
@@ -201,7 +188,7 @@ pub(crate) fn apply(
         AttachPartition { .. } | DetachPartition { .. } | Inherit { .. } => {
             Err(SqlError::internal("the action takes two relations"))
         }
-        InheritConstraint(_) => unsupported("ALTER CONSTRAINT INHERIT"),
+        InheritConstraint(name) => Err(fixed_inheritance(&*lock(work)?, &name.name)),
         OfType(name) => work.lock_table(relation, mode).and_then(|table| work.set_table_type(&table, Some(name))),
         Switch(TableSwitch::NotOf) => {
             work.lock_table(relation, mode).and_then(|table| work.set_table_type(&table, None))
@@ -233,6 +220,20 @@ pub(crate) fn apply(
     }
 }
 
+/// Returns the error for an action on a NOT NULL constraint that has not been taken by `hierarchy::apply`.
+pub(super) fn misrouted_not_null() -> SqlError {
+    SqlError::internal("a NOT NULL constraint must be changed together with those of the descendants")
+}
+
+/// Returns the error for INHERIT or NO INHERIT in ALTER CONSTRAINT, if the name is not that of a NOT NULL constraint.
+fn fixed_inheritance(table: &Table, name: &str) -> SqlError {
+    if find_constraint(table, name).is_none() {
+        return undefined_constraint(table, name);
+    }
+    let message = format!("constraint \"{name}\" of relation \"{}\" is not a not-null constraint", table.name);
+    SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+}
+
 fn undefined_constraint(table: &Table, name: &str) -> SqlError {
     let message = format!("constraint \"{name}\" of relation \"{}\" does not exist", table.name);
     SqlError::new(SqlState::UNDEFINED_OBJECT, message)
@@ -255,7 +256,12 @@ impl DdlTransaction<'_> {
             return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
         }
 
-        let new = self.new_column(old, definition)?;
+        let mut new = self.new_column(old, definition)?;
+        if let Some(request) = NewNotNull::of_column(definition)? {
+            let mut taken = taken_names(old);
+            taken.extend(new.constraints.iter().filter_map(|constraint| constraint.name.clone()));
+            new.column.not_null = Some(self.new_not_null(old, request, &taken)?);
+        }
         self.append_column(old, new)
     }
 
@@ -302,11 +308,8 @@ impl DdlTransaction<'_> {
                         self.outcome.note_default(old, &column, &expr);
                     }
                 }
-                if column.not_null && column.missing.is_null() && !empty {
-                    let message = format!("column \"{name}\" of relation \"{}\" contains null values", table.name);
-                    return Err(SqlError::new(SqlState::NOT_NULL_VIOLATION, message)
-                        .of_table(table.schema, &table.name)
-                        .with_column(name));
+                if column.not_null.is_some() && column.missing.is_null() && !empty {
+                    return Err(contains_nulls(&table, &name));
                 }
                 add_column(&mut table, column)?;
                 self.put_table(table)?;
@@ -366,17 +369,7 @@ impl DdlTransaction<'_> {
         match found {
             FoundConstraint::Check(at) if old.checks[at].not_enforced => return Err(not_enforced()),
             FoundConstraint::ForeignKey(at) if old.foreign_keys[at].not_enforced => return Err(not_enforced()),
-            FoundConstraint::Check(at)
-                if old.checks[at].is_not_null
-                    && let Some((column, _)) =
-                        old.live_columns().find(|(column, _)| old.checks[at].expression.reads(*column)) =>
-            {
-                if old.checks[at].not_valid {
-                    self.validate_not_null(old, column)?;
-                }
-                table.checks[at].not_valid = false;
-                self.settle_not_null(&mut table, column)?;
-            }
+            FoundConstraint::NotNull(_) => return Err(misrouted_not_null()),
             FoundConstraint::Check(at) if old.checks[at].not_valid => {
                 self.validate_check(old, &old.checks[at].name, &old.checks[at].expression)?;
                 table.checks[at].not_valid = false;
@@ -389,11 +382,9 @@ impl DdlTransaction<'_> {
             }
             FoundConstraint::Check(_) | FoundConstraint::ForeignKey(_) => return Ok(()),
             FoundConstraint::PrimaryKey | FoundConstraint::Unique(_) => {
-                let message = format!(
-                    "constraint \"{name}\" of relation \"{}\" is not a foreign key or check constraint",
-                    old.name
-                );
-                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+                let message = format!("cannot validate constraint \"{name}\" of relation \"{}\"", old.name);
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+                    .with_detail("This operation is not supported for this type of constraint."));
             }
         }
         self.put_table(table)
@@ -405,10 +396,8 @@ impl DdlTransaction<'_> {
         let not_valid = not_valid || matches!(constraint.kind, ConstraintKind::Unenforced(_));
         self.attach_constraint(&mut table, constraint)?;
         self.next_step_at_newest()?;
-        for (at, column) in table.live_columns() {
-            if column.not_null && !old.columns[at].not_null {
-                self.validate_not_null(old, at)?;
-            }
+        if !old.has_primary_key() {
+            self.add_key_not_nulls(old, &mut table)?;
         }
         if table.primary_key.is_some() && old.primary_key.is_none() && !not_valid {
             return self.recluster(old, table);
@@ -436,9 +425,11 @@ impl DdlTransaction<'_> {
 
     /// ALTER CONSTRAINT: whether and when a foreign key is checked.
     fn alter_constraint(&mut self, old: &Arc<Table>, name: &str, attributes: &ConstraintAttributes) -> Result<()> {
-        refuse_unsupported_attributes(attributes)?;
         let found = find_constraint(old, name);
-        if found.is_none() && not_null::find(old, name).is_none() {
+        if attributes.no_inherit && !matches!(found, Some(FoundConstraint::NotNull(_))) {
+            return Err(fixed_inheritance(old, name));
+        }
+        if found.is_none() {
             return Err(undefined_constraint(old, name));
         }
         let Some(FoundConstraint::ForeignKey(at)) = found else {
@@ -498,17 +489,11 @@ impl DdlTransaction<'_> {
                 self.put_table(table)
             }
             Some(FoundConstraint::Check(at)) => {
-                // A NOT NULL constraint must not take the name, or a repeated DROP CONSTRAINT IF EXISTS would drop it.
-                if name.contains("_not_null") {
-                    table = not_null::with_stored_names(old);
-                }
                 let check = table.checks.remove(at);
                 self.delete_comments(class::CONSTRAINT, check.oid)?;
                 self.put_table(table)
             }
-            None if let Some(at) = not_null::find(old, name) => {
-                self.alter_column(old, at, &ColumnAction::SetNotNull(false))
-            }
+            Some(FoundConstraint::NotNull(_)) => Err(misrouted_not_null()),
             None if old.constraint_trigger(name).is_some() => {
                 let trigger = format!("trigger {name} on table {}", old.name);
                 let message =
@@ -601,7 +586,9 @@ impl DdlTransaction<'_> {
         let mut table = Table::clone(old);
         let column = &mut table.columns[at];
         column.dropped = true;
-        column.not_null = false;
+        if let Some(constraint) = column.not_null.take() {
+            self.delete_comments(class::CONSTRAINT, constraint.oid)?;
+        }
         column.default = None;
         column.identity = None;
         column.generated = None;
@@ -643,34 +630,33 @@ impl DdlTransaction<'_> {
             let message = format!("column \"{to}\" of relation \"{}\" already exists", old.name);
             return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
         }
-        let mut table = not_null::with_stored_names(old);
+        let mut table = Table::clone(old);
         table.columns[at].name = to;
         self.put_table(table)
     }
 
     fn rename_constraint(&mut self, old: &Arc<Table>, from: &str, to: String) -> Result<()> {
-        if let Some(at) = not_null::find(old, from) {
-            return self.rename_not_null(old, at, to);
-        }
         let found = find_constraint(old, from).ok_or_else(|| {
             let message = format!("constraint \"{from}\" for table \"{}\" does not exist", old.name);
             SqlError::new(SqlState::UNDEFINED_OBJECT, message)
         })?;
         let mut table = Table::clone(old);
         match found {
-            FoundConstraint::Check(_) | FoundConstraint::ForeignKey(_) => {
+            FoundConstraint::NotNull(_) => return Err(misrouted_not_null()),
+            FoundConstraint::Check(at) => {
                 self.require_free_constraint(old, &to)?;
-                match found {
-                    FoundConstraint::ForeignKey(at) => table.foreign_keys[at].name = to,
-                    FoundConstraint::Check(at) => table.checks[at].name = to,
-                    FoundConstraint::PrimaryKey | FoundConstraint::Unique(_) => {}
-                }
+                table.checks[at].name = to;
+            }
+            FoundConstraint::ForeignKey(at) => {
+                self.require_free_constraint(old, &to)?;
+                table.foreign_keys[at].name = to;
             }
             FoundConstraint::PrimaryKey | FoundConstraint::Unique(_) => {
                 self.lock_name(old.schema, &to)?;
                 if self.catalog.relation_in(old.schema, &to).is_some() {
                     return Err(duplicate_relation(&to));
                 }
+                self.require_free_constraint(old, &to)?;
                 rename_index(&mut table, from, &to);
             }
         }

@@ -12,6 +12,7 @@ use super::alter_table::table_of;
 use super::like::LikeClauses;
 use super::options::table_options;
 use crate::constraints::constraint::{NewConstraint, refuse_unsupported_attributes, without_repeated_keys};
+use crate::constraints::not_null::NewNotNull;
 use crate::databases::extension_members::Reuse;
 use crate::sequence::{OwningColumn, SequenceSpec, define};
 use crate::transaction::{DdlTransaction, duplicate_relation, qualified};
@@ -27,8 +28,9 @@ pub(crate) struct NewColumn {
 
 /// CREATE TABLE.
 pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTable) -> Result<()> {
+    let is_not_null = |constraint: &ast::Constraint| matches!(constraint.kind, ast::ConstraintKind::NotNull(_));
     let of_table = statement.elements.iter().filter_map(|element| match element {
-        TableElement::Constraint(constraint) => Some(NewConstraint::new(constraint, None)),
+        TableElement::Constraint(constraint) if !is_not_null(constraint) => Some(NewConstraint::new(constraint, None)),
         _ => None,
     });
     let mut of_table = of_table.collect::<Result<Vec<_>>>()?.into_iter();
@@ -50,14 +52,17 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTable) -> 
     // Constraints of one rank keep the written order, which decides their generated names and the order in which a row takes its keys.
     let mut constraints = Vec::new();
     let mut likenesses = LikeClauses::default();
+    let mut not_nulls = Vec::new();
     for element in &statement.elements {
+        not_nulls.extend(NewNotNull::of_element(element)?);
         match element {
             TableElement::Column(definition) => {
                 let new = work.new_column(&table, definition)?;
                 work.add_own_column(&mut table, new.column)?;
                 constraints.extend(new.constraints);
             }
-            TableElement::Like(like) => likenesses.add_columns(work, &mut table, like.clone())?,
+            TableElement::Like(like) => likenesses.add_columns(work, &mut table, like.clone(), &mut not_nulls)?,
+            TableElement::Constraint(constraint) if is_not_null(constraint) => {}
             TableElement::Constraint(_) => constraints.extend(of_table.next()),
             TableElement::ColumnOptions(column, _) => {
                 let own = of_options.extract_if(.., |(name, _)| *name == column.name);
@@ -79,6 +84,8 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTable) -> 
         work.attach_constraint(&mut table, constraint)?;
     }
     likenesses.finish(work, &mut table)?;
+    work.define_not_nulls(&mut table, not_nulls)?;
+    likenesses.copy_not_null_comments(work, &table)?;
     work.put_table(table)?;
     work.finish_inheritance(oid)?;
     if last.is_empty() {
@@ -123,7 +130,7 @@ pub(crate) fn add_column(table: &mut Table, column: Column) -> Result<()> {
 }
 
 /// Returns the integer type of `serial` or one of its variants.
-fn serial_type(name: &TypeName) -> Option<DataType> {
+pub(crate) fn serial_type(name: &TypeName) -> Option<DataType> {
     if !name.name.qualifiers.is_empty() || !name.modifiers.is_empty() {
         return None;
     }
@@ -177,7 +184,8 @@ impl DdlTransaction<'_> {
         Ok(Some((schema, name)))
     }
 
-    /// A column of CREATE TABLE or ADD COLUMN. Sequences of serial and identity columns are created.
+    /// A column of CREATE TABLE or ADD COLUMN. Sequences of serial and identity columns are created. The caller adds
+    /// the NOT NULL constraint.
     pub fn new_column(&mut self, table: &Table, definition: &ColumnDefinition) -> Result<NewColumn> {
         let name = definition.name.name.clone();
         let serial = serial_type(&definition.data_type);
@@ -204,8 +212,6 @@ impl DdlTransaction<'_> {
         let mut nullable = None;
         let mut identity = None;
         for constraint in &definition.qualifiers.constraints {
-            let given = constraint.name.as_ref().map(|given| given.name.clone());
-            let is_private = constraint.attributes.no_inherit;
             if !matches!(
                 constraint.kind,
                 ast::ConstraintKind::Check(_) | ast::ConstraintKind::NotNull(_) | ast::ConstraintKind::ForeignKey(_)
@@ -214,19 +220,7 @@ impl DdlTransaction<'_> {
             }
             match &constraint.kind {
                 ast::ConstraintKind::Null => set_nullable(&mut nullable, true, table, &name)?,
-                ast::ConstraintKind::NotNull(_) if is_private => {
-                    let own =
-                        given.unwrap_or_else(|| self.free_name(table.schema, &table.name, &name, "not_null", &[]));
-                    constraints.push(NewConstraint { name: Some(own), ..NewConstraint::new(constraint, Some(&name))? });
-                }
-                ast::ConstraintKind::NotNull(_) => {
-                    set_nullable(&mut nullable, false, table, &name)?;
-                    given.iter().try_for_each(|given| match table.column(&name) {
-                        None => self.require_free_constraint(table, given),
-                        Some(_) => Ok(()),
-                    })?;
-                    column.tuning.not_null_name = given;
-                }
+                ast::ConstraintKind::NotNull(_) => set_nullable(&mut nullable, false, table, &name)?,
                 ast::ConstraintKind::Default(expr) => {
                     if column.default.is_some() {
                         return Err(multiple("default values", table, &name));
@@ -295,7 +289,6 @@ impl DdlTransaction<'_> {
             }
         }
 
-        column.not_null = nullable == Some(false) || serial.is_some() || column.identity.is_some();
         Ok(NewColumn { column, constraints })
     }
 

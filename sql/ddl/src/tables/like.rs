@@ -8,7 +8,8 @@ use alluvium_catalog::stored::Definition;
 use alluvium_catalog::{Column, Index, IndexColumn, Oid, Privilege, Relation, Table, class};
 use alluvium_syntax::ast::{LikeOption, TableLike};
 
-use crate::constraints::constraint::{ConstraintKind, NewConstraint, NewKey};
+use crate::constraints::constraint::{ConstraintKind, NewConstraint, NewKey, constraint_oid};
+use crate::constraints::not_null::NewNotNull;
 use crate::sequence::{OwningColumn, SequenceSpec};
 use crate::transaction::{DdlTransaction, qualified, undefined_relation};
 
@@ -17,8 +18,15 @@ use crate::transaction::{DdlTransaction, qualified, undefined_relation};
 pub(crate) struct LikeClauses(Vec<(TableLike, Arc<Table>)>);
 
 impl LikeClauses {
-    /// Adds the columns of a source: always with NOT NULL, the rest where it is asked for.
-    pub fn add_columns(&mut self, work: &mut DdlTransaction<'_>, table: &mut Table, like: TableLike) -> Result<()> {
+    /// Adds the columns of a source, with the properties that are asked for. Their NOT NULL constraints are always
+    /// copied, and are appended to `not_nulls`.
+    pub fn add_columns(
+        &mut self,
+        work: &mut DdlTransaction<'_>,
+        table: &mut Table,
+        like: TableLike,
+        not_nulls: &mut Vec<NewNotNull>,
+    ) -> Result<()> {
         let name = qualified(&like.source, work)?;
         if work.find_type(&name).is_some_and(|found| found.composite().is_some()) {
             return work.type_of_table(&like.source)?.1.into_iter().try_for_each(|own| {
@@ -40,18 +48,21 @@ impl LikeClauses {
                 return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
             }
         };
-        for (at, column) in source.live_columns() {
+        for (_, column) in source.live_columns() {
+            not_nulls.extend(column.not_null.iter().map(|original| NewNotNull {
+                column: column.name.clone(),
+                name: Some(original.name.clone()),
+                no_inherit: original.no_inherit,
+            }));
             let generated = column.generated.as_ref().filter(|_| like.includes(LikeOption::Generated));
             let generated = generated.map(|generated| generated.expression(Some(&source))).transpose()?;
             let mut copy = Column {
-                not_null: column.not_null,
                 default: column.default.clone().filter(|_| like.includes(LikeOption::Defaults)),
                 generated: generated.as_ref().map(Definition::pending).transpose()?,
                 collation: column.collation,
                 tuning: alluvium_catalog::ColumnTuning {
                     storage: column.tuning.storage.filter(|_| like.includes(LikeOption::Storage)),
                     compression: column.tuning.compression.filter(|_| like.includes(LikeOption::Compression)),
-                    not_null_name: crate::constraints::not_null::name_of(&source, at),
                     ..Default::default()
                 },
                 ..Column::new(&column.name, column.data_type)
@@ -79,32 +90,40 @@ impl LikeClauses {
         Ok(())
     }
 
+    /// Copies the comments on NOT NULL constraints, once the new table has these constraints.
+    pub fn copy_not_null_comments(&self, work: &mut DdlTransaction<'_>, table: &Table) -> Result<()> {
+        for (_, source) in self.0.iter().filter(|(like, _)| like.includes(LikeOption::Comments)) {
+            for (_, original) in source.not_nulls() {
+                let copy = constraint_oid(table, &original.name).expect("LIKE keeps the names of NOT NULL constraints");
+                work.copy_comment(true, (class::CONSTRAINT, original.oid, 0), copy, 0)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Adds CHECK constraints, indexes, statistics objects and comments.
-    pub fn finish(self, work: &mut DdlTransaction<'_>, table: &mut Table) -> Result<()> {
-        for (like, source) in self.0 {
+    pub fn finish(&self, work: &mut DdlTransaction<'_>, table: &mut Table) -> Result<()> {
+        for (like, source) in &self.0 {
             let comments = like.includes(LikeOption::Comments);
             if like.includes(LikeOption::Constraints) {
                 for check in &source.checks {
-                    let expr = Box::new(check.expression.expression(Some(&source))?);
+                    let expr = Box::new(check.expression.expression(Some(source))?);
                     let is_private = source.inheritance.private_checks.contains(&check.oid);
                     let kind =
                         if is_private { ConstraintKind::PrivateCheck(expr) } else { ConstraintKind::Check(expr) };
                     work.attach_constraint(
                         table,
-                        NewConstraint {
-                            name: Some(check.name.clone()),
-                            kind: kind.for_not_null(check.is_not_null).lapsed(check.not_enforced),
-                        },
+                        NewConstraint { name: Some(check.name.clone()), kind: kind.lapsed(check.not_enforced) },
                     )?;
                     let copied = table.checks.last().map_or(0, |check| check.oid);
                     work.copy_comment(comments, (class::CONSTRAINT, check.oid, 0), copied, 0)?;
                 }
             }
             if like.includes(LikeOption::Indexes) {
-                work.copy_indexes(table, &source, comments)?;
+                work.copy_indexes(table, source, comments)?;
             }
             for object in source.statistics_objects.iter().filter(|_| like.includes(LikeOption::Statistics)) {
-                let copied = work.copied_statistics_object(table, &source, object)?;
+                let copied = work.copied_statistics_object(table, source, object)?;
                 work.copy_comment(comments, (class::STATISTICS, object.oid, 0), copied.oid, 0)?;
                 table.statistics_objects.push(copied);
             }

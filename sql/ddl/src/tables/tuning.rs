@@ -172,7 +172,7 @@ impl DdlTransaction<'_> {
             _ => {}
         }
         if let Some(column) =
-            found.columns().iter().map(|key| &table.columns[key.column]).find(|column| !column.not_null)
+            found.columns().iter().map(|key| &table.columns[key.column]).find(|column| !column.has_no_nulls())
         {
             let message = format!(
                 "index \"{name}\" cannot be used as replica identity because column \"{}\" is nullable",

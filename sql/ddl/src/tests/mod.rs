@@ -181,7 +181,7 @@ pub(super) fn describe(session: &Session, name: &str) -> String {
         stored::Deparser { catalog: &catalog, search_path: &session.search_path, eval: &EvalContext::detached() };
     let show = |definition| deparser.expression(definition, Some(&table), true).unwrap();
     for (_, column) in table.live_columns() {
-        let not_null = if column.not_null { " not null" } else { "" };
+        let not_null = if column.not_null.is_some() { " not null" } else { "" };
         let default = column.default.as_ref().map_or(String::new(), |default| format!(" default {}", show(default)));
         let identity = column.identity.map_or("", |identity| if identity.always { " always" } else { " by default" });
         parts.push(format!("{} {}{not_null}{default}{identity}", column.name, column.data_type.builtin_full_name()));

@@ -36,14 +36,7 @@ fn every_kind_comes_back() {
     let mut table = Table::new(20_000, 2200, "t", vec![Column::new("a", DataType::TEXT), column], tree);
     let condition = alluvium_syntax::parse_expression("a > 'x'::text").unwrap();
     let expression = alluvium_catalog::stored::Definition::pending(&condition).unwrap();
-    table.checks.push(Check {
-        oid: 20_001,
-        name: "c".into(),
-        expression,
-        not_valid: false,
-        not_enforced: false,
-        is_not_null: false,
-    });
+    table.checks.push(Check { oid: 20_001, name: "c".into(), expression, not_valid: false, not_enforced: false });
     table.privileges.push(Grant { grantee: 0, grantor: 10, privileges: vec![(Privilege::Select, true)], column: None });
     check_round_trip(Object::Table(table));
     let text = ColumnStatistics {

@@ -6,16 +6,15 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::persistence::object::Object;
 use alluvium_catalog::stored::{Definition, Dependency};
-use alluvium_catalog::{Check, Column, CustomType, CustomTypeKind, Domain, Table, class};
+use alluvium_catalog::{Check, Column, CustomType, CustomTypeKind, Domain, NotNull, Table, class};
 use alluvium_planner::binder::{ScalarColumns, bind_scalar};
 use alluvium_planner::plan::Expr;
 use alluvium_syntax::ast::{AlterDomain, Constraint, ConstraintKind, CreateDomain, DomainAction, Ident};
 use alluvium_types::{DataType, DomainScope};
 
-use crate::constraints::constraint::refuse_unsupported_attributes;
 use crate::expression::domain_scope;
 use crate::tables::create_table::column_type;
-use crate::transaction::{DdlTransaction, qualified};
+use crate::transaction::{DdlTransaction, generated_name, qualified};
 
 /// `CREATE DOMAIN name [ AS ] type [ DEFAULT … ] [ NOT NULL ] [ CHECK (…) ] …`
 pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateDomain) -> Result<()> {
@@ -26,15 +25,8 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateDomain) ->
         return Err(SqlError::unsupported("a domain over an array of a domain over an array"));
     }
     let collation = work.declared_collation(statement.qualifiers.collation.as_ref(), data_type)?;
-    let mut domain = Domain {
-        data_type,
-        collation,
-        not_null: false,
-        not_null_name: None,
-        default: None,
-        checks: Vec::new(),
-        program: Default::default(),
-    };
+    let mut domain =
+        Domain { data_type, collation, not_null: None, default: None, checks: Vec::new(), program: Default::default() };
     add_constraints(work, &mut domain, schema, &name.name, &statement.qualifiers.constraints)?;
     let has_default = statement.qualifiers.constraints.iter().any(|own| matches!(own.kind, ConstraintKind::Default(_)));
     if let Some(base) = work.catalog.custom_type(data_type.custom).and_then(|found| found.domain())
@@ -62,15 +54,33 @@ fn add_constraints(
     let mut nullable = None;
     let invalid = |message: &str| Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
     for constraint in constraints {
-        refuse_unsupported_attributes(&constraint.attributes)?;
+        if constraint.attributes.no_inherit {
+            let kind = if matches!(constraint.kind, ConstraintKind::Check(_)) { "check" } else { "not-null" };
+            let message = format!("{kind} constraints for domains cannot be marked NO INHERIT");
+            return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+        }
+        let given = constraint.name.as_ref().map(|given| given.name.clone());
+        if let Some(given) = given.as_ref().filter(|given| has_constraint(domain, given)) {
+            let message = format!("constraint \"{given}\" for domain \"{name}\" already exists");
+            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+        }
         match &constraint.kind {
             ConstraintKind::Null | ConstraintKind::NotNull(_) => {
                 let null = constraint.kind == ConstraintKind::Null;
                 if nullable.replace(null).is_some_and(|known| known != null) {
                     return invalid("conflicting NULL/NOT NULL constraints");
                 }
-                domain.not_null = !null;
-                domain.not_null_name = constraint.name.as_ref().map(|given| given.name.clone());
+                if domain.not_null.is_some() {
+                    let message = "redundant NOT NULL constraint definition";
+                    return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+                }
+                if !null {
+                    let is_written = |candidate: &str| {
+                        constraints.iter().flat_map(|other| &other.name).any(|other| other.name == candidate)
+                    };
+                    let name = given.unwrap_or_else(|| not_null_name(work, schema, name, &is_written));
+                    domain.not_null = Some(NotNull::new(work.allocate_oid_in(schema)?, name));
+                }
             }
             ConstraintKind::Default(expr) => {
                 if domain.default.is_some() {
@@ -81,11 +91,6 @@ fn add_constraints(
             ConstraintKind::Check(condition) => {
                 let expression = work.define_domain_check(condition, domain.data_type)?;
                 require_condition(work, domain, &expression)?;
-                let given = constraint.name.as_ref().map(|given| given.name.clone());
-                if let Some(given) = given.as_ref().filter(|given| domain.checks.iter().any(|c| c.name == **given)) {
-                    let message = format!("constraint \"{given}\" for domain \"{name}\" already exists");
-                    return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
-                }
                 let name = given.unwrap_or_else(|| free_name(domain, name));
                 let not_valid = constraint.attributes.not_valid;
                 domain.checks.push(Check {
@@ -94,7 +99,6 @@ fn add_constraints(
                     expression,
                     not_valid,
                     not_enforced: false,
-                    is_not_null: false,
                 });
             }
             ConstraintKind::Key(key) if key.primary => {
@@ -118,9 +122,24 @@ fn sort_checks(domain: &mut Domain) {
     domain.checks.sort_by(|a, b| a.name.cmp(&b.name));
 }
 
+fn has_constraint(domain: &Domain, name: &str) -> bool {
+    domain.constraints().any(|(_, own)| own == name)
+}
+
+/// Returns the default name of a domain's NOT NULL constraint. `is_written` finds the names that the statement gives to
+/// other constraints.
+fn not_null_name(
+    work: &DdlTransaction<'_>,
+    schema: alluvium_catalog::Oid,
+    domain: &str,
+    is_written: &dyn Fn(&str) -> bool,
+) -> String {
+    generated_name(domain, "", "not_null", |name| !is_written(name) && !work.catalog.has_constraint_in(schema, name))
+}
+
 /// `name_check`, with a number where it is taken.
 fn free_name(domain: &Domain, name: &str) -> String {
-    let taken = |name: &String| domain.checks.iter().any(|check| check.name == *name);
+    let taken = |name: &String| has_constraint(domain, name);
     let names = std::iter::once(format!("{name}_check")).chain((1..).map(|number| format!("{name}_check{number}")));
     names.into_iter().find(|name| !taken(name)).expect("the numbers do not end")
 }
@@ -151,10 +170,15 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterDomain) -> R
             domain.default =
                 value.as_ref().map_or(Ok(None), |value| work.define_default(value, &old.name, domain.data_type))?;
         }
-        DomainAction::SetNotNull(not_null) => {
-            domain.not_null = *not_null;
-            if *not_null {
-                work.validate_domain(&old, None)?;
+        DomainAction::SetNotNull(true) if domain.not_null.is_some() => {}
+        DomainAction::SetNotNull(true) => {
+            let name = not_null_name(work, old.schema, &old.name, &|_| false);
+            domain.not_null = Some(NotNull::new(work.allocate_oid_in(old.schema)?, name));
+            work.validate_domain(&old, None)?;
+        }
+        DomainAction::SetNotNull(false) => {
+            if let Some(dropped) = domain.not_null.take() {
+                work.delete_comments(class::CONSTRAINT, dropped.oid)?;
             }
         }
         DomainAction::AddConstraint(constraint) if let Some(enforced) = constraint.attributes.enforced => {
@@ -162,12 +186,15 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterDomain) -> R
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
         DomainAction::AddConstraint(constraint) if matches!(constraint.kind, ConstraintKind::NotNull(_)) => {
-            if constraint.name.is_some() || constraint.attributes != Default::default() {
-                let error = SqlError::unsupported("a name or an attribute in ALTER DOMAIN ADD NOT NULL");
-                return Err(error.with_hint("Use SET NOT NULL."));
+            if constraint.attributes.not_valid || constraint.attributes.no_inherit {
+                let attribute = if constraint.attributes.not_valid { "NOT VALID" } else { "NO INHERIT" };
+                let message = format!("NOT NULL constraints cannot be marked {attribute}");
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
             }
-            domain.not_null = true;
-            work.validate_domain(&old, None)?;
+            if domain.not_null.is_none() {
+                add_constraints(work, domain, old.schema, &old.name, std::slice::from_ref(&**constraint))?;
+                work.validate_domain(&old, None)?;
+            }
         }
         DomainAction::AddConstraint(constraint) => {
             add_constraints(work, domain, old.schema, &old.name, std::slice::from_ref(&**constraint))?;
@@ -176,17 +203,36 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterDomain) -> R
             }
         }
         DomainAction::ValidateConstraint(name) => {
+            if domain.not_null.as_ref().is_some_and(|own| own.name == name.name) {
+                let message =
+                    format!("constraint \"{}\" of domain \"{}\" is not a check constraint", name.name, old.name);
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+            }
             let at = position(domain, name)?;
             work.validate_domain(&old, Some(&domain.checks[at].expression))?;
             domain.checks[at].not_valid = false;
+        }
+        DomainAction::DropConstraint { name, .. }
+            if let Some(dropped) = domain.not_null.take_if(|own| own.name == name.name) =>
+        {
+            work.delete_comments(class::CONSTRAINT, dropped.oid)?;
         }
         DomainAction::DropConstraint { if_exists, name, .. } => match position(domain, name) {
             Err(_) if *if_exists => work.notice(SqlState::SUCCESSFUL_COMPLETION, missing(name) + ", skipping"),
             at => work.delete_comments(class::CONSTRAINT, domain.checks.remove(at?).oid)?,
         },
         DomainAction::RenameConstraint { from, to } => {
-            let at = position(domain, from)?;
-            domain.checks[at].name.clone_from(&to.name);
+            if has_constraint(domain, &from.name) && has_constraint(domain, &to.name) {
+                let message =
+                    format!("constraint \"{}\" for domain {} already exists", to.name, work.shown_type(old.oid));
+                return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+            }
+            if let Some(own) = domain.not_null.as_mut().filter(|own| own.name == from.name) {
+                own.name.clone_from(&to.name);
+            } else {
+                let at = position(domain, from)?;
+                domain.checks[at].name.clone_from(&to.name);
+            }
         }
     }
     sort_checks(domain);

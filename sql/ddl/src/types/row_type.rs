@@ -154,7 +154,7 @@ impl DdlTransaction<'_> {
     /// Whether a type is a domain with NOT NULL, or over one.
     fn refuses_null(&self, data_type: DataType) -> bool {
         let domain = |of: DataType| self.catalog.custom_type(of.custom).filter(|_| of.is_domain())?.domain();
-        std::iter::successors(domain(data_type), |above| domain(above.data_type)).any(|found| found.not_null)
+        std::iter::successors(domain(data_type), |above| domain(above.data_type)).any(|found| found.not_null.is_some())
     }
 
     /// Fails with 0A000 if a definition lists the attributes of an object and cannot be adapted when they change.

@@ -145,7 +145,7 @@ fn each_row(
         if !suits {
             found(&table.name, format!("row {} is stored under the wrong key", hex(cursor.key())))?;
         }
-        let missing = table.live_columns().find(|(position, column)| column.not_null && row[*position].is_null());
+        let missing = table.live_columns().find(|(position, column)| column.has_no_nulls() && row[*position].is_null());
         if let Some((_, column)) = missing {
             found(
                 &table.name,

@@ -13,8 +13,7 @@ const SHOWN_VALUE_BYTES: usize = 64;
 /// 23502 for the first NOT NULL column that is NULL.
 #[inline]
 pub fn check_not_null(table: &Table, row: &[Datum], context: &EvalContext) -> Result<()> {
-    let violates =
-        |(column, datum): &(&alluvium_catalog::Column, &Datum)| column.not_null && !column.dropped && datum.is_null();
+    let violates = |(column, datum): &(&alluvium_catalog::Column, &Datum)| datum.is_null() && column.not_null.is_some();
     match table.newest().columns.iter().zip(row).find(violates) {
         None => Ok(()),
         Some((column, _)) => Err(not_null_violation(table, &column.name, row, context)),

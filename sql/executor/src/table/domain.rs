@@ -61,7 +61,7 @@ fn check_value(
 ) -> Result<()> {
     let Some(domain) = found.domain() else { return Ok(()) };
     let name = || outermost.data_type().name(eval);
-    if domain.not_null && value.is_null() {
+    if domain.not_null.is_some() && value.is_null() {
         let message = format!("domain {} does not allow null values", name());
         return Err(SqlError::new(SqlState::NOT_NULL_VIOLATION, message));
     }

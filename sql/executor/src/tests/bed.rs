@@ -95,7 +95,7 @@ impl Bed {
         let statement = transaction.begin_statement().expect("statement");
         let columns = types.iter().enumerate().map(|(position, data_type)| {
             let mut column = Column::new(((b'a' + position as u8) as char).to_string(), *data_type);
-            column.not_null = key.contains(&position);
+            column.not_null = key.contains(&position).then(|| alluvium_catalog::NotNull::new(0, column.name.clone()));
             column
         });
         let tree = transaction.create_tree().expect("tree");

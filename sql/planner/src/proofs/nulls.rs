@@ -10,7 +10,7 @@ use crate::plan::JoinKind;
 
 /// Whether a table has a column at a position, and stores no NULL in it. This tells nothing of the table's children.
 pub(crate) fn is_declared_not_null(table: &Table, position: usize) -> bool {
-    table.columns.get(position).is_some_and(|column| column.not_null)
+    table.columns.get(position).is_some_and(|column| column.has_no_nulls())
 }
 
 /// Returns a column that is never NULL in the output of a tree, if one is easy to find.

@@ -313,7 +313,7 @@ impl Catalog {
     /// Returns the GENERATED AS IDENTITY definition of a column: its own or, in a partition whose column has no default
     /// either, that of the nearest ancestor.
     pub fn column_identity(&self, table: &Table, column: &crate::Column) -> Option<crate::Identity> {
-        let is_open = column.not_null && column.default.is_none() && column.generated.is_none();
+        let is_open = column.not_null.is_some() && column.default.is_none() && column.generated.is_none();
         if column.identity.is_some() || !is_open || !table.is_partition() {
             return column.identity;
         }
@@ -336,6 +336,15 @@ impl Catalog {
     /// The number of parents from which a table has a column of this name.
     pub fn column_inheritance_count(&self, table: &Table, name: &str) -> usize {
         self.parents(table).filter(|parent| parent.column(name).is_some()).count()
+    }
+
+    /// Returns the NOT NULL constraints that a table's parents pass on to its column of this name.
+    pub fn inherited_not_nulls<'a>(
+        &'a self,
+        table: &'a Table,
+        column: &'a str,
+    ) -> impl Iterator<Item = &'a crate::NotNull> {
+        self.parents(table).filter_map(move |parent| parent.columns[parent.column(column)?].inheritable_not_null())
     }
 
     /// The number of parents from which a table has a check of this name.

@@ -38,9 +38,9 @@ fn domain_constraints(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()
     let database = context.database_name();
     for found in context.catalog.custom_types() {
         let schema = schema(context, found.schema);
-        for check in found.domain().into_iter().flat_map(|domain| &domain.checks) {
+        for (_, name) in found.domain().into_iter().flat_map(|domain| domain.constraints()) {
             row!(rows,
-                constraint_catalog: database, constraint_schema: schema, constraint_name: &check.name,
+                constraint_catalog: database, constraint_schema: schema, constraint_name: name,
                 domain_catalog: database, domain_schema: schema, domain_name: &found.name, is_deferrable: "NO",
                 initially_deferred: "NO");
         }

@@ -211,7 +211,7 @@ fn columns(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             row!(rows,
                 table_catalog: database, table_schema: schema(context, table.schema), table_name: &table.name,
                 column_name: &column.name, ordinal_position: at as i32 + 1, column_default: default,
-                is_nullable: yes_or_no(!column.not_null), data_type: type_name(column.data_type),
+                is_nullable: yes_or_no(column.not_null.is_none()), data_type: type_name(column.data_type),
                 character_maximum_length: sizes.characters, character_octet_length: sizes.octets,
                 numeric_precision: sizes.precision, numeric_precision_radix: sizes.radix,
                 numeric_scale: sizes.scale, datetime_precision: sizes.digits,
@@ -318,8 +318,7 @@ fn table_constraints(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()>
             key.or_else(index).unwrap_or_default()
         };
         let yes = |holds: bool| if holds { "YES" } else { "NO" };
-        let not_null = table.live_columns().filter(|(_, column)| column.not_null);
-        let not_null = not_null.map(|(at, _)| (format!("{}_{}_{}_not_null", table.schema, table.oid, at + 1), "CHECK"));
+        let not_null = table.not_nulls().map(|(_, constraint)| (constraint.name.clone(), "CHECK"));
         let foreign = table.foreign_keys.iter().map(|key| (key.name.clone(), "FOREIGN KEY"));
         for (name, kind) in keys.chain(foreign).chain(checks).chain(not_null) {
             let deferral = deferral(&name);
@@ -379,6 +378,7 @@ fn constraint_column_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Resu
         for index in indexes_of(table).filter(|index| index.constraint_oid().is_some() && !index.is_exclusion()) {
             index.columns().iter().for_each(|column| add(index.name(), &table.columns[column.column].name));
         }
+        table.not_nulls().for_each(|(at, constraint)| add(&constraint.name, &table.columns[at].name));
         for check in &table.checks {
             check.expression.columns().for_each(|at| add(&check.name, &table.columns[at].name));
         }
@@ -404,20 +404,31 @@ fn referential_constraints(context: &SystemContext<'_>, rows: &mut Rows) -> Resu
 }
 
 fn check_constraints(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    let mut add = |namespace: crate::Oid, name: &str, clause: String| {
+        row!(rows,
+            constraint_catalog: context.database_name(), constraint_schema: schema(context, namespace),
+            constraint_name: name, check_clause: clause);
+    };
     for table in visible_tables(context) {
-        let mut checks = Vec::new();
         for check in &table.checks {
-            let condition = context.deparse(|shown| shown.expression(&check.expression, Some(table), false))?;
-            checks.push((check.name.clone(), format!("({condition})")));
+            add(
+                table.schema,
+                &check.name,
+                context.deparse(|shown| shown.expression(&check.expression, Some(table), false))?,
+            );
         }
-        let not_null = table.live_columns().filter(|(_, column)| column.not_null).map(|(at, column)| {
-            let name = format!("{}_{}_{}_not_null", table.schema, table.oid, at + 1);
-            (name, format!("{} IS NOT NULL", column.name))
-        });
-        for (name, clause) in checks.into_iter().chain(not_null) {
-            row!(rows,
-                constraint_catalog: context.database_name(), constraint_schema: schema(context, table.schema),
-                constraint_name: name, check_clause: clause);
+        for (at, constraint) in table.not_nulls() {
+            add(table.schema, &constraint.name, format!("{} IS NOT NULL", table.columns[at].name));
+        }
+    }
+    let reader = context.information().current_role();
+    for custom in context.custom_types().filter(|custom| context.catalog.acts_as(reader, custom.owner)) {
+        let Some(domain) = custom.domain() else { continue };
+        for check in &domain.checks {
+            add(custom.schema, &check.name, context.deparse(|shown| shown.expression(&check.expression, None, false))?);
+        }
+        if let Some(constraint) = &domain.not_null {
+            add(custom.schema, &constraint.name, "VALUE IS NOT NULL".to_owned());
         }
     }
     Ok(())

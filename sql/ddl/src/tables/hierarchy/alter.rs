@@ -8,14 +8,15 @@ use alluvium_catalog::{Oid, Relation, Table};
 use alluvium_syntax::ast::{self, ColumnAction, ColumnDefinition, TableAction, TriggerSelection};
 
 use super::create::inherited_column;
+use super::not_null::NotNullAction;
 use super::{error, invalid, parts, wrong_kind};
 use crate::constraints::constraint::{FoundConstraint, find_constraint};
-use crate::constraints::not_null;
+use crate::constraints::not_null::taken_names;
 use crate::tables::alter_table;
 use crate::tables::create_table::NewColumn;
 use crate::transaction::{DdlTransaction, QualifiedName};
 
-const NO_ONLY: &str = "Do not specify the ONLY keyword.";
+pub(super) const NO_ONLY: &str = "Do not specify the ONLY keyword.";
 
 /// One ALTER TABLE action that is applied to a table and its descendants. All these tables are locked.
 struct Recursion<'a, 'w> {
@@ -57,10 +58,14 @@ pub(crate) fn apply(
         | AlterConstraint { .. }
         | RenameConstraint { .. }
         | ValidateConstraint(_)
+        | InheritConstraint(_)
             if is_table => {}
         _ => return alter_table::apply(work, name, action, mode),
     }
     let table = work.lock_stored(name, mode)?;
+    if let Some((at, action)) = NotNullAction::of(&table, action)? {
+        return action.apply(work, table, at, only, mode);
+    }
     if table.inheritance.parents.is_empty() && !work.catalog.is_parent(&table) {
         return alter_table::apply(work, name, action, mode);
     }
@@ -72,12 +77,7 @@ pub(crate) fn apply(
         AlterColumn { name, action } => recursion.alter_column(&name.name, action),
         RenameColumn { from, .. } => recursion.rename_column(&from.name),
         AddConstraint(constraint) => recursion.add_constraint(constraint),
-        DropConstraint { name, .. } if let Some(at) = not_null::find(&recursion.table, &name.name) => {
-            recursion.drop_not_null(&name.name, at)
-        }
-        RenameConstraint { from, .. } if let Some(at) = not_null::find(&recursion.table, &from.name) => {
-            recursion.rename_not_null(&from.name, at)
-        }
+        InheritConstraint(_) => recursion.on_table(),
         DropConstraint { name, cascade, .. } => recursion.drop_constraint(&name.name, *cascade),
         AlterConstraint { name, .. } | RenameConstraint { from: name, .. } | ValidateConstraint(name) => {
             recursion.change_constraint(&name.name)
@@ -96,11 +96,6 @@ fn refuse_key_column(table: &Table, name: &str, verb: &str) -> Result<()> {
         ))),
         _ => Ok(()),
     }
-}
-
-/// Whether a parent has a column NOT NULL too.
-fn inherits_not_null(work: &DdlTransaction<'_>, table: &Table, column: &str) -> bool {
-    work.catalog.parents(table).any(|parent| parent.column(column).is_some_and(|at| parent.columns[at].not_null))
 }
 
 impl Recursion<'_, '_> {
@@ -236,16 +231,6 @@ impl Recursion<'_, '_> {
                 self.on_descendants(self.action)?;
                 return self.on_table();
             }
-            ColumnAction::SetNotNull(true) => return self.on_table().and_then(|()| self.pass_not_null(at)),
-            ColumnAction::SetNotNull(false) if self.table.is_partitioned() && self.skips_children() => {
-                return Err(invalid("cannot remove constraint from only the partitioned table when partitions exist")
-                    .with_hint(NO_ONLY));
-            }
-            ColumnAction::SetNotNull(false)
-                if self.table.is_partition() && inherits_not_null(self.work, &self.table, name) =>
-            {
-                return Err(invalid(format!("column \"{name}\" is marked NOT NULL in parent table")));
-            }
             ColumnAction::DropExpression { .. } if self.skips_children() => {
                 return error(
                     SqlState::FEATURE_NOT_SUPPORTED,
@@ -273,68 +258,6 @@ impl Recursion<'_, '_> {
         }
         if self.table.is_partitioned() && self.skips_children() {
             return Err(invalid(format!("cannot {change} of only the partitioned table")).with_hint(NO_ONLY));
-        }
-        self.on_table()
-    }
-
-    /// Makes a column NOT NULL in the descendants. With ONLY, it must be so already in partitions.
-    fn pass_not_null(&mut self, at: usize) -> Result<()> {
-        let name = self.work.table(self.table.oid)?.columns[at].name.clone();
-        let allows_null = |child: &&Arc<Table>| child.column(&name).is_some_and(|at| !child.columns[at].not_null);
-        let Some(first) = self.work.catalog.descendants(self.table.oid).into_iter().find(allows_null) else {
-            return Ok(());
-        };
-        if self.only && self.table.is_partitioned() {
-            let detail = format!("Column \"{name}\" of relation \"{}\" is not already NOT NULL.", first.name);
-            return Err(invalid("constraint must be added to child tables too").with_detail(detail).with_hint(NO_ONLY));
-        }
-        let lacking = self.work.catalog.descendants(self.table.oid).into_iter().filter(allows_null);
-        let lacking: Vec<Oid> = lacking.filter(|_| !self.only).map(|child| child.oid).collect();
-        let action = TableAction::AlterColumn { name: ast::Ident::new(&name), action: ColumnAction::SetNotNull(true) };
-        self.on_descendants(&action)?;
-        let inherited = not_null::name_of(&*self.work.table(self.table.oid)?, at);
-        for oid in lacking {
-            let at = alter_table::position(&*self.work.table(oid)?, &name)?;
-            self.work.change_table(oid, |child| child.columns[at].tuning.not_null_name.clone_from(&inherited))?;
-        }
-        Ok(())
-    }
-
-    /// DROP CONSTRAINT of a column's NOT NULL. Descendants keep it if they have it from another parent, or under a name of their own.
-    fn drop_not_null(&mut self, name: &str, at: usize) -> Result<()> {
-        let table = self.table.clone();
-        let column = self.table.columns[at].name.clone();
-        if inherits_not_null(self.work, &table, &column) {
-            return Err(invalid(format!("cannot drop inherited constraint \"{name}\" of relation \"{}\"", table.name)));
-        }
-        if table.is_partitioned() && self.skips_children() {
-            return Err(invalid("cannot remove constraint from only the partitioned table when partitions exist")
-                .with_hint(NO_ONLY));
-        }
-        self.on_table()?;
-        self.drop_inherited(table.oid, &|work, child| {
-            let at = alter_table::position(child, &column)?;
-            let is_own = !child.is_partition() && not_null::find(child, name) != Some(at);
-            let is_key = child.primary_key.as_ref().is_some_and(|key| key.columns.contains(&at));
-            if is_own || is_key || inherits_not_null(work, child, &column) {
-                return Ok(false);
-            }
-            work.alter_column(child, at, &ColumnAction::SetNotNull(false)).map(|()| true)
-        })
-    }
-
-    /// RENAME CONSTRAINT of a column's NOT NULL, also in the descendants that have it under this name.
-    fn rename_not_null(&mut self, name: &str, at: usize) -> Result<()> {
-        if self.skips_children() {
-            return Err(invalid(format!("inherited constraint \"{name}\" must be renamed in child tables too")));
-        }
-        if inherits_not_null(self.work, &self.table, &self.table.columns[at].name) {
-            return Err(invalid(format!("cannot rename inherited constraint \"{name}\"")));
-        }
-        for oid in self.descendants.clone() {
-            if not_null::find(&*self.work.table(oid)?, name).is_some() {
-                self.take(oid, self.action)?;
-            }
         }
         self.on_table()
     }
@@ -405,9 +328,7 @@ impl Recursion<'_, '_> {
     fn pass_constraints(&mut self) -> Result<()> {
         let old = self.table.clone();
         let new = self.work.table(self.table.oid)?;
-        for (at, _) in old.live_columns().filter(|(at, column)| !column.not_null && new.columns[*at].not_null) {
-            self.pass_not_null(at)?;
-        }
+        self.work.pass_not_nulls(&old, &new, self.only)?;
         for check in
             new.checks[old.checks.len()..].iter().filter(|check| !new.inheritance.private_checks.contains(&check.oid))
         {
@@ -429,7 +350,7 @@ impl Recursion<'_, '_> {
             FoundConstraint::PrimaryKey => self.table.primary_key.as_ref().map(|key| key.oid),
             FoundConstraint::Unique(index) => Some(index),
             FoundConstraint::ForeignKey(at) => Some(self.table.foreign_keys[at].oid),
-            FoundConstraint::Check(_) => None,
+            FoundConstraint::Check(_) | FoundConstraint::NotNull(_) => None,
         }
     }
 
@@ -573,7 +494,10 @@ impl DdlTransaction<'_> {
             }
             // A partition has the identity only while its rows get their values.
             let identity = self.catalog.column_identity(parent, column);
-            let column = alluvium_catalog::Column { identity, ..inherited_column(parent, column)? };
+            // A column that is added with its constraint needs no scan for NULLs.
+            let copy = |original| self.inherited_not_null(&child, name, original, &taken_names(&child));
+            let not_null = column.inheritable_not_null().map(copy).transpose()?;
+            let column = alluvium_catalog::Column { identity, not_null, ..inherited_column(parent, column)? };
             self.append_column(&child, NewColumn { column, constraints: Vec::new() })?;
             self.change_table(oid, |table| {
                 table.columns[child.columns.len()].identity = None;

@@ -15,15 +15,16 @@ use crate::constraints::constraint::{ColumnConstraints, NewConstraint};
 use crate::tables::create_table::add_column;
 use crate::transaction::{DdlTransaction, qualified, undefined_relation};
 
-/// A parent's column as a child gets it. An identity and options are not inherited.
+/// A parent's column as a child gets it. An identity and options are not inherited. The child needs its own copy
+/// of a NOT NULL constraint, which the caller adds.
 pub(super) fn inherited_column(parent: &Table, column: &Column) -> Result<Column> {
     let generated = column.generated.as_ref().map(|generated| generated.expression(Some(parent))).transpose()?;
-    let not_null_name = parent.column(&column.name).and_then(|at| crate::constraints::not_null::name_of(parent, at));
     Ok(Column {
         generated: generated.as_ref().map(Definition::pending).transpose()?,
         identity: None,
+        not_null: None,
         missing: Datum::Null,
-        tuning: ColumnTuning { options: Vec::new(), not_null_name, ..column.tuning.clone() },
+        tuning: ColumnTuning { options: Vec::new(), ..column.tuning.clone() },
         ..column.clone()
     })
 }
@@ -88,8 +89,6 @@ impl DdlTransaction<'_> {
                     format!("inherited column \"{name}\" has a generation conflict"),
                 );
             }
-            known.not_null |= column.not_null;
-            known.tuning.not_null_name = known.tuning.not_null_name.take().or(column.tuning.not_null_name);
             known.default = known.default.take().or(column.default);
         }
         Ok(())
@@ -143,10 +142,6 @@ impl DdlTransaction<'_> {
                 format!("column \"{name}\" inherits from generated column but specifies {clause}"),
             );
         }
-        known.not_null |= column.not_null;
-        if column.not_null {
-            known.tuning.not_null_name = column.tuning.not_null_name;
-        }
         known.identity = column.identity;
         known.generated = column.generated.or(known.generated.take());
         known.default =
@@ -174,11 +169,7 @@ impl DdlTransaction<'_> {
             for constraint in written {
                 let column = &mut table.columns[at];
                 match &constraint.kind {
-                    ast::ConstraintKind::Null => {}
-                    ast::ConstraintKind::NotNull(_) if !constraint.attributes.no_inherit => {
-                        column.not_null = true;
-                        column.tuning.not_null_name = constraint.name.as_ref().map(|given| given.name.clone());
-                    }
+                    ast::ConstraintKind::Null | ast::ConstraintKind::NotNull(_) => {}
                     ast::ConstraintKind::Default(_) if column.generated.is_some() => {
                         return error(
                             SqlState::INVALID_COLUMN_DEFINITION,

@@ -106,8 +106,17 @@ impl DdlTransaction<'_> {
                     format!("child table \"{table}\" has different collation for column \"{name}\""),
                 );
             }
-            if theirs.not_null && !own.not_null {
-                return mismatch(format!("column \"{name}\" in child table must be marked NOT NULL"));
+            if let Some(original) = theirs.inheritable_not_null() {
+                let Some(copy) = &own.not_null else {
+                    return mismatch(format!("column \"{name}\" in child table \"{table}\" must be marked NOT NULL"));
+                };
+                if copy.no_inherit || copy.not_valid && !original.not_valid {
+                    let kind = if copy.no_inherit { "non-inherited" } else { "NOT VALID" };
+                    let name = &copy.name;
+                    let message =
+                        format!("constraint \"{name}\" conflicts with {kind} constraint on child table \"{table}\"");
+                    return error(SqlState::INVALID_OBJECT_DEFINITION, message);
+                }
             }
             match (&theirs.generated, &own.generated) {
                 (Some(_), None) => {
@@ -195,6 +204,12 @@ impl DdlTransaction<'_> {
             let inherited =
                 table.checks.iter().filter(|own| parent.checks.iter().any(|theirs| theirs.name == own.name));
             table.inheritance.inherited_checks = inherited.map(|check| check.oid).collect();
+            for column in &mut table.columns {
+                if let Some(own) = &mut column.not_null {
+                    own.is_inherited =
+                        parent.column(&column.name).is_some_and(|at| parent.columns[at].not_null.is_some());
+                }
+            }
             table.inheritance.parents = vec![parent.oid];
             table.inheritance.bound = Some(bound);
         })?;
@@ -240,6 +255,7 @@ impl DdlTransaction<'_> {
         self.change_table(child.oid, |table| {
             let Inheritance { key, private_checks, detachments, .. } = std::mem::take(&mut table.inheritance);
             table.inheritance = Inheritance { key, private_checks, detachments, ..Inheritance::default() };
+            table.columns.iter_mut().flat_map(|column| &mut column.not_null).for_each(|own| own.is_inherited = false);
         })?;
         self.change_table(parent.oid, |table| table.inheritance.detachments += 1)?;
         let references = self.catalog.references_into(&parent).into_iter().filter(|(_, key)| !key.not_valid);
@@ -306,7 +322,7 @@ impl DdlTransaction<'_> {
         self.own_orphans(child)
     }
 
-    /// Marks as local the columns and checks of a table that no parent has any longer.
+    /// Marks as local the columns and constraints of a table that no parent has any longer.
     pub(super) fn own_orphans(&mut self, oid: Oid) -> Result<()> {
         let table = self.table(oid)?;
         let catalog = self.catalog.clone();
@@ -318,6 +334,11 @@ impl DdlTransaction<'_> {
                     .any(|check| check.oid == *oid && catalog.check_inheritance_count(&table, &check.name) > 0)
             };
             changed.inheritance.inherited_checks.retain(has_parent);
+            for column in &mut changed.columns {
+                if let Some(own) = &mut column.not_null {
+                    own.is_inherited &= catalog.inherited_not_nulls(&table, &column.name).next().is_some();
+                }
+            }
             changed
                 .inheritance
                 .inherited_columns

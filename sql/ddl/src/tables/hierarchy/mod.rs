@@ -9,6 +9,7 @@ mod bound;
 mod create;
 mod key;
 mod link;
+mod not_null;
 mod parts;
 
 use std::sync::Arc;

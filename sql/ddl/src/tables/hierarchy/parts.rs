@@ -113,9 +113,8 @@ impl DdlTransaction<'_> {
             }
             return Ok(());
         }
-        let kind = ConstraintKind::Check(Box::new(check.expression.expression(Some(parent))?))
-            .for_not_null(check.is_not_null)
-            .lapsed(check.not_enforced);
+        let kind =
+            ConstraintKind::Check(Box::new(check.expression.expression(Some(parent))?)).lapsed(check.not_enforced);
         self.add_constraint(&table, NewConstraint { name: Some(name.clone()), kind }, not_valid)?;
         self.change_table(child, |table| {
             table.inheritance.inherited_checks.extend(table.checks.last().map(|added| added.oid))

@@ -170,6 +170,7 @@ impl Journal {
                     name,
                     action: ColumnAction::SetDefault(_) | ColumnAction::DropExpression { .. },
                 } => of == class::DEFAULT && last == Some(&name.name),
+                TableAction::AlterColumn { action: ColumnAction::SetNotNull(false), .. } => of == class::CONSTRAINT,
                 _ => false,
             }),
             Ddl::AlterType(_) => column != 0,

@@ -62,6 +62,7 @@ fn of_table(table: &Table) -> Vec<ObjectId> {
         found.push(column(table.oid, at));
         found.extend((own.default.is_some() || own.generated.is_some()).then(|| default_value(table.oid, at)));
     }
+    found.extend(table.not_nulls().map(|(_, constraint)| (class::CONSTRAINT, constraint.oid, 0)));
     if let Some(key) = &table.primary_key {
         found.extend([(class::RELATION, key.oid, 0), (class::CONSTRAINT, key.constraint_oid, 0)]);
     }
@@ -91,8 +92,8 @@ fn of_type(custom: &CustomType) -> Vec<ObjectId> {
         found.push((class::RELATION, composite.relation, 0));
         found.extend(composite.live_attributes().map(|(at, _)| column(composite.relation, at)));
     }
-    let checks = custom.domain().into_iter().flat_map(|domain| &domain.checks);
-    found.extend(checks.map(|check| (class::CONSTRAINT, check.oid, 0)));
+    let constraints = custom.domain().into_iter().flat_map(|domain| domain.constraints());
+    found.extend(constraints.map(|(oid, _)| (class::CONSTRAINT, oid, 0)));
     found
 }
 
