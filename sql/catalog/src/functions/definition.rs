@@ -188,16 +188,8 @@ impl Deparser<'_> {
                     (false, false) => "UNIQUE",
                 };
                 let columns = column_list(table, index.columns.iter().map(|column| column.column));
-                // `pg_dump` takes the storage parameters of an exclusion constraint from this text alone.
-                let (period, options) = match index.without_overlaps {
-                    true => (" WITHOUT OVERLAPS", storage_parameters(&index.options)),
-                    false => ("", String::new()),
-                };
-                format!(
-                    "{kind} ({columns}{period}){}{options}{}",
-                    included(table, &index.include),
-                    index.deferral.sql()
-                )
+                let period = if index.without_overlaps { " WITHOUT OVERLAPS" } else { "" };
+                format!("{kind} ({columns}{period}){}{}", included(table, &index.include), index.deferral.sql())
             }
             Constraint::NotNull(None, _) => "NOT NULL".to_owned(),
             Constraint::NotNull(Some(column), constraint) => format!(

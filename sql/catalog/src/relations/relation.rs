@@ -69,6 +69,11 @@ impl TableIndex {
         })
     }
 
+    /// Returns whether the index belongs to a PRIMARY KEY or UNIQUE constraint, which may be WITHOUT OVERLAPS.
+    pub fn is_key_constraint(&self) -> bool {
+        self.constraint_oid().is_some() && self.unique()
+    }
+
     /// Returns whether this is the index of a primary key.
     pub fn is_primary(&self) -> bool {
         self.index.as_ref().is_none_or(|index| index.primary)

@@ -288,7 +288,7 @@ fn pg_attribute(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 rows.amend("attislocal", Datum::Bool(!table.inheritance.inherited_columns.contains(&at)));
                 rows.amend(
                     "attinhcount",
-                    Datum::Int4(context.catalog.column_inheritance_count(table, &column.name) as i32),
+                    Datum::Int2(context.catalog.column_inheritance_count(table, &column.name) as i16),
                 );
             }
         }
@@ -435,7 +435,7 @@ fn pg_constraint(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             row!(rows,
                 oid: check.oid, conname: &check.name, connamespace: custom.schema, contype: "c", convalidated: !check.not_valid,
                 contypid: custom.oid, confupdtype: " ", confdeltype: " ", confmatchtype: " ", conislocal: true,
-                conbin: condition);
+                conbin: condition, conenforced: true);
         }
     }
     for table in context.tables() {
@@ -452,8 +452,8 @@ fn pg_constraint(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             row!(rows,
                 oid: oid, conname: index.name(), connamespace: table.schema,
                 conexclop: exclusion_operators(&index),
-                // `pg_dump` would write a key WITHOUT OVERLAPS of the type `p` or `u` as a plain one.
-                contype: if index.is_exclusion() { "x" } else if index.is_primary() { "p" } else { "u" },
+                conenforced: true, conperiod: index.is_exclusion() && index.is_key_constraint(),
+                contype: if !index.is_key_constraint() { "x" } else if index.is_primary() { "p" } else { "u" },
                 condeferrable: index.deferral().is_deferrable(),
                 condeferred: index.deferral() == Deferral::Deferred, convalidated: true, conrelid: table.oid,
                 conindid: index.oid(), confupdtype: " ", confdeltype: " ", confmatchtype: " ", conislocal: true,
@@ -468,20 +468,21 @@ fn pg_constraint(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             row!(rows,
                 oid: check.oid, conname: &check.name, connamespace: table.schema, contype: "c", convalidated: !check.not_valid,
                 conrelid: table.oid, confupdtype: " ", confdeltype: " ", confmatchtype: " ", conislocal: !table.inheritance.inherited_checks.contains(&check.oid),
-                coninhcount: context.catalog.check_inheritance_count(table, &check.name) as i32,
+                coninhcount: context.catalog.check_inheritance_count(table, &check.name) as i16,
                 connoinherit: table.inheritance.private_checks.contains(&check.oid),
-                conkey: int2_array(columns), conbin: condition);
+                conkey: int2_array(columns), conbin: condition, conenforced: !check.not_enforced);
         }
         for (trigger, constraint) in table.triggers.iter().filter_map(|trigger| Some((trigger, trigger.constraint?))) {
             row!(rows,
                 oid: constraint.oid, conname: &trigger.name, connamespace: table.schema, contype: "t",
                 condeferrable: constraint.deferral.is_deferrable(), condeferred: constraint.deferral == Deferral::Deferred,
                 convalidated: true, conrelid: table.oid, confupdtype: " ", confdeltype: " ", confmatchtype: " ",
-                conislocal: true, connoinherit: true);
+                conislocal: true, connoinherit: true, conenforced: true);
         }
         for key in &table.foreign_keys {
             row!(rows,
                 oid: key.oid, conname: &key.name, connamespace: table.schema, contype: "f",
+                conenforced: !key.not_enforced, conperiod: key.has_period,
                 condeferrable: key.deferral.is_deferrable(), condeferred: key.deferral == Deferral::Deferred,
                 convalidated: !key.not_valid, conrelid: table.oid, conindid: key.parent_index, confrelid: key.parent,
                 confupdtype: key.on_update.letter(), confdeltype: key.on_delete.letter(),
@@ -503,7 +504,7 @@ fn pg_constraint(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 fn mark_attached(rows: &mut Rows, whole: Oid) {
     rows.amend("conparentid", Datum::Oid(whole));
     rows.amend("conislocal", Datum::Bool(false));
-    rows.amend("coninhcount", Datum::Int4(1));
+    rows.amend("coninhcount", Datum::Int2(1));
     rows.amend("connoinherit", Datum::Bool(false));
 }
 

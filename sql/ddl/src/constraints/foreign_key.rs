@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{KeyBatch, TableLockMode};
-use alluvium_catalog::{Deferral, ForeignKey, ForeignKeyAction, Index, Oid, Privilege, Relation, Table, class, denied};
+use alluvium_catalog::{
+    Column, Deferral, ForeignKey, ForeignKeyAction, Index, Oid, Privilege, Relation, Table, class, denied,
+};
 use alluvium_executor::Window;
 use alluvium_executor::table::{ForeignKeyAccess, Wanted};
 use alluvium_syntax::ast::{self, ReferentialAction};
 use alluvium_types::cast::{CastContext, can_cast};
-use alluvium_types::functions::EvalContext;
 use alluvium_types::{BaseType, DataType, Row};
 
 use super::key_columns::{MAX_KEY_COLUMNS, names};
@@ -146,30 +147,40 @@ fn comparable(child: DataType, parent: DataType) -> bool {
     child.same_type(parent) || (integer(child) && integer(parent)) || can_cast(child, parent, CastContext::Implicit)
 }
 
-/// 42804 where columns of a foreign key and what they refer to are of types that do not compare.
+/// 42804 where columns of a foreign key and what they refer to are of types that do not compare. 42P21 where their
+/// collations disagree about equality.
 fn require_comparable(
     name: &str,
     child: &Table,
     child_columns: &[usize],
     parent: &Table,
     parent_columns: &[usize],
-    eval: &EvalContext,
+    work: &DdlTransaction<'_>,
 ) -> Result<()> {
+    let type_name = |column: &Column| column.data_type.with_modifier(-1).name(work.context.eval);
+    let collation = |column: &Column| work.catalog.column_collation(column).and_then(|oid| work.catalog.collation(oid));
     for (child_at, parent_at) in child_columns.iter().zip(parent_columns) {
         let child = &child.columns[*child_at];
         let parent = &parent.columns[*parent_at];
-        if comparable(child.data_type, parent.data_type) {
+        let (state, problem) = if !comparable(child.data_type, parent.data_type) {
+            let problem = format!("are of incompatible types: {} and {}.", type_name(child), type_name(parent));
+            (SqlState::DATATYPE_MISMATCH, problem)
+        } else if let Some((own, theirs)) = collation(child).zip(collation(parent))
+            && own.oid != theirs.oid
+            && !(own.deterministic && theirs.deterministic)
+        {
+            let rule = "If either collation is nondeterministic, then both collations have to be the same.";
+            let problem = format!("have incompatible collations: \"{}\" and \"{}\".  {rule}", own.name, theirs.name);
+            (SqlState::COLLATION_MISMATCH, problem)
+        } else {
             continue;
-        }
+        };
         let detail = format!(
-            "Key columns \"{}\" and \"{}\" are of incompatible types: {} and {}.",
-            child.name,
-            parent.name,
-            child.data_type.with_modifier(-1).name(eval),
-            parent.data_type.with_modifier(-1).name(eval)
+            "Key columns \"{}\" of the referencing table and \"{}\" of the referenced table {problem}",
+            child.name, parent.name
         );
         let message = format!("foreign key constraint \"{name}\" cannot be implemented");
-        return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_detail(detail));
+        return Err(SqlError::new(state, message).with_detail(detail));
     }
     Ok(())
 }
@@ -182,7 +193,7 @@ impl DdlTransaction<'_> {
         let Some(child) = now(child) else { return Ok(()) };
         let Some(key) = child.foreign_keys.iter().find(|known| known.oid == key) else { return Ok(()) };
         let Some(parent) = now(key.parent) else { return Ok(()) };
-        require_comparable(&key.name, child, &key.columns, parent, &key.parent_columns, self.context.eval)
+        require_comparable(&key.name, child, &key.columns, parent, &key.parent_columns, self)
     }
 
     /// Puts a FOREIGN KEY into the descriptor of a table, whose rows are not looked at.
@@ -272,7 +283,7 @@ impl DdlTransaction<'_> {
             }
             None => self.free_name(table.schema, &table.name, &new.columns.join("_"), "fkey", &taken),
         };
-        require_comparable(&name, table, &columns, &parent, &parent_columns, self.context.eval)?;
+        require_comparable(&name, table, &columns, &parent, &parent_columns, self)?;
         table.foreign_keys.push(ForeignKey {
             oid: self.allocate_oid_in(table.oid)?,
             name,

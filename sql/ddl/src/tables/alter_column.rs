@@ -28,7 +28,7 @@ impl DdlTransaction<'_> {
         match action {
             ColumnAction::SetNotNull(_) => return Err(misrouted_not_null()),
             ColumnAction::SetDefault(value) => {
-                refuse_identity(old, at)?;
+                refuse_identity(self, old, at)?;
                 table.columns[at].default = value
                     .as_ref()
                     .map_or(Ok(None), |value| self.define_default(value, &column.name, column.data_type))?;
@@ -274,10 +274,10 @@ pub(super) fn column_is(table: &Table, at: usize, what: &str) -> String {
 }
 
 /// Fails for an identity or generated column, whose default cannot be set or dropped.
-fn refuse_identity(table: &Table, at: usize) -> Result<()> {
+fn refuse_identity(work: &DdlTransaction<'_>, table: &Table, at: usize) -> Result<()> {
     let what = match &table.columns[at] {
         Column { generated: Some(_), .. } => "a generated column",
-        Column { identity: Some(_), .. } => "an identity column",
+        column if work.catalog.column_identity(table, column).is_some() => "an identity column",
         _ => return Ok(()),
     };
     Err(SqlError::new(SqlState::SYNTAX_ERROR, column_is(table, at, what)))

@@ -229,6 +229,12 @@ pub(crate) fn set_persistence(work: &mut DdlTransaction<'_>, name: &QualifiedNam
     }
     let kind = found.kind_name();
     let name = found.name();
+    if matches!(&found, Relation::Table(table) if table.is_partitioned()) {
+        let action = if unlogged { "SET UNLOGGED" } else { "SET LOGGED" };
+        let message = format!("ALTER action {action} cannot be performed on relation \"{name}\"");
+        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+            .with_detail("This operation is not supported for partitioned tables."));
+    }
     if work.is_temporary(found.schema()) {
         let message = format!("cannot change logged status of table \"{name}\" because it is temporary");
         return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
@@ -239,7 +245,6 @@ pub(crate) fn set_persistence(work: &mut DdlTransaction<'_>, name: &QualifiedNam
             .with_detail("Unlogged relations cannot be replicated."));
     }
     if let Relation::Table(old) = &found
-        && !old.is_partitioned()
         && old.marks.is_unlogged != unlogged
     {
         let mut table = Table::clone(old);

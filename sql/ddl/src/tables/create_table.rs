@@ -28,6 +28,9 @@ pub(crate) struct NewColumn {
 
 /// CREATE TABLE.
 pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTable) -> Result<()> {
+    if statement.persistence == Persistence::Unlogged && statement.partition_by.is_some() {
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "partitioned tables cannot be unlogged"));
+    }
     let is_not_null = |constraint: &ast::Constraint| matches!(constraint.kind, ast::ConstraintKind::NotNull(_));
     let of_table = statement.elements.iter().filter_map(|element| match element {
         TableElement::Constraint(constraint) if !is_not_null(constraint) => Some(NewConstraint::new(constraint, None)),
@@ -42,7 +45,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTable) -> 
     let oid = work.allocate_oid_in(schema)?;
     let mut table = Table::new(oid, schema, name, Vec::new(), work.create_tree_in(schema)?);
     table.owner = work.context.creator;
-    table.marks.is_unlogged = statement.persistence == Persistence::Unlogged && statement.partition_by.is_none();
+    table.marks.is_unlogged = statement.persistence == Persistence::Unlogged;
     table.options = table_options(&statement.storage)?;
     work.keep_on_commit(&table, statement.storage.on_commit)?;
     let mut of_options = work.inherit_columns(&mut table, statement)?;

@@ -212,7 +212,7 @@ impl DdlTransaction<'_> {
     /// Rejects a foreign key between a permanent and a temporary table, in either direction, or from a logged table to
     /// an unlogged one.
     pub fn require_same_persistence(&self, table: &Table, parent: &Arc<Table>) -> Result<()> {
-        let is_less_durable = parent.marks.is_unlogged && !table.marks.is_unlogged && !table.is_partitioned();
+        let is_less_durable = parent.marks.is_unlogged && !table.marks.is_unlogged;
         match (self.is_temporary(table.schema), self.is_temporary(parent.schema)) {
             (true, false) => Err(invalid("constraints on temporary tables may reference only temporary tables")),
             (false, is_temporary) if is_temporary || is_less_durable => {

@@ -308,7 +308,7 @@ fn view_table_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
 
 fn table_constraints(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for table in visible_tables(context) {
-        let keys = indexes_of(table).filter(|index| index.constraint_oid().is_some() && !index.is_exclusion());
+        let keys = indexes_of(table).filter(|index| index.is_key_constraint());
         let keys =
             keys.map(|index| (index.name().to_owned(), if index.is_primary() { "PRIMARY KEY" } else { "UNIQUE" }));
         let checks = table.checks.iter().map(|check| (check.name.clone(), "CHECK"));
@@ -338,7 +338,7 @@ fn table_constraints(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()>
 
 fn key_column_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for table in visible_tables(context) {
-        for index in indexes_of(table).filter(|index| index.constraint_oid().is_some() && !index.is_exclusion()) {
+        for index in indexes_of(table).filter(|index| index.is_key_constraint()) {
             for (at, column) in index.columns().iter().enumerate() {
                 row!(rows,
                     constraint_catalog: context.database_name(), constraint_schema: schema(context, table.schema),
@@ -375,7 +375,7 @@ fn constraint_column_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Resu
         for (_, key) in context.catalog.references_to(table.oid) {
             key.parent_columns.iter().for_each(|column| add(&key.name, &table.columns[*column].name));
         }
-        for index in indexes_of(table).filter(|index| index.constraint_oid().is_some() && !index.is_exclusion()) {
+        for index in indexes_of(table).filter(|index| index.is_key_constraint()) {
             index.columns().iter().for_each(|column| add(index.name(), &table.columns[column.column].name));
         }
         table.not_nulls().for_each(|(at, constraint)| add(&constraint.name, &table.columns[at].name));

@@ -212,7 +212,7 @@ impl Recursion<'_, '_> {
     }
 
     fn alter_column(&mut self, name: &str, action: &ColumnAction) -> Result<()> {
-        let at = alter_table::position(&self.table, name)?;
+        alter_table::position(&self.table, name)?;
         let catalog = self.work.catalog.clone();
         match action {
             ColumnAction::SetType { .. } => {
@@ -240,9 +240,9 @@ impl Recursion<'_, '_> {
             ColumnAction::DropExpression { .. } if catalog.column_inheritance_count(&self.table, name) > 0 => {
                 return Err(invalid("cannot drop generation expression from inherited column"));
             }
-            ColumnAction::AddIdentity { .. } => return self.alter_identity(at, "add identity to a column"),
-            ColumnAction::SetIdentity { .. } => return self.alter_identity(at, "change identity column"),
-            ColumnAction::DropIdentity { .. } => return self.alter_identity(at, "drop identity from a column"),
+            ColumnAction::AddIdentity { .. } => return self.alter_identity("add identity to a column"),
+            ColumnAction::SetIdentity { .. } => return self.alter_identity("change identity column"),
+            ColumnAction::DropIdentity { .. } => return self.alter_identity("drop identity from a column"),
             _ => {}
         }
         self.on_table()?;
@@ -251,9 +251,8 @@ impl Recursion<'_, '_> {
 
     /// Changes an identity column of a table in a hierarchy. Partitions do not store their ancestors' identity, so they
     /// follow the change automatically.
-    fn alter_identity(&mut self, at: usize, change: &str) -> Result<()> {
-        let column = &self.table.columns[at];
-        if self.work.catalog.column_identity(&self.table, column) != column.identity {
+    fn alter_identity(&mut self, change: &str) -> Result<()> {
+        if self.table.is_partition() {
             return Err(invalid(format!("cannot {change} of a partition")));
         }
         if self.table.is_partitioned() && self.skips_children() {
@@ -371,10 +370,6 @@ impl Recursion<'_, '_> {
         {
             return Err(invalid(format!("cannot drop inherited constraint \"{name}\" of relation \"{}\"", table.name)));
         }
-        if is_check && table.is_partitioned() && self.skips_children() {
-            return Err(invalid("cannot remove constraint from only the partitioned table when partitions exist")
-                .with_hint(NO_ONLY));
-        }
         self.on_table()?;
         if !is_check {
             return object.map_or(Ok(()), |index| self.work.drop_index_parts(table.oid, index, cascade));
@@ -399,7 +394,7 @@ impl Recursion<'_, '_> {
             (TableAction::AlterConstraint { .. }, Some(key)) if table.attached_to(key).is_some() => {
                 let message = format!("cannot alter constraint \"{name}\" on relation \"{}\"", table.name);
                 return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-                    .with_hint("You may alter the constraint it derives from, instead."));
+                    .with_hint("You may alter the constraint it derives from instead."));
             }
             (TableAction::AlterConstraint { attributes, .. }, Some(key)) => {
                 for (partition, part) in catalog.parts_of(table.oid, key) {
@@ -412,6 +407,12 @@ impl Recursion<'_, '_> {
                     });
                     action.map_or(Ok(()), |action| self.take(partition, &action))?;
                 }
+            }
+            (TableAction::ValidateConstraint(_), Some(key))
+                if table.foreign_keys.iter().any(|own| own.oid == key && own.not_valid) =>
+            {
+                self.on_table()?;
+                return self.work.mark_key_valid(table.oid, key);
             }
             _ if !self.has_inheritable_check(name) => {}
             (TableAction::RenameConstraint { .. }, _) => {

@@ -150,18 +150,11 @@ impl DdlTransaction<'_> {
         if !table.inheritance.private_checks.is_empty() {
             return Err(invalid(format!("cannot add NO INHERIT constraint to partitioned table \"{}\"", table.name)));
         }
-        if let Some(key) = table.foreign_keys.iter().find(|key| key.not_valid && !key.not_enforced) {
-            let name = &table.name;
-            let parent = self.catalog.table(key.parent).map_or("", |parent| &parent.name);
-            return wrong_kind(format!(
-                "cannot add NOT VALID foreign key on partitioned table \"{name}\" referencing relation \"{parent}\""
-            ))
-            .map_err(|error| error.with_detail("This feature is not yet supported on partitioned tables."));
+        if !table.options.is_empty() {
+            return wrong_kind("cannot specify storage parameters for a partitioned table")
+                .map_err(|error| error.with_hint("Specify storage parameters for its leaf partitions instead."));
         }
-        match table.options.first().and_then(|option| option.split('=').next()) {
-            Some(name) => error(SqlState::INVALID_PARAMETER_VALUE, format!("unrecognized parameter \"{name}\"")),
-            None => Ok(()),
-        }
+        Ok(())
     }
 }
 

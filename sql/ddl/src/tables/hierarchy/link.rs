@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
-use alluvium_catalog::{Inheritance, MAX_HIERARCHY_DEPTH, Oid, Table};
+use alluvium_catalog::{ForeignKey, Inheritance, MAX_HIERARCHY_DEPTH, Oid, Table};
 use alluvium_syntax::ast::{self, DetachMode};
 
 use super::{by_names, error, wrong_kind};
@@ -184,6 +184,12 @@ impl DdlTransaction<'_> {
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message)
                 .with_detail("The new partition may contain only the columns present in parent."));
         }
+        if let Some((_, column)) = child.live_columns().find(|(_, column)| column.identity.is_some()) {
+            let message =
+                format!("table \"{}\" being attached contains an identity column \"{}\"", child.name, column.name);
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                .with_detail("The new partition may not contain an identity column."));
+        }
         refuse_row_transitions(&child, "a partition", "on partitions")?;
         let bound = self.partition_bound(&parent, &child.name, bound)?;
         self.require_compatible(&child, &parent)?;
@@ -258,8 +264,8 @@ impl DdlTransaction<'_> {
             table.columns.iter_mut().flat_map(|column| &mut column.not_null).for_each(|own| own.is_inherited = false);
         })?;
         self.change_table(parent.oid, |table| table.inheritance.detachments += 1)?;
-        let references = self.catalog.references_into(&parent).into_iter().filter(|(_, key)| !key.not_valid);
-        for (table, key) in references.map(|(table, key)| (table.oid, key.clone())).collect::<Vec<_>>() {
+        let references = self.catalog.references_into(&parent).into_iter();
+        for (table, key) in references.flat_map(|(table, key)| self.valid_parts(table.oid, key)).collect::<Vec<_>>() {
             self.lock(table, TableLockMode::AccessShare)?;
             self.refresh()?;
             self.lock_descendants(table, TableLockMode::AccessShare)?;
@@ -279,6 +285,19 @@ impl DdlTransaction<'_> {
             })?;
         }
         Ok(())
+    }
+
+    /// Returns a foreign key with its table if the key is valid, and otherwise its topmost valid parts in partitions.
+    fn valid_parts(&self, table: Oid, key: &ForeignKey) -> Vec<(Oid, ForeignKey)> {
+        if !key.not_valid {
+            return vec![(table, key.clone())];
+        }
+        let mut found = Vec::new();
+        for partition in self.catalog.children(table) {
+            let parts = partition.foreign_keys.iter().filter(|own| partition.attached_to(own.oid) == Some(key.oid));
+            found.extend(parts.flat_map(|part| self.valid_parts(partition.oid, part)));
+        }
+        found
     }
 
     /// INHERIT, or with `remove` NO INHERIT.

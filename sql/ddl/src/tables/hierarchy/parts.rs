@@ -252,10 +252,7 @@ impl DdlTransaction<'_> {
         self.lock_descendants(whole.parent, TableLockMode::ShareRowExclusive)?;
         if let Some(own) = own {
             self.validate_foreign_key(table, own)?;
-            let validate = |table: &mut Table| {
-                table.foreign_keys.iter_mut().filter(|key| key.oid == own.oid).for_each(|key| key.not_valid = false);
-            };
-            return self.change_table(table.oid, validate).map(|()| own.oid);
+            return self.mark_key_valid(table.oid, own.oid).map(|()| own.oid);
         }
         let name = match find_constraint(table, &whole.name) {
             None => whole.name.clone(),
@@ -265,9 +262,21 @@ impl DdlTransaction<'_> {
             }
         };
         let part = ForeignKey { oid: self.allocate_oid_in(table.oid)?, name, ..wanted };
-        self.validate_foreign_key(table, &part)?;
+        if !part.not_valid {
+            self.validate_foreign_key(table, &part)?;
+        }
         let oid = part.oid;
         self.change_table(table.oid, |table| table.foreign_keys.push(part)).map(|()| oid)
+    }
+
+    /// Marks a foreign key of a locked table and its parts as valid, after the rows of all partitions have been checked.
+    pub(super) fn mark_key_valid(&mut self, table: Oid, key: Oid) -> Result<()> {
+        for (table, key) in self.catalog.parts_of(table, key).into_iter().chain([(table, key)]) {
+            if let Some(at) = self.table(table)?.foreign_keys.iter().position(|own| own.oid == key && own.not_valid) {
+                self.change_table(table, |table| table.foreign_keys[at].not_valid = false)?;
+            }
+        }
+        Ok(())
     }
 
     /// Creates or updates a partition's copy of the parent's trigger.

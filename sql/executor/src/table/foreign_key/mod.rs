@@ -381,22 +381,31 @@ impl ForeignKeyAccess {
         self.error(self.refers_to_nothing(), format!("{shown} is not present in table \"{}\".", self.parent().name))
     }
 
-    /// 23503 for a row of the referenced table; `values` are its referenced columns.
+    /// Returns the error for a row of the referenced table: 23001 if the action is RESTRICT, and otherwise 23503.
+    /// `values` are its referenced columns.
     #[cold]
-    pub fn still_referenced(&self, values: &[Datum], eval: &EvalContext) -> SqlError {
+    pub fn still_referenced(&self, values: &[Datum], is_restrict: bool, eval: &EvalContext) -> SqlError {
         let parent = self.partition.as_ref().map_or(self.parent(), |(partition, _)| partition);
         let parent = &parent.name;
         let child = &self.child.name;
         let name = &self.constraint.name;
+        let (state, rule, verb) = match is_restrict {
+            true => (SqlState::RESTRICT_VIOLATION, "RESTRICT setting of foreign key", "is"),
+            false => (SqlState::FOREIGN_KEY_VIOLATION, "foreign key", "is still"),
+        };
         let message = format!(
-            "update or delete on table \"{parent}\" violates foreign key constraint \"{name}\" on table \"{child}\""
+            "update or delete on table \"{parent}\" violates {rule} constraint \"{name}\" on table \"{child}\""
         );
         let shown = key_text(self.parent(), &self.constraint.parent_columns, values, eval);
-        self.error(message, format!("{shown} is still referenced from table \"{child}\"."))
+        self.error_of(state, message, format!("{shown} {verb} referenced from table \"{child}\"."))
     }
 
     fn error(&self, message: String, detail: String) -> SqlError {
-        SqlError::new(SqlState::FOREIGN_KEY_VIOLATION, message)
+        self.error_of(SqlState::FOREIGN_KEY_VIOLATION, message, detail)
+    }
+
+    fn error_of(&self, state: SqlState, message: String, detail: String) -> SqlError {
+        SqlError::new(state, message)
             .with_detail(detail)
             .of_table(self.child.schema, &self.child.name)
             .with_constraint(&self.constraint.name)

@@ -124,7 +124,7 @@ impl Runner {
                 }
                 return Err(match missing {
                     Some(values) => key.constraint.missing_key(&values, eval),
-                    None => key.constraint.still_referenced(&key.old, eval),
+                    None => key.constraint.still_referenced(&key.old, action == ForeignKeyAction::Restrict, eval),
                 });
             }
         } else {
