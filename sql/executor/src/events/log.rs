@@ -76,8 +76,8 @@ impl EventLog {
             Event::Unique(WrittenKey { index, key, is_reserved }) => {
                 vec![Datum::Int2(UNIQUE), Datum::Oid(index), Datum::Bytea(key), Datum::Bool(is_reserved)]
             }
-            Event::Trigger(QueuedTrigger { table, trigger, change, group, values }) => {
-                let head = [table, trigger, change as u32, group].map(Datum::Oid);
+            Event::Trigger(QueuedTrigger { table, trigger, change, role, group, values }) => {
+                let head = [table, trigger, change as u32, role, group].map(Datum::Oid);
                 [Datum::Int2(TRIGGER)].into_iter().chain(head).chain(values).collect()
             }
         };
@@ -145,13 +145,21 @@ impl EventLog {
                 Datum::Oid(table),
                 Datum::Oid(trigger),
                 Datum::Oid(change),
+                Datum::Oid(role),
                 Datum::Oid(group),
                 values @ ..,
             ] => {
                 let changes = [TriggerEvent::Insert, TriggerEvent::Delete, TriggerEvent::Update];
                 let change = changes.into_iter().find(|known| *known as u32 == *change).ok_or_else(damaged)?;
                 let values = values.to_vec();
-                Event::Trigger(QueuedTrigger { table: *table, trigger: *trigger, change, group: *group, values })
+                Event::Trigger(QueuedTrigger {
+                    table: *table,
+                    trigger: *trigger,
+                    change,
+                    role: *role,
+                    group: *group,
+                    values,
+                })
             }
             _ => return Err(damaged()),
         })

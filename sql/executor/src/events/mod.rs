@@ -50,6 +50,8 @@ pub struct QueuedTrigger {
     pub trigger: Oid,
     /// The kind of change that fires the trigger.
     pub change: TriggerEvent,
+    /// The role that was current when the event was queued. The trigger runs as this role.
+    pub role: Oid,
     /// The number of the trigger's group in [`StatementEvents`].
     group: u32,
     /// The locators (key and version) of OLD and NEW, followed by the values of OLD and NEW. It is empty for a

@@ -159,7 +159,15 @@ impl StatementEvents {
             }
         }
         let table = triggers.table.oid;
-        self.log.push(Event::Trigger(QueuedTrigger { table, trigger: trigger.oid, change, group: number, values }))
+        let role = exec.eval.session.system_information().current_role();
+        self.log.push(Event::Trigger(QueuedTrigger {
+            table,
+            trigger: trigger.oid,
+            change,
+            role,
+            group: number,
+            values,
+        }))
     }
 
     /// Adds a row to the old or the new transition table.

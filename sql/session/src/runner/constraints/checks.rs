@@ -7,16 +7,17 @@ use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_catalog::{Deferral, ForeignKeyAction, Oid};
-use alluvium_executor::Window;
 use alluvium_executor::events::{
     Event, EventPosition, Reference, ReferringRow, StatementEvents, TakenKey, load_for_checks, series_of,
 };
 use alluvium_executor::table::{ForeignKeyAccess, WrittenKey};
+use alluvium_executor::{TriggerCall, Window};
 use alluvium_types::DataType;
 use alluvium_types::functions::EvalContext;
 
 use super::foreign_keys::ActionState;
 use super::unique_checks::UniqueChecks;
+use crate::context::frames::{FrameKind, FrameRole};
 use crate::runner::Runner;
 
 /// The number of referenced keys that are remembered, so that each of them is locked only once.
@@ -208,7 +209,7 @@ impl Runner {
                     _ if is_deferred => {}
                     Event::Trigger(queued) => events.take_trigger(&queued, |call| {
                         checks.note_other_statements();
-                        self.call_trigger(call).map(drop)
+                        self.call_after_trigger(call, queued.role)
                     })?,
                     Event::Reference(reference) => checks.check_reference(&reference)?,
                     Event::RemovedKey(key) => checks.act(key, &mut queue)?,
@@ -218,6 +219,17 @@ impl Runner {
                 }
             }
         }
+    }
+
+    /// Calls an AFTER trigger as the role that has queued it. That role can differ from the current one if the trigger
+    /// was deferred, or was queued by a referential action. The trigger then runs like a SECURITY DEFINER routine of it.
+    pub(super) fn call_after_trigger(&self, call: &TriggerCall<'_>, role: Oid) -> Result<()> {
+        if role == self.context.role() {
+            return self.call_trigger(call).map(drop);
+        }
+        let role = FrameRole::of(role, &*self.context.catalog()?);
+        let _frame = self.context.enter(FrameKind::Routine(Some(role)));
+        self.call_trigger(call).map(drop)
     }
 
     /// Moves the deferred events from position `first` on to the transaction's event log, and returns the OIDs of their

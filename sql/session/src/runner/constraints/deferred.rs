@@ -91,7 +91,7 @@ impl Runner {
             eval: &self.context.eval_context(),
             statement: None,
         };
-        self.call_trigger(&call).map(drop)
+        self.call_after_trigger(&call, queued.role)
     }
 
     /// Runs SET CONSTRAINTS. An empty list of names means ALL.
