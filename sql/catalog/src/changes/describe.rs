@@ -65,6 +65,7 @@ fn describe_table(
             is_primary_key: table.primary_key.as_ref().is_some_and(|key| key.columns.contains(&position))
                 || primary.any(|indexed| indexed.column == position),
             is_generated: column.generated.is_some(),
+            is_virtual: column.is_virtual,
             not_null: column.not_null.is_some(),
             default: default.transpose()?,
             shape: column.shape.as_deref().cloned(),

@@ -73,6 +73,9 @@ pub struct ColumnDescription {
     pub is_identity: bool,
     pub is_primary_key: bool,
     pub is_generated: bool,
+    /// Whether the column is a virtual generated column, whose values no output plugin sends.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_virtual: bool,
     pub not_null: bool,
     /// The text of the column's default.
     pub default: Option<String>,
@@ -120,6 +123,11 @@ impl Enums {
 }
 
 impl ColumnDescription {
+    /// Returns the value that a consumer gets for this column, which is NULL if the column is virtual.
+    pub fn shown<'a>(&self, value: &'a super::Value) -> &'a super::Value {
+        if self.is_virtual { &super::Value::Null } else { value }
+    }
+
     /// Returns the value of `atttypid`.
     pub fn type_oid(&self) -> Oid {
         self.data_type.declared_oid()

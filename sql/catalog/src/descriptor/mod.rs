@@ -252,8 +252,11 @@ pub struct Column {
     pub not_null: Option<NotNull>,
     /// DEFAULT.
     pub default: Option<Definition>,
-    /// GENERATED ALWAYS AS … STORED: the expression over the other columns.
+    /// GENERATED ALWAYS AS: the expression over the other columns.
     pub generated: Option<Definition>,
+    /// Whether the column is generated and VIRTUAL. Its values are stored like those of any generated column, but
+    /// triggers and logical replication do not see them.
+    pub is_virtual: bool,
     /// GENERATED … AS IDENTITY.
     pub identity: Option<Identity>,
     /// The `pg_collation.oid` of the COLLATE clause, if it differs from the type's collation.
@@ -278,6 +281,7 @@ impl Column {
             not_null: None,
             default: None,
             generated: None,
+            is_virtual: false,
             identity: None,
             collation: None,
             tuning: ColumnTuning::default(),

@@ -408,6 +408,8 @@ struct StoredColumn {
     dropped: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     generated: Option<Definition>,
+    #[serde(default, skip_serializing_if = "crate::descriptor::is_default")]
+    is_virtual: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     collation: Option<Oid>,
     #[serde(default, skip_serializing_if = "crate::descriptor::is_default")]
@@ -428,6 +430,7 @@ impl StoredTable {
             shape: column.shape.as_deref().cloned(),
             dropped: column.dropped,
             generated: column.generated.clone(),
+            is_virtual: column.is_virtual,
             collation: column.collation,
             tuning: column.tuning.clone(),
         };
@@ -470,6 +473,7 @@ impl StoredTable {
                 not_null: column.not_null,
                 default: column.default,
                 generated: column.generated,
+                is_virtual: column.is_virtual,
                 identity: column.identity,
                 collation: column.collation,
                 tuning: column.tuning,

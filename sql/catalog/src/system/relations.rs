@@ -260,7 +260,7 @@ fn add_attribute(
         attoptions: text_array_or_null(&column.tuning.options), attnotnull: column.not_null.is_some(), atthasdef: column.default.is_some() || column.generated.is_some(),
         atthasmissing: !column.missing.is_null(),
         attidentity: identity_letter(column.identity),
-        attgenerated: if column.generated.is_some() { "s" } else { "" },
+        attgenerated: if column.is_virtual { "v" } else if column.generated.is_some() { "s" } else { "" },
         attisdropped: column.dropped, attislocal: true, attcollation: catalog.column_collation(column).unwrap_or(0),
         attacl: acl_items(acl));
 }

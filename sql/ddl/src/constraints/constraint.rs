@@ -9,6 +9,7 @@ use alluvium_types::functions::EvalContext;
 
 use super::foreign_key::NewForeignKey;
 use super::key_columns::{MAX_KEY_COLUMNS, names};
+use crate::tables::generated::refuse_virtual;
 use crate::tables::options::{self, OptionTarget, require_default_tablespace};
 use crate::transaction::DdlTransaction;
 
@@ -199,6 +200,7 @@ impl DdlTransaction<'_> {
                     return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
                 }
                 let (columns, include) = keys_and_included(table, &key, self.context.eval)?;
+                refuse_virtual(table, "primary keys", &|at| columns.contains(&at) || include.contains(&at))?;
                 let name = self.index_name(table, constraint.name, &[], "pkey")?;
                 if key.without_overlaps {
                     return self.attach_temporal_key(
@@ -221,6 +223,7 @@ impl DdlTransaction<'_> {
             }
             ConstraintKind::Unique(key) => {
                 let (columns, include) = keys_and_included(table, &key, self.context.eval)?;
+                refuse_virtual(table, "unique constraints", &|at| columns.contains(&at) || include.contains(&at))?;
                 let name =
                     self.index_name(table, constraint.name, &[&key.columns[..], &key.include].concat(), "key")?;
                 if key.without_overlaps {

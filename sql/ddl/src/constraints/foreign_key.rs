@@ -230,6 +230,7 @@ impl DdlTransaction<'_> {
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
             }
         }
+        crate::tables::generated::refuse_virtual(table, "foreign key constraints", &|at| columns.contains(&at))?;
         let (has_period, mut is_parent_temporal) = new.periods;
         let parent_columns = if new.parent_columns.is_empty() {
             let deferrable = parent.indexes.iter().find(|index| index.primary);

@@ -288,6 +288,9 @@ impl DdlTransaction<'_> {
             require_immutable(&self.bind_condition(&condition, table, "WHERE")?, "index predicate")?;
             index.predicate = Some(condition);
         }
+        let objects = if index.constraint { "unique constraints" } else { "indexes" };
+        let uses = |at| crate::tables::alter_table::reads_column(index, at);
+        crate::tables::generated::refuse_virtual(table, objects, &uses)?;
         self.collate_index(table, index)
     }
 

@@ -112,6 +112,11 @@ fn add_keys(
             require_order(work, data_type, &refusal)?;
         }
     }
+    let is_read = |at: usize| object.columns.contains(&at) || object.expressions.iter().any(|key| key.reads(at));
+    if table.live_columns().any(|(at, column)| column.is_virtual && is_read(at)) {
+        let message = "statistics creation on virtual generated columns is not supported";
+        return error(SqlState::FEATURE_NOT_SUPPORTED, message);
+    }
     object.columns.sort_unstable();
     Ok(())
 }

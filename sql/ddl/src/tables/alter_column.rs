@@ -11,6 +11,7 @@ use alluvium_types::{BaseType, DataType, Datum};
 
 use super::alter_table::{generated_from, misrouted_not_null, reads_column};
 use super::create_table::column_type;
+use super::generated::{require_built_in, unsupported_action};
 use super::options::{self, OptionTarget};
 use super::relabel::{same_instants, same_values};
 use super::retyped::Rechecks;
@@ -33,9 +34,12 @@ impl DdlTransaction<'_> {
                     .as_ref()
                     .map_or(Ok(None), |value| self.define_default(value, &column.name, column.data_type))?;
             }
+            ColumnAction::DropExpression { .. } if column.is_virtual => {
+                return Err(unsupported_action(old, at, "DROP EXPRESSION", ""));
+            }
             ColumnAction::DropExpression { if_exists } => {
                 if table.columns[at].generated.take().is_none() {
-                    return self.skip_or_refuse(*if_exists, column_is(old, at, "not a stored generated column"));
+                    return self.skip_or_refuse(*if_exists, column_is(old, at, "not a generated column"));
                 }
             }
             ColumnAction::DropIdentity { if_exists } => {
@@ -51,6 +55,10 @@ impl DdlTransaction<'_> {
             ColumnAction::SetIdentity { always, options } => return self.alter_identity(table, at, *always, options),
             ColumnAction::SetType { data_type, collation, using } => {
                 return self.alter_type(old, at, data_type, collation.as_ref(), using.as_ref());
+            }
+            ColumnAction::SetStatistics(_) if column.is_virtual => {
+                let message = format!("cannot alter statistics on virtual generated column \"{}\"", column.name);
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
             }
             ColumnAction::SetStatistics(target) => {
                 table.columns[at].tuning.statistics_target = self.statistics_target(*target)?;
@@ -76,6 +84,12 @@ impl DdlTransaction<'_> {
     fn set_expression(&mut self, old: &Arc<Table>, at: usize, expr: &ast::Expr) -> Result<()> {
         if old.columns[at].generated.is_none() {
             return self.skip_or_refuse(false, column_is(old, at, "not a generated column"));
+        }
+        if old.columns[at].is_virtual && !old.checks.is_empty() {
+            return Err(unsupported_action(old, at, "SET EXPRESSION", " in tables with check constraints"));
+        }
+        if old.columns[at].is_virtual && self.catalog.publication_members_of(old.oid).next().is_some() {
+            return Err(unsupported_action(old, at, "SET EXPRESSION", " in tables that are part of a publication"));
         }
         let rechecks = self.rechecks_of(old, at)?;
         let mut table = Table::clone(old);
@@ -124,7 +138,7 @@ impl DdlTransaction<'_> {
         if column.identity.is_some() {
             return refuse("is already an identity column");
         }
-        if column.default.is_some() {
+        if column.default.is_some() || column.generated.is_some() {
             return refuse("already has a default value");
         }
         let Some(not_null) = &column.not_null else {
@@ -135,6 +149,30 @@ impl DdlTransaction<'_> {
             self.new_identity(old, OwningColumn { name: &column.name, position: at }, column.data_type, always, spec)?;
         table.columns[at].identity = Some(identity);
         self.put_table(table)
+    }
+
+    /// Computes a virtual column anew under the type that it has in `table`. A cast of the old values would keep the
+    /// rounding of the old type.
+    fn retype_virtual(&mut self, old: &Arc<Table>, table: Table, at: usize) -> Result<()> {
+        let column = &table.columns[at];
+        let expression = column.generated.as_ref().expect("a virtual column is generated");
+        require_built_in(&table, column, expression)?;
+        let computed = self.bind_stored(expression, &table, Some(column.data_type)).map_err(|error| {
+            if error.state() != SqlState::DATATYPE_MISMATCH {
+                return error;
+            }
+            let message = format!(
+                "generation expression for column \"{}\" cannot be cast automatically to type {}",
+                column.name,
+                column.data_type.name(self.context.eval)
+            );
+            SqlError::new(SqlState::DATATYPE_MISMATCH, message)
+        })?;
+        let rechecks = self.rechecks_of(old, at)?;
+        self.require_fitting(&table, &rechecks)?;
+        self.rewrite_computed(old, table, vec![(at, computed)])?;
+        crate::maintenance::analyze::forget_values(self, old.oid, at)?;
+        self.recheck(rechecks)
     }
 
     fn alter_type(
@@ -204,6 +242,9 @@ impl DdlTransaction<'_> {
                 );
                 SqlError::new(SqlState::DATATYPE_MISMATCH, message)
             })?;
+        }
+        if column.is_virtual {
+            return self.retype_virtual(old, table, at);
         }
         let keeps_values = using.is_none_or(|expr| expr.as_name().is_some_and(|name| name.name == column.name));
         let is_moved = self.separate_primary_key(&mut table)?;

@@ -592,6 +592,7 @@ impl DdlTransaction<'_> {
         column.default = None;
         column.identity = None;
         column.generated = None;
+        column.is_virtual = false;
         let (gone, kept): (Vec<_>, Vec<Check>) = table.checks.into_iter().partition(|check| check.expression.reads(at));
         table.checks = kept;
         let gone_keys: Vec<Oid> = table

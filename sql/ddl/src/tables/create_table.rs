@@ -237,17 +237,11 @@ impl DdlTransaction<'_> {
                     identity = Some((*always, SequenceSpec::of_identity(self, options)?));
                 }
                 ast::ConstraintKind::Generated { expr, stored } => {
-                    // The expression is immutable, so a stored column has the values of a virtual one.
-                    if !stored {
-                        self.notice(
-                            SqlState::SUCCESSFUL_COMPLETION,
-                            format!("virtual generated column \"{name}\" is stored"),
-                        );
-                    }
                     if column.generated.is_some() {
                         return Err(multiple("generation clauses", table, &name));
                     }
                     column.generated = Some(Definition::pending(expr)?);
+                    column.is_virtual = !stored;
                 }
                 kind => {
                     if matches!(kind, ast::ConstraintKind::Key(key) if key.primary) {
@@ -315,6 +309,9 @@ impl DdlTransaction<'_> {
             }
             _ => SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot use subquery in column generation expression"),
         })?;
+        if table.columns[at].is_virtual {
+            super::generated::require_built_in(table, &table.columns[at], &definition)?;
+        }
         let computed = self.bind_stored(&definition, table, Some(data_type))?;
         table.columns[at].generated = Some(definition);
         Ok(Some(computed))

@@ -59,6 +59,7 @@ impl LikeClauses {
             let mut copy = Column {
                 default: column.default.clone().filter(|_| like.includes(LikeOption::Defaults)),
                 generated: generated.as_ref().map(Definition::pending).transpose()?,
+                is_virtual: column.is_virtual && generated.is_some(),
                 collation: column.collation,
                 tuning: alluvium_catalog::ColumnTuning {
                     storage: column.tuning.storage.filter(|_| like.includes(LikeOption::Storage)),

@@ -6,6 +6,7 @@ pub(crate) mod alter_relation;
 pub(crate) mod alter_table;
 pub(crate) mod create_table;
 pub(crate) mod create_table_as;
+pub(crate) mod generated;
 pub(crate) mod hierarchy;
 pub(crate) mod ledger;
 pub(crate) mod like;

@@ -69,6 +69,7 @@ impl TestDecoding {
         eval: &EvalContext,
     ) -> Result<()> {
         for (column, value) in table.columns.iter().zip(row) {
+            let value = column.shown(value);
             let (opening, text, closing) = match value {
                 Value::Null if !shows_nulls => continue,
                 Value::Null => ("null", String::new(), ""),

@@ -116,7 +116,11 @@ fn with_failing_row(error: SqlError, table: &Table, row: &[Datum], context: &Eva
     let session = context.session.system_information();
     let shown: Vec<_> =
         table.live_columns().filter(|(at, _)| *at < row.len() && session.may_read(table.oid, Some(*at))).collect();
-    let values = shown.iter().map(|(at, column)| (&row[*at], column.data_type));
+    let placeholder = Datum::text("virtual");
+    let values = shown.iter().map(|(at, column)| match column.is_virtual {
+        true => (&placeholder, DataType::TEXT),
+        false => (&row[*at], column.data_type),
+    });
     let values = format_row_values(values, context, Some(SHOWN_VALUE_BYTES));
     if session.may_read(table.oid, None) {
         return error.with_detail(format!("Failing row contains ({values})."));

@@ -49,7 +49,8 @@ pub struct TriggerCall<'a> {
 pub(crate) struct Triggers {
     pub(crate) table: Arc<Table>,
     pub(crate) row_type: Arc<RowType>,
-    has_dropped_columns: bool,
+    /// Whether the table has dropped or virtual columns, whose values a trigger does not see.
+    has_hidden_values: bool,
     list: Vec<CompiledTrigger>,
 }
 
@@ -75,7 +76,7 @@ impl Triggers {
         Self {
             table: table.clone(),
             row_type: table.row_type(),
-            has_dropped_columns: table.columns.iter().any(|column| column.dropped),
+            has_hidden_values: table.columns.iter().any(|column| column.dropped || column.is_virtual),
             list: planned.iter().zip(conditions).map(compiled).collect(),
         }
     }
@@ -114,9 +115,9 @@ impl Triggers {
         Ok(condition.logic(&both, cx)? == Some(true))
     }
 
-    /// The values of a table row without those of dropped columns.
+    /// The values of a table row without those of dropped columns. As in PostgreSQL, virtual columns are NULL.
     fn live<'a>(&'a self, row: &'a [Datum]) -> impl Iterator<Item = Datum> + 'a {
-        self.table.live_columns().map(|(at, _)| row[at].clone())
+        self.table.live_columns().map(|(at, column)| if column.is_virtual { Datum::Null } else { row[at].clone() })
     }
 
     fn call(
@@ -128,7 +129,7 @@ impl Triggers {
         cx: &Context,
     ) -> Result<Option<Row>> {
         let narrowed =
-            |row: Option<&[Datum]>| row.filter(|_| self.has_dropped_columns).map(|row| self.live(row).collect::<Row>());
+            |row: Option<&[Datum]>| row.filter(|_| self.has_hidden_values).map(|row| self.live(row).collect::<Row>());
         let live_old = narrowed(old);
         let live_new = narrowed(new);
         let call = TriggerCall {

@@ -487,6 +487,10 @@ impl DdlTransaction<'_> {
                         format!("child table \"{}\" has different {aspect} for column \"{name}\"", child.name),
                     );
                 }
+                // Reads through the parent would show the child's own values instead of those of the expression.
+                if column.is_virtual {
+                    crate::tables::generated::require_same_generation(column, own)?;
+                }
                 self.notice(
                     SqlState::SUCCESSFUL_COMPLETION,
                     format!("merging definition of column \"{name}\" for child \"{}\"", child.name),

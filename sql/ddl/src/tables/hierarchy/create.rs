@@ -13,6 +13,7 @@ use super::link::NewLink;
 use super::{by_names, error, wrong_kind};
 use crate::constraints::constraint::{ColumnConstraints, NewConstraint};
 use crate::tables::create_table::add_column;
+use crate::tables::generated::require_overridable;
 use crate::transaction::{DdlTransaction, qualified, undefined_relation};
 
 /// A parent's column as a child gets it. An identity and options are not inherited. The child needs its own copy
@@ -83,7 +84,7 @@ impl DdlTransaction<'_> {
             );
             let known = &mut table.columns[at];
             self.require_same_type(known, &column, "inherited column")?;
-            if known.generated.is_some() != column.generated.is_some() {
+            if known.generated.is_some() != column.generated.is_some() || known.is_virtual != column.is_virtual {
                 return error(
                     SqlState::DATATYPE_MISMATCH,
                     format!("inherited column \"{name}\" has a generation conflict"),
@@ -142,6 +143,9 @@ impl DdlTransaction<'_> {
                 format!("column \"{name}\" inherits from generated column but specifies {clause}"),
             );
         }
+        if column.generated.is_some() {
+            require_overridable(known, column.is_virtual)?;
+        }
         known.identity = column.identity;
         known.generated = column.generated.or(known.generated.take());
         known.default =
@@ -185,11 +189,9 @@ impl DdlTransaction<'_> {
                             "identity columns are not supported on partitions",
                         );
                     }
-                    ast::ConstraintKind::Generated { .. } => {
-                        return error(
-                            SqlState::FEATURE_NOT_SUPPORTED,
-                            "generated columns are not supported on partitions",
-                        );
+                    ast::ConstraintKind::Generated { expr, stored } => {
+                        require_overridable(column, !stored)?;
+                        column.generated = Some(Definition::pending(expr)?);
                     }
                     _ => constraints.push((name.clone(), NewConstraint::new(constraint, Some(name))?)),
                 }
@@ -225,9 +227,13 @@ impl DdlTransaction<'_> {
             let is_inherited =
                 table.column(&column.name).is_some_and(|at| table.inheritance.inherited_columns.contains(&at));
             if is_inherited && inherited.iter().any(|other| Some(other) != own.as_ref()) && !table.is_partition() {
-                let message = format!("column \"{}\" inherits conflicting default values", column.name);
+                let (several, one) = match column.generated {
+                    Some(_) => ("generation expressions", "generation expression"),
+                    None => ("default values", "default"),
+                };
+                let message = format!("column \"{}\" inherits conflicting {several}", column.name);
                 return Err(SqlError::new(SqlState::INVALID_COLUMN_DEFINITION, message)
-                    .with_hint("To resolve the conflict, specify a default explicitly."));
+                    .with_hint(format!("To resolve the conflict, specify a {one} explicitly.")));
             }
         }
         Ok(())

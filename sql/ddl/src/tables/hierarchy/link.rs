@@ -118,17 +118,7 @@ impl DdlTransaction<'_> {
                     return error(SqlState::INVALID_OBJECT_DEFINITION, message);
                 }
             }
-            match (&theirs.generated, &own.generated) {
-                (Some(_), None) => {
-                    return mismatch(format!("column \"{name}\" in child table must be a generated column"));
-                }
-                (Some(a), Some(b)) if by_names(a, parent)? != by_names(b, child)? => {
-                    return mismatch(format!(
-                        "column \"{name}\" in child table has a conflicting generation expression"
-                    ));
-                }
-                _ => {}
-            }
+            crate::tables::generated::require_same_generation(theirs, own)?;
         }
         for theirs in parent.checks.iter().filter(|check| !parent.inheritance.private_checks.contains(&check.oid)) {
             let name = &theirs.name;

@@ -26,9 +26,10 @@ pub(super) fn start(options: &[PluginOption], eval: &EvalContext) -> Result<Box<
 /// A column with its value in a row.
 type Field<'a> = (&'a ColumnDescription, &'a Value);
 
-/// The fields of a row, without long values that have not changed.
+/// The fields of a row, without long values that have not changed. A virtual generated column is NULL.
 fn fields<'a>(change: &'a RowChange, row: &'a [Value]) -> impl Iterator<Item = Field<'a>> {
-    change.description.table.columns.iter().zip(row).filter(|(_, value)| !matches!(value, Value::Unchanged))
+    let all = change.description.table.columns.iter().zip(row);
+    all.map(|(column, value)| (column, column.shown(value))).filter(|(_, value)| !matches!(value, Value::Unchanged))
 }
 
 /// The fields that identify the row of an update or a deletion.

@@ -105,7 +105,7 @@ impl Planner<'_> {
                 && member.indexes.iter().all(|index| index.is_plain() || member.attached_to(index.oid).is_some())
                 && member.live_columns().all(|(_, column)| {
                     column.generated.is_none()
-                        || table.column(&column.name).is_some_and(|at| table.columns[at].generated.is_some())
+                        || table.column(&column.name).is_some_and(|at| table.columns[at].generated == column.generated)
                 })
         };
         let have_triggers = descendants.iter().any(|member| !member.triggers.is_empty());
